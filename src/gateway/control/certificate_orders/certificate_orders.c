@@ -21,7 +21,7 @@ enum {
 
 static void begin_scan(struct loop_timer *timer);
 
-static void schedule_scan(struct certificate_orders *orders, clk_ms ms)
+static void schedule_scan(struct certificate_order_controller *orders, clk_ms ms)
 {
     if (!orders->is_soon) {
         orders->is_soon = ms <= SOON_MS;
@@ -30,12 +30,12 @@ static void schedule_scan(struct certificate_orders *orders, clk_ms ms)
     }
 }
 
-void orders_scan_soon(struct certificate_orders *orders)
+void orders_scan_soon(struct certificate_order_controller *orders)
 {
     schedule_scan(orders, SOON_MS);
 }
 
-void orders_scan_later(struct certificate_orders *orders)
+void orders_scan_later(struct certificate_order_controller *orders)
 {
     schedule_scan(orders, RETRY_MS);
 }
@@ -46,11 +46,12 @@ static void on_command_committed(struct controller *controller, enum err err,
                                  const struct node_result *result)
 {
     bool applied = err == ERR_OK && result->verdict.err == ERR_OK;
-    schedule_scan(CONTAINER_OF(controller, struct certificate_orders, controller),
+    schedule_scan(CONTAINER_OF(controller, struct certificate_order_controller, controller),
                   applied ? SOON_MS : RETRY_MS);
 }
 
-static void propose_command(struct certificate_orders *orders, uint16_t kind, struct bytes command)
+static void propose_command(struct certificate_order_controller *orders, uint16_t kind,
+                            struct bytes command)
 {
     if (!orders->controller.is_proposing &&
         controller_propose(&orders->controller, ORDERS_CALLER, kind, command,
@@ -79,14 +80,14 @@ static enum err encode_new_account(const struct due_certificate_scan *scan, stru
 
 /* ---- scanning -------------------------------------------------------------------------------- */
 
-static void begin_dns_order(struct certificate_orders *orders)
+static void begin_dns_order(struct certificate_order_controller *orders)
 {
     if (orders->scan.rules.has_dns_command && orders->scan.dns_due.name.len > 0) {
         orders_attempt_begin(orders, &orders->scan.dns_due, true);
     }
 }
 
-static void begin_follower_orders(struct certificate_orders *orders)
+static void begin_follower_orders(struct certificate_order_controller *orders)
 {
     if (orders->scan.account_key != NULL) {
         begin_dns_order(orders);
@@ -96,7 +97,7 @@ static void begin_follower_orders(struct certificate_orders *orders)
     }
 }
 
-static void begin_leader_orders(struct certificate_orders *orders)
+static void begin_leader_orders(struct certificate_order_controller *orders)
 {
     const struct due_certificate_scan *scan = &orders->scan;
     struct buf command;
@@ -130,8 +131,8 @@ static void begin_leader_orders(struct certificate_orders *orders)
 
 static void on_scanned(struct node_look *read_job, enum err err)
 {
-    struct certificate_orders *orders =
-        CONTAINER_OF(read_job, struct certificate_orders, scan.read_job);
+    struct certificate_order_controller *orders =
+        CONTAINER_OF(read_job, struct certificate_order_controller, scan.read_job);
     const struct due_certificate_scan *scan = &orders->scan;
     orders->is_scanning = false;
     if (orders->is_outdated) {
@@ -167,7 +168,8 @@ static bool has_won_election(const struct controller *controller)
 
 static void begin_scan(struct loop_timer *timer)
 {
-    struct certificate_orders *orders = CONTAINER_OF(timer, struct certificate_orders, timer);
+    struct certificate_order_controller *orders =
+        CONTAINER_OF(timer, struct certificate_order_controller, timer);
     orders->is_soon = false;
     orders->is_outdated = orders->is_scanning;
     const bool elected = has_won_election(&orders->controller);
@@ -190,8 +192,8 @@ static void begin_scan(struct loop_timer *timer)
 
 static void on_table_change(struct controller *controller, const struct apply_change *change)
 {
-    struct certificate_orders *orders =
-        CONTAINER_OF(controller, struct certificate_orders, controller);
+    struct certificate_order_controller *orders =
+        CONTAINER_OF(controller, struct certificate_order_controller, controller);
     if ((node_is_leader(controller->node) || orders->scan.rules.has_dns_command) &&
         (change->table != TABLE_SETTINGS || level_is_row(change->key))) {
         orders_scan_soon(orders);
@@ -200,8 +202,8 @@ static void on_table_change(struct controller *controller, const struct apply_ch
 
 static void on_resync(struct controller *controller, enum node_event event)
 {
-    struct certificate_orders *orders =
-        CONTAINER_OF(controller, struct certificate_orders, controller);
+    struct certificate_order_controller *orders =
+        CONTAINER_OF(controller, struct certificate_order_controller, controller);
     if (event == NODE_EVENT_LEADER && !node_is_leader(controller->node)) {
         orders_attempts_cancel(orders, false);
         orders->has_followed = !orders->scan.rules.has_dns_command;
@@ -218,12 +220,12 @@ static void open_orders_controller(struct controller *controller)
     controller_watch(controller, 0, TABLE_CERTIFICATES, bytes_of(NULL, 0), on_table_change);
     controller_watch(controller, 0, TABLE_SEALED, bytes_of(NULL, 0), on_table_change);
     controller_watch(controller, 0, TABLE_SETTINGS, bytes_of(NULL, 0), on_table_change);
-    orders_scan_soon(CONTAINER_OF(controller, struct certificate_orders, controller));
+    orders_scan_soon(CONTAINER_OF(controller, struct certificate_order_controller, controller));
 }
 
 static void on_dns_closed(void *self, struct bytes error)
 {
-    struct certificate_orders *orders = self;
+    struct certificate_order_controller *orders = self;
     (void)error;
     if (orders->fetcher != NULL) {
         url_fetcher_close(orders->fetcher, controller_end, &orders->controller);
@@ -234,8 +236,8 @@ static void on_dns_closed(void *self, struct bytes error)
 
 static void close_orders_controller(struct controller *controller)
 {
-    struct certificate_orders *orders =
-        CONTAINER_OF(controller, struct certificate_orders, controller);
+    struct certificate_order_controller *orders =
+        CONTAINER_OF(controller, struct certificate_order_controller, controller);
     loop_timer_cancel(controller->loop, &orders->timer);
     node_look_stop(&orders->scan.read_job);
     orders_attempts_cancel(orders, true);
@@ -248,11 +250,11 @@ static void close_orders_controller(struct controller *controller)
 enum err certificate_orders_start(struct node *node, struct certificate_key_encryptor *keys,
                                   const struct secret_source *secrets,
                                   const struct certificate_dns_cfg *dns,
-                                  struct certificate_orders **ret_orders)
+                                  struct certificate_order_controller **ret_orders)
 {
     static const struct controller_kind kind = {open_orders_controller, on_resync,
                                                 close_orders_controller};
-    struct certificate_orders *orders = mem_alloc(sizeof(*orders));
+    struct certificate_order_controller *orders = mem_alloc(sizeof(*orders));
     orders->scan.read_job = (struct node_look){.look = orders_scan_run, .done = on_scanned};
     orders->scan.keys = keys;
     orders->scan.secrets = secrets;
@@ -266,8 +268,8 @@ enum err certificate_orders_start(struct node *node, struct certificate_key_encr
     return ERR_OK;
 }
 
-void certificate_orders_stop(struct certificate_orders *orders, void (*on_stopped)(void *self),
-                             void *self)
+void certificate_orders_stop(struct certificate_order_controller *orders,
+                             void (*on_stopped)(void *self), void *self)
 {
     controller_stop(&orders->controller, on_stopped, self);
 }

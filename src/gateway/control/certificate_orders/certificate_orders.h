@@ -16,7 +16,7 @@
 #include "certificate_keys/certificate_keys.h"
 #include "deployment_source/secret_source.h"
 
-struct certificate_orders;
+struct certificate_order_controller;
 
 /* How this node publishes the records of DNS-01 challenges. */
 struct certificate_dns_cfg {
@@ -30,9 +30,9 @@ ERR_CHECKED enum err certificate_orders_start(struct node *node,
                                               struct certificate_key_encryptor *keys,
                                               const struct secret_source *secrets,
                                               const struct certificate_dns_cfg *dns,
-                                              struct certificate_orders **ret_orders);
+                                              struct certificate_order_controller **ret_orders);
 /* Stops and frees the controller, then calls `on_stopped` on the controller thread. */
-void certificate_orders_stop(struct certificate_orders *orders, void (*on_stopped)(void *self),
-                             void *self);
+void certificate_orders_stop(struct certificate_order_controller *orders,
+                             void (*on_stopped)(void *self), void *self);
 
 #endif

@@ -32,7 +32,7 @@ struct unfinished_order {
 
 /* One attempt for one host. It owns slot `slot` of its controller, and frees itself at its end. */
 struct orders_attempt {
-    struct certificate_orders *orders;
+    struct certificate_order_controller *orders;
     size_t slot;
     char host[CERTIFICATE_NAME_MAX + 1];
     char directory[CERTIFICATE_DIRECTORY_MAX + 1];
@@ -88,7 +88,7 @@ static void free_attempt(struct orders_attempt *attempt)
     mem_free(attempt);
 }
 
-void orders_attempts_cancel(struct certificate_orders *orders, bool all)
+void orders_attempts_cancel(struct certificate_order_controller *orders, bool all)
 {
     for (size_t i = 0; i < ORDERS_AT_ONCE; i++) {
         struct orders_attempt *attempt = orders->attempts[i];
@@ -117,7 +117,7 @@ static void save_unfinished_order(struct orders_attempt *attempt)
 }
 
 /* Gives the attempt the key of its host's unfinished order, or else a new key. */
-static enum err choose_certificate_key(struct orders_attempt *attempt)
+static enum err reuse_or_generate_certificate_key(struct orders_attempt *attempt)
 {
     LIST_FOREACH_ENTRY (struct unfinished_order, unfinished, &attempt->orders->unfinished, link) {
         if (strcmp(unfinished->host, attempt->host) == 0) {
@@ -219,10 +219,10 @@ static void commit_certificate(struct orders_attempt *attempt)
 
 static void advance_order(struct loop_timer *timer);
 
-static void on_record_presented(void *self, struct bytes error)
+static void on_dns_txt_record_published(void *self, struct bytes error)
 {
     struct orders_attempt *attempt = self;
-    const struct certificate_orders *orders = attempt->orders;
+    const struct certificate_order_controller *orders = attempt->orders;
     if (error.len > 0) {
         acme_order_fail(&attempt->order, "acme_dns_command_failed", error);
     }
@@ -231,7 +231,7 @@ static void on_record_presented(void *self, struct bytes error)
 }
 
 /* A record that stays behind does not affect the order. */
-static void on_record_removed(void *self, struct bytes error)
+static void on_dns_txt_record_removed(void *self, struct bytes error)
 {
     struct orders_attempt *attempt = self;
     (void)error;
@@ -254,7 +254,7 @@ static void end_order(struct orders_attempt *attempt)
 
 static void send_acme_request(struct orders_attempt *attempt)
 {
-    struct certificate_orders *orders = attempt->orders;
+    struct certificate_order_controller *orders = attempt->orders;
     struct buf body;
     buf_init(&body, REQUEST_BODY_MAX);
     const char *url = acme_order_next_request(&attempt->order, &body);
@@ -286,10 +286,10 @@ static void advance_order(struct loop_timer *timer)
     const enum acme_step step = attempt->order.step;
     if (attempt->by_dns && step == ACME_CHALLENGE && !attempt->has_presented) {
         attempt->has_presented = true;
-        orders_dns_present(dns, attempt->host, attempt->order.dns_value, on_record_presented,
-                           attempt);
+        orders_dns_publish_txt_record(dns, attempt->host, attempt->order.dns_value,
+                                      on_dns_txt_record_published, attempt);
     } else if (attempt->by_dns && step > ACME_CHALLENGE && dns->has_record) {
-        orders_dns_clean_up(dns, on_record_removed, attempt);
+        orders_dns_remove_txt_record(dns, on_dns_txt_record_removed, attempt);
     } else if (step >= ACME_ISSUED) {
         end_order(attempt);
     } else {
@@ -301,7 +301,7 @@ static void on_acme_response(struct url_fetch *fetch, enum err err, struct bytes
                              struct err_note *note)
 {
     struct orders_attempt *attempt = CONTAINER_OF(fetch, struct orders_attempt, fetch);
-    struct certificate_orders *orders = attempt->orders;
+    struct certificate_order_controller *orders = attempt->orders;
     struct acme_order *order = &attempt->order;
     const struct http_fetch *http = fetch->response;
     bool had_account = order->session.account[0] != '\0';
@@ -359,7 +359,7 @@ static void on_claim_committed(struct node_proposal *proposal, enum err err,
                                const struct node_result *result)
 {
     struct orders_attempt *attempt = CONTAINER_OF(proposal, struct orders_attempt, proposal);
-    struct certificate_orders *orders = attempt->orders;
+    struct certificate_order_controller *orders = attempt->orders;
     attempt->is_proposing = false;
     if (err != ERR_OK || result->duplicate || result->verdict.err != ERR_OK) {
         orders_scan_later(orders);
@@ -367,7 +367,7 @@ static void on_claim_committed(struct node_proposal *proposal, enum err err,
         return;
     }
     attempt->challenge_at = earliest_challenge_time(attempt);
-    err = choose_certificate_key(attempt);
+    err = reuse_or_generate_certificate_key(attempt);
     if (err == ERR_OK) {
         err = orders_encrypt_key(orders->scan.keys, bytes_of_str(attempt->host), attempt->key,
                                  &attempt->sealed_key);
@@ -400,8 +400,8 @@ static void on_claim_committed(struct node_proposal *proposal, enum err err,
 /* Returns a free slot for `host`, or ORDERS_AT_ONCE. Until the account's URL is known, one attempt
  * runs alone, so that the account is registered only once. One attempt at a time uses the DNS
  * command. */
-static size_t find_attempt_slot(const struct certificate_orders *orders, struct bytes host,
-                                bool by_dns)
+static size_t find_attempt_slot(const struct certificate_order_controller *orders,
+                                struct bytes host, bool by_dns)
 {
     size_t slot = ORDERS_AT_ONCE;
     for (size_t i = 0; i < ORDERS_AT_ONCE; i++) {
@@ -419,7 +419,7 @@ static size_t find_attempt_slot(const struct certificate_orders *orders, struct 
 
 /* The attempt counts as a failure until it succeeds, in case this node dies during it. Several
  * nodes can run DNS-01 orders, so such a claim holds the row for as long as the order may take. */
-static struct certificate make_claim_row(const struct certificate_orders *orders,
+static struct certificate make_claim_row(const struct certificate_order_controller *orders,
                                          const struct certificate *row, bool by_dns)
 {
     const struct certificate_dns_cfg *dns = orders->dns.cfg;
@@ -440,10 +440,10 @@ static void copy_setting(struct buf *dest, struct bytes value)
     CHECK_OK(buf_append(dest, value));
 }
 
-void orders_attempt_begin(struct certificate_orders *orders, const struct certificate *row,
-                          bool by_dns)
+void orders_attempt_begin(struct certificate_order_controller *orders,
+                          const struct certificate *row, bool by_dns)
 {
-    const struct orders_settings *settings = &orders->scan.settings;
+    const struct acme_account_settings *settings = &orders->scan.settings;
     size_t slot = find_attempt_slot(orders, row->name, by_dns);
     if (slot == ORDERS_AT_ONCE) {
         return;

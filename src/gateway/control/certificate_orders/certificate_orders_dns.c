@@ -58,7 +58,7 @@ static void finish_dns_command(struct dns_challenge_state *dns, const char *caus
     }
     dns->has_record = dns->has_record && capture != NULL;
     if (dns->is_closing && dns->has_record) {
-        orders_dns_clean_up(dns, dns->done, dns->self);
+        orders_dns_remove_txt_record(dns, dns->done, dns->self);
     } else {
         dns->done(dns->self, buf_bytes(&error));
     }
@@ -107,8 +107,9 @@ static void run_dns_command(struct dns_challenge_state *dns)
     }
 }
 
-void orders_dns_present(struct dns_challenge_state *dns, const char *host, const char *value,
-                        void (*done)(void *self, struct bytes error), void *self)
+void orders_dns_publish_txt_record(struct dns_challenge_state *dns, const char *host,
+                                   const char *value, void (*done)(void *self, struct bytes error),
+                                   void *self)
 {
     CHECK(!dns->has_record && !dns->is_running);
     CHECK_OK(bytes_to_cstr(bytes_of_str(host), dns->host, sizeof(dns->host)));
@@ -119,8 +120,8 @@ void orders_dns_present(struct dns_challenge_state *dns, const char *host, const
     run_dns_command(dns);
 }
 
-void orders_dns_clean_up(struct dns_challenge_state *dns,
-                         void (*done)(void *self, struct bytes error), void *self)
+void orders_dns_remove_txt_record(struct dns_challenge_state *dns,
+                                  void (*done)(void *self, struct bytes error), void *self)
 {
     dns->done = done;
     dns->self = self;
@@ -137,7 +138,7 @@ void orders_dns_close(struct dns_challenge_state *dns, void (*done)(void *self, 
     if (dns->is_running) {
         capture_set_timeout(&dns->capture, dns->has_record ? 0 : CLOSING_TIMEOUT);
     } else if (dns->has_record) {
-        orders_dns_clean_up(dns, done, self);
+        orders_dns_remove_txt_record(dns, done, self);
     } else {
         done(self, bytes_of(NULL, 0));
     }

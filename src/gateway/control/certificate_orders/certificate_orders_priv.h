@@ -18,7 +18,7 @@ enum {
 };
 
 /* The `certificates` section and the account. `directory` and `email` are zero-terminated. */
-struct orders_settings {
+struct acme_account_settings {
     struct bytes directory;
     struct bytes email;
     struct bytes ca_pem;
@@ -39,7 +39,7 @@ struct due_certificate_scan {
     struct arena arena;
     enum err err;
     struct renewal_conditions rules; /* `has_dns_command` is constant */
-    struct orders_settings settings;
+    struct acme_account_settings settings;
     struct buf eab_mac_key; /* decoded; must be wiped */
     bool settings_changed;
     struct acme_key *account_key; /* NULL if there is none, or if it cannot be decrypted */
@@ -74,7 +74,7 @@ struct dns_challenge_state {
 struct orders_attempt;
 
 /* The controller. It belongs to the controller thread, except for `scan` while a scan runs. */
-struct certificate_orders {
+struct certificate_order_controller {
     struct controller controller;
     struct url_fetcher *fetcher; /* NULL until the first attempt */
     struct acme_account_urls session;
@@ -93,9 +93,9 @@ struct certificate_orders {
 
 /* certificate_orders.c */
 /* Schedules a scan. */
-void orders_scan_soon(struct certificate_orders *orders);
+void orders_scan_soon(struct certificate_order_controller *orders);
 /* Schedules a scan after a pause, to repeat a command that has failed. */
-void orders_scan_later(struct certificate_orders *orders);
+void orders_scan_later(struct certificate_order_controller *orders);
 
 /* certificate_orders_scan.c */
 /* Implements node_look.look for a struct due_certificate_scan. */
@@ -103,11 +103,12 @@ void orders_scan_run(struct node_look *read_job, struct table_txn *txn);
 
 /* certificate_orders_dns.c; `done` may be called before these functions return. */
 /* Runs the command to publish `value` for `host`. No other record may exist. */
-void orders_dns_present(struct dns_challenge_state *dns, const char *host, const char *value,
-                        void (*done)(void *self, struct bytes error), void *self);
+void orders_dns_publish_txt_record(struct dns_challenge_state *dns, const char *host,
+                                   const char *value, void (*done)(void *self, struct bytes error),
+                                   void *self);
 /* Runs the command to remove the record. A failure is logged. */
-void orders_dns_clean_up(struct dns_challenge_state *dns,
-                         void (*done)(void *self, struct bytes error), void *self);
+void orders_dns_remove_txt_record(struct dns_challenge_state *dns,
+                                  void (*done)(void *self, struct bytes error), void *self);
 /* Cancels the pending callback, and gives the command a few seconds to remove the record. */
 void orders_dns_close(struct dns_challenge_state *dns, void (*done)(void *self, struct bytes error),
                       void *self);
@@ -118,10 +119,10 @@ void orders_dns_close(struct dns_challenge_state *dns, void (*done)(void *self, 
 ERR_CHECKED enum err orders_encrypt_key(struct certificate_key_encryptor *keys, struct bytes name,
                                         const struct acme_key *key, struct buf *to);
 /* Begins an attempt for a row of the finished scan, unless its host has one or no slot is free. */
-void orders_attempt_begin(struct certificate_orders *orders, const struct certificate *row,
-                          bool by_dns);
+void orders_attempt_begin(struct certificate_order_controller *orders,
+                          const struct certificate *row, bool by_dns);
 /* Cancels the attempts and forgets unfinished orders. Unless `all` is set, the attempts that use
  * DNS or are committing their result continue. */
-void orders_attempts_cancel(struct certificate_orders *orders, bool all);
+void orders_attempts_cancel(struct certificate_order_controller *orders, bool all);
 
 #endif

@@ -116,7 +116,7 @@ static enum err read_acme_section(struct due_certificate_scan *scan, struct tabl
 
 static enum err read_settings(struct due_certificate_scan *scan, struct table_txn *txn)
 {
-    struct orders_settings *settings = &scan->settings;
+    struct acme_account_settings *settings = &scan->settings;
     struct certificate account;
     TRY(level_read_active(txn, &scan->rules.level));
     TRY(read_acme_section(scan, txn));
@@ -186,8 +186,8 @@ static void collect_hosts(struct host_scan_state *pass, const struct traffic_tab
     pass->hosts = hosts;
 }
 
-static enum err read_renewal_name(const struct host_scan_state *pass, struct bytes name,
-                                  struct renewal_covering_wildcard *dest)
+static enum err read_wildcard_certificate_row(const struct host_scan_state *pass, struct bytes name,
+                                              struct renewal_covering_wildcard *dest)
 {
     dest->is_routed = find_host(pass, name) != NULL;
     return certificate_name_is_valid(name)
@@ -203,8 +203,9 @@ static enum err choose_challenge_method(struct host_scan_state *pass, struct rou
     uint8_t below[2 + CERTIFICATE_NAME_MAX] = "*.";
     bytes_copy(below + 2, routed->name);
     TRY(err_ignore(certificate_get(pass->txn, routed->name, &host.row), ERR_NOT_FOUND));
-    TRY(read_renewal_name(pass, certificate_wildcard_of(routed->name, covering), &host.covering));
-    TRY(read_renewal_name(pass, bytes_of(below, 2 + routed->name.len), &host.below));
+    TRY(read_wildcard_certificate_row(pass, certificate_wildcard_of(routed->name, covering),
+                                      &host.covering));
+    TRY(read_wildcard_certificate_row(pass, bytes_of(below, 2 + routed->name.len), &host.below));
     routed->method = renewal_choose_method(&scan->rules, &host);
     if (routed->method == RENEWAL_NONE && scan->rules.level < LEVEL_FOURTH &&
         scan->deferred.len == 0) {
@@ -326,7 +327,7 @@ void orders_scan_run(struct node_look *read_job, struct table_txn *txn)
     buf_init(&scan->eab_mac_key, SECRET_SOURCE_VALUE_MAX);
     scan->rules.is_all_by_dns = false;
     scan->rules.now = (struct renewal_clocks){clk_cluster_ms(), clk_wall_ms()};
-    scan->settings = (struct orders_settings){0};
+    scan->settings = (struct acme_account_settings){0};
     scan->settings_changed = false;
     scan->due_count = 0;
     scan->dns_due = (struct certificate){0};

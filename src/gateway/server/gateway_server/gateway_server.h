@@ -35,7 +35,7 @@ struct gateway_server {
     struct gateway_cfg cfg; /* the plan's, with the access log's destinations */
 
     struct certificate_key_encryptor *certificate_keys;
-    struct certificate_orders *certificate_orders;
+    struct certificate_order_controller *certificate_orders;
     struct gateway *gateway;
     char naming_path[24]; /* "/.KEY/", the path prefix for addressing services by name */
     clk_ns patience;      /* how long to wait for clients when stopping; 0 for no wait */
