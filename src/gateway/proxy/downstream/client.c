@@ -114,7 +114,7 @@ static void client_close_gracefully(struct gw_client *client)
 {
     if (client->http2 != NULL) {
         gw_http2_send_goaway(client->http2);
-        gw_client_wake(client);
+        gw_client_schedule_io(client);
     } else {
         client_disconnect(client);
     }
@@ -156,7 +156,7 @@ static void client_on_sent(struct tcp_send_req *req, enum err err)
     if (ex != NULL) {
         gw_on_taken(ex, low);
     } else if (low && client->ahead.len > 0) {
-        gw_client_wake(client);
+        gw_client_schedule_io(client);
     }
     client_update_io(client);
 }
@@ -168,15 +168,15 @@ static struct gw_client *client_of_request(struct gw_downstream *request)
     return CONTAINER_OF(request, struct gw_client, request);
 }
 
-struct gw_flow gw_client_output(struct gw_client *client)
+struct gw_flow gw_client_response_writer(struct gw_client *client)
 {
     return (struct gw_flow){
         .edge = client->edge, .to = &client->net, .owner = client, .on_sent = client_on_sent};
 }
 
-static struct gw_flow request_output(struct gw_downstream *request)
+static struct gw_flow request_response_writer(struct gw_downstream *request)
 {
-    return gw_client_output(client_of_request(request));
+    return gw_client_response_writer(client_of_request(request));
 }
 
 static void request_on_response_done(struct gw_downstream *request, bool keep_alive)
@@ -198,7 +198,7 @@ static void request_on_response_done(struct gw_downstream *request, bool keep_al
         return;
     }
     if (client->ahead.len > 0) {
-        gw_client_wake(client);
+        gw_client_schedule_io(client);
     } else {
         client_update_io(client);
     }
@@ -209,9 +209,9 @@ static void request_abort(struct gw_downstream *request)
     client_abort(client_of_request(request));
 }
 
-static void request_wake(struct gw_downstream *request)
+static void request_schedule_client_io(struct gw_downstream *request)
 {
-    gw_client_wake(client_of_request(request));
+    gw_client_schedule_io(client_of_request(request));
 }
 
 static void request_half_close(struct gw_downstream *request)
@@ -224,7 +224,7 @@ static size_t request_unsent_bytes(const struct gw_downstream *request)
     return conn_unsent(&CONTAINER_OF_CONST(request, struct gw_client, request)->net);
 }
 
-static bool request_client_has_read(struct gw_downstream *request)
+static bool request_client_made_read_progress(struct gw_downstream *request)
 {
     return conn_is_taken(&client_of_request(request)->net);
 }
@@ -234,13 +234,13 @@ static bool request_has_buffered_body(const struct gw_downstream *request)
     return CONTAINER_OF_CONST(request, struct gw_client, request)->ahead.len > 0;
 }
 
-static const struct gw_protocol_ops HTTP1 = {.flow = request_output,
+static const struct gw_protocol_ops HTTP1 = {.flow = request_response_writer,
                                              .answered = request_on_response_done,
                                              .abort = request_abort,
-                                             .wake = request_wake,
+                                             .wake = request_schedule_client_io,
                                              .finish = request_half_close,
                                              .unsent = request_unsent_bytes,
-                                             .is_taken = request_client_has_read,
+                                             .is_taken = request_client_made_read_progress,
                                              .has_more = request_has_buffered_body};
 
 /* ---- timeouts -------------------------------------------------------------------------------- */
@@ -661,7 +661,7 @@ static void on_client_wake(struct loop_call *call)
     client_update_io(client);
 }
 
-void gw_client_wake(struct gw_client *client)
+void gw_client_schedule_io(struct gw_client *client)
 {
     if (client->state != GW_CLOSING && !client->feeding) {
         loop_defer(client->edge->loop, &client->deferred, on_client_wake);

@@ -71,11 +71,11 @@ void gw_client_stop(struct gw_client *client);
 /* ---- functions for the HTTP/2 code (http2.h) ------------------------------------------------- */
 
 /* Returns a flow (an output stream) that sends to the client. */
-struct gw_flow gw_client_output(struct gw_client *client);
+struct gw_flow gw_client_response_writer(struct gw_client *client);
 /* Returns whether the client has read any bytes after the time `since`. Unlike conn_is_taken, this
  * may be polled by several callers independently. */
 bool gw_client_has_read_since(struct gw_client *client, clk_ns since);
 /* Schedules the connection for processing, after a change that may let it make progress. */
-void gw_client_wake(struct gw_client *client);
+void gw_client_schedule_io(struct gw_client *client);
 
 #endif

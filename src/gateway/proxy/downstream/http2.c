@@ -225,7 +225,7 @@ bool gw_http2_flush(struct gw_http2_session *http2)
     if (gw_buffers_are_scarce(http2->edge) && conn_unsent(&client->net) > GW_COPY_MAX) {
         return true; /* completion of the pending send calls this function again */
     }
-    struct gw_flow flow = gw_client_output(client);
+    struct gw_flow flow = gw_client_response_writer(client);
     const uint8_t *data = NULL;
     ssize_t len = 1;
     while (len > 0 && conn_unsent(&client->net) + flow.bytes <= GW_UNSENT_HIGH) {

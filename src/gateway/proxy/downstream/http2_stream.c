@@ -71,7 +71,7 @@ static void on_stream_timer(struct loop_timer *timer)
         on_stream_timeout(stream);
     }
     update_stream_timer(stream);
-    gw_client_wake(stream->http2->client);
+    gw_client_schedule_io(stream->http2->client);
 }
 
 /* Updates the stream's back-pressure state and timer. As in client.c, the timer is moved only when
@@ -115,7 +115,7 @@ static void queue_send_buffer(void *owner, struct gw_out *out)
 {
     struct gw_http2_stream *stream = owner;
     stream->unsent += out->pieces.total;
-    gw_client_wake(stream->http2->client);
+    gw_client_schedule_io(stream->http2->client);
     if (merge_send_buffer(stream->last, out)) {
         return;
     }
@@ -277,7 +277,7 @@ static void submit_response(struct gw_http2_stream *stream)
 
 /* ---- struct gw_protocol_ops for HTTP/2 ------------------------------------------------------- */
 
-static struct gw_flow request_output(struct gw_downstream *request)
+static struct gw_flow request_response_writer(struct gw_downstream *request)
 {
     struct gw_http2_stream *stream = stream_of_request(request);
     /* A stream queues at most one small buffer, because no limit of their own bounds them. */
@@ -296,7 +296,7 @@ static void request_on_response_done(struct gw_downstream *request, bool keep_al
     if (request->edge->stopping) {
         gw_http2_send_goaway(stream->http2);
     }
-    gw_client_wake(stream->http2->client);
+    gw_client_schedule_io(stream->http2->client);
 }
 
 static void request_abort(struct gw_downstream *request)
@@ -304,12 +304,12 @@ static void request_abort(struct gw_downstream *request)
     struct gw_http2_stream *stream = stream_of_request(request);
     stream->complete = true;
     stream->needs_reset = true;
-    gw_client_wake(stream->http2->client);
+    gw_client_schedule_io(stream->http2->client);
 }
 
-static void request_wake(struct gw_downstream *request)
+static void request_schedule_client_io(struct gw_downstream *request)
 {
-    gw_client_wake(stream_of_request(request)->http2->client);
+    gw_client_schedule_io(stream_of_request(request)->http2->client);
 }
 
 static void request_half_close(struct gw_downstream *request)
@@ -322,7 +322,7 @@ static size_t request_unsent_bytes(const struct gw_downstream *request)
     return CONTAINER_OF_CONST(request, struct gw_http2_stream, request)->unsent;
 }
 
-static bool request_client_has_read(struct gw_downstream *request)
+static bool request_client_made_read_progress(struct gw_downstream *request)
 {
     return has_response_progressed(stream_of_request(request));
 }
@@ -332,13 +332,13 @@ static bool request_has_buffered_body(const struct gw_downstream *request)
     return CONTAINER_OF_CONST(request, struct gw_http2_stream, request)->ahead.len > 0;
 }
 
-static const struct gw_protocol_ops HTTP2 = {.flow = request_output,
+static const struct gw_protocol_ops HTTP2 = {.flow = request_response_writer,
                                              .answered = request_on_response_done,
                                              .abort = request_abort,
-                                             .wake = request_wake,
+                                             .wake = request_schedule_client_io,
                                              .finish = request_half_close,
                                              .unsent = request_unsent_bytes,
-                                             .is_taken = request_client_has_read,
+                                             .is_taken = request_client_made_read_progress,
                                              .has_more = request_has_buffered_body};
 
 /* --- the request's body ----------------------------------------------------------------------- */
@@ -431,7 +431,7 @@ static void append_trailer(struct gw_http2_stream *stream, struct bytes name, st
 
 /* True if `name` is a well-known header spelled with underscores, which a CGI-like application
  * cannot tell from the real header. */
-static bool is_underscore_alias(struct bytes name)
+static bool is_known_header_with_underscores(struct bytes name)
 {
     uint8_t plain[32];
     if (name.len > sizeof(plain) || bytes_find(name, '_') == name.len) {
@@ -486,7 +486,7 @@ void gw_stream_on_header(struct gw_http2_stream *stream, struct bytes name, stru
         append_to_head(stream, &head->cookies, value);
     } else if (id == HTTP1_HEADER_TE) {
         head->takes_trailers = true; /* nghttp2 allows no other value */
-    } else if (id != HTTP1_HEADER_OTHER || !is_underscore_alias(name)) {
+    } else if (id != HTTP1_HEADER_OTHER || !is_known_header_with_underscores(name)) {
         head->takes_encoding = head->takes_encoding || id == HTTP1_HEADER_ACCEPT_ENCODING;
         stream->request.grpc |= id == HTTP1_HEADER_CONTENT_TYPE && grpc_is_content_type(value);
         head->has_length = head->has_length || id == HTTP1_HEADER_CONTENT_LENGTH;
