@@ -561,7 +561,7 @@ static void client_on_eof(struct gw_client *client)
 {
     client->request.ended = true;
     bool whole = client->state == GW_PROXY
-                     ? gw_on_body_end(client->request.exchange)
+                     ? gw_body_on_client_eof(client->request.exchange)
                      : client->state != GW_PREFACE && client->state != GW_DRAIN;
     if (client->http2 != NULL) {
         gw_http2_on_eof(client->http2);
@@ -641,7 +641,7 @@ static void client_update_io(struct gw_client *client)
         return;
     }
     /* Keep receiving while the client waits for its response, to notice if it disconnects. */
-    bool full = client->state == GW_PROXY && gw_on_client_event_end(client->request.exchange);
+    bool full = client->state == GW_PROXY && gw_update_body_backpressure(client->request.exchange);
     bool stop = full || client->ahead.len > 0;
     if (stop != client->request.recv_stopped) {
         client->request.recv_stopped = stop;

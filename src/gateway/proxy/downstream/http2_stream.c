@@ -79,7 +79,7 @@ static void on_stream_timer(struct loop_timer *timer)
 static void update_stream_timer(struct gw_http2_stream *stream)
 {
     if (stream->request.exchange != NULL) {
-        stream->request.recv_stopped = gw_on_client_event_end(stream->request.exchange);
+        stream->request.recv_stopped = gw_update_body_backpressure(stream->request.exchange);
     }
     clk_ns deadline = stream_deadline(stream);
     if (deadline != CLK_NEVER &&

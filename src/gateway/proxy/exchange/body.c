@@ -41,7 +41,7 @@ bool gw_wants_body(const struct gw_exchange *ex)
            (unsent <= GW_UNSENT_HIGH && gw_hold_fits(ex->edge, GW_HOLD_LARGE, 0));
 }
 
-void gw_body_reject(struct gw_exchange *ex)
+void gw_body_reject_out_of_memory(struct gw_exchange *ex)
 {
     ex->keep_alive = false;
     gw_exchange_fail(ex, GATEWAY_REASON_OVERLOAD,
@@ -53,7 +53,7 @@ bool gw_buffer_pending_body(struct gw_exchange *ex, struct buf *ahead, struct by
     enum err err = ex->phase >= GW_CONNECTING ? gw_hold_relayed(ex->edge, ahead, data)
                                               : gw_hold(ex->edge, ahead, data);
     if (err != ERR_OK) {
-        gw_body_reject(ex);
+        gw_body_reject_out_of_memory(ex);
     }
     return err == ERR_OK;
 }
@@ -85,7 +85,7 @@ size_t gw_on_body(struct gw_exchange *ex, struct bytes data, struct conn *from)
     }
     bool adds_up = data.len > GW_COPY_MAX || gw_upstream_unsent(ex->upstream) > 0;
     if (adds_up && !gw_hold_fits(ex->edge, GW_HOLD_RELAYED, data.len)) {
-        gw_body_reject(ex);
+        gw_body_reject_out_of_memory(ex);
         return data.len;
     }
     struct gw_flow flow = {.edge = ex->edge,
@@ -145,7 +145,7 @@ void gw_on_sent(struct gw_exchange *ex, const struct gw_out *out, enum err err)
     }
 }
 
-bool gw_on_body_end(struct gw_exchange *ex)
+bool gw_body_on_client_eof(struct gw_exchange *ex)
 {
     if (ex->tunnel) {
         gw_tunnel_client_end(ex);
@@ -154,7 +154,7 @@ bool gw_on_body_end(struct gw_exchange *ex)
     return ex->downstream->body.done;
 }
 
-bool gw_on_client_event_end(struct gw_exchange *ex)
+bool gw_update_body_backpressure(struct gw_exchange *ex)
 {
     gw_interim_continue_if_due(ex);
     return ex->body_taken && !ex->downstream->body.done && !gw_wants_body(ex);

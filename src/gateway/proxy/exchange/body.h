@@ -17,6 +17,6 @@ bool gw_exchange_awaits_body(const struct gw_exchange *ex);
  * faster. */
 void gw_body_record_progress(struct gw_exchange *ex, size_t used);
 /* Rejects the request because its body does not fit in the node's memory budget. */
-void gw_body_reject(struct gw_exchange *ex);
+void gw_body_reject_out_of_memory(struct gw_exchange *ex);
 
 #endif

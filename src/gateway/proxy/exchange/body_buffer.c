@@ -164,7 +164,7 @@ size_t gw_buffer_append_body(struct gw_exchange *ex, struct bytes data)
         return 0;
     }
     if (gw_keep_store(ex, bytes_of(data.data, used)) != ERR_OK) {
-        gw_body_reject(ex);
+        gw_body_reject_out_of_memory(ex);
         return data.len;
     }
     ex->downstream->body = body;

@@ -38,9 +38,9 @@ static void adjust_connection_count(struct gw_tcp_port *port, int64_t change)
 }
 
 /* Returns the reason why the port rejects the client, or GATEWAY_REASON_NONE. */
-static enum gateway_reason check_tcp_client(const struct gw_exchange *ex,
-                                            const struct gw_tcp_port *port,
-                                            const struct tcp_cfg *cfg)
+static enum gateway_reason tcp_client_rejection_reason(const struct gw_exchange *ex,
+                                                       const struct gw_tcp_port *port,
+                                                       const struct tcp_cfg *cfg)
 {
     if (cfg->allow.count > 0 && ex->downstream->peer->hides_client) {
         return GATEWAY_REASON_ADDRESS_UNKNOWN;
@@ -80,7 +80,7 @@ void gw_tcp_begin(struct gw_exchange *ex, uint16_t number)
     if (service != NULL) {
         gw_route_to(ex, service, traffic);
     }
-    enum gateway_reason reason = check_tcp_client(ex, port, cfg);
+    enum gateway_reason reason = tcp_client_rejection_reason(ex, port, cfg);
     if (reason != GATEWAY_REASON_NONE || service == NULL) {
         gw_exchange_refuse(ex, reason != GATEWAY_REASON_NONE ? reason : GATEWAY_REASON_NO_ENDPOINT,
                            NULL);

@@ -1,7 +1,8 @@
 /* Declares the network events that drive an exchange (one request and its response). They are its
  * only input, whichever protocol the client or the instance uses.
  *
- *   client --> gw_on_request --> gw_on_body .. --> gw_on_body_end      gw_on_taken, gw_on_gone
+ *   client --> gw_on_request --> gw_on_body .. --> gw_body_on_client_eof      gw_on_taken,
+ *   gw_on_gone
  *                                                                      gw_on_time
  *   instance --> gw_on_connected --> gw_on_answer .. --> gw_on_answer_end      gw_on_sent
  *
@@ -41,7 +42,7 @@ bool gw_wants_body(const struct gw_exchange *ex);
 bool gw_buffer_pending_body(struct gw_exchange *ex, struct buf *ahead, struct bytes data);
 /* Handles the end of input from the client. Returns false if the request is incomplete and will get
  * no response. */
-bool gw_on_body_end(struct gw_exchange *ex);
+bool gw_body_on_client_eof(struct gw_exchange *ex);
 /* Reports that the client has read part of the response. `low` is true if the send queue is short
  * enough to resume reading from the upstream. */
 void gw_on_taken(struct gw_exchange *ex, bool low);
@@ -49,7 +50,7 @@ void gw_on_taken(struct gw_exchange *ex, bool low);
 void gw_on_gone(struct gw_exchange *ex, enum gateway_reason why);
 /* Does follow-up work; call after any event from the client. Returns true if the request body
  * arrives faster than it can be forwarded, so that receiving should pause. */
-bool gw_on_client_event_end(struct gw_exchange *ex);
+bool gw_update_body_backpressure(struct gw_exchange *ex);
 
 /* Returns the time by which the exchange must make progress, or CLK_NEVER. */
 clk_ns gw_exchange_deadline(const struct gw_exchange *ex);
