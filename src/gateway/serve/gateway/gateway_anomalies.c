@@ -51,8 +51,8 @@ static struct monitored_service *find_or_add_service(struct gateway_anomalies *a
 }
 
 /* Returns the requests that have ended since the last call for this service. */
-static struct anomaly_sample take_sample(struct monitored_service *one,
-                                         const struct gw_series *series)
+static struct anomaly_sample sample_requests_since_last(struct monitored_service *one,
+                                                        const struct gw_series *series)
 {
     uint64_t requests = 0;
     for (unsigned i = 0; i < GW_RESULTS; i++) {
@@ -120,7 +120,7 @@ static void sample_services(struct loop_timer *timer)
     for (size_t i = 0; i < view.count; i++) {
         if (gw_series_has_results(view.list[i])) {
             struct monitored_service *one = find_or_add_service(all, gw_series_group(view.list[i]));
-            const struct anomaly_sample sample = take_sample(one, view.list[i]);
+            const struct anomaly_sample sample = sample_requests_since_last(one, view.list[i]);
             anomaly_add_sample(&one->detector, &sample);
             one->is_current = true;
         }

@@ -20,7 +20,7 @@
 #define RETRY_UNUSABLE  CLK_S(5)
 #define CHECK_EXPIRY_MS (UINT64_C(3600) * 1000)
 
-struct hosts_builder {
+struct tls_host_table_builder {
     struct gateway_certificates *all;
     const struct gateway_tls_hosts *before;
     struct gateway_tls_hosts *hosts;
@@ -48,7 +48,7 @@ static enum err load_tls_identity(struct certificate_key_encryptor *keys,
 
 /* Rows arrive in the order of their names, so all nodes choose the same default certificate. The
  * choice is repeated when a certificate expires. */
-static void consider_as_default(const struct hosts_builder *build,
+static void consider_as_default(const struct tls_host_table_builder *build,
                                 const struct gateway_tls_host *host)
 {
     const struct gateway_tls_host *first = build->hosts->first;
@@ -66,7 +66,7 @@ static void consider_as_default(const struct hosts_builder *build,
 
 static enum err add_certificate(void *context, const struct certificate *row)
 {
-    const struct hosts_builder *build = context;
+    const struct tls_host_table_builder *build = context;
     const struct gateway_tls_host *old = gateway_hosts_find(build->before, row->name);
     struct gateway_tls_host *host = gateway_hosts_add(build->hosts, row->name);
     struct err_note note = {{0}};
@@ -131,8 +131,9 @@ enum err gateway_certificates_build(struct gateway_certificates *all, struct tab
     struct certificate account = {0};
     TRY(err_ignore(certificate_get(txn, CERTIFICATE_ACCOUNT, &account), ERR_NOT_FOUND));
     struct gateway_tls_hosts *hosts = mem_alloc(sizeof(*hosts));
-    struct hosts_builder build = {all, all->newest != NULL ? all->newest->hosts : NULL, hosts,
-                                  account.chain.len > 0 && policy_acme_directory(policy).len > 0};
+    struct tls_host_table_builder build = {
+        all, all->newest != NULL ? all->newest->hosts : NULL, hosts,
+        account.chain.len > 0 && policy_acme_directory(policy).len > 0};
     hosts->https_port = policy->certificates.redirect ? all->https_port : 0;
     all->again_in = CLK_MS(CHECK_EXPIRY_MS);
     const enum err err = certificate_each(txn, add_certificate, &build);
@@ -161,8 +162,8 @@ void gateway_certificates_keep(struct gateway_certificates *all, struct gateway_
 
 /* ---- metrics --------------------------------------------------------------------------------- */
 
-static enum err print_gauges(const struct gateway_tls_hosts *hosts, enum metric_id id,
-                             struct buf *to)
+static enum err print_gauge_per_certificate(const struct gateway_tls_hosts *hosts,
+                                            enum metric_id id, struct buf *to)
 {
     char labels[CERTIFICATE_NAME_MAX + sizeof("name=\"\"")];
     struct metric_gauge gauge;
@@ -190,9 +191,9 @@ static enum err print_certificate_metrics(struct metrics_source *source, struct 
     mutex_lock(&all->lock);
     const struct gateway_tls_hosts *hosts = all->newest != NULL ? all->newest->hosts : NULL;
     if (hosts != NULL) {
-        err = print_gauges(hosts, METRIC_GW_CERTIFICATE_EXPIRY, to);
+        err = print_gauge_per_certificate(hosts, METRIC_GW_CERTIFICATE_EXPIRY, to);
         if (err == ERR_OK) {
-            err = print_gauges(hosts, METRIC_GW_CERTIFICATE_FAILURES, to);
+            err = print_gauge_per_certificate(hosts, METRIC_GW_CERTIFICATE_FAILURES, to);
         }
     }
     mutex_unlock(&all->lock);
