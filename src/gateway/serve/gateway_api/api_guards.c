@@ -67,7 +67,7 @@ static bool is_malformed_ca_pem(struct bytes pem)
 }
 
 /* The schema checks only the PEM framing, because its layer cannot call OpenSSL. */
-static enum err check_authorities(const struct auth_set *set, struct err_note *note)
+static enum err validate_auth_policy_ca_pems(const struct auth_set *set, struct err_note *note)
 {
     for (uint32_t i = 0; i < set->count; i++) {
         const struct auth_policy *policy = &set->policies[i];
@@ -108,7 +108,7 @@ enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *t
         write_header_warnings(set, &traffic_table_rule(table, i)->route, out);
     }
     json_out_array_end(out);
-    const enum err result = plan != NULL ? check_authorities(set, note) : ERR_OK;
+    const enum err result = plan != NULL ? validate_auth_policy_ca_pems(set, note) : ERR_OK;
     traffic_table_free(table);
     return result;
 }
