@@ -61,7 +61,7 @@ int cli_rollback(const struct cli_work *work)
     const char *first_arg = work->words.count > 0 ? work->words.at[0] : "";
     const bool names_service =
         work->words.count > 1 || first_arg[strspn(first_arg, "0123456789")] != '\0';
-    return names_service ? roll_service_back(work) : cli_gateway_rollback_confirmed(work);
+    return names_service ? roll_service_back(work) : cli_gateway_rollback_with_prompt(work);
 }
 
 int cli_fleet_promote(const struct cli_work *work)

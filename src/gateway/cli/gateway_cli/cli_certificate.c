@@ -40,7 +40,7 @@ json_t *cli_gateway_try_get(const struct client *client, const char *target)
 
 /* ---- hosts without a certificate ------------------------------------------------------------- */
 
-struct certificate_coverage {
+struct missing_certificate_check {
     const struct client *client;
     bool is_public_ca;
     bool is_all_by_dns;
@@ -52,13 +52,13 @@ struct certificate_coverage {
     uint32_t dns_polls;
 };
 
-static bool has_stored_certificate(const struct certificate_coverage *check, struct bytes name)
+static bool has_stored_certificate(const struct missing_certificate_check *check, struct bytes name)
 {
     return name.len > 0 &&
            json_object_getn(check->stored, (const char *)name.data, name.len) != NULL;
 }
 
-static void read_stored_certificates(struct certificate_coverage *check)
+static void read_stored_certificates(struct missing_certificate_check *check)
 {
     json_t *stored = cli_gateway_try_get(check->client, CERTIFICATES "?stale");
     JSON_IN_FOREACH (row, json_object_get(stored, "certificates")) {
@@ -75,7 +75,7 @@ static void read_stored_certificates(struct certificate_coverage *check)
 }
 
 /* Nodes do not publish their settings, but one that has a DNS command begins an order at once. */
-static bool await_dns_order(struct certificate_coverage *check, struct bytes host)
+static bool await_dns_order(struct missing_certificate_check *check, struct bytes host)
 {
     while (!check->has_dns && !has_stored_certificate(check, host) &&
            check->dns_polls < DNS_POLLS_MAX) {
@@ -87,7 +87,7 @@ static bool await_dns_order(struct certificate_coverage *check, struct bytes hos
 }
 
 /* Returns why a host that has no row gets no certificate, or NULL if an order is certain. */
-static const char *why_no_certificate(struct certificate_coverage *check, struct bytes host)
+static const char *why_no_certificate(struct missing_certificate_check *check, struct bytes host)
 {
     if (!renewal_can_issue(host, check->is_public_ca)) {
         return renewal_can_issue(host, false) ? "because Let's Encrypt accepts only public "
@@ -104,7 +104,8 @@ static const char *why_no_certificate(struct certificate_coverage *check, struct
                : NULL;
 }
 
-static void warn_of_host(struct certificate_coverage *check, const json_t *pattern)
+static void warn_if_host_gets_no_certificate(struct missing_certificate_check *check,
+                                             const json_t *pattern)
 {
     uint8_t wildcard_text[CERTIFICATE_NAME_MAX];
     const struct bytes match = json_in_text(pattern);
@@ -126,15 +127,17 @@ static void warn_of_host(struct certificate_coverage *check, const json_t *patte
     }
 }
 
-static void warn_of_hosts(struct certificate_coverage *check, const json_t *match)
+static void warn_if_hosts_get_no_certificate(struct missing_certificate_check *check,
+                                             const json_t *match)
 {
-    warn_of_host(check, match);
+    warn_if_host_gets_no_certificate(check, match);
     JSON_IN_FOREACH (pattern, match) {
-        warn_of_host(check, pattern);
+        warn_if_host_gets_no_certificate(check, pattern);
     }
 }
 
-static void warn_of_default_name(const struct certificate_coverage *check, struct bytes name)
+static void warn_if_default_cert_missing(const struct missing_certificate_check *check,
+                                         struct bytes name)
 {
     uint8_t wildcard_text[CERTIFICATE_NAME_MAX];
     if (name.len > 0 && !has_stored_certificate(check, name) &&
@@ -146,12 +149,12 @@ static void warn_of_default_name(const struct certificate_coverage *check, struc
     }
 }
 
-static void warn_of_route_hosts(struct certificate_coverage *check)
+static void warn_of_routes_without_certificate(struct missing_certificate_check *check)
 {
     json_t *all = cli_gateway_try_get(check->client, "/v1/flotilla/routes?stale");
     JSON_IN_FOREACH (route, json_object_get(all, "routes")) {
         if (strcmp(client_text(route, "scheme"), "http") != 0) {
-            warn_of_hosts(check, json_object_get(route, "match"));
+            warn_if_hosts_get_no_certificate(check, json_object_get(route, "match"));
         }
     }
     json_decref(all);
@@ -163,7 +166,7 @@ void cli_warn_of_certificates(const struct client *client, const json_t *match)
     const json_t *section = json_object_get(json_object_get(gateway, "defaults"), "certificates");
     const struct bytes directory = bytes_of_str(client_text(section, "directory"));
     const bool has_acme = directory.len > 0 || client_text(section, "email")[0] != '\0';
-    struct certificate_coverage check = {
+    struct missing_certificate_check check = {
         .client = client,
         .is_public_ca = directory.len == 0 || renewal_is_public_ca(directory),
         .is_all_by_dns = strcmp(client_text(section, "challenge"), "dns") == 0,
@@ -173,12 +176,12 @@ void cli_warn_of_certificates(const struct client *client, const json_t *match)
         read_stored_certificates(&check);
     }
     if (match == NULL) {
-        warn_of_default_name(&check, bytes_of_str(client_text(section, "default")));
+        warn_if_default_cert_missing(&check, bytes_of_str(client_text(section, "default")));
     }
     if (has_acme && match != NULL) {
-        warn_of_hosts(&check, match);
+        warn_if_hosts_get_no_certificate(&check, match);
     } else if (has_acme) {
-        warn_of_route_hosts(&check);
+        warn_of_routes_without_certificate(&check);
     }
     if (check.warnings > WARNINGS_MAX) {
         (void)client_fail(client, CLIENT_OK, "warning: the same applies to %zu more hosts",
@@ -254,8 +257,8 @@ enum err cli_certificates_add_status(const struct client *client, struct buf *to
 /* ---- setting and removing -------------------------------------------------------------------- */
 
 /* Builds the request target for a name, and writes the name as it is stored to `name`. */
-static int build_certificate_path(const struct cli_work *work, struct bytes given,
-                                  char name[CERTIFICATE_NAME_MAX + 1], char *target)
+static int build_certificate_api_path(const struct cli_work *work, struct bytes given,
+                                      char name[CERTIFICATE_NAME_MAX + 1], char *target)
 {
     struct err_note note = {{0}};
     return api_parse_certificate_name(given, name, &note) == ERR_OK
@@ -290,7 +293,7 @@ static int upload_for_name(const struct cli_work *work, struct bytes given, stru
 {
     char name[CERTIFICATE_NAME_MAX + 1];
     char target[CLIENT_TARGET_MAX];
-    CLIENT_TRY(build_certificate_path(work, given, name, target));
+    CLIENT_TRY(build_certificate_api_path(work, given, name, target));
     CLIENT_TRY(client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target), pem));
     if (!work->options.json) {
         (void)printf("Set the certificate for %s\n", name);
@@ -342,7 +345,7 @@ int cli_certificate_rm(const struct cli_work *work)
 {
     char name[CERTIFICATE_NAME_MAX + 1];
     char target[CLIENT_TARGET_MAX];
-    CLIENT_TRY(build_certificate_path(work, bytes_of_str(work->words.at[0]), name, target));
+    CLIENT_TRY(build_certificate_api_path(work, bytes_of_str(work->words.at[0]), name, target));
     CLIENT_TRY(cli_confirm(work, "Remove the certificate for %s from all nodes?", name));
     CLIENT_TRY(
         client_do(&work->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));

@@ -163,7 +163,7 @@ int cli_gateway_rollback(const struct cli_work *work)
     return request_rollback(work, to);
 }
 
-int cli_gateway_rollback_confirmed(const struct cli_work *work)
+int cli_gateway_rollback_with_prompt(const struct cli_work *work)
 {
     uint64_t to = 0;
     CLIENT_TRY(resolve_rollback_version(work, &to));

@@ -68,7 +68,7 @@ int cli_gateway_rollback(const struct cli_work *work);
 /* Runs `flotilla rollback [VERSION]`. That spelling is easily mistaken for a rollback of a service,
  * so it asks for confirmation on a terminal. The caller has already parsed the command line into
  * `work`. */
-int cli_gateway_rollback_confirmed(const struct cli_work *work);
+int cli_gateway_rollback_with_prompt(const struct cli_work *work);
 
 /* Appends the line about certificates in `flotilla status`. Appends nothing if there are no
  * certificates or the caller may not list them. */
