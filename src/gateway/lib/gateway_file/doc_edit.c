@@ -62,7 +62,7 @@ bool doc_edit_is_text(const struct doc *node)
     return node->kind == DOC_TEXT && node->text.len > 0;
 }
 
-void doc_edit_wrap(struct doc_editor *w, struct doc *value, const char *name)
+void doc_edit_wrap_in_mapping(struct doc_editor *w, struct doc *value, const char *name)
 {
     struct doc *inner = doc_edit_new_text(w, value, (struct bytes){NULL, 0});
     struct doc *called = inner != NULL ? doc_edit_new_text(w, value, bytes_of_str(name)) : NULL;
@@ -76,7 +76,7 @@ void doc_edit_wrap(struct doc_editor *w, struct doc *value, const char *name)
     }
 }
 
-void doc_edit_split(struct doc_editor *w, struct doc *value)
+void doc_edit_split_at_commas(struct doc_editor *w, struct doc *value)
 {
     struct bytes item;
     struct bytes rest = value->text;
@@ -88,7 +88,8 @@ void doc_edit_split(struct doc_editor *w, struct doc *value)
     }
 }
 
-void doc_edit_split_if(struct doc_editor *w, struct doc *value, const char *letters)
+void doc_edit_split_if_items_have_chars(struct doc_editor *w, struct doc *value,
+                                        const char *letters)
 {
     struct bytes item;
     struct bytes rest = value->text;
@@ -98,7 +99,7 @@ void doc_edit_split_if(struct doc_editor *w, struct doc *value, const char *lett
               bytes_find(item, (uint8_t)letters[1]) < item.len;
     }
     if (all) {
-        doc_edit_split(w, value);
+        doc_edit_split_at_commas(w, value);
     }
 }
 

@@ -33,12 +33,13 @@ void doc_edit_add_field(struct doc_editor *w, struct doc *map, const char *name,
 /* True if the node is a text that is not empty. */
 bool doc_edit_is_text(const struct doc *node);
 /* Replaces `value` with the mapping {name: value}. */
-void doc_edit_wrap(struct doc_editor *w, struct doc *value, const char *name);
+void doc_edit_wrap_in_mapping(struct doc_editor *w, struct doc *value, const char *name);
 /* Turns a comma-separated string such as "a, b" into a list. */
-void doc_edit_split(struct doc_editor *w, struct doc *value);
+void doc_edit_split_at_commas(struct doc_editor *w, struct doc *value);
 /* Turns a comma-separated string into a list, but only if every item contains one of the characters
  * in `letters`. Otherwise the comma may be part of a single value. */
-void doc_edit_split_if(struct doc_editor *w, struct doc *value, const char *letters);
+void doc_edit_split_if_items_have_chars(struct doc_editor *w, struct doc *value,
+                                        const char *letters);
 /* Calls `write` for each string in a list, or for `value` itself if it is a single string. */
 void doc_edit_each_text(struct doc_editor *w, struct doc *value, doc_edit_fn *write);
 /* Returns the mutable value of the key `name` in a mapping, or NULL if the key is missing. */

@@ -121,7 +121,7 @@ static bool are_all_https(const struct doc *at)
 
 static void normalize_upstreams(struct doc_editor *w, struct doc *value)
 {
-    doc_edit_split_if(w, value, ":");
+    doc_edit_split_if_items_have_chars(w, value, ":");
     doc_edit_each_text(w, value,
                        are_all_https(value) ? normalize_https_address : normalize_http_address);
 }
@@ -171,7 +171,7 @@ static void normalize_tls(struct doc_editor *w, struct doc *value)
         doc_edit_make_empty(value, DOC_MAP);
         doc_edit_add_field(w, value, "off", on ? BYTES_LITERAL("false") : BYTES_LITERAL("true"));
     } else if (doc_edit_is_text(value)) {
-        doc_edit_wrap(w, value, "name");
+        doc_edit_wrap_in_mapping(w, value, "name");
     }
 }
 
@@ -191,7 +191,7 @@ static void normalize_percentage(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void normalize_buffer(struct doc_editor *w, struct doc *value)
+static void normalize_body_buffering(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
     if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
@@ -211,21 +211,21 @@ static void normalize_retries(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value)) {
         normalize_off_to_zero(w, value);
-        doc_edit_wrap(w, value, "max");
+        doc_edit_wrap_in_mapping(w, value, "max");
     }
 }
 
-static void normalize_limit(struct doc_editor *w, struct doc *value)
+static void normalize_in_flight_limit(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value)) {
-        doc_edit_wrap(w, value, "in_flight");
+        doc_edit_wrap_in_mapping(w, value, "in_flight");
     }
 }
 
-static void normalize_hash(struct doc_editor *w, struct doc *value)
+static void normalize_hash_balancing(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value)) {
-        doc_edit_wrap(w, value, "by");
+        doc_edit_wrap_in_mapping(w, value, "by");
     }
 }
 
@@ -299,7 +299,7 @@ static bool is_match_list(struct bytes text)
 static void normalize_match(struct doc_editor *w, struct doc *value)
 {
     if (is_match_list(value->text)) {
-        doc_edit_split_if(w, value, "/.");
+        doc_edit_split_if_items_have_chars(w, value, "/.");
     }
     doc_edit_each_text(w, value, normalize_match_pattern);
 }
@@ -348,7 +348,7 @@ static void normalize_destinations(struct doc_editor *w, struct doc *value)
                                                 : BYTES_LITERAL("1"));
         }
     } else {
-        doc_edit_split(w, value);
+        doc_edit_split_at_commas(w, value);
     }
     for (struct doc *at = value->kind == DOC_MAP ? value->first : NULL; at != NULL; at = at->next) {
         if (doc_edit_is_text(at)) {
@@ -357,7 +357,7 @@ static void normalize_destinations(struct doc_editor *w, struct doc *value)
     }
 }
 
-static void normalize_rate(struct doc_editor *w, struct doc *value)
+static void normalize_rate_limit(struct doc_editor *w, struct doc *value)
 {
     static const char *const units[][2] = {
         {"s", "1s"},      {"sec", "1s"}, {"second", "1s"}, {"m", "1m"},  {"min", "1m"},
@@ -386,7 +386,7 @@ static void normalize_rate(struct doc_editor *w, struct doc *value)
 static void normalize_name_list(struct doc_editor *w, struct doc *value)
 {
     if (value != NULL) {
-        doc_edit_split(w, value);
+        doc_edit_split_at_commas(w, value);
     }
 }
 
@@ -413,7 +413,7 @@ static void normalize_cors(struct doc_editor *w, struct doc *value)
         doc_edit_set_text(w, value, BYTES_LITERAL("*"));
     }
     if (doc_edit_is_text(value) || value->kind == DOC_LIST) {
-        doc_edit_wrap(w, value, "origins");
+        doc_edit_wrap_in_mapping(w, value, "origins");
     }
     static const char *const lists[] = {"origins", "methods", "headers", "expose"};
     for (size_t i = 0; i < COUNT_OF(lists); i++) {
@@ -434,8 +434,8 @@ static void normalize_fallback(struct doc_editor *w, struct doc *value)
 {
     uint64_t status = 0;
     if (doc_edit_is_text(value)) {
-        doc_edit_wrap(w, value,
-                      text_read_count(value->text, &status) == ERR_OK ? "status" : "service");
+        doc_edit_wrap_in_mapping(
+            w, value, text_read_count(value->text, &status) == ERR_OK ? "status" : "service");
     }
 }
 
@@ -443,8 +443,8 @@ static void normalize_respond(struct doc_editor *w, struct doc *value)
 {
     uint64_t status = 0;
     if (doc_edit_is_text(value)) {
-        doc_edit_wrap(w, value,
-                      text_read_count(value->text, &status) == ERR_OK ? "status" : "body");
+        doc_edit_wrap_in_mapping(
+            w, value, text_read_count(value->text, &status) == ERR_OK ? "status" : "body");
     }
 }
 
@@ -519,13 +519,13 @@ enum err doc_written_route(struct doc *route, struct arena *tree, struct err_not
         {"to", normalize_destinations},
         {"redirect", normalize_redirect},
         {"retries", normalize_off_to_zero},
-        {"rate", normalize_rate},
+        {"rate", normalize_rate_limit},
         {"cors", normalize_cors},
         {"fallback", normalize_fallback},
         {"methods", normalize_name_list},
         {"request", normalize_header_changes},
         {"response", normalize_header_changes},
-        {"buffer", normalize_buffer},
+        {"buffer", normalize_body_buffering},
         {"respond", normalize_respond},
     };
     return normalize_fields(route, tree, normalizers, COUNT_OF(normalizers), note);
@@ -534,7 +534,7 @@ enum err doc_written_route(struct doc *route, struct arena *tree, struct err_not
 static void normalize_tcp(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value)) {
-        doc_edit_wrap(w, value, "port");
+        doc_edit_wrap_in_mapping(w, value, "port");
     }
     normalize_name_list(w, doc_edit_find(value, "allow"));
 }
@@ -552,22 +552,22 @@ enum err doc_written_service(struct doc *service, struct arena *tree, struct err
         {"at", normalize_upstreams},
         {"breaker", normalize_breaker},
         {"retries", normalize_retries},
-        {"limit", normalize_limit},
-        {"hash", normalize_hash},
+        {"limit", normalize_in_flight_limit},
+        {"hash", normalize_hash_balancing},
         {"sticky", normalize_sticky},
         {"tls", normalize_tls},
         {"tcp", normalize_tcp},
         {"log", normalize_percentage},
         {"trace", normalize_percentage},
         {"slow_start", normalize_slow_start},
-        {"buffer", normalize_buffer},
+        {"buffer", normalize_body_buffering},
         {"certificates", normalize_certificates},
     };
     struct doc_editor w = {.tree = tree};
     struct doc *upstreams = doc_edit_find(service, "upstreams");
     upstreams = upstreams != NULL ? upstreams : doc_edit_find(service, "at");
     if (upstreams != NULL && doc_edit_find(service, "tls") == NULL) {
-        doc_edit_split_if(&w, upstreams, ":");
+        doc_edit_split_if_items_have_chars(&w, upstreams, ":");
         if (are_all_https(upstreams)) {
             doc_edit_add_field(&w, service, "tls", BYTES_LITERAL("true"));
         }
@@ -595,27 +595,27 @@ static void normalize_env(struct doc_editor *w, struct doc *value)
 static void normalize_probe(struct doc_editor *w, struct doc *value)
 {
     if (value != NULL && doc_edit_is_text(value) && value->text.data[0] == '/') {
-        doc_edit_wrap(w, value, "get");
+        doc_edit_wrap_in_mapping(w, value, "get");
     }
 }
 
 static void normalize_health(struct doc_editor *w, struct doc *value)
 {
     if (doc_edit_is_text(value)) {
-        doc_edit_wrap(w, value, "ready");
+        doc_edit_wrap_in_mapping(w, value, "ready");
     }
     normalize_probe(w, doc_edit_find(value, "ready"));
     normalize_probe(w, doc_edit_find(value, "live"));
 }
 
 /* A text stands for the main key of these mappings. */
-static void wrap_in_main_key(struct doc_editor *w, struct doc *value)
+static void expand_scalar_to_mapping(struct doc_editor *w, struct doc *value)
 {
     static const char *const keys[][2] = {
         {"restart", "when"}, {"test", "gate"}, {"build", "context"}, {"scale", "min"}};
     for (size_t i = 0; i < COUNT_OF(keys) && doc_edit_is_text(value); i++) {
         if (text_same_name(value->name->text, bytes_of_str(keys[i][0]))) {
-            doc_edit_wrap(w, value, keys[i][1]);
+            doc_edit_wrap_in_mapping(w, value, keys[i][1]);
         }
     }
 }
@@ -636,7 +636,7 @@ static void normalize_rollout(struct doc_editor *w, struct doc *value)
     if (steps != NULL && (text_is_off(steps->text) || bytes_eq_str(steps->text, "none"))) {
         doc_edit_make_empty(steps, DOC_LIST);
     } else if (steps != NULL) {
-        doc_edit_split(w, steps);
+        doc_edit_split_at_commas(w, steps);
     }
     if (watch != NULL) {
         normalize_off_to_zero(w, watch);
@@ -646,10 +646,12 @@ static void normalize_rollout(struct doc_editor *w, struct doc *value)
 enum err doc_normalize_service_file(struct doc *file, struct arena *tree, struct err_note *note)
 {
     static const struct field_normalizer normalizers[] = {
-        {"route", normalize_match},   {"env", normalize_env},         {"needs", doc_edit_split},
-        {"ports", doc_edit_split},    {"tags", doc_edit_split},       {"ignore", doc_edit_split},
-        {"health", normalize_health}, {"restart", wrap_in_main_key},  {"test", wrap_in_main_key},
-        {"scale", wrap_in_main_key},  {"rollout", normalize_rollout}, {"build", wrap_in_main_key},
+        {"route", normalize_match},          {"env", normalize_env},
+        {"needs", doc_edit_split_at_commas}, {"ports", doc_edit_split_at_commas},
+        {"tags", doc_edit_split_at_commas},  {"ignore", doc_edit_split_at_commas},
+        {"health", normalize_health},        {"restart", expand_scalar_to_mapping},
+        {"test", expand_scalar_to_mapping},  {"scale", expand_scalar_to_mapping},
+        {"rollout", normalize_rollout},      {"build", expand_scalar_to_mapping},
         {"static", normalize_static},
     };
     return normalize_fields(file, tree, normalizers, COUNT_OF(normalizers), note);
