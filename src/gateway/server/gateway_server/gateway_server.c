@@ -138,7 +138,7 @@ COMPONENT_START_STOP(gateway_server, certificate_orders, self->certificate_keys,
 
 /* Builds the path prefix for addressing services by name. It is derived from the storage ID and so
  * stays the same across restarts, because service instances outlive the server process. */
-static struct bytes make_naming_path(struct gateway_server *self)
+static struct bytes make_service_path_prefix(struct gateway_server *self)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     char key[17];
@@ -155,7 +155,7 @@ static enum err start_gateway(void *state, struct err_note *note)
     self->cfg.tls = self->cluster->certificates.gateway;
     self->cfg.keys = self->certificate_keys;
     self->cfg.trust = self->cluster->certificates.outgoing;
-    self->cfg.naming_path = make_naming_path(self);
+    self->cfg.naming_path = make_service_path_prefix(self);
     TRY(gateway_start(self->cluster->node, &self->cfg, &self->gateway, note));
     listeners_log("gateway", &self->cfg.addr);
     listeners_log("public", &self->cfg.public_addr);
