@@ -150,7 +150,7 @@ static struct gw_identity *identity_from_certificate(const struct gw_auth_reques
                                                      struct err_note *note)
 {
     const struct gw_peer *peer = request->ex->downstream->peer;
-    struct gw_identity *certificate = gw_identity_of_session(peer->session);
+    struct gw_identity *certificate = gw_identity_from_client_cert(peer->session);
     struct buf lines;
     buf_init(&lines, GW_IDENTITY_MAX);
     struct writer w = writer_of(&lines);

@@ -441,7 +441,7 @@ static size_t read_proxy_protocol(struct gw_client *client, struct bytes data)
     client->peer.hides_client = client->peer.from_proxy_protocol = true;
     if (addr.len > 0) {
         identify_peer(client, &addr);
-        client->peer.hides_client = gw_forwarded_is_proxy(client->edge, &addr);
+        client->peer.hides_client = gw_forwarded_is_trusted_proxy(client->edge, &addr);
     }
     client->request.partial = NULL;
     gw_partial_free(client->edge, partial);
@@ -592,8 +592,9 @@ static void client_on_recv(struct conn *net, enum err err, struct bytes data)
     if (client->peer.by_tls && !client->peer.identified && conn_tls(net) != NULL) {
         client->peer.identified = true;
         client->peer.session = conn_tls(net);
-        client->peer.certificate =
-            tls_peer_is_unverified(conn_tls(net)) ? NULL : gw_identity_of_session(conn_tls(net));
+        client->peer.certificate = tls_peer_is_unverified(conn_tls(net))
+                                       ? NULL
+                                       : gw_identity_from_client_cert(conn_tls(net));
     }
     if (data.len == 0) {
         client_on_eof(client);

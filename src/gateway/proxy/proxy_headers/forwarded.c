@@ -86,14 +86,14 @@ static bool parse_hop_address(struct bytes text, struct net_addr *ret_addr)
     return true;
 }
 
-bool gw_forwarded_is_proxy(const struct gateway_edge *edge, const struct net_addr *addr)
+bool gw_forwarded_is_trusted_proxy(const struct gateway_edge *edge, const struct net_addr *addr)
 {
     return net_set_has(&edge->trusted_addresses, addr) || net_set_has(&edge->tls_proxies, addr);
 }
 
 /* Takes `node`, the next hop toward the client, as the client address. Returns false if `node` is
  * invalid or not a trusted proxy, so that earlier hops cannot be trusted. */
-static bool accept_hop(struct gw_exchange *ex, struct bytes node)
+static bool set_client_ip_from_hop(struct gw_exchange *ex, struct bytes node)
 {
     struct net_addr addr;
     if (!parse_hop_address(node, &addr)) {
@@ -103,7 +103,7 @@ static bool accept_hop(struct gw_exchange *ex, struct bytes node)
     ex->ip = bytes_of_str(net_ip_format(&addr, ex->forwarded_ip));
     ex->inside = net_set_has(&ex->edge->callers, &addr);
     const bool is_trusted = net_set_has(&ex->edge->trusted, &addr);
-    ex->ip_unknown = gw_forwarded_is_proxy(ex->edge, &addr) ||
+    ex->ip_unknown = gw_forwarded_is_trusted_proxy(ex->edge, &addr) ||
                      (is_trusted && bytes_eq_str(ex->ip, ex->downstream->peer->ip));
     return is_trusted;
 }
@@ -126,7 +126,7 @@ static void follow_proxy_chain(struct gw_exchange *ex, const struct http1_head *
                                              BYTES_LITERAL("https"));
                 node = find_forwarded_parameter(node, BYTES_LITERAL("for"));
             }
-            if (!accept_hop(ex, node)) {
+            if (!set_client_ip_from_hop(ex, node)) {
                 return;
             }
         }

@@ -12,7 +12,7 @@ struct net_addr;
 struct pen;
 
 /* True if `addr`, which a proxy has reported as its client, is itself known to be a proxy. */
-bool gw_forwarded_is_proxy(const struct gateway_edge *edge, const struct net_addr *addr);
+bool gw_forwarded_is_trusted_proxy(const struct gateway_edge *edge, const struct net_addr *addr);
 /* Identifies the client, and sets `ip`, `ip_unknown`, `inside`, `named_host` and `by_tls` in the
  * exchange. */
 void gw_forwarded_note(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data);

@@ -41,7 +41,7 @@ static void write_subject_name(void *self, enum tls_name kind, struct bytes name
     }
 }
 
-struct gw_identity *gw_identity_of_session(const struct tls *tls)
+struct gw_identity *gw_identity_from_client_cert(const struct tls *tls)
 {
     struct buf lines;
     buf_init(&lines, GW_IDENTITY_MAX);

@@ -32,7 +32,7 @@ struct gw_identity *gw_identity_new(uint64_t policy, struct bytes subject, struc
 /* Accepts NULL. */
 void gw_identity_unref(struct gw_identity *identity);
 /* Returns the identity in the client certificate of a session, or NULL if there is none. */
-struct gw_identity *gw_identity_of_session(const struct tls *tls);
+struct gw_identity *gw_identity_from_client_cert(const struct tls *tls);
 
 /* Returns the subject that the route's policy verified, or else that of the client certificate. It
  * is empty if there is neither. */
