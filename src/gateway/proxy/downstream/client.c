@@ -161,7 +161,7 @@ static void client_on_sent(struct tcp_send_req *req, enum err err)
     client_update_io(client);
 }
 
-/* ---- struct gw_protocol_ops for HTTP/1 ------------------------------------------------------- */
+/* ---- struct gw_client_protocol_ops for HTTP/1 ------------------------------------------------ */
 
 static struct gw_client *client_of_request(struct gw_downstream *request)
 {
@@ -234,14 +234,14 @@ static bool request_has_buffered_body(const struct gw_downstream *request)
     return CONTAINER_OF_CONST(request, struct gw_client, request)->ahead.len > 0;
 }
 
-static const struct gw_protocol_ops HTTP1 = {.flow = request_response_writer,
-                                             .answered = request_on_response_done,
-                                             .abort = request_abort,
-                                             .wake = request_schedule_client_io,
-                                             .finish = request_half_close,
-                                             .unsent = request_unsent_bytes,
-                                             .is_taken = request_client_made_read_progress,
-                                             .has_more = request_has_buffered_body};
+static const struct gw_client_protocol_ops HTTP1 = {.flow = request_response_writer,
+                                                    .answered = request_on_response_done,
+                                                    .abort = request_abort,
+                                                    .wake = request_schedule_client_io,
+                                                    .finish = request_half_close,
+                                                    .unsent = request_unsent_bytes,
+                                                    .is_taken = request_client_made_read_progress,
+                                                    .has_more = request_has_buffered_body};
 
 /* ---- timeouts -------------------------------------------------------------------------------- */
 

@@ -63,8 +63,9 @@ struct gw_http2_stream {
     size_t offset; /* bytes of `piece` already sent */
     size_t unsent;
     uint64_t taken;
-    uint64_t taken_seen;        /* value of `taken` at the last gw_protocol_ops.is_taken call */
-    clk_ns progress_checked_at; /* when gw_protocol_ops.is_taken was last called */
+    /* value of `taken` at the last gw_client_protocol_ops.is_taken call */
+    uint64_t taken_seen;
+    clk_ns progress_checked_at; /* when gw_client_protocol_ops.is_taken was last called */
     uint64_t taken_reported;    /* value of `taken` last reported through gw_on_taken */
     struct http1_body response_body;
     struct buf trailers; /* the response's trailer section, if it was queued in pieces */

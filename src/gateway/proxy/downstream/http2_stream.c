@@ -275,7 +275,7 @@ static void submit_response(struct gw_http2_stream *stream)
     }
 }
 
-/* ---- struct gw_protocol_ops for HTTP/2 ------------------------------------------------------- */
+/* ---- struct gw_client_protocol_ops for HTTP/2 ------------------------------------------------ */
 
 static struct gw_flow request_response_writer(struct gw_downstream *request)
 {
@@ -332,14 +332,14 @@ static bool request_has_buffered_body(const struct gw_downstream *request)
     return CONTAINER_OF_CONST(request, struct gw_http2_stream, request)->ahead.len > 0;
 }
 
-static const struct gw_protocol_ops HTTP2 = {.flow = request_response_writer,
-                                             .answered = request_on_response_done,
-                                             .abort = request_abort,
-                                             .wake = request_schedule_client_io,
-                                             .finish = request_half_close,
-                                             .unsent = request_unsent_bytes,
-                                             .is_taken = request_client_made_read_progress,
-                                             .has_more = request_has_buffered_body};
+static const struct gw_client_protocol_ops HTTP2 = {.flow = request_response_writer,
+                                                    .answered = request_on_response_done,
+                                                    .abort = request_abort,
+                                                    .wake = request_schedule_client_io,
+                                                    .finish = request_half_close,
+                                                    .unsent = request_unsent_bytes,
+                                                    .is_taken = request_client_made_read_progress,
+                                                    .has_more = request_has_buffered_body};
 
 /* --- the request's body ----------------------------------------------------------------------- */
 

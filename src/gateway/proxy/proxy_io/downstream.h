@@ -2,7 +2,8 @@
  * (client.h) or one HTTP/2 stream. This interface is all that an exchange (a request and its
  * response) knows about its client.
  *
- *   wire --> protocol --> proxy_state/events.h --> exchange --> struct gw_protocol_ops --> wire */
+ *   wire --> protocol --> proxy_state/events.h --> exchange --> struct gw_client_protocol_ops -->
+ *   wire */
 #ifndef PROXY_IO_DOWNSTREAM_H
 #define PROXY_IO_DOWNSTREAM_H
 
@@ -34,7 +35,7 @@ struct gw_peer {
 };
 
 /* The operations that an exchange needs from the client's protocol (HTTP/1 or HTTP/2). */
-struct gw_protocol_ops {
+struct gw_client_protocol_ops {
     /* Returns the flow (output stream) to which the response is written. */
     struct gw_flow (*flow)(struct gw_downstream *downstream);
     /* Called when the whole response is in the send queue and the exchange has ended. */
@@ -56,7 +57,7 @@ struct gw_protocol_ops {
 };
 
 struct gw_downstream {
-    const struct gw_protocol_ops *protocol;
+    const struct gw_client_protocol_ops *protocol;
     struct gateway_edge *edge;
     const struct gw_peer *peer;
     struct gw_exchange *exchange; /* NULL if no request is in progress */
