@@ -39,7 +39,7 @@ struct deployment_read_context {
 /* Reads the timeouts of a release from its manifest, and returns its rollout.sticky. Sets
  * `*is_static` if the release is a static site. */
 static bool read_release_settings(struct table_txn *txn, struct bytes name, uint32_t number,
-                                  struct gateway_timeouts *ret_timeouts, bool *is_static)
+                                  struct gateway_release_timeouts *ret_timeouts, bool *is_static)
 {
     struct fleet_row row;
     struct arena arena;
@@ -51,9 +51,9 @@ static bool read_release_settings(struct table_txn *txn, struct bytes name, uint
     manifest_arena_init(&arena);
     const bool is_loaded = manifest_load(row.release.manifest, &arena, &m, &reason) == ERR_OK;
     if (is_loaded) {
-        *ret_timeouts = (struct gateway_timeouts){m.gateway.timeout, m.gateway.try_timeout,
-                                                  m.gateway.idle_timeout, m.gateway.tunnel_timeout,
-                                                  m.gateway.body_timeout};
+        *ret_timeouts = (struct gateway_release_timeouts){
+            m.gateway.timeout, m.gateway.try_timeout, m.gateway.idle_timeout,
+            m.gateway.tunnel_timeout, m.gateway.body_timeout};
         *is_static = *is_static || m.site.given;
     }
     arena_done(&arena);
@@ -62,15 +62,15 @@ static bool read_release_settings(struct table_txn *txn, struct bytes name, uint
 
 static enum err apply_deployment_to_proxy(void *context, const struct fleet_row *row)
 {
-    static const struct gateway_timeouts unset[2];
+    static const struct gateway_release_timeouts unset[2];
     const struct deployment_read_context *reader = context;
     const struct fleet_rollout_state *of = &row->deployment;
-    struct gateway_deployment deployment = {.weighted = of->weighted,
-                                            .share = of->share,
-                                            .candidate = of->candidate,
-                                            .held = of->held,
-                                            .hold = CLK_MS(of->hold_ms)};
-    struct gateway_timeouts *timeouts = deployment.timeouts;
+    struct gateway_deployed_service_settings deployment = {.weighted = of->weighted,
+                                                           .share = of->share,
+                                                           .candidate = of->candidate,
+                                                           .held = of->held,
+                                                           .hold = CLK_MS(of->hold_ms)};
+    struct gateway_release_timeouts *timeouts = deployment.timeouts;
     (void)read_release_settings(reader->txn, row->name,
                                 of->stable != 0 ? of->stable : of->candidate, &timeouts[0],
                                 &deployment.is_static);

@@ -186,7 +186,7 @@ void gateway_edge_sweep_services(struct gateway_edge *edge,
 /* --- deployed services --- */
 
 /* The timeouts that a release sets in its service file; 0 leaves a timeout to the policy. */
-struct gateway_timeouts {
+struct gateway_release_timeouts {
     clk_ns timeout;
     clk_ns try_timeout;
     clk_ns idle_timeout;
@@ -195,7 +195,7 @@ struct gateway_timeouts {
 };
 
 /* The gateway settings of a service that the fleet (the deployment subsystem) runs. */
-struct gateway_deployment {
+struct gateway_deployed_service_settings {
     /* The instances of release `weighted` get `share` thousandths of the requests, and all other
      * instances get the rest. If one side has no healthy instance, the other side gets its share.
      * If `weighted` is 0, all instances are treated alike. */
@@ -212,13 +212,13 @@ struct gateway_deployment {
     bool is_static;    /* a static site: a file that one release lacks is requested from another */
     bool has_timeouts; /* false if `timeouts` is all zeroes */
     /* The timeouts of the stable release and of the candidate. The longer of the two applies. */
-    struct gateway_timeouts timeouts[2];
+    struct gateway_release_timeouts timeouts[2];
 };
 
 /* Marks the service as deployed, which makes it known even if it is not registered. `deployment` is
  * copied. */
 void gateway_edge_set_deployment(struct gateway_edge *edge, struct bytes name,
-                                 const struct gateway_deployment *deployment);
+                                 const struct gateway_deployed_service_settings *deployment);
 /* Clears the deployment of every service for which `keep` returns false. These services stay known
  * until they are dropped. */
 void gateway_edge_sweep_deployments(struct gateway_edge *edge,

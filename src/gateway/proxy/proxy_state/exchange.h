@@ -61,7 +61,7 @@ enum gw_100_continue_state {
 };
 
 /* Which releases of a deployed service a browser's request belongs to during a rollout. */
-enum gw_affinity {
+enum gw_sticky_rollout_release {
     GW_AFFINITY_NONE,
     GW_AFFINITY_OLD,
     GW_AFFINITY_CANDIDATE
@@ -71,7 +71,8 @@ enum gw_affinity {
 struct gw_release_cookie {
     uint32_t candidate; /* the release being rolled out; 0 if there is no cookie */
     uint16_t bucket;    /* 0 to 999; the browser moves when the candidate's share exceeds it */
-    uint8_t affinity;   /* enum gw_affinity: where the browser's last page came from */
+    /* enum gw_sticky_rollout_release: where the browser's last page came from */
+    uint8_t affinity;
 };
 
 enum gw_phase {
@@ -174,7 +175,7 @@ struct gw_exchange {
     uint16_t attempts; /* attempts made so far */
     uint16_t detours;  /* attempts at further addresses of a host name; not counted as retries */
     uint8_t phase;     /* enum gw_phase */
-    uint8_t affinity;  /* enum gw_affinity */
+    uint8_t affinity;  /* enum gw_sticky_rollout_release */
     uint8_t caller; /* for a request without a route: its number among the callers of `service` */
     /* retries so far, limited by `retries_max` and the service's retry budget */
     uint8_t retries_taken;

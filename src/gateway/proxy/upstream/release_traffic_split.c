@@ -39,12 +39,14 @@ void gw_deployed_init(struct gw_service *service)
     list_init(&deployed->counting);
 }
 
-static void set_deployment(struct gw_service *service, const struct gateway_deployment *deployment)
+static void set_deployment(struct gw_service *service,
+                           const struct gateway_deployed_service_settings *deployment)
 {
     struct gw_deployed *deployed = &service->deployed;
     uint32_t edges = service->edge->edges;
     deployed->is = deployment != NULL;
-    deployed->says = deployment != NULL ? *deployment : (struct gateway_deployment){.weighted = 0};
+    deployed->says = deployment != NULL ? *deployment
+                                        : (struct gateway_deployed_service_settings){.weighted = 0};
     deployed->says.share = deployed->says.share < WHOLE ? deployed->says.share : WHOLE;
     /* No browser sticks to a release without a share, so that a rollback moves all traffic. */
     deployed->says.is_sticky &= deployed->says.weighted == 0 || deployed->says.share > 0;
@@ -54,7 +56,7 @@ static void set_deployment(struct gw_service *service, const struct gateway_depl
 }
 
 void gateway_edge_set_deployment(struct gateway_edge *edge, struct bytes name,
-                                 const struct gateway_deployment *deployment)
+                                 const struct gateway_deployed_service_settings *deployment)
 {
     CHECK(name.len > 0);
     set_deployment(gw_service_get(edge, name), deployment);
@@ -113,7 +115,7 @@ void gw_deployed_is_back(struct gw_service *service)
 static void partition_by_release(struct gw_service *service)
 {
     struct gw_deployed *deployed = &service->deployed;
-    const struct gateway_deployment *deployment = &deployed->says;
+    const struct gateway_deployed_service_settings *deployment = &deployed->says;
     const uint32_t first = deployment->weighted != 0 ? deployment->weighted : deployment->candidate;
     deployed->front = 0;
     for (size_t i = 0; i < service->count; i++) {
@@ -175,7 +177,7 @@ struct gw_side gw_deployed_turn(const struct gw_exchange *ex)
 
 struct gw_side gw_deployed_in_play(struct gw_service *service)
 {
-    const struct gateway_deployment *deployment = &service->deployed.says;
+    const struct gateway_deployed_service_settings *deployment = &service->deployed.says;
     if (deployment->weighted != 0 && (deployment->share == 0 || deployment->share == WHOLE)) {
         const struct gw_side side = endpoints_of_traffic_split(service, deployment->share == WHOLE);
         for (size_t i = 0; i < side.count; i++) {
@@ -191,7 +193,7 @@ struct gw_side gw_deployed_in_play(struct gw_service *service)
 
 uint32_t gw_deployed_browser_share(const struct gw_service *service)
 {
-    const struct gateway_deployment *deployment = &service->deployed.says;
+    const struct gateway_deployed_service_settings *deployment = &service->deployed.says;
     size_t up = 0;
     for (size_t i = 0; i < service->count; i++) {
         const struct gw_endpoint *endpoint = endpoint_at(service, i);
@@ -248,7 +250,7 @@ static void use_longer_timeout(clk_ns *timeout, clk_ns stable, clk_ns candidate)
 
 void gw_deployed_set_timeouts(struct gw_exchange *ex)
 {
-    const struct gateway_timeouts *of = ex->service->deployed.says.timeouts;
+    const struct gateway_release_timeouts *of = ex->service->deployed.says.timeouts;
     use_longer_timeout(&ex->timeout, of[0].timeout, of[1].timeout);
     use_longer_timeout(&ex->try_timeout, of[0].try_timeout, of[1].try_timeout);
     ex->retries_timeouts |= of[0].try_timeout != 0 || of[1].try_timeout != 0;

@@ -15,7 +15,7 @@ struct gw_service;
 struct gw_deployed {
     bool is; /* the service is deployed; if false, `says` is all zeroes */
     /* deployment settings; `says.held` is this edge thread's part */
-    struct gateway_deployment says;
+    struct gateway_deployed_service_settings says;
     /* The endpoint list is partitioned, with the weighted release first, or else the candidate. */
     bool parted;
     size_t front;     /* number of endpoints of that release, if `parted` */

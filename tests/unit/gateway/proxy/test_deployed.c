@@ -35,14 +35,15 @@ static void set_default_policy(const char *text)
     rig_traffic(all);
 }
 
-static void deploy(struct gateway_deployment deployment)
+static void deploy(struct gateway_deployed_service_settings deployment)
 {
     gateway_edge_set_deployment(rig.edge, WEB, &deployment);
 }
 
 static void set_canary_share(uint32_t share)
 {
-    deploy((struct gateway_deployment){.weighted = 2, .share = share, .candidate = 2});
+    deploy(
+        (struct gateway_deployed_service_settings){.weighted = 2, .share = share, .candidate = 2});
 }
 
 static void add_instance(size_t origin, uint32_t release)
@@ -65,7 +66,7 @@ static void open_without_instances(uint32_t held, const char *text)
     memset(counted, 0, sizeof(counted));
     gateway_edge_set_waker(rig.edge, on_wake, NULL);
     set_default_policy(text);
-    deploy((struct gateway_deployment){.held = held, .hold = LONG});
+    deploy((struct gateway_deployed_service_settings){.held = held, .hold = LONG});
     gateway_edge_drop_service(rig.edge, WEB);
 }
 
@@ -334,7 +335,7 @@ static void holding_does_not_count_toward_the_timeout(void **state)
                 "routes: [{match: /x, to: web}, {match: /falls, to: web, fallback: spare}]");
     rig_service("spare", (const size_t[]){1}, 1);
     struct peer *patient = send_held_request(GET, 1);
-    deploy((struct gateway_deployment){.held = 4, .hold = CLK_S(2)});
+    deploy((struct gateway_deployed_service_settings){.held = 4, .hold = CLK_S(2)});
     struct peer *falls = send_held_request("GET /falls HTTP/1.1\r\nHost: h\r\n\r\n", 2);
     struct peer *client = rig_client();
     assert_false(request_succeeds(client, GET));
@@ -355,9 +356,9 @@ static void no_request_is_held_if_no_instance_can_start(void **state)
     (void)state;
     open_without_instances(4, "balance: p2c");
     struct peer *client = send_held_request(GET, 1);
-    deploy((struct gateway_deployment){.held = 0});
+    deploy((struct gateway_deployed_service_settings){.held = 0});
     peer_wait(client, REASON("no_endpoint"));
-    deploy((struct gateway_deployment){.held = 4, .hold = LONG});
+    deploy((struct gateway_deployed_service_settings){.held = 4, .hold = LONG});
     assert_false(gateway_edge_holds(rig.edge));
     client = send_held_request(GET, 1);
     assert_true(gateway_edge_holds(rig.edge));
@@ -371,8 +372,9 @@ static void a_timed_out_request_waits_again_for_the_fallback(void **state)
     (void)state;
     open_without_instances(4, "balance: p2c");
     rig_traffic("routes: [{match: /*, to: first, fallback: web}]");
-    gateway_edge_set_deployment(rig.edge, BYTES_LITERAL("first"),
-                                &(struct gateway_deployment){.held = 1, .hold = CLK_MS(1)});
+    gateway_edge_set_deployment(
+        rig.edge, BYTES_LITERAL("first"),
+        &(struct gateway_deployed_service_settings){.held = 1, .hold = CLK_MS(1)});
     struct peer *client = rig_client();
     peer_say(client, GET);
     RIG_UNTIL(wakes == 2);

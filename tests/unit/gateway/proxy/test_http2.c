@@ -122,7 +122,7 @@ static void held_uploads_leave_the_connection_its_window(void **state)
 {
     (void)state;
     static const char piece[PIECE] = {0};
-    const struct gateway_deployment asleep = {.held = 100, .hold = CLK_S(100)};
+    const struct gateway_deployed_service_settings asleep = {.held = 100, .hold = CLK_S(100)};
     rig_open(0);
     gateway_edge_set_waker(rig.edge, ignore_wake, NULL);
     gateway_edge_set_deployment(rig.edge, BYTES_LITERAL("web"), &asleep);
