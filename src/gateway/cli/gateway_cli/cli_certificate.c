@@ -168,7 +168,7 @@ void cli_warn_of_certificates(const struct client *client, const json_t *match)
     const bool has_acme = directory.len > 0 || client_text(section, "email")[0] != '\0';
     struct missing_certificate_check check = {
         .client = client,
-        .is_public_ca = directory.len == 0 || renewal_is_public_ca(directory),
+        .is_public_ca = directory.len == 0 || renewal_is_lets_encrypt(directory),
         .is_all_by_dns = strcmp(client_text(section, "challenge"), "dns") == 0,
         .stored = json_object(),
         .reported = json_object()};

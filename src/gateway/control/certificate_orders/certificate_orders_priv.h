@@ -38,7 +38,7 @@ struct due_certificate_scan {
     /* The results, valid until the next scan begins. Slices point into `arena`. */
     struct arena arena;
     enum err err;
-    struct renewal_conditions rules; /* `has_dns_command` is constant */
+    struct renewal_decision_inputs rules; /* `has_dns_command` is constant */
     struct acme_account_settings settings;
     struct buf eab_mac_key; /* decoded; must be wiped */
     bool settings_changed;

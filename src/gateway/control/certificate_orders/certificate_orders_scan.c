@@ -18,7 +18,7 @@ enum {
 /* A host that uses HTTPS, and for which a CA can issue a certificate. */
 struct routed_host {
     struct bytes name;
-    enum renewal_method method;
+    enum renewal_challenge_type method;
 };
 
 /* The state of one pass over the tables. */
@@ -161,7 +161,7 @@ static const struct routed_host *find_host(const struct host_scan_state *pass, s
 
 static void collect_hosts(struct host_scan_state *pass, const struct traffic_table *table)
 {
-    const bool is_public_ca = renewal_is_public_ca(pass->scan->settings.directory);
+    const bool is_public_ca = renewal_is_lets_encrypt(pass->scan->settings.directory);
     size_t count = 0;
     for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
         count += traffic_table_rule(table, i)->route.match.count;
@@ -198,7 +198,7 @@ static enum err read_wildcard_certificate_row(const struct host_scan_state *pass
 static enum err choose_challenge_method(struct host_scan_state *pass, struct routed_host *routed)
 {
     struct due_certificate_scan *scan = pass->scan;
-    struct renewal_host host = {.row.name = routed->name};
+    struct renewal_host_and_wildcard_rows host = {.row.name = routed->name};
     uint8_t covering[CERTIFICATE_NAME_MAX];
     uint8_t below[2 + CERTIFICATE_NAME_MAX] = "*.";
     bytes_copy(below + 2, routed->name);
@@ -206,12 +206,12 @@ static enum err choose_challenge_method(struct host_scan_state *pass, struct rou
     TRY(read_wildcard_certificate_row(pass, certificate_wildcard_of(routed->name, covering),
                                       &host.covering));
     TRY(read_wildcard_certificate_row(pass, bytes_of(below, 2 + routed->name.len), &host.below));
-    routed->method = renewal_choose_method(&scan->rules, &host);
+    routed->method = renewal_choose_challenge_type(&scan->rules, &host);
     if (routed->method == RENEWAL_NONE && scan->rules.level < LEVEL_FOURTH &&
         scan->deferred.len == 0) {
-        struct renewal_conditions raised = scan->rules;
+        struct renewal_decision_inputs raised = scan->rules;
         raised.level = LEVEL_FOURTH;
-        const enum renewal_method later = renewal_choose_method(&raised, &host);
+        const enum renewal_challenge_type later = renewal_choose_challenge_type(&raised, &host);
         if (later == RENEWAL_HTTP || (later == RENEWAL_DNS && raised.has_dns_command)) {
             scan->deferred = copy_to_arena(scan, routed->name);
         }
@@ -271,8 +271,9 @@ static enum err check_host_due(struct host_scan_state *pass, const struct routed
     const bool is_usable = row.chain.len > 0 && bytes_eq(row.directory, scan->settings.directory) &&
                            decrypt_row_key(scan, &row, NULL) == ERR_OK;
     const bool is_held = host->method == RENEWAL_DNS && renewal_is_in_progress(&row, now_ms);
-    const clk_ms due_ms =
-        is_held ? row.next_try_ms : renewal_due_ms(&row, is_usable, scan->settings_ms);
+    const clk_ms due_ms = is_held
+                              ? row.next_try_ms
+                              : renewal_next_attempt_time_ms(&row, is_usable, scan->settings_ms);
     pass->is_dns_busy = pass->is_dns_busy || is_held;
     if (due_ms > now_ms) {
         scan->next_ms = min_u64(scan->next_ms, due_ms);

@@ -26,7 +26,7 @@ static bool is_reserved_top_domain(struct bytes top_label)
     return false;
 }
 
-bool renewal_is_public_ca(struct bytes directory)
+bool renewal_is_lets_encrypt(struct bytes directory)
 {
     for (size_t i = 0; i < directory.len; i++) {
         if (bytes_has_prefix(bytes_from(directory, i), BYTES_LITERAL(".letsencrypt.org/"))) {
@@ -69,7 +69,7 @@ bool renewal_is_in_progress(const struct certificate *row, clk_ms cluster_ms)
     return row->failures > 0 && row->reason.len == 0 && row->next_try_ms > cluster_ms;
 }
 
-static bool has_manual_certificate(const struct renewal_conditions *rules,
+static bool has_manual_certificate(const struct renewal_decision_inputs *rules,
                                    const struct certificate *row)
 {
     return row->origin == CERTIFICATE_MANUAL &&
@@ -78,7 +78,7 @@ static bool has_manual_certificate(const struct renewal_conditions *rules,
 }
 
 /* True if DNS validation has given the wildcard a certificate, or is about to for all we know. */
-static bool dns_validation_works(const struct renewal_conditions *rules,
+static bool dns_validation_works(const struct renewal_decision_inputs *rules,
                                  const struct renewal_covering_wildcard *wildcard)
 {
     const struct certificate *row = &wildcard->row;
@@ -93,8 +93,9 @@ static bool dns_validation_works(const struct renewal_conditions *rules,
                : row->failures == 1 && renewal_is_in_progress(row, rules->now.cluster_ms);
 }
 
-enum renewal_method renewal_choose_method(const struct renewal_conditions *rules,
-                                          const struct renewal_host *host)
+enum renewal_challenge_type
+renewal_choose_challenge_type(const struct renewal_decision_inputs *rules,
+                              const struct renewal_host_and_wildcard_rows *host)
 {
     if (has_manual_certificate(rules, &host->row) ||
         has_manual_certificate(rules, &host->covering.row)) {
@@ -138,7 +139,8 @@ clk_ms renewal_time_ms(const struct certificate *row, struct renewal_clocks now)
     return now.cluster_ms + max_u64(max_u64(wait_ms, least_ms), BACKOFF_FIRST_MS);
 }
 
-clk_ms renewal_due_ms(const struct certificate *row, bool is_usable, clk_ms settings_ms)
+clk_ms renewal_next_attempt_time_ms(const struct certificate *row, bool is_usable,
+                                    clk_ms settings_ms)
 {
     if (row->failures == 0) {
         return is_usable ? row->next_try_ms : 0;

@@ -20,7 +20,7 @@ struct renewal_clocks {
 };
 
 /* True if `directory` is the URL of one of Let's Encrypt's ACME directories. */
-bool renewal_is_public_ca(struct bytes directory);
+bool renewal_is_lets_encrypt(struct bytes directory);
 /* True if a CA can issue a certificate for `host`, which may be a wildcard. No CA does so for an IP
  * address or localhost. A public CA also rejects single labels and reserved domains such as
  * .internal. */
@@ -29,13 +29,13 @@ bool renewal_can_issue(struct bytes host, bool is_public_ca);
 /* True if the route serves `host` over HTTPS, or redirects its clients there. */
 bool renewal_uses_https(const struct route *route, struct bytes host);
 
-enum renewal_method {
+enum renewal_challenge_type {
     RENEWAL_NONE,
     RENEWAL_HTTP, /* by the leader */
     RENEWAL_DNS   /* by any node that has a DNS command */
 };
 
-struct renewal_conditions {
+struct renewal_decision_inputs {
     struct renewal_clocks now;
     uint32_t level;       /* the cluster's feature level */
     bool is_all_by_dns;   /* `certificates.challenge` is "dns" */
@@ -49,15 +49,16 @@ struct renewal_covering_wildcard {
 };
 
 /* What decides how the routed host H, such as a.example, gets its certificate. */
-struct renewal_host {
+struct renewal_host_and_wildcard_rows {
     struct certificate row; /* with the name H, and otherwise zeroed if there is none */
     struct renewal_covering_wildcard covering; /* *.example */
     /* *.a.example, which has the same DNS challenge record as H */
     struct renewal_covering_wildcard below;
 };
 
-enum renewal_method renewal_choose_method(const struct renewal_conditions *rules,
-                                          const struct renewal_host *host);
+enum renewal_challenge_type
+renewal_choose_challenge_type(const struct renewal_decision_inputs *rules,
+                              const struct renewal_host_and_wildcard_rows *host);
 /* True while a node holds the row for an order. The claim of a DNS order clears the row's
  * reason. */
 bool renewal_is_in_progress(const struct certificate *row, clk_ms cluster_ms);
@@ -70,7 +71,8 @@ clk_ms renewal_time_ms(const struct certificate *row, struct renewal_clocks now)
 /* Returns the cluster time at which to order a certificate for the row's host. `is_usable` is false
  * if the row's certificate is from another CA or its key cannot be decrypted. A failure from before
  * `settings_ms`, when the settings last changed, is retried at once. */
-clk_ms renewal_due_ms(const struct certificate *row, bool is_usable, clk_ms settings_ms);
+clk_ms renewal_next_attempt_time_ms(const struct certificate *row, bool is_usable,
+                                    clk_ms settings_ms);
 /* Returns the cluster time at which to remove a row whose host no longer needs a certificate. */
 clk_ms renewal_removal_ms(const struct certificate *row, struct renewal_clocks now);
 

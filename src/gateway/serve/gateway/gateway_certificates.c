@@ -140,7 +140,7 @@ enum err gateway_certificates_build(struct gateway_certificates *all, struct tab
     hosts->configured_default = gateway_hosts_identity(hosts, policy->certificates.default_name);
     if (build.has_account) {
         bytes_copy(hosts->thumbprint, account.chain);
-        mark_acme_hosts(hosts, traffic, renewal_is_public_ca(policy_acme_directory(policy)));
+        mark_acme_hosts(hosts, traffic, renewal_is_lets_encrypt(policy_acme_directory(policy)));
     }
     if (err != ERR_OK || hosts->map.count == 0) {
         gateway_hosts_free(hosts);

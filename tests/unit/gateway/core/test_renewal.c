@@ -30,8 +30,8 @@ static void only_names_that_a_ca_can_validate_are_ordered(void **state)
         assert_false(renewal_can_issue(bytes_of_str(private[i]), true));
     }
     assert_true(renewal_can_issue(BYTES_LITERAL("1.test.xn--p1ai"), true));
-    assert_true(renewal_is_public_ca(BYTES_LITERAL("https://acme-v02.api.letsencrypt.org/dir")));
-    assert_false(renewal_is_public_ca(BYTES_LITERAL("https://ca.internal/acme")));
+    assert_true(renewal_is_lets_encrypt(BYTES_LITERAL("https://acme-v02.api.letsencrypt.org/dir")));
+    assert_false(renewal_is_lets_encrypt(BYTES_LITERAL("https://ca.internal/acme")));
 }
 
 static void a_failing_host_is_tried_five_times_in_its_first_hour(void **state)
@@ -64,20 +64,20 @@ static void an_unusable_certificate_is_replaced_at_once_but_with_backoff(void **
 {
     (void)state;
     struct certificate row = make_issued_row(90 * DAY, START);
-    assert_int_equal(renewal_due_ms(&row, true, START + DAY), START + 60 * DAY);
-    assert_int_equal(renewal_due_ms(&row, false, 0), 0);
+    assert_int_equal(renewal_next_attempt_time_ms(&row, true, START + DAY), START + 60 * DAY);
+    assert_int_equal(renewal_next_attempt_time_ms(&row, false, 0), 0);
     row.failures = 1;
-    assert_int_equal(renewal_due_ms(&row, false, 0), row.next_try_ms);
+    assert_int_equal(renewal_next_attempt_time_ms(&row, false, 0), row.next_try_ms);
 }
 
 static void new_settings_end_a_backoff_but_not_a_retry_after(void **state)
 {
     (void)state;
     struct certificate row = {.failures = 4, .next_try_ms = START + renewal_backoff_ms(4)};
-    assert_int_equal(renewal_due_ms(&row, false, START), row.next_try_ms);
-    assert_int_equal(renewal_due_ms(&row, false, START + 1), 0);
+    assert_int_equal(renewal_next_attempt_time_ms(&row, false, START), row.next_try_ms);
+    assert_int_equal(renewal_next_attempt_time_ms(&row, false, START + 1), 0);
     row.next_try_ms = START + DAY;
-    assert_int_equal(renewal_due_ms(&row, false, START + HOUR), START + DAY);
+    assert_int_equal(renewal_next_attempt_time_ms(&row, false, START + HOUR), START + DAY);
 }
 
 static void one_wrong_clock_removes_no_valid_certificate(void **state)
@@ -93,17 +93,18 @@ static void one_wrong_clock_removes_no_valid_certificate(void **state)
 static void a_supplied_certificate_prevents_orders_until_it_is_expiring(void **state)
 {
     (void)state;
-    struct renewal_conditions rules = {{START, START + 67 * DAY}, .level = LEVEL_FOURTH};
-    struct renewal_host hosts[] = {{.row = make_issued_row(90 * DAY, START)},
-                                   {.covering.row = make_issued_row(90 * DAY, START)}};
+    struct renewal_decision_inputs rules = {{START, START + 67 * DAY}, .level = LEVEL_FOURTH};
+    struct renewal_host_and_wildcard_rows hosts[] = {
+        {.row = make_issued_row(90 * DAY, START)},
+        {.covering.row = make_issued_row(90 * DAY, START)}};
     hosts[0].row.origin = hosts[1].covering.row.origin = CERTIFICATE_MANUAL;
     for (size_t i = 0; i < COUNT_OF(hosts); i++) {
-        struct renewal_conditions later = rules;
-        assert_int_equal(renewal_choose_method(&rules, &hosts[i]), RENEWAL_NONE);
+        struct renewal_decision_inputs later = rules;
+        assert_int_equal(renewal_choose_challenge_type(&rules, &hosts[i]), RENEWAL_NONE);
         later.now.wall_ms += DAY;
-        assert_int_equal(renewal_choose_method(&later, &hosts[i]), RENEWAL_HTTP);
+        assert_int_equal(renewal_choose_challenge_type(&later, &hosts[i]), RENEWAL_HTTP);
         later.level = LEVEL_THIRD;
-        assert_int_equal(renewal_choose_method(&later, &hosts[i]), RENEWAL_NONE);
+        assert_int_equal(renewal_choose_challenge_type(&later, &hosts[i]), RENEWAL_NONE);
     }
 }
 
@@ -121,16 +122,16 @@ static void hosts_rely_on_a_wildcard_only_while_its_validation_works(void **stat
                  {{true, {.failures = 1, .next_try_ms = START + 1}}, true},
                  {{true, {.failures = 1, .next_try_ms = START}}, false},
                  {{true, {.failures = 2, .next_try_ms = START + 1}}, false}};
-    const struct renewal_conditions rules = {{START, START + DAY}, .level = LEVEL_FOURTH};
+    const struct renewal_decision_inputs rules = {{START, START + DAY}, .level = LEVEL_FOURTH};
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
-        struct renewal_host covered = {.covering = cases[i].wildcard};
-        const struct renewal_host apex = {.below = cases[i].wildcard};
-        assert_int_equal(renewal_choose_method(&rules, &apex),
+        struct renewal_host_and_wildcard_rows covered = {.covering = cases[i].wildcard};
+        const struct renewal_host_and_wildcard_rows apex = {.below = cases[i].wildcard};
+        assert_int_equal(renewal_choose_challenge_type(&rules, &apex),
                          cases[i].works ? RENEWAL_DNS : RENEWAL_HTTP);
-        assert_int_equal(renewal_choose_method(&rules, &covered),
+        assert_int_equal(renewal_choose_challenge_type(&rules, &covered),
                          cases[i].works ? RENEWAL_NONE : RENEWAL_HTTP);
         covered.row = make_issued_row(90 * DAY, START);
-        assert_int_equal(renewal_choose_method(&rules, &covered), RENEWAL_HTTP);
+        assert_int_equal(renewal_choose_challenge_type(&rules, &covered), RENEWAL_HTTP);
     }
 }
 
