@@ -198,7 +198,7 @@ struct route {
 
 extern const struct shape ROUTE_SHAPE;
 
-static inline bool route_is_guarded(const struct route *route)
+static inline bool route_has_auth_or_ip_rules(const struct route *route)
 {
     return route->auth.len + route->allow.count + route->deny.count > 0;
 }

@@ -55,7 +55,7 @@ static unsigned path_variants_for_escape(int value)
     return value <= ' ' || value == '.' ? ROUTE_VARIANT_TRIMMED | ROUTE_VARIANT_MERGED : 0;
 }
 
-unsigned route_path_variants(struct bytes path)
+unsigned route_path_applicable_variants(struct bytes path)
 {
     unsigned variants = 0;
     for (size_t i = 1; i < path.len; i++) {

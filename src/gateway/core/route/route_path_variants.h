@@ -12,7 +12,7 @@
 
 #include "route/route.h"
 
-enum route_path_variant {
+enum route_path_normalization_flag {
     /* /a.json is /a (Rails); /a/index.html is /a (file servers) */
     ROUTE_VARIANT_FORMAT = 1 << 0,
     ROUTE_VARIANT_SCRIPT = 1 << 1,     /* /a.php/b is /a.php (CGI's PATH_INFO) */
@@ -28,7 +28,7 @@ enum route_path_variant {
 };
 
 /* Returns the changes that can affect a normalized path. */
-unsigned route_path_variants(struct bytes path);
+unsigned route_path_applicable_variants(struct bytes path);
 /* Writes one variant of a normalized path to `dest`, which holds `path.len` bytes and may be the
  * path's own memory. The root is the empty text. */
 struct bytes route_path_write_variant(struct bytes path, unsigned variant, uint8_t *dest);

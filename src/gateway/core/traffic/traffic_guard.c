@@ -156,7 +156,7 @@ static void inherit_guard(const struct guard_search *search, const struct traffi
             return;
         }
         found->blocker = guard;
-        if (guard->fault != NULL || !route_is_guarded(&guard->route)) {
+        if (guard->fault != NULL || !route_has_auth_or_ip_rules(&guard->route)) {
             return;
         }
     }
@@ -343,7 +343,8 @@ static void search_guard_tree(struct guard_search *search, const struct guard_tr
                               struct bytes path)
 {
     /* With an exact pattern, the operator has chosen the spelling. */
-    const unsigned changes = search->winner->place->exact ? 0 : route_path_variants(path);
+    const unsigned changes =
+        search->winner->place->exact ? 0 : route_path_applicable_variants(path);
     if (changes != 0 && __builtin_popcount(changes) > CHANGES_MAX) {
         search->found->is_ambiguous = true;
         return;
@@ -488,7 +489,7 @@ static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_
     const struct route_path_set *own = &guard_path_sets_of(index, match)->inner;
     struct auth_exception_check review = {.index = index, .match = match};
     review.is_covered[GUARD_WRITES] = are_read_methods(match->rule->route.methods);
-    review.is_covered[GUARD_DENY_LIST] = route_is_guarded(&match->rule->route);
+    review.is_covered[GUARD_DENY_LIST] = route_has_auth_or_ip_rules(&match->rule->route);
     guard_visit_hosts(index, match->place->host, check_exposure_on_host, &review);
     if (review.is_covered[GUARD_ALL_METHODS]) {
         return NULL;

@@ -213,7 +213,7 @@ static void index_guard(struct traffic_guard_index *index, const struct traffic_
 
 static bool is_guard_or_blocker(const struct traffic_rule *rule)
 {
-    return route_is_guarded(&rule->route) || guard_rejects_all(rule);
+    return route_has_auth_or_ip_rules(&rule->route) || guard_rejects_all(rule);
 }
 
 static void index_rule(struct traffic_guard_index *index, const struct traffic_rule *rule)

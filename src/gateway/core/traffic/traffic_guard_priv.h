@@ -129,7 +129,7 @@ static inline void guard_init_from_route(const struct traffic_rule *rule,
                                          struct traffic_guards *ret_guards)
 {
     ret_guards->rules[0] = rule;
-    ret_guards->count = route_is_guarded(&rule->route) ? 1 : 0;
+    ret_guards->count = route_has_auth_or_ip_rules(&rule->route) ? 1 : 0;
     ret_guards->verifier = guard_needs_credentials(rule) ? rule : NULL;
     ret_guards->blocker = NULL;
     ret_guards->needs_https = false;

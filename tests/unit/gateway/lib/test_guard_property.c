@@ -356,7 +356,7 @@ static void check_random_table(uint64_t seed, struct request_totals *totals)
         struct guard_outcome verdict;
         make_request(&rnd, &request);
         if (!guard_rig_request(table, request.line, &verdict) ||
-            route_is_guarded(&verdict.match.rule->route)) {
+            route_has_auth_or_ip_rules(&verdict.match.rule->route)) {
             continue;
         }
         const bool passes = verdict.guards.count == 0 && !verdict.guards.is_ambiguous;
