@@ -92,8 +92,8 @@ static int certificate_rank(const struct gateway_tls_host *host, clk_ms now_ms)
     return 1 + (host->not_after_ms > now_ms ? 2 : 0) + (host->is_manual ? 1 : 0);
 }
 
-const struct tls_identity *gateway_hosts_identity(const struct gateway_tls_hosts *hosts,
-                                                  struct bytes name)
+const struct tls_identity *gateway_hosts_select_certificate(const struct gateway_tls_hosts *hosts,
+                                                            struct bytes name)
 {
     uint8_t scratch[CERTIFICATE_NAME_MAX];
     const clk_ms now_ms = clk_wall_ms();
@@ -114,7 +114,7 @@ const struct tls_identity *gateway_edge_identity(void *edge, struct bytes name,
     struct net_addr addr;
     const struct gateway_tls_hosts *hosts = ((struct gateway_edge *)edge)->table->hosts;
     if (hosts == NULL || need == TLS_IDENTITY_FOR_NAME) {
-        return gateway_hosts_identity(hosts, normalize_host(name, scratch));
+        return gateway_hosts_select_certificate(hosts, normalize_host(name, scratch));
     }
     if (hosts->configured_default != NULL || need != TLS_IDENTITY_LAST_RESORT) {
         return hosts->configured_default;
@@ -187,24 +187,24 @@ static bool route_has_guards(const struct traffic_guards *guards)
     return guards != NULL && guards->count > 0;
 }
 
-static bool can_upgrade_to_https(const struct gateway_tls_hosts *hosts,
-                                 const struct traffic_rule *rule,
-                                 const struct traffic_guards *guards,
-                                 const struct gw_asked *request)
+static bool should_redirect_to_https(const struct gateway_tls_hosts *hosts,
+                                     const struct traffic_rule *rule,
+                                     const struct traffic_guards *guards,
+                                     const struct gw_asked *request)
 {
     uint8_t scratch[CERTIFICATE_NAME_MAX];
     const struct bytes name = http1_span_bytes(request->head->host_name, request->data);
     return !request->by_tls && hosts->https_port != 0 &&
            (rule == NULL || rule->route.scheme != ROUTE_SCHEME_HTTP ||
             (guards != NULL && guards->needs_https)) &&
-           gateway_hosts_identity(hosts, normalize_host(name, scratch)) != NULL;
+           gateway_hosts_select_certificate(hosts, normalize_host(name, scratch)) != NULL;
 }
 
 bool gw_https_would_redirect(const struct gateway_tls_hosts *hosts, const struct traffic_rule *rule,
                              const struct traffic_guards *guards, const struct gw_asked *request)
 {
     return hosts != NULL && !is_own_acme_challenge(hosts, request) &&
-           can_upgrade_to_https(hosts, rule, guards, request) &&
+           should_redirect_to_https(hosts, rule, guards, request) &&
            (route_has_guards(guards) || !may_be_behind_tls_proxy(request, false));
 }
 
@@ -219,7 +219,7 @@ bool gw_https_answers(struct gw_exchange *ex, const struct traffic_rule *rule,
         respond_to_challenge(ex);
         return true;
     }
-    if (ex->inside || !can_upgrade_to_https(hosts, rule, guards, request)) {
+    if (ex->inside || !should_redirect_to_https(hosts, rule, guards, request)) {
         return false;
     }
     if (may_be_behind_tls_proxy(request, peer->ends_tls)) {

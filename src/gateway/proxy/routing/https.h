@@ -48,8 +48,8 @@ struct gateway_tls_host *gateway_hosts_add(struct gateway_tls_hosts *hosts, stru
 void gateway_hosts_free(struct gateway_tls_hosts *hosts);
 
 /* Returns the best certificate for a name in lower case, or NULL. `hosts` may be NULL. */
-const struct tls_identity *gateway_hosts_identity(const struct gateway_tls_hosts *hosts,
-                                                  struct bytes name);
+const struct tls_identity *gateway_hosts_select_certificate(const struct gateway_tls_hosts *hosts,
+                                                            struct bytes name);
 
 /* Chooses the certificate for a handshake. `edge` is the struct gateway_edge. */
 tls_identity_find_fn gateway_edge_identity;

@@ -38,7 +38,7 @@ void gw_table_unref(struct gw_table *table);
  * policy. */
 clk_ns gw_keepalive_of(const struct gateway_edge *edge, const struct policy *policy);
 
-enum gw_routing_method {
+enum gw_service_match_source {
     GW_BY_NOTHING,   /* no route matches */
     GW_BY_X_SERVICE, /* the X-Service header names the service */
     GW_BY_HOST,      /* the host name is the service's name */
@@ -47,7 +47,7 @@ enum gw_routing_method {
 };
 
 struct gw_decision {
-    enum gw_routing_method by;
+    enum gw_service_match_source by;
     struct bytes name;          /* the requested service name */
     struct bytes caller;        /* for GW_BY_PATH: the name that the client gives itself, if any */
     struct gw_service *service; /* the service called `name`; NULL if not registered */

@@ -137,7 +137,8 @@ enum err gateway_certificates_build(struct gateway_certificates *all, struct tab
     hosts->https_port = policy->certificates.redirect ? all->https_port : 0;
     all->again_in = CLK_MS(CHECK_EXPIRY_MS);
     const enum err err = certificate_each(txn, add_certificate, &build);
-    hosts->configured_default = gateway_hosts_identity(hosts, policy->certificates.default_name);
+    hosts->configured_default =
+        gateway_hosts_select_certificate(hosts, policy->certificates.default_name);
     if (build.has_account) {
         bytes_copy(hosts->thumbprint, account.chain);
         mark_acme_hosts(hosts, traffic, renewal_is_lets_encrypt(policy_acme_directory(policy)));
