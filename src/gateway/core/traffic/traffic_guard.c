@@ -28,7 +28,7 @@ struct guard_search {
 
 /* ---- routes ---------------------------------------------------------------------------------- */
 
-const struct traffic_service *guard_nth_destination(const struct traffic_rule *rule, uint32_t i)
+const struct traffic_service *guard_nth_target_service(const struct traffic_rule *rule, uint32_t i)
 {
     const uint32_t targets = rule->route.to.count;
     if (i < targets) {
@@ -43,9 +43,9 @@ const struct traffic_service *guard_nth_destination(const struct traffic_rule *r
 static bool shares_backend(const struct traffic_guard_index *index, const struct traffic_rule *rule,
                            const struct traffic_rule *guard)
 {
-    for (uint32_t i = 0; guard_nth_destination(rule, i) != NULL; i++) {
+    for (uint32_t i = 0; guard_nth_target_service(rule, i) != NULL; i++) {
         for (uint32_t k = 0; k < guard->route.to.count; k++) {
-            if (index->backends[guard_nth_destination(rule, i)->number] ==
+            if (index->backends[guard_nth_target_service(rule, i)->number] ==
                 index->backends[guard->to[k].service->number]) {
                 return true;
             }
@@ -94,8 +94,8 @@ static uint32_t possible_methods(const struct traffic_guard_request *request)
 
 /* True if a service could see the guard's conditions as met, although the gateway reads only the
  * first of several headers or parameters, and compares case. */
-static bool may_meet_conditions(const struct traffic_guard_request *request,
-                                const struct route *guard)
+static bool backend_may_see_guard_match(const struct traffic_guard_request *request,
+                                        const struct route *guard)
 {
     bool may =
         guard->scheme != (request->match_request.by_tls ? ROUTE_SCHEME_HTTP : ROUTE_SCHEME_HTTPS) &&
@@ -113,8 +113,8 @@ static bool may_meet_conditions(const struct traffic_guard_request *request,
 }
 
 /* True if a service could see another method or parameter than those that the route demands. */
-static bool may_miss_conditions(const struct traffic_guard_request *request,
-                                const struct route *route)
+static bool backend_may_see_route_mismatch(const struct traffic_guard_request *request,
+                                           const struct route *route)
 {
     bool may = false;
     if (route->methods != 0 && has_method_override(request, BYTES_LITERAL("*"))) {
@@ -152,7 +152,7 @@ static void inherit_guard(const struct guard_search *search, const struct traffi
 {
     struct traffic_guards *found = search->found;
     if (guard_rejects_all(guard)) {
-        if (guard->fault == NULL && !may_meet_conditions(search->request, &guard->route)) {
+        if (guard->fault == NULL && !backend_may_see_guard_match(search->request, &guard->route)) {
             return;
         }
         found->blocker = guard;
@@ -178,13 +178,13 @@ static void inherit_guard(const struct guard_search *search, const struct traffi
 
 /* Two guards with the same paths are alternatives that their conditions choose between. If the
  * request meets the conditions of both, the winner inherits only the kinds of key that it lacks. */
-static void inherit_from_alternative(const struct guard_search *search,
-                                     const struct traffic_rule *guard)
+static void inherit_from_conditional_guard(const struct guard_search *search,
+                                           const struct traffic_rule *guard)
 {
     const struct traffic_rule *own = search->winner->rule;
     const struct traffic_guard_request *request = search->request;
     struct bytes unmet;
-    if (!may_meet_conditions(request, &guard->route)) {
+    if (!backend_may_see_guard_match(request, &guard->route)) {
         return;
     }
     const bool has_own_policy =
@@ -202,8 +202,9 @@ static void inherit_from_alternative(const struct guard_search *search,
 }
 
 /* True if a route with the guard's paths sends a narrower host to other services. */
-static bool is_other_site(const struct traffic_guard_index *index,
-                          const struct traffic_match *match, const struct traffic_match *guard)
+static bool routes_subhost_to_other_backend(const struct traffic_guard_index *index,
+                                            const struct traffic_match *match,
+                                            const struct traffic_match *guard)
 {
     return !host_pattern_covers(match->place->host, guard->place->host) &&
            !shares_backend(index, match->rule, guard->rule);
@@ -213,11 +214,12 @@ static void inherit_for_same_paths(const struct guard_search *search,
                                    const struct traffic_match *guard)
 {
     const struct traffic_match *winner = search->winner;
-    if (is_other_site(search->index, winner, guard) || guard->rule->route.respond.given) {
+    if (routes_subhost_to_other_backend(search->index, winner, guard) ||
+        guard->rule->route.respond.given) {
         return;
     }
     if (guard_restricts_clients(winner->rule) && guard->rule->fault == NULL) {
-        inherit_from_alternative(search, guard->rule);
+        inherit_from_conditional_guard(search, guard->rule);
     } else {
         inherit_guard(search, guard->rule);
     }
@@ -286,15 +288,16 @@ static void search_guarded_paths(const struct guard_search *search,
     const bool is_exception =
         is_within &&
         (search->is_inner || rule->route.is_public || !route_path_set_covers(own, &entry->paths)) &&
-        (guard_restricts_clients(rule) || !may_miss_conditions(search->request, &rule->route));
+        (guard_restricts_clients(rule) ||
+         !backend_may_see_route_mismatch(search->request, &rule->route));
     if (!is_exception) {
         inherit_from_guarded_paths(search, entry, is_within);
     }
 }
 
 /* A route for a part of the directory, such as an API, is an exception. */
-static void search_page_directory(const struct guard_search *search,
-                                  const struct guarded_paths *entry)
+static void search_html_directory_guards(const struct guard_search *search,
+                                         const struct guarded_paths *entry)
 {
     if (route_path_set_covers(&guard_path_sets_of(search->index, search->winner)->inner,
                               &entry->paths)) {
@@ -332,7 +335,7 @@ static void search_path_variant(const struct guard_search *search,
         for (const struct guarded_paths *at = node->page_directories; at != NULL; at = at->next) {
             if (!has_extension(search->written) &&
                 route_path_set_covers(&at->paths, &search->path)) {
-                search_page_directory(search, at);
+                search_html_directory_guards(search, at);
             }
         }
     }
@@ -377,8 +380,8 @@ static void visit_guard_tree_if_present(const struct guard_tree_node *root, guar
     }
 }
 
-void guard_visit_hosts(const struct traffic_guard_index *index, struct bytes name,
-                       guard_visit_fn *visit, void *context)
+void guard_visit_trees_for_host(const struct traffic_guard_index *index, struct bytes name,
+                                guard_visit_fn *visit, void *context)
 {
     uint8_t lower[ROUTE_HOST_MAX];
     visit_guard_tree_if_present(index->any_host, visit, context);
@@ -428,14 +431,14 @@ void traffic_guards_find(const struct traffic_guard_index *index,
     const struct traffic_rule *rule = match->rule;
     struct guard_search search = {
         .index = index, .request = request, .winner = match, .found = ret_guards};
-    guard_init_from_route(rule, ret_guards);
+    guard_list_init_from_own_route(rule, ret_guards);
     if (rule->route.to.count == 0) {
         return; /* the request reaches no service */
     }
-    guard_visit_hosts(index, request->match_request.host, search_host_guards, &search);
+    guard_visit_trees_for_host(index, request->match_request.host, search_host_guards, &search);
     search.is_inner = true;
     const struct traffic_service *service = NULL;
-    for (uint32_t i = 0; (service = guard_nth_destination(rule, i)) != NULL; i++) {
+    for (uint32_t i = 0; (service = guard_nth_target_service(rule, i)) != NULL; i++) {
         if (index->backends[service->number]->name.len > 0) {
             search_backend_guards(&search, index->backends[service->number]);
         }
@@ -445,7 +448,7 @@ void traffic_guards_find(const struct traffic_guard_index *index,
 /* ---- warnings -------------------------------------------------------------------------------- */
 
 /* What is known about one pattern of an open route, for each kind of guard. */
-struct auth_exception_check {
+struct open_route_exposure_check {
     const struct traffic_guard_index *index;
     const struct traffic_match *match;
     bool is_covered[GUARD_KINDS]; /* the route has, inherits or needs no such guard */
@@ -453,13 +456,13 @@ struct auth_exception_check {
     const struct traffic_rule *nearest[GUARD_KINDS];
 };
 
-static void check_exposure_of_paths(struct auth_exception_check *review,
+static void check_exposure_of_paths(struct open_route_exposure_check *review,
                                     const struct guarded_paths *entry, bool has_same_paths)
 {
     for (const struct guard_pattern *at = entry->patterns; at != NULL; at = at->next) {
         const struct traffic_rule *guard = at->match.rule;
         if (has_same_paths && !guard->route.respond.given &&
-            !is_other_site(review->index, review->match, &at->match)) {
+            !routes_subhost_to_other_backend(review->index, review->match, &at->match)) {
             review->is_covered[guard_kind_of(guard)] = true;
         } else if (shares_backend(review->index, review->match->rule, guard)) {
             review->nearest[guard_kind_of(guard)] = guard;
@@ -469,7 +472,7 @@ static void check_exposure_of_paths(struct auth_exception_check *review,
 
 static void check_exposure_on_host(void *context, const struct guard_tree_node *node)
 {
-    struct auth_exception_check *review = context;
+    struct open_route_exposure_check *review = context;
     const struct route_path_set *own = &guard_path_sets_of(review->index, review->match)->outer;
     for (struct bytes rest = own->segments; node != NULL;
          node = next_guard_node(review->index, node, &rest)) {
@@ -487,10 +490,10 @@ static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_
                                                      const struct guard_tree_node *node)
 {
     const struct route_path_set *own = &guard_path_sets_of(index, match)->inner;
-    struct auth_exception_check review = {.index = index, .match = match};
+    struct open_route_exposure_check review = {.index = index, .match = match};
     review.is_covered[GUARD_WRITES] = are_read_methods(match->rule->route.methods);
     review.is_covered[GUARD_DENY_LIST] = route_has_auth_or_ip_rules(&match->rule->route);
-    guard_visit_hosts(index, match->place->host, check_exposure_on_host, &review);
+    guard_visit_trees_for_host(index, match->place->host, check_exposure_on_host, &review);
     if (review.is_covered[GUARD_ALL_METHODS]) {
         return NULL;
     }
@@ -509,21 +512,21 @@ static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_
     return NULL;
 }
 
-bool traffic_guards_find_exposure(const struct traffic_guard_index *index,
-                                  const struct traffic_rule *rule,
-                                  struct traffic_auth_exception *ret_exposure)
+bool traffic_guards_find_auth_exception(const struct traffic_guard_index *index,
+                                        const struct traffic_rule *rule,
+                                        struct traffic_open_route_under_guard *ret_exposure)
 {
     if (rule->route.to.count == 0 || rule->route.is_public || guard_restricts_clients(rule)) {
         return false;
     }
     const struct traffic_service *service = NULL;
-    for (uint32_t i = 0; (service = guard_nth_destination(rule, i)) != NULL; i++) {
+    for (uint32_t i = 0; (service = guard_nth_target_service(rule, i)) != NULL; i++) {
         for (uint32_t k = 0; k < rule->route.match.count; k++) {
             const struct traffic_match match = {rule, &rule->places[k]};
             const struct traffic_rule *guard =
                 find_exposed_guard(index, &match, index->backends[service->number]);
             if (guard != NULL) {
-                *ret_exposure = (struct traffic_auth_exception){guard, service};
+                *ret_exposure = (struct traffic_open_route_under_guard){guard, service};
                 return true;
             }
         }

@@ -72,15 +72,15 @@ bool traffic_guards_find_quickly(const struct traffic_guard_index *index,
                                  struct traffic_guards *ret_guards);
 
 /* An open route that is an exception to a guard of the same service. */
-struct traffic_auth_exception {
+struct traffic_open_route_under_guard {
     const struct traffic_rule *guard;
     const struct traffic_service *service;
 };
 
 /* True if `rule` lets requests without credentials reach paths that a guard protects at the same
  * service, and is not marked as `public`. */
-bool traffic_guards_find_exposure(const struct traffic_guard_index *index,
-                                  const struct traffic_rule *rule,
-                                  struct traffic_auth_exception *ret_exposure);
+bool traffic_guards_find_auth_exception(const struct traffic_guard_index *index,
+                                        const struct traffic_rule *rule,
+                                        struct traffic_open_route_under_guard *ret_exposure);
 
 #endif

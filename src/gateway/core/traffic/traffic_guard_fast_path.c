@@ -89,15 +89,15 @@ struct guard_fast_path guard_build_fast_path(const struct traffic_guard_index *i
     builder.shortcut.is_usable =
         !route_place_has_pattern(match->place) && is_plain_path(match->place->path) &&
         is_plain_path(path_sets->inner.segments) && match->rule->route.rewrite.path.full.len == 0;
-    guard_visit_hosts(index, host, check_tree_for_fast_path, &builder);
+    guard_visit_trees_for_host(index, host, check_tree_for_fast_path, &builder);
     if (host.len == 0 || host.data[0] == '*') {
         check_tree_for_fast_path(&builder, &index->named_hosts);
     }
     builder.is_inner = true;
     builder.own = &path_sets->inner;
-    for (uint32_t i = 0; guard_nth_destination(match->rule, i) != NULL; i++) {
+    for (uint32_t i = 0; guard_nth_target_service(match->rule, i) != NULL; i++) {
         check_tree_for_fast_path(&builder,
-                                 index->backends[guard_nth_destination(match->rule, i)->number]);
+                                 index->backends[guard_nth_target_service(match->rule, i)->number]);
     }
     return builder.shortcut;
 }
@@ -128,6 +128,6 @@ bool traffic_guards_find_quickly(const struct traffic_guard_index *index,
         may_reach_deeper_guard(bytes_from(path, match->place->path.len), shortcut->children)) {
         return false;
     }
-    guard_init_from_route(match->rule, ret_guards);
+    guard_list_init_from_own_route(match->rule, ret_guards);
     return true;
 }

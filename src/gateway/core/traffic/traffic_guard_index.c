@@ -70,7 +70,8 @@ struct upstream_address {
     uint32_t service;
 };
 
-static void group_backends(struct traffic_guard_index *index, const struct traffic_table *table)
+static void group_services_by_shared_upstream(struct traffic_guard_index *index,
+                                              const struct traffic_table *table)
 {
     const uint32_t count = traffic_table_services(table);
     uint32_t *parents = alloc_in_index(index, count * sizeof(*parents));
@@ -250,7 +251,7 @@ struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *
     struct traffic_guard_index *index = mem_alloc(sizeof(*index));
     arena_init(&index->arena, CHUNK_BYTES, SIZE_MAX / 2);
     index->named_hosts.by_name.hash = hash_u64(UINT64_MAX);
-    group_backends(index, table);
+    group_services_by_shared_upstream(index, table);
     index->path_sets = alloc_in_index(index, count * sizeof(struct pattern_path_sets *));
     for (uint32_t i = 0; i < count; i++) {
         index_rule(index, traffic_table_rule(table, i));

@@ -80,10 +80,10 @@ const struct guard_tree_node *guard_node_find(const struct traffic_guard_index *
 
 typedef void guard_visit_fn(void *context, const struct guard_tree_node *root);
 /* Visits the tree of each host pattern that matches `name`. */
-void guard_visit_hosts(const struct traffic_guard_index *index, struct bytes name,
-                       guard_visit_fn *visit, void *context);
+void guard_visit_trees_for_host(const struct traffic_guard_index *index, struct bytes name,
+                                guard_visit_fn *visit, void *context);
 /* Returns service number `i` among all that get the route's requests, or NULL after the last. */
-const struct traffic_service *guard_nth_destination(const struct traffic_rule *rule, uint32_t i);
+const struct traffic_service *guard_nth_target_service(const struct traffic_rule *rule, uint32_t i);
 
 /* Returns a segment's bit in a Bloom filter. */
 uint64_t guard_segment_bloom_bit(struct bytes segment);
@@ -125,8 +125,8 @@ static inline enum guard_restriction_kind guard_kind_of(const struct traffic_rul
 }
 
 /* Initializes the guards of a request with those of its own route. */
-static inline void guard_init_from_route(const struct traffic_rule *rule,
-                                         struct traffic_guards *ret_guards)
+static inline void guard_list_init_from_own_route(const struct traffic_rule *rule,
+                                                  struct traffic_guards *ret_guards)
 {
     ret_guards->rules[0] = rule;
     ret_guards->count = route_has_auth_or_ip_rules(&rule->route) ? 1 : 0;

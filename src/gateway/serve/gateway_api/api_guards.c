@@ -26,13 +26,13 @@ static bool is_replaced_by_public_route(const struct traffic_table *table,
 static void write_auth_warning(const struct traffic_table *table, const struct traffic_rule *rule,
                                struct json_out *out)
 {
-    struct traffic_auth_exception exposure;
+    struct traffic_open_route_under_guard exposure;
     if (rule->route.auth.len > 0 && rule->auth == NULL) {
         json_out_object(out);
         json_out_field_bytes(out, "route", rule->route.id);
         json_out_field_bytes(out, "undefined_policy", rule->route.auth);
         json_out_object_end(out);
-    } else if (traffic_guards_find_exposure(traffic_table_guards(table), rule, &exposure) &&
+    } else if (traffic_guards_find_auth_exception(traffic_table_guards(table), rule, &exposure) &&
                !is_replaced_by_public_route(table, rule)) {
         json_out_object(out);
         json_out_field_bytes(out, "route", rule->route.id);

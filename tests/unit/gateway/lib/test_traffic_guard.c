@@ -250,9 +250,9 @@ static void only_open_exceptions_at_the_same_service_get_a_warning(void **state)
             "{id: writes, match: [shop.test, www.test], methods: POST, to: shop, auth: p}");
     for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
         const struct traffic_rule *rule = traffic_table_rule(table, i);
-        struct traffic_auth_exception exposure;
+        struct traffic_open_route_under_guard exposure;
         const bool is_expected = bytes_has_prefix(rule->route.id, BYTES_LITERAL("warn-"));
-        if (traffic_guards_find_exposure(traffic_table_guards(table), rule, &exposure) !=
+        if (traffic_guards_find_auth_exception(traffic_table_guards(table), rule, &exposure) !=
             is_expected) {
             fail_msg("route %.*s", BYTES_PRINT(rule->route.id));
         }
