@@ -27,7 +27,7 @@ struct gw_endpoint;
 struct gw_gzip;
 struct gw_identity;
 struct gw_kept;
-struct gw_release_meter;
+struct gw_release_request_meter;
 struct gw_out;
 struct auth_set;
 struct gw_partial;
@@ -111,7 +111,7 @@ struct gw_exchange {
     uint32_t mirrors;           /* bit mask of the route's mirrors that get a copy */
     /* Per-release counters in which the request counts as in flight. NULL if the service is not
      * deployed. */
-    struct gw_release_meter *meter;
+    struct gw_release_request_meter *meter;
     /* the TCP port whose limit counts this connection, or NULL */
     struct gw_tcp_port *port;
     struct gw_identity *identity;     /* what the route's policy has verified; holds a reference */

@@ -9,7 +9,8 @@ enum {
     CALLER_NAME_MAX = 63
 };
 
-static struct gw_tally *new_caller_tally(const struct gw_service *service, struct bytes name)
+static struct gw_tally *get_caller_metrics_series(const struct gw_service *service,
+                                                  struct bytes name)
 {
     const struct gateway_edge *edge = service->edge;
     return gw_tally_get(edge->series, edge->own_series != NULL ? 0 : edge->number, GW_SERIES_CALL,
@@ -34,7 +35,7 @@ uint8_t gw_caller_number(struct gw_service *service, struct bytes name)
     }
     for (size_t i = GW_CALLER_OTHER + 1; i < GW_CALLERS_MAX; i++) {
         if (service->callers[i] == NULL) {
-            service->callers[i] = new_caller_tally(service, name);
+            service->callers[i] = get_caller_metrics_series(service, name);
         }
         /* Once the node has no room for further series, new callers stop at the shared one. */
         const struct gw_tally *tally = service->callers[i];
@@ -51,7 +52,7 @@ struct gw_tally *gw_caller_tally(struct gw_service *service, uint8_t number)
         [GW_CALLER_UNKNOWN] = "unknown", [GW_CALLER_USER] = "user", [GW_CALLER_OTHER] = "(other)"};
     if (service->callers[number] == NULL) {
         CHECK(number < COUNT_OF(NAMES));
-        service->callers[number] = new_caller_tally(service, bytes_of_str(NAMES[number]));
+        service->callers[number] = get_caller_metrics_series(service, bytes_of_str(NAMES[number]));
     }
     return service->callers[number];
 }

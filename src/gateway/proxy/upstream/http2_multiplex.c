@@ -36,17 +36,17 @@ enum {
 
 #define NOT_HTTP2 "the instance does not speak HTTP/2; check the service's \"protocol\" and \"tls\""
 
-static struct gw_multiplex_stream *stream_of_link(struct list *link)
+static struct gw_upstream_http2_stream *stream_of_link(struct list *link)
 {
-    return CONTAINER_OF(link, struct gw_multiplex_stream, upstream.link);
+    return CONTAINER_OF(link, struct gw_upstream_http2_stream, upstream.link);
 }
 
 /* ---- closing --------------------------------------------------------------------------------- */
 
-static void free_spare_streams(struct gw_upstream_http2 *mux)
+static void free_spare_streams(struct gw_upstream_http2_connection *mux)
 {
     for (struct list *link; (link = list_pop_front(&mux->spare)) != NULL;) {
-        struct gw_multiplex_stream *stream = stream_of_link(link);
+        struct gw_upstream_http2_stream *stream = stream_of_link(link);
         gw_let_go(mux->edge, &stream->request);
         gw_let_go(mux->edge, &stream->response);
         mem_free(stream);
@@ -55,7 +55,8 @@ static void free_spare_streams(struct gw_upstream_http2 *mux)
 
 static void on_connection_closed(struct conn *net)
 {
-    struct gw_upstream_http2 *mux = CONTAINER_OF(net, struct gw_upstream_http2, net);
+    struct gw_upstream_http2_connection *mux =
+        CONTAINER_OF(net, struct gw_upstream_http2_connection, net);
     struct gateway_edge *edge = mux->edge;
     CHECK(mux->stream_count == 0);
     free_spare_streams(mux);
@@ -68,14 +69,14 @@ static void on_connection_closed(struct conn *net)
     gw_edge_check_end(edge);
 }
 
-static void stop_new_streams(struct gw_upstream_http2 *mux)
+static void stop_new_streams(struct gw_upstream_http2_connection *mux)
 {
     if (list_linked(&mux->in_endpoint)) {
         list_remove(&mux->in_endpoint);
     }
 }
 
-static void close_connection(struct gw_upstream_http2 *mux)
+static void close_connection(struct gw_upstream_http2_connection *mux)
 {
     if (!mux->is_closing) {
         mux->is_closing = true;
@@ -88,13 +89,14 @@ static void close_connection(struct gw_upstream_http2 *mux)
 
 /* Closes the connection and ends its streams. Before the connection is ready, their exchanges get
  * `detail` as the cause, or else `err`. */
-static void fail_connection(struct gw_upstream_http2 *mux, enum err err, const char *detail)
+static void fail_connection(struct gw_upstream_http2_connection *mux, enum err err,
+                            const char *detail)
 {
     const struct tls *tls = conn_tls(&mux->net);
     detail = tls != NULL && tls_reason(tls)[0] != '\0' ? tls_reason(tls) : detail;
     close_connection(mux);
     while (!list_empty(&mux->streams)) {
-        struct gw_multiplex_stream *stream = stream_of_link(mux->streams.next);
+        struct gw_upstream_http2_stream *stream = stream_of_link(mux->streams.next);
         if (mux->is_ready) {
             stream->is_closed = true;
             gw_multiplex_stream_deliver(stream);
@@ -108,7 +110,8 @@ static void fail_connection(struct gw_upstream_http2 *mux, enum err err, const c
 
 void gw_multiplex_close_idle(struct gw_endpoint *endpoint)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct gw_upstream_http2, mux, &endpoint->multiplexes, in_endpoint) {
+    LIST_FOREACH_ENTRY_SAFE (struct gw_upstream_http2_connection, mux, &endpoint->multiplexes,
+                             in_endpoint) {
         if (mux->stream_count == 0) {
             close_connection(mux);
         }
@@ -117,7 +120,7 @@ void gw_multiplex_close_idle(struct gw_endpoint *endpoint)
 
 void gw_multiplex_close_all_idle(struct gateway_edge *edge)
 {
-    LIST_FOREACH_ENTRY (struct gw_upstream_http2, mux, &edge->multiplexes, link) {
+    LIST_FOREACH_ENTRY (struct gw_upstream_http2_connection, mux, &edge->multiplexes, link) {
         if (mux->stream_count == 0) {
             close_connection(mux);
         }
@@ -126,7 +129,8 @@ void gw_multiplex_close_all_idle(struct gateway_edge *edge)
 
 static void on_connection_timer(struct loop_timer *timer)
 {
-    struct gw_upstream_http2 *mux = CONTAINER_OF(timer, struct gw_upstream_http2, timer);
+    struct gw_upstream_http2_connection *mux =
+        CONTAINER_OF(timer, struct gw_upstream_http2_connection, timer);
     struct loop *loop = mux->edge->loop;
     if (!mux->is_ready) {
         fail_connection(mux, ERR_TIMEOUT, NULL);
@@ -143,15 +147,15 @@ static void on_connection_timer(struct loop_timer *timer)
 static void on_sent(struct tcp_send_req *req, enum err err)
 {
     struct gw_out *out = CONTAINER_OF(req, struct gw_out, req);
-    struct gw_upstream_http2 *mux = out->owner;
+    struct gw_upstream_http2_connection *mux = out->owner;
     gw_out_sent(out);
     /* After a failed send, the receive side reports the end of the connection. */
     if (err == ERR_OK && nghttp2_session_want_write(mux->session) != 0) {
-        gw_multiplex_wake(mux);
+        gw_multiplex_schedule_io(mux);
     }
 }
 
-static bool send_frames(struct gw_upstream_http2 *mux)
+static bool send_frames(struct gw_upstream_http2_connection *mux)
 {
     struct gw_flow flow = {.edge = mux->edge, .to = &mux->net, .owner = mux, .on_sent = on_sent};
     const size_t unsent = conn_unsent(&mux->net);
@@ -165,16 +169,17 @@ static bool send_frames(struct gw_upstream_http2 *mux)
     return len >= 0 && !flow.failed;
 }
 
-static void deliver_pending_streams(struct gw_upstream_http2 *mux)
+static void deliver_pending_streams(struct gw_upstream_http2_connection *mux)
 {
     for (struct list *link; (link = list_pop_front(&mux->due)) != NULL;) {
-        gw_multiplex_stream_deliver(CONTAINER_OF(link, struct gw_multiplex_stream, due));
+        gw_multiplex_stream_deliver(CONTAINER_OF(link, struct gw_upstream_http2_stream, due));
     }
 }
 
-static void on_wake(struct loop_call *call)
+static void flush_frames_and_deliver_streams(struct loop_call *call)
 {
-    struct gw_upstream_http2 *mux = CONTAINER_OF(call, struct gw_upstream_http2, deferred);
+    struct gw_upstream_http2_connection *mux =
+        CONTAINER_OF(call, struct gw_upstream_http2_connection, deferred);
     if (!send_frames(mux) || nghttp2_session_want_read(mux->session) == 0) {
         fail_connection(mux, ERR_CLOSED, NOT_HTTP2);
     } else {
@@ -182,22 +187,22 @@ static void on_wake(struct loop_call *call)
     }
 }
 
-void gw_multiplex_wake(struct gw_upstream_http2 *mux)
+void gw_multiplex_schedule_io(struct gw_upstream_http2_connection *mux)
 {
     if (!mux->is_closing) {
-        loop_defer(mux->edge->loop, &mux->deferred, on_wake);
+        loop_defer(mux->edge->loop, &mux->deferred, flush_frames_and_deliver_streams);
     }
 }
 
 /* Starts the requests that have waited for the connection. Requests beyond the instance's stream
  * limit go to another connection. */
-static void start_waiting_streams(struct gw_upstream_http2 *mux)
+static void start_waiting_streams(struct gw_upstream_http2_connection *mux)
 {
     uint32_t started = 0;
     mux->is_ready = true;
     loop_timer_after(mux->edge->loop, &mux->timer, SWEEP_EVERY, on_connection_timer);
     LIST_FOREACH_SAFE (link, after, &mux->streams) {
-        struct gw_multiplex_stream *stream = stream_of_link(link);
+        struct gw_upstream_http2_stream *stream = stream_of_link(link);
         if (stream->upstream.exchange->phase != GW_CONNECTING) {
             break; /* a failed request has come back at the end of the list */
         }
@@ -211,7 +216,8 @@ static void start_waiting_streams(struct gw_upstream_http2 *mux)
 
 static void on_recv(struct conn *net, enum err err, struct bytes data)
 {
-    struct gw_upstream_http2 *mux = CONTAINER_OF(net, struct gw_upstream_http2, net);
+    struct gw_upstream_http2_connection *mux =
+        CONTAINER_OF(net, struct gw_upstream_http2_connection, net);
     mux->last_input_at = loop_now(mux->edge->loop);
     if (err != ERR_OK || data.len == 0) {
         fail_connection(mux, ERR_CLOSED,
@@ -229,12 +235,12 @@ static void on_recv(struct conn *net, enum err err, struct bytes data)
     if (mux->stream_count == 0 && !list_linked(&mux->in_endpoint)) {
         close_connection(mux);
     }
-    gw_multiplex_wake(mux);
+    gw_multiplex_schedule_io(mux);
 }
 
 static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
-    struct gw_upstream_http2 *mux = self;
+    struct gw_upstream_http2_connection *mux = self;
     if (frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA) {
         gw_multiplex_on_frame(mux, frame);
     } else if (frame->hd.type == NGHTTP2_SETTINGS) {
@@ -253,7 +259,8 @@ static int on_frame(nghttp2_session *session, const nghttp2_frame *frame, void *
 
 static void on_connect(struct conn *net, enum err err)
 {
-    struct gw_upstream_http2 *mux = CONTAINER_OF(net, struct gw_upstream_http2, net);
+    struct gw_upstream_http2_connection *mux =
+        CONTAINER_OF(net, struct gw_upstream_http2_connection, net);
     if (mux->is_closing) {
         return;
     }
@@ -263,10 +270,10 @@ static void on_connect(struct conn *net, enum err err)
     }
     loop_timer_after(mux->edge->loop, &mux->timer, SETTINGS_TIMEOUT, on_connection_timer);
     conn_recv_start(net, on_recv);
-    gw_multiplex_wake(mux);
+    gw_multiplex_schedule_io(mux);
 }
 
-static void open_session(struct gw_upstream_http2 *mux)
+static void open_session(struct gw_upstream_http2_connection *mux)
 {
     static const nghttp2_settings_entry settings[] = {
         {NGHTTP2_SETTINGS_ENABLE_PUSH, 0},
@@ -284,12 +291,12 @@ static void open_session(struct gw_upstream_http2 *mux)
         nghttp2_session_set_local_window_size(mux->session, NGHTTP2_FLAG_NONE, 0, WINDOW) == 0);
 }
 
-static struct gw_upstream_http2 *open_connection(struct gw_endpoint *endpoint,
-                                                 const struct net_addr *addr,
-                                                 const struct policy *policy)
+static struct gw_upstream_http2_connection *open_connection(struct gw_endpoint *endpoint,
+                                                            const struct net_addr *addr,
+                                                            const struct policy *policy)
 {
     struct gateway_edge *edge = endpoint->edge;
-    struct gw_upstream_http2 *mux = mem_alloc(sizeof(*mux));
+    struct gw_upstream_http2_connection *mux = mem_alloc(sizeof(*mux));
     mux->edge = edge;
     mux->endpoint = endpoint;
     mux->addr = *addr;
@@ -319,9 +326,10 @@ static struct gw_upstream_http2 *open_connection(struct gw_endpoint *endpoint,
 
 /* ---- streams --------------------------------------------------------------------------------- */
 
-static struct gw_upstream *add_stream(struct gw_upstream_http2 *mux, struct gw_exchange *exchange)
+static struct gw_upstream *add_stream(struct gw_upstream_http2_connection *mux,
+                                      struct gw_exchange *exchange)
 {
-    struct gw_multiplex_stream *stream = NULL;
+    struct gw_upstream_http2_stream *stream = NULL;
     if (list_empty(&mux->spare) || stream_of_link(mux->spare.next) == mux->delivering) {
         stream = mem_alloc(sizeof(*stream));
     } else {
@@ -329,7 +337,7 @@ static struct gw_upstream *add_stream(struct gw_upstream_http2 *mux, struct gw_e
     }
     const struct buf request = {stream->request.data, 0, stream->request.cap, REQUEST_MAX};
     const struct buf response = {stream->response.data, 0, stream->response.cap, RESPONSE_MAX};
-    *stream = (struct gw_multiplex_stream){
+    *stream = (struct gw_upstream_http2_stream){
         .upstream = {.edge = mux->edge, .exchange = exchange, .is_stream = true},
         .connection = mux,
         .since = loop_now(mux->edge->loop),
@@ -343,12 +351,13 @@ static struct gw_upstream *add_stream(struct gw_upstream_http2 *mux, struct gw_e
 }
 
 /* Finds a connection with room: an established one, or one that is being opened to `opening_to`. */
-static struct gw_upstream_http2 *find_open_connection(struct gw_endpoint *endpoint,
-                                                      const struct gw_exchange *exchange,
-                                                      const struct net_addr *opening_to)
+static struct gw_upstream_http2_connection *find_open_connection(struct gw_endpoint *endpoint,
+                                                                 const struct gw_exchange *exchange,
+                                                                 const struct net_addr *opening_to)
 {
     const uint64_t tls_digest = gw_upstream_tls_digest(&exchange->traffic->policy);
-    LIST_FOREACH_ENTRY (struct gw_upstream_http2, mux, &endpoint->multiplexes, in_endpoint) {
+    LIST_FOREACH_ENTRY (struct gw_upstream_http2_connection, mux, &endpoint->multiplexes,
+                        in_endpoint) {
         if (mux->stream_count < mux->streams_max && mux->tls_digest == tls_digest &&
             (opening_to == NULL ? mux->is_ready
                                 : !mux->is_ready && net_addr_eq(&mux->addr, opening_to))) {
@@ -360,7 +369,7 @@ static struct gw_upstream_http2 *find_open_connection(struct gw_endpoint *endpoi
 
 struct gw_upstream *gw_multiplex_take(struct gw_endpoint *endpoint, struct gw_exchange *exchange)
 {
-    struct gw_upstream_http2 *mux = find_open_connection(endpoint, exchange, NULL);
+    struct gw_upstream_http2_connection *mux = find_open_connection(endpoint, exchange, NULL);
     if (mux == NULL) {
         return NULL;
     }
@@ -371,28 +380,28 @@ struct gw_upstream *gw_multiplex_take(struct gw_endpoint *endpoint, struct gw_ex
 void gw_multiplex_connect(struct gw_endpoint *endpoint, struct gw_exchange *exchange)
 {
     const struct net_addr *addr = exchange->elsewhere != 0 ? &endpoint->other : &endpoint->addr;
-    struct gw_upstream_http2 *mux = find_open_connection(endpoint, exchange, addr);
+    struct gw_upstream_http2_connection *mux = find_open_connection(endpoint, exchange, addr);
     if (mux == NULL) {
         mux = open_connection(endpoint, addr, &exchange->traffic->policy);
     }
     (void)add_stream(mux, exchange);
 }
 
-static void cancel_stream(struct gw_multiplex_stream *stream)
+static void cancel_stream(struct gw_upstream_http2_stream *stream)
 {
-    struct gw_upstream_http2 *mux = stream->connection;
+    struct gw_upstream_http2_connection *mux = stream->connection;
     (void)nghttp2_session_set_stream_user_data(mux->session, stream->id, NULL);
     (void)nghttp2_submit_rst_stream(mux->session, NGHTTP2_FLAG_NONE, stream->id, NGHTTP2_CANCEL);
-    gw_multiplex_wake(mux);
+    gw_multiplex_schedule_io(mux);
     if (mux->last_input_at < stream->since &&
         loop_now(mux->edge->loop) - stream->since >= SILENCE_MAX) {
         stop_new_streams(mux);
     }
 }
 
-static void recycle_stream(struct gw_multiplex_stream *stream)
+static void recycle_stream(struct gw_upstream_http2_stream *stream)
 {
-    struct gw_upstream_http2 *mux = stream->connection;
+    struct gw_upstream_http2_connection *mux = stream->connection;
     if (list_linked(&stream->due)) {
         list_remove(&stream->due);
     }
@@ -411,8 +420,8 @@ static void recycle_stream(struct gw_multiplex_stream *stream)
 
 void gw_multiplex_release(struct gw_upstream *upstream)
 {
-    struct gw_multiplex_stream *stream = gw_multiplex_stream_of(upstream);
-    struct gw_upstream_http2 *mux = stream->connection;
+    struct gw_upstream_http2_stream *stream = gw_multiplex_stream_of(upstream);
+    struct gw_upstream_http2_connection *mux = stream->connection;
     const struct gateway_edge *edge = mux->edge;
     upstream->exchange = NULL;
     if (stream->id != 0 && !stream->is_closed) {

@@ -16,7 +16,7 @@
  *
  * Any state can go to closing. A retired connection is not in `in_endpoint`, so it gets no new
  * streams. A connection has no streams when it is freed. */
-struct gw_upstream_http2 {
+struct gw_upstream_http2_connection {
     struct conn net;
     struct gateway_edge *edge;
     struct gw_endpoint *endpoint; /* holds a reference */
@@ -26,8 +26,9 @@ struct gw_upstream_http2 {
     struct list streams;
     struct list due;   /* streams with something to pass to their exchanges */
     struct list spare; /* freed streams, kept with their buffers for later requests */
-    struct gw_multiplex_stream *delivering; /* its buffer is lent to the exchange */
-    struct gw_multiplex_stream *receiving;  /* owner of the header block that arrives, or NULL */
+    struct gw_upstream_http2_stream *delivering; /* its buffer is lent to the exchange */
+    /* owner of the header block that arrives, or NULL */
+    struct gw_upstream_http2_stream *receiving;
     struct loop_call deferred;
     struct loop_timer timer; /* limits the handshake, and then the idle time */
     struct net_addr addr;
@@ -43,9 +44,9 @@ struct gw_upstream_http2 {
 };
 
 /* One attempt of an exchange on such a connection. */
-struct gw_multiplex_stream {
+struct gw_upstream_http2_stream {
     struct gw_upstream upstream; /* its `link` is in `streams` or `spare`; its `net` is unused */
-    struct gw_upstream_http2 *connection;
+    struct gw_upstream_http2_connection *connection;
     struct list due;
     int32_t id; /* 0 until the head is submitted */
     clk_ns since;
@@ -75,25 +76,25 @@ struct gw_multiplex_stream {
     uint32_t reset;     /* the HTTP/2 error code with which the stream was closed */
 };
 
-static inline struct gw_multiplex_stream *gw_multiplex_stream_of(struct gw_upstream *upstream)
+static inline struct gw_upstream_http2_stream *gw_multiplex_stream_of(struct gw_upstream *upstream)
 {
-    return CONTAINER_OF(upstream, struct gw_multiplex_stream, upstream);
+    return CONTAINER_OF(upstream, struct gw_upstream_http2_stream, upstream);
 }
 
 /* --- http2_multiplex.c --- */
 
 /* Schedules sending and the delivery of due streams for later in this loop iteration, so that all
  * frames of an iteration leave in one write. */
-void gw_multiplex_wake(struct gw_upstream_http2 *mux);
+void gw_multiplex_schedule_io(struct gw_upstream_http2_connection *mux);
 
 /* --- http2_multiplex_stream.c --- */
 
 /* Sets the callbacks that concern streams. */
 void gw_multiplex_set_callbacks(nghttp2_session_callbacks *callbacks);
 /* Handles a complete HEADERS or DATA frame. */
-void gw_multiplex_on_frame(struct gw_upstream_http2 *mux, const nghttp2_frame *frame);
+void gw_multiplex_on_frame(struct gw_upstream_http2_connection *mux, const nghttp2_frame *frame);
 /* Passes the buffered response, or the stream's failure, to the exchange, which may release the
  * stream. Never call this inside a callback of nghttp2. */
-void gw_multiplex_stream_deliver(struct gw_multiplex_stream *stream);
+void gw_multiplex_stream_deliver(struct gw_upstream_http2_stream *stream);
 
 #endif

@@ -22,19 +22,19 @@ enum {
     IDLE_BUFFER_MAX = 2048 /* a stream frees a larger buffer whenever the buffer is empty */
 };
 
-static struct gw_multiplex_stream *find_stream(nghttp2_session *session, int32_t id)
+static struct gw_upstream_http2_stream *find_stream(nghttp2_session *session, int32_t id)
 {
     return nghttp2_session_get_stream_user_data(session, id);
 }
 
-static void schedule_delivery(struct gw_multiplex_stream *stream)
+static void schedule_delivery(struct gw_upstream_http2_stream *stream)
 {
     if (!list_linked(&stream->due)) {
         list_push_back(&stream->connection->due, &stream->due);
     }
 }
 
-static void check_buffer_error(struct gw_multiplex_stream *stream, enum err err)
+static void mark_overloaded_on_buffer_error(struct gw_upstream_http2_stream *stream, enum err err)
 {
     if (err != ERR_OK) {
         stream->is_overloaded = true;
@@ -42,14 +42,16 @@ static void check_buffer_error(struct gw_multiplex_stream *stream, enum err err)
     }
 }
 
-static void append_to_buffer(struct gw_multiplex_stream *stream, struct buf *to, struct bytes data)
+static void append_to_buffer(struct gw_upstream_http2_stream *stream, struct buf *to,
+                             struct bytes data)
 {
     if (!stream->is_overloaded) {
-        check_buffer_error(stream, gw_hold_relayed(stream->connection->edge, to, data));
+        mark_overloaded_on_buffer_error(stream,
+                                        gw_hold_relayed(stream->connection->edge, to, data));
     }
 }
 
-static void clear_buffer(struct gw_multiplex_stream *stream, struct buf *buffer)
+static void clear_buffer(struct gw_upstream_http2_stream *stream, struct buf *buffer)
 {
     buf_clear(buffer);
     if (buffer->cap > IDLE_BUFFER_MAX) {
@@ -61,8 +63,8 @@ static void clear_buffer(struct gw_multiplex_stream *stream, struct buf *buffer)
 
 size_t gw_multiplex_unsent(const struct gw_upstream *upstream)
 {
-    const struct gw_multiplex_stream *stream =
-        CONTAINER_OF_CONST(upstream, struct gw_multiplex_stream, upstream);
+    const struct gw_upstream_http2_stream *stream =
+        CONTAINER_OF_CONST(upstream, struct gw_upstream_http2_stream, upstream);
     return stream->request.len - stream->sent - stream->trailer_len;
 }
 
@@ -72,7 +74,7 @@ static ssize_t read_request_body(nghttp2_session *session, int32_t id, uint8_t *
 {
     (void)source;
     (void)self;
-    struct gw_multiplex_stream *stream = find_stream(session, id);
+    struct gw_upstream_http2_stream *stream = find_stream(session, id);
     if (stream == NULL || stream->is_overloaded) {
         return NGHTTP2_ERR_DEFERRED; /* until the stream is reset */
     }
@@ -97,7 +99,7 @@ static ssize_t read_request_body(nghttp2_session *session, int32_t id, uint8_t *
     return (ssize_t)len;
 }
 
-static void buffer_request_body(struct gw_multiplex_stream *stream, struct bytes data)
+static void buffer_request_body(struct gw_upstream_http2_stream *stream, struct bytes data)
 {
     struct http1_body *framing = &stream->framing;
     while (data.len > 0 && !framing->done && !framing->at_trailers) {
@@ -118,7 +120,7 @@ static void buffer_request_body(struct gw_multiplex_stream *stream, struct bytes
 
 void gw_multiplex_send_body(void *owner, struct gw_out *out)
 {
-    struct gw_multiplex_stream *stream = gw_multiplex_stream_of(owner);
+    struct gw_upstream_http2_stream *stream = gw_multiplex_stream_of(owner);
     if (stream->sent > stream->request.len / 2) {
         buf_consume(&stream->request, stream->sent);
         stream->sent = 0;
@@ -131,7 +133,7 @@ void gw_multiplex_send_body(void *owner, struct gw_out *out)
         stream->is_deferred = false;
         (void)nghttp2_session_resume_data(stream->connection->session, stream->id);
     }
-    gw_multiplex_wake(stream->connection);
+    gw_multiplex_schedule_io(stream->connection);
 }
 
 /* Replaces grpc-timeout with the time that is left, if the call has waited in the gateway. */
@@ -154,8 +156,8 @@ static void update_grpc_timeout(const struct gw_exchange *ex, nghttp2_nv *pairs,
 bool gw_multiplex_send_head(struct gw_upstream *upstream)
 {
     static const nghttp2_data_provider body = {.read_callback = read_request_body};
-    struct gw_multiplex_stream *stream = gw_multiplex_stream_of(upstream);
-    struct gw_upstream_http2 *mux = stream->connection;
+    struct gw_upstream_http2_stream *stream = gw_multiplex_stream_of(upstream);
+    struct gw_upstream_http2_connection *mux = stream->connection;
     const struct gw_exchange *ex = upstream->exchange;
     const struct bytes head = bytes_of(ex->request->data, ex->request->len);
     struct gw_h2_fields fields;
@@ -183,14 +185,14 @@ bool gw_multiplex_send_head(struct gw_upstream *upstream)
                                               stream->framing.done ? NULL : &body, stream);
     gw_h2_fields_done(&fields);
     stream->id = id > 0 ? id : 0;
-    gw_multiplex_wake(mux);
+    gw_multiplex_schedule_io(mux);
     return id > 0;
 }
 
 static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
     (void)self;
-    struct gw_multiplex_stream *stream =
+    struct gw_upstream_http2_stream *stream =
         frame->hd.type == NGHTTP2_HEADERS ? find_stream(session, frame->hd.stream_id) : NULL;
     if (stream != NULL) {
         stream->is_sent = true;
@@ -200,19 +202,20 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, v
 
 /* ---- the response ---------------------------------------------------------------------------- */
 
-static void append_response(struct gw_multiplex_stream *stream, struct bytes text)
+static void append_response(struct gw_upstream_http2_stream *stream, struct bytes text)
 {
     append_to_buffer(stream, &stream->response, text);
 }
 
-static void append_response_header(struct gw_multiplex_stream *stream, struct bytes name,
+static void append_response_header(struct gw_upstream_http2_stream *stream, struct bytes name,
                                    struct bytes value)
 {
-    check_buffer_error(stream, gw_h2_write_field(stream->connection->edge, &stream->response, name,
-                                                 value, GW_HOLD_RELAYED));
+    mark_overloaded_on_buffer_error(stream,
+                                    gw_h2_write_field(stream->connection->edge, &stream->response,
+                                                      name, value, GW_HOLD_RELAYED));
 }
 
-static void append_status_line(struct gw_multiplex_stream *stream, struct bytes digits)
+static void append_status_line(struct gw_upstream_http2_stream *stream, struct bytes digits)
 {
     uint64_t status = 0;
     stream->status = text_parse_u64(digits, &status) == ERR_OK ? (uint16_t)status : 0;
@@ -230,8 +233,8 @@ static void append_status_line(struct gw_multiplex_stream *stream, struct bytes 
 
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
-    struct gw_upstream_http2 *mux = self;
-    struct gw_multiplex_stream *stream = find_stream(session, frame->hd.stream_id);
+    struct gw_upstream_http2_connection *mux = self;
+    struct gw_upstream_http2_stream *stream = find_stream(session, frame->hd.stream_id);
     mux->receiving = stream;
     if (stream != NULL && stream->is_chunked) {
         append_response(stream, BYTES_LITERAL("0\r\n"));
@@ -252,7 +255,8 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, nghtt
     (void)session;
     (void)frame;
     (void)flags;
-    struct gw_multiplex_stream *stream = ((struct gw_upstream_http2 *)self)->receiving;
+    struct gw_upstream_http2_stream *stream =
+        ((struct gw_upstream_http2_connection *)self)->receiving;
     if (stream == NULL || (stream->has_head && !stream->is_chunked)) {
         return 0;
     }
@@ -278,7 +282,7 @@ static int on_header(nghttp2_session *session, const nghttp2_frame *frame, nghtt
 
 /* Ends a final response head with its framing. In HTTP/1 only a chunked body can have trailers, so
  * a response that is expected to have them loses its Content-Length. */
-static void append_framing_header(struct gw_multiplex_stream *stream, bool ends)
+static void append_framing_header(struct gw_upstream_http2_stream *stream, bool ends)
 {
     const struct gw_exchange *ex = stream->upstream.exchange;
     const bool is_bodiless = ex->head_only || stream->status == 204 || stream->status == 304;
@@ -295,9 +299,9 @@ static void append_framing_header(struct gw_multiplex_stream *stream, bool ends)
     append_response(stream, HTTP1_CRLF);
 }
 
-void gw_multiplex_on_frame(struct gw_upstream_http2 *mux, const nghttp2_frame *frame)
+void gw_multiplex_on_frame(struct gw_upstream_http2_connection *mux, const nghttp2_frame *frame)
 {
-    struct gw_multiplex_stream *stream = find_stream(mux->session, frame->hd.stream_id);
+    struct gw_upstream_http2_stream *stream = find_stream(mux->session, frame->hd.stream_id);
     if (stream == NULL) {
         return;
     }
@@ -318,7 +322,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
 {
     (void)flags;
     (void)self;
-    struct gw_multiplex_stream *stream = find_stream(session, id);
+    struct gw_upstream_http2_stream *stream = find_stream(session, id);
     if (stream != NULL && len > 0) {
         uint8_t line[HTTP1_CHUNK_HEAD_MAX];
         append_response(stream,
@@ -333,7 +337,7 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
 static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error, void *self)
 {
     (void)self;
-    struct gw_multiplex_stream *stream = find_stream(session, id);
+    struct gw_upstream_http2_stream *stream = find_stream(session, id);
     if (stream != NULL) {
         stream->is_closed = true;
         stream->reset = error;
@@ -353,9 +357,9 @@ void gw_multiplex_set_callbacks(nghttp2_session_callbacks *callbacks)
 
 /* ---- passing the response to the exchange ---------------------------------------------------- */
 
-static void deliver_response(struct gw_multiplex_stream *stream)
+static void deliver_response(struct gw_upstream_http2_stream *stream)
 {
-    struct gw_upstream_http2 *mux = stream->connection;
+    struct gw_upstream_http2_connection *mux = stream->connection;
     struct gw_exchange *ex = stream->upstream.exchange;
     if (ex->grpc && stream->is_ended && (stream->has_grpc_status || stream->status == 200)) {
         ex->has_grpc_status = true;
@@ -368,7 +372,7 @@ static void deliver_response(struct gw_multiplex_stream *stream)
 }
 
 /* Reports a stream that was closed before its response was complete. */
-static void deliver_failure(struct gw_multiplex_stream *stream)
+static void deliver_failure(struct gw_upstream_http2_stream *stream)
 {
     struct gw_exchange *ex = stream->upstream.exchange;
     if (stream->status == 0 && (!stream->is_sent || stream->reset == NGHTTP2_REFUSED_STREAM)) {
@@ -385,7 +389,7 @@ static void deliver_failure(struct gw_multiplex_stream *stream)
     }
 }
 
-void gw_multiplex_stream_deliver(struct gw_multiplex_stream *stream)
+void gw_multiplex_stream_deliver(struct gw_upstream_http2_stream *stream)
 {
     struct gw_upstream *upstream = &stream->upstream;
     if (stream->is_overloaded) {
@@ -405,13 +409,13 @@ void gw_multiplex_stream_deliver(struct gw_multiplex_stream *stream)
         (void)nghttp2_session_consume_stream(stream->connection->session, stream->id,
                                              stream->window_credit);
         stream->window_credit = 0;
-        gw_multiplex_wake(stream->connection);
+        gw_multiplex_schedule_io(stream->connection);
     }
 }
 
 void gw_multiplex_resume(struct gw_upstream *upstream)
 {
-    struct gw_multiplex_stream *stream = gw_multiplex_stream_of(upstream);
+    struct gw_upstream_http2_stream *stream = gw_multiplex_stream_of(upstream);
     schedule_delivery(stream);
-    gw_multiplex_wake(stream->connection);
+    gw_multiplex_schedule_io(stream->connection);
 }

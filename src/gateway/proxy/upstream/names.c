@@ -30,7 +30,7 @@ enum {
 #define KEEP_IF_NO_RESPONSE CLK_S(3600)
 
 /* The addresses of one endpoint of a host name. */
-struct gw_address_pair {
+struct gw_dual_stack_addresses {
     struct net_addr addr;
     /* address of the other IP family, tried if `addr` is unreachable; may be empty */
     struct net_addr other;
@@ -48,7 +48,7 @@ struct gw_resolved_host {
     clk_ns found_at;    /* when a lookup last returned addresses */
     bool lost;          /* the lack of addresses has been reported */
     size_t count;
-    struct gw_address_pair *addresses; /* owned */
+    struct gw_dual_stack_addresses *addresses; /* owned */
     struct bytes host;
     char text[];
 };
@@ -141,15 +141,16 @@ static void schedule_resolve_in(struct gw_resolved_host *name, clk_ns pause)
 
 /* Returns the addresses for endpoint `i` of a name. IPv4 and IPv6 addresses are paired so that
  * every address belongs to an endpoint. */
-static struct gw_address_pair address_pair_at(const struct resolver_result *found, size_t i)
+static struct gw_dual_stack_addresses address_pair_at(const struct resolver_result *found, size_t i)
 {
     CHECK(found->count > 0);
     if (i >= found->count) {
-        return (struct gw_address_pair){found->others[i], found->addrs[i % found->count]};
+        return (struct gw_dual_stack_addresses){found->others[i], found->addrs[i % found->count]};
     }
     return found->other_count > 0
-               ? (struct gw_address_pair){found->addrs[i], found->others[i % found->other_count]}
-               : (struct gw_address_pair){.addr = found->addrs[i]};
+               ? (struct gw_dual_stack_addresses){found->addrs[i],
+                                                  found->others[i % found->other_count]}
+               : (struct gw_dual_stack_addresses){.addr = found->addrs[i]};
 }
 
 static void set_host_addresses(struct gw_resolved_host *name, const struct resolver_result *found)
@@ -157,7 +158,7 @@ static void set_host_addresses(struct gw_resolved_host *name, const struct resol
     size_t count = found->count > found->other_count ? found->count : found->other_count;
     bool same = name->count == count;
     for (size_t i = 0; same && i < count; i++) {
-        const struct gw_address_pair place = address_pair_at(found, i);
+        const struct gw_dual_stack_addresses place = address_pair_at(found, i);
         same = net_addr_eq(&name->addresses[i].addr, &place.addr) &&
                net_addr_eq(&name->addresses[i].other, &place.other);
     }

@@ -10,7 +10,7 @@
 #include "upstream/endpoint.h"
 #include "upstream/service.h"
 
-struct gw_release_meter {
+struct gw_release_request_meter {
     struct list link; /* in the service's `deployed.meters` */
     uint32_t release;
     clk_ns settled; /* time up to which `busy` integrates the requests in flight */
@@ -18,10 +18,11 @@ struct gw_release_meter {
     struct release_counts counts;
 };
 
-static struct gw_release_meter *find_or_add_meter(struct gw_service *service, uint32_t release)
+static struct gw_release_request_meter *find_or_add_meter(struct gw_service *service,
+                                                          uint32_t release)
 {
     struct gw_deployed *deployed = &service->deployed;
-    LIST_FOREACH_ENTRY (struct gw_release_meter, meter, &deployed->meters, link) {
+    LIST_FOREACH_ENTRY (struct gw_release_request_meter, meter, &deployed->meters, link) {
         if (meter->release == release) {
             return meter;
         }
@@ -29,13 +30,14 @@ static struct gw_release_meter *find_or_add_meter(struct gw_service *service, ui
     if (list_empty(&deployed->meters)) {
         list_push_back(&service->edge->counting, &deployed->counting);
     }
-    struct gw_release_meter *meter = mem_alloc(sizeof(*meter));
+    struct gw_release_request_meter *meter = mem_alloc(sizeof(*meter));
     meter->release = release;
     list_push_back(&deployed->meters, &meter->link);
     return meter;
 }
 
-static void accumulate_busy_time(struct gw_release_meter *meter, const struct gateway_edge *edge)
+static void accumulate_busy_time(struct gw_release_request_meter *meter,
+                                 const struct gateway_edge *edge)
 {
     clk_ns now = loop_now(edge->loop);
     meter->busy += meter->counts.load.in_flight * (now - meter->settled);
@@ -86,7 +88,7 @@ void gw_meter_blame(struct gw_service *service, uint32_t release)
     answers->errors++;
 }
 
-static void meter_free(struct gw_release_meter *meter, struct gw_deployed *of)
+static void meter_free(struct gw_release_request_meter *meter, struct gw_deployed *of)
 {
     list_remove(&meter->link);
     mem_free(meter);
@@ -98,14 +100,15 @@ static void meter_free(struct gw_release_meter *meter, struct gw_deployed *of)
 void gw_meters_free(struct gw_service *service)
 {
     LIST_FOREACH_SAFE (link, after, &service->deployed.meters) {
-        meter_free(CONTAINER_OF(link, struct gw_release_meter, link), &service->deployed);
+        meter_free(CONTAINER_OF(link, struct gw_release_request_meter, link), &service->deployed);
     }
 }
 
 static void collect_service_counts(struct gw_service *service, counts_visit_fn *visit,
                                    void *context)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct gw_release_meter, meter, &service->deployed.meters, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct gw_release_request_meter, meter, &service->deployed.meters,
+                             link) {
         struct request_load_counts *load = &meter->counts.load;
         uint64_t in_flight = load->in_flight;
         accumulate_busy_time(meter, service->edge);
