@@ -23,14 +23,14 @@ enum {
 
 /* ---- removal markers ------------------------------------------------------------------------- */
 
-struct removal_marker {
+struct subtree_tombstone {
     uint64_t index;
     /* a key under the prefix was written since; if not, readers skip the whole prefix */
     bool written;
     struct bytes prefix;
 };
 
-static bool read_next_marker(struct reader *r, struct removal_marker *ret_marker)
+static bool read_next_marker(struct reader *r, struct subtree_tombstone *ret_marker)
 {
     if (reader_left(r) == 0) {
         return false;
@@ -41,7 +41,7 @@ static bool read_next_marker(struct reader *r, struct removal_marker *ret_marker
     return reader_ok(r);
 }
 
-static void write_marker(struct writer *w, const struct removal_marker *marker)
+static void write_marker(struct writer *w, const struct subtree_tombstone *marker)
 {
     write_u64(w, marker->index);
     write_u8(w, marker->written ? 1 : 0);
@@ -55,7 +55,7 @@ static enum err decode_markers(struct bytes row, struct kv_removed *ret_removed)
     struct reader r = reader_of(row);
     uint8_t version = read_u8(&r);
     struct kv_removed removed = {.markers = bytes_from(row, row.len > 0 ? 1 : 0)};
-    struct removal_marker marker;
+    struct subtree_tombstone marker;
     while (read_next_marker(&r, &marker)) {
     }
     if (!reader_ok(&r) || version != MARKERS_VERSION) {
@@ -85,7 +85,7 @@ bool kv_removed_from_meta_row(struct bytes key, struct bytes value, struct kv_re
 uint64_t kv_removed_at(const struct kv_removed *removed, struct bytes key)
 {
     uint64_t index = 0;
-    struct removal_marker marker;
+    struct subtree_tombstone marker;
     struct reader r = reader_of(removed->markers);
     /* later markers have higher indexes, so the last match wins */
     while (read_next_marker(&r, &marker)) {
@@ -97,7 +97,7 @@ uint64_t kv_removed_at(const struct kv_removed *removed, struct bytes key)
 uint64_t kv_removed_under(const struct kv_removed *removed, struct bytes prefix)
 {
     uint64_t index = 0;
-    struct removal_marker marker;
+    struct subtree_tombstone marker;
     struct reader r = reader_of(removed->markers);
     while (read_next_marker(&r, &marker)) {
         bool touches =
@@ -123,7 +123,7 @@ enum err kv_row_is_gone(const struct kv_removed *removed, struct bytes key, stru
 
 bool kv_removed_whole(const struct kv_removed *removed, struct bytes key, struct bytes *ret_prefix)
 {
-    struct removal_marker marker;
+    struct subtree_tombstone marker;
     struct reader r = reader_of(removed->markers);
     while (read_next_marker(&r, &marker)) {
         if (!marker.written && marker.prefix.len <= TABLE_KEY_ORDERED &&
@@ -138,7 +138,7 @@ bool kv_removed_whole(const struct kv_removed *removed, struct bytes key, struct
 enum err kv_note_written(struct apply *a, struct bytes key)
 {
     struct kv_removed removed;
-    struct removal_marker marker;
+    struct subtree_tombstone marker;
     bool changed = false;
     TRY(kv_removed_get(a->txn, &removed));
     if (removed.markers.len == 0) {
@@ -180,11 +180,11 @@ static enum err has_more_rows_than(struct apply *a, struct bytes prefix, uint32_
 /* Encodes into `a->record` the removal markers that `added` does not cover, followed by `added`.
  * Sets `*ret_count` to the resulting number of markers, and `*ret_first` to whether the old first
  * marker was kept. */
-static enum err encode_markers_with(struct apply *a, const struct removal_marker *added,
+static enum err encode_markers_with(struct apply *a, const struct subtree_tombstone *added,
                                     uint32_t *ret_count, bool *ret_first)
 {
     struct kv_removed removed;
-    struct removal_marker marker;
+    struct subtree_tombstone marker;
     TRY(kv_removed_get(a->txn, &removed));
     buf_clear(a->record);
     struct reader r = reader_of(removed.markers);
@@ -219,7 +219,7 @@ enum err kv_apply_remove_tree(struct apply *a, struct bytes prefix, uint32_t at_
     }
     uint32_t count = 0;
     bool first_stays = true;
-    TRY(encode_markers_with(a, &(struct removal_marker){.index = a->index, .prefix = prefix},
+    TRY(encode_markers_with(a, &(struct subtree_tombstone){.index = a->index, .prefix = prefix},
                             &count, &first_stays));
     if (count > KV_REMOVED_MAX) {
         return apply_refuse(
@@ -247,7 +247,7 @@ struct gc_cursor {
     uint8_t key[KV_KEY_MAX]; /* the last key that was processed */
 };
 
-static enum err read_gc_cursor(struct apply *a, const struct removal_marker *marker,
+static enum err read_gc_cursor(struct apply *a, const struct subtree_tombstone *marker,
                                struct gc_cursor *ret_cursor)
 {
     struct bytes key;
@@ -313,7 +313,7 @@ static enum err delete_removed_rows(struct apply *a, struct gc_cursor *cursor,
 static enum err drop_first_marker(struct apply *a)
 {
     struct kv_removed removed;
-    struct removal_marker first;
+    struct subtree_tombstone first;
     TRY(kv_removed_get(a->txn, &removed));
     struct reader r = reader_of(removed.markers);
     CHECK(read_next_marker(&r, &first));
@@ -339,7 +339,7 @@ enum err kv_needs_gc(struct table_txn *txn, bool *ret_untidy)
 enum err kv_gc_step(struct apply *a, struct table_allowance *left)
 {
     struct kv_removed removed;
-    struct removal_marker first;
+    struct subtree_tombstone first;
     struct gc_cursor cursor;
     TRY(kv_removed_get(a->txn, &removed));
     while (removed.markers.len > 0 && !table_is_spent(left)) {
