@@ -212,7 +212,7 @@ static enum err render_config(struct api_read *read, struct json_out *out,
     return err;
 }
 
-void api_config(const struct web_ask *request)
+void api_config_get_overview(const struct web_ask *request)
 {
     api_read_render(request, render_config);
 }
@@ -318,7 +318,7 @@ static void propose_values(const struct web_ask *request, uint16_t kind)
     buf_done(&body);
 }
 
-void api_config_values(const struct web_ask *request)
+void api_config_set_values(const struct web_ask *request)
 {
     if (!web_refuse_data(request)) {
         propose_values(request, SHARED_CONFIG_CMD_CHANGE);
@@ -340,7 +340,7 @@ static void propose_release_end(const struct web_ask *request, uint16_t kind)
     }
 }
 
-void api_config_release(const struct web_ask *request)
+void api_config_open_or_withdraw_release(const struct web_ask *request)
 {
     if (request->http->method == HTTP1_METHOD_DELETE) {
         propose_release_end(request, SHARED_CONFIG_CMD_WITHDRAW);

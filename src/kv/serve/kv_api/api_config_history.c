@@ -53,8 +53,8 @@ static enum err read_prefix_history(struct table_txn *txn, struct bytes prefix,
 
 /* ---- history --------------------------------------------------------------------------------- */
 
-static void write_version(struct json_out *out, const struct shared_config_event *events,
-                          size_t count)
+static void write_history_version_json(struct json_out *out,
+                                       const struct shared_config_event *events, size_t count)
 {
     static const char *const ways[] = {
         [SHARED_CONFIG_BY_CONSUL] = "consul",   [SHARED_CONFIG_BY_ZOOKEEPER] = "zookeeper",
@@ -96,7 +96,7 @@ static enum err render_history(struct api_look *base, struct table_txn *txn)
         while (begin > 0 && past.events[begin - 1].version == past.events[begin].version) {
             begin--;
         }
-        write_version(&task->out, past.events + begin, end - begin);
+        write_history_version_json(&task->out, past.events + begin, end - begin);
         end = begin;
     }
     json_out_array_end(&task->out);
@@ -260,7 +260,7 @@ static void add_history_cost(struct rollback_plan *plan, const struct shared_con
     plan->bytes += EVENT_COST + event->key.len + event->before.data.len + event->after.data.len;
 }
 
-static enum err add_cost_if_newer(void *context, const struct shared_config_event *event)
+static enum err add_history_size_if_newer(void *context, const struct shared_config_event *event)
 {
     struct rollback_plan *plan = context;
     if (event->version > plan->version) {
@@ -318,9 +318,9 @@ static enum err build_rollback_command(struct api_config_task *task, struct tabl
     struct rollback_plan plan = {.version = version};
     buf_init(&plan.items, SHARED_CONFIG_STEP_BYTES);
     plan_rollback_step(&plan, past);
-    enum err err = plan.left > 0
-                       ? shared_config_each_event(txn, bytes_of(NULL, 0), add_cost_if_newer, &plan)
-                       : ERR_OK;
+    enum err err = plan.left > 0 ? shared_config_each_event(txn, bytes_of(NULL, 0),
+                                                            add_history_size_if_newer, &plan)
+                                 : ERR_OK;
     if (plan.left > 0 &&
         (plan.rows > SHARED_CONFIG_HISTORY_ROWS || plan.bytes > SHARED_CONFIG_HISTORY_BYTES)) {
         err = err_note_set(&task->base.note, ERR_TOO_LARGE,

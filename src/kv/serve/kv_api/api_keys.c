@@ -25,7 +25,7 @@ struct key_listing {
     bool is_full;
 };
 
-static void write_encoded_key(struct json_out *out, const char *field, struct bytes key)
+static void write_percent_encoded_key(struct json_out *out, const char *field, struct bytes key)
 {
     struct buf text;
     buf_init(&text, 3 * (size_t)KV_KEY_MAX);
@@ -62,7 +62,7 @@ static enum err list_one_key(void *context, struct bytes key)
     bool is_folder = key.len > keys->prefix.len && key.data[key.len - 1] == '/';
     enum err err = is_folder ? ERR_OK : kv_get(keys->txn, key, &record);
     json_out_object(keys->out);
-    write_encoded_key(keys->out, "key", key);
+    write_percent_encoded_key(keys->out, "key", key);
     if (is_folder) {
         json_out_field_bool(keys->out, "folder", true);
     } else if (err == ERR_OK) {
@@ -97,13 +97,13 @@ static enum err render_keys(struct api_read *read, struct json_out *out,
     }
     json_out_array_end(out);
     if (keys->is_full) {
-        write_encoded_key(out, "next", next);
+        write_percent_encoded_key(out, "next", next);
     }
     json_out_object_end(out);
     return out->err;
 }
 
-void api_keys(const struct web_ask *request)
+void api_list_keys(const struct web_ask *request)
 {
     struct bytes prefix = {NULL, 0};
     struct bytes from = {NULL, 0};
@@ -141,7 +141,7 @@ static enum err render_exact_key(struct api_read *read, struct json_out *out,
     (void)index;
     TRY(err);
     json_out_object(out);
-    write_encoded_key(out, "key", read->ask.rest);
+    write_percent_encoded_key(out, "key", read->ask.rest);
     write_key_metadata(out, &record);
     json_out_field_u64(out, "create_index", record.create_index);
     json_out_field_u64(out, "lock_index", record.lock_index);
@@ -150,7 +150,7 @@ static enum err render_exact_key(struct api_read *read, struct json_out *out,
     return out->err;
 }
 
-void api_key(const struct web_ask *request)
+void api_get_kv_entry(const struct web_ask *request)
 {
     if (request->rest.len == 0 || request->rest.len > KV_KEY_MAX) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,

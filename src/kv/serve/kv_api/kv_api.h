@@ -10,16 +10,16 @@ void kv_api_mount(struct web *web);
 
 /* The handlers of the routes. */
 void api_session(const struct web_ask *ask);
-void api_config(const struct web_ask *request);
+void api_config_get_overview(const struct web_ask *request);
 void api_config_share(const struct web_ask *request);
-void api_config_values(const struct web_ask *request);
+void api_config_set_values(const struct web_ask *request);
 void api_config_history(const struct web_ask *request);
 void api_config_diff(const struct web_ask *request);
 void api_config_rollback(const struct web_ask *request);
-void api_config_release(const struct web_ask *request);
+void api_config_open_or_withdraw_release(const struct web_ask *request);
 void api_config_promote(const struct web_ask *request);
-void api_keys(const struct web_ask *request);
-void api_key(const struct web_ask *request);
+void api_list_keys(const struct web_ask *request);
+void api_get_kv_entry(const struct web_ask *request);
 void api_znodes(const struct web_ask *ask);
 /* Implements `api.group_kv`. */
 void api_group_kv(const struct web_ask *ask, raft_group_id group);
