@@ -19,7 +19,7 @@ enum {
 
 static const char CONFIG_TARGET[] = "/v1/flotilla/config";
 
-struct config_command {
+struct config_command_state {
     struct cli_work cli;
     /* the first argument, without the leading slash that ZooKeeper users type */
     char prefix[PREFIX_CAPACITY];
@@ -28,7 +28,7 @@ struct config_command {
 
 int cli_config_run(const struct cli_call *call)
 {
-    struct config_command command = {.response = NULL};
+    struct config_command_state command = {.response = NULL};
     int code = cli_begin(call, call->command->min_args, call->command->max_args, &command.cli);
     if (command.cli.ended) {
         return code;
@@ -44,7 +44,7 @@ int cli_config_run(const struct cli_call *call)
     return code;
 }
 
-static void add_trailing_slash(struct config_command *command)
+static void add_trailing_slash(struct config_command_state *command)
 {
     size_t len = strlen(command->prefix);
     if (len > 0 && command->prefix[len - 1] != '/') {
@@ -52,7 +52,7 @@ static void add_trailing_slash(struct config_command *command)
     }
 }
 
-static int build_request_target(const struct config_command *command, const char *what,
+static int build_request_target(const struct config_command_state *command, const char *what,
                                 const char *query, char dest[CLIENT_TARGET_MAX])
 {
     char path[QUERY_MAX];
@@ -68,7 +68,7 @@ struct config_request {
 };
 
 /* Sends the request and stores the parsed response in `command->response`. */
-static int send_config_request(struct config_command *command, struct config_request request)
+static int send_config_request(struct config_command_state *command, struct config_request request)
 {
     char target[CLIENT_TARGET_MAX];
     const char *query = request.query != NULL ? request.query : "";
@@ -81,7 +81,7 @@ static int send_config_request(struct config_command *command, struct config_req
                            &command->response);
 }
 
-static int fetch_config_overview(struct config_command *command)
+static int fetch_config_overview(struct config_command_state *command)
 {
     return send_config_request(
         command, (struct config_request){HTTP1_METHOD_GET,
@@ -89,13 +89,13 @@ static int fetch_config_overview(struct config_command *command)
 }
 
 /* True if the request succeeded and its response should be printed as text rather than JSON. */
-static bool should_print_text(const struct config_command *command, int code)
+static bool should_print_text(const struct config_command_state *command, int code)
 {
     return code == CLIENT_OK && !command->cli.options.json;
 }
 
 /* With --json, prints the latest response unless `code` is a failure. Returns the exit code. */
-static int print_json_if_requested(const struct config_command *command, int code)
+static int print_json_if_requested(const struct config_command_state *command, int code)
 {
     CLIENT_TRY(code);
     if (command->cli.options.json) {
@@ -106,7 +106,7 @@ static int print_json_if_requested(const struct config_command *command, int cod
 
 /* Returns the row for `command->prefix` in the array `list` of the latest response, which must
  * describe the whole configuration. Returns NULL if there is no such row. */
-static json_t *find_prefix_row(const struct config_command *command, const char *list)
+static json_t *find_prefix_row(const struct config_command_state *command, const char *list)
 {
     const json_t *rows = json_object_get(command->response, list);
     for (size_t i = 0; i < json_array_size(rows); i++) {
@@ -117,7 +117,7 @@ static json_t *find_prefix_row(const struct config_command *command, const char 
     return NULL;
 }
 
-static int print_version(struct config_command *command, int code)
+static int print_new_config_version(struct config_command_state *command, int code)
 {
     char text[QUERY_MAX];
     (void)snprintf(text, sizeof(text), "Version %llu.\n",
@@ -130,7 +130,7 @@ static int print_version(struct config_command *command, int code)
 
 int cli_config_ls(const struct cli_work *cli)
 {
-    struct config_command *command = cli->context;
+    struct config_command_state *command = cli->context;
     int code = fetch_config_overview(command);
     return print_json_if_requested(command, should_print_text(command, code)
                                                 ? cli_config_print_all(cli, command->response)
@@ -140,7 +140,7 @@ int cli_config_ls(const struct cli_work *cli)
 /* Shares the prefix between Consul keys and znodes, and waits until both sides are in sync.
  * Differences are always printed first, because that output is the only remaining record of the
  * side that is overwritten. */
-static int share_and_wait(struct config_command *command, const char *query)
+static int share_and_wait(struct config_command_state *command, const char *query)
 {
     int code =
         send_config_request(command, (struct config_request){HTTP1_METHOD_GET, .what = "shares"});
@@ -166,7 +166,7 @@ static int share_and_wait(struct config_command *command, const char *query)
 
 int cli_config_share(const struct cli_work *cli)
 {
-    struct config_command *command = cli->context;
+    struct config_command_state *command = cli->context;
     struct bytes side = bytes_of_str(kv_options(cli)->side != NULL ? kv_options(cli)->side : "");
     const char *query = bytes_eq_nocase(side, BYTES_LITERAL("consul"))      ? "?keep=consul"
                         : bytes_eq_nocase(side, BYTES_LITERAL("zookeeper")) ? "?keep=zookeeper"
@@ -186,7 +186,7 @@ int cli_config_share(const struct cli_work *cli)
 
 int cli_config_unshare(const struct cli_work *cli)
 {
-    struct config_command *command = cli->context;
+    struct config_command_state *command = cli->context;
     add_trailing_slash(command);
     return print_json_if_requested(
         command, send_config_request(
@@ -195,7 +195,8 @@ int cli_config_unshare(const struct cli_work *cli)
 
 /* ---- values ---------------------------------------------------------------------------------- */
 
-static int write_assignment(struct config_command *command, size_t at, struct json_out *out)
+static int write_name_value_arg_json(struct config_command_state *command, size_t at,
+                                     struct json_out *out)
 {
     const char *word = command->cli.words.at[at];
     size_t name_len = strcspn(word, "=");
@@ -222,7 +223,7 @@ static int write_assignment(struct config_command *command, size_t at, struct js
     return code;
 }
 
-static int put_values(struct config_command *command, const char *what)
+static int put_values(struct config_command_state *command, const char *what)
 {
     const struct kv_cli_options *options = kv_options(&command->cli);
     struct json_out out;
@@ -237,7 +238,7 @@ static int put_values(struct config_command *command, const char *what)
     }
     json_out_field_object(&out, "values");
     for (size_t i = 1; i < command->cli.words.count && code == CLIENT_OK; i++) {
-        code = write_assignment(command, i, &out);
+        code = write_name_value_arg_json(command, i, &out);
     }
     json_out_object_end(&out);
     json_out_object_end(&out);
@@ -254,15 +255,16 @@ static int put_values(struct config_command *command, const char *what)
 
 int cli_config_set(const struct cli_work *cli)
 {
-    struct config_command *command = cli->context;
-    return print_json_if_requested(command, print_version(command, put_values(command, "values")));
+    struct config_command_state *command = cli->context;
+    return print_json_if_requested(
+        command, print_new_config_version(command, put_values(command, "values")));
 }
 
 /* ---- history --------------------------------------------------------------------------------- */
 
 int cli_config_history(const struct cli_work *cli)
 {
-    struct config_command *command = cli->context;
+    struct config_command_state *command = cli->context;
     char query[QUERY_MAX] = "";
     char target[CLIENT_TARGET_MAX];
     if (kv_options(cli)->limit > 0 && kv_options(cli)->limit != CLI_NOT_GIVEN) {
@@ -275,8 +277,8 @@ int cli_config_history(const struct cli_work *cli)
 
 /* Builds a query string from the version arguments that follow the prefix. `names` are the
  * parameter names for those arguments. */
-static int build_versions_query(const struct config_command *command, const char *const names[2],
-                                char query[QUERY_MAX])
+static int build_versions_query(const struct config_command_state *command,
+                                const char *const names[2], char query[QUERY_MAX])
 {
     size_t len = 0;
     query[0] = '\0';
@@ -296,7 +298,7 @@ static int build_versions_query(const struct config_command *command, const char
 
 int cli_config_diff(const struct cli_work *cli)
 {
-    struct config_command *command = cli->context;
+    struct config_command_state *command = cli->context;
     char text[QUERY_MAX];
     int code = build_versions_query(command, (const char *const[]){"from", "to"}, text);
     if (code == CLIENT_OK) {
@@ -315,7 +317,7 @@ int cli_config_diff(const struct cli_work *cli)
 
 /* Performs a rollback, repeating the request until no keys are left. The first response lists all
  * changes and is printed. The last response remains in `command->response`. */
-static int run_rollback(struct config_command *command, char query[QUERY_MAX])
+static int run_rollback(struct config_command_state *command, char query[QUERY_MAX])
 {
     const struct config_request request = {HTTP1_METHOD_PUT, "rollback", .query = query};
     char title[QUERY_MAX];
@@ -337,12 +339,12 @@ static int run_rollback(struct config_command *command, char query[QUERY_MAX])
                               "the rollback is incomplete; run it again with version %llu", to);
         }
     }
-    return changes ? print_version(command, code) : code;
+    return changes ? print_new_config_version(command, code) : code;
 }
 
 int cli_config_rollback(const struct cli_work *cli)
 {
-    struct config_command *command = cli->context;
+    struct config_command_state *command = cli->context;
     char query[QUERY_MAX];
     CLIENT_TRY(build_versions_query(command, (const char *const[]){"version", NULL}, query));
     return print_json_if_requested(command, run_rollback(command, query));
@@ -353,7 +355,7 @@ int cli_config_rollback(const struct cli_work *cli)
 /* Waits until the leader has determined which instances read the configuration release, and prints
  * the release. Warns if no instance has the label, since that is more often a typo than an instance
  * that has yet to start. */
-static int await_and_print_release(struct config_command *command)
+static int await_and_print_release(struct config_command_state *command)
 {
     json_t *release = NULL;
     for (int i = 0; i < READERS_PAUSES; i++) {
@@ -382,7 +384,7 @@ static int await_and_print_release(struct config_command *command)
 
 int cli_config_release(const struct cli_work *cli)
 {
-    struct config_command *command = cli->context;
+    struct config_command_state *command = cli->context;
     if (kv_options(cli)->label == NULL) {
         return cli_usage(cli->call,
                          "--label is required: it selects the instances that read the values");
@@ -393,7 +395,7 @@ int cli_config_release(const struct cli_work *cli)
 
 static int end_release(const struct cli_work *cli, struct config_request request)
 {
-    struct config_command *command = cli->context;
+    struct config_command_state *command = cli->context;
     int code = fetch_config_overview(command);
     if (find_prefix_row(command, "releases") == NULL) {
         add_trailing_slash(command);
@@ -401,8 +403,9 @@ static int end_release(const struct cli_work *cli, struct config_request request
     if (code == CLIENT_OK) {
         code = send_config_request(command, request);
     }
-    return print_json_if_requested(
-        command, request.method == HTTP1_METHOD_PUT ? print_version(command, code) : code);
+    return print_json_if_requested(command, request.method == HTTP1_METHOD_PUT
+                                                ? print_new_config_version(command, code)
+                                                : code);
 }
 
 int cli_config_promote(const struct cli_work *cli)

@@ -211,7 +211,7 @@ static size_t token_length(struct bytes text)
 
 /* Appends a token, and quotes it if it is a long number. Consul's flags use 64 bits, but jansson's
  * integers hold only 63. */
-static enum err append_token(struct buf *to, struct bytes token)
+static enum err append_token_quoting_bigint(struct buf *to, struct bytes token)
 {
     struct bytes quote =
         digit_run_length(token) > DIGITS_SAFE ? BYTES_LITERAL("\"") : BYTES_LITERAL("");
@@ -237,7 +237,7 @@ static enum err extract_entry_json(struct kv_list_parser *parser)
         depth -= token.data[0] == '}' ? 1 : 0;
         parser->line += token.data[0] == '\n';
         parser->rest = bytes_from(parser->rest, token.len);
-        err = append_token(&parser->entry, token);
+        err = append_token_quoting_bigint(&parser->entry, token);
     } while (err == ERR_OK && depth > 0);
     if (err != ERR_OK) {
         return report_syntax_error(parser, first,
@@ -383,7 +383,7 @@ enum err cli_kv_parse(struct bytes text, json_t **ret_rows)
     enum err err = ERR_OK;
     while (text.len > 0 && err == ERR_OK) {
         size_t len = token_length(text);
-        err = append_token(&copy, bytes_of(text.data, len));
+        err = append_token_quoting_bigint(&copy, bytes_of(text.data, len));
         text = bytes_from(text, len);
     }
     if (err == ERR_OK) {
