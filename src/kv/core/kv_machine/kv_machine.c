@@ -79,8 +79,8 @@ static enum err keep_zxid_across_restore(struct apply *a, bool spares_members)
     return tree_keep_zxid(a);
 }
 
-static bool predict_written_row(uint16_t kind, struct bytes body, enum table_id *ret_table,
-                                struct bytes *ret_key)
+static bool get_command_table_and_key(uint16_t kind, struct bytes body, enum table_id *ret_table,
+                                      struct bytes *ret_key)
 {
     *ret_table = TABLE_KV;
     return kind >> 8 == KV_CMD_PUT >> 8 && kv_command_key(body, ret_key);
@@ -90,7 +90,7 @@ static const struct machine_hooks HOOKS = {
     .gc[0] = {shared_config_is_joining, shared_config_join_step},
     .gc[2] = {kv_needs_gc, kv_gc_step},
     .gc[3] = {tree_needs_gc, tree_gc_step},
-    .expected_row = predict_written_row,
+    .expected_row = get_command_table_and_key,
     .encode_start = encode_restored_zxid,
     .encode_row = encode_restored_row,
     .keep = keep_zxid_across_restore,
