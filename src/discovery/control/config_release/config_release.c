@@ -142,7 +142,7 @@ struct release_reader_address_search {
     struct config_release_controller *releases;
     struct table_txn *catalog;
     struct table_txn *replicated;
-    const struct shared_config_release *release;
+    const struct shared_config_canary_release *release;
     struct buf addresses;
     uint32_t count;
     bool may_be_incomplete; /* the result may be incomplete, so no existing reader is removed */
@@ -269,7 +269,7 @@ static enum err add_instance_if_labeled(void *context, const struct registry_ins
 /* True if the addresses that were found differ from the release's stored readers. */
 static bool have_readers_changed(struct release_reader_address_search *search)
 {
-    struct shared_config_release_client reader;
+    struct shared_config_canary_reader reader;
     struct reader r = reader_of(search->release->readers);
     uint32_t staying = 0;
     uint32_t had = 0;
@@ -309,7 +309,8 @@ static enum err propose_readers(struct release_reader_address_search *search)
     return err;
 }
 
-static enum err update_release_readers(void *context, const struct shared_config_release *release)
+static enum err update_release_readers(void *context,
+                                       const struct shared_config_canary_release *release)
 {
     struct release_reader_address_search *search = context;
     struct config_release_controller *releases = search->releases;

@@ -154,7 +154,7 @@ enum err instance_access_check_key_batch(struct table_txn *txn, const struct acc
                                          struct bytes items, struct err_note *note)
 {
     struct shared_config_key_write item;
-    for (struct reader r = reader_of(items); shared_config_item_next(&r, &item);) {
+    for (struct reader r = reader_of(items); shared_config_key_write_next(&r, &item);) {
         TRY(instance_access_check_key(txn, who, item.key, item.value.data, note));
     }
     return ERR_OK;

@@ -87,7 +87,7 @@ static bool get_command_table_and_key(uint16_t kind, struct bytes body, enum tab
 }
 
 static const struct machine_hooks HOOKS = {
-    .gc[0] = {shared_config_is_joining, shared_config_join_step},
+    .gc[0] = {shared_config_is_merging, shared_config_merge_step},
     .gc[2] = {kv_needs_gc, kv_gc_step},
     .gc[3] = {tree_needs_gc, tree_gc_step},
     .expected_row = get_command_table_and_key,

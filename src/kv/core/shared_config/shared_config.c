@@ -49,7 +49,7 @@ static enum err add_prefix(struct apply *a, struct bytes prefix)
                               "at most 32 prefixes can be shared: share a common parent instead");
 }
 
-static enum err apply_share_begin(struct apply *a, struct reader *r)
+static enum err apply_share_prefix(struct apply *a, struct reader *r)
 {
     struct bytes joining;
     struct bytes prefix = read_blob(r, SHARED_CONFIG_PREFIX_MAX);
@@ -57,7 +57,7 @@ static enum err apply_share_begin(struct apply *a, struct reader *r)
     if (!apply_body_whole(r) || keep > SHARED_CONFIG_KEEP_ZNODES) {
         return shared_config_reject_malformed(a);
     }
-    TRY(shared_config_get_joining_prefix(a->txn, &joining));
+    TRY(shared_config_get_merging_prefix(a->txn, &joining));
     if (joining.len > 0) {
         return apply_refuse_about(
             a, ERR_FULL,
@@ -68,10 +68,10 @@ static enum err apply_share_begin(struct apply *a, struct reader *r)
     if (a->result->err != ERR_OK) {
         return ERR_OK;
     }
-    return shared_config_join_begin(a, prefix, (enum shared_config_conflict_rule)keep);
+    return shared_config_merge_begin(a, prefix, (enum shared_config_conflict_rule)keep);
 }
 
-static enum err apply_share_end(struct apply *a, struct reader *r)
+static enum err apply_unshare_prefix(struct apply *a, struct reader *r)
 {
     struct bytes list;
     struct bytes joining = {NULL, 0};
@@ -91,21 +91,21 @@ static enum err apply_share_end(struct apply *a, struct reader *r)
             "a release is open under the prefix: promote or withdraw the release first");
     }
     TRY(put_prefixes(a, list, prefix, false));
-    TRY(shared_config_get_joining_prefix(a->txn, &joining));
-    return bytes_eq(joining, prefix) ? shared_config_join_drop(a) : ERR_OK;
+    TRY(shared_config_get_merging_prefix(a->txn, &joining));
+    return bytes_eq(joining, prefix) ? shared_config_merge_clear(a) : ERR_OK;
 }
 
 /* ---- the other commands ---------------------------------------------------------------------- */
 
-static enum err apply_share_change(struct apply *a, struct reader *r)
+static enum err apply_shared_key_writes(struct apply *a, struct reader *r)
 {
-    struct shared_config_update w;
+    struct shared_config_apply_ctx w;
     struct shared_config_key_write item;
     uint32_t count = 0;
     uint8_t origin = read_u8(r);
     struct bytes items = read_raw(r, reader_left(r));
     struct reader list = reader_of(items);
-    while (shared_config_item_next(&list, &item)) {
+    while (shared_config_key_write_next(&list, &item)) {
         count++;
     }
     if (!reader_ok(r) || !reader_ok(&list) ||
@@ -116,14 +116,14 @@ static enum err apply_share_change(struct apply *a, struct reader *r)
         return apply_refuse(a, ERR_TOO_LARGE, "a change can have at most 1000 keys and 2 MiB");
     }
     shared_config_update_begin(&w, a, (enum shared_config_change_source)origin);
-    shared_config_make_atomic(&w);
+    shared_config_enable_undo(&w);
     return shared_config_update_end(&w, shared_config_write_items(&w, items));
 }
 
 static enum err restore_prefixes(struct apply *a, struct bytes row)
 {
     struct bytes prefix;
-    struct reader r = shared_config_row_open(row);
+    struct reader r = shared_config_row_reader(row);
     while (a->result->err == ERR_OK && shared_config_next_name(&r, &prefix)) {
         TRY(add_prefix(a, prefix));
     }
@@ -147,7 +147,7 @@ static enum err apply_share_restore(struct apply *a, struct reader *r)
     if (bytes_eq(key, SHARED_CONFIG_PREFIXES_KEY)) {
         return restore_prefixes(a, row);
     }
-    return bytes_eq(key, SHARED_CONFIG_JOIN_KEY) ? shared_config_join_restore(a, row)
+    return bytes_eq(key, SHARED_CONFIG_JOIN_KEY) ? shared_config_merge_restore(a, row)
                                                  : shared_config_history_restore(a, key, row);
 }
 
@@ -157,11 +157,11 @@ enum err shared_config_apply(struct apply *a, uint16_t kind, struct bytes body)
     TRY(apply_body_open(body, &r));
     switch (kind) {
     case SHARED_CONFIG_CMD_BEGIN:
-        return apply_share_begin(a, &r);
+        return apply_share_prefix(a, &r);
     case SHARED_CONFIG_CMD_END:
-        return apply_share_end(a, &r);
+        return apply_unshare_prefix(a, &r);
     case SHARED_CONFIG_CMD_CHANGE:
-        return apply_share_change(a, &r);
+        return apply_shared_key_writes(a, &r);
     case SHARED_CONFIG_CMD_AGAIN:
         return apply_share_restore(a, &r);
     default:

@@ -128,12 +128,12 @@ ERR_CHECKED enum err shared_config_prefix_encode(struct bytes prefix, struct buf
 
 /* Gets the prefix whose keys and znodes are being merged, borrowed from the transaction. It is
  * empty if no join is in progress. */
-ERR_CHECKED enum err shared_config_get_joining_prefix(struct table_txn *txn,
+ERR_CHECKED enum err shared_config_get_merging_prefix(struct table_txn *txn,
                                                       struct bytes *ret_prefix);
 /* Hooks for background cleanup (gc.h): check for an unfinished join of keys and znodes, and run its
  * next step. */
-ERR_CHECKED enum err shared_config_is_joining(struct table_txn *txn, bool *ret_joining);
-ERR_CHECKED enum err shared_config_join_step(struct apply *a, struct table_allowance *left);
+ERR_CHECKED enum err shared_config_is_merging(struct table_txn *txn, bool *ret_joining);
+ERR_CHECKED enum err shared_config_merge_step(struct apply *a, struct table_allowance *left);
 
 enum shared_config_diff_kind {
     SHARED_CONFIG_SAME = 0,
@@ -144,7 +144,7 @@ enum shared_config_diff_kind {
     SHARED_CONFIG_CONFLICT
 };
 
-struct shared_config_difference {
+struct shared_config_key_znode_diff {
     enum shared_config_diff_kind kind;
     struct bytes key;
     struct shared_config_value of_key;
@@ -153,7 +153,7 @@ struct shared_config_difference {
 };
 
 typedef enum err shared_config_difference_fn(void *context,
-                                             const struct shared_config_difference *difference);
+                                             const struct shared_config_key_znode_diff *difference);
 /* Calls `visit` for each name under `prefix` whose key and znode differ. Scans all names under the
  * prefix. */
 ERR_CHECKED enum err shared_config_each_difference(struct table_txn *txn, struct bytes prefix,
@@ -181,9 +181,9 @@ struct shared_config_key_write {
 };
 
 /* Appends an item to an encoded list. Returns ERR_FULL if the buffer is full. */
-ERR_CHECKED enum err shared_config_item_add(const struct shared_config_key_write *item,
-                                            struct buf *list);
-bool shared_config_item_next(struct reader *list, struct shared_config_key_write *ret_item);
+ERR_CHECKED enum err shared_config_key_write_append(const struct shared_config_key_write *item,
+                                                    struct buf *list);
+bool shared_config_key_write_next(struct reader *list, struct shared_config_key_write *ret_item);
 
 /* Encodes a command that writes all `items` atomically, as one history version. The items must fit
  * within SHARED_CONFIG_STEP_KEYS and SHARED_CONFIG_STEP_BYTES. `origin` is SHARED_CONFIG_BY_SET or
@@ -202,7 +202,7 @@ struct shared_config_history {
     uint64_t floor; /* all changes after this version are known */
 };
 
-struct shared_config_event {
+struct shared_config_history_entry {
     uint64_t version;
     clk_ms time_ms;
     enum shared_config_change_source origin;
@@ -214,7 +214,8 @@ struct shared_config_event {
 
 ERR_CHECKED enum err shared_config_history_get(struct table_txn *txn,
                                                struct shared_config_history *ret_history);
-typedef enum err shared_config_event_fn(void *context, const struct shared_config_event *event);
+typedef enum err shared_config_event_fn(void *context,
+                                        const struct shared_config_history_entry *event);
 /* Calls `visit` for each recorded change of a key that begins with `prefix`, oldest version first.
  * The events are borrowed from the transaction. */
 ERR_CHECKED enum err shared_config_each_event(struct table_txn *txn, struct bytes prefix,
@@ -225,7 +226,7 @@ ERR_CHECKED enum err shared_config_each_event(struct table_txn *txn, struct byte
 /* A release: alternative values for existing keys, shown only to readers at certain addresses. An
  * ended release is kept until its slot is needed, because it records when its readers' view last
  * changed. */
-struct shared_config_release {
+struct shared_config_canary_release {
     struct bytes prefix;  /* common prefix of all the release's keys */
     struct bytes label;   /* selects the readers, for example "canary" or "track=canary" */
     struct bytes service; /* only instances of this service are readers; empty for all services */
@@ -239,15 +240,14 @@ struct shared_config_release {
     struct bytes readers; /* see shared_config_reader_next */
 };
 
-struct shared_config_release_client {
+struct shared_config_canary_reader {
     struct bytes address;
     bool reads;     /* false for a former reader */
     uint64_t since; /* index from which this reader sees the release */
     uint64_t index; /* index of the last change of this reader's view */
 };
 
-bool shared_config_reader_next(struct reader *list,
-                               struct shared_config_release_client *ret_reader);
+bool shared_config_reader_next(struct reader *list, struct shared_config_canary_reader *ret_reader);
 
 /* Encodes a command that opens a release, or replaces the values of the open release with this
  * prefix. It can be rejected with ERR_BAD_INPUT, ERR_TOO_LARGE, ERR_NOT_FOUND (a key is not shared
@@ -256,15 +256,15 @@ bool shared_config_reader_next(struct reader *list,
  *
  * SHARED_CONFIG_CMD_PROMOTE ends a release and writes its values for all readers, as
  * shared_config_change_encode would. SHARED_CONFIG_CMD_WITHDRAW only ends the release. */
-ERR_CHECKED enum err shared_config_release_encode(const struct shared_config_release *release,
-                                                  struct buf *to);
+ERR_CHECKED enum err
+shared_config_release_encode(const struct shared_config_canary_release *release, struct buf *to);
 /* Encodes a command that sets the list of addresses that see this revision of a release from now
  * on. It can be rejected with ERR_NOT_FOUND. */
 ERR_CHECKED enum err shared_config_readers_encode(struct bytes prefix, uint32_t revision,
                                                   struct bytes addresses, struct buf *to);
 
 typedef enum err shared_config_release_fn(void *context,
-                                          const struct shared_config_release *release);
+                                          const struct shared_config_canary_release *release);
 /* Calls `visit` for every release, open or ended. The releases are borrowed from the
  * transaction. */
 ERR_CHECKED enum err shared_config_each_release(struct table_txn *txn,
@@ -272,12 +272,12 @@ ERR_CHECKED enum err shared_config_each_release(struct table_txn *txn,
 
 /* The effect of a change to TABLE_RELEASES, decoded from apply_change.more: a list of the reader
  * addresses whose view changed, and a list of the affected keys. */
-struct shared_config_view_change {
+struct shared_config_canary_change {
     struct bytes addresses;
     struct bytes keys;
 };
 
-struct shared_config_view_change shared_config_news(struct bytes more);
+struct shared_config_canary_change shared_config_news(struct bytes more);
 
 /* Describes a read: the key or prefix, and a callback that returns the reader's address. The
  * callback is called only if a current or former release affects the read. */
@@ -314,9 +314,9 @@ void shared_config_view_key(const struct shared_config_view *view, struct bytes 
                             struct kv_record *record);
 /* Updates `node` to what the reader sees under its releases, as shared_config_view_key does for
  * keys. `query->name` is the znode's path. */
-ERR_CHECKED enum err shared_config_view_node(struct table_txn *txn,
-                                             const struct shared_config_ask *query,
-                                             struct tree_node *node);
+ERR_CHECKED enum err shared_config_overlay_znode(struct table_txn *txn,
+                                                 const struct shared_config_ask *query,
+                                                 struct tree_node *node);
 
 /* ---- applying commands ----------------------------------------------------------------------- */
 

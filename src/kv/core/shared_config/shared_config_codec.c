@@ -51,7 +51,7 @@ struct shared_config_value shared_config_value_read(struct reader *r)
     return value;
 }
 
-struct reader shared_config_row_open(struct bytes row)
+struct reader shared_config_row_reader(struct bytes row)
 {
     struct reader r = reader_of(row);
     if (read_u8(&r) != SHARED_CONFIG_ROW_VERSION) {
@@ -81,7 +81,8 @@ bool shared_config_list_has(struct bytes list, struct bytes name)
     return false;
 }
 
-bool shared_config_name_from_key(struct bytes key, struct shared_config_key_path *ret_name)
+bool shared_config_name_from_key(struct bytes key,
+                                 struct shared_config_key_and_znode_path *ret_name)
 {
     if (key.len == 0 || key.len > KV_KEY_MAX) {
         return false;
@@ -92,7 +93,8 @@ bool shared_config_name_from_key(struct bytes key, struct shared_config_key_path
     return tree_path_is_valid(shared_config_path(ret_name), false);
 }
 
-enum err shared_config_item_add(const struct shared_config_key_write *item, struct buf *list)
+enum err shared_config_key_write_append(const struct shared_config_key_write *item,
+                                        struct buf *list)
 {
     struct writer w = writer_of(list);
     size_t before = list->len;
@@ -104,7 +106,7 @@ enum err shared_config_item_add(const struct shared_config_key_write *item, stru
     return w.err;
 }
 
-bool shared_config_item_next(struct reader *list, struct shared_config_key_write *ret_item)
+bool shared_config_key_write_next(struct reader *list, struct shared_config_key_write *ret_item)
 {
     if (reader_left(list) == 0) {
         return false;
@@ -162,7 +164,7 @@ enum err shared_config_reject_malformed(struct apply *a)
 
 bool shared_config_prefix_is_valid(struct bytes prefix)
 {
-    struct shared_config_key_path name;
+    struct shared_config_key_and_znode_path name;
     return prefix.len > 1 && prefix.len <= SHARED_CONFIG_PREFIX_MAX &&
            prefix.data[prefix.len - 1] == '/' &&
            shared_config_name_from_key(bytes_of(prefix.data, prefix.len - 1), &name) &&
@@ -177,7 +179,7 @@ enum err shared_config_get_prefixes(struct table_txn *txn, struct bytes *ret_lis
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    struct reader r = shared_config_row_open(row);
+    struct reader r = shared_config_row_reader(row);
     *ret_list = read_raw(&r, reader_left(&r));
     return reader_ok(&r) ? ERR_OK : ERR_CORRUPT;
 }

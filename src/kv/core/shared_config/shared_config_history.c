@@ -12,16 +12,16 @@ enum {
 #define HEAD_KEY BYTES_LITERAL("n")
 #define EVENTS   bytes_of(&(uint8_t){EVENT_PREFIX}, 1)
 
-struct history_header {
+struct history_totals_row {
     struct shared_config_history history;
     uint64_t entry; /* log index of the entry that created the last version */
     uint64_t rows;
     uint64_t bytes;
 };
 
-static bool history_header_decode(struct bytes row, struct history_header *ret_head)
+static bool history_header_decode(struct bytes row, struct history_totals_row *ret_head)
 {
-    struct reader r = shared_config_row_open(row);
+    struct reader r = shared_config_row_reader(row);
     ret_head->history.last = read_u64(&r);
     ret_head->entry = read_u64(&r);
     ret_head->history.floor = read_u64(&r);
@@ -30,18 +30,18 @@ static bool history_header_decode(struct bytes row, struct history_header *ret_h
     return apply_body_whole(&r);
 }
 
-static enum err history_header_get(struct table_txn *txn, struct history_header *ret_head)
+static enum err history_header_get(struct table_txn *txn, struct history_totals_row *ret_head)
 {
     struct bytes row;
     enum err err = table_get(txn, TABLE_SHARED, HEAD_KEY, &row);
-    *ret_head = (struct history_header){.entry = 0};
+    *ret_head = (struct history_totals_row){.entry = 0};
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     return history_header_decode(row, ret_head) ? ERR_OK : ERR_CORRUPT;
 }
 
-static enum err history_header_put(struct table_txn *txn, const struct history_header *head)
+static enum err history_header_put(struct table_txn *txn, const struct history_totals_row *head)
 {
     uint8_t row[HEAD_BYTES] = {SHARED_CONFIG_ROW_VERSION};
     put_u64(row + 1, head->history.last);
@@ -54,18 +54,19 @@ static enum err history_header_put(struct table_txn *txn, const struct history_h
 
 enum err shared_config_history_get(struct table_txn *txn, struct shared_config_history *ret_history)
 {
-    struct history_header head;
+    struct history_totals_row head;
     enum err err = history_header_get(txn, &head);
     *ret_history = head.history;
     return err;
 }
 
-static bool event_decode(struct bytes key, struct bytes row, struct shared_config_event *ret_event)
+static bool event_decode(struct bytes key, struct bytes row,
+                         struct shared_config_history_entry *ret_event)
 {
     if (key.len <= EVENT_HEAD || key.len > EVENT_HEAD + KV_KEY_MAX || key.data[0] != EVENT_PREFIX) {
         return false;
     }
-    struct reader r = shared_config_row_open(row);
+    struct reader r = shared_config_row_reader(row);
     ret_event->version = get_u64_be(key.data + 1);
     ret_event->key = bytes_from(key, EVENT_HEAD);
     ret_event->time_ms = read_u64(&r);
@@ -80,12 +81,12 @@ static bool event_decode(struct bytes key, struct bytes row, struct shared_confi
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static bool history_exceeds_limits(const struct history_header *head)
+static bool history_exceeds_limits(const struct history_totals_row *head)
 {
     return head->rows > SHARED_CONFIG_HISTORY_ROWS || head->bytes > SHARED_CONFIG_HISTORY_BYTES;
 }
 
-static enum err delete_oldest_events(struct table_txn *txn, struct history_header *head)
+static enum err delete_oldest_events(struct table_txn *txn, struct history_totals_row *head)
 {
     uint8_t key[EVENT_HEAD + KV_KEY_MAX];
     struct table_scan scan;
@@ -111,7 +112,7 @@ static enum err delete_oldest_events(struct table_txn *txn, struct history_heade
 
 /* Stores an event's row, updates the history's totals, and drops the oldest rows if a limit is
  * exceeded. */
-static enum err put_event(struct apply *a, struct history_header *head, struct bytes key,
+static enum err put_event(struct apply *a, struct history_totals_row *head, struct bytes key,
                           struct bytes row)
 {
     struct bytes old;
@@ -127,13 +128,13 @@ static enum err put_event(struct apply *a, struct history_header *head, struct b
     return history_header_put(a->txn, head);
 }
 
-enum err shared_config_history_add(struct apply *a, const struct shared_config_event *event)
+enum err shared_config_history_add(struct apply *a, const struct shared_config_history_entry *event)
 {
     uint8_t key_buffer[EVENT_HEAD + KV_KEY_MAX] = {EVENT_PREFIX};
     struct bytes key = bytes_of(key_buffer, EVENT_HEAD + event->key.len);
-    struct shared_config_event first = *event;
+    struct shared_config_history_entry first = *event;
     struct bytes row;
-    struct history_header head;
+    struct history_totals_row head;
     enum err err = history_header_get(a->txn, &head);
     bool goes_on = head.entry == a->index;
     head.history.last += goes_on ? 0 : 1;
@@ -162,9 +163,9 @@ enum err shared_config_history_add(struct apply *a, const struct shared_config_e
  * index is dropped because it refers to another Raft log. */
 enum err shared_config_history_restore(struct apply *a, struct bytes key, struct bytes row)
 {
-    struct shared_config_event event;
-    struct history_header given;
-    struct history_header head;
+    struct shared_config_history_entry event;
+    struct history_totals_row given;
+    struct history_totals_row head;
     TRY(history_header_get(a->txn, &head));
     if (event_decode(key, row, &event)) {
         return put_event(a, &head, key, row);
@@ -190,7 +191,7 @@ struct event_visitor {
 static enum err visit_event(void *context, struct bytes key, struct bytes row)
 {
     const struct event_visitor *events = context;
-    struct shared_config_event event;
+    struct shared_config_history_entry event;
     if (!event_decode(key, row, &event)) {
         return ERR_CORRUPT;
     }

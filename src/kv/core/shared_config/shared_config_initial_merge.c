@@ -13,7 +13,7 @@ static enum shared_config_diff_kind classify_difference(const struct shared_conf
     if (node == NULL) {
         return key->exists ? SHARED_CONFIG_ONLY_KEY : SHARED_CONFIG_SAME;
     }
-    if (!shared_config_is_shareable(node)) {
+    if (!shared_config_znode_is_shareable(node)) {
         return key->exists ? SHARED_CONFIG_CONFLICT : SHARED_CONFIG_SAME;
     }
     if (node->data.len > KV_VALUE_MAX) {
@@ -26,10 +26,10 @@ static enum shared_config_diff_kind classify_difference(const struct shared_conf
 }
 
 static enum err compare_key_and_znode(struct table_txn *txn,
-                                      const struct shared_config_key_path *name,
-                                      struct shared_config_difference *ret_difference)
+                                      const struct shared_config_key_and_znode_path *name,
+                                      struct shared_config_key_znode_diff *ret_difference)
 {
-    struct shared_config_difference difference = {.key = shared_config_key(name)};
+    struct shared_config_key_znode_diff difference = {.key = shared_config_key(name)};
     struct tree_node node;
     uint64_t index = 0;
     uint64_t zxid = 0;
@@ -54,7 +54,7 @@ static enum err compare_key_and_znode(struct table_txn *txn,
 /* An iteration over the rows of one table that may be under a prefix. */
 struct prefix_scan {
     enum table_id table;
-    struct shared_config_key_path root; /* the prefix, including its trailing slash */
+    struct shared_config_key_and_znode_path root; /* the prefix, including its trailing slash */
 };
 
 static struct prefix_scan make_prefix_scan(enum table_id table, struct bytes prefix)
@@ -77,7 +77,7 @@ static struct bytes scan_key_prefix(const struct prefix_scan *walk)
 /* Converts a table key to a shared name. Returns false if the row is not under the prefix, or if
  * its name is valid in only one of the two views. */
 static bool name_from_row_key(const struct prefix_scan *walk, struct bytes row_key,
-                              struct shared_config_key_path *ret_name)
+                              struct shared_config_key_and_znode_path *ret_name)
 {
     TREE_TEXT(text);
     struct bytes key =
@@ -98,8 +98,8 @@ struct difference_visitor {
 static enum err visit_difference(void *context, struct bytes key, struct bytes value)
 {
     const struct difference_visitor *all = context;
-    struct shared_config_difference difference;
-    struct shared_config_key_path name;
+    struct shared_config_key_znode_diff difference;
+    struct shared_config_key_and_znode_path name;
     (void)value;
     if (!name_from_row_key(&all->walk, key, &name)) {
         return ERR_OK;
@@ -121,20 +121,20 @@ enum err shared_config_each_difference(struct table_txn *txn, struct bytes prefi
 
 /* ---- the row that stores a join's progress --------------------------------------------------- */
 
-struct join_progress {
+struct initial_merge_progress {
     enum shared_config_conflict_rule keep;
     enum table_id table;
     struct bytes prefix; /* empty if no join is in progress */
     struct bytes next;   /* table key at which the join resumes */
 };
 
-static bool join_progress_decode(struct bytes row, struct join_progress *ret_join)
+static bool merge_progress_decode(struct bytes row, struct initial_merge_progress *ret_join)
 {
-    struct reader r = shared_config_row_open(row);
+    struct reader r = shared_config_row_reader(row);
     uint8_t keep = read_u8(&r);
     uint8_t table = read_u8(&r);
-    *ret_join = (struct join_progress){.keep = (enum shared_config_conflict_rule)keep,
-                                       .table = (enum table_id)table};
+    *ret_join = (struct initial_merge_progress){.keep = (enum shared_config_conflict_rule)keep,
+                                                .table = (enum table_id)table};
     ret_join->prefix = read_blob(&r, SHARED_CONFIG_PREFIX_MAX);
     ret_join->next = read_blob(&r, TABLE_KEY_MAX);
     return apply_body_whole(&r) && keep <= SHARED_CONFIG_KEEP_ZNODES &&
@@ -142,18 +142,18 @@ static bool join_progress_decode(struct bytes row, struct join_progress *ret_joi
            shared_config_prefix_is_valid(ret_join->prefix);
 }
 
-static enum err join_progress_get(struct table_txn *txn, struct join_progress *ret_join)
+static enum err merge_progress_get(struct table_txn *txn, struct initial_merge_progress *ret_join)
 {
     struct bytes row;
     enum err err = table_get(txn, TABLE_SHARED, SHARED_CONFIG_JOIN_KEY, &row);
-    *ret_join = (struct join_progress){.table = TABLE_KV};
+    *ret_join = (struct initial_merge_progress){.table = TABLE_KV};
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
-    return join_progress_decode(row, ret_join) ? ERR_OK : ERR_CORRUPT;
+    return merge_progress_decode(row, ret_join) ? ERR_OK : ERR_CORRUPT;
 }
 
-static enum err join_progress_put(struct apply *a, const struct join_progress *join)
+static enum err merge_progress_put(struct apply *a, const struct initial_merge_progress *join)
 {
     struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, SHARED_CONFIG_ROW_VERSION);
@@ -165,30 +165,30 @@ static enum err join_progress_put(struct apply *a, const struct join_progress *j
     return table_put(a->txn, TABLE_SHARED, SHARED_CONFIG_JOIN_KEY, buf_bytes(a->record));
 }
 
-enum err shared_config_join_drop(struct apply *a)
+enum err shared_config_merge_clear(struct apply *a)
 {
     return table_delete(a->txn, TABLE_SHARED, SHARED_CONFIG_JOIN_KEY);
 }
 
-enum err shared_config_join_restore(struct apply *a, struct bytes row)
+enum err shared_config_merge_restore(struct apply *a, struct bytes row)
 {
-    struct join_progress join;
-    return join_progress_decode(row, &join) ? join_progress_put(a, &join)
-                                            : shared_config_reject_malformed(a);
+    struct initial_merge_progress join;
+    return merge_progress_decode(row, &join) ? merge_progress_put(a, &join)
+                                             : shared_config_reject_malformed(a);
 }
 
-enum err shared_config_get_joining_prefix(struct table_txn *txn, struct bytes *ret_prefix)
+enum err shared_config_get_merging_prefix(struct table_txn *txn, struct bytes *ret_prefix)
 {
-    struct join_progress join;
-    enum err err = join_progress_get(txn, &join);
+    struct initial_merge_progress join;
+    enum err err = merge_progress_get(txn, &join);
     *ret_prefix = join.prefix;
     return err;
 }
 
-enum err shared_config_is_joining(struct table_txn *txn, bool *ret_joining)
+enum err shared_config_is_merging(struct table_txn *txn, bool *ret_joining)
 {
     struct bytes prefix;
-    enum err err = shared_config_get_joining_prefix(txn, &prefix);
+    enum err err = shared_config_get_merging_prefix(txn, &prefix);
     *ret_joining = prefix.len > 0;
     return err;
 }
@@ -197,12 +197,12 @@ enum err shared_config_is_joining(struct table_txn *txn, bool *ret_joining)
 
 /* Makes the key and the znode of one name equal. If the znode cannot be shared or a quota would be
  * exceeded, both stay unchanged, and shared_config_each_difference reports them. */
-static enum err merge_key_and_znode(struct shared_config_update *w,
+static enum err merge_key_and_znode(struct shared_config_apply_ctx *w,
                                     enum shared_config_conflict_rule keep,
-                                    const struct shared_config_key_path *name,
+                                    const struct shared_config_key_and_znode_path *name,
                                     struct table_allowance *left)
 {
-    struct shared_config_difference difference;
+    struct shared_config_key_znode_diff difference;
     TRY(compare_key_and_znode(w->a->txn, name, &difference));
     if (difference.kind == SHARED_CONFIG_SAME || difference.kind == SHARED_CONFIG_CONFLICT) {
         return ERR_OK;
@@ -216,14 +216,14 @@ static enum err merge_key_and_znode(struct shared_config_update *w,
 
 /* Merges rows of one table until the allowance is spent, and stores where to resume. Returns
  * ERR_NOT_FOUND if the table has no more rows. */
-static enum err merge_table_rows(struct shared_config_update *w, const struct prefix_scan *walk,
-                                 struct join_progress *join, struct table_allowance *left)
+static enum err merge_table_rows(struct shared_config_apply_ctx *w, const struct prefix_scan *walk,
+                                 struct initial_merge_progress *join, struct table_allowance *left)
 {
     struct table_scan scan;
     enum err err =
         table_scan_from(&scan, w->a->txn, walk->table, scan_key_prefix(walk), join->next);
     while (err == ERR_OK && !table_is_spent(left)) {
-        struct shared_config_key_path name;
+        struct shared_config_key_and_znode_path name;
         table_spend(left, 1, scan.key.len + scan.value.len);
         if (name_from_row_key(walk, scan.key, &name)) {
             err = merge_key_and_znode(w, join->keep, &name, left);
@@ -234,17 +234,17 @@ static enum err merge_table_rows(struct shared_config_update *w, const struct pr
     }
     if (err == ERR_OK) {
         join->next = scan.key;
-        err = join_progress_put(w->a, join);
+        err = merge_progress_put(w->a, join);
     }
     table_scan_end(&scan);
     return err;
 }
 
-enum err shared_config_join_step(struct apply *a, struct table_allowance *left)
+enum err shared_config_merge_step(struct apply *a, struct table_allowance *left)
 {
-    struct shared_config_update w;
-    struct join_progress join;
-    enum err err = join_progress_get(a->txn, &join);
+    struct shared_config_apply_ctx w;
+    struct initial_merge_progress join;
+    enum err err = merge_progress_get(a->txn, &join);
     if (err != ERR_OK || join.prefix.len == 0) {
         return err;
     }
@@ -257,21 +257,21 @@ enum err shared_config_join_step(struct apply *a, struct table_allowance *left)
         join.next = (struct bytes){NULL, 0};
         err = merge_table_rows(&w, &walk, &join, left);
     }
-    return shared_config_update_end(&w, err == ERR_NOT_FOUND ? shared_config_join_drop(a) : err);
+    return shared_config_update_end(&w, err == ERR_NOT_FOUND ? shared_config_merge_clear(a) : err);
 }
 
-enum err shared_config_join_begin(struct apply *a, struct bytes prefix,
-                                  enum shared_config_conflict_rule keep)
+enum err shared_config_merge_begin(struct apply *a, struct bytes prefix,
+                                   enum shared_config_conflict_rule keep)
 {
     struct table_allowance left = {SHARED_CONFIG_STEP_KEYS, SHARED_CONFIG_STEP_BYTES};
     bool is_joining = false;
-    enum err err = join_progress_put(
-        a, &(struct join_progress){.keep = keep, .table = TABLE_KV, .prefix = prefix});
+    enum err err = merge_progress_put(
+        a, &(struct initial_merge_progress){.keep = keep, .table = TABLE_KV, .prefix = prefix});
     if (err == ERR_OK) {
-        err = shared_config_join_step(a, &left);
+        err = shared_config_merge_step(a, &left);
     }
     if (err == ERR_OK) {
-        err = shared_config_is_joining(a->txn, &is_joining);
+        err = shared_config_is_merging(a->txn, &is_joining);
     }
     a->result->value = is_joining ? 1 : 0;
     return err;

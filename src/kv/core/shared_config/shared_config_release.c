@@ -22,7 +22,8 @@ enum {
     KEYS_BYTES = 2 * SHARED_CONFIG_RELEASE_KEYS * (KV_KEY_MAX + 4)
 };
 
-enum err shared_config_release_encode(const struct shared_config_release *release, struct buf *to)
+enum err shared_config_release_encode(const struct shared_config_canary_release *release,
+                                      struct buf *to)
 {
     enum err err = shared_config_prefix_encode(release->prefix, to);
     struct writer w = writer_of(to);
@@ -48,12 +49,13 @@ enum err shared_config_readers_encode(struct bytes prefix, uint32_t revision,
 
 struct release_edit {
     struct apply *a;
-    struct shared_config_release release; /* the new state of the release; borrows from `old` */
-    struct buf old;                       /* copy of the existing row; empty if there is none */
-    struct buf readers;                   /* the new list of readers */
-    struct buf marks;                     /* the new list of marks, if they change */
-    struct buf addresses;                 /* addresses of the readers whose view changes */
-    struct buf keys;                      /* the keys that change for those readers */
+    /* the new state of the release; borrows from `old` */
+    struct shared_config_canary_release release;
+    struct buf old;       /* copy of the existing row; empty if there is none */
+    struct buf readers;   /* the new list of readers */
+    struct buf marks;     /* the new list of marks, if they change */
+    struct buf addresses; /* addresses of the readers whose view changes */
+    struct buf keys;      /* the keys that change for those readers */
 };
 
 /* Starts editing the release row of `prefix`. Always call release_edit_end afterwards, even after
@@ -88,7 +90,7 @@ static enum err release_edit_end(struct release_edit *edit, enum err err)
 /* Appends a reader to the new list of readers. `view_changes` means that this log entry changes the
  * reader's view. */
 static void append_reader(struct release_edit *edit,
-                          const struct shared_config_release_client *reader, bool view_changes)
+                          const struct shared_config_canary_reader *reader, bool view_changes)
 {
     struct writer readers = writer_of(&edit->readers);
     struct writer addresses = writer_of(&edit->addresses);
@@ -107,7 +109,7 @@ static void append_reader(struct release_edit *edit,
  * true, readers that leave now are notified of the change. */
 static void append_former_readers(struct release_edit *edit, struct bytes addresses, bool notifies)
 {
-    struct shared_config_release_client reader;
+    struct shared_config_canary_reader reader;
     struct reader r = reader_of(edit->release.readers);
     for (uint32_t count = 0; count < FORMER_MAX && shared_config_reader_next(&r, &reader);) {
         if (!shared_config_list_has(addresses, reader.address)) {
@@ -128,10 +130,11 @@ static enum err collect_changed_keys(struct release_edit *edit, struct bytes ite
     struct shared_config_key_write other;
     struct writer w = writer_of(&edit->keys);
     enum err err = ERR_OK;
-    for (struct reader r = reader_of(items); err == ERR_OK && shared_config_item_next(&r, &item);) {
+    for (struct reader r = reader_of(items);
+         err == ERR_OK && shared_config_key_write_next(&r, &item);) {
         struct shared_config_value value;
         uint64_t index = 0;
-        bool stays = shared_config_item_find(unless, item.key, &other) &&
+        bool stays = shared_config_key_write_find(unless, item.key, &other) &&
                      (any || bytes_eq(other.value.data, item.value.data));
         err = shared_config_value_get(edit->a->txn, item.key, &value, &index);
         if (value.exists && !stays) {
@@ -143,7 +146,7 @@ static enum err collect_changed_keys(struct release_edit *edit, struct bytes ite
 }
 
 static void append_revision_mark(struct release_edit *edit,
-                                 const struct shared_config_revision_mark *mark)
+                                 const struct shared_config_key_revision *mark)
 {
     struct writer w = writer_of(&edit->marks);
     write_blob(&w, mark->key);
@@ -156,15 +159,15 @@ static void append_revision_mark(struct release_edit *edit,
  * old mark that exceeds FORMER_KEYS_MAX and all marks after it are merged into one mark with an
  * empty key. */
 static struct bytes build_revision_marks(struct release_edit *edit,
-                                         const struct shared_config_release *release)
+                                         const struct shared_config_canary_release *release)
 {
-    struct shared_config_revision_mark mark = {.revision = release->revision,
-                                               .index = edit->a->index};
+    struct shared_config_key_revision mark = {.revision = release->revision,
+                                              .index = edit->a->index};
     struct shared_config_key_write item;
     uint32_t former = 0;
     for (struct reader r = reader_of(buf_bytes(&edit->keys));
          shared_config_next_name(&r, &mark.key);) {
-        former += shared_config_item_find(release->items, mark.key, &item) ? 0 : 1;
+        former += shared_config_key_write_find(release->items, mark.key, &item) ? 0 : 1;
         append_revision_mark(edit, &mark);
     }
     for (struct reader r = reader_of(edit->release.marks);
@@ -172,8 +175,8 @@ static struct bytes build_revision_marks(struct release_edit *edit,
         if (shared_config_list_has(buf_bytes(&edit->keys), mark.key)) {
             continue;
         }
-        bool stays =
-            shared_config_item_find(release->items, mark.key, &item) || former++ < FORMER_KEYS_MAX;
+        bool stays = shared_config_key_write_find(release->items, mark.key, &item) ||
+                     former++ < FORMER_KEYS_MAX;
         mark.key.len = stays ? mark.key.len : 0;
         append_revision_mark(edit, &mark);
         if (mark.key.len == 0) {
@@ -186,7 +189,7 @@ static struct bytes build_revision_marks(struct release_edit *edit,
 static enum err store_release(struct release_edit *edit)
 {
     struct apply *a = edit->a;
-    const struct shared_config_release *release = &edit->release;
+    const struct shared_config_canary_release *release = &edit->release;
     struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, SHARED_CONFIG_ROW_VERSION);
     write_u32(&w, release->revision);
@@ -214,18 +217,19 @@ static enum err store_release(struct release_edit *edit)
 
 /* ---- scanning all releases ------------------------------------------------------------------- */
 
-struct release_scan {
+struct release_overlap_and_slot_scan {
     struct bytes prefix;
     bool others;
     bool overlaps;
     uint32_t count;
     /* the oldest ended release; its prefix is empty if there is none */
-    struct shared_config_release oldest;
+    struct shared_config_canary_release oldest;
 };
 
-static enum err scan_release(void *context, const struct shared_config_release *release)
+static enum err tally_release_overlap_and_age(void *context,
+                                              const struct shared_config_canary_release *release)
 {
-    struct release_scan *scan = context;
+    struct release_overlap_and_slot_scan *scan = context;
     bool counts = !scan->others || !bytes_eq(release->prefix, scan->prefix);
     scan->count++;
     if (release->items.len > 0) {
@@ -239,8 +243,8 @@ static enum err scan_release(void *context, const struct shared_config_release *
 enum err shared_config_release_overlaps(struct table_txn *txn, struct bytes prefix, bool others,
                                         bool *ret_overlaps)
 {
-    struct release_scan scan = {.prefix = prefix, .others = others};
-    enum err err = shared_config_each_release(txn, scan_release, &scan);
+    struct release_overlap_and_slot_scan scan = {.prefix = prefix, .others = others};
+    enum err err = shared_config_each_release(txn, tally_release_overlap_and_age, &scan);
     *ret_overlaps = scan.overlaps;
     return err;
 }
@@ -249,9 +253,9 @@ enum err shared_config_release_overlaps(struct table_txn *txn, struct bytes pref
  * command if all releases are open. */
 static enum err free_release_slot(struct apply *a)
 {
-    struct release_scan scan = {.count = 0};
-    struct shared_config_key_path oldest;
-    enum err err = shared_config_each_release(a->txn, scan_release, &scan);
+    struct release_overlap_and_slot_scan scan = {.count = 0};
+    struct shared_config_key_and_znode_path oldest;
+    enum err err = shared_config_each_release(a->txn, tally_release_overlap_and_age, &scan);
     if (err != ERR_OK || scan.count < SHARED_CONFIG_RELEASES_MAX) {
         return err;
     }
@@ -268,23 +272,25 @@ static enum err free_release_slot(struct apply *a)
 
 /* True if `items` is valid for a release: each item has a value, no CAS index and a unique key
  * under `prefix`, and the list is within the limits. */
-static bool items_are_valid(struct bytes items, struct bytes prefix)
+static bool release_values_are_valid(struct bytes items, struct bytes prefix)
 {
     struct shared_config_key_write item;
     struct shared_config_key_write first;
     struct reader r = reader_of(items);
     uint32_t count = 0;
-    while (shared_config_item_next(&r, &item)) {
+    while (shared_config_key_write_next(&r, &item)) {
         if (!item.value.exists || item.has_cas || !bytes_has_prefix(item.key, prefix) ||
             ++count > SHARED_CONFIG_RELEASE_KEYS ||
-            !shared_config_item_find(items, item.key, &first) || first.key.data != item.key.data) {
+            !shared_config_key_write_find(items, item.key, &first) ||
+            first.key.data != item.key.data) {
             return false;
         }
     }
     return reader_ok(&r) && items.len <= SHARED_CONFIG_RELEASE_BYTES;
 }
 
-static enum err check_released_keys(struct apply *a, const struct shared_config_release *release)
+static enum err check_released_keys(struct apply *a,
+                                    const struct shared_config_canary_release *release)
 {
     struct shared_config_key_write item;
     size_t prefix_len = 0;
@@ -293,8 +299,8 @@ static enum err check_released_keys(struct apply *a, const struct shared_config_
         return apply_refuse_about(a, ERR_NOT_FOUND, "the path is not under a shared prefix",
                                   release->prefix);
     }
-    for (struct reader r = reader_of(release->items); shared_config_item_next(&r, &item);) {
-        struct shared_config_key_path name;
+    for (struct reader r = reader_of(release->items); shared_config_key_write_next(&r, &item);) {
+        struct shared_config_key_and_znode_path name;
         struct shared_config_value value;
         uint64_t index = 0;
         TRY(shared_config_value_get(a->txn, item.key, &value, &index));
@@ -309,10 +315,10 @@ static enum err check_released_keys(struct apply *a, const struct shared_config_
 }
 
 static enum err validate_release(struct release_edit *edit,
-                                 const struct shared_config_release *release)
+                                 const struct shared_config_canary_release *release)
 {
     struct apply *a = edit->a;
-    const struct shared_config_release *open = &edit->release;
+    const struct shared_config_canary_release *open = &edit->release;
     bool overlaps = false;
     if (open->items.len > 0 &&
         (!bytes_eq(open->label, release->label) || !bytes_eq(open->service, release->service))) {
@@ -331,10 +337,11 @@ static enum err validate_release(struct release_edit *edit,
     return ERR_OK;
 }
 
-static enum err open_release(struct release_edit *edit, struct shared_config_release *release)
+static enum err open_release(struct release_edit *edit,
+                             struct shared_config_canary_release *release)
 {
-    struct shared_config_release_client reader;
-    const struct shared_config_release *old = &edit->release;
+    struct shared_config_canary_reader reader;
+    const struct shared_config_canary_release *old = &edit->release;
     TRY(collect_changed_keys(edit, release->items, old->items, false));
     TRY(collect_changed_keys(edit, old->items, release->items, true));
     if (bytes_eq(release->items, old->items)) {
@@ -354,12 +361,12 @@ static enum err open_release(struct release_edit *edit, struct shared_config_rel
 
 static enum err apply_open_release(struct release_edit *edit, struct reader *r)
 {
-    struct shared_config_release release = {.prefix = edit->release.prefix};
+    struct shared_config_canary_release release = {.prefix = edit->release.prefix};
     release.label = read_blob(r, SHARED_CONFIG_LABEL_MAX);
     release.service = read_blob(r, SHARED_CONFIG_LABEL_MAX);
     release.items = read_raw(r, reader_left(r));
     if (!reader_ok(r) || release.label.len == 0 || release.items.len == 0 ||
-        !items_are_valid(release.items, release.prefix)) {
+        !release_values_are_valid(release.items, release.prefix)) {
         return apply_refuse(edit->a, ERR_BAD_INPUT,
                             "a release needs a label of 1 to 256 bytes and 1 to 256 values, at "
                             "most 1 MiB in total");
@@ -396,11 +403,11 @@ static enum err apply_set_readers(struct release_edit *edit, struct reader *r)
         return apply_refuse(edit->a, ERR_NOT_FOUND, "the release was changed concurrently");
     }
     for (struct reader list = reader_of(addresses); shared_config_next_name(&list, &address);) {
-        struct shared_config_release_client reader;
+        struct shared_config_canary_reader reader;
         bool did =
             shared_config_reader_find(edit->release.readers, address, &reader) && reader.reads;
         reader =
-            did ? reader : (struct shared_config_release_client){address, true, edit->a->index, 0};
+            did ? reader : (struct shared_config_canary_reader){address, true, edit->a->index, 0};
         append_reader(edit, &reader, !did);
     }
     append_former_readers(edit, addresses, true);
@@ -426,9 +433,9 @@ static enum err end_release(struct release_edit *edit, bool notifies)
  * notification, because the key changes notify all clients. */
 static enum err promote_release(struct release_edit *edit)
 {
-    struct shared_config_update w;
+    struct shared_config_apply_ctx w;
     shared_config_update_begin(&w, edit->a, SHARED_CONFIG_BY_PROMOTE);
-    shared_config_make_atomic(&w);
+    shared_config_enable_undo(&w);
     enum err err = shared_config_write_items(&w, edit->release.items);
     if (err == ERR_OK && edit->a->result->err == ERR_OK) {
         err = end_release(edit, false);
@@ -477,11 +484,12 @@ enum err shared_config_release_apply(struct apply *a, uint16_t kind, struct read
  * with the current index, as if every reader's view changed with the restore. */
 static enum err store_restored_release(struct release_edit *edit)
 {
-    struct shared_config_release_client reader;
-    struct shared_config_revision_mark mark = {.revision = edit->release.revision,
-                                               .index = edit->a->index};
+    struct shared_config_canary_reader reader;
+    struct shared_config_key_revision mark = {.revision = edit->release.revision,
+                                              .index = edit->a->index};
     struct shared_config_key_write item;
-    for (struct reader r = reader_of(edit->release.items); shared_config_item_next(&r, &item);) {
+    for (struct reader r = reader_of(edit->release.items);
+         shared_config_key_write_next(&r, &item);) {
         mark.key = item.key;
         append_revision_mark(edit, &mark);
     }
@@ -503,10 +511,10 @@ static enum err store_restored_release(struct release_edit *edit)
 
 enum err shared_config_release_restore(struct apply *a, struct bytes prefix, struct bytes row)
 {
-    struct shared_config_release release;
+    struct shared_config_canary_release release;
     struct release_edit edit;
     if (shared_config_release_decode(prefix, row, &release) != ERR_OK ||
-        !items_are_valid(release.items, prefix)) {
+        !release_values_are_valid(release.items, prefix)) {
         return shared_config_reject_malformed(a);
     }
     enum err err = release_edit_begin(&edit, a, prefix);

@@ -11,16 +11,16 @@ enum {
 
 /* ---- beginning and ending a command ---------------------------------------------------------- */
 
-void shared_config_update_begin(struct shared_config_update *w, struct apply *a,
+void shared_config_update_begin(struct shared_config_apply_ctx *w, struct apply *a,
                                 enum shared_config_change_source origin)
 {
-    *w = (struct shared_config_update){.a = a, .origin = origin};
+    *w = (struct shared_config_apply_ctx){.a = a, .origin = origin};
     buf_init(&w->before, KV_VALUE_MAX);
     buf_init(&w->after, KV_VALUE_MAX);
     buf_init(&w->body, BODY_MAX);
 }
 
-void shared_config_make_atomic(struct shared_config_update *w)
+void shared_config_enable_undo(struct shared_config_apply_ctx *w)
 {
     w->undoes = w->a->undo == NULL; /* otherwise an enclosing command already handles the undo */
     if (w->undoes) {
@@ -28,7 +28,7 @@ void shared_config_make_atomic(struct shared_config_update *w)
     }
 }
 
-enum err shared_config_update_end(struct shared_config_update *w, enum err err)
+enum err shared_config_update_end(struct shared_config_apply_ctx *w, enum err err)
 {
     if (w->undoes) {
         if (err == ERR_FULL || (err == ERR_OK && w->undo.err != ERR_OK)) {
@@ -48,8 +48,8 @@ enum err shared_config_update_end(struct shared_config_update *w, enum err err)
 /* ---- keys ------------------------------------------------------------------------------------ */
 
 /* Reads a key's value into `*ret_value`, with the data copied into `copy`. */
-static enum err read_value_copy(struct shared_config_update *w, struct bytes key, struct buf *copy,
-                                struct shared_config_value *ret_value)
+static enum err read_value_copy(struct shared_config_apply_ctx *w, struct bytes key,
+                                struct buf *copy, struct shared_config_value *ret_value)
 {
     uint64_t index = 0;
     enum err err = shared_config_value_get(w->a->txn, key, ret_value, &index);
@@ -62,10 +62,10 @@ static enum err read_value_copy(struct shared_config_update *w, struct bytes key
 }
 
 /* Applies a KV command to `key`, and records the resulting change, if any, in the history. */
-static enum err apply_and_record_kv_command(struct shared_config_update *w, struct bytes key,
+static enum err apply_and_record_kv_command(struct shared_config_apply_ctx *w, struct bytes key,
                                             uint16_t kind, struct bytes body, bool *ret_changed)
 {
-    struct shared_config_event event = {.origin = w->origin, .key = key};
+    struct shared_config_history_entry event = {.origin = w->origin, .key = key};
     *ret_changed = false;
     TRY(read_value_copy(w, key, &w->before, &event.before));
     TRY(kv_apply(w->a, kind, body));
@@ -76,7 +76,7 @@ static enum err apply_and_record_kv_command(struct shared_config_update *w, stru
 
 /* Writes or deletes a key, without changing the enclosing command's result value. `value` may be
  * borrowed from the transaction. */
-static enum err write_key(struct shared_config_update *w, struct bytes key,
+static enum err write_key(struct shared_config_apply_ctx *w, struct bytes key,
                           const struct shared_config_value *value, bool *ret_changed)
 {
     const struct kv_put put = {.key = key, .value = value->data, .flags = value->flags};
@@ -92,14 +92,15 @@ static enum err write_key(struct shared_config_update *w, struct bytes key,
     return err;
 }
 
-bool shared_config_is_shareable(const struct tree_node *node)
+bool shared_config_znode_is_shareable(const struct tree_node *node)
 {
     const struct tree_client anybody = {0};
     return tree_kind_lasts(node->kind) && tree_may(node->acl, &anybody, TREE_READ);
 }
 
-enum err shared_config_sync_to_key(struct shared_config_update *w,
-                                   const struct shared_config_key_path *name, bool was_set)
+enum err shared_config_sync_to_key(struct shared_config_apply_ctx *w,
+                                   const struct shared_config_key_and_znode_path *name,
+                                   bool was_set)
 {
     struct tree_node node;
     struct shared_config_value value;
@@ -107,7 +108,7 @@ enum err shared_config_sync_to_key(struct shared_config_update *w,
     bool changed = false;
     enum err err = tree_get(w->a->txn, shared_config_path(name), &node);
     bool shown =
-        err == ERR_OK && shared_config_is_shareable(&node) && node.data.len <= KV_VALUE_MAX;
+        err == ERR_OK && shared_config_znode_is_shareable(&node) && node.data.len <= KV_VALUE_MAX;
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
         err = shared_config_value_get(w->a->txn, shared_config_key(name), &value, &index);
     }
@@ -121,7 +122,7 @@ enum err shared_config_sync_to_key(struct shared_config_update *w,
 
 /* Runs one znode operation. During a join it runs as the superuser, because the operator started
  * the join. */
-static enum err run_znode_op(struct shared_config_update *w, enum tree_op_kind kind,
+static enum err run_znode_op(struct shared_config_apply_ctx *w, enum tree_op_kind kind,
                              struct bytes path, struct bytes data)
 {
     const struct tree_id super = {BYTES_LITERAL("super"), NO_DATA};
@@ -133,7 +134,7 @@ static enum err run_znode_op(struct shared_config_update *w, enum tree_op_kind k
 }
 
 /* Creates a znode together with any missing ancestors. */
-static enum err create_znode_with_parents(struct shared_config_update *w, struct bytes path,
+static enum err create_znode_with_parents(struct shared_config_apply_ctx *w, struct bytes path,
                                           struct bytes data)
 {
     struct tree_node node;
@@ -155,7 +156,7 @@ static enum err create_znode_with_parents(struct shared_config_update *w, struct
 
 /* Deletes the ancestors of `path` that have become empty, where that is permitted, because Spring
  * would read them as empty properties. The znode of the shared prefix itself is kept. */
-static enum err delete_empty_ancestors(struct shared_config_update *w, struct bytes path)
+static enum err delete_empty_ancestors(struct shared_config_apply_ctx *w, struct bytes path)
 {
     size_t prefix_len = 0;
     enum err err = shared_config_match_prefix(w->a->txn, bytes_from(path, 1), &prefix_len);
@@ -169,7 +170,7 @@ static enum err delete_empty_ancestors(struct shared_config_update *w, struct by
             err = shared_config_value_get(w->a->txn, bytes_from(path, 1), &value, &index);
         }
         if (err != ERR_OK || value.exists || node.data.len > 0 || node.stat.children > 0 ||
-            !shared_config_is_shareable(&node)) {
+            !shared_config_znode_is_shareable(&node)) {
             break;
         }
         err = run_znode_op(w, TREE_OP_DELETE, path, NO_DATA);
@@ -178,8 +179,8 @@ static enum err delete_empty_ancestors(struct shared_config_update *w, struct by
     return err;
 }
 
-enum err shared_config_sync_to_znode(struct shared_config_update *w,
-                                     const struct shared_config_key_path *name)
+enum err shared_config_sync_to_znode(struct shared_config_apply_ctx *w,
+                                     const struct shared_config_key_and_znode_path *name)
 {
     struct bytes path = shared_config_path(name);
     struct shared_config_value value;
@@ -192,10 +193,10 @@ enum err shared_config_sync_to_znode(struct shared_config_update *w,
     if (err == ERR_NOT_FOUND) {
         return value.exists ? create_znode_with_parents(w, path, value.data) : ERR_OK;
     }
-    if (err != ERR_OK || (!shared_config_is_shareable(&node) && !value.exists)) {
+    if (err != ERR_OK || (!shared_config_znode_is_shareable(&node) && !value.exists)) {
         return err;
     }
-    if (!shared_config_is_shareable(&node)) {
+    if (!shared_config_znode_is_shareable(&node)) {
         w->refused = tree_kind_lasts(node.kind) ? TREE_NO_AUTH : TREE_NODE_EXISTS;
         return ERR_OK;
     }
@@ -212,8 +213,8 @@ enum err shared_config_sync_to_znode(struct shared_config_update *w,
 
 /* Updates the znode to match its key, like shared_config_sync_to_znode, and rejects the command if
  * the tree rejects the change. */
-static enum err sync_znode_or_reject(struct shared_config_update *w,
-                                     const struct shared_config_key_path *name)
+static enum err sync_znode_or_reject(struct shared_config_apply_ctx *w,
+                                     const struct shared_config_key_and_znode_path *name)
 {
     struct bytes path = shared_config_path(name);
     enum err err = shared_config_sync_to_znode(w, name);
@@ -231,8 +232,8 @@ static enum err sync_znode_or_reject(struct shared_config_update *w,
 
 /* ---- writing both views ---------------------------------------------------------------------- */
 
-static enum err write_key_and_znode(struct shared_config_update *w,
-                                    const struct shared_config_key_path *name,
+static enum err write_key_and_znode(struct shared_config_apply_ctx *w,
+                                    const struct shared_config_key_and_znode_path *name,
                                     const struct shared_config_value *value)
 {
     bool changed = false;
@@ -243,9 +244,9 @@ static enum err write_key_and_znode(struct shared_config_update *w,
     return ERR_OK;
 }
 
-static enum err write_item(struct shared_config_update *w, struct shared_config_key_write *item)
+static enum err write_item(struct shared_config_apply_ctx *w, struct shared_config_key_write *item)
 {
-    struct shared_config_key_path name;
+    struct shared_config_key_and_znode_path name;
     struct shared_config_value now;
     uint64_t index = 0;
     size_t prefix_len = 0;
@@ -266,13 +267,14 @@ static enum err write_item(struct shared_config_update *w, struct shared_config_
     return write_key_and_znode(w, &name, &item->value);
 }
 
-enum err shared_config_write_items(struct shared_config_update *w, struct bytes items)
+enum err shared_config_write_items(struct shared_config_apply_ctx *w, struct bytes items)
 {
     struct shared_config_history history;
     struct shared_config_key_write item;
     struct reader r = reader_of(items);
     enum err err = ERR_OK;
-    while (err == ERR_OK && w->a->result->err == ERR_OK && shared_config_item_next(&r, &item)) {
+    while (err == ERR_OK && w->a->result->err == ERR_OK &&
+           shared_config_key_write_next(&r, &item)) {
         err = write_item(w, &item);
     }
     if (err == ERR_OK && w->a->result->err == ERR_OK) {
@@ -325,13 +327,13 @@ static enum err collect_keys_to_delete(struct table_txn *txn, struct bytes subtr
 /* Deletes the collected keys from both views. Children go before their parents, which would
  * otherwise turn into folders first. A subtree too large for one atomic change is deleted in short
  * steps of KV_AT_ONCE keys. */
-static enum err delete_batch(struct shared_config_update *w, const struct deletion_batch *batch)
+static enum err delete_batch(struct shared_config_apply_ctx *w, const struct deletion_batch *batch)
 {
     struct bytes keys = buf_bytes(&batch->keys);
     uint32_t left = batch->more ? KV_AT_ONCE : SHARED_CONFIG_STEP_KEYS;
     const struct shared_config_value none = {0};
     while (w->a->result->err == ERR_OK && keys.len > 0 && left > 0) {
-        struct shared_config_key_path name;
+        struct shared_config_key_and_znode_path name;
         left--;
         size_t len = get_u16(keys.data + keys.len - sizeof(uint16_t));
         keys.len -= len + sizeof(uint16_t);
@@ -352,7 +354,7 @@ static enum err delete_batch(struct shared_config_update *w, const struct deleti
 static enum err remove_subtree(struct apply *a, struct bytes subtree, uint16_t kind,
                                struct bytes body)
 {
-    struct shared_config_update w;
+    struct shared_config_apply_ctx w;
     struct deletion_batch batch = {.left = {SHARED_CONFIG_STEP_KEYS, SHARED_CONFIG_STEP_BYTES}};
     buf_init(&batch.keys, SHARED_CONFIG_STEP_KEYS * (KV_KEY_MAX + sizeof(uint16_t)));
     enum err err = collect_keys_to_delete(a->txn, subtree, &batch);
@@ -362,7 +364,7 @@ static enum err remove_subtree(struct apply *a, struct bytes subtree, uint16_t k
         return kv_apply(a, kind, body);
     }
     shared_config_update_begin(&w, a, SHARED_CONFIG_BY_CONSUL);
-    shared_config_make_atomic(&w);
+    shared_config_enable_undo(&w);
     err = delete_batch(&w, &batch);
     if (err == ERR_OK && a->result->err == ERR_OK && !batch.more) {
         err = kv_apply(a, kind, body);
@@ -376,8 +378,8 @@ static enum err remove_subtree(struct apply *a, struct bytes subtree, uint16_t k
 
 enum err shared_config_kv_apply(struct apply *a, uint16_t kind, struct bytes body)
 {
-    struct shared_config_key_path name;
-    struct shared_config_update w;
+    struct shared_config_key_and_znode_path name;
+    struct shared_config_apply_ctx w;
     struct bytes key;
     size_t prefix_len = 0;
     bool changed = false;
@@ -392,7 +394,7 @@ enum err shared_config_kv_apply(struct apply *a, uint16_t kind, struct bytes bod
         return kv_apply(a, kind, body);
     }
     shared_config_update_begin(&w, a, SHARED_CONFIG_BY_CONSUL);
-    shared_config_make_atomic(&w);
+    shared_config_enable_undo(&w);
     enum err err = apply_and_record_kv_command(&w, key, kind, body, &changed);
     /* sync even an unchanged key: a join may not have reached it yet */
     bool is_put = kind == KV_CMD_PUT && a->result->value != 0;
@@ -404,7 +406,7 @@ enum err shared_config_kv_apply(struct apply *a, uint16_t kind, struct bytes bod
 
 /* ---- znode commands -------------------------------------------------------------------------- */
 
-struct key_mirror {
+struct znode_to_key_mirror {
     struct tree_twin twin;
     struct apply *a;
     bool by_client;
@@ -413,16 +415,17 @@ struct key_mirror {
 
 static bool mirror_covers_path(const struct tree_twin *twin, struct bytes path)
 {
-    const struct key_mirror *keys = CONTAINER_OF_CONST(twin, struct key_mirror, twin);
+    const struct znode_to_key_mirror *keys =
+        CONTAINER_OF_CONST(twin, struct znode_to_key_mirror, twin);
     return shared_config_match_prefix_in(keys->prefixes, bytes_from(path, 1)) > 0;
 }
 
 static enum err mirror_znode_change(struct tree_twin *twin, enum tree_event event,
                                     struct bytes path)
 {
-    const struct key_mirror *keys = CONTAINER_OF(twin, struct key_mirror, twin);
-    struct shared_config_key_path name;
-    struct shared_config_update w;
+    const struct znode_to_key_mirror *keys = CONTAINER_OF(twin, struct znode_to_key_mirror, twin);
+    struct shared_config_key_and_znode_path name;
+    struct shared_config_apply_ctx w;
     if (!mirror_covers_path(twin, path) ||
         !shared_config_name_from_key(bytes_from(path, 1), &name)) {
         return ERR_OK;
@@ -450,7 +453,7 @@ enum err shared_config_tree_apply(struct apply *a, uint16_t kind, struct bytes b
         return ERR_CORRUPT;
     }
     memcpy(copy, list.data, list.len);
-    struct key_mirror keys = {
+    struct znode_to_key_mirror keys = {
         .twin = {1 + KV_KEY_MAX, KV_VALUE_MAX, mirror_covers_path, mirror_znode_change},
         .a = a,
         .by_client = kind == TREE_CMD_CHANGE,

@@ -12,10 +12,10 @@ enum {
 };
 
 enum err shared_config_release_decode(struct bytes prefix, struct bytes row,
-                                      struct shared_config_release *ret_release)
+                                      struct shared_config_canary_release *ret_release)
 {
-    struct reader r = shared_config_row_open(row);
-    struct shared_config_release release = {.prefix = prefix, .revision = read_u32(&r)};
+    struct reader r = shared_config_row_reader(row);
+    struct shared_config_canary_release release = {.prefix = prefix, .revision = read_u32(&r)};
     release.has_readers = read_u8(&r) != 0;
     release.time_ms = read_u64(&r);
     release.who = read_blob(&r, SHARED_CONFIG_WHO_MAX);
@@ -39,7 +39,7 @@ struct release_visitor {
 static enum err visit_release(void *context, struct bytes key, struct bytes row)
 {
     const struct release_visitor *all = context;
-    struct shared_config_release release;
+    struct shared_config_canary_release release;
     TRY(shared_config_release_decode(key, row, &release));
     return all->visit(all->context, &release);
 }
@@ -53,7 +53,7 @@ enum err shared_config_each_release(struct table_txn *txn, shared_config_release
                : ERR_OK;
 }
 
-bool shared_config_reader_next(struct reader *list, struct shared_config_release_client *ret_reader)
+bool shared_config_reader_next(struct reader *list, struct shared_config_canary_reader *ret_reader)
 {
     if (reader_left(list) == 0) {
         return false;
@@ -66,7 +66,7 @@ bool shared_config_reader_next(struct reader *list, struct shared_config_release
 }
 
 bool shared_config_revision_mark_next(struct reader *list,
-                                      struct shared_config_revision_mark *ret_mark)
+                                      struct shared_config_key_revision *ret_mark)
 {
     if (reader_left(list) == 0) {
         return false;
@@ -78,7 +78,7 @@ bool shared_config_revision_mark_next(struct reader *list,
 }
 
 bool shared_config_reader_find(struct bytes readers, struct bytes address,
-                               struct shared_config_release_client *ret_reader)
+                               struct shared_config_canary_reader *ret_reader)
 {
     for (struct reader r = reader_of(readers); shared_config_reader_next(&r, ret_reader);) {
         if (bytes_eq(ret_reader->address, address)) {
@@ -88,10 +88,10 @@ bool shared_config_reader_find(struct bytes readers, struct bytes address,
     return false;
 }
 
-bool shared_config_item_find(struct bytes items, struct bytes key,
-                             struct shared_config_key_write *ret_item)
+bool shared_config_key_write_find(struct bytes items, struct bytes key,
+                                  struct shared_config_key_write *ret_item)
 {
-    for (struct reader r = reader_of(items); shared_config_item_next(&r, ret_item);) {
+    for (struct reader r = reader_of(items); shared_config_key_write_next(&r, ret_item);) {
         if (bytes_eq(ret_item->key, key)) {
             return true;
         }
@@ -99,10 +99,10 @@ bool shared_config_item_find(struct bytes items, struct bytes key,
     return false;
 }
 
-struct shared_config_view_change shared_config_news(struct bytes more)
+struct shared_config_canary_change shared_config_news(struct bytes more)
 {
     struct reader r = reader_of(more);
-    struct shared_config_view_change change = {.addresses = read_blob(&r, more.len)};
+    struct shared_config_canary_change change = {.addresses = read_blob(&r, more.len)};
     change.keys = read_blob(&r, more.len);
     return change;
 }
@@ -123,7 +123,7 @@ struct view_builder {
 /* Finds the newest mark that applies to the key or prefix in `query`. Returns false if there is
  * none. */
 static bool find_revision_mark(const struct shared_config_ask *query, struct bytes marks,
-                               struct shared_config_revision_mark *ret_mark)
+                               struct shared_config_key_revision *ret_mark)
 {
     for (struct reader r = reader_of(marks); shared_config_revision_mark_next(&r, ret_mark);) {
         if (ret_mark->key.len == 0 ||
@@ -135,13 +135,14 @@ static bool find_revision_mark(const struct shared_config_ask *query, struct byt
     return false;
 }
 
-static enum err add_release_to_view(void *context, const struct shared_config_release *release)
+static enum err add_release_to_view(void *context,
+                                    const struct shared_config_canary_release *release)
 {
     const struct view_builder *builder = context;
     const struct shared_config_ask *query = builder->query;
     struct shared_config_view *view = builder->view;
-    struct shared_config_release_client reader;
-    struct shared_config_revision_mark mark;
+    struct shared_config_canary_reader reader;
+    struct shared_config_key_revision mark;
     if (release->readers.len == 0 || !shared_config_concerns(query, release->prefix) ||
         !find_revision_mark(query, release->marks, &mark) ||
         !shared_config_reader_find(release->readers, query->address(query->context), &reader)) {
@@ -179,7 +180,7 @@ find_overlay(const struct shared_config_view *view, struct bytes key, struct byt
         const struct shared_config_release_overlay *overlay = &view->overlays[i];
         struct shared_config_key_write item;
         if (bytes_has_prefix(key, overlay->prefix) &&
-            shared_config_item_find(overlay->items, key, &item)) {
+            shared_config_key_write_find(overlay->items, key, &item)) {
             *ret_data = item.value.data;
             return overlay;
         }
@@ -196,8 +197,8 @@ void shared_config_view_key(const struct shared_config_view *view, struct bytes 
     }
 }
 
-enum err shared_config_view_node(struct table_txn *txn, const struct shared_config_ask *query,
-                                 struct tree_node *node)
+enum err shared_config_overlay_znode(struct table_txn *txn, const struct shared_config_ask *query,
+                                     struct tree_node *node)
 {
     const struct shared_config_ask of_key = {bytes_from(query->name, 1), false, query->address,
                                              query->context};

@@ -133,13 +133,13 @@ bool api_config_parse_number(struct api_config_task *task, const char *name, siz
 /* ---- GET config ------------------------------------------------------------------------------ */
 
 static void write_values_and_readers(const struct web_ask *request,
-                                     const struct shared_config_release *release,
+                                     const struct shared_config_canary_release *release,
                                      struct json_out *out)
 {
     struct shared_config_key_write item;
-    struct shared_config_release_client reader;
+    struct shared_config_canary_reader reader;
     json_out_field_array(out, "values");
-    for (struct reader r = reader_of(release->items); shared_config_item_next(&r, &item);) {
+    for (struct reader r = reader_of(release->items); shared_config_key_write_next(&r, &item);) {
         if (web_may(request, ACCESS_KEY, ACCESS_READ, item.key)) {
             json_out_object(out);
             json_out_field_bytes(out, "key", item.key);
@@ -162,7 +162,7 @@ static void write_values_and_readers(const struct web_ask *request,
     json_out_array_end(out);
 }
 
-static enum err write_release(void *context, const struct shared_config_release *release)
+static enum err write_release(void *context, const struct shared_config_canary_release *release)
 {
     struct api_read *read = context;
     struct json_out *out = &read->stream.out;
@@ -192,7 +192,7 @@ static enum err render_config(struct api_read *read, struct json_out *out,
     (void)index;
     TRY(shared_config_history_get(snapshot->txn, &history));
     TRY(shared_config_get_prefixes(snapshot->txn, &list));
-    TRY(shared_config_get_joining_prefix(snapshot->txn, &joining));
+    TRY(shared_config_get_merging_prefix(snapshot->txn, &joining));
     json_out_object(out);
     json_out_field_u64(out, "version", history.last);
     json_out_field_array(out, "shares");
@@ -245,7 +245,7 @@ static enum err encode_value_item(struct bytes prefix, const char *name, const j
         .key = bytes_of(scratch->data, key_len),
         .value = {.exists = !json_is_null(value), .data = bytes_from(buf_bytes(scratch), key_len)},
         .keeps_flags = !json_is_null(value)};
-    return shared_config_item_add(&item, items) == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
+    return shared_config_key_write_append(&item, items) == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }
 
 static enum err parse_values(struct bytes prefix, const json_t *values, struct buf *items,
@@ -278,7 +278,7 @@ static enum err parse_values(struct bytes prefix, const json_t *values, struct b
  * `kind`. */
 static void propose_values(const struct web_ask *request, uint16_t kind)
 {
-    struct shared_config_release release = {.prefix = request->rest};
+    struct shared_config_canary_release release = {.prefix = request->rest};
     struct err_note note = {{0}};
     const json_t *values = NULL;
     json_t *root = NULL;

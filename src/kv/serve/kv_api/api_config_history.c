@@ -25,12 +25,12 @@ enum {
 /* The history of changes under a prefix, oldest first. The events borrow from the transaction. */
 struct prefix_history {
     struct shared_config_history history;
-    struct shared_config_event *events;
+    struct shared_config_history_entry *events;
     size_t count;
     size_t capacity;
 };
 
-static enum err append_event(void *context, const struct shared_config_event *event)
+static enum err append_event(void *context, const struct shared_config_history_entry *event)
 {
     struct prefix_history *past = context;
     if (past->count == past->capacity) { /* growth is safe because the history's size is bounded */
@@ -54,7 +54,8 @@ static enum err read_prefix_history(struct table_txn *txn, struct bytes prefix,
 /* ---- history --------------------------------------------------------------------------------- */
 
 static void write_history_version_json(struct json_out *out,
-                                       const struct shared_config_event *events, size_t count)
+                                       const struct shared_config_history_entry *events,
+                                       size_t count)
 {
     static const char *const ways[] = {
         [SHARED_CONFIG_BY_CONSUL] = "consul",   [SHARED_CONFIG_BY_ZOOKEEPER] = "zookeeper",
@@ -70,7 +71,7 @@ static void write_history_version_json(struct json_out *out,
     json_out_field_u64(out, "count", count);
     json_out_field_array(out, "changes");
     for (size_t i = 0; i < count && i < KEYS_SHOWN; i++) {
-        const struct shared_config_event *event = &events[i];
+        const struct shared_config_history_entry *event = &events[i];
         json_out_object(out);
         json_out_field_bytes(out, "key", event->key);
         json_out_field_str(out, "what",
@@ -154,8 +155,8 @@ static enum err resolve_version_range(struct api_config_task *task,
 
 static int compare_by_key_and_version(const void *a, const void *b)
 {
-    const struct shared_config_event *first = a;
-    const struct shared_config_event *second = b;
+    const struct shared_config_history_entry *first = a;
+    const struct shared_config_history_entry *second = b;
     int order = bytes_cmp(first->key, second->key);
     return order != 0 ? order
                       : (first->version > second->version) - (first->version < second->version);
@@ -170,7 +171,7 @@ static void merge_events_per_key(struct prefix_history *past, struct version_ran
         qsort(past->events, past->count, sizeof(*past->events), compare_by_key_and_version);
     }
     for (size_t i = 0; i < past->count; i++) {
-        const struct shared_config_event *event = &past->events[i];
+        const struct shared_config_history_entry *event = &past->events[i];
         if (event->version <= range.from || event->version > range.to) {
             continue;
         }
@@ -189,7 +190,7 @@ static void write_net_changes(struct json_out *out, const struct prefix_history 
     uint64_t count = 0;
     json_out_field_array(out, "changes");
     for (size_t i = 0; i < past->count; i++) {
-        const struct shared_config_event *event = &past->events[i];
+        const struct shared_config_history_entry *event = &past->events[i];
         if (!shared_config_value_eq(&event->before, &event->after) &&
             count++ < API_CONFIG_LISTED_MAX) {
             json_out_object(out);
@@ -247,20 +248,22 @@ struct rollback_plan {
 static enum err invert_events(struct table_txn *txn, struct prefix_history *past)
 {
     for (size_t i = 0; i < past->count; i++) {
-        struct shared_config_event *event = &past->events[i];
+        struct shared_config_history_entry *event = &past->events[i];
         event->after = event->before;
         TRY(shared_config_value_get(txn, event->key, &event->before, &event->version));
     }
     return ERR_OK;
 }
 
-static void add_history_cost(struct rollback_plan *plan, const struct shared_config_event *event)
+static void add_history_cost(struct rollback_plan *plan,
+                             const struct shared_config_history_entry *event)
 {
     plan->rows++;
     plan->bytes += EVENT_COST + event->key.len + event->before.data.len + event->after.data.len;
 }
 
-static enum err add_history_size_if_newer(void *context, const struct shared_config_event *event)
+static enum err add_history_size_if_newer(void *context,
+                                          const struct shared_config_history_entry *event)
 {
     struct rollback_plan *plan = context;
     if (event->version > plan->version) {
@@ -272,7 +275,8 @@ static enum err add_history_size_if_newer(void *context, const struct shared_con
 /* Adds one key to the current rollback step, or counts it as left if the step is full. The key's
  * old value counts toward the step's size as well as its new value, because the old value is
  * written to the history. */
-static void add_key_to_rollback(struct rollback_plan *plan, const struct shared_config_event *event,
+static void add_key_to_rollback(struct rollback_plan *plan,
+                                const struct shared_config_history_entry *event,
                                 struct table_allowance *step)
 {
     const struct shared_config_key_write item = {
@@ -281,7 +285,7 @@ static void add_key_to_rollback(struct rollback_plan *plan, const struct shared_
         return;
     }
     add_history_cost(plan, event);
-    if (!table_is_spent(step) && shared_config_item_add(&item, &plan->items) == ERR_OK) {
+    if (!table_is_spent(step) && shared_config_key_write_append(&item, &plan->items) == ERR_OK) {
         table_spend(step, 1, event->before.data.len);
         plan->taken++;
     } else {

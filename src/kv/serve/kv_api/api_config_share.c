@@ -15,7 +15,7 @@ struct difference_listing {
 };
 
 static enum err count_and_write_difference(void *context,
-                                           const struct shared_config_difference *difference)
+                                           const struct shared_config_key_znode_diff *difference)
 {
     static const char *const gaps[] = {[SHARED_CONFIG_ONLY_KEY] = "only_consul",
                                        [SHARED_CONFIG_ONLY_ZNODE] = "only_zookeeper",

@@ -21,13 +21,14 @@ enum err zk_node_get(const struct zk_read *read, struct bytes path, struct tree_
     const struct shared_config_ask query = {
         .name = path, .address = address_of_client, .context = &who};
     TRY(tree_get(read->txn, path, ret_node));
-    return tree_kind_lasts(ret_node->kind) ? shared_config_view_node(read->txn, &query, ret_node)
-                                           : ERR_OK;
+    return tree_kind_lasts(ret_node->kind)
+               ? shared_config_overlay_znode(read->txn, &query, ret_node)
+               : ERR_OK;
 }
 
 static bool is_affected_watcher(void *context, const struct watcher *watcher)
 {
-    const struct shared_config_view_change *notification = context;
+    const struct shared_config_canary_change *notification = context;
     struct config_release_client who = {.conn =
                                             CONTAINER_OF_CONST(watcher, struct zk_conn, watcher)};
     return shared_config_list_has(notification->addresses, address_of_client(&who));
@@ -46,7 +47,7 @@ static void send_release_event(void *context, struct watcher *watcher,
 void zk_release_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct zk_edge *edge = CONTAINER_OF(watch, struct zk_edge, releases_feed);
-    struct shared_config_view_change notification = shared_config_news(change->more);
+    struct shared_config_canary_change notification = shared_config_news(change->more);
     struct watch_some some = {
         .is_meant = is_affected_watcher, .tell = send_release_event, .context = &notification};
     uint8_t path[1 + KV_KEY_MAX] = {'/'};

@@ -80,10 +80,11 @@ static enum err write_all(struct world *w, const char *prefix, const char *label
     for (; pairs[0] != NULL; pairs += 2) {
         struct shared_config_value value = {pairs[1] != NULL, 0,
                                             str(pairs[1] != NULL ? pairs[1] : "")};
-        OK(shared_config_item_add(
+        OK(shared_config_key_write_append(
             &(struct shared_config_key_write){.key = str(pairs[0]), .value = value}, &items));
     }
-    struct shared_config_release release = {.prefix = str(prefix), .items = buf_bytes(&items)};
+    struct shared_config_canary_release release = {.prefix = str(prefix),
+                                                   .items = buf_bytes(&items)};
     release.label = str(label != NULL ? label : "");
     OK(label != NULL ? shared_config_release_encode(&release, &w->body)
                      : shared_config_change_encode(SHARED_CONFIG_BY_SET, release.items, &w->body));
@@ -112,7 +113,8 @@ static void assert_key(struct world *w, const char *key, const char *value)
     assert_true(value == NULL || bytes_eq_str(record.value, value));
 }
 
-static enum err count_difference(void *context, const struct shared_config_difference *difference)
+static enum err count_difference(void *context,
+                                 const struct shared_config_key_znode_diff *difference)
 {
     size_t *counts = context;
     counts[0]++;
@@ -139,7 +141,7 @@ static size_t count_reported_changes(const struct world *w)
     return world_changes(w, TABLE_KV) + world_changes(w, TABLE_ZNODES);
 }
 
-static enum err print_event(void *context, const struct shared_config_event *event)
+static enum err print_event(void *context, const struct shared_config_history_entry *event)
 {
     struct bytes none = BYTES_LITERAL("-");
     return buf_printf(context, "%llu/%d %.*s %.*s>%.*s; ", (unsigned long long)event->version,
@@ -186,7 +188,7 @@ static struct observed_view assert_sees(struct world *w, const char *reader, con
     assert_true(bytes_eq_str(record.value, value));
     query.name = str(path);
     OK(tree_get(&w->txn, query.name, &node));
-    OK(shared_config_view_node(&w->txn, &query, &node));
+    OK(shared_config_overlay_znode(&w->txn, &query, &node));
     assert_true(bytes_eq_str(node.data, value));
     assert_int_equal(node.stat.data_length, strlen(value));
     return (struct observed_view){index, node.stat};
@@ -464,7 +466,7 @@ static void a_join_without_a_side_loses_nothing_newer(void **state)
     assert_data(*state, "/c/app0/k0", "key");
 }
 
-static enum err add_event_bytes(void *context, const struct shared_config_event *event)
+static enum err add_event_bytes(void *context, const struct shared_config_history_entry *event)
 {
     size_t *bytes = context;
     *bytes += event->before.data.len + event->after.data.len;
@@ -631,7 +633,7 @@ static void run_random_command(struct world *w, struct rnd *rnd, const struct tr
 }
 
 /* The newest event of each key says what it has now. */
-static enum err check_event(void *context, const struct shared_config_event *event)
+static enum err check_event(void *context, const struct shared_config_history_entry *event)
 {
     struct world *w = context;
     struct shared_config_value now;
