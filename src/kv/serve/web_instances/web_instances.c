@@ -24,7 +24,7 @@ enum err web_check_instance_acls_in(struct table_txn *txn, const struct web_ask 
                : ERR_DENIED;
 }
 
-static enum err check_change_in_txn(void *context, struct table_txn *txn)
+static enum err check_instance_acls_in_txn(void *context, struct table_txn *txn)
 {
     const struct instance_access_query *check = context;
     return web_check_instance_acls_in(txn, check->request, check->change, check->note);
@@ -35,7 +35,7 @@ enum err web_check_instance_acls(const struct web_ask *request, const struct web
 {
     struct instance_access_query check = {request, change, note};
     return web_asks(request)
-               ? node_peek(request->frontend->web->edge, 0, check_change_in_txn, &check)
+               ? node_peek(request->frontend->web->edge, 0, check_instance_acls_in_txn, &check)
                : ERR_OK;
 }
 
@@ -50,7 +50,7 @@ bool web_refuse_instances(const struct web_ask *request, const struct web_change
     return err != ERR_OK;
 }
 
-bool web_refuse_instance_op(const struct web_ask *request, const struct tree_op *op)
+bool web_reject_znode_op_if_denied(const struct web_ask *request, const struct tree_op *op)
 {
     return web_refuse_instances(request, &(struct web_change){.kind = WEB_CHANGE_ZNODE, .op = op});
 }

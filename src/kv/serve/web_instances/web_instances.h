@@ -37,7 +37,7 @@ ERR_CHECKED enum err web_check_instance_acls_in(struct table_txn *txn,
 /* Like web_check_instance_acls, but rejects the request and returns true if the check fails. */
 bool web_refuse_instances(const struct web_ask *request, const struct web_change *change);
 
-bool web_refuse_instance_op(const struct web_ask *request, const struct tree_op *op);
+bool web_reject_znode_op_if_denied(const struct web_ask *request, const struct tree_op *op);
 /* Like web_refuse_instances, for a request that can change any znode whose path begins with
  * `prefix`. */
 bool web_refuse_instances_below(const struct web_ask *request, struct bytes prefix);

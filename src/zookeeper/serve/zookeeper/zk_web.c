@@ -332,7 +332,7 @@ static void handle_znode_write(const struct web_ask *request)
         return;
     }
     op.path = caller.path;
-    struct web_write *write = web_refuse_instance_op(request, &op)
+    struct web_write *write = web_reject_znode_op_if_denied(request, &op)
                                   ? NULL
                                   : web_op_new(request->frontend, request->http, sizeof(*write));
     if (write == NULL) {
