@@ -111,7 +111,7 @@ void conn_send(struct conn *conn, struct tcp_send_req *req, struct iovec *iov, i
 void conn_keep_apart(struct conn *conn, size_t (*first_len)(struct bytes plain))
 {
     if (conn->tls_state != NULL) {
-        conn_tls_separate_records(conn, first_len);
+        conn_tls_set_record_splitter(conn, first_len);
     }
 }
 

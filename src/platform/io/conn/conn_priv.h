@@ -15,7 +15,7 @@ void conn_tls_recv_start(struct conn *conn);
 void conn_tls_recv_stop(struct conn *conn);
 void conn_tls_recv_awaits_more(struct conn *conn);
 void conn_tls_send(struct conn *conn, struct tcp_send_req *req);
-void conn_tls_separate_records(struct conn *conn, size_t (*first_len)(struct bytes plain));
+void conn_tls_set_record_splitter(struct conn *conn, size_t (*first_len)(struct bytes plain));
 void conn_tls_shutdown(struct conn *conn);
 const struct tls *conn_tls_session(const struct conn *conn);
 

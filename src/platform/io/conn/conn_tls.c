@@ -458,7 +458,7 @@ void conn_tls_send(struct conn *conn, struct tcp_send_req *req)
     flush_waiting_sends(state);
 }
 
-void conn_tls_separate_records(struct conn *conn, size_t (*first_len)(struct bytes plain))
+void conn_tls_set_record_splitter(struct conn *conn, size_t (*first_len)(struct bytes plain))
 {
     conn->tls_state->first_len = first_len;
 }
