@@ -48,7 +48,7 @@ static size_t respond_with_dnsmsg(void)
                                                .owner = dnsmsg_name_bytes(&query.question.name),
                                                .before = bytes_of(&i, sizeof(i))});
     }
-    return dnsmsg_write_end(&w, &(struct dnsmsg_response_status){.flags = DNSMSG_QR});
+    return dnsmsg_write_end(&w, &(struct dnsmsg_response_rcode_and_flags){.flags = DNSMSG_QR});
 }
 
 static void measure(const char *name, size_t (*answer)(void))

@@ -40,7 +40,7 @@ static void send_query(struct udp_socket *udp, size_t count)
         (void)dnsmsg_name_from_text(bytes_of_str(text), &query.question.name);
         dnsmsg_write_begin(&w, udp_reserve_send(udp, DNSMSG_PLAIN_MAX), DNSMSG_PLAIN_MAX, &query);
         udp_send(udp, &load.path,
-                 dnsmsg_write_end(&w, &(struct dnsmsg_response_status){.flags = 0}));
+                 dnsmsg_write_end(&w, &(struct dnsmsg_response_rcode_and_flags){.flags = 0}));
     }
     load.received = loop_now(load.loop);
 }

@@ -16,7 +16,7 @@ static void check_query(struct bytes message)
     if (dnsmsg_read_query(message, &query, &code)) {
         dnsmsg_write_begin(&w, dest, sizeof(dest), &query);
         size_t len = dnsmsg_write_end(
-            &w, &(struct dnsmsg_response_status){.flags = DNSMSG_QR, .code = code});
+            &w, &(struct dnsmsg_response_rcode_and_flags){.flags = DNSMSG_QR, .code = code});
         CHECK(len <= message.len && !dnsmsg_read_query(bytes_of(dest, len), &query, &code));
     }
 }
@@ -49,7 +49,8 @@ static void check_copy(struct bytes message, size_t max)
                         dnsmsg_copy_record(&w, &records[0]);) {
         count++;
     }
-    size_t len = dnsmsg_write_end(&w, &(struct dnsmsg_response_status){.flags = DNSMSG_QR});
+    size_t len =
+        dnsmsg_write_end(&w, &(struct dnsmsg_response_rcode_and_flags){.flags = DNSMSG_QR});
     CHECK(len <= max && dnsmsg_read_begin(bytes_of(dest, len), &again, &query.question) == ERR_OK);
     for (size_t i = 0; i < count; i++) {
         CHECK(dnsmsg_read_record(&first, &records[0]) == ERR_OK);

@@ -31,7 +31,7 @@ struct bytes dns_relay_empty_response(const struct dnsmsg_query *query, enum dns
                                       uint16_t flags, uint8_t dest[DNSMSG_PLAIN_MAX])
 {
     struct dnsmsg_writer w;
-    const struct dnsmsg_response_status end = {.code = code, .flags = flags};
+    const struct dnsmsg_response_rcode_and_flags end = {.code = code, .flags = flags};
     dnsmsg_write_begin(&w, dest, DNSMSG_PLAIN_MAX, query);
     return bytes_of(dest, dnsmsg_write_end(&w, &end));
 }

@@ -76,8 +76,8 @@ struct bytes dns_encode_query_with_settings(const struct dns_cfg *own,
                                                                      .before = buf_bytes(&data)});
     CHECK(fits && w.err == ERR_OK);
     size_t opt_at = message.len;
-    size_t len =
-        dnsmsg_write_end(&message, &(struct dnsmsg_response_status){.code = DNSMSG_NOERROR});
+    size_t len = dnsmsg_write_end(
+        &message, &(struct dnsmsg_response_rcode_and_flags){.code = DNSMSG_NOERROR});
     if (query->has_edns) {
         dnsmsg_put_u16(dest + opt_at + OPT_SIZE_AT, query->size); /* the client's size, not ours */
     }

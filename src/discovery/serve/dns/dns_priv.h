@@ -176,7 +176,7 @@ struct dns_response_builder {
     struct dnsmsg_writer w;
     const struct access_holder *who; /* token for ACL checks; NULL if no checks are made */
     uint16_t flags;
-    /* true if the response depends on the client's subnet; see dnsmsg_response_status */
+    /* true if the response depends on the client's subnet; see dnsmsg_response_rcode_and_flags */
     bool is_for_subnet;
 };
 

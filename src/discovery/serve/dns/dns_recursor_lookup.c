@@ -201,7 +201,8 @@ static enum err begin_attempt(struct recursor_lookup *lookup)
     struct dnsmsg_writer w;
     process_random(&lookup->query.id, sizeof(lookup->query.id));
     dnsmsg_write_begin(&w, question, DNSMSG_PLAIN_MAX, &lookup->query);
-    size_t len = dnsmsg_write_end(&w, &(struct dnsmsg_response_status){.code = DNSMSG_NOERROR});
+    size_t len =
+        dnsmsg_write_end(&w, &(struct dnsmsg_response_rcode_and_flags){.code = DNSMSG_NOERROR});
     if (lookup->needs_tcp) {
         dnsmsg_put_u16(lookup->question, (uint16_t)len);
         lookup->iov = (struct iovec){lookup->question, LENGTH_BYTES + len};

@@ -65,12 +65,12 @@ static void reply_end(struct dns_response_builder *reply, enum dns_outcome outco
 {
     struct dns_stats *stats = &reply->request->edge->stats;
     uint16_t why = OUTCOMES[outcome].why;
-    const struct dnsmsg_response_status end = {.flags = reply->flags,
-                                               .code = OUTCOMES[outcome].code,
-                                               .why = why == WHY_NOTHING ? NULL
-                                                                         : OUTCOMES[outcome].name,
-                                               .why_code = why,
-                                               .is_for_subnet = reply->is_for_subnet};
+    const struct dnsmsg_response_rcode_and_flags end = {
+        .flags = reply->flags,
+        .code = OUTCOMES[outcome].code,
+        .why = why == WHY_NOTHING ? NULL : OUTCOMES[outcome].name,
+        .why_code = why,
+        .is_for_subnet = reply->is_for_subnet};
     metric_add(&stats->outcomes[outcome], 1);
     metric_add(&stats->truncated, (reply->flags & DNSMSG_TC) != 0 ? 1 : 0);
     dns_send_response(reply->request, dnsmsg_write_end(&reply->w, &end));

@@ -144,7 +144,7 @@ size_t netplan_build_dns_response(struct bytes plan, struct bytes query, bool mu
                                           .owner = dnsmsg_name_bytes(&parsed_query.question.name),
                                           .before = bytes_of(data, sizeof(data))});
     }
-    const struct dnsmsg_response_status end = {
+    const struct dnsmsg_response_rcode_and_flags end = {
         .flags = DNSMSG_QR | DNSMSG_RA, .code = address != 0 ? DNSMSG_NOERROR : DNSMSG_SERVFAIL};
     return dnsmsg_write_end(&w, &end);
 }

@@ -218,7 +218,7 @@ bool dnsmsg_write_record(struct dnsmsg_writer *w, const struct dnsmsg_output_rec
 /* Like dnsmsg_write_record, but for a record that was read from another message. */
 bool dnsmsg_copy_record(struct dnsmsg_writer *w, const struct dnsmsg_record *record);
 
-struct dnsmsg_response_status {
+struct dnsmsg_response_rcode_and_flags {
     uint16_t flags; /* header flags to set in addition to the query's opcode, RD and CD */
     enum dnsmsg_rcode code;
     /* The members below are sent only if the query used EDNS, and only if they fit. */
@@ -229,6 +229,6 @@ struct dnsmsg_response_status {
 
 /* Finishes the response, and adds an OPT record if the query had one. Returns the message's
  * length. */
-size_t dnsmsg_write_end(struct dnsmsg_writer *w, const struct dnsmsg_response_status *end);
+size_t dnsmsg_write_end(struct dnsmsg_writer *w, const struct dnsmsg_response_rcode_and_flags *end);
 
 #endif

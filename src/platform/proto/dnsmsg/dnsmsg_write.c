@@ -172,7 +172,8 @@ static uint8_t *append_edns_option(struct dnsmsg_writer *w, uint16_t code, size_
 }
 
 /* Appends the OPT record and its options (RFC 6891 section 6.1.2). */
-static void append_opt_record(struct dnsmsg_writer *w, const struct dnsmsg_response_status *end)
+static void append_opt_record(struct dnsmsg_writer *w,
+                              const struct dnsmsg_response_rcode_and_flags *end)
 {
     const struct dnsmsg_query *query = w->query;
     uint8_t *p = w->data + w->len;
@@ -196,7 +197,7 @@ static void append_opt_record(struct dnsmsg_writer *w, const struct dnsmsg_respo
     dnsmsg_put_u16(p + 9, (uint16_t)(w->len - begin));
 }
 
-size_t dnsmsg_write_end(struct dnsmsg_writer *w, const struct dnsmsg_response_status *end)
+size_t dnsmsg_write_end(struct dnsmsg_writer *w, const struct dnsmsg_response_rcode_and_flags *end)
 {
     const struct dnsmsg_query *query = w->query;
     unsigned kept = query->flags & (unsigned)(DNSMSG_OPCODE | DNSMSG_RD | DNSMSG_CD);

@@ -71,7 +71,8 @@ static void an_answer_has_pointers_but_in_srv_and_stays_whole_when_it_is_full(vo
     assert_true(dnsmsg_write_record(&w, &out));
     out.after = bytes_of(dest, sizeof(dest) - w.len - 17);
     assert_false(dnsmsg_write_record(&w, &out));
-    size_t len = dnsmsg_write_end(&w, &(struct dnsmsg_response_status){.flags = DNSMSG_QR});
+    size_t len =
+        dnsmsg_write_end(&w, &(struct dnsmsg_response_rcode_and_flags){.flags = DNSMSG_QR});
     struct bytes wanted = BYTES_LITERAL("\0\1\x81\0\0\1\0\2\0\0\0\0\1x\2in\0\0\1\0\1"
                                         "\xc0\x0c\0\5\0\1\0\0\0\7\0\4\1y\xc0\x0e"
                                         "\xc0\x0c\0\x21\0\1\0\0\0\7\0\6\1y\2in\0");
