@@ -29,7 +29,7 @@ enum {
 };
 
 /* The HTTP/2 session of one server connection, with its calls and its output. */
-struct http_grpc {
+struct http_grpc_session {
     struct http_conn *conn;
     nghttp2_session *session;
     struct list calls;
@@ -42,7 +42,7 @@ struct http_grpc {
 
 struct http_grpc_call {
     struct list link;
-    struct http_grpc *grpc;
+    struct http_grpc_session *grpc;
     int32_t id;
     struct http_exchange *exchange; /* NULL once the call has its result */
     struct buf data;                /* received, and not yet taken by the handler */
@@ -82,8 +82,9 @@ static void release_exchange(struct http_grpc_call *call)
     http_conn_wake(conn);
 }
 
-static ssize_t read_response_data(nghttp2_session *session, int32_t id, uint8_t *dest, size_t size,
-                                  uint32_t *flags, nghttp2_data_source *source, void *self)
+static ssize_t supply_response_to_nghttp2(nghttp2_session *session, int32_t id, uint8_t *dest,
+                                          size_t size, uint32_t *flags, nghttp2_data_source *source,
+                                          void *self)
 {
     (void)self;
     struct buf *response = source->ptr;
@@ -117,7 +118,7 @@ static void finish_call(struct http_grpc_call *call, enum grpc_status status, st
         make_header_field("content-type", BYTES_LITERAL("application/grpc")),
         make_header_field("grpc-status", text_u64(status, digits)),
         make_header_field("grpc-message", buf_bytes(&text))};
-    const nghttp2_data_provider body = {{.ptr = &call->response}, read_response_data};
+    const nghttp2_data_provider body = {{.ptr = &call->response}, supply_response_to_nghttp2};
     check_allocated(nghttp2_submit_response(call->grpc->session, call->id, fields,
                                             status == GRPC_OK ? 2 : COUNT_OF(fields),
                                             status == GRPC_OK ? &body : NULL) == 0);
@@ -158,7 +159,7 @@ static void free_call(struct http_grpc_call *call)
 
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
-    struct http_grpc *grpc = self;
+    struct http_grpc_session *grpc = self;
     if (frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
         return 0;
     }
@@ -225,7 +226,7 @@ static int on_data_chunk(nghttp2_session *session, uint8_t flags, int32_t id, co
                          size_t size, void *self)
 {
     (void)flags;
-    struct http_conn *conn = ((struct http_grpc *)self)->conn;
+    struct http_conn *conn = ((struct http_grpc_session *)self)->conn;
     struct http_grpc_call *call = nghttp2_session_get_stream_user_data(session, id);
     conn->since = loop_now(conn->server->loop);
     const bool is_kept = call != NULL ? buf_append(&call->data, bytes_of(data, size)) == ERR_OK
@@ -234,7 +235,8 @@ static int on_data_chunk(nghttp2_session *session, uint8_t flags, int32_t id, co
 }
 
 /* RFC 9113 section 8.1: after an early result, a reset without error stops the request's body. */
-static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, void *self)
+static int reset_stream_after_early_reply(nghttp2_session *session, const nghttp2_frame *frame,
+                                          void *self)
 {
     (void)self;
     const int32_t id = frame->hd.stream_id;
@@ -251,7 +253,7 @@ static int on_stream_closed(nghttp2_session *session, int32_t id, uint32_t code,
     if (call != NULL) {
         check_allocated(nghttp2_session_consume_connection(session, call->data.len) == 0);
         free_call(call);
-        http_conn_wake(((struct http_grpc *)self)->conn);
+        http_conn_wake(((struct http_grpc_session *)self)->conn);
     }
     return 0;
 }
@@ -301,7 +303,7 @@ static void advance_call(struct http_grpc_call *call)
 
 static void on_frames_written(struct tcp_send_req *req, enum err err)
 {
-    struct http_grpc *grpc = CONTAINER_OF(req, struct http_grpc, send);
+    struct http_grpc_session *grpc = CONTAINER_OF(req, struct http_grpc_session, send);
     grpc->is_sending = false;
     buf_clear(&grpc->out);
     if (err != ERR_OK) {
@@ -311,7 +313,7 @@ static void on_frames_written(struct tcp_send_req *req, enum err err)
 }
 
 /* Returns false if the session has failed. */
-static bool send_frames(struct http_grpc *grpc)
+static bool send_frames(struct http_grpc_session *grpc)
 {
     for (ssize_t size = 1; size > 0 && grpc->out.len < SEND_ENOUGH;) {
         const uint8_t *frames = NULL;
@@ -328,7 +330,7 @@ static bool send_frames(struct http_grpc *grpc)
     return true;
 }
 
-bool http_grpc_work(struct http_grpc *grpc)
+bool http_grpc_work(struct http_grpc_session *grpc)
 {
     nghttp2_session *session = grpc->session;
     LIST_FOREACH_ENTRY (struct http_grpc_call, call, &grpc->calls, link) {
@@ -346,22 +348,22 @@ bool http_grpc_work(struct http_grpc *grpc)
     return grpc->is_sending || !is_over;
 }
 
-bool http_grpc_reads(const struct http_grpc *grpc)
+bool http_grpc_reads(const struct http_grpc_session *grpc)
 {
     return !grpc->is_sending;
 }
 
-bool http_grpc_feed(struct http_grpc *grpc, struct bytes data)
+bool http_grpc_feed(struct http_grpc_session *grpc, struct bytes data)
 {
     return nghttp2_session_mem_recv(grpc->session, data.data, data.len) >= 0;
 }
 
-struct http_grpc *http_grpc_open(struct http_conn *conn)
+struct http_grpc_session *http_grpc_open(struct http_conn *conn)
 {
     static const nghttp2_settings_entry SETTINGS[] = {
         {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, CALLS_MAX},
         {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, CALL_HEAD_MAX}};
-    struct http_grpc *grpc = mem_alloc(sizeof(*grpc));
+    struct http_grpc_session *grpc = mem_alloc(sizeof(*grpc));
     grpc->conn = conn;
     list_init(&grpc->calls);
     buf_init(&grpc->out, SEND_MAX);
@@ -374,7 +376,7 @@ struct http_grpc *http_grpc_open(struct http_conn *conn)
     nghttp2_session_callbacks_set_on_header_callback2(callbacks, on_header);
     nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, on_frame_received);
     nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, on_data_chunk);
-    nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, on_frame_sent);
+    nghttp2_session_callbacks_set_on_frame_send_callback(callbacks, reset_stream_after_early_reply);
     nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, on_stream_closed);
     nghttp2_option_set_no_auto_window_update(option, 1);
     nghttp2_option_set_no_closed_streams(option, 1);
@@ -385,7 +387,7 @@ struct http_grpc *http_grpc_open(struct http_conn *conn)
     return grpc;
 }
 
-void http_grpc_free(struct http_grpc *grpc)
+void http_grpc_free(struct http_grpc_session *grpc)
 {
     while (!list_empty(&grpc->calls)) {
         free_call(CONTAINER_OF(grpc->calls.next, struct http_grpc_call, link));

@@ -79,7 +79,7 @@ struct http_conn {
     struct conn net;
     struct list link; /* in server->conns */
     struct http_server *server;
-    struct http_grpc *grpc; /* NULL unless the connection speaks HTTP/2 */
+    struct http_grpc_session *grpc; /* NULL unless the connection speaks HTTP/2 */
     struct http_exchange *current;
     struct http_exchange *taker; /* the request whose input is streamed to the handler, or NULL */
     struct list pending;         /* struct http_exchange, oldest first */
@@ -207,15 +207,15 @@ void http_conn_wake(struct http_conn *conn);
 
 /* --- http_grpc.c --- */
 
-struct http_grpc *http_grpc_open(struct http_conn *conn);
+struct http_grpc_session *http_grpc_open(struct http_conn *conn);
 /* Frees the session of a closed connection. Its requests are notified through on_gone. */
-void http_grpc_free(struct http_grpc *grpc);
+void http_grpc_free(struct http_grpc_session *grpc);
 /* True if the session accepts input now. */
-bool http_grpc_reads(const struct http_grpc *grpc);
+bool http_grpc_reads(const struct http_grpc_session *grpc);
 /* http_grpc_feed consumes all of `data`. http_grpc_work runs the handlers and sends the pending
  * frames. Both return false if the connection must be closed. */
-bool http_grpc_feed(struct http_grpc *grpc, struct bytes data);
-bool http_grpc_work(struct http_grpc *grpc);
+bool http_grpc_feed(struct http_grpc_session *grpc, struct bytes data);
+bool http_grpc_work(struct http_grpc_session *grpc);
 /* These two end an exchange whose `call` is set. */
 void http_grpc_respond(struct http_exchange *exchange, const struct http_answer *answer);
 void http_grpc_cancel(struct http_exchange *exchange);
