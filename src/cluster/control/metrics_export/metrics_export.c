@@ -99,7 +99,7 @@ static void write_overload_metrics(struct metrics_page *page)
     for (size_t i = 0; i < count; i++) {
         write_metric_sample(page, METRIC_LISTENER_REJECTED, labels[i], shares[i].rejected);
     }
-    const struct inflow_stats inflow = inflow_stats();
+    const struct inflow_partial_request_stats inflow = inflow_stats();
     write_metric(page, METRIC_UNFINISHED_BYTES, inflow.held_bytes);
     write_metric(page, METRIC_UNFINISHED_EVICTED, inflow.evicted);
 }

@@ -63,14 +63,14 @@ void inflow_budget_free(struct request_memory_budget *budget)
     }
 }
 
-static void on_review_timer(struct loop_timer *timer);
+static void on_eviction_check_timer(struct loop_timer *timer);
 
-static void schedule_review(struct request_memory_budget *budget, clk_ns delay)
+static void schedule_eviction_check(struct request_memory_budget *budget, clk_ns delay)
 {
     clk_ns at = loop_now(budget->loop) + delay;
     if (!loop_timer_is_set(&budget->review) || at < budget->review_at) {
         budget->review_at = at;
-        loop_timer_set(budget->loop, &budget->review, at, on_review_timer);
+        loop_timer_set(budget->loop, &budget->review, at, on_eviction_check_timer);
     }
 }
 
@@ -109,11 +109,11 @@ static void request_reservation(struct request_memory_budget *budget, struct inf
         grant_reservation(budget, flow, size);
     } else {
         heap_set(&budget->waiting, &flow->waiting, size);
-        schedule_review(budget, REVIEW_CONTENDED);
+        schedule_eviction_check(budget, REVIEW_CONTENDED);
     }
 }
 
-static void record_progress(struct inflow *flow, size_t received)
+static void credit_received_bytes(struct inflow *flow, size_t received)
 {
     clk_ns now = loop_now(flow->loop);
     if (flow->fast_until + INFLOW_GRACE < now) {
@@ -149,15 +149,15 @@ void inflow_update(struct inflow *flow, size_t held, size_t size)
     }
     flow->held = held;
     held_bytes += received;
-    record_progress(flow, received);
+    credit_received_bytes(flow, received);
     if (flow->reserved == 0) {
         budget->unreserved_bytes += received;
         if (held > INFLOW_SMALL_BYTES && size > held && !inflow_waits(flow)) {
             request_reservation(budget, flow, size);
         }
     }
-    schedule_review(budget,
-                    budget->unreserved_bytes > budget_half_bytes() ? 0 : REVIEW_UNCONTENDED);
+    schedule_eviction_check(
+        budget, budget->unreserved_bytes > budget_half_bytes() ? 0 : REVIEW_UNCONTENDED);
 }
 
 void inflow_release(struct inflow *flow)
@@ -171,7 +171,7 @@ void inflow_release(struct inflow *flow)
     if (flow->reserved == 0) {
         budget->unreserved_bytes -= flow->held + OVERHEAD_BYTES;
     } else if (budget->waiting.count > 0) {
-        schedule_review(budget, 0);
+        schedule_eviction_check(budget, 0);
     }
     budget->reserved_bytes -= flow->reserved;
     held_bytes -= flow->held;
@@ -226,7 +226,7 @@ static void resume_waiting_requests(struct request_memory_budget *budget)
     }
 }
 
-static void on_review_timer(struct loop_timer *timer)
+static void on_eviction_check_timer(struct loop_timer *timer)
 {
     struct request_memory_budget *budget =
         CONTAINER_OF(timer, struct request_memory_budget, review);
@@ -244,11 +244,12 @@ static void on_review_timer(struct loop_timer *timer)
         evict_request(CONTAINER_OF(budget->unreserved.next, struct inflow, link));
     }
     if (budget->unreserved_bytes + budget->reserved_bytes > 0) {
-        schedule_review(budget, budget->waiting.count > 0 ? REVIEW_CONTENDED : REVIEW_UNCONTENDED);
+        schedule_eviction_check(budget,
+                                budget->waiting.count > 0 ? REVIEW_CONTENDED : REVIEW_UNCONTENDED);
     }
 }
 
-struct inflow_stats inflow_stats(void)
+struct inflow_partial_request_stats inflow_stats(void)
 {
-    return (struct inflow_stats){.held_bytes = held_bytes, .evicted = evicted};
+    return (struct inflow_partial_request_stats){.held_bytes = held_bytes, .evicted = evicted};
 }

@@ -72,11 +72,11 @@ static inline bool inflow_waits(const struct inflow *flow)
 }
 
 /* Process-wide statistics on partly received requests. Any thread may call inflow_stats(). */
-struct inflow_stats {
+struct inflow_partial_request_stats {
     uint64_t held_bytes;
     uint64_t evicted;
 };
 
-struct inflow_stats inflow_stats(void);
+struct inflow_partial_request_stats inflow_stats(void);
 
 #endif

@@ -44,7 +44,7 @@ enum loop_wake_state {
 };
 
 /* The state of inbox_wake_soon. Other threads only set LOOP_POLL_DUE. */
-enum loop_poll_state {
+enum loop_deferred_wakeup_state {
     LOOP_POLL_OFF,
     LOOP_POLL_ON, /* the loop runs an iteration by `poll_at` */
     LOOP_POLL_DUE /* there is news; the loop was woken, or runs an iteration by `poll_at` */
@@ -131,7 +131,7 @@ struct loop_delay_monitor {
     _Atomic uint64_t slow_until; /* a copy that shows changes without the lock */
 };
 
-struct loop_delays {
+struct loop_delay_monitor_cache {
     struct loop_delay_monitor *monitor;
     struct suspicion_clock copy;
 };
@@ -164,7 +164,7 @@ struct loop {
     struct request_memory_budget *inflow;
     struct rnd rnd;
     struct loop_stats stats;
-    struct loop_delays delays;
+    struct loop_delay_monitor_cache delays;
     size_t active;
     uint32_t early_ops;
     bool bound;
@@ -203,7 +203,7 @@ struct tcp_dial {
     tcp_connect_fn on_connect;
 };
 
-enum tcp_flags {
+enum tcp_conn_state_flags {
     TCP_CONNECTING = 1u << 0,
     TCP_CONNECT_DONE = 1u << 1, /* on_connect still has to be called */
     TCP_RECV_ON = 1u << 2,      /* the caller has enabled receiving */

@@ -129,7 +129,8 @@ static bool is_same_address(const struct net_addr *a, const struct net_addr *b)
            memcmp(&a->sa, &b->sa, a->len) == 0;
 }
 
-static bool can_share_message(const struct udp_message_slot *a, const struct udp_message_slot *b)
+static bool can_coalesce_datagrams(const struct udp_message_slot *a,
+                                   const struct udp_message_slot *b)
 {
     return a->iov.iov_len == b->iov.iov_len && a->iov.iov_len > 0 &&
            a->iov.iov_len <= SEGMENT_MAX && is_same_address(&a->path.peer, &b->path.peer) &&
@@ -146,7 +147,7 @@ static unsigned bundle_datagrams(struct udp_batch_buffers *b, struct iovec iovs[
     for (unsigned i = 0; i < b->out_count; i++) {
         size_t together = 0;
         for (unsigned k = i; k < b->out_count && !is_taken[i]; k++) {
-            if (k == i || (!is_taken[k] && can_share_message(&slots[i], &slots[k]))) {
+            if (k == i || (!is_taken[k] && can_coalesce_datagrams(&slots[i], &slots[k]))) {
                 iovs[together++] = slots[k].iov;
                 is_taken[k] = k != i;
             }
