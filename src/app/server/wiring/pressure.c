@@ -46,7 +46,7 @@ static void log_overload_counters(struct loop_timer *timer)
     struct pressure *pressure = CONTAINER_OF(timer, struct pressure, timer);
     clk_ns now = loop_now(pressure->loop);
     uint64_t limit = fd_shares_set_limits(pressure->per_connection);
-    struct fd_share_stats shares[FD_SHARES_MAX];
+    struct fd_share_connection_stats shares[FD_SHARES_MAX];
     size_t count = fd_shares_stats(shares);
     for (size_t i = 0; i < count; i++) {
         unsigned long long rejected =

@@ -87,7 +87,7 @@ static void write_machine_metrics(struct metrics_page *page)
 
 static void write_overload_metrics(struct metrics_page *page)
 {
-    struct fd_share_stats shares[FD_SHARES_MAX];
+    struct fd_share_connection_stats shares[FD_SHARES_MAX];
     char labels[FD_SHARES_MAX][sizeof("listener=\"\"") + NET_ADDR_TEXT_MAX];
     size_t count = fd_shares_stats(shares);
     write_metric_header(page, METRIC_LISTENER_OPEN);

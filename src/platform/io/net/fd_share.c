@@ -58,7 +58,7 @@ uint64_t fd_shares_set_limits(uint32_t per_connection)
     return (uint64_t)limit;
 }
 
-static struct fd_share *find_or_create_share(const char *name)
+static struct fd_share *find_or_create_fd_quota(const char *name)
 {
     mutex_lock(&all.lock);
     size_t at = 0;
@@ -79,13 +79,13 @@ static struct fd_share *find_or_create_share(const char *name)
 struct fd_share *fd_share_of(const struct net_addr *addr)
 {
     char name[NET_ADDR_TEXT_MAX];
-    return find_or_create_share(net_addr_format(addr, name));
+    return find_or_create_fd_quota(net_addr_format(addr, name));
 }
 
 struct fd_share *fd_share_upstream(void)
 {
     if (all.upstream == NULL) {
-        all.upstream = find_or_create_share("upstream");
+        all.upstream = find_or_create_fd_quota("upstream");
     }
     return all.upstream;
 }
@@ -123,12 +123,12 @@ bool fd_shares_are_scarce(void)
     return all.capacity > 0 && all.pooled > all.capacity / 4;
 }
 
-size_t fd_shares_stats(struct fd_share_stats ret_stats[FD_SHARES_MAX])
+size_t fd_shares_stats(struct fd_share_connection_stats ret_stats[FD_SHARES_MAX])
 {
     size_t count = all.count;
     for (size_t i = 0; i < count; i++) {
         const struct fd_share *share = &all.shares[i];
-        ret_stats[i] = (struct fd_share_stats){
+        ret_stats[i] = (struct fd_share_connection_stats){
             .name = share->name, .open = (uint64_t)share->open, .rejected = share->rejected};
     }
     return count;

@@ -22,7 +22,7 @@ enum {
 
 struct fd_share;
 
-struct fd_share_stats {
+struct fd_share_connection_stats {
     const char *name; /* the listener's address, or "upstream"; never freed */
     uint64_t open;
     uint64_t rejected;
@@ -54,6 +54,6 @@ void fd_share_count_rejection(struct fd_share *share);
 bool fd_shares_are_scarce(void);
 
 /* Fills ret_stats and returns the number of shares. A share keeps its position. */
-size_t fd_shares_stats(struct fd_share_stats ret_stats[FD_SHARES_MAX]);
+size_t fd_shares_stats(struct fd_share_connection_stats ret_stats[FD_SHARES_MAX]);
 
 #endif
