@@ -10,7 +10,7 @@
 #include <linux/close_range.h>
 #include <unistd.h>
 
-static bool close_or_cloexec_listed(int first, bool closes)
+static bool close_or_cloexec_via_procfs(int first, bool closes)
 {
     struct dirent64 entries[8];
     ssize_t len = 0;
@@ -35,11 +35,11 @@ static bool close_or_cloexec_listed(int first, bool closes)
 
 bool descriptors_close_from(int first)
 {
-    return close_range((unsigned)first, ~0U, 0) == 0 || close_or_cloexec_listed(first, true);
+    return close_range((unsigned)first, ~0U, 0) == 0 || close_or_cloexec_via_procfs(first, true);
 }
 
 bool descriptors_cloexec_from(int first)
 {
     return close_range((unsigned)first, ~0U, CLOSE_RANGE_CLOEXEC) == 0 ||
-           close_or_cloexec_listed(first, false);
+           close_or_cloexec_via_procfs(first, false);
 }
