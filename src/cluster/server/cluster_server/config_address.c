@@ -74,7 +74,8 @@ enum err config_resolve_to_local_address(const char *host, uint16_t port, struct
 }
 
 /* Finds a replacement for the lost address `former`: the first address of that family on a running
- * interface that is not loopback or IPv6 link-local and that reach_may_replace_addr accepts. */
+ * interface that is not loopback or IPv6 link-local and that reach_is_not_private_to_public
+ * accepts. */
 static bool find_replacement_local_address(const struct net_addr *former, struct net_addr *ret_addr)
 {
     const int family = former->len > 0 ? former->sa.any.sa_family : AF_INET;
@@ -91,7 +92,7 @@ static bool find_replacement_local_address(const struct net_addr *former, struct
         struct net_addr addr = {.len = family == AF_INET ? sizeof(addr.sa.v4) : sizeof(addr.sa.v6)};
         memcpy(&addr.sa, at->ifa_addr, addr.len);
         found = (family == AF_INET || !IN6_IS_ADDR_LINKLOCAL(&addr.sa.v6.sin6_addr)) &&
-                reach_may_replace_addr(former, &addr);
+                reach_is_not_private_to_public(former, &addr);
         *ret_addr = found ? addr : *ret_addr;
     }
     freeifaddrs(all);
@@ -133,7 +134,7 @@ static bool local_address_toward_stored_peers(const struct node_peers *stored,
         struct net_addr addr;
         if (net_addr_parse(bytes_of_str(stored->list[i].peer_addr), &addr) == ERR_OK &&
             net_addr_toward(&addr, ret_addr) == ERR_OK &&
-            reach_may_replace_addr(former, ret_addr)) {
+            reach_is_not_private_to_public(former, ret_addr)) {
             return true;
         }
     }
@@ -156,7 +157,7 @@ bool config_member_address(const char *data, const char *others, uint16_t port,
     bool has_former = reach_is_local_addr(&former);
     bool found = id != 0 && !(has_former && !net_addr_is_loopback(&former)) &&
                  local_address_toward_peers(others, &addr) &&
-                 reach_may_replace_addr(&former, &addr);
+                 reach_is_not_private_to_public(&former, &addr);
     if (!found && id != 0) {
         addr = former;
         found = has_former || local_address_toward_stored_peers(stored, &former, &addr) ||

@@ -100,7 +100,7 @@ static bool is_private_address(const struct net_addr *addr)
     return is_private;
 }
 
-bool reach_may_replace_addr(const struct net_addr *former, const struct net_addr *addr)
+bool reach_is_not_private_to_public(const struct net_addr *former, const struct net_addr *addr)
 {
     return former->len == 0 || !is_private_address(former) || is_private_address(addr);
 }

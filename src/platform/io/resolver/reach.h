@@ -29,6 +29,6 @@ ERR_CHECKED enum err reach_find(const char *host, uint16_t port, clk_ns timeout,
 bool reach_is_local_addr(const struct net_addr *addr);
 /* True if a node that has lost the address `former` (which may be empty) may use `addr` instead. A
  * VPN outage must not move the node from a private address to a public one. */
-bool reach_may_replace_addr(const struct net_addr *former, const struct net_addr *addr);
+bool reach_is_not_private_to_public(const struct net_addr *former, const struct net_addr *addr);
 
 #endif

@@ -77,7 +77,7 @@ void peers_listen_on_routed_address(struct peers *peers)
         const struct peers_peer *peer = &peers->peers[i];
         struct net_addr addr;
         if (peer->addr.len > 0 && net_addr_toward(&peer->addr, &addr) == ERR_OK &&
-            reach_may_replace_addr(&first, &addr)) {
+            reach_is_not_private_to_public(&first, &addr)) {
             addr = net_addr_with_port(&addr, net_addr_port(&first));
             peers_listen_on_new_address(peers, &addr);
         }
