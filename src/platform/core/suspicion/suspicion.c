@@ -10,7 +10,8 @@ enum {
     RECOVERY_PER_DELAY = 3
 };
 
-void suspicion_record_delay(struct suspicion_clock *suspicion, clk_ns due, clk_ns now)
+void suspicion_record_local_stall(struct suspicion_local_stall_clock *suspicion, clk_ns due,
+                                  clk_ns now)
 {
     if (now <= due || now - due < SUSPICION_DELAY_MIN) {
         return;
@@ -28,19 +29,19 @@ void suspicion_record_delay(struct suspicion_clock *suspicion, clk_ns due, clk_n
     }
 }
 
-static clk_ns total_slow_time_until(const struct suspicion_clock *suspicion, clk_ns now)
+static clk_ns total_slow_time_until(const struct suspicion_local_stall_clock *suspicion, clk_ns now)
 {
     const clk_ns ahead = suspicion->slow_until > now ? suspicion->slow_until - now : 0;
     return suspicion->slow_total > ahead ? suspicion->slow_total - ahead : 0;
 }
 
-clk_ns suspicion_lag(const struct suspicion_clock *suspicion, clk_ns now)
+clk_ns suspicion_clock_lag(const struct suspicion_local_stall_clock *suspicion, clk_ns now)
 {
     const clk_ns slow = total_slow_time_until(suspicion, now);
     return slow - slow / SUSPICION_SLOWDOWN;
 }
 
-bool suspicion_is_overloaded(const struct suspicion_clock *suspicion, clk_ns now)
+bool suspicion_self_is_overloaded(const struct suspicion_local_stall_clock *suspicion, clk_ns now)
 {
     const clk_ns slow = total_slow_time_until(suspicion, now);
     if (now > suspicion->slow_until + EPISODE_GAP_MAX ||

@@ -29,7 +29,7 @@ enum {
 #define SUSPICION_DELAY_MIN CLK_MS(100)
 
 /* The periods in which a process's suspicion clock ran slowly. Zeroed at the start. */
-struct suspicion_clock {
+struct suspicion_local_stall_clock {
     clk_ns slow_until; /* the end of the last period, which may be in the future */
     clk_ns slow_total; /* the length of all periods */
     /* An episode is a series of periods with short gaps. */
@@ -39,13 +39,14 @@ struct suspicion_clock {
 
 /* Records that a thread had work at `due`, but could not start it before `now`. Delays of several
  * threads may overlap. */
-void suspicion_record_delay(struct suspicion_clock *suspicion, clk_ns due, clk_ns now);
+void suspicion_record_local_stall(struct suspicion_local_stall_clock *suspicion, clk_ns due,
+                                  clk_ns now);
 /* Returns how far the suspicion clock is behind the monotonic time `now`. A delay is recorded only
  * at its end, so the result can grow faster than `now`. */
-clk_ns suspicion_lag(const struct suspicion_clock *suspicion, clk_ns now);
+clk_ns suspicion_clock_lag(const struct suspicion_local_stall_clock *suspicion, clk_ns now);
 /* True if the suspicion clock has run slowly for most of a period of at least 15 s that lasts until
  * now. */
-bool suspicion_is_overloaded(const struct suspicion_clock *suspicion, clk_ns now);
+bool suspicion_self_is_overloaded(const struct suspicion_local_stall_clock *suspicion, clk_ns now);
 
 /* The consecutive attempts of one probe. Zeroed at the start. */
 struct suspicion_probe_attempts {

@@ -35,7 +35,7 @@ void loop_share_delays(struct loop *loop, struct loop *other)
     mutex_unlock(&loop->delays.monitor->lock);
 }
 
-const struct suspicion_clock *loop_suspicion_clock(const struct loop *loop)
+const struct suspicion_local_stall_clock *loop_suspicion_clock(const struct loop *loop)
 {
     return &loop->delays.copy;
 }
@@ -49,7 +49,7 @@ void loop_delays_update(struct loop *loop, clk_ns due, clk_ns now)
         return;
     }
     mutex_lock(&monitor->lock);
-    suspicion_record_delay(&monitor->suspicion, due, now);
+    suspicion_record_local_stall(&monitor->suspicion, due, now);
     loop->delays.copy = monitor->suspicion;
     atomic_store_explicit(&monitor->slow_until, monitor->suspicion.slow_until,
                           memory_order_relaxed);

@@ -127,13 +127,13 @@ extern const struct loop_ops loop_epoll_ops;
 struct loop_delay_monitor {
     pthread_mutex_t lock;
     uint32_t loop_count; /* the last loop frees the monitor */
-    struct suspicion_clock suspicion;
+    struct suspicion_local_stall_clock suspicion;
     _Atomic uint64_t slow_until; /* a copy that shows changes without the lock */
 };
 
 struct loop_delay_monitor_cache {
     struct loop_delay_monitor *monitor;
-    struct suspicion_clock copy;
+    struct suspicion_local_stall_clock copy;
 };
 
 void loop_delays_init(struct loop *loop);

@@ -4,16 +4,16 @@
 
 #define START CLK_S(100)
 
-static clk_ns clock_at(const struct suspicion_clock *suspicion, clk_ns now)
+static clk_ns clock_at(const struct suspicion_local_stall_clock *suspicion, clk_ns now)
 {
-    return now - suspicion_lag(suspicion, now);
+    return now - suspicion_clock_lag(suspicion, now);
 }
 
 /* Simulates a process that runs for a moment every 250 ms. Returns the time at the end. */
-static clk_ns starve(struct suspicion_clock *suspicion, clk_ns now, clk_ns length)
+static clk_ns starve(struct suspicion_local_stall_clock *suspicion, clk_ns now, clk_ns length)
 {
     for (const clk_ns end = now + length; now < end; now += CLK_MS(250)) {
-        suspicion_record_delay(suspicion, now + CLK_MS(50), now + CLK_MS(250));
+        suspicion_record_local_stall(suspicion, now + CLK_MS(50), now + CLK_MS(250));
     }
     return now;
 }
@@ -21,18 +21,18 @@ static clk_ns starve(struct suspicion_clock *suspicion, clk_ns now, clk_ns lengt
 static void short_delays_do_not_slow_the_clock(void **state)
 {
     (void)state;
-    struct suspicion_clock suspicion = {0};
-    suspicion_record_delay(&suspicion, START, START + SUSPICION_DELAY_MIN - 1);
-    suspicion_record_delay(&suspicion, CLK_NEVER, START);
-    assert_int_equal(suspicion_lag(&suspicion, START + CLK_S(10)), 0);
+    struct suspicion_local_stall_clock suspicion = {0};
+    suspicion_record_local_stall(&suspicion, START, START + SUSPICION_DELAY_MIN - 1);
+    suspicion_record_local_stall(&suspicion, CLK_NEVER, START);
+    assert_int_equal(suspicion_clock_lag(&suspicion, START + CLK_S(10)), 0);
 }
 
 static void one_delay_counts_once_and_the_clock_recovers(void **state)
 {
     (void)state;
-    struct suspicion_clock suspicion = {0};
+    struct suspicion_local_stall_clock suspicion = {0};
     for (int thread = 0; thread < 3; thread++) {
-        suspicion_record_delay(&suspicion, START, START + CLK_MS(400));
+        suspicion_record_local_stall(&suspicion, START, START + CLK_MS(400));
     }
     assert_int_equal(clock_at(&suspicion, START + CLK_MS(400)), START + CLK_MS(25));
     assert_int_equal(clock_at(&suspicion, START + CLK_MS(1600)), START + CLK_MS(100));
@@ -42,7 +42,7 @@ static void one_delay_counts_once_and_the_clock_recovers(void **state)
 static void the_clock_of_a_starved_process_is_slow_but_runs(void **state)
 {
     (void)state;
-    struct suspicion_clock suspicion = {0};
+    struct suspicion_local_stall_clock suspicion = {0};
     const clk_ns now = starve(&suspicion, START, CLK_S(160));
     assert_in_range(clock_at(&suspicion, now) - START, CLK_S(10), CLK_S(11));
 }
@@ -50,15 +50,15 @@ static void the_clock_of_a_starved_process_is_slow_but_runs(void **state)
 static void only_lasting_delays_are_an_overload(void **state)
 {
     (void)state;
-    struct suspicion_clock suspicion = {0};
-    assert_false(suspicion_is_overloaded(&suspicion, START));
+    struct suspicion_local_stall_clock suspicion = {0};
+    assert_false(suspicion_self_is_overloaded(&suspicion, START));
     clk_ns now = starve(&suspicion, START, CLK_S(10));
-    assert_false(suspicion_is_overloaded(&suspicion, now));
+    assert_false(suspicion_self_is_overloaded(&suspicion, now));
     now = starve(&suspicion, now, CLK_S(10));
-    assert_true(suspicion_is_overloaded(&suspicion, now));
+    assert_true(suspicion_self_is_overloaded(&suspicion, now));
     for (now += CLK_S(10); now < START + CLK_S(100); now += CLK_S(2)) {
-        suspicion_record_delay(&suspicion, now - CLK_MS(150), now);
-        assert_false(suspicion_is_overloaded(&suspicion, now));
+        suspicion_record_local_stall(&suspicion, now - CLK_MS(150), now);
+        assert_false(suspicion_self_is_overloaded(&suspicion, now));
     }
 }
 
