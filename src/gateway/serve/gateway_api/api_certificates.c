@@ -131,7 +131,7 @@ static enum err check_uploaded_certificate(const struct tls_identity *identity, 
         return err_note_set(note, ERR_BAD_INPUT,
                             "the certificate is not valid before %s: set it after that time", date);
     }
-    return tls_identity_check(identity, note);
+    return tls_identity_check_usable(identity, note);
 }
 
 static enum err encode_certificate_put(const struct web_ask *request, struct bytes name,

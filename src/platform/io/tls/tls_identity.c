@@ -176,7 +176,7 @@ bool tls_identity_present(const struct tls_identity *identity, SSL *ssl)
     return SSL_use_cert_and_key(ssl, identity->leaf, identity->key, identity->issuers, 1) == 1;
 }
 
-enum err tls_identity_check(const struct tls_identity *identity, struct err_note *note)
+enum err tls_identity_check_usable(const struct tls_identity *identity, struct err_note *note)
 {
     SSL_CTX *ctx = tls_handshakes_new();
     const bool is_usable =

@@ -28,7 +28,8 @@ clk_ms tls_identity_not_after(const struct tls_identity *identity);
 struct bytes tls_identity_dns_name(const struct tls_identity *identity, size_t index);
 /* Returns ERR_BAD_INPUT with a note if a server could not present the identity, for example because
  * its key is too short. */
-ERR_CHECKED enum err tls_identity_check(const struct tls_identity *identity, struct err_note *note);
+ERR_CHECKED enum err tls_identity_check_usable(const struct tls_identity *identity,
+                                               struct err_note *note);
 /* Appends the chain and the key as PEM. Returns ERR_FULL if either does not fit. */
 ERR_CHECKED enum err tls_identity_write_pem(const struct tls_identity *identity, struct buf *chain,
                                             struct buf *key);
