@@ -39,7 +39,7 @@ size_t undo_change_count(const struct apply_undo *undo)
     return undo->tables.len / 2;
 }
 
-static void report_held_changes(struct apply_undo *undo, struct apply *a)
+static void send_deferred_change_notices(struct apply_undo *undo, struct apply *a)
 {
     struct reader tables = reader_of(buf_bytes(&undo->tables));
     struct reader r = reader_of(buf_bytes(&undo->changes));
@@ -63,7 +63,7 @@ enum err undo_end(struct apply_undo *undo, struct apply *a, bool keep)
     if (keep) {
         CHECK(undo->err == ERR_OK);
         table_set_undo_log(a->txn, NULL);
-        report_held_changes(undo, a);
+        send_deferred_change_notices(undo, a);
     } else {
         err = table_undo(a->txn);
     }
