@@ -17,12 +17,12 @@ static int64_t true_time_us(const struct sim *sim)
     return TRUE_START_US + (int64_t)(sim->now / 1000);
 }
 
-static struct clocks_reading read_machine_clocks(const struct sim_node *node)
+static struct clocks_uptime_and_wall_time read_machine_clocks(const struct sim_node *node)
 {
     const struct sim_clock *clock = &node->clock;
-    return (struct clocks_reading){.uptime_us =
-                                       1 + (int64_t)(node->sim->now - clock->booted) / 1000,
-                                   .wall_us = true_time_us(node->sim) + clock->skew_ms * 1000};
+    return (struct clocks_uptime_and_wall_time){
+        .uptime_us = 1 + (int64_t)(node->sim->now - clock->booted) / 1000,
+        .wall_us = true_time_us(node->sim) + clock->skew_ms * 1000};
 }
 
 clk_ms sim_clock_cluster_ms(const struct sim_node *node)
@@ -37,14 +37,14 @@ clk_ms sim_clock_lead_ms(void *self, raft_group_id group, clk_ms last_ms)
 {
     const struct sim_node *node = self;
     const int64_t ahead_ms = (int64_t)(last_ms - sim_clock_cluster_ms(node));
-    const clk_ms lead_ms = clocks_group_lead_needed(node->clock.clocks, group, ahead_ms);
-    clocks_set_group_lead(node->clock.clocks, group, lead_ms);
+    const clk_ms lead_ms = clocks_group_ahead_ms_needed(node->clock.clocks, group, ahead_ms);
+    clocks_set_group_time_ahead(node->clock.clocks, group, lead_ms);
     return lead_ms;
 }
 
 clk_ms sim_clock_group_ms(const struct sim_node *node, uint32_t group)
 {
-    return sim_clock_cluster_ms(node) + clocks_group_lead_ms(node->clock.clocks, group + 1);
+    return sim_clock_cluster_ms(node) + clocks_group_time_ahead_ms(node->clock.clocks, group + 1);
 }
 
 /* ---- exchanging ------------------------------------------------------------------------------ */

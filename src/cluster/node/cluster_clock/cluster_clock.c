@@ -75,9 +75,9 @@ struct cluster_clock {
 
 /* Reads the machine's uptime and wall clock together. If the thread is preempted between the two
  * reads, it retries to get a closer pair. */
-static struct clocks_reading read_machine_clocks(void)
+static struct clocks_uptime_and_wall_time read_machine_clocks(void)
 {
-    struct clocks_reading now = {0};
+    struct clocks_uptime_and_wall_time now = {0};
     for (int tries = 0; tries < READ_TRIES; tries++) {
         now.uptime_us = clk_uptime_us();
         now.wall_us = clk_machine_us();
@@ -109,7 +109,7 @@ static void on_clock_saved(struct job *job)
     }
 }
 
-static bool encode_clock_file(struct cluster_clock *self, struct clocks_reading now)
+static bool encode_clock_file(struct cluster_clock *self, struct clocks_uptime_and_wall_time now)
 {
     buf_clear(&self->file);
     return self->clocks.is_confirmed && clocks_save(&self->clocks, now, &self->file) == ERR_OK;
@@ -117,7 +117,7 @@ static bool encode_clock_file(struct cluster_clock *self, struct clocks_reading 
 
 /* Saves the `clock` file periodically, and also whenever a clock has stepped. After a reboot, a
  * step that the file does not record would be mistaken for downtime. */
-static void save_if_due(struct cluster_clock *self, struct clocks_reading now)
+static void save_if_due(struct cluster_clock *self, struct clocks_uptime_and_wall_time now)
 {
     const clk_ns turn = loop_now(self->loop);
     const int64_t machine_base = now.wall_us - now.uptime_us;
@@ -149,7 +149,7 @@ static uint64_t read_boot_id(void)
     return id;
 }
 
-static void load_clock_file(struct cluster_clock *self, struct clocks_reading now)
+static void load_clock_file(struct cluster_clock *self, struct clocks_uptime_and_wall_time now)
 {
     struct err_note note = {{0}};
     enum err err = disk_read_all(self->disk, CLOCK_FILE, &self->file, &note);
@@ -167,11 +167,11 @@ static void load_clock_file(struct cluster_clock *self, struct clocks_reading no
 static void publish_clocks(struct cluster_clock *self)
 {
     const struct cluster_clock_sync *clocks = &self->clocks;
-    clk_publish_cluster_offsets(
-        &(struct clk_agreed_clock_bases){.wall_base = clocks->wall_base,
-                                         .cluster_base = clocks->cluster_base,
-                                         .offset_ms = clocks->offset_ms,
-                                         .meta_lead_ms = clocks_group_lead_ms(clocks, META_GROUP)});
+    clk_publish_cluster_offsets(&(struct clk_agreed_clock_bases){
+        .wall_base = clocks->wall_base,
+        .cluster_base = clocks->cluster_base,
+        .offset_ms = clocks->offset_ms,
+        .meta_lead_ms = clocks_group_time_ahead_ms(clocks, META_GROUP)});
     atomic_store(&self->has_leads, clocks->lead_count > 0);
     atomic_store(&self->is_usable, clocks_are_usable(clocks));
 }
@@ -179,7 +179,7 @@ static void publish_clocks(struct cluster_clock *self)
 static void set_group_time_offset(struct cluster_clock *self, raft_group_id group, clk_ms lead_ms)
 {
     mutex_lock(&self->lock);
-    clocks_set_group_lead(&self->clocks, group, lead_ms);
+    clocks_set_group_time_ahead(&self->clocks, group, lead_ms);
     mutex_unlock(&self->lock);
     self->save_at = 0;
     publish_clocks(self);
@@ -235,7 +235,7 @@ static void note_applied_time(void *context, raft_group_id group)
                                             self->env.applied_time(self->env.self, group));
 }
 
-static void update_clocks(struct cluster_clock *self, struct clocks_reading now)
+static void update_clocks(struct cluster_clock *self, struct clocks_uptime_and_wall_time now)
 {
     const bool was_confirmed = self->clocks.is_confirmed;
     const bool was_usable = atomic_load(&self->is_usable);
@@ -272,7 +272,7 @@ static void on_clock_tick(struct loop_timer *timer)
     if (*self->env.stopping) {
         return;
     }
-    const struct clocks_reading now = read_machine_clocks();
+    const struct clocks_uptime_and_wall_time now = read_machine_clocks();
     update_clocks(self, now);
     log_clock_skew_and_offset(self);
     save_if_due(self, now);
@@ -292,7 +292,7 @@ struct cluster_clock *cluster_clock_open(raft_node_id id, struct loop *loop, str
                                          struct metrics_set *metrics)
 {
     struct cluster_clock *self = mem_alloc(sizeof(*self));
-    const struct clocks_reading now = read_machine_clocks();
+    const struct clocks_uptime_and_wall_time now = read_machine_clocks();
     self->loop = loop;
     self->disk = disk;
     self->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
@@ -362,7 +362,7 @@ void cluster_clock_peer_down(struct cluster_clock *self, raft_node_id peer)
 
 enum err cluster_clock_frame(struct cluster_clock *self, raft_node_id from, struct bytes body)
 {
-    const struct clocks_reading now = read_machine_clocks();
+    const struct clocks_uptime_and_wall_time now = read_machine_clocks();
     uint8_t response[CLOCKS_MESSAGE_BYTES];
     bool responds = false;
     mutex_lock(&self->lock);
@@ -389,8 +389,8 @@ clk_ms cluster_clock_update_group_offset(struct cluster_clock *self, raft_group_
 {
     const clk_ms now_ms = clocks_cluster_ms(&self->clocks, clk_uptime_us());
     const clk_ms lead_ms =
-        clocks_group_lead_needed(&self->clocks, group, (int64_t)(last_ms - now_ms));
-    if (lead_ms != clocks_group_lead_ms(&self->clocks, group)) {
+        clocks_group_ahead_ms_needed(&self->clocks, group, (int64_t)(last_ms - now_ms));
+    if (lead_ms != clocks_group_time_ahead_ms(&self->clocks, group)) {
         log_event(LOG_CLOCK_GROUP_AHEAD, "group=%u lead_ms=%llu", group,
                   (unsigned long long)lead_ms);
         set_group_time_offset(self, group, lead_ms);
@@ -400,7 +400,7 @@ clk_ms cluster_clock_update_group_offset(struct cluster_clock *self, raft_group_
 
 void cluster_clock_group_closed(struct cluster_clock *self, raft_group_id group)
 {
-    if (clocks_group_lead_ms(&self->clocks, group) > 0) {
+    if (clocks_group_time_ahead_ms(&self->clocks, group) > 0) {
         set_group_time_offset(self, group, 0);
     }
 }
@@ -413,7 +413,7 @@ static clk_ms group_ms_ahead_of_cluster_time(struct cluster_clock *self, raft_gr
         return 0;
     }
     mutex_lock(&self->lock);
-    const clk_ms lead_ms = clocks_group_lead_ms(&self->clocks, group);
+    const clk_ms lead_ms = clocks_group_time_ahead_ms(&self->clocks, group);
     mutex_unlock(&self->lock);
     return lead_ms;
 }

@@ -14,7 +14,7 @@ enum {
 };
 
 /* The bases (clock value minus local uptime) of one clock on several nodes, in ascending order. */
-struct sorted_clock_bases {
+struct sorted_node_clock_offsets {
     size_t count;
     int64_t at[CLOCKS_NODES];
 };
@@ -27,8 +27,8 @@ static int64_t abs_difference(int64_t a, int64_t b)
 /* Inserts a sample in sorted order. A sample within its measurement error of this node's own clock
  * counts as equal to that clock. Synchronized clocks therefore give exactly the machine's time,
  * without network jitter. */
-static void insert_clock_base(struct sorted_clock_bases *bases, int64_t base, int64_t error_us,
-                              int64_t own)
+static void insert_sorted_clock_offset(struct sorted_node_clock_offsets *bases, int64_t base,
+                                       int64_t error_us, int64_t own)
 {
     base = abs_difference(base, own) <= error_us ? own : base;
     size_t place = bases->count++;
@@ -47,7 +47,7 @@ static size_t count_voters(const struct cluster_clock_sync *clocks)
     return count;
 }
 
-static bool has_silent_peer(const struct cluster_clock_sync *clocks)
+static bool has_peer_without_clock_sync(const struct cluster_clock_sync *clocks)
 {
     for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
         if (clocks->nodes[id].is_silent) {
@@ -57,7 +57,8 @@ static bool has_silent_peer(const struct cluster_clock_sync *clocks)
     return false;
 }
 
-static void sample_own_clocks(struct cluster_clock_sync *clocks, struct clocks_reading now)
+static void sample_own_clocks(struct cluster_clock_sync *clocks,
+                              struct clocks_uptime_and_wall_time now)
 {
     struct clocks_peer *self = &clocks->nodes[clocks->self];
     self->has_sample = true;
@@ -71,26 +72,29 @@ static void sample_own_clocks(struct cluster_clock_sync *clocks, struct clocks_r
 
 /* Moves the unconfirmed estimate of cluster time. Wall time moves with it, which preserves the
  * saved difference between the two. */
-static void move_estimate(struct cluster_clock_sync *clocks, int64_t base)
+static void move_unconfirmed_time_estimate(struct cluster_clock_sync *clocks, int64_t base)
 {
     clocks->wall_base += base - clocks->cluster_base;
     clocks->cluster_base = base;
 }
 
-static void follow_own_wall_clock(struct cluster_clock_sync *clocks, struct clocks_reading now)
+static void follow_own_wall_clock(struct cluster_clock_sync *clocks,
+                                  struct clocks_uptime_and_wall_time now)
 {
     const int64_t base = now.wall_us - now.uptime_us + clocks->estimate_shift_us;
-    move_estimate(clocks, base > clocks->estimate_floor_base ? base : clocks->estimate_floor_base);
+    move_unconfirmed_time_estimate(
+        clocks, base > clocks->estimate_floor_base ? base : clocks->estimate_floor_base);
 }
 
-static void collect_confirmed_bases(const struct cluster_clock_sync *clocks,
-                                    struct sorted_clock_bases *ret_bases)
+static void collect_confirmed_clock_offsets(const struct cluster_clock_sync *clocks,
+                                            struct sorted_node_clock_offsets *ret_bases)
 {
     ret_bases->count = 0;
     for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
         const struct clocks_peer *node = &clocks->nodes[id];
         if (node->has_sample && node->is_confirmed) {
-            insert_clock_base(ret_bases, node->cluster_base, node->error_us, clocks->cluster_base);
+            insert_sorted_clock_offset(ret_bases, node->cluster_base, node->error_us,
+                                       clocks->cluster_base);
         }
     }
 }
@@ -98,16 +102,18 @@ static void collect_confirmed_bases(const struct cluster_clock_sync *clocks,
 /* Confirms cluster time when no node has kept it. The result is the latest time that a quorum of
  * voters has reached, so a minority of wrong clocks can make the downtime seem shorter, but never
  * longer. The result is not earlier than the time that any voter has saved. */
-static void confirm_by_quorum(struct cluster_clock_sync *clocks, struct clocks_reading now)
+static void confirm_time_from_voter_quorum(struct cluster_clock_sync *clocks,
+                                           struct clocks_uptime_and_wall_time now)
 {
     const size_t voters = count_voters(clocks);
     const size_t quorum = voters / 2 + 1;
-    struct sorted_clock_bases estimates = {0};
+    struct sorted_node_clock_offsets estimates = {0};
     int64_t floor = INT64_MIN;
     for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
         const struct clocks_peer *node = &clocks->nodes[id];
         if (node->has_sample && node->is_voter) {
-            insert_clock_base(&estimates, node->cluster_base, node->error_us, clocks->cluster_base);
+            insert_sorted_clock_offset(&estimates, node->cluster_base, node->error_us,
+                                       clocks->cluster_base);
             floor = node->floor_base > floor ? node->floor_base : floor;
         }
     }
@@ -117,25 +123,27 @@ static void confirm_by_quorum(struct cluster_clock_sync *clocks, struct clocks_r
     }
     const int64_t reached = estimates.at[estimates.count - quorum];
     const bool agree = estimates.at[quorum - 1] - reached <= STEP_THRESHOLD_US;
-    if (clocks->quorum_since_us == 0 || has_silent_peer(clocks)) {
+    if (clocks->quorum_since_us == 0 || has_peer_without_clock_sync(clocks)) {
         clocks->quorum_since_us = now.uptime_us;
     }
     if (agree || estimates.count == voters ||
         now.uptime_us - clocks->quorum_since_us >= CLOCKS_QUORUM_WAIT_MS * US_PER_MS) {
-        move_estimate(clocks, floor - reached > STEP_THRESHOLD_US ? floor : reached);
+        move_unconfirmed_time_estimate(clocks,
+                                       floor - reached > STEP_THRESHOLD_US ? floor : reached);
         clocks->is_confirmed = true;
     }
 }
 
-static void confirm_cluster_time(struct cluster_clock_sync *clocks, struct clocks_reading now)
+static void confirm_cluster_time(struct cluster_clock_sync *clocks,
+                                 struct clocks_uptime_and_wall_time now)
 {
-    struct sorted_clock_bases confirmed;
-    collect_confirmed_bases(clocks, &confirmed);
+    struct sorted_node_clock_offsets confirmed;
+    collect_confirmed_clock_offsets(clocks, &confirmed);
     if (confirmed.count == 0) {
-        confirm_by_quorum(clocks, now);
+        confirm_time_from_voter_quorum(clocks, now);
         return;
     }
-    move_estimate(clocks, confirmed.at[(confirmed.count - 1) / 2]);
+    move_unconfirmed_time_estimate(clocks, confirmed.at[(confirmed.count - 1) / 2]);
     clocks->is_confirmed = true;
 }
 
@@ -145,10 +153,10 @@ static void step_cluster_time(struct cluster_clock_sync *clocks, int64_t base)
 {
     const int64_t forward_ms = (base - clocks->cluster_base) / US_PER_MS;
     for (size_t i = clocks->lead_count; forward_ms > 0 && i-- > 0;) {
-        const struct clocks_group_offset lead = clocks->leads[i];
+        const struct clocks_raft_group_time_ahead lead = clocks->leads[i];
         const int64_t left_ms = (int64_t)lead.lead_ms - forward_ms;
-        clocks_set_group_lead(clocks, lead.group,
-                              left_ms > CLOCKS_STEP_THRESHOLD_MS ? (clk_ms)left_ms : 0);
+        clocks_set_group_time_ahead(clocks, lead.group,
+                                    left_ms > CLOCKS_STEP_THRESHOLD_MS ? (clk_ms)left_ms : 0);
     }
     clocks->cluster_base = base;
 }
@@ -164,8 +172,8 @@ static void slew_cluster_time(struct cluster_clock_sync *clocks, int64_t goal, i
  * clocks drift, and stop while a virtual machine is paused. */
 static void sync_to_median_time(struct cluster_clock_sync *clocks, int64_t elapsed_us)
 {
-    struct sorted_clock_bases confirmed;
-    collect_confirmed_bases(clocks, &confirmed);
+    struct sorted_node_clock_offsets confirmed;
+    collect_confirmed_clock_offsets(clocks, &confirmed);
     const int64_t median = confirmed.at[(confirmed.count - 1) / 2];
     size_t near = 0;
     for (size_t i = 0; i < confirmed.count; i++) {
@@ -188,11 +196,11 @@ static void sync_to_median_time(struct cluster_clock_sync *clocks, int64_t elaps
 static void update_wall_time(struct cluster_clock_sync *clocks)
 {
     const int64_t own = clocks->nodes[clocks->self].wall_base;
-    struct sorted_clock_bases walls = {0};
+    struct sorted_node_clock_offsets walls = {0};
     for (uint32_t id = 0; id < CLOCKS_NODES; id++) {
         const struct clocks_peer *node = &clocks->nodes[id];
         if (node->has_sample && node->is_voter) {
-            insert_clock_base(&walls, node->wall_base, node->error_us, own);
+            insert_sorted_clock_offset(&walls, node->wall_base, node->error_us, own);
         }
     }
     if (2 * walls.count > count_voters(clocks)) {
@@ -203,7 +211,7 @@ static void update_wall_time(struct cluster_clock_sync *clocks)
         const bool is_low =
             abs_difference(low, clocks->wall_base) <= abs_difference(high, clocks->wall_base);
         clocks->wall_base = is_low ? low : high;
-    } else if (has_silent_peer(clocks) && !clocks->is_confirmed) {
+    } else if (has_peer_without_clock_sync(clocks) && !clocks->is_confirmed) {
         clocks->wall_base = own;
     }
 }
@@ -222,7 +230,7 @@ static void update_wall_offset(struct cluster_clock_sync *clocks)
 /* ---- interface ------------------------------------------------------------------------------- */
 
 void clocks_init(struct cluster_clock_sync *clocks, uint32_t self, uint64_t boot_id,
-                 struct clocks_reading now)
+                 struct clocks_uptime_and_wall_time now)
 {
     CHECK(self > 0 && self < CLOCKS_NODES);
     memset(clocks, 0, sizeof(*clocks));
@@ -242,7 +250,7 @@ void clocks_assume_offset(struct cluster_clock_sync *clocks, int64_t offset_ms)
     clocks->offset_ms = offset_ms;
 }
 
-void clocks_update(struct cluster_clock_sync *clocks, struct clocks_reading now)
+void clocks_update(struct cluster_clock_sync *clocks, struct clocks_uptime_and_wall_time now)
 {
     const bool was_confirmed = clocks->is_confirmed;
     if (!was_confirmed) {
@@ -295,7 +303,7 @@ bool clocks_need_sample(const struct cluster_clock_sync *clocks, uint32_t node)
 
 bool clocks_are_usable(const struct cluster_clock_sync *clocks)
 {
-    return clocks->is_confirmed || has_silent_peer(clocks);
+    return clocks->is_confirmed || has_peer_without_clock_sync(clocks);
 }
 
 clk_ms clocks_cluster_ms(const struct cluster_clock_sync *clocks, int64_t uptime_us)
@@ -318,7 +326,7 @@ bool clocks_skew_ms(const struct cluster_clock_sync *clocks, uint32_t node, int6
 
 /* ---- groups that are ahead ------------------------------------------------------------------- */
 
-static size_t find_group_lead(const struct cluster_clock_sync *clocks, uint32_t group)
+static size_t find_group_time_ahead_index(const struct cluster_clock_sync *clocks, uint32_t group)
 {
     size_t at = 0;
     while (at < clocks->lead_count && clocks->leads[at].group != group) {
@@ -327,28 +335,28 @@ static size_t find_group_lead(const struct cluster_clock_sync *clocks, uint32_t 
     return at;
 }
 
-clk_ms clocks_group_lead_ms(const struct cluster_clock_sync *clocks, uint32_t group)
+clk_ms clocks_group_time_ahead_ms(const struct cluster_clock_sync *clocks, uint32_t group)
 {
-    const size_t at = find_group_lead(clocks, group);
+    const size_t at = find_group_time_ahead_index(clocks, group);
     return at < clocks->lead_count ? clocks->leads[at].lead_ms : 0;
 }
 
-clk_ms clocks_group_lead_needed(const struct cluster_clock_sync *clocks, uint32_t group,
-                                int64_t ahead_ms)
+clk_ms clocks_group_ahead_ms_needed(const struct cluster_clock_sync *clocks, uint32_t group,
+                                    int64_t ahead_ms)
 {
-    const clk_ms lead_ms = clocks_group_lead_ms(clocks, group);
+    const clk_ms lead_ms = clocks_group_time_ahead_ms(clocks, group);
     const bool grows =
         clocks->is_confirmed && ahead_ms > (int64_t)lead_ms + CLOCKS_STEP_THRESHOLD_MS;
     return grows ? (clk_ms)ahead_ms : lead_ms;
 }
 
-void clocks_set_group_lead(struct cluster_clock_sync *clocks, uint32_t group, clk_ms lead_ms)
+void clocks_set_group_time_ahead(struct cluster_clock_sync *clocks, uint32_t group, clk_ms lead_ms)
 {
-    const size_t at = find_group_lead(clocks, group);
+    const size_t at = find_group_time_ahead_index(clocks, group);
     if (lead_ms == 0 && at < clocks->lead_count) {
         clocks->leads[at] = clocks->leads[--clocks->lead_count];
     } else if (lead_ms > 0 && at < CLOCKS_LEADS_MAX) {
-        clocks->leads[at] = (struct clocks_group_offset){group, lead_ms};
+        clocks->leads[at] = (struct clocks_raft_group_time_ahead){group, lead_ms};
         clocks->lead_count += at == clocks->lead_count ? 1 : 0;
     }
 }

@@ -46,7 +46,7 @@ enum {
 };
 
 /* The clocks of one machine at one moment. */
-struct clocks_reading {
+struct clocks_uptime_and_wall_time {
     int64_t uptime_us; /* includes time spent suspended, and continues across process restarts */
     int64_t wall_us;   /* since 1970 */
 };
@@ -63,7 +63,7 @@ struct clocks_peer {
     int64_t error_us;  /* measurement error of cluster_base and wall_base */
 };
 
-struct clocks_group_offset {
+struct clocks_raft_group_time_ahead {
     uint32_t group;
     clk_ms lead_ms;
 };
@@ -81,7 +81,7 @@ struct cluster_clock_sync {
     struct clocks_peer nodes[CLOCKS_NODES]; /* by id, this node included */
 
     size_t lead_count;
-    struct clocks_group_offset leads[CLOCKS_LEADS_MAX];
+    struct clocks_raft_group_time_ahead leads[CLOCKS_LEADS_MAX];
 
     /* Until cluster time is confirmed, its estimate is the machine's wall clock plus this shift,
      * but no earlier than the floor. */
@@ -93,11 +93,11 @@ struct cluster_clock_sync {
 
 /* Initializes cluster time and wall time from the machine's wall clock. */
 void clocks_init(struct cluster_clock_sync *clocks, uint32_t self, uint64_t boot_id,
-                 struct clocks_reading now);
+                 struct clocks_uptime_and_wall_time now);
 /* For a node without a saved file: cluster time is estimated as the wall clock minus the offset. */
 void clocks_assume_offset(struct cluster_clock_sync *clocks, int64_t offset_ms);
 /* Combines the machine's clocks with the peers' newest samples. */
-void clocks_update(struct cluster_clock_sync *clocks, struct clocks_reading now);
+void clocks_update(struct cluster_clock_sync *clocks, struct clocks_uptime_and_wall_time now);
 /* Forgets the samples of a peer whose connection has ended. */
 void clocks_forget_peer(struct cluster_clock_sync *clocks, uint32_t node);
 
@@ -114,33 +114,34 @@ bool clocks_skew_ms(const struct cluster_clock_sync *clocks, uint32_t node, int6
 
 /* ---- groups that are ahead ------------------------------------------------------------------- */
 
-clk_ms clocks_group_lead_ms(const struct cluster_clock_sync *clocks, uint32_t group);
+clk_ms clocks_group_time_ahead_ms(const struct cluster_clock_sync *clocks, uint32_t group);
 /* Returns the lead (offset from cluster time) that a group needs if its log has an entry ahead_ms
  * later than cluster time. The result is never below the group's current lead. */
-clk_ms clocks_group_lead_needed(const struct cluster_clock_sync *clocks, uint32_t group,
-                                int64_t ahead_ms);
+clk_ms clocks_group_ahead_ms_needed(const struct cluster_clock_sync *clocks, uint32_t group,
+                                    int64_t ahead_ms);
 /* Sets how far the group's time is ahead of cluster time. 0 removes the lead. */
-void clocks_set_group_lead(struct cluster_clock_sync *clocks, uint32_t group, clk_ms lead_ms);
+void clocks_set_group_time_ahead(struct cluster_clock_sync *clocks, uint32_t group, clk_ms lead_ms);
 
 /* ---- messages and the file (clocks_codec.c) -------------------------------------------------- */
 
-void clocks_encode_request(struct clocks_reading now, uint8_t dest[CLOCKS_MESSAGE_BYTES]);
+void clocks_encode_request(struct clocks_uptime_and_wall_time now,
+                           uint8_t dest[CLOCKS_MESSAGE_BYTES]);
 /* Handles a clock message from a peer. For a request, *ret_responds is true and the caller must
  * send `response` back. Returns ERR_BAD_INPUT if the message is malformed. */
 ERR_CHECKED enum err clocks_handle_message(struct cluster_clock_sync *clocks,
-                                           struct clocks_reading now, uint32_t from,
+                                           struct clocks_uptime_and_wall_time now, uint32_t from,
                                            struct bytes message,
                                            uint8_t response[CLOCKS_MESSAGE_BYTES],
                                            bool *ret_responds);
 
 /* Encodes the clocks for the file `clock`. The clocks must be confirmed. ERR_FULL if the buffer is
  * full. */
-ERR_CHECKED enum err clocks_save(const struct cluster_clock_sync *clocks, struct clocks_reading now,
-                                 struct buf *to);
+ERR_CHECKED enum err clocks_save(const struct cluster_clock_sync *clocks,
+                                 struct clocks_uptime_and_wall_time now, struct buf *to);
 /* Restores the clocks from a saved file. Call it directly after clocks_init. On ERR_CORRUPT nothing
  * was changed. */
-ERR_CHECKED enum err clocks_load(struct cluster_clock_sync *clocks, struct clocks_reading now,
-                                 struct bytes file);
+ERR_CHECKED enum err clocks_load(struct cluster_clock_sync *clocks,
+                                 struct clocks_uptime_and_wall_time now, struct bytes file);
 
 /* ---- the offset in the replicated state (clocks_offset.c) ------------------------------------ */
 

@@ -35,16 +35,18 @@ static int64_t read_time(struct reader *r, bool *is_valid)
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-void clocks_encode_request(struct clocks_reading now, uint8_t dest[CLOCKS_MESSAGE_BYTES])
+void clocks_encode_request(struct clocks_uptime_and_wall_time now,
+                           uint8_t dest[CLOCKS_MESSAGE_BYTES])
 {
     memset(dest, 0, CLOCKS_MESSAGE_BYTES);
     dest[0] = REQUEST;
     put_u64(dest + 2, (uint64_t)now.uptime_us);
 }
 
-enum err clocks_handle_message(struct cluster_clock_sync *clocks, struct clocks_reading now,
-                               uint32_t from, struct bytes message,
-                               uint8_t response[CLOCKS_MESSAGE_BYTES], bool *ret_responds)
+enum err clocks_handle_message(struct cluster_clock_sync *clocks,
+                               struct clocks_uptime_and_wall_time now, uint32_t from,
+                               struct bytes message, uint8_t response[CLOCKS_MESSAGE_BYTES],
+                               bool *ret_responds)
 {
     CHECK(from < CLOCKS_NODES && from != clocks->self);
     struct reader r = reader_of(message);
@@ -82,8 +84,8 @@ enum err clocks_handle_message(struct cluster_clock_sync *clocks, struct clocks_
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-enum err clocks_save(const struct cluster_clock_sync *clocks, struct clocks_reading now,
-                     struct buf *to)
+enum err clocks_save(const struct cluster_clock_sync *clocks,
+                     struct clocks_uptime_and_wall_time now, struct buf *to)
 {
     CHECK(clocks->is_confirmed);
     const size_t begin = to->len;
@@ -111,7 +113,7 @@ static bool has_good_checksum(struct bytes file)
            get_u32(file.data + file.len - CRC_BYTES) == crc32c(0, file.data, file.len - CRC_BYTES);
 }
 
-enum err clocks_load(struct cluster_clock_sync *clocks, struct clocks_reading now,
+enum err clocks_load(struct cluster_clock_sync *clocks, struct clocks_uptime_and_wall_time now,
                      struct bytes file)
 {
     if (!has_good_checksum(file)) {
@@ -138,7 +140,7 @@ enum err clocks_load(struct cluster_clock_sync *clocks, struct clocks_reading no
     clocks->offset_ms = offset_ms;
     while (reader_left(&r) > 0) {
         const uint32_t group = read_u32(&r);
-        clocks_set_group_lead(clocks, group, read_u64(&r));
+        clocks_set_group_time_ahead(clocks, group, read_u64(&r));
     }
     return ERR_OK;
 }

@@ -36,11 +36,11 @@ static struct cluster_clock_sync *clocks_of(uint32_t id)
     return &world->at[id].clocks;
 }
 
-static struct clocks_reading reading_of(uint32_t id)
+static struct clocks_uptime_and_wall_time reading_of(uint32_t id)
 {
     const struct machine *machine = &world->at[id];
-    return (struct clocks_reading){world->now_us - machine->booted_us,
-                                   START + world->now_us + machine->skew_us};
+    return (struct clocks_uptime_and_wall_time){world->now_us - machine->booted_us,
+                                                START + world->now_us + machine->skew_us};
 }
 
 static void start(uint32_t id)
@@ -303,28 +303,28 @@ static void a_paused_machine_catches_up_and_loses_its_false_leads(void **state)
     (void)state;
     world->at[3].booted_us += HOUR / 2;
     world->now_us += HOUR;
-    clocks_set_group_lead(clocks_of(3), 7,
-                          clocks_group_lead_needed(clocks_of(3), 7, HOUR / 2 / 1000));
-    assert_int_equal(clocks_group_lead_ms(clocks_of(3), 7), HOUR / 2 / 1000);
+    clocks_set_group_time_ahead(clocks_of(3), 7,
+                                clocks_group_ahead_ms_needed(clocks_of(3), 7, HOUR / 2 / 1000));
+    assert_int_equal(clocks_group_time_ahead_ms(clocks_of(3), 7), HOUR / 2 / 1000);
     run_for(5 * SECOND);
     assert_times(0, 0);
-    assert_int_equal(clocks_group_lead_ms(clocks_of(3), 7), 0);
+    assert_int_equal(clocks_group_time_ahead_ms(clocks_of(3), 7), 0);
 }
 
 static void a_lead_grows_only_by_more_than_clocks_differ_and_is_saved(void **state)
 {
     (void)state;
-    assert_int_equal(clocks_group_lead_needed(clocks_of(1), 7, CLOCKS_STEP_THRESHOLD_MS), 0);
-    clocks_set_group_lead(clocks_of(1), 7, 60000);
-    assert_int_equal(clocks_group_lead_needed(clocks_of(1), 7, -1), 60000);
-    assert_int_equal(clocks_group_lead_needed(clocks_of(1), 7, 61000), 60000);
-    assert_int_equal(clocks_group_lead_needed(clocks_of(1), 7, 70000), 70000);
+    assert_int_equal(clocks_group_ahead_ms_needed(clocks_of(1), 7, CLOCKS_STEP_THRESHOLD_MS), 0);
+    clocks_set_group_time_ahead(clocks_of(1), 7, 60000);
+    assert_int_equal(clocks_group_ahead_ms_needed(clocks_of(1), 7, -1), 60000);
+    assert_int_equal(clocks_group_ahead_ms_needed(clocks_of(1), 7, 61000), 60000);
+    assert_int_equal(clocks_group_ahead_ms_needed(clocks_of(1), 7, 70000), 70000);
     run_for(SECOND);
     power_off(1);
     start(1);
-    assert_int_equal(clocks_group_lead_ms(clocks_of(1), 7), 60000);
+    assert_int_equal(clocks_group_time_ahead_ms(clocks_of(1), 7), 60000);
     /* an estimate makes none */
-    assert_int_equal(clocks_group_lead_needed(clocks_of(1), 8, 70000), 0);
+    assert_int_equal(clocks_group_ahead_ms_needed(clocks_of(1), 8, 70000), 0);
 }
 
 static void peers_of_a_released_version_leave_a_node_to_its_own_clock(void **state)
@@ -352,7 +352,7 @@ static void corrupt_files_and_messages_are_rejected(void **state)
         assert_int_equal(clocks_load(clocks_of(1), reading_of(1), bytes_of(file->data, at)),
                          ERR_CORRUPT);
     }
-    clocks_encode_request((struct clocks_reading){INT64_MAX, 0}, message);
+    clocks_encode_request((struct clocks_uptime_and_wall_time){INT64_MAX, 0}, message);
     for (size_t size = 0; size <= sizeof(message); size++) {
         assert_int_equal(clocks_handle_message(clocks_of(1), reading_of(1), 2,
                                                bytes_of(message, size), message, &responds),
