@@ -28,7 +28,7 @@ static enum err write_claims_file(struct disk *disk, const struct claims *claims
 /* Lowers the claims to the values in the file, or to 0 if the file is corrupt. The file is ignored
  * if a version that keeps no claims has started since it was written, because that version reported
  * its full sequence to all peers. */
-static void lower_to_saved_claims(struct claims *claims, struct bytes image)
+static void cap_wal_claims_to_saved_file(struct claims *claims, struct bytes image)
 {
     bool is_whole = image.len == CLAIMS_BYTES &&
                     get_u32(image.data + AT_CHECKSUM) == crc32c(0, image.data, AT_CHECKSUM);
@@ -54,7 +54,8 @@ enum err claims_start(struct disk *disk, const struct identity *identity, uint64
     struct err_note why = {""};
     enum err err = disk_read_all(disk, CLAIMS_NAME, &image, &why);
     if (err == ERR_OK || err == ERR_FULL) {
-        lower_to_saved_claims(&claims, err == ERR_OK ? buf_bytes(&image) : bytes_of(NULL, 0));
+        cap_wal_claims_to_saved_file(&claims,
+                                     err == ERR_OK ? buf_bytes(&image) : bytes_of(NULL, 0));
     }
     buf_done(&image);
     if (err != ERR_OK && err != ERR_FULL && err != ERR_NOT_FOUND) {
