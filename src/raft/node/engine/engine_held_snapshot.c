@@ -40,8 +40,8 @@ static void pass_snapshot_to_raft(struct engine *engine, struct engine_group *gr
     engine_digest_received(group, meta->index, fed.truncated_from > 0);
 }
 
-static void report_committed_entry(struct engine *engine, raft_group_id group,
-                                   struct raft_position entry)
+static void feed_committed_position_to_raft(struct engine *engine, raft_group_id group,
+                                            struct raft_position entry)
 {
     engine_feed(engine, &(struct raft_input){
                             .kind = RAFT_IN_COMMITTED, .group = group, .committed = entry});
@@ -54,16 +54,17 @@ static raft_index last_common_index(struct engine *engine, const struct engine_g
     const struct raft_snapshot_meta *meta = &held->meta;
     struct raft_view view;
     for (uint32_t i = 0; i < held->terms.count; i++) {
-        report_committed_entry(engine, group->id, held->terms.ends[i]);
+        feed_committed_position_to_raft(engine, group->id, held->terms.ends[i]);
     }
-    report_committed_entry(engine, group->id, (struct raft_position){meta->index, meta->term});
+    feed_committed_position_to_raft(engine, group->id,
+                                    (struct raft_position){meta->index, meta->term});
     CHECK_OK(raft_view(engine->raft, group->id, &view));
     return view.commit < meta->index ? view.commit : meta->index;
 }
 
 /* Returns true while the snapshot must wait for the log's messages to be saved, and starts the sync
  * when it is due. The messages of a diverged state are not worth saving. */
-static bool must_wait_for_messages(struct engine *engine, struct engine_group *group)
+static bool must_wait_for_stream_payload_sync(struct engine *engine, struct engine_group *group)
 {
     struct held_snapshot *held = group->held_snapshot;
     if (engine_digest_diverged(group)) {
@@ -92,7 +93,7 @@ void engine_arrival_forget(struct engine_group *group)
 
 void engine_arrival_turn(struct engine *engine, struct engine_group *group)
 {
-    if (group->held_snapshot != NULL && !must_wait_for_messages(engine, group)) {
+    if (group->held_snapshot != NULL && !must_wait_for_stream_payload_sync(engine, group)) {
         pass_snapshot_to_raft(engine, group, &group->held_snapshot->meta);
         engine_arrival_forget(group);
     }
