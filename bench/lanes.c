@@ -65,7 +65,7 @@ struct edge_thread {
     struct loop *loop;
     struct lanes *lanes;
     pthread_t thread;
-    struct lanes_address to; /* node 0: it sends nothing by itself */
+    struct lanes_node_thread_address to; /* node 0: it sends nothing by itself */
     bool echoes;
     bool one_by_one;
     _Atomic uint64_t received;
@@ -73,12 +73,13 @@ struct edge_thread {
 
 static uint8_t message[BYTES_MAX];
 
-static enum err send_one(struct edge_thread *edge, struct lanes_address to)
+static enum err send_one(struct edge_thread *edge, struct lanes_node_thread_address to)
 {
     return lanes_send(edge->lanes, to, LANES_LEASE, bytes_of(message, message_bytes));
 }
 
-static void on_message(struct lanes_handler *handler, struct lanes_address from, struct bytes body)
+static void on_message(struct lanes_handler *handler, struct lanes_node_thread_address from,
+                       struct bytes body)
 {
     struct edge_thread *edge = CONTAINER_OF(handler, struct edge_thread, handler);
     (void)body;
@@ -160,7 +161,7 @@ static void open_nodes(struct edge_thread edges[2][EDGES])
 }
 
 /* Messages per second that reach the edge `to`. */
-static double measure(struct lanes_address to, bool one_by_one)
+static double measure(struct lanes_node_thread_address to, bool one_by_one)
 {
     static struct edge_thread edges[2][EDGES];
     memset(edges, 0, sizeof(edges));
@@ -263,11 +264,11 @@ int main(int argc, char **argv)
     size_t together = (16384 / message_bytes + 1) * message_bytes;
     print_result_row("bare socket, 16 KiB a call", measure_raw_socket(together, false),
                      measure_raw_socket(message_bytes, true));
-    print_result_row("ring", measure((struct lanes_address){1, 1}, false),
-                     measure((struct lanes_address){1, 1}, true));
-    print_result_row("lane", measure((struct lanes_address){2, 0}, false),
-                     measure((struct lanes_address){2, 0}, true));
-    print_result_row("lane, ring", measure((struct lanes_address){2, 1}, false),
-                     measure((struct lanes_address){2, 1}, true));
+    print_result_row("ring", measure((struct lanes_node_thread_address){1, 1}, false),
+                     measure((struct lanes_node_thread_address){1, 1}, true));
+    print_result_row("lane", measure((struct lanes_node_thread_address){2, 0}, false),
+                     measure((struct lanes_node_thread_address){2, 0}, true));
+    print_result_row("lane, ring", measure((struct lanes_node_thread_address){2, 1}, false),
+                     measure((struct lanes_node_thread_address){2, 1}, true));
     return 0;
 }

@@ -70,9 +70,9 @@ struct jobs *node_jobs(const struct node_edge *edge)
     return NULL;
 }
 
-const struct lanes_kind_info *lanes_kind_info(enum lanes_message_kind kind)
+const struct lanes_message_kind_limits *lanes_kind_info(enum lanes_message_kind kind)
 {
-    static const struct lanes_kind_info row = {.max = OUTPUT_MAX};
+    static const struct lanes_message_kind_limits row = {.max = OUTPUT_MAX};
     (void)kind;
     return &row;
 }
@@ -85,8 +85,8 @@ void lanes_set_handler(struct lanes *lanes, enum lanes_message_kind kind,
     (void)handler;
 }
 
-enum err lanes_send(struct lanes *lanes, struct lanes_address to, enum lanes_message_kind kind,
-                    struct bytes body)
+enum err lanes_send(struct lanes *lanes, struct lanes_node_thread_address to,
+                    enum lanes_message_kind kind, struct bytes body)
 {
     (void)lanes;
     (void)to;

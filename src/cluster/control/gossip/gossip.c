@@ -45,7 +45,7 @@ void gossip_queue_record_for_catalog(struct gossip *gossip, struct bytes key)
 static bool send_by_lane(void *self, uint32_t to, struct bytes message)
 {
     struct gossip *gossip = self;
-    const struct lanes_address at = {to, LANES_CONTROLLER_THREAD};
+    const struct lanes_node_thread_address at = {to, LANES_CONTROLLER_THREAD};
     enum err err = lanes_send(node_lanes(gossip->controller.edge), at, LANES_AP, message);
     gossip->unsent += err == ERR_FULL;
     return err == ERR_OK;
@@ -82,7 +82,7 @@ static bool may_log_warning(struct gossip *gossip)
     return true;
 }
 
-static void on_ap_message(struct lanes_handler *handler, struct lanes_address from,
+static void on_ap_message(struct lanes_handler *handler, struct lanes_node_thread_address from,
                           struct bytes body)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, messages);

@@ -31,8 +31,8 @@ static bool send_ack_protocol_message(struct gossip *gossip, uint32_t to, uint8_
     put_u64(message + 1, dot.incarnation);
     put_u64(message + 9, dot.counter);
     return lanes_send(node_lanes(gossip->controller.edge),
-                      (struct lanes_address){to, LANES_CONTROLLER_THREAD}, LANES_AP_WAIT,
-                      bytes_of(message, sizeof(message))) == ERR_OK;
+                      (struct lanes_node_thread_address){to, LANES_CONTROLLER_THREAD},
+                      LANES_AP_WAIT, bytes_of(message, sizeof(message))) == ERR_OK;
 }
 
 /* ---- acknowledging the writes of peers ------------------------------------------------------- */
@@ -84,8 +84,8 @@ static void record_peer_ack(struct gossip *gossip, struct gossip_peer_ack_state 
     }
 }
 
-static void on_ack_request_or_response(struct lanes_handler *handler, struct lanes_address from,
-                                       struct bytes body)
+static void on_ack_request_or_response(struct lanes_handler *handler,
+                                       struct lanes_node_thread_address from, struct bytes body)
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, waits_handler);
     if (body.len != WAIT_MESSAGE_BYTES || !ap_store_is_member(gossip->store, from.node)) {

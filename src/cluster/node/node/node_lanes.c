@@ -93,7 +93,7 @@ enum err node_frame_send_by_lane(struct node_edge *edge, raft_node_id to, uint8_
 {
     for (uint32_t lane = LANES_INTERNAL + 1; lane < LANES_KINDS; lane++) {
         if (FRAMES[lane] == kind) {
-            const struct lanes_address at = {to, destination_edge(kind, body)};
+            const struct lanes_node_thread_address at = {to, destination_edge(kind, body)};
             return lanes_send(edge->lanes, at, (enum lanes_message_kind)lane, body);
         }
     }
@@ -141,7 +141,7 @@ void node_frame_told(struct node *node, raft_node_id from, uint8_t kind, struct 
     }
 }
 
-static void on_lane_frame(struct lanes_handler *handler, struct lanes_address from,
+static void on_lane_frame(struct lanes_handler *handler, struct lanes_node_thread_address from,
                           struct bytes body)
 {
     struct node_frame_lane_handler *lane =

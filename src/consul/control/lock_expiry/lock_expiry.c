@@ -146,7 +146,7 @@ static bool may_end_session(struct sessions_keep *keep, uint64_t number)
 /* Handles a renewal request on the lease manager. A session without a lease needs no action: either
  * it has not been examined yet and will get a full lease later, or the requester's consistent read
  * will not find it. */
-static void on_renewal_request(struct lanes_handler *handler, struct lanes_address from,
+static void on_renewal_request(struct lanes_handler *handler, struct lanes_node_thread_address from,
                                struct bytes body)
 {
     struct session_expiry_controller *locks =

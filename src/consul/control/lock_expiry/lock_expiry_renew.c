@@ -37,8 +37,8 @@ static void set_renewal_timeout(struct session_renewal_request *renewal, clk_ns 
 }
 
 /* Handles the lease manager's response to a renewal. */
-static void on_renewal_response(struct lanes_handler *handler, struct lanes_address from,
-                                struct bytes body)
+static void on_renewal_response(struct lanes_handler *handler,
+                                struct lanes_node_thread_address from, struct bytes body)
 {
     struct pending_session_renewals *renewals =
         CONTAINER_OF(handler, struct pending_session_renewals, handler);
@@ -91,8 +91,9 @@ void lock_expiry_renew_session(struct pending_session_renewals *renewals, uint32
     lanes_set_handler(lanes, LANES_LOCK_RENEWED, &renewals->handler);
     put_u64(body, request_table_add(&renewals->waiting, &renewal->request, manager));
     put_u64(body + sizeof(uint64_t), number);
-    bool sent = manager != 0 && manager <= NODE_ID_MAX &&
-                lanes_send(lanes, (struct lanes_address){manager, LANES_CONTROLLER_THREAD},
-                           LANES_LOCK_RENEW, bytes_of(body, sizeof(body))) == ERR_OK;
+    bool sent =
+        manager != 0 && manager <= NODE_ID_MAX &&
+        lanes_send(lanes, (struct lanes_node_thread_address){manager, LANES_CONTROLLER_THREAD},
+                   LANES_LOCK_RENEW, bytes_of(body, sizeof(body))) == ERR_OK;
     set_renewal_timeout(renewal, sent ? RESPONSE_TIMEOUT : PAUSE);
 }

@@ -50,8 +50,8 @@ static void send_ping(struct coordinate_controller *c, raft_node_id to, uint8_t 
     write_u64(&w, sent_at);
     coordinate_write(&w, &c->own.now);
     enum err err = lanes_send(node_lanes(c->controller.edge),
-                              (struct lanes_address){to, LANES_CONTROLLER_THREAD}, LANES_PING,
-                              buf_bytes(&body));
+                              (struct lanes_node_thread_address){to, LANES_CONTROLLER_THREAD},
+                              LANES_PING, buf_bytes(&body));
     (void)err; /* A failed send only loses one sample. */
     buf_done(&body);
 }
@@ -71,8 +71,8 @@ static void record_rtt_sample(struct coordinate_controller *c, raft_node_id from
                            &c->own.now);
 }
 
-static void on_ping_or_pong_message(struct lanes_handler *handler, struct lanes_address from,
-                                    struct bytes body)
+static void on_ping_or_pong_message(struct lanes_handler *handler,
+                                    struct lanes_node_thread_address from, struct bytes body)
 {
     struct coordinate_controller *c = CONTAINER_OF(handler, struct coordinate_controller, handler);
     struct reader r = reader_of(body);

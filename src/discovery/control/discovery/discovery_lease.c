@@ -316,8 +316,8 @@ enum err discovery_renew_lease(struct node_edge *edge, const struct registry_ins
     uint8_t buffer[HEARTBEAT_MAX];
     struct buf message = {.data = buffer, .cap = sizeof(buffer), .max = sizeof(buffer)};
     struct writer w = writer_of(&message);
-    const struct lanes_address controller_thread = {node_config(node_edge_node(edge))->id,
-                                                    LANES_CONTROLLER_THREAD};
+    const struct lanes_node_thread_address controller_thread = {
+        node_config(node_edge_node(edge))->id, LANES_CONTROLLER_THREAD};
     CHECK(instance->origin == REGISTRY_ORIGIN_EUREKA);
     write_u32(&w, instance->node);
     write_u64(&w, instance->create_index);
@@ -328,8 +328,8 @@ enum err discovery_renew_lease(struct node_edge *edge, const struct registry_ins
     return lanes_send(node_lanes(edge), controller_thread, LANES_RENEW, buf_bytes(&message));
 }
 
-static void on_eureka_lease_renewal(struct lanes_handler *handler, struct lanes_address from,
-                                    struct bytes body)
+static void on_eureka_lease_renewal(struct lanes_handler *handler,
+                                    struct lanes_node_thread_address from, struct bytes body)
 {
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = CONTAINER_OF(handler, struct discovery, renewals);

@@ -27,7 +27,7 @@ bool artifact_sync_decode_message(struct bytes body, struct artifact_sync_messag
     return true;
 }
 
-enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_address to,
+enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_node_thread_address to,
                                     const struct artifact_sync_message *message)
 {
     uint8_t body[1 + ARTIFACT_HASH_BYTES + ERR_NOTE_MAX] = {message->kind};
@@ -38,7 +38,7 @@ enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_address
                       bytes_of(body, 1 + ARTIFACT_HASH_BYTES + len));
 }
 
-static void send_empty_message(struct artifact_sync *artifacts, struct lanes_address to,
+static void send_empty_message(struct artifact_sync *artifacts, struct lanes_node_thread_address to,
                                enum artifact_sync_message_kind kind,
                                const struct artifact_hash *hash)
 {
@@ -78,10 +78,10 @@ void artifact_sync_fetch_piece(struct artifact_sync_operation *op)
         ARTIFACT_MSG_FETCH, op->task.hash, {offset, sizeof(offset)}};
     op->step = ARTIFACT_SYNC_FETCH;
     for (; op->tried + 1 < op->sources.count; op->tried++) {
-        if (artifact_sync_send_message(
-                controller->edge,
-                (struct lanes_address){artifact_sync_source_node(op), LANES_CONTROLLER_THREAD},
-                &request) == ERR_OK) {
+        if (artifact_sync_send_message(controller->edge,
+                                       (struct lanes_node_thread_address){
+                                           artifact_sync_source_node(op), LANES_CONTROLLER_THREAD},
+                                       &request) == ERR_OK) {
             loop_timer_after(controller->loop, &op->source_timeout, ARTIFACT_SYNC_PEER_TIMEOUT,
                              on_source_timeout);
             return;
@@ -97,9 +97,10 @@ void artifact_sync_fetch_piece(struct artifact_sync_operation *op)
 void artifact_sync_send_verify_to_peers(struct artifact_sync_operation *op)
 {
     for (size_t i = 0; i < op->sources.count; i++) {
-        send_empty_message(op->item->artifacts,
-                           (struct lanes_address){op->sources.ids[i], LANES_CONTROLLER_THREAD},
-                           ARTIFACT_MSG_VERIFY, &op->task.hash);
+        send_empty_message(
+            op->item->artifacts,
+            (struct lanes_node_thread_address){op->sources.ids[i], LANES_CONTROLLER_THREAD},
+            ARTIFACT_MSG_VERIFY, &op->task.hash);
     }
 }
 
@@ -143,7 +144,7 @@ struct piece_read_job {
     struct job job;
     struct list link;
     struct artifact_sync *artifacts;
-    struct lanes_address to;
+    struct lanes_node_thread_address to;
     struct artifact_store_op task;
     uint64_t offset;
     struct buf message; /* the response to send; empty if this node does not have the artifact */
@@ -190,7 +191,8 @@ static void send_piece(struct job *job)
 
 /* Handles another node's request for a piece. Reads the disk instead of checking the in-memory
  * item, because an uploaded file exists before the controller thread learns of it. */
-static void on_piece_requested(struct artifact_sync *artifacts, struct lanes_address from,
+static void on_piece_requested(struct artifact_sync *artifacts,
+                               struct lanes_node_thread_address from,
                                const struct artifact_sync_message *request)
 {
     if (request->payload.len != sizeof(uint64_t) || artifacts->reading_count == READINGS_MAX) {
@@ -224,7 +226,7 @@ void artifact_sync_reply_to_requesters(struct tracked_artifact *item,
     item->requester_count = 0;
 }
 
-static void on_store_request(struct tracked_artifact *item, struct lanes_address from)
+static void on_store_request(struct tracked_artifact *item, struct lanes_node_thread_address from)
 {
     uint32_t at = 0;
     while (at < item->requester_count &&
@@ -242,7 +244,7 @@ static void on_store_request(struct tracked_artifact *item, struct lanes_address
 
 /* ---- lane callbacks -------------------------------------------------------------------------- */
 
-static void on_copy_message(struct lanes_handler *handler, struct lanes_address from,
+static void on_copy_message(struct lanes_handler *handler, struct lanes_node_thread_address from,
                             struct bytes body)
 {
     struct artifact_sync *artifacts = CONTAINER_OF(handler, struct artifact_sync, handler);

@@ -86,7 +86,7 @@ struct tracked_artifact {
     struct list waiting;
     struct list holding; /* list of struct artifact_sync_want that have received their result */
     /* senders of STORE requests that are waiting for a final response */
-    struct lanes_address requesters[ARTIFACT_SYNC_REQUESTERS_MAX];
+    struct lanes_node_thread_address requesters[ARTIFACT_SYNC_REQUESTERS_MAX];
     uint32_t requester_count;
 
     struct artifact_sync_operation *op; /* the operation in progress; NULL if the item is idle */
@@ -233,7 +233,7 @@ void artifact_sync_scrub_close(struct artifact_sync *artifacts);
 
 bool artifact_sync_decode_message(struct bytes body, struct artifact_sync_message *ret_message);
 /* Sends a message to another node. The payload is truncated to ERR_NOTE_MAX bytes. */
-enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_address to,
+enum err artifact_sync_send_message(struct node_edge *edge, struct lanes_node_thread_address to,
                                     const struct artifact_sync_message *message);
 /* Requests the piece at `op->offset` from the current source node. */
 void artifact_sync_fetch_piece(struct artifact_sync_operation *op);

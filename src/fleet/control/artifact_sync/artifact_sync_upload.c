@@ -169,7 +169,8 @@ static void send_store_requests(struct loop_timer *timer)
                                 BYTES_LITERAL("the node does not respond (see flotilla status)"));
         } else if (replica->state == ERR_INCOMPLETE) {
             (void)artifact_sync_send_message(
-                upload->edge, (struct lanes_address){replica->id, LANES_CONTROLLER_THREAD}, &keep);
+                upload->edge,
+                (struct lanes_node_thread_address){replica->id, LANES_CONTROLLER_THREAD}, &keep);
         }
     }
     if (!finish_upload_if_decided(upload)) {
@@ -197,7 +198,7 @@ static void apply_replica_response(struct artifact_sync_upload *upload,
     }
 }
 
-static void on_replica_message(struct lanes_handler *handler, struct lanes_address from,
+static void on_replica_message(struct lanes_handler *handler, struct lanes_node_thread_address from,
                                struct bytes body)
 {
     struct artifact_sync_message answer;

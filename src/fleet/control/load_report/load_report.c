@@ -62,14 +62,14 @@ void load_report_send_message(struct load_report *reporter, raft_node_id to,
 {
     if (message->err == ERR_OK && !reporter->closing) {
         enum err err = lanes_send(node_lanes(reporter->controller.edge),
-                                  (struct lanes_address){to, LANES_CONTROLLER_THREAD}, LANES_GAUGES,
-                                  buf_bytes(message->to));
+                                  (struct lanes_node_thread_address){to, LANES_CONTROLLER_THREAD},
+                                  LANES_GAUGES, buf_bytes(message->to));
         (void)err;
     }
 }
 
-static void on_load_report_message(struct lanes_handler *handler, struct lanes_address from,
-                                   struct bytes body)
+static void on_load_report_message(struct lanes_handler *handler,
+                                   struct lanes_node_thread_address from, struct bytes body)
 {
     struct load_report *reporter = CONTAINER_OF(handler, struct load_report, handler);
     struct reader r = reader_of(body);

@@ -15,7 +15,7 @@ enum {
 
 /* The sender of a request, and the tag that its response must carry. */
 struct tunnel_reply_address {
-    struct lanes_address at; /* the node is 0 if no request is pending */
+    struct lanes_node_thread_address at; /* the node is 0 if no request is pending */
     uint64_t tag;
 };
 
@@ -284,7 +284,7 @@ static struct tunnel *find_tunnel(struct tunnel_controller *tunnels, uint64_t id
     return NULL;
 }
 
-static void on_tunnel_request(struct lanes_handler *lane, struct lanes_address from,
+static void on_tunnel_request(struct lanes_handler *lane, struct lanes_node_thread_address from,
                               struct bytes body)
 {
     struct tunnel_controller *tunnels = CONTAINER_OF(lane, struct tunnel_controller, lane);

@@ -44,10 +44,11 @@ static enum err send_to_target(const struct forwarded_tunnel_request *own,
     }
     write_raw(&w, body);
     const enum err err =
-        w.err != ERR_OK ? ERR_TOO_LARGE
-                        : lanes_send(node_lanes(own->op.frontend->web->edge),
-                                     (struct lanes_address){own->node, LANES_CONTROLLER_THREAD},
-                                     LANES_TUNNEL, buf_bytes(&message));
+        w.err != ERR_OK
+            ? ERR_TOO_LARGE
+            : lanes_send(node_lanes(own->op.frontend->web->edge),
+                         (struct lanes_node_thread_address){own->node, LANES_CONTROLLER_THREAD},
+                         LANES_TUNNEL, buf_bytes(&message));
     buf_done(&message);
     return err;
 }
@@ -89,7 +90,7 @@ static void finish_tunnel_request(struct forwarded_tunnel_request *own, enum err
     }
 }
 
-static void on_target_response(struct lanes_handler *lane, struct lanes_address from,
+static void on_target_response(struct lanes_handler *lane, struct lanes_node_thread_address from,
                                struct bytes body)
 {
     struct reader r = reader_of(body);

@@ -27,7 +27,8 @@ static struct tails_peer *find_or_add_peer(struct live_tail_service *tails, raft
 static enum err send_to_peer(struct live_tail_service *tails, const struct tails_peer *peer,
                              struct bytes message)
 {
-    return lanes_send(tails->lanes, (struct lanes_address){peer->node, LANES_CONTROLLER_THREAD},
+    return lanes_send(tails->lanes,
+                      (struct lanes_node_thread_address){peer->node, LANES_CONTROLLER_THREAD},
                       LANES_TAIL, message);
 }
 
@@ -261,7 +262,7 @@ void tails_peers_tick(struct live_tail_service *tails)
     }
 }
 
-static void on_peer_message(struct lanes_handler *handler, struct lanes_address at,
+static void on_peer_message(struct lanes_handler *handler, struct lanes_node_thread_address at,
                             struct bytes body)
 {
     struct live_tail_service *tails = CONTAINER_OF(handler, struct live_tail_service, handler);

@@ -120,10 +120,11 @@ static struct writer begin_backlog_message(struct backlog_service *backlogs, uin
 static enum err send_backlog_message(struct backlog_service *backlogs, raft_node_id to,
                                      const struct writer *w)
 {
-    return w->err != ERR_OK ? w->err
-                            : lanes_send(node_lanes(backlogs->edge),
-                                         (struct lanes_address){to, LANES_CONTROLLER_THREAD},
-                                         LANES_BACKLOG, buf_bytes(&backlogs->message));
+    return w->err != ERR_OK
+               ? w->err
+               : lanes_send(node_lanes(backlogs->edge),
+                            (struct lanes_node_thread_address){to, LANES_CONTROLLER_THREAD},
+                            LANES_BACKLOG, buf_bytes(&backlogs->message));
 }
 
 static enum err serve_backlog_request(struct backlog_service *backlogs, raft_node_id to,
@@ -145,7 +146,7 @@ static enum err serve_backlog_request(struct backlog_service *backlogs, raft_nod
     return send_backlog_message(backlogs, to, &w);
 }
 
-static void on_backlog_message(struct lanes_handler *handler, struct lanes_address from,
+static void on_backlog_message(struct lanes_handler *handler, struct lanes_node_thread_address from,
                                struct bytes body)
 {
     struct backlog_service *backlogs = CONTAINER_OF(handler, struct backlog_service, handler);

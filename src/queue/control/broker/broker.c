@@ -58,7 +58,8 @@ void broker_open(struct node_edge *edge)
     broker->node = node;
     broker->loop = node_edge_loop(edge);
     broker->lanes = node_lanes(edge);
-    broker->self = (struct lanes_address){node_config(node)->id, node_edge_number(edge)};
+    broker->self =
+        (struct lanes_node_thread_address){node_config(node)->id, node_edge_number(edge)};
     broker->edge_count = node_edge_count(node);
     struct rnd *rnd = loop_rnd(broker->loop);
     broker->seed = (struct hash_seed){rnd_u64(rnd), rnd_u64(rnd)};
@@ -298,7 +299,7 @@ static bool deliver_to_queue_group(struct broker *broker, const struct message_d
 
 /* Returns the offset of `edge` in the trail of missed edges, or the trail's length if it is
  * absent. */
-static size_t find_thread_in_tried_list(struct bytes trail, struct lanes_address edge)
+static size_t find_thread_in_tried_list(struct bytes trail, struct lanes_node_thread_address edge)
 {
     size_t at = 0;
     while (at < trail.len && (trail.data[at] != edge.node || trail.data[at + 1] != edge.edge)) {

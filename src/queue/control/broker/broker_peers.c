@@ -464,7 +464,8 @@ static void end_peer_pause(struct broker *broker, struct broker_peer_thread *pee
 
 /* ---- peers ----------------------------------------------------------------------------------- */
 
-static struct broker_peer_thread *get_or_create_peer(struct broker *broker, struct lanes_address at)
+static struct broker_peer_thread *get_or_create_peer(struct broker *broker,
+                                                     struct lanes_node_thread_address at)
 {
     LIST_FOREACH_ENTRY (struct broker_peer_thread, peer, &broker->peers, link) {
         if (peer->at.node == at.node && peer->at.edge == at.edge) {
@@ -489,7 +490,7 @@ static void send_hello_to_node(struct broker *broker, raft_node_id node, uint32_
     for (uint32_t edge = 0; edge < edges; edge++) {
         if (node != broker->self.node || edge != broker->self.edge) {
             struct broker_peer_thread *peer =
-                get_or_create_peer(broker, (struct lanes_address){node, edge});
+                get_or_create_peer(broker, (struct lanes_node_thread_address){node, edge});
             if (!peer->hello_sent) {
                 send_hello(broker, peer, true);
             }
@@ -671,7 +672,7 @@ static void on_interest_ack_record(struct broker *broker, struct broker_peer_thr
     }
 }
 
-static void on_peer_batch(struct lanes_handler *handler, struct lanes_address from,
+static void on_peer_batch(struct lanes_handler *handler, struct lanes_node_thread_address from,
                           struct bytes body)
 {
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
@@ -726,8 +727,9 @@ void broker_peers_open(struct broker *broker)
     send_hello_to_node(broker, broker->self.node, broker->edge_count);
     for (raft_node_id node = 1; node <= RAFT_NODE_ID_MAX; node++) {
         /* An empty batch has no effect, but sending it shows whether a lane to the node exists. */
-        if (node != broker->self.node && lanes_send(broker->lanes, (struct lanes_address){node, 0},
-                                                    LANES_BROKER, (struct bytes){0}) == ERR_OK) {
+        if (node != broker->self.node &&
+            lanes_send(broker->lanes, (struct lanes_node_thread_address){node, 0}, LANES_BROKER,
+                       (struct bytes){0}) == ERR_OK) {
             send_hello_to_node(broker, node, 1);
         }
     }

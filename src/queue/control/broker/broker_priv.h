@@ -42,7 +42,7 @@ struct broker_remote_interest {
 /* State kept about another edge thread. It exists until the broker is closed. */
 struct broker_peer_thread {
     struct list link;
-    struct lanes_address at;
+    struct lanes_node_thread_address at;
     /* State received from the peer: */
     bool is_connected;  /* its HELLO has arrived and the lane has not been lost since */
     bool was_connected; /* its HELLO has arrived at least once */
@@ -86,7 +86,7 @@ struct broker {
     struct node *node;
     struct loop *loop;
     struct lanes *lanes;
-    struct lanes_address self;
+    struct lanes_node_thread_address self;
     uint32_t edge_count;
     struct hash_seed seed;
 

@@ -23,8 +23,8 @@ struct completeness_query {
 static bool send_to_controller_thread(struct payloads *payloads, raft_node_id to, struct bytes body)
 {
     return lanes_send(node_lanes(node_duties(payloads->node)),
-                      (struct lanes_address){to, LANES_CONTROLLER_THREAD}, LANES_PAYLOAD,
-                      body) == ERR_OK;
+                      (struct lanes_node_thread_address){to, LANES_CONTROLLER_THREAD},
+                      LANES_PAYLOAD, body) == ERR_OK;
 }
 
 /* ---- this node's replicas -------------------------------------------------------------------- */

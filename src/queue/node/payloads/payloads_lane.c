@@ -31,9 +31,9 @@ enum err payloads_request_from_peer(const struct payloads_read_state *state, raf
         }
     }
     CHECK(w.err == ERR_OK);
-    enum err err =
-        lanes_send(node_lanes(state->at->edge), (struct lanes_address){to, LANES_CONTROLLER_THREAD},
-                   LANES_PAYLOAD, buf_bytes(&body));
+    enum err err = lanes_send(node_lanes(state->at->edge),
+                              (struct lanes_node_thread_address){to, LANES_CONTROLLER_THREAD},
+                              LANES_PAYLOAD, buf_bytes(&body));
     buf_done(&body);
     return err;
 }
@@ -48,7 +48,7 @@ bool payloads_next_response_item(struct reader *response, bool *ret_has, struct 
 struct peer_read_request {
     struct list link;
     struct payloads_thread_state *at;
-    struct lanes_address to;
+    struct lanes_node_thread_address to;
     uint64_t ticket;
     struct payloads_read read;
     struct payloads_read_item items[];
@@ -93,8 +93,8 @@ static void on_peer_read_done(struct payloads_read *read)
     peer_read_free(request);
 }
 
-static void on_peer_read_request(struct payloads_thread_state *at, struct lanes_address from,
-                                 struct reader *r)
+static void on_peer_read_request(struct payloads_thread_state *at,
+                                 struct lanes_node_thread_address from, struct reader *r)
 {
     uint64_t ticket = read_u64(r);
     struct payloads_read read = {.done = on_peer_read_done, .group = read_u32(r)};
@@ -125,7 +125,7 @@ static bool is_controller_thread(const struct payloads_thread_state *at)
     return at->edge == node_duties(at->payloads->node);
 }
 
-static void on_payload_message(struct lanes_handler *handler, struct lanes_address from,
+static void on_payload_message(struct lanes_handler *handler, struct lanes_node_thread_address from,
                                struct bytes body)
 {
     struct payloads_thread_state *at = CONTAINER_OF(handler, struct payloads_thread_state, lane);

@@ -125,7 +125,7 @@ struct jetstream *jetstream_start(struct node *node, const struct jetstream_cfg 
         edge->store_max = cfg->store_max;
         edge->is_disabled = cfg->is_disabled;
         edge->node_edge = node_edge_at(node, i);
-        edge->self = (struct lanes_address){node_config(node)->id, i};
+        edge->self = (struct lanes_node_thread_address){node_config(node)->id, i};
     }
     jetstream->metrics = js_metrics_new(jetstream->edges, jetstream->count, node_metrics(node));
     run_on_each_js_edge(jetstream, open_js_edge);

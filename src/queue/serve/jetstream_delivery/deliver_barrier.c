@@ -46,7 +46,7 @@ static struct broker_paused_publishers *barrier_begin(struct broker_delivery_bar
         CONTAINER_OF(source, struct thread_delivery_state, source);
     struct js_thread_state *edge = deliver->edge;
     const struct js_cached_stream *stream = js_stream_by_id(edge, stream_id);
-    struct lanes_address home;
+    struct lanes_node_thread_address home;
     if (stream == NULL || request_table_count(&deliver->barriers) >= BARRIERS_MAX ||
         !js_home_locate(edge, stream->group, &home) ||
         (home.node != edge->self.node && node_level(edge->node) < LEVEL_THIRD)) {
@@ -97,15 +97,15 @@ void barriers_close(struct thread_delivery_state *deliver)
 
 struct delivery_barrier_request {
     struct list link; /* in push->barriers */
-    struct lanes_address from;
+    struct lanes_node_thread_address from;
     uint64_t id;
     uint64_t fence;  /* number of the home->data_fence read that must succeed first */
     uint64_t rounds; /* the value of dispatcher->rounds_ended to wait for; 0 before that read */
     bool is_sent;    /* the deliveries were sent, and only their confirmation is missing */
 };
 
-static void send_barrier_passed(struct thread_delivery_state *deliver, struct lanes_address to,
-                                uint64_t id)
+static void send_barrier_passed(struct thread_delivery_state *deliver,
+                                struct lanes_node_thread_address to, uint64_t id)
 {
     const struct writer w = pull_frame_begin(deliver, PULL_BARRIER_PASSED, id);
     enum err err = pull_frame_send(deliver, to, &w);
@@ -121,8 +121,8 @@ static void reply_and_free_barrier_request(struct thread_delivery_state *deliver
     mem_free(barrier);
 }
 
-void barrier_on_request(struct thread_delivery_state *deliver, struct lanes_address from,
-                        uint64_t id, struct reader *r)
+void barrier_on_request(struct thread_delivery_state *deliver,
+                        struct lanes_node_thread_address from, uint64_t id, struct reader *r)
 {
     const struct js_group_owner_state *home =
         js_local_home(deliver->edge, (raft_group_id)read_varint(r));

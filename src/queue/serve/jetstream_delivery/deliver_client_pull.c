@@ -42,7 +42,7 @@ struct client_pull {
     struct thread_delivery_state *deliver;
     bool is_sent;
     bool is_parked;
-    struct lanes_address home;
+    struct lanes_node_thread_address home;
     struct pull_remaining_limits remaining;
     clk_ns expires_at; /* CLK_NEVER if the pull does not expire */
     clk_ns no_home_since;
@@ -126,8 +126,8 @@ static void send_pull_end_status(struct thread_delivery_state *deliver, struct b
 
 /* ---- sending a pull to its home edge --------------------------------------------------------- */
 
-static void send_pull_cancel(struct thread_delivery_state *deliver, struct lanes_address home,
-                             uint64_t id)
+static void send_pull_cancel(struct thread_delivery_state *deliver,
+                             struct lanes_node_thread_address home, uint64_t id)
 {
     struct writer w = pull_frame_begin(deliver, PULL_CANCEL, id);
     enum err err = pull_frame_send(deliver, home, &w);
@@ -257,7 +257,7 @@ void deliver_on_group_owners_changed(struct js_thread_state *edge)
 {
     struct thread_delivery_state *deliver = edge->deliver;
     LIST_FOREACH_ENTRY_SAFE (struct client_pull, pull, &deliver->sent.entries, request.link) {
-        struct lanes_address home;
+        struct lanes_node_thread_address home;
         if (js_home_locate(edge, pull->group, &home) && home.node != pull->home.node) {
             send_pull_cancel(deliver, pull->home, pull->request.id);
             client_pull_queue_resend(pull);
@@ -399,8 +399,9 @@ static bool client_pull_on_message(struct thread_delivery_state *deliver, struct
     return true;
 }
 
-void client_pull_on_frame(struct thread_delivery_state *deliver, struct lanes_address from,
-                          enum pull_frame_kind kind, uint64_t id, struct reader *r)
+void client_pull_on_frame(struct thread_delivery_state *deliver,
+                          struct lanes_node_thread_address from, enum pull_frame_kind kind,
+                          uint64_t id, struct reader *r)
 {
     struct pending_request *request = request_table_find(&deliver->sent, from.node, id);
     struct client_pull *pull =

@@ -448,7 +448,7 @@ struct waiting_pull {
     struct list link; /* in a list of its dispatcher, or in deliver->ended */
     struct thread_delivery_state *deliver;
     struct consumer_dispatcher *dispatcher; /* NULL once the pull has ended */
-    struct lanes_address from;
+    struct lanes_node_thread_address from;
     uint64_t id;
     struct pull_remaining_limits remaining;
     clk_ns expires_at;   /* CLK_NEVER if the pull does not expire */
@@ -468,7 +468,8 @@ void pulls_close(struct thread_delivery_state *deliver);
 /* Starts a LANES_PULL frame in deliver->frame. */
 struct writer pull_frame_begin(struct thread_delivery_state *deliver, enum pull_frame_kind kind,
                                uint64_t id);
-ERR_CHECKED enum err pull_frame_send(struct thread_delivery_state *deliver, struct lanes_address to,
+ERR_CHECKED enum err pull_frame_send(struct thread_delivery_state *deliver,
+                                     struct lanes_node_thread_address to,
                                      const struct writer *frame);
 /* Moves the dispatcher's newly arrived pull requests to its waiting list, or rejects them. */
 void pulls_admit_arrived(struct consumer_dispatcher *dispatcher);
@@ -482,8 +483,9 @@ enum send_result pull_send_message(struct waiting_pull *pull, const struct js_ms
 void pull_leave_round(struct waiting_pull *pull, bool is_too_small);
 
 void client_pulls_close(struct thread_delivery_state *deliver);
-void client_pull_on_frame(struct thread_delivery_state *deliver, struct lanes_address from,
-                          enum pull_frame_kind kind, uint64_t id, struct reader *r);
+void client_pull_on_frame(struct thread_delivery_state *deliver,
+                          struct lanes_node_thread_address from, enum pull_frame_kind kind,
+                          uint64_t id, struct reader *r);
 /* Resends the pull requests that were sent to `node`, after the lane to it was lost. */
 void client_pulls_on_lane_lost(struct thread_delivery_state *deliver, raft_node_id node);
 /* Writes the headers of an idle heartbeat into deliver->headers. The caller terminates the header
@@ -507,8 +509,8 @@ enum send_result push_send_message(struct consumer_dispatcher *dispatcher,
 void barriers_open(struct thread_delivery_state *deliver);
 void barriers_close(struct thread_delivery_state *deliver);
 /* Handle the frames PULL_BARRIER and PULL_BARRIER_PASSED. */
-void barrier_on_request(struct thread_delivery_state *deliver, struct lanes_address from,
-                        uint64_t id, struct reader *r);
+void barrier_on_request(struct thread_delivery_state *deliver,
+                        struct lanes_node_thread_address from, uint64_t id, struct reader *r);
 void barrier_on_passed(struct thread_delivery_state *deliver, raft_node_id from, uint64_t id);
 /* Call at the start of a step, before the dispatcher reads the tables. */
 void barriers_await_linearizable_read(struct consumer_dispatcher *dispatcher);

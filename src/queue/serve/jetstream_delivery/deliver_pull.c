@@ -27,7 +27,7 @@ struct writer pull_frame_begin(struct thread_delivery_state *deliver, enum pull_
     return w;
 }
 
-enum err pull_frame_send(struct thread_delivery_state *deliver, struct lanes_address to,
+enum err pull_frame_send(struct thread_delivery_state *deliver, struct lanes_node_thread_address to,
                          const struct writer *frame)
 {
     if (frame->err != ERR_OK) {
@@ -239,8 +239,9 @@ static bool pull_has_id(const struct map_node *node, const void *key)
            pull->from.edge == wanted->from.edge;
 }
 
-static void pull_on_request_frame(struct thread_delivery_state *deliver, struct lanes_address from,
-                                  uint64_t id, struct reader *r)
+static void pull_on_request_frame(struct thread_delivery_state *deliver,
+                                  struct lanes_node_thread_address from, uint64_t id,
+                                  struct reader *r)
 {
     raft_group_id group = (raft_group_id)read_varint(r);
     uint64_t stream = read_varint(r);
@@ -277,7 +278,7 @@ static void pull_on_request_frame(struct thread_delivery_state *deliver, struct 
     dispatcher_wake(pull->dispatcher);
 }
 
-static void pulls_on_frame(struct lanes_handler *handler, struct lanes_address from,
+static void pulls_on_frame(struct lanes_handler *handler, struct lanes_node_thread_address from,
                            struct bytes body)
 {
     struct thread_delivery_state *deliver =

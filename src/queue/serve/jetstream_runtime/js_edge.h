@@ -143,7 +143,7 @@ struct js_thread_state {
     struct broker *broker;
     /* broker client whose messages are also stored in matching streams */
     struct broker_client client;
-    struct lanes_address self;
+    struct lanes_node_thread_address self;
     struct hash_seed seed;
     struct js_counters counts;
 

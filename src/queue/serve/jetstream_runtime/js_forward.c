@@ -21,15 +21,16 @@ enum {
 
 #define FORWARD_RETRY_DELAY CLK_MS(20)
 
-static bool is_this_edge(const struct js_thread_state *edge, struct lanes_address at)
+static bool is_this_edge(const struct js_thread_state *edge, struct lanes_node_thread_address at)
 {
     return at.node == edge->self.node && at.edge == edge->self.edge;
 }
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static enum err send_forward_frame(struct js_thread_state *edge, struct lanes_address to,
-                                   struct writer *w, const struct js_msg *msg)
+static enum err send_forward_frame(struct js_thread_state *edge,
+                                   struct lanes_node_thread_address to, struct writer *w,
+                                   const struct js_msg *msg)
 {
     write_blob(w, msg->subject);
     write_blob(w, msg->reply);
@@ -58,7 +59,7 @@ void js_publish_to_subscribers(struct js_thread_state *edge, struct bytes to,
     }
 }
 
-enum err js_publish_via_edge(struct js_thread_state *edge, struct lanes_address via,
+enum err js_publish_via_edge(struct js_thread_state *edge, struct lanes_node_thread_address via,
                              struct bytes to, const struct js_msg *msg)
 {
     if (is_this_edge(edge, via)) {
@@ -71,7 +72,7 @@ enum err js_publish_via_edge(struct js_thread_state *edge, struct lanes_address 
     return send_forward_frame(edge, via, &w, msg);
 }
 
-bool js_forward_to_edge(const struct js_request *request, struct lanes_address to)
+bool js_forward_to_edge(const struct js_request *request, struct lanes_node_thread_address to)
 {
     struct js_thread_state *edge = request->edge;
     if (is_this_edge(edge, to)) {
@@ -90,7 +91,7 @@ bool js_forward_to_edge(const struct js_request *request, struct lanes_address t
 static bool send_to_remote_home(const struct js_request *request,
                                 const struct js_raft_group_state *group)
 {
-    struct lanes_address to;
+    struct lanes_node_thread_address to;
     return request->hops < FORWARD_HOPS_MAX && js_home_locate(request->edge, group->id, &to) &&
            js_forward_to_edge(request, to);
 }
@@ -250,7 +251,7 @@ static bool decode_forwarded_message(struct reader *r, struct js_msg *ret_msg)
 
 static void handle_forwarded_request(struct js_thread_state *edge, struct reader *r)
 {
-    struct lanes_address from = {.node = read_u32(r)};
+    struct lanes_node_thread_address from = {.node = read_u32(r)};
     from.edge = read_u8(r);
     uint8_t hops = read_u8(r);
     uint64_t memo = read_u64(r);
@@ -272,7 +273,7 @@ static void handle_forwarded_request(struct js_thread_state *edge, struct reader
     }
 }
 
-static void on_forward_frame(struct lanes_handler *handler, struct lanes_address from,
+static void on_forward_frame(struct lanes_handler *handler, struct lanes_node_thread_address from,
                              struct bytes body)
 {
     struct js_thread_state *edge = CONTAINER_OF(handler, struct js_thread_state, lane);

@@ -19,7 +19,8 @@ struct js_group_owner_state *js_local_home(struct js_thread_state *edge, raft_gr
                                                                                  : NULL;
 }
 
-bool js_home_locate(struct js_thread_state *edge, raft_group_id group, struct lanes_address *ret_at)
+bool js_home_locate(struct js_thread_state *edge, raft_group_id group,
+                    struct lanes_node_thread_address *ret_at)
 {
     const struct js_raft_group_state *js_group = js_group_find(edge, group);
     if (js_group == NULL || js_group->row.state != GROUP_SERVING ||
@@ -28,9 +29,9 @@ bool js_home_locate(struct js_thread_state *edge, raft_group_id group, struct la
     }
     uint32_t spread = group % HOME_SPREAD;
     bool is_here = js_group->row.seen.leader == edge->self.node;
-    *ret_at = (struct lanes_address){js_group->row.seen.leader,
-                                     is_here ? spread % node_edge_count(edge->node)
-                                             : LANES_SPREAD + spread};
+    *ret_at = (struct lanes_node_thread_address){js_group->row.seen.leader,
+                                                 is_here ? spread % node_edge_count(edge->node)
+                                                         : LANES_SPREAD + spread};
     return true;
 }
 
@@ -103,7 +104,7 @@ void js_home_close(struct js_raft_group_state *group)
 void js_home_open_or_close(struct js_raft_group_state *group)
 {
     struct js_thread_state *edge = group->edge;
-    struct lanes_address at;
+    struct lanes_node_thread_address at;
     if (list_empty(&group->streams) || !js_home_locate(edge, group->id, &at) ||
         at.node != edge->self.node || at.edge != edge->self.edge) {
         js_home_close(group);

@@ -39,7 +39,7 @@ struct js_group_owner_state *js_local_home(struct js_thread_state *edge, raft_gr
 /* Finds the edge thread that is, or is about to be, the group's home, according to this edge's
  * view. Returns false if the group has no home. */
 bool js_home_locate(struct js_thread_state *edge, raft_group_id group,
-                    struct lanes_address *ret_at);
+                    struct lanes_node_thread_address *ret_at);
 
 /* Calls `fn` with the local replica's current snapshot of the group's tables, like node_peek. */
 ERR_CHECKED enum err js_home_read_tables(struct js_group_owner_state *home, node_peek_fn *fn,
@@ -74,7 +74,7 @@ void js_forward_close(struct js_thread_state *edge);
 void js_forward_by_stream_name(const struct js_request *request);
 /* Sends the request to edge `to`. A request that names no stream is handled there. Returns false if
  * the request was not sent. */
-bool js_forward_to_edge(const struct js_request *request, struct lanes_address to);
+bool js_forward_to_edge(const struct js_request *request, struct lanes_node_thread_address to);
 /* Retries the requests that wait for the group's home. Call it when the group may have a home
  * again. */
 void js_forward_retry_waiting(struct js_raft_group_state *group);

@@ -41,7 +41,7 @@ struct js_route;
 struct js_request {
     struct js_thread_state *edge;
     const struct js_route *route;
-    struct lanes_address from; /* the edge that received the request from the client */
+    struct lanes_node_thread_address from; /* the edge that received the request from the client */
     struct js_msg msg;
     /* Parts of the subject, as captured by the route's pattern. A part is empty if the pattern
      * lacks it. */
@@ -120,8 +120,9 @@ void js_respond_raw(const struct js_request *request, struct bytes headers, stru
 /* Makes edge `via`, which may be this edge, publish `msg` to the subscribers of `to`. They see
  * msg->subject as its subject. Returns ERR_FULL or ERR_CLOSED if the lane did not accept the
  * message. */
-ERR_CHECKED enum err js_publish_via_edge(struct js_thread_state *edge, struct lanes_address via,
-                                         struct bytes to, const struct js_msg *msg);
+ERR_CHECKED enum err js_publish_via_edge(struct js_thread_state *edge,
+                                         struct lanes_node_thread_address via, struct bytes to,
+                                         const struct js_msg *msg);
 
 /* Writes a JSON time field in Go's format, such as "key":"2026-01-02T03:04:05.678Z". A `time_ns` of
  * 0 is written as "0001-01-01T00:00:00Z". */

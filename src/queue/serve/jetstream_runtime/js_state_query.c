@@ -120,7 +120,7 @@ static void send_query_to_home(struct js_stream_states_query *query,
 }
 
 static void request_edge_directory_sync(struct js_stream_states_query *query,
-                                        struct lanes_address at, uint32_t index)
+                                        struct lanes_node_thread_address at, uint32_t index)
 {
     uint8_t reply[QUERY_REPLY_BYTES];
     const struct js_msg msg = {.subject = BYTES_LITERAL(JS_CATCH_UP_SUBJECT),
@@ -140,7 +140,7 @@ static void on_first_edge_synced(struct js_stream_states_query *query, struct by
         return; /* the response is an error */
     }
     for (uint32_t i = 1; i < edges; i++) {
-        request_edge_directory_sync(query, (struct lanes_address){node, i}, OTHER_EDGE);
+        request_edge_directory_sync(query, (struct lanes_node_thread_address){node, i}, OTHER_EDGE);
     }
 }
 
@@ -270,11 +270,13 @@ static void request_directory_sync_everywhere(struct js_stream_states_query *que
 {
     struct js_thread_state *edge = query->edge;
     for (uint32_t i = 0; i < node_edge_count(edge->node); i++) {
-        request_edge_directory_sync(query, (struct lanes_address){edge->self.node, i}, OTHER_EDGE);
+        request_edge_directory_sync(query, (struct lanes_node_thread_address){edge->self.node, i},
+                                    OTHER_EDGE);
     }
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
         if (node != edge->self.node && node_peer_silence_ms(edge->node, node) < NODE_SILENT_MS) {
-            request_edge_directory_sync(query, (struct lanes_address){node, 0}, FIRST_EDGE);
+            request_edge_directory_sync(query, (struct lanes_node_thread_address){node, 0},
+                                        FIRST_EDGE);
         }
     }
 }

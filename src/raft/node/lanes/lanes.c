@@ -8,7 +8,7 @@
 #include "mem/mem.h"
 
 /* clang-format off */
-static const struct lanes_kind_info ROWS[LANES_KINDS] = {
+static const struct lanes_message_kind_limits ROWS[LANES_KINDS] = {
     /* Columns: name, feature level, maximum message size, window. */
     [LANES_INTERNAL]    = {"own",    2,    64,              0},
     [LANES_BROADCAST]   = {"news",   2,    1024 * 1024,     2 * 1024 * 1024},
@@ -37,20 +37,20 @@ static const struct lanes_kind_info ROWS[LANES_KINDS] = {
 
 /* clang-format on */
 
-const struct lanes_kind_info *lanes_kind_info(enum lanes_message_kind kind)
+const struct lanes_message_kind_limits *lanes_kind_info(enum lanes_message_kind kind)
 {
     CHECK(kind < LANES_KINDS);
     return &ROWS[kind];
 }
 
-static void on_forced_turn(struct loop_call *call)
+static void noop_to_force_loop_turn(struct loop_call *call)
 {
     (void)call; /* only forces a loop turn; on_turn_end does the work */
 }
 
 void lanes_schedule_turn(struct lanes *lanes)
 {
-    loop_defer(lanes->cfg.loop, &lanes->again, on_forced_turn);
+    loop_defer(lanes->cfg.loop, &lanes->again, noop_to_force_loop_turn);
 }
 
 static void deliver_to_handler(struct lanes *lanes, const struct lanes_record_header *head,
@@ -58,7 +58,7 @@ static void deliver_to_handler(struct lanes *lanes, const struct lanes_record_he
 {
     struct lanes_handler *handler = lanes->handlers[head->kind];
     if (handler != NULL) {
-        handler->message(handler, (struct lanes_address){head->node, head->from}, body);
+        handler->message(handler, (struct lanes_node_thread_address){head->node, head->from}, body);
     }
 }
 
@@ -76,10 +76,10 @@ static uint32_t resolve_destination_edge(const struct lanes *lanes, uint32_t edg
 
 /* ---- writing to an edge ---------------------------------------------------------------------- */
 
-static struct lanes_ring *get_or_create_ring(struct lanes *lanes, uint32_t edge)
+static struct lanes_inter_thread_ring *get_or_create_ring(struct lanes *lanes, uint32_t edge)
 {
-    struct lanes_ring *_Atomic *place = &lanes->all[edge]->in[lanes->cfg.edge];
-    struct lanes_ring *to = atomic_load_explicit(place, memory_order_relaxed);
+    struct lanes_inter_thread_ring *_Atomic *place = &lanes->all[edge]->in[lanes->cfg.edge];
+    struct lanes_inter_thread_ring *to = atomic_load_explicit(place, memory_order_relaxed);
     if (to == NULL) {
         to = mem_alloc_aligned(64, sizeof(*to));
         ring_init(&to->ring, LANES_RING_BYTES);
@@ -104,17 +104,17 @@ static uint8_t *reserve_record(struct lanes *lanes, uint32_t edge,
 }
 
 /* Copies a large message to the heap, and puts a pointer to the copy into the ring. */
-static enum err put_heap_message(struct lanes *lanes, uint32_t edge,
-                                 struct lanes_record_header head, struct bytes body)
+static enum err send_large_message_by_pointer(struct lanes *lanes, uint32_t edge,
+                                              struct lanes_record_header head, struct bytes body)
 {
-    struct lanes_ring *to = get_or_create_ring(lanes, edge);
+    struct lanes_inter_thread_ring *to = get_or_create_ring(lanes, edge);
     if (atomic_load(&to->heap_bytes) > LANES_HEAP_BYTES_MAX) {
         ring_mark_producer_blocked(&to->ring);
         if (atomic_load(&to->heap_bytes) > LANES_HEAP_BYTES_MAX) {
             return ERR_FULL;
         }
     }
-    struct lanes_heap_body heap_body = {.len = body.len};
+    struct lanes_large_message_pointer heap_body = {.len = body.len};
     head.is_on_heap = true;
     uint8_t *at = reserve_record(lanes, edge, &head, sizeof(heap_body));
     if (at == NULL) {
@@ -129,11 +129,11 @@ static enum err put_heap_message(struct lanes *lanes, uint32_t edge,
 
 /* Writes a message to the ring to `edge`. After ERR_FULL, that edge thread wakes this thread once
  * it has read some messages. */
-static enum err put_message(struct lanes *lanes, uint32_t edge,
-                            const struct lanes_record_header *head, struct bytes body)
+static enum err write_message_to_ring(struct lanes *lanes, uint32_t edge,
+                                      const struct lanes_record_header *head, struct bytes body)
 {
     if (body.len > LANES_INLINE_MAX) {
-        return put_heap_message(lanes, edge, *head, body);
+        return send_large_message_by_pointer(lanes, edge, *head, body);
     }
     uint8_t *at = reserve_record(lanes, edge, head, body.len);
     if (at != NULL && body.len > 0) {
@@ -145,14 +145,14 @@ static enum err put_message(struct lanes *lanes, uint32_t edge,
 enum err lanes_call(struct lanes *lanes, uint32_t edge, void (*fn)(void *self), void *self)
 {
     CHECK(edge < lanes->edge_count && fn != NULL);
-    const struct lanes_function_call run = {fn, self};
+    const struct lanes_cross_thread_call run = {fn, self};
     const struct lanes_record_header head = {.node = lanes->cfg.node,
                                              .from = (uint8_t)lanes->cfg.edge};
-    return put_message(lanes, edge, &head, bytes_of(&run, sizeof(run)));
+    return write_message_to_ring(lanes, edge, &head, bytes_of(&run, sizeof(run)));
 }
 
-enum err lanes_send(struct lanes *lanes, struct lanes_address to, enum lanes_message_kind kind,
-                    struct bytes body)
+enum err lanes_send(struct lanes *lanes, struct lanes_node_thread_address to,
+                    enum lanes_message_kind kind, struct bytes body)
 {
     CHECK(kind > LANES_INTERNAL && kind < LANES_KINDS);
     if (body.len > ROWS[kind].max) {
@@ -166,7 +166,7 @@ enum err lanes_send(struct lanes *lanes, struct lanes_address to, enum lanes_mes
     CHECK(edge < lanes->edge_count);
     const struct lanes_record_header head = {
         .node = to.node, .from = (uint8_t)lanes->cfg.edge, .kind = (uint8_t)kind};
-    enum err err = put_message(lanes, edge, &head, body);
+    enum err err = write_message_to_ring(lanes, edge, &head, body);
     if (err != ERR_OK) {
         lanes->refused[edge] |= 1u << kind;
     }
@@ -186,11 +186,12 @@ void lanes_route_received(struct lanes *lanes, uint32_t edge,
         deliver_to_handler(lanes, head, body);
         return;
     }
-    if (list_empty(&lanes->queued[edge]) && put_message(lanes, edge, head, body) == ERR_OK) {
+    if (list_empty(&lanes->queued[edge]) &&
+        write_message_to_ring(lanes, edge, head, body) == ERR_OK) {
         return;
     }
-    struct lanes_queued_message *queued = mem_resize(NULL, sizeof(*queued) + body.len);
-    *queued = (struct lanes_queued_message){.head = *head, .len = body.len};
+    struct lanes_ring_overflow_message *queued = mem_resize(NULL, sizeof(*queued) + body.len);
+    *queued = (struct lanes_ring_overflow_message){.head = *head, .len = body.len};
     bytes_copy(queued->data, body);
     list_push_back(&lanes->queued[edge], &queued->link);
     lanes->queued_count++;
@@ -204,10 +205,10 @@ bool lanes_have_queued_messages(const struct lanes *lanes)
 static void flush_queued_messages(struct lanes *lanes, uint32_t edge)
 {
     while (!list_empty(&lanes->queued[edge])) {
-        struct lanes_queued_message *queued =
-            CONTAINER_OF(lanes->queued[edge].next, struct lanes_queued_message, link);
+        struct lanes_ring_overflow_message *queued =
+            CONTAINER_OF(lanes->queued[edge].next, struct lanes_ring_overflow_message, link);
         struct bytes body = bytes_of(queued->data, queued->len);
-        if (put_message(lanes, edge, &queued->head, body) != ERR_OK) {
+        if (write_message_to_ring(lanes, edge, &queued->head, body) != ERR_OK) {
             return;
         }
         list_remove(&queued->link);
@@ -226,18 +227,19 @@ void lanes_set_handler(struct lanes *lanes, enum lanes_message_kind kind,
     lanes->handlers[kind] = handler;
 }
 
-static void dispatch_record(struct lanes *lanes, struct lanes_ring *ring, struct bytes record)
+static void dispatch_record(struct lanes *lanes, struct lanes_inter_thread_ring *ring,
+                            struct bytes record)
 {
     struct lanes_record_header head;
     memcpy(&head, record.data, sizeof(head));
     struct bytes body = bytes_from(record, sizeof(head));
-    struct lanes_heap_body heap_body = {0};
+    struct lanes_large_message_pointer heap_body = {0};
     if (head.is_on_heap) {
         memcpy(&heap_body, body.data, sizeof(heap_body));
         body = bytes_of(heap_body.data, heap_body.len);
     }
     if (head.kind == LANES_INTERNAL) {
-        struct lanes_function_call run;
+        struct lanes_cross_thread_call run;
         memcpy(&run, body.data, sizeof(run));
         run.fn(run.self);
     } else {
@@ -249,7 +251,8 @@ static void dispatch_record(struct lanes *lanes, struct lanes_ring *ring, struct
     }
 }
 
-static void read_ring(struct lanes *lanes, struct lanes_ring *from, const struct lanes *sender)
+static void read_ring(struct lanes *lanes, struct lanes_inter_thread_ring *from,
+                      const struct lanes *sender)
 {
     struct bytes record;
     uint32_t count = 0;
@@ -268,7 +271,8 @@ static void read_ring(struct lanes *lanes, struct lanes_ring *from, const struct
 void lanes_read(struct lanes *lanes)
 {
     for (uint32_t i = 0; i < lanes->edge_count; i++) {
-        struct lanes_ring *from = atomic_load_explicit(&lanes->in[i], memory_order_acquire);
+        struct lanes_inter_thread_ring *from =
+            atomic_load_explicit(&lanes->in[i], memory_order_acquire);
         if (from != NULL) {
             read_ring(lanes, from, lanes->all[i]);
         }
@@ -316,7 +320,7 @@ static void notify_if_writable(struct lanes *lanes, uint32_t edge)
     }
 }
 
-static void publish_and_wake(struct lanes *lanes, uint32_t edge)
+static void publish_ring_and_wake_reader(struct lanes *lanes, uint32_t edge)
 {
     if ((lanes->written >> edge & 1) != 0 && ring_publish(&get_or_create_ring(lanes, edge)->ring)) {
         loop_wake(lanes->all[edge]->cfg.loop);
@@ -332,7 +336,7 @@ static void on_turn_end(struct loop_hook *hook)
         notify_if_writable(lanes, i);
     }
     for (uint32_t i = 0; lanes->written != 0 && i < lanes->edge_count; i++) {
-        publish_and_wake(lanes, i);
+        publish_ring_and_wake_reader(lanes, i);
     }
     lanes->written = 0;
     lanes_conns_flush(lanes);
@@ -391,13 +395,13 @@ void lanes_close(struct lanes *lanes, void (*on_closed)(void *self), void *self)
     lanes_finish_close_if_idle(lanes);
 }
 
-static void free_ring(struct lanes_ring *ring)
+static void free_ring(struct lanes_inter_thread_ring *ring)
 {
     struct bytes record;
     (void)ring_publish(&ring->ring);
     while (ring_next(&ring->ring, &record)) {
         struct lanes_record_header head;
-        struct lanes_heap_body heap_body;
+        struct lanes_large_message_pointer heap_body;
         memcpy(&head, record.data, sizeof(head));
         if (head.is_on_heap) {
             memcpy(&heap_body, record.data + sizeof(head), sizeof(heap_body));
@@ -420,9 +424,10 @@ void lanes_free(struct lanes *lanes)
     for (uint32_t i = 0; i < LANES_EDGES_MAX; i++) {
         struct list *link = NULL;
         while ((link = list_pop_front(&lanes->queued[i])) != NULL) {
-            mem_free(CONTAINER_OF(link, struct lanes_queued_message, link));
+            mem_free(CONTAINER_OF(link, struct lanes_ring_overflow_message, link));
         }
-        struct lanes_ring *ring = atomic_load_explicit(&lanes->in[i], memory_order_relaxed);
+        struct lanes_inter_thread_ring *ring =
+            atomic_load_explicit(&lanes->in[i], memory_order_relaxed);
         if (ring != NULL) {
             free_ring(ring);
         }

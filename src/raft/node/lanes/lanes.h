@@ -71,7 +71,7 @@ enum lanes_message_kind {
     LANES_KINDS
 };
 
-struct lanes_kind_info {
+struct lanes_message_kind_limits {
     const char *name;
     uint32_t level;  /* the feature level that introduced this kind */
     uint32_t max;    /* maximum size of a message, in bytes */
@@ -79,16 +79,17 @@ struct lanes_kind_info {
 };
 
 /* Returns the static description of a message kind: its name, feature level and limits. */
-const struct lanes_kind_info *lanes_kind_info(enum lanes_message_kind kind);
+const struct lanes_message_kind_limits *lanes_kind_info(enum lanes_message_kind kind);
 
-struct lanes_address {
+struct lanes_node_thread_address {
     raft_node_id node;
     uint32_t edge;
 };
 
 struct lanes_handler {
     /* Called for each received message. `body` is borrowed during the call and may be unaligned. */
-    void (*message)(struct lanes_handler *handler, struct lanes_address from, struct bytes body);
+    void (*message)(struct lanes_handler *handler, struct lanes_node_thread_address from,
+                    struct bytes body);
     /* Called after ERR_FULL, when messages of this kind can be sent to `node` again. May be NULL if
      * the sender retries on its own. */
     void (*writable)(struct lanes_handler *handler, raft_node_id node);
@@ -142,7 +143,7 @@ void lanes_read(struct lanes *lanes);
 /* Sends a message, which is copied. Errors: ERR_FULL (the window or ring is full; retry after the
  * handler's `writable` callback), ERR_CLOSED (there is currently no connection to that node, or its
  * version has no lanes), ERR_UNSUPPORTED (its version does not know this kind), ERR_TOO_LARGE. */
-ERR_CHECKED enum err lanes_send(struct lanes *lanes, struct lanes_address to,
+ERR_CHECKED enum err lanes_send(struct lanes *lanes, struct lanes_node_thread_address to,
                                 enum lanes_message_kind kind, struct bytes body);
 /* Runs `fn` on another edge thread of this node, or later on this thread. Returns ERR_FULL if the
  * ring to that thread is full. */

@@ -153,7 +153,7 @@ static void fail_lane(struct lanes_conn *conn, const char *reason)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static void mark_busy(struct lanes_conn *conn)
+static void mark_conn_for_flush(struct lanes_conn *conn)
 {
     if (!list_linked(&conn->busy)) {
         list_push_back(&conn->lanes->busy, &conn->busy);
@@ -163,7 +163,7 @@ static void mark_busy(struct lanes_conn *conn)
 static void begin_frame(struct lanes_conn *conn)
 {
     CHECK_OK(buf_reserve(&conn->out, FRAME_HEAD));
-    mark_busy(conn);
+    mark_conn_for_flush(conn);
     conn->has_frame = true;
     conn->frame_at = conn->out.len;
     conn->out.len += FRAME_HEAD;
@@ -211,7 +211,7 @@ enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_messag
                          struct bytes body)
 {
     struct flow_control *flow = &conn->flows[kind];
-    const struct lanes_kind_info *row = lanes_kind_info(kind);
+    const struct lanes_message_kind_limits *row = lanes_kind_info(kind);
     if (row->level > conn->lane.level) {
         return ERR_UNSUPPORTED;
     }
@@ -220,7 +220,7 @@ enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_messag
         return ERR_FULL;
     }
     flow->sent += HEAD + body.len;
-    mark_busy(conn);
+    mark_conn_for_flush(conn);
     /* the lanes' end-of-turn hook may already have run in this turn */
     lanes_schedule_turn(conn->lanes);
     if (body.len <= SLICE && list_empty(&flow->sliced)) {
@@ -268,7 +268,7 @@ static void append_slices(struct lanes_conn *conn)
 
 /* Grants credit for each kind once a quarter of its window has been consumed. Grants none while
  * received messages still wait for an edge thread of this node. */
-static void append_credit(struct lanes_conn *conn)
+static void append_flow_control_credit(struct lanes_conn *conn)
 {
     for (uint8_t kind = LANES_INTERNAL + 1;
          kind < LANES_KINDS && !lanes_have_queued_messages(conn->lanes); kind++) {
@@ -309,7 +309,7 @@ static void flush_lane(struct lanes_conn *conn)
         peers_are_cut(cfg->sides, cfg->node, conn->lane.node)) {
         return;
     }
-    append_credit(conn);
+    append_flow_control_credit(conn);
     append_slices(conn);
     if (conn->out.len == 0) {
         if (!lanes_have_queued_messages(conn->lanes)) {
@@ -362,7 +362,7 @@ static bool handle_message(struct lanes_conn *conn, const uint8_t *head, struct 
         return false;
     }
     struct flow_control *flow = &conn->flows[kind];
-    const struct lanes_kind_info *row = lanes_kind_info(kind);
+    const struct lanes_message_kind_limits *row = lanes_kind_info(kind);
     struct buf *parts = &flow->parts;
     if (body.len > row->max - parts->len) {
         return false;
@@ -376,7 +376,7 @@ static bool handle_message(struct lanes_conn *conn, const uint8_t *head, struct 
         return true;
     }
     flow->consumed += HEAD + body.len;
-    mark_busy(conn);
+    mark_conn_for_flush(conn);
     bool allowed = flow->consumed - flow->reported <= row->window;
     if (allowed) {
         const struct lanes_record_header from = {

@@ -20,7 +20,7 @@ enum {
 };
 
 /* The ring from one edge thread to another, allocated when the first message is sent. */
-struct lanes_ring {
+struct lanes_inter_thread_ring {
     struct spsc_byte_ring ring;
     _Atomic size_t heap_bytes;
 };
@@ -30,24 +30,25 @@ struct lanes_record_header {
     uint32_t node; /* the sending node */
     uint8_t from;  /* the sending edge thread */
     uint8_t kind;
-    bool is_on_heap; /* the body is outside the ring, and a struct lanes_heap_body follows */
+    /* the body is outside the ring, and a struct lanes_large_message_pointer follows */
+    bool is_on_heap;
     uint8_t unused;
 };
 
-struct lanes_heap_body {
+struct lanes_large_message_pointer {
     uint8_t *data; /* owned by the reader, which frees it */
     size_t len;
 };
 
 /* The body of a LANES_INTERNAL record in a ring: a function call from lanes_call. */
-struct lanes_function_call {
+struct lanes_cross_thread_call {
     void (*fn)(void *self);
     void *self;
 };
 
 /* A message from another node that is queued because the ring to its destination edge thread is
  * full. */
-struct lanes_queued_message {
+struct lanes_ring_overflow_message {
     struct list link;
     struct lanes_record_header head;
     size_t len;
@@ -61,12 +62,13 @@ struct lanes {
     struct loop_call again; /* forces another turn of the event loop */
     struct loop_timer tick;
     uint32_t edge_count;
-    struct lanes *all[LANES_EDGES_MAX];             /* the edge threads of this node, by number */
-    struct lanes_ring *_Atomic in[LANES_EDGES_MAX]; /* the rings to this edge thread, by sender */
+    struct lanes *all[LANES_EDGES_MAX]; /* the edge threads of this node, by number */
+    /* the rings to this edge thread, by sender */
+    struct lanes_inter_thread_ring *_Atomic in[LANES_EDGES_MAX];
     uint32_t written; /* one bit per edge thread whose ring has unpublished records */
     /* per destination, one bit per kind that found the ring full */
     uint32_t refused[LANES_EDGES_MAX];
-    /* per destination, a list of struct lanes_queued_message */
+    /* per destination, a list of struct lanes_ring_overflow_message */
     struct list queued[LANES_EDGES_MAX];
     uint32_t queued_count;
     struct lanes_handler *handlers[LANES_KINDS];

@@ -185,7 +185,7 @@ static void env_wake_store(void *self)
 static bool env_send_message(void *self, raft_node_id to, struct bytes message)
 {
     const struct logstore_controller *logs = self;
-    const struct lanes_address at = {to, LANES_CONTROLLER_THREAD};
+    const struct lanes_node_thread_address at = {to, LANES_CONTROLLER_THREAD};
     return lanes_send(node_lanes(logs->controller.edge), at, LANES_LOGS, message) == ERR_OK;
 }
 
@@ -208,7 +208,7 @@ static enum err make_logs_directory(void *self, struct disk **ret_disk, struct e
 
 /* ---- notifying the store --------------------------------------------------------------------- */
 
-static void on_logs_message(struct lanes_handler *handler, struct lanes_address from,
+static void on_logs_message(struct lanes_handler *handler, struct lanes_node_thread_address from,
                             struct bytes body)
 {
     logstore_receive(CONTAINER_OF(handler, struct logstore_controller, handler)->store, from.node,

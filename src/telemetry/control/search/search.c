@@ -46,8 +46,8 @@ void searches_start_ticking(struct search_service *searches)
     loop_timer_ensure(loop, &searches->tick, WIRE_TICK, searches_on_tick);
 }
 
-static void searches_on_message(struct lanes_handler *handler, struct lanes_address from,
-                                struct bytes body)
+static void searches_on_message(struct lanes_handler *handler,
+                                struct lanes_node_thread_address from, struct bytes body)
 {
     struct search_service *searches = CONTAINER_OF(handler, struct search_service, handler);
     if (body.len < WIRE_HEAD_BYTES) {

@@ -49,8 +49,8 @@ struct search_message {
 static inline enum err search_send_message(struct lanes *lanes, raft_node_id to,
                                            struct bytes message)
 {
-    return lanes_send(lanes, (struct lanes_address){to, LANES_CONTROLLER_THREAD}, LANES_SEARCH,
-                      message);
+    return lanes_send(lanes, (struct lanes_node_thread_address){to, LANES_CONTROLLER_THREAD},
+                      LANES_SEARCH, message);
 }
 
 /* Sends a message that consists only of the header: kind and tag. */

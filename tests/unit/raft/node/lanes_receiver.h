@@ -11,7 +11,7 @@
 
 struct lane_receiver {
     struct lanes_handler handler;
-    struct lanes_address from;
+    struct lanes_node_thread_address from;
     uint32_t next; /* number of the next message */
     size_t len;    /* of the last one */
     uint8_t last;  /* its last byte */
@@ -20,8 +20,8 @@ struct lane_receiver {
     uint32_t losses;
 };
 
-static inline void receiver_on_message(struct lanes_handler *handler, struct lanes_address from,
-                                       struct bytes body)
+static inline void receiver_on_message(struct lanes_handler *handler,
+                                       struct lanes_node_thread_address from, struct bytes body)
 {
     struct lane_receiver *receiver = CONTAINER_OF(handler, struct lane_receiver, handler);
     assert_true(body.len >= 4);
@@ -54,7 +54,8 @@ static inline void receiver_init(struct lane_receiver *receiver, struct lanes *l
 }
 
 /* Sends a numbered message. `len` is from 4 to the kind's maximum. */
-static inline enum err send_numbered_message(struct lanes *lanes, struct lanes_address to,
+static inline enum err send_numbered_message(struct lanes *lanes,
+                                             struct lanes_node_thread_address to,
                                              enum lanes_message_kind kind, uint32_t number,
                                              size_t len)
 {

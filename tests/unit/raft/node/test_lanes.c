@@ -49,8 +49,8 @@ static void edges_free(struct edge edges[EDGES])
 
 static enum err send_number(struct lanes *lanes, uint32_t edge, uint32_t number, size_t len)
 {
-    return send_numbered_message(lanes, (struct lanes_address){SELF, edge}, LANES_LEASE, number,
-                                 len);
+    return send_numbered_message(lanes, (struct lanes_node_thread_address){SELF, edge}, LANES_LEASE,
+                                 number, len);
 }
 
 static void messages_reach_every_edge_with_their_sender(void **state)
@@ -92,7 +92,7 @@ static void the_table_bounds_a_message(void **state)
     size_t max = lanes_kind_info(LANES_RESPONSE)->max;
     uint8_t *body = calloc(1, max + 1);
     assert_non_null(body);
-    const struct lanes_address to = {SELF, 1};
+    const struct lanes_node_thread_address to = {SELF, 1};
     lanes_set_handler(edges[1].lanes, LANES_RESPONSE, &edges[1].receiver.handler);
     assert_int_equal(lanes_send(edges[0].lanes, to, LANES_RESPONSE, bytes_of(body, max + 1)),
                      ERR_TOO_LARGE);
@@ -143,7 +143,7 @@ static void long_messages_are_bounded_too(void **state)
     uint8_t *body = calloc(1, len);
     assert_non_null(body);
     uint32_t count = 0;
-    const struct lanes_address to = {SELF, 1};
+    const struct lanes_node_thread_address to = {SELF, 1};
     while (lanes_send(edges[0].lanes, to, LANES_RESPONSE, bytes_of(body, len)) == ERR_OK) {
         put_u32(body, ++count);
         assert_true(count < 100);

@@ -21,8 +21,8 @@ static struct lanes *edge_of(const struct net *net, raft_node_id node, uint32_t 
 /* Whether the edge can send there; tells nobody anything, for nobody hears news. */
 static bool can_send(const struct net *net, raft_node_id node, uint32_t edge, raft_node_id to)
 {
-    return lanes_send(edge_of(net, node, edge), (struct lanes_address){to, 0}, LANES_BROADCAST,
-                      (struct bytes){0}) == ERR_OK;
+    return lanes_send(edge_of(net, node, edge), (struct lanes_node_thread_address){to, 0},
+                      LANES_BROADCAST, (struct bytes){0}) == ERR_OK;
 }
 
 static struct net *net_with_lanes(void)
@@ -43,7 +43,7 @@ static void every_edge_reaches_every_edge(void **state)
     }
     for (uint32_t i = 0; i < 8; i++) {
         raft_node_id from = i / 4 + 1;
-        const struct lanes_address to = {3 - from, i % 2};
+        const struct lanes_node_thread_address to = {3 - from, i % 2};
         struct lane_receiver *receiver = &ears[to.node - 1][to.edge];
         uint32_t next = receiver->next;
         assert_int_equal(
@@ -54,10 +54,10 @@ static void every_edge_reaches_every_edge(void **state)
         assert_int_equal(receiver->from.edge, i / 2 % 2);
         assert_int_equal(receiver->len, 100);
     }
-    const struct lanes_address controller_thread = {2, LANES_CONTROLLER_THREAD};
+    const struct lanes_node_thread_address controller_thread = {2, LANES_CONTROLLER_THREAD};
     assert_int_equal(
         send_numbered_message(edge_of(net, 1, 0), controller_thread, LANES_LEASE, 2, 5), ERR_OK);
-    const struct lanes_address nobody = {2, 9};
+    const struct lanes_node_thread_address nobody = {2, 9};
     assert_int_equal(send_numbered_message(edge_of(net, 1, 0), nobody, LANES_LEASE, 9, 5), ERR_OK);
     LOOP_UNTIL(net->loop, ears[1][1].next == 3);
     net_free(net);
@@ -80,8 +80,8 @@ static void nodes_may_have_different_numbers_of_edges(void **state)
     struct lane_receiver ears[2];
     receiver_init(&ears[0], edge_of(net, 1, 0), LANES_REQUEST);
     receiver_init(&ears[1], edge_of(net, 2, 2), LANES_REQUEST);
-    const struct lanes_address there = {2, 2};
-    const struct lanes_address here = {1, 0};
+    const struct lanes_node_thread_address there = {2, 2};
+    const struct lanes_node_thread_address here = {1, 0};
     assert_int_equal(send_numbered_message(edge_of(net, 1, 0), there, LANES_REQUEST, 0, 4), ERR_OK);
     assert_int_equal(send_numbered_message(edge_of(net, 2, 2), here, LANES_REQUEST, 0, 4), ERR_OK);
     LOOP_UNTIL(net->loop, ears[0].next == 1 && ears[1].next == 1);
@@ -101,8 +101,8 @@ static void a_node_without_lanes_is_not_dialled(void **state)
     LOOP_UNTIL(net->loop, both_up(net, 1, 2));
     LOOP_UNTIL(net->loop, send_bulk(net->ends[1], 2, (struct bytes){0}));
     LOOP_UNTIL(net->loop, net->ends[2]->frames[PEERS_BULK] == 1);
-    assert_int_equal(lanes_send(edge_of(net, 1, 0), (struct lanes_address){2, 0}, LANES_BROADCAST,
-                                (struct bytes){0}),
+    assert_int_equal(lanes_send(edge_of(net, 1, 0), (struct lanes_node_thread_address){2, 0},
+                                LANES_BROADCAST, (struct bytes){0}),
                      ERR_CLOSED);
     struct peers_status status;
     assert_int_equal(peers_status_get(net->ends[2]->peers, 1, &status), ERR_OK);
@@ -112,8 +112,8 @@ static void a_node_without_lanes_is_not_dialled(void **state)
 
 /* --- back-pressure --- */
 
-static uint32_t fill(struct lanes *lanes, struct lanes_address to, enum lanes_message_kind kind,
-                     uint32_t first, size_t len)
+static uint32_t fill(struct lanes *lanes, struct lanes_node_thread_address to,
+                     enum lanes_message_kind kind, uint32_t first, size_t len)
 {
     uint32_t next = first;
     while (send_numbered_message(lanes, to, kind, next, len) == ERR_OK) {
@@ -132,7 +132,7 @@ static void a_full_lane_rejects_and_later_reports_writable(void **state)
     struct lane_receiver receiver;
     receiver_init(&sender, edge_of(net, 1, 0), LANES_LEASE);
     for (uint32_t edge = 0; edge < 2; edge++) { /* edge 1 is reached over a ring that is shorter */
-        const struct lanes_address to = {2, edge};
+        const struct lanes_node_thread_address to = {2, edge};
         receiver_init(&receiver, edge_of(net, 2, edge), LANES_LEASE);
         uint32_t next = 0;
         for (uint32_t round = 0; round < 3; round++) {
@@ -154,7 +154,7 @@ static void large_messages_arrive_whole_and_hold_nobody_up(void **state)
     struct lane_receiver large;
     struct lane_receiver small;
     for (uint32_t edge = 0; edge < 2; edge++) {
-        const struct lanes_address to = {2, edge};
+        const struct lanes_node_thread_address to = {2, edge};
         size_t len = lanes_kind_info(LANES_RESPONSE)->max;
         receiver_init(&large, edge_of(net, 2, edge), LANES_RESPONSE);
         receiver_init(&small, edge_of(net, 2, edge), LANES_LEASE);
@@ -190,7 +190,7 @@ static void both_directions_are_busy_at_once(void **state)
     uint32_t sent[2] = {0};
     for (uint32_t round = 0; round < ROUNDS; round++) {
         for (uint32_t i = 0; i < 2 * BURST; i++) {
-            const struct lanes_address to = {2 - i % 2, 0};
+            const struct lanes_node_thread_address to = {2 - i % 2, 0};
             enum err err = send_numbered_message(edge_of(net, 1 + i % 2, 0), to, LANES_LEASE,
                                                  sent[i % 2], 4 + i * 37 % 900);
             assert_true(err == ERR_OK || err == ERR_FULL);
@@ -211,7 +211,7 @@ static void senders_are_notified_when_a_node_is_lost(void **state)
     struct net *net = net_with_lanes();
     struct lane_receiver sender;
     struct lane_receiver receiver;
-    const struct lanes_address to = {2, 0};
+    const struct lanes_node_thread_address to = {2, 0};
     receiver_init(&sender, edge_of(net, 1, 0), LANES_RESPONSE);
     assert_int_equal(send_numbered_message(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, 1024 * 1024),
                      ERR_OK);
@@ -375,7 +375,7 @@ static void send_late(struct loop_hook *hook)
 {
     struct late *late = CONTAINER_OF(hook, struct late, hook);
     if (late->due) {
-        const struct lanes_address to = {5, 0};
+        const struct lanes_node_thread_address to = {5, 0};
         late->due = false;
         assert_int_equal(
             send_numbered_message(late->edge->lanes, to, LANES_LEASE, late->next++, 100), ERR_OK);

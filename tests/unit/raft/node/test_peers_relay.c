@@ -39,7 +39,7 @@ static raft_node_id relay_of(const struct end *end, raft_node_id peer)
 
 static bool has_lane(const struct end *end, raft_node_id to)
 {
-    return lanes_send(end->edges[0], (struct lanes_address){to, 0}, LANES_PING,
+    return lanes_send(end->edges[0], (struct lanes_node_thread_address){to, 0}, LANES_PING,
                       BYTES_LITERAL("ping")) == ERR_OK;
 }
 

@@ -333,7 +333,7 @@ static void fake_peer_respond(raft_node_id node, uint64_t tag, struct bytes answ
 }
 
 /* It says that it is the origin of one unit. */
-static void fake_peer_receive(struct lanes_handler *handler, struct lanes_address from,
+static void fake_peer_receive(struct lanes_handler *handler, struct lanes_node_thread_address from,
                               struct bytes body)
 {
     (void)handler;
