@@ -92,7 +92,7 @@ void api_get_or_set_feature_level(const struct web_ask *request)
         raise_feature_level(request, &body);
     } else {
         uint32_t at = json_is_true(keep) ? node_level(request->frontend->web->node) : 0;
-        web_propose(request, SETTING_CMD_PUT, level_hold_encode(at, &body), &body);
+        web_propose(request, SETTING_CMD_PUT, level_encode_hold_command(at, &body), &body);
     }
     json_decref(root);
     buf_done(&body);

@@ -15,7 +15,7 @@ enum err level_raise_encode(uint32_t level, struct buf *to)
     return setting_put_encode(bytes_of_str(name.text), BYTES_LITERAL("1"), to);
 }
 
-enum err level_hold_encode(uint32_t level, struct buf *to)
+enum err level_encode_hold_command(uint32_t level, struct buf *to)
 {
     struct err_note value = {{0}};
     (void)err_note_set(&value, ERR_OK, "%u", level);
@@ -24,7 +24,7 @@ enum err level_hold_encode(uint32_t level, struct buf *to)
 
 /* Returns the feature level that the setting with this name activates, or 0 for an unrelated
  * setting. */
-static uint32_t level_of_setting(struct bytes setting)
+static uint32_t level_from_setting_name(struct bytes setting)
 {
     struct bytes prefix = bytes_of_str(ROW_PREFIX);
     uint64_t level = 0;
@@ -37,15 +37,15 @@ static uint32_t level_of_setting(struct bytes setting)
 
 bool level_is_row(struct bytes setting)
 {
-    return level_of_setting(setting) != 0;
+    return level_from_setting_name(setting) != 0;
 }
 
 static enum err update_highest_level(void *context, struct bytes key, struct bytes value)
 {
     uint32_t *highest = context;
     (void)value;
-    if (level_of_setting(key) > *highest) {
-        *highest = level_of_setting(key);
+    if (level_from_setting_name(key) > *highest) {
+        *highest = level_from_setting_name(key);
     }
     return ERR_OK;
 }
@@ -71,7 +71,7 @@ enum err level_raise_inputs_read(struct table_txn *txn, struct level_raise_input
     return ERR_OK;
 }
 
-void level_supported_update(struct common_feature_level *known, uint32_t level, clk_ns now)
+void level_track_common_support(struct common_feature_level *known, uint32_t level, clk_ns now)
 {
     if (level != known->level) {
         *known = (struct common_feature_level){.level = level, .since = now};

@@ -29,7 +29,7 @@ enum {
 ERR_CHECKED enum err level_raise_encode(uint32_t level, struct buf *to);
 /* Encodes the body of the SETTING_CMD_PUT that stops automatic raises above this feature level. A
  * `level` of 0 allows automatic raises again. */
-ERR_CHECKED enum err level_hold_encode(uint32_t level, struct buf *to);
+ERR_CHECKED enum err level_encode_hold_command(uint32_t level, struct buf *to);
 /* True if a change of this setting can change the active feature level. */
 bool level_is_row(struct bytes setting);
 /* Reads the active feature level from the state. It may be above LEVEL_NEWEST. Errors: ERR_CORRUPT,
@@ -62,7 +62,7 @@ struct common_feature_level {
 
 /* Records the feature level that all members support now. The waiting period restarts whenever that
  * level changes, so each upgrade can be rolled back for the whole period. */
-void level_supported_update(struct common_feature_level *known, uint32_t level, clk_ns now);
+void level_track_common_support(struct common_feature_level *known, uint32_t level, clk_ns now);
 /* True if it is time to raise the feature level to the highest level that all members support. */
 bool level_raise_is_due(const struct level_raise_inputs *view, clk_ns now);
 
