@@ -88,7 +88,7 @@ static const struct machine_hooks HOOKS = {
     .encode_row = encode_restore_command_for_row,
 };
 
-const struct machine_subsystem CLUSTER_MACHINE = {
+const struct machine_subsystem_commands CLUSTER_MACHINE = {
     .families[MEMBER_CMD_PUT >> 8] = {MEMBERS, COUNT_OF(MEMBERS)},
     .families[GROUP_CMD_ADD >> 8] = {GROUPS, COUNT_OF(GROUPS)},
     .families[RESTORE_CMD_BEGIN >> 8] = {RESTORES, COUNT_OF(RESTORES)},

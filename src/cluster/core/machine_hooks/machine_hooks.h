@@ -89,8 +89,8 @@ struct machine_hooks {
 /* Runs the following statement with `var` set to the hooks of each subsystem that has set the
  * callback `member`. To stop early, use `return`: `break` only skips to the next subsystem. */
 #define MACHINE_HOOKS_FOREACH(var, table, member)                                                  \
-    for (const struct machine_subsystem *const *hooks_at = (table)->subsystems; *hooks_at != NULL; \
-         hooks_at++)                                                                               \
+    for (const struct machine_subsystem_commands *const *hooks_at = (table)->subsystems;           \
+         *hooks_at != NULL; hooks_at++)                                                            \
         for (const struct machine_hooks *var = (*hooks_at)->hooks;                                 \
              (var) != NULL && (var)->member != NULL; (var) = NULL)
 

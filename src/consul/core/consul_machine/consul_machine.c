@@ -20,7 +20,7 @@ static const struct machine_hooks HOOKS = {
     .merge = restore_merge,
 };
 
-const struct machine_subsystem CONSUL_MACHINE = {
+const struct machine_subsystem_commands CONSUL_MACHINE = {
     .families[TXN_CMD_RUN >> 8] = {TRANSACTIONS, COUNT_OF(TRANSACTIONS)},
     .families[EVENT_CMD_FIRE >> 8] = {EVENTS, COUNT_OF(EVENTS)},
     .hooks = &HOOKS,

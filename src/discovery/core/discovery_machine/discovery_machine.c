@@ -111,7 +111,7 @@ static const struct machine_hooks HOOKS = {
     .encode_reassign = encode_check_reassignment,
 };
 
-const struct machine_subsystem DISCOVERY_MACHINE = {
+const struct machine_subsystem_commands DISCOVERY_MACHINE = {
     .families[REGISTRY_CMD_SERVICE_REGISTER >> 8] = {REGISTRY, COUNT_OF(REGISTRY)},
     .families[LOCK_CMD_CREATE >> 8] = {LOCKS, COUNT_OF(LOCKS)},
     .families[EXTERNAL_NODE_CMD_AGAIN >> 8] = {NODES, COUNT_OF(NODES)},

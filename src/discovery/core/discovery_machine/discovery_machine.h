@@ -5,6 +5,6 @@
 
 #include "machine/machine_table.h"
 
-extern const struct machine_subsystem DISCOVERY_MACHINE;
+extern const struct machine_subsystem_commands DISCOVERY_MACHINE;
 
 #endif

@@ -73,7 +73,7 @@ static const struct machine_hooks HOOKS = {
     .has_deployed = has_ever_deployed,
 };
 
-const struct machine_subsystem FLEET_MACHINE = {
+const struct machine_subsystem_commands FLEET_MACHINE = {
     .families[FLEET_CMD_DEPLOY >> 8] = {FLEET, COUNT_OF(FLEET)},
     .families[SECRET_STORE_CMD_PUT >> 8] = {SECRETS, COUNT_OF(SECRETS)},
     .hooks = &HOOKS,

@@ -5,6 +5,6 @@
 
 #include "machine/machine_table.h"
 
-extern const struct machine_subsystem FLEET_MACHINE;
+extern const struct machine_subsystem_commands FLEET_MACHINE;
 
 #endif

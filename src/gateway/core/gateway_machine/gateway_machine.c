@@ -38,7 +38,7 @@ static const struct machine_hooks HOOKS = {
     .encode_row = encode_gateway_row,
 };
 
-const struct machine_subsystem GATEWAY_MACHINE = {
+const struct machine_subsystem_commands GATEWAY_MACHINE = {
     .families[TRAFFIC_CMD_CHANGE >> 8] = {TRAFFIC, COUNT_OF(TRAFFIC)},
     .hooks = &HOOKS,
 };

@@ -5,6 +5,6 @@
 
 #include "machine/machine_table.h"
 
-extern const struct machine_subsystem GATEWAY_MACHINE;
+extern const struct machine_subsystem_commands GATEWAY_MACHINE;
 
 #endif

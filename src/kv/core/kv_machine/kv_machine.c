@@ -96,7 +96,7 @@ static const struct machine_hooks HOOKS = {
     .keep = keep_zxid_across_restore,
 };
 
-const struct machine_subsystem KV_MACHINE = {
+const struct machine_subsystem_commands KV_MACHINE = {
     .families[KV_CMD_PUT >> 8] = {KEYS, COUNT_OF(KEYS)},
     .families[SESSION_CMD_OPEN >> 8] = {SESSIONS, COUNT_OF(SESSIONS)},
     .families[TREE_CMD_CHANGE >> 8] = {ZNODES, COUNT_OF(ZNODES)},

@@ -46,7 +46,7 @@ static const struct machine_hooks HOOKS = {
     .count_streams = stream_directory_count,
 };
 
-const struct machine_subsystem QUEUE_MACHINE = {
+const struct machine_subsystem_commands QUEUE_MACHINE = {
     .families[STREAM_CMD_CREATE >> 8] = {STREAMS, COUNT_OF(STREAMS)},
     .hooks = &HOOKS,
 };

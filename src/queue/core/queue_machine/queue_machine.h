@@ -4,6 +4,6 @@
 
 #include "machine/machine_table.h"
 
-extern const struct machine_subsystem QUEUE_MACHINE;
+extern const struct machine_subsystem_commands QUEUE_MACHINE;
 
 #endif

@@ -13,7 +13,8 @@ const struct machine_kind *machine_kind_find(const struct machine_table *table, 
     if (family >= MACHINE_FAMILIES || number == 0) {
         return NULL;
     }
-    for (const struct machine_subsystem *const *at = table->subsystems; *at != NULL; at++) {
+    for (const struct machine_subsystem_commands *const *at = table->subsystems; *at != NULL;
+         at++) {
         if (number <= (*at)->families[family].count) {
             return &(*at)->families[family].kinds[number - 1];
         }
@@ -56,7 +57,7 @@ static const struct machine_kind SETTINGS[] = {
     {SETTING_CMD_REMOVE, 1, "setting_remove", setting_apply, NULL},
 };
 
-const struct machine_subsystem RAFT_MACHINE = {
+const struct machine_subsystem_commands RAFT_MACHINE = {
     .families[MACHINE_CMD_CANCELED >> 8] = {OWN, COUNT_OF(OWN)},
     .families[SETTING_CMD_PUT >> 8] = {SETTINGS, COUNT_OF(SETTINGS)},
 };

@@ -1,7 +1,7 @@
 /* The table from which the state machine learns its commands.
  *
- * Each subsystem with replicated state exports one constant struct machine_subsystem, in its module
- * core/SUBSYSTEM_machine. The module app_machine lists them.
+ * Each subsystem with replicated state exports one constant struct machine_subsystem_commands, in
+ * its module core/SUBSYSTEM_machine. The module app_machine lists them.
  *
  * The high byte of a command kind is its family, which belongs to one subsystem. The low byte
  * numbers the family's commands from 1, without gaps. Both bytes are array indexes, so the time for
@@ -38,18 +38,19 @@ struct machine_command_family {
 
 struct machine_hooks;
 
-struct machine_subsystem {
+struct machine_subsystem_commands {
     struct machine_command_family families[MACHINE_FAMILIES]; /* indexed by family */
     /* Callbacks for the cluster subsystem, which defines their type. May be NULL. */
     const struct machine_hooks *hooks;
 };
 
 struct machine_table {
-    const struct machine_subsystem *subsystems[MACHINE_SUBSYSTEMS_MAX + 1]; /* ends with NULL */
+    /* ends with NULL */
+    const struct machine_subsystem_commands *subsystems[MACHINE_SUBSYSTEMS_MAX + 1];
 };
 
 /* The commands of the raft subsystem: MACHINE_CMD_CANCELED and those of settings. */
-extern const struct machine_subsystem RAFT_MACHINE;
+extern const struct machine_subsystem_commands RAFT_MACHINE;
 
 /* Returns the row of a command kind, or NULL if the table has no such kind. */
 const struct machine_kind *machine_kind_find(const struct machine_table *table, uint16_t kind);

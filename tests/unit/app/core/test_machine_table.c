@@ -74,7 +74,8 @@ static void garbage_is_collected_by_rank_until_the_allowance_is_spent(void **sta
                                                .gc[3].collect = reply_a};
     static const struct machine_hooks second = {.gc[0].collect = reply_a,
                                                 .gc[2].collect = reply_b_and_spend};
-    static const struct machine_subsystem subsystems[] = {{.hooks = &first}, {.hooks = &second}};
+    static const struct machine_subsystem_commands subsystems[] = {{.hooks = &first},
+                                                                   {.hooks = &second}};
     static const struct machine_table table = {{&RAFT_MACHINE, &subsystems[0], &subsystems[1]}};
     struct apply_result result = {.err = ERR_OK};
     struct apply a = {.machine = &table, .reply = &w->command, .result = &result};
