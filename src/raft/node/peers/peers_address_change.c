@@ -10,21 +10,21 @@
 #include "mem/mem.h"
 #include "resolver/reach.h"
 
-struct peers_second_listener {
+struct peers_new_address_listener {
     struct tcp_listener listener;
     struct peers *peers;
 };
 
 static void on_second_listener_accept(struct tcp_listener *listener, int fd)
 {
-    peers_accept(CONTAINER_OF(listener, struct peers_second_listener, listener)->peers, listener,
-                 fd);
+    peers_accept(CONTAINER_OF(listener, struct peers_new_address_listener, listener)->peers,
+                 listener, fd);
 }
 
 static void on_second_listener_closed(struct tcp_listener *listener)
 {
-    struct peers_second_listener *moved =
-        CONTAINER_OF(listener, struct peers_second_listener, listener);
+    struct peers_new_address_listener *moved =
+        CONTAINER_OF(listener, struct peers_new_address_listener, listener);
     struct peers *peers = moved->peers;
     mem_free(moved);
     peers->moved_count--;
@@ -52,7 +52,7 @@ void peers_listen_on_new_address(struct peers *peers, const struct net_addr *add
     char former[NET_ADDR_TEXT_MAX];
     char text[NET_ADDR_TEXT_MAX];
     struct err_note unused = {{0}};
-    struct peers_second_listener *moved = mem_alloc(sizeof(*moved));
+    struct peers_new_address_listener *moved = mem_alloc(sizeof(*moved));
     moved->peers = peers;
     if (tcp_listen(&moved->listener, peers->loop, addr, false, on_second_listener_accept,
                    &unused) != ERR_OK) {

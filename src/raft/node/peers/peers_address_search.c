@@ -36,7 +36,7 @@ static bool may_dial(const struct peers *peers, const struct net_addr *addr)
 /* True if `addr` is already being dialled for a disconnected peer, or is verified for a connected
  * peer. An unverified address is still probed, because a peer that dialled this node may have left
  * that address to another node. */
-static bool is_address_accounted_for(const struct peers *peers, const struct net_addr *addr)
+static bool is_address_dialed_or_verified(const struct peers *peers, const struct net_addr *addr)
 {
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         const struct peers_peer *peer = &peers->peers[i];
@@ -52,7 +52,8 @@ static void probe_address(struct peers *peers, const struct net_addr *addr)
     const struct net_addr moved = peers_moved_addr(peers);
     const struct net_addr own = moved.len > 0 ? moved : peers_listen_addr(peers);
     if (!may_dial(peers, addr) || net_addr_eq(addr, &own) ||
-        is_address_accounted_for(peers, addr) || peers->stranger_count >= PEERS_STRANGERS_MAX / 2) {
+        is_address_dialed_or_verified(peers, addr) ||
+        peers->stranger_count >= PEERS_STRANGERS_MAX / 2) {
         return;
     }
     LIST_FOREACH_ENTRY (const struct peers_conn, other, &peers->conns, link_all) {
@@ -123,7 +124,7 @@ void peers_suggest(struct peers *peers, const struct peers_addr *hint)
 /* ---- seeds ----------------------------------------------------------------------------------- */
 
 /* A relayed peer counts as disconnected, because its address may have changed. */
-static bool is_disconnected(const struct peers_peer *peer)
+static bool is_disconnected_or_relayed(const struct peers_peer *peer)
 {
     return peer->id != 0 && (!peer->up || peer->status.via != 0);
 }
@@ -135,14 +136,14 @@ static void probe_seed_address(const struct peers_seed *seed, const struct net_a
     struct peers_peer *peer = seed->id != 0 ? peers_find(peers, seed->id) : NULL;
     if (seed->id == peers->self && may_dial(peers, &addr)) {
         peers_listen_on_new_address(peers, &addr);
-    } else if (peer != NULL && is_disconnected(peer) && !may_dial(peers, &addr)) {
+    } else if (peer != NULL && is_disconnected_or_relayed(peer) && !may_dial(peers, &addr)) {
         peers_note_refusal(peer, "its name resolves to a non-loopback address, which requires a "
                                  "cluster secret: set --secret-file FILE");
     } else if (peer != NULL) {
         peers_suggest(peers, &(struct peers_addr){.id = seed->id, .addr = addr});
     }
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
-        if (is_disconnected(&peers->peers[i])) {
+        if (is_disconnected_or_relayed(&peers->peers[i])) {
             uint16_t port = seed->port != 0 ? seed->port : net_addr_port(&peers->peers[i].addr);
             addr = net_addr_with_port(host, port);
             probe_address(peers, &addr);
@@ -201,7 +202,7 @@ static void on_search_timer(struct loop_timer *timer)
     bool any_missing = false;
     loop_timer_after(peers->loop, timer, CLK_MS(PEERS_SEARCH_MS), on_search_timer);
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
-        any_missing = any_missing || is_disconnected(&peers->peers[i]);
+        any_missing = any_missing || is_disconnected_or_relayed(&peers->peers[i]);
     }
     if (!any_missing) {
         return;

@@ -53,7 +53,7 @@ void peers_lanes_end(struct peers_peer *peer, const char *reason)
 
 /* Passes the lane to its new owner once the core thread's side is fully closed. Discards the lane
  * if the peer has gone or restarted meanwhile. */
-static void on_handover_closed(struct tcp_conn *tcp)
+static void hand_over_lane_after_close(struct tcp_conn *tcp)
 {
     struct peers_conn *conn = CONTAINER_OF(tcp, struct peers_conn, tcp);
     struct peers *peers = conn->peers;
@@ -93,7 +93,7 @@ void peers_lane_leave(struct peers_conn *conn)
     conn->closing = true;
     conn->link->conn = NULL;
     conn->link = NULL;
-    tcp_close(&conn->tcp, on_handover_closed);
+    tcp_close(&conn->tcp, hand_over_lane_after_close);
 }
 
 void peers_lane_give(struct peers_conn *conn, const struct engine_hello *hello)

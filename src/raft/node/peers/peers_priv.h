@@ -72,7 +72,7 @@ enum peers_conn_state {
 };
 
 struct resolver;
-struct peers_second_listener;
+struct peers_new_address_listener;
 struct peers_peer;
 
 struct peers_link {
@@ -88,7 +88,7 @@ struct peers_link {
 };
 
 /* The state with which peers_relay_choice.c chooses between a direct and a relayed connection. */
-struct peers_relay_choice {
+struct peers_direct_or_relay_state {
     clk_ns lost_at;     /* when the peer last went down */
     clk_ns rejected_at; /* when either side last rejected the other; 0 if not since it was up */
     clk_ns attempt_at;  /* no relay is dialled before this time */
@@ -119,7 +119,7 @@ struct peers_peer {
     struct engine_hello hello; /* the hello of the LOG connection; valid while up */
     struct peers_link links[PEERS_CHANNEL_COUNT];
     struct peers_link lanes[PEERS_LANES_MAX];
-    struct peers_relay_choice detour;
+    struct peers_direct_or_relay_state detour;
     uint32_t lane_count; /* number of lanes that the peer requested; valid while up */
     /* its `connected` and `trusted` are filled in by peers_status_get */
     struct peers_status status;
@@ -180,7 +180,7 @@ struct peers {
     uint32_t lanes;
     const volatile uint8_t *sides;
     struct tcp_listener listener;
-    struct peers_second_listener *second_listener; /* a second listener, or NULL */
+    struct peers_new_address_listener *second_listener; /* a second listener, or NULL */
     uint32_t moved_count; /* number of second listeners that are not fully closed yet */
     bool listener_closed;
     bool closing;

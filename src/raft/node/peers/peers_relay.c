@@ -45,7 +45,7 @@ static void discard_tls(struct peers_conn *conn)
     conn->tls = NULL;
 }
 
-static void greet_destination(struct loop_timer *timer)
+static void send_hello_through_relay(struct loop_timer *timer)
 {
     struct peers_conn *conn = CONTAINER_OF(timer, struct peers_conn, timer);
     conn->awaits_relay = false;
@@ -64,7 +64,7 @@ void peers_relay_response(struct peers_conn *conn, uint8_t kind)
         return;
     }
     /* The TLS session is still in use while it delivers this frame. */
-    loop_timer_after(conn->peers->loop, &conn->timer, 0, greet_destination);
+    loop_timer_after(conn->peers->loop, &conn->timer, 0, send_hello_through_relay);
 }
 
 /* ---- on the relay ---------------------------------------------------------------------------- */
@@ -127,7 +127,7 @@ static void on_relayed_bytes(struct tcp_conn *tcp, enum err err, struct bytes da
     }
 }
 
-static void start_copying(struct peers_conn *conn)
+static void start_relaying_bytes(struct peers_conn *conn)
 {
     struct loop *loop = conn->peers->loop;
     conn->peers->stranger_count--;
@@ -147,8 +147,8 @@ void peers_relay_connected(struct peers_conn *onward)
         return;
     }
     discard_tls(conn);
-    start_copying(conn);
-    start_copying(onward);
+    start_relaying_bytes(conn);
+    start_relaying_bytes(onward);
 }
 
 void peers_relay_sent(struct peers_conn *conn)

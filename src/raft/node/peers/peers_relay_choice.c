@@ -38,12 +38,12 @@ enum {
 #define HOLD_MAX         CLK_S(320)
 #define HOLD_RESET_AFTER CLK_S(600)
 
-struct id_list {
+struct encoded_node_id_list {
     uint8_t bytes[RAFT_PEERS_MAX * ID_BYTES];
     size_t len;
 };
 
-static void id_list_add(struct id_list *list, raft_node_id id)
+static void id_list_add(struct encoded_node_id_list *list, raft_node_id id)
 {
     put_u32(list->bytes + list->len, id);
     list->len += ID_BYTES;
@@ -75,7 +75,7 @@ static bool needs_relay(const struct peers_peer *peer, clk_ns now)
 void peers_detour_tick(struct peers *peers)
 {
     const clk_ns now = loop_now(peers->loop);
-    struct id_list missing = {.len = 0};
+    struct encoded_node_id_list missing = {.len = 0};
     for (uint32_t i = 0; i < RAFT_PEERS_MAX; i++) {
         if (peers->peers[i].id != 0 && needs_relay(&peers->peers[i], now)) {
             id_list_add(&missing, peers->peers[i].id);
@@ -99,7 +99,7 @@ static bool can_offer_relay(const struct peers_peer *peer, clk_ns now)
 
 static void accept_relay_offer(struct peers_peer *peer, raft_node_id via, clk_ns now)
 {
-    struct peers_relay_choice *detour = &peer->detour;
+    struct peers_direct_or_relay_state *detour = &peer->detour;
     struct peers_link *link = &peer->links[PEERS_LOG];
     if (!needs_relay(peer, now) ||
         (via == detour->attempted_via && now < detour->attempt_at + SAME_RELAY_PAUSE)) {
@@ -120,7 +120,7 @@ void peers_detour_frame(struct peers_conn *conn, uint8_t kind, struct bytes body
     struct peers *peers = conn->peers;
     const clk_ns now = loop_now(peers->loop);
     const struct peers_peer *sender = conn->link->peer;
-    struct id_list offer = {.len = 0};
+    struct encoded_node_id_list offer = {.len = 0};
     if (body.len % ID_BYTES != 0 || body.len > sizeof(offer.bytes)) {
         peers_conn_drop(conn, "received a malformed frame");
         return;
@@ -141,7 +141,7 @@ void peers_detour_frame(struct peers_conn *conn, uint8_t kind, struct bytes body
 
 void peers_detour_opened(struct peers_peer *peer, raft_node_id via)
 {
-    struct peers_relay_choice *detour = &peer->detour;
+    struct peers_direct_or_relay_state *detour = &peer->detour;
     const clk_ns now = loop_now(peer->peers->loop);
     peer->status.via = via;
     detour->attempt_at = 0;
@@ -162,7 +162,7 @@ void peers_detour_opened(struct peers_peer *peer, raft_node_id via)
 
 void peers_on_direct_probe(struct peers_peer *peer)
 {
-    struct peers_relay_choice *detour = &peer->detour;
+    struct peers_direct_or_relay_state *detour = &peer->detour;
     const clk_ns now = loop_now(peer->peers->loop);
     if (detour->probed_at == 0 || now - detour->probed_at > PROBE_GAP_MAX) {
         detour->reachable_since = now;
