@@ -80,7 +80,7 @@ void raft_rival_vote(struct raft_group *g, clk_ns now, const struct raft_msg *re
     }
 }
 
-static uint64_t has_responded(const struct raft_progress *p)
+static uint64_t voter_has_responded(const struct raft_progress *p)
 {
     return p->counts && (p->granted || p->rejected) ? 1 : 0;
 }
@@ -88,7 +88,7 @@ static uint64_t has_responded(const struct raft_progress *p)
 void raft_retry_split_vote(struct raft_group *g, clk_ns now)
 {
     if (g->role != RAFT_CANDIDATE || !g->contested ||
-        raft_quorum_reached(g, 1, has_responded) == 0) {
+        raft_quorum_reached(g, 1, voter_has_responded) == 0) {
         return;
     }
     clk_ns retry_at = now + g->host->cfg.heartbeat;
