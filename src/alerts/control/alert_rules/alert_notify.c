@@ -260,7 +260,7 @@ static enum err notify_in_transaction(void *context, struct table_txn *txn)
     } else if (is_needed && found == ERR_OK) {
         send_notification(runtime, &receiver, problem, now_ms);
     }
-    secret_box_wipe(&plain);
+    secret_box_wipe_plaintext(&plain);
     return ERR_OK;
 }
 

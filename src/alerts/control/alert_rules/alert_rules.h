@@ -56,7 +56,7 @@ ERR_CHECKED enum err alert_rules_encode_receiver(struct alert_rules_controller *
                                                  const struct receiver *receiver, struct buf *to,
                                                  struct err_note *note);
 /* Calls receiver_decrypt. Returns NULL, or a static error message. In both cases, the caller calls
- * secret_box_wipe on `ret_plain`. */
+ * secret_box_wipe_plaintext on `ret_plain`. */
 const char *alert_rules_decrypt_receiver(struct alert_rules_controller *rules,
                                          struct receiver *receiver, struct buf *ret_plain);
 /* Returns a static message if this node cannot decrypt a stored receiver, or if the receiver is not

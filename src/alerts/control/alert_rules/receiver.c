@@ -99,9 +99,9 @@ enum err receiver_validate(struct receiver *receiver, struct bytes format, struc
 }
 
 /* The version separates these boxes from those of certificates (0) and service secrets (from 1). */
-static struct secret_box_name receiver_secret_box_name(const struct receiver *receiver)
+static struct secret_box_path_and_version receiver_secret_box_name(const struct receiver *receiver)
 {
-    return (struct secret_box_name){receiver->name, UINT32_MAX};
+    return (struct secret_box_path_and_version){receiver->name, UINT32_MAX};
 }
 
 void receiver_encode(const struct receiver *receiver, const struct secret_box_keys *keys,
@@ -132,7 +132,7 @@ void receiver_encode(const struct receiver *receiver, const struct secret_box_ke
     write_u8(&writer, encrypts);
     write_blob(&writer, buf_bytes(encrypts ? &boxes : &plain));
     CHECK(writer.err == ERR_OK);
-    secret_box_wipe(&plain);
+    secret_box_wipe_plaintext(&plain);
     buf_done(&boxes);
 }
 

@@ -63,12 +63,12 @@ enum receiver_format receiver_format_of_url(struct bytes url);
 ERR_CHECKED enum err receiver_validate(struct receiver *receiver, struct bytes format,
                                        struct err_note *note);
 /* Initializes `ret_value` with the value that stores a valid or opened receiver. The credentials
- * are encrypted unless `keys` is empty. The caller calls secret_box_wipe. */
+ * are encrypted unless `keys` is empty. The caller calls secret_box_wipe_plaintext. */
 void receiver_encode(const struct receiver *receiver, const struct secret_box_keys *keys,
                      struct buf *ret_value);
 /* Sets the URL and the signing secret of a stored receiver, which may borrow from `plain`. `plain`
- * has a limit of RECEIVER_CREDENTIALS_MAX, and the caller calls secret_box_wipe. Errors: ERR_DENIED
- * if no key fits, ERR_CORRUPT. */
+ * has a limit of RECEIVER_CREDENTIALS_MAX, and the caller calls secret_box_wipe_plaintext. Errors:
+ * ERR_DENIED if no key fits, ERR_CORRUPT. */
 ERR_CHECKED enum err receiver_decrypt(struct receiver *receiver, const struct secret_box_keys *keys,
                                       struct buf *plain);
 /* Decodes a stored value, from which the receiver borrows. Returns false if this version cannot. */

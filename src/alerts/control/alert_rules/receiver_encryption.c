@@ -23,7 +23,7 @@ enum err alert_rules_encode_receiver(struct alert_rules_controller *rules,
     mutex_unlock(&rules->lock);
     const enum err err =
         alert_store_put_encode(ALERT_ITEM_RECEIVER, receiver->name, buf_bytes(&value), to, note);
-    secret_box_wipe(&value);
+    secret_box_wipe_plaintext(&value);
     return err;
 }
 
@@ -44,7 +44,7 @@ const char *alert_rules_receiver_problem(struct alert_rules_controller *rules,
     mutex_lock(&rules->lock);
     const bool has_secret = rules->keys.encrypting > 0;
     const enum secret_box_key_status fit =
-        receiver->is_encrypted ? secret_box_check_keys(&rules->keys, receiver->credentials)
+        receiver->is_encrypted ? secret_box_key_status_of_value(&rules->keys, receiver->credentials)
         : has_secret           ? SECRET_BOX_OUTDATED
                                : SECRET_BOX_CURRENT;
     mutex_unlock(&rules->lock);
@@ -70,9 +70,9 @@ enum err alert_rules_encode_rekey(struct alert_rules_controller *rules, struct b
         receiver_encode(&receiver, &rules->keys, &value);
         mutex_unlock(&rules->lock);
         err = alert_store_replace_encode(ALERT_ITEM_RECEIVER, name, stored, buf_bytes(&value), to);
-        secret_box_wipe(&value);
+        secret_box_wipe_plaintext(&value);
     }
-    secret_box_wipe(&plain);
+    secret_box_wipe_plaintext(&plain);
     return err;
 }
 

@@ -168,7 +168,7 @@ static enum err write_test_request(void *context, struct table_txn *txn)
               ? err_note_set(&target->note, ERR_CONFLICT, "%s", problem)
               : notification_build_test_request(&receiver, target->console, clk_cluster_ms(),
                                                 &target->request, &target->note);
-    secret_box_wipe(&plain);
+    secret_box_wipe_plaintext(&plain);
     return err;
 }
 

@@ -58,9 +58,9 @@ static const struct node_call SECRET_MANAGER_CALL = {
 
 /* ---- encryption and decryption --------------------------------------------------------------- */
 
-static struct secret_box_name secret_reference_to_box_name(struct secret_reference name)
+static struct secret_box_path_and_version secret_reference_to_box_name(struct secret_reference name)
 {
-    return (struct secret_box_name){name.path, name.version};
+    return (struct secret_box_path_and_version){name.path, name.version};
 }
 
 static enum err decrypt_secret(struct secret_manager *secrets,
@@ -87,7 +87,8 @@ static enum secret_box_key_status check_encryption_keys(struct secret_manager *s
                                                         const struct encrypted_secret *stored)
 {
     mutex_lock(&secrets->lock);
-    const enum secret_box_key_status fit = secret_box_check_keys(&secrets->keys, stored->boxes);
+    const enum secret_box_key_status fit =
+        secret_box_key_status_of_value(&secrets->keys, stored->boxes);
     mutex_unlock(&secrets->lock);
     return fit;
 }
@@ -170,7 +171,7 @@ enum err secret_manager_put_encode(struct secret_manager *secrets, struct table_
     buf_init(&scratch, SECRET_STORE_BOXES_MAX);
     const bool is_same = err == ERR_OK && decrypt_secret(secrets, &stored, &scratch) == ERR_OK &&
                          bytes_eq(buf_bytes(&scratch), value);
-    secret_box_wipe(&scratch);
+    secret_box_wipe_plaintext(&scratch);
     if (!is_same) {
         stored.name.version++;
         err = encrypt_secret(secrets, stored.name, value, &scratch);
@@ -239,7 +240,7 @@ static enum err reencrypt_secret(void *context, const struct encrypted_secret *s
     } else {
         secrets->undecryptable++;
     }
-    secret_box_wipe(&value);
+    secret_box_wipe_plaintext(&value);
     buf_done(&boxes);
     return err;
 }

@@ -337,7 +337,7 @@ int cli_certificate_set(const struct cli_work *work)
                    ? upload_for_name(work, bytes_of_str(work->words.at[0]), buf_bytes(&pem))
                    : upload_for_all_names(work, buf_bytes(&pem));
     }
-    secret_box_wipe(&pem);
+    secret_box_wipe_plaintext(&pem);
     return code;
 }
 

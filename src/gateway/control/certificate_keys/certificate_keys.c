@@ -46,9 +46,9 @@ static const struct node_call REKEY_CALL = {
 
 /* The secrets of services count their versions from 1, so their boxes cannot be mistaken for
  * these. */
-static struct secret_box_name secret_box_name_of(struct bytes name)
+static struct secret_box_path_and_version secret_box_name_of(struct bytes name)
 {
-    return (struct secret_box_name){name, 0};
+    return (struct secret_box_path_and_version){name, 0};
 }
 
 enum err certificate_keys_encrypt(struct certificate_key_encryptor *keys, struct bytes name,
@@ -74,7 +74,7 @@ const char *certificate_keys_reencrypt_reason(struct certificate_key_encryptor *
                                               const struct certificate *row)
 {
     mutex_lock(&keys->lock);
-    const enum secret_box_key_status fit = secret_box_check_keys(&keys->keys, row->key);
+    const enum secret_box_key_status fit = secret_box_key_status_of_value(&keys->keys, row->key);
     const bool has_secret = keys->keys.count > 0;
     mutex_unlock(&keys->lock);
     if (row->key.len == 0 || fit == SECRET_BOX_CURRENT) {
@@ -126,7 +126,7 @@ static enum err rekey_row(void *context, const struct certificate *row)
             err = certificate_reencrypt_key_encode(row, buf_bytes(&boxes), &keys->command);
         }
     }
-    secret_box_wipe(&pem);
+    secret_box_wipe_plaintext(&pem);
     buf_done(&boxes);
     return err;
 }

@@ -243,7 +243,7 @@ static void close_orders_controller(struct controller *controller)
     orders_attempts_cancel(orders, true);
     acme_key_free(orders->scan.account_key);
     arena_done(&orders->scan.arena);
-    secret_box_wipe(&orders->scan.eab_mac_key);
+    secret_box_wipe_plaintext(&orders->scan.eab_mac_key);
     orders_dns_close(&orders->dns, on_dns_closed, orders);
 }
 

@@ -82,7 +82,7 @@ static void free_attempt(struct orders_attempt *attempt)
     acme_key_free(attempt->key);
     buf_done(&attempt->ca_pem);
     buf_done(&attempt->eab_key_id);
-    secret_box_wipe(&attempt->eab_mac_key);
+    secret_box_wipe_plaintext(&attempt->eab_mac_key);
     buf_done(&attempt->sealed_key);
     buf_done(&attempt->command);
     mem_free(attempt);
@@ -341,7 +341,7 @@ enum err orders_encrypt_key(struct certificate_key_encryptor *keys, struct bytes
     if (err == ERR_OK) {
         err = certificate_keys_encrypt(keys, name, buf_bytes(&pem), to);
     }
-    secret_box_wipe(&pem);
+    secret_box_wipe_plaintext(&pem);
     return err;
 }
 

@@ -51,7 +51,7 @@ static enum err decrypt_row_key(struct due_certificate_scan *scan, const struct 
     if (err == ERR_OK && ret_key != NULL) {
         err = acme_key_parse_pem(buf_bytes(&pem), ret_key);
     }
-    secret_box_wipe(&pem);
+    secret_box_wipe_plaintext(&pem);
     return err;
 }
 
@@ -85,7 +85,7 @@ static void read_eab_mac_key(struct due_certificate_scan *scan, struct table_txn
         (void)err_note_set(&scan->settings.eab_fault, err,
                            "cannot use certificates.eab_hmac_key: %s", note.text);
     }
-    secret_box_wipe(&text);
+    secret_box_wipe_plaintext(&text);
 }
 
 static enum err read_acme_section(struct due_certificate_scan *scan, struct table_txn *txn)
@@ -324,7 +324,7 @@ void orders_scan_run(struct node_look *read_job, struct table_txn *txn)
     arena_reset(&scan->arena);
     acme_key_free(scan->account_key);
     scan->account_key = NULL;
-    secret_box_wipe(&scan->eab_mac_key);
+    secret_box_wipe_plaintext(&scan->eab_mac_key);
     buf_init(&scan->eab_mac_key, SECRET_SOURCE_VALUE_MAX);
     scan->rules.is_all_by_dns = false;
     scan->rules.now = (struct renewal_clocks){clk_cluster_ms(), clk_wall_ms()};

@@ -42,7 +42,7 @@ static enum err load_tls_identity(struct certificate_key_encryptor *keys,
         const char *fault = certificate_keys_reencrypt_reason(keys, row);
         (void)err_note_set(note, err, "%s", fault != NULL ? fault : "its private key is corrupt");
     }
-    secret_box_wipe(&pem);
+    secret_box_wipe_plaintext(&pem);
     return err;
 }
 

@@ -165,7 +165,7 @@ static enum err encode_certificate_put(const struct web_ask *request, struct byt
         err = certificate_put_encode(&row, bytes_of(NULL, 0), level, command);
     }
     buf_done(&chain);
-    secret_box_wipe(&pem);
+    secret_box_wipe_plaintext(&pem);
     buf_done(&boxes);
     return err;
 }

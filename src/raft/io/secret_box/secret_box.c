@@ -48,7 +48,7 @@ void secret_box_derive_keys(struct secret_box_keys *keys, const struct secret_ri
 /* Returns a new cipher context that has already processed the associated data, which is the version
  * and path in `name`. */
 static EVP_CIPHER_CTX *new_box_cipher(const struct secret_box_key *key, const uint8_t *box,
-                                      struct secret_box_name name, bool encrypts)
+                                      struct secret_box_path_and_version name, bool encrypts)
 {
     EVP_CIPHER_CTX *cipher = EVP_CIPHER_CTX_new();
     uint8_t version[sizeof(uint32_t)];
@@ -64,8 +64,9 @@ static EVP_CIPHER_CTX *new_box_cipher(const struct secret_box_key *key, const ui
     return cipher;
 }
 
-enum err secret_box_encrypt(const struct secret_box_keys *keys, struct secret_box_name name,
-                            struct bytes value, struct buf *to)
+enum err secret_box_encrypt(const struct secret_box_keys *keys,
+                            struct secret_box_path_and_version name, struct bytes value,
+                            struct buf *to)
 {
     CHECK(value.len <= SECRET_BOX_VALUE_MAX);
     if (keys->encrypting == 0) {
@@ -94,7 +95,7 @@ enum err secret_box_encrypt(const struct secret_box_keys *keys, struct secret_bo
     return w.err;
 }
 
-void secret_box_wipe(struct buf *value)
+void secret_box_wipe_plaintext(struct buf *value)
 {
     if (value->data != NULL) {
         explicit_bzero(value->data, value->cap);
@@ -115,7 +116,7 @@ static struct bytes box_at_index(struct bytes boxes, uint32_t place)
 }
 
 static enum err decrypt_box(const struct secret_box_key *key, struct bytes box,
-                            struct secret_box_name name, struct buf *to)
+                            struct secret_box_path_and_version name, struct buf *to)
 {
     const size_t size = box.len - SECRET_BOX_FRAMING_BYTES;
     uint8_t tag[SECRET_BOX_TAG_BYTES];
@@ -135,8 +136,9 @@ static enum err decrypt_box(const struct secret_box_key *key, struct bytes box,
     return opened ? ERR_OK : ERR_CORRUPT;
 }
 
-enum err secret_box_decrypt(const struct secret_box_keys *keys, struct secret_box_name name,
-                            struct bytes boxes, struct buf *to)
+enum err secret_box_decrypt(const struct secret_box_keys *keys,
+                            struct secret_box_path_and_version name, struct bytes boxes,
+                            struct buf *to)
 {
     struct bytes box = box_at_index(boxes, 0);
     enum err err = box.len == 0 ? ERR_CORRUPT : ERR_DENIED;
@@ -147,8 +149,8 @@ enum err secret_box_decrypt(const struct secret_box_keys *keys, struct secret_bo
     return err;
 }
 
-enum secret_box_key_status secret_box_check_keys(const struct secret_box_keys *keys,
-                                                 struct bytes boxes)
+enum secret_box_key_status secret_box_key_status_of_value(const struct secret_box_keys *keys,
+                                                          struct bytes boxes)
 {
     uint32_t count = 0;
     uint32_t known = 0;

@@ -22,7 +22,7 @@ enum {
 };
 
 /* The name under which a value is encrypted. */
-struct secret_box_name {
+struct secret_box_path_and_version {
     struct bytes path;
     uint32_t version;
 };
@@ -49,15 +49,15 @@ void secret_box_derive_keys(struct secret_box_keys *keys, const struct secret_ri
 /* Encrypts `value`, at most SECRET_BOX_VALUE_MAX bytes, with each current key, and appends the
  * encrypted copies (boxes) to `to`. Errors: ERR_DENIED if there is no key, ERR_FULL. */
 ERR_CHECKED enum err secret_box_encrypt(const struct secret_box_keys *keys,
-                                        struct secret_box_name name, struct bytes value,
+                                        struct secret_box_path_and_version name, struct bytes value,
                                         struct buf *to);
 /* Decrypts a stored secret and appends its value to `to`. Errors: ERR_DENIED if it was not
  * encrypted with any of `keys`, ERR_CORRUPT, ERR_FULL. */
 ERR_CHECKED enum err secret_box_decrypt(const struct secret_box_keys *keys,
-                                        struct secret_box_name name, struct bytes boxes,
+                                        struct secret_box_path_and_version name, struct bytes boxes,
                                         struct buf *to);
 /* Overwrites and frees a buffer that holds a decrypted value. */
-void secret_box_wipe(struct buf *value);
+void secret_box_wipe_plaintext(struct buf *value);
 
 enum secret_box_key_status {
     SECRET_BOX_FOREIGN, /* not encrypted with any known key, so secret_box_decrypt would fail */
@@ -67,7 +67,7 @@ enum secret_box_key_status {
 
 /* Returns whether `boxes` was encrypted with current, outdated or unknown keys. Compares only the
  * key IDs and decrypts nothing. */
-enum secret_box_key_status secret_box_check_keys(const struct secret_box_keys *keys,
-                                                 struct bytes boxes);
+enum secret_box_key_status secret_box_key_status_of_value(const struct secret_box_keys *keys,
+                                                          struct bytes boxes);
 
 #endif

@@ -430,7 +430,7 @@ static void a_secret_decrypts_only_with_its_key_and_name(void **state)
     const struct secret_ring second = {1, {{{2}}}};
     struct secret_box_keys keys = {0};
     struct secret_box_keys other = {0};
-    const struct secret_box_name name = {BYTES_LITERAL("shop/db"), 3};
+    const struct secret_box_path_and_version name = {BYTES_LITERAL("shop/db"), 3};
     struct buf boxes;
     struct buf value;
     buf_init(&boxes, 1024);
@@ -440,29 +440,30 @@ static void a_secret_decrypts_only_with_its_key_and_name(void **state)
     secret_box_derive_keys(&other, &second);
     OK(secret_box_encrypt(&keys, name, BYTES_LITERAL("hush"), &boxes));
     assert_null(memmem(boxes.data, boxes.len, "hush", 4));
-    assert_int_equal(secret_box_check_keys(&keys, buf_bytes(&boxes)), SECRET_BOX_CURRENT);
-    assert_int_equal(secret_box_check_keys(&other, buf_bytes(&boxes)), SECRET_BOX_FOREIGN);
+    assert_int_equal(secret_box_key_status_of_value(&keys, buf_bytes(&boxes)), SECRET_BOX_CURRENT);
+    assert_int_equal(secret_box_key_status_of_value(&other, buf_bytes(&boxes)), SECRET_BOX_FOREIGN);
     assert_int_equal(secret_box_decrypt(&other, name, buf_bytes(&boxes), &value), ERR_DENIED);
     for (size_t i = 0; i < boxes.len; i++) {
         boxes.data[i] ^= 1;
         assert_int_not_equal(secret_box_decrypt(&keys, name, buf_bytes(&boxes), &value), ERR_OK);
         boxes.data[i] ^= 1;
     }
-    assert_int_equal(secret_box_decrypt(&keys, (struct secret_box_name){name.path, 4},
+    assert_int_equal(secret_box_decrypt(&keys, (struct secret_box_path_and_version){name.path, 4},
                                         buf_bytes(&boxes), &value),
                      ERR_CORRUPT);
-    assert_int_equal(secret_box_decrypt(&keys,
-                                        (struct secret_box_name){BYTES_LITERAL("shop/dc"), 3},
-                                        buf_bytes(&boxes), &value),
-                     ERR_CORRUPT);
+    assert_int_equal(
+        secret_box_decrypt(&keys, (struct secret_box_path_and_version){BYTES_LITERAL("shop/dc"), 3},
+                           buf_bytes(&boxes), &value),
+        ERR_CORRUPT);
 
     secret_box_derive_keys(&keys, &second); /* all steps at once */
-    assert_int_equal(secret_box_check_keys(&keys, buf_bytes(&boxes)), SECRET_BOX_OUTDATED);
+    assert_int_equal(secret_box_key_status_of_value(&keys, buf_bytes(&boxes)), SECRET_BOX_OUTDATED);
     OK(secret_box_decrypt(&keys, name, buf_bytes(&boxes), &value));
     secret_box_derive_keys(&keys, &both);
     buf_clear(&boxes);
     OK(secret_box_encrypt(&keys, name, buf_bytes(&value), &boxes));
-    assert_int_equal(secret_box_check_keys(&other, buf_bytes(&boxes)), SECRET_BOX_OUTDATED);
+    assert_int_equal(secret_box_key_status_of_value(&other, buf_bytes(&boxes)),
+                     SECRET_BOX_OUTDATED);
     OK(secret_box_decrypt(&other, name, buf_bytes(&boxes), &value));
     assert_true(bytes_eq_str(buf_bytes(&value), "hushhush"));
     buf_done(&boxes);
