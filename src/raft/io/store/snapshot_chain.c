@@ -45,7 +45,7 @@ static enum err add_chain_file(struct snapshot_chain *chain, int fd, const char 
     return describe_chain_error(chain, in, snapshot_input_open(in, fd, name, part), note);
 }
 
-static bool was_pruned(const struct snapshot_input *in)
+static bool snapshot_file_was_deleted(const struct snapshot_input *in)
 {
     struct stat st;
     return fstat(in->fd, &st) == 0 && st.st_nlink == 0;
@@ -81,7 +81,7 @@ static enum err open_base_file(struct snapshot_chain *chain, struct err_note *no
     if (err == ERR_OK) {
         err = describe_chain_error(chain, base, snapshot_input_read_trailer(base), note);
     }
-    if ((err == ERR_NOT_FOUND && !was_pruned(above)) ||
+    if ((err == ERR_NOT_FOUND && !snapshot_file_was_deleted(above)) ||
         (err == ERR_OK && !is_expected_base(base, header))) {
         return err_note_set(
             note, ERR_CORRUPT, "%s/%s is an incremental snapshot based on %s, which %s",
@@ -129,7 +129,7 @@ static enum err chain_new(const struct snapshot_dir *dir, int fd, const char *na
     return ERR_OK;
 }
 
-static void truncate_chain(struct snapshot_chain *chain, uint32_t count)
+static void close_chain_files_beyond(struct snapshot_chain *chain, uint32_t count)
 {
     while (chain->count > count) {
         snapshot_input_close(&chain->files[--chain->count]);
@@ -151,7 +151,7 @@ enum err snapshot_chain_open(const struct snapshot_dir *dir, const char *name,
     }
     if (err == ERR_OK && reading == SNAPSHOT_READ_FILE) {
         (*ret_chain)->verifies = (*ret_chain)->count == 1;
-        truncate_chain(*ret_chain, 1);
+        close_chain_files_beyond(*ret_chain, 1);
     }
     return err;
 }
@@ -167,7 +167,7 @@ enum err snapshot_chain_of_upload(const struct snapshot_upload *upload,
 void snapshot_chain_close(struct snapshot_chain *chain)
 {
     if (chain != NULL) {
-        truncate_chain(chain, 0);
+        close_chain_files_beyond(chain, 0);
         mem_free(chain);
     }
 }

@@ -25,7 +25,7 @@ struct snapshot_chain {
     /* Its digest and row count are valid only at the end, or after snapshot_chain_peek. */
     struct snapshot_info info;
     struct table_digest digest;
-    struct snapshot_size size;
+    struct snapshot_size_accumulator size;
     bool has_ended;
     /* The current row; the key is a stored key including the group. Valid until the next row is
      * read. */

@@ -35,8 +35,8 @@ static enum err advance_snapshot_cursor(struct snapshot_chain *chain, struct dif
 
 /* Returns the pair of values for the smaller of the two current keys. At least one side must have
  * rows left. */
-static struct snapshot_pair make_row_pair(const struct diff_cursor *now,
-                                          const struct diff_cursor *before)
+static struct snapshot_pair pair_current_and_base_row(const struct diff_cursor *now,
+                                                      const struct diff_cursor *before)
 {
     int order = now->has_ended ? 1 : -1;
     if (!now->has_ended && !before->has_ended) {
@@ -55,7 +55,7 @@ enum err snapshot_diff_run(const struct snapshot_diff *diff)
     TRY(advance_state_cursor(diff->view, true, &now));
     TRY(advance_snapshot_cursor(diff->before, &before));
     while (!(now.has_ended && before.has_ended)) {
-        const struct snapshot_pair pair = make_row_pair(&now, &before);
+        const struct snapshot_pair pair = pair_current_and_base_row(&now, &before);
         if (progress_is_canceled(diff->progress)) {
             return ERR_CANCELED;
         }
@@ -82,7 +82,7 @@ enum {
 };
 
 struct diff_size_estimate {
-    struct snapshot_size whole;
+    struct snapshot_size_accumulator whole;
     uint64_t waste;
     /* limit derived from the base's size; above it the comparison stops early */
     uint64_t waste_max;

@@ -104,18 +104,19 @@ uint64_t snapshot_row_size(struct bytes key, struct bytes value)
     return encoded_blob_size(key.len - TABLE_GROUP_BYTES) + encoded_blob_size(value.len);
 }
 
-struct snapshot_size snapshot_empty_size(const struct raft_snapshot_meta *meta)
+struct snapshot_size_accumulator snapshot_empty_size(const struct raft_snapshot_meta *meta)
 {
     struct buf header;
     buf_init(&header, SNAPSHOT_HEADER_MAX);
     /* the buffer is large enough for any configuration */
     CHECK_OK(snapshot_header_encode(&(struct snapshot_header){.meta = *meta}, &header));
-    struct snapshot_size size = {.bytes = header.len + SNAPSHOT_TRAILER};
+    struct snapshot_size_accumulator size = {.bytes = header.len + SNAPSHOT_TRAILER};
     buf_done(&header);
     return size;
 }
 
-void snapshot_size_add_row(struct snapshot_size *size, struct bytes key, struct bytes value)
+void snapshot_size_add_row(struct snapshot_size_accumulator *size, struct bytes key,
+                           struct bytes value)
 {
     uint64_t more = snapshot_row_size(key, value) + (size->chunk == 0 ? SNAPSHOT_CHUNK_HEADER : 0);
     size->rows++;

@@ -70,7 +70,7 @@ static bool parse_part_sizes(struct bytes sizes, uint64_t all, struct snapshot_p
 }
 
 /* Merges each part that holds stream messages into the entry of the snapshot that precedes it. */
-static enum err merge_message_parts(int fd, struct snapshot_parts *parts)
+static enum err attach_message_parts_to_snapshots(int fd, struct snapshot_parts *parts)
 {
     uint32_t count = 1;
     enum err err = ERR_OK;
@@ -121,7 +121,7 @@ static enum err read_part_list(int fd, struct snapshot_parts *ret_parts)
                  crc32c(0, bytes, got) == get_u32(end + 4) &&
                  parse_part_sizes(bytes_of(bytes, list), at, &parts);
     mem_free(bytes);
-    err = whole ? merge_message_parts(fd, &parts) : err;
+    err = whole ? attach_message_parts_to_snapshots(fd, &parts) : err;
     if (!whole || err != ERR_OK) {
         snapshot_parts_done(&parts);
         return err == ERR_OK ? ERR_CORRUPT : err;

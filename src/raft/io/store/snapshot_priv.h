@@ -156,15 +156,16 @@ void snapshot_trailer_add_chunk(struct snapshot_trailer *trailer,
                                 const uint8_t raw[SNAPSHOT_CHUNK_HEADER], struct bytes payload);
 
 /* Accumulates the size that a full snapshot file of some rows would have. */
-struct snapshot_size {
+struct snapshot_size_accumulator {
     uint64_t rows;
     uint64_t bytes;
     uint64_t chunk; /* bytes in the open chunk */
 };
 
 /* Returns the size of a snapshot file that has no rows yet. */
-struct snapshot_size snapshot_empty_size(const struct raft_snapshot_meta *meta);
-void snapshot_size_add_row(struct snapshot_size *size, struct bytes key, struct bytes value);
+struct snapshot_size_accumulator snapshot_empty_size(const struct raft_snapshot_meta *meta);
+void snapshot_size_add_row(struct snapshot_size_accumulator *size, struct bytes key,
+                           struct bytes value);
 uint64_t snapshot_row_size(struct bytes key, struct bytes value);
 
 /* ---- the directory (snapshot_dir.c) ---------------------------------------------------------- */

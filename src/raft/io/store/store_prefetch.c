@@ -31,7 +31,7 @@ enum {
 
 /* Derives the address of the map from the first or last leaf, or returns NULL. A key lies inside
  * its leaf, and a page begins with its number. */
-static const uint8_t *map_address_from_leaf(struct store *store, MDB_cursor_op which)
+static const uint8_t *mmap_base_from_leaf_page(struct store *store, MDB_cursor_op which)
 {
     MDB_val key = {0};
     MDB_val value = {0};
@@ -46,7 +46,7 @@ static const uint8_t *map_address_from_leaf(struct store *store, MDB_cursor_op w
 
 /* Returns the address of the map, which LMDB does not reveal, or NULL. Two leaves must agree,
  * because a corrupt page number would move every later read. */
-static const uint8_t *find_map_address(struct store *store)
+static const uint8_t *find_lmdb_mmap_base(struct store *store)
 {
     int major = 0;
     int minor = 0;
@@ -54,8 +54,8 @@ static const uint8_t *find_map_address(struct store *store)
     if (major != 0 || minor != 9 || sizeof(size_t) != sizeof(uint64_t)) {
         return NULL;
     }
-    const uint8_t *map = map_address_from_leaf(store, MDB_FIRST);
-    return map == map_address_from_leaf(store, MDB_LAST) ? map : NULL;
+    const uint8_t *map = mmap_base_from_leaf_page(store, MDB_FIRST);
+    return map == mmap_base_from_leaf_page(store, MDB_LAST) ? map : NULL;
 }
 
 void prefetch_begin(struct store *store, const MDB_stat *stat)
@@ -66,7 +66,7 @@ void prefetch_begin(struct store *store, const MDB_stat *stat)
         return;
     }
     if (prefetch->map == NULL) {
-        prefetch->map = find_map_address(store);
+        prefetch->map = find_lmdb_mmap_base(store);
     }
     if (prefetch->map == NULL) {
         return;
@@ -86,7 +86,8 @@ static const uint8_t *page_at(const struct store *store, uint64_t number)
 }
 
 /* Returns the node at `position` of a page, or NULL if the node does not fit into the page. */
-static const uint8_t *node_at(const struct store *store, const uint8_t *page, size_t position)
+static const uint8_t *lmdb_page_node_at(const struct store *store, const uint8_t *page,
+                                        size_t position)
 {
     size_t key_at = (size_t)get_u16(page + PAGE_HEADER + 2 * position) + NODE_HEADER;
     if (key_at > store->space.page_bytes) {
@@ -107,14 +108,14 @@ static const uint8_t *find_child_page(const struct store *store, const uint8_t *
     }
     size_t first = 0;
     for (size_t count = (lower - PAGE_HEADER) / 2; count > 1; count -= count / 2) {
-        const uint8_t *node = node_at(store, page, first + count / 2);
+        const uint8_t *node = lmdb_page_node_at(store, page, first + count / 2);
         if (node == NULL) {
             return NULL;
         }
         struct bytes least = bytes_of(node + NODE_HEADER, get_u16(node + NODE_KEY_LEN_AT));
         first += store_key_cmp(least, key) <= 0 ? count / 2 : 0;
     }
-    const uint8_t *node = node_at(store, page, first);
+    const uint8_t *node = lmdb_page_node_at(store, page, first);
     return node == NULL ? NULL : page_at(store, get_u32(node) | (uint64_t)get_u16(node + 4) << 32);
 }
 
