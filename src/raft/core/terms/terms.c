@@ -11,7 +11,7 @@ enum {
 };
 
 /* Returns ERR_OK if the given side of the tables has a stream, and ERR_NOT_FOUND if it has none. */
-static enum err find_stream_in_table_set(struct table_txn *txn, bool other)
+static enum err check_table_set_has_any_stream(struct table_txn *txn, bool other)
 {
     struct table_scan scan;
     table_turn(txn, other);
@@ -23,8 +23,8 @@ static enum err find_stream_in_table_set(struct table_txn *txn, bool other)
 
 enum err terms_note(struct table_txn *txn, struct raft_position end)
 {
-    enum err err = find_stream_in_table_set(txn, false);
-    err = err == ERR_NOT_FOUND ? find_stream_in_table_set(txn, true) : err;
+    enum err err = check_table_set_has_any_stream(txn, false);
+    err = err == ERR_NOT_FOUND ? check_table_set_has_any_stream(txn, true) : err;
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
