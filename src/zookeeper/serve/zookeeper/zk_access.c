@@ -86,21 +86,21 @@ static bool is_single_path_read(const struct jute_request *request)
     }
 }
 
-struct write_access_query {
+struct znode_write_permission_check {
     const struct access_holder *who;
     struct tree_op op;
 };
 
 static enum err check_instance_access(void *context, struct table_txn *txn)
 {
-    const struct write_access_query *check = context;
+    const struct znode_write_permission_check *check = context;
     return instance_access_check_znode_op(txn, check->who, &check->op, NULL);
 }
 
 static bool may_write(const struct zk_conn *conn, const struct access_holder *who,
                       const struct jute_request *request)
 {
-    struct write_access_query check = {who, zk_tree_op(conn->edge, request)};
+    struct znode_write_permission_check check = {who, zk_tree_op(conn->edge, request)};
     return access_may(who, ACCESS_ZNODE, ACCESS_WRITE, request->path) &&
            node_peek(conn->edge->node, 0, check_instance_access, &check) == ERR_OK;
 }

@@ -36,8 +36,8 @@ static bool is_affected_watcher(void *context, const struct watcher *watcher)
 
 /* Sends a watch event without checking the znode's ACL, because all clients may read shared
  * znodes. */
-static void send_release_event(void *context, struct watcher *watcher,
-                               const struct watch_news *notification)
+static void send_config_release_watch_event(void *context, struct watcher *watcher,
+                                            const struct watch_news *notification)
 {
     (void)context;
     zk_watch_event(CONTAINER_OF(watcher, struct zk_conn, watcher), notification->event,
@@ -48,8 +48,9 @@ void zk_release_changed(struct node_watch *watch, const struct apply_change *cha
 {
     struct zk_edge *edge = CONTAINER_OF(watch, struct zk_edge, releases_feed);
     struct shared_config_canary_change notification = shared_config_news(change->more);
-    struct watch_some some = {
-        .is_meant = is_affected_watcher, .tell = send_release_event, .context = &notification};
+    struct watch_some some = {.is_meant = is_affected_watcher,
+                              .tell = send_config_release_watch_event,
+                              .context = &notification};
     uint8_t path[1 + KV_KEY_MAX] = {'/'};
     struct reader keys = reader_of(notification.keys);
     struct bytes key;

@@ -33,7 +33,8 @@ struct znode_http_caller {
     uint8_t digest[TREE_ID_MAX];
 };
 
-static void add_caller_id(struct znode_http_caller *caller, const char *scheme, struct bytes id)
+static void add_caller_acl_identity(struct znode_http_caller *caller, const char *scheme,
+                                    struct bytes id)
 {
     caller->ids[caller->client.id_count++] = (struct tree_id){bytes_of_str(scheme), id};
 }
@@ -51,10 +52,10 @@ static enum err add_caller_digest(struct znode_http_caller *caller, struct bytes
     }
     if (err == ERR_OK) {
         memcpy(caller->digest, id.data, id.len);
-        add_caller_id(caller, "digest", bytes_of(caller->digest, id.len));
+        add_caller_acl_identity(caller, "digest", bytes_of(caller->digest, id.len));
     }
     if (err == ERR_OK && super != NULL && bytes_eq_str(buf_bytes(&id), super)) {
-        add_caller_id(caller, "super", BYTES_LITERAL(""));
+        add_caller_acl_identity(caller, "super", BYTES_LITERAL(""));
     }
     buf_done(&proof);
     buf_done(&id);
@@ -66,8 +67,8 @@ static enum err add_caller_digest(struct znode_http_caller *caller, struct bytes
 static bool parse_path_and_caller(const struct web_ask *request, enum access_level need,
                                   struct znode_http_caller *caller)
 {
-    const struct zookeeper_tree *tree =
-        CONTAINER_OF(request->frontend, struct zookeeper_tree, frontend);
+    const struct zookeeper_tree_http_handler *tree =
+        CONTAINER_OF(request->frontend, struct zookeeper_tree_http_handler, frontend);
     struct bytes coded = http_request_header(request->http, BYTES_LITERAL("X-Flotilla-Digest"));
     if (!web_params_parse_text(request, "path", TREE_PATH_MAX, &caller->path)) {
         return false;
@@ -90,7 +91,7 @@ static bool parse_path_and_caller(const struct web_ask *request, enum access_lev
 /* ---- reading --------------------------------------------------------------------------------- */
 
 /* State of one HTTP request that reads a znode. Allocated by web_op_new. */
-struct znode_read {
+struct znode_http_read_request {
     struct web_read read; /* must be the first member */
     struct web_ask request;
     struct znode_http_caller caller;
@@ -164,7 +165,7 @@ static void write_znode_acl(struct json_out *out, struct bytes acl, bool may_cha
  * other fields need the same permission as an `exists` request. */
 static enum err list_one_child(void *context, struct bytes name)
 {
-    struct znode_read *znode_read = context;
+    struct znode_http_read_request *znode_read = context;
     struct bytes parent = znode_read->caller.path;
     struct tree_node node;
     TREE_TEXT(path);
@@ -188,7 +189,8 @@ static enum err list_one_child(void *context, struct bytes name)
     return err;
 }
 
-static enum err write_data_and_children(struct znode_read *znode_read, const struct tree_node *node)
+static enum err write_data_and_children(struct znode_http_read_request *znode_read,
+                                        const struct tree_node *node)
 {
     struct json_out *out = &znode_read->out;
     json_out_key(out, "data");
@@ -211,7 +213,8 @@ static enum err write_data_and_children(struct znode_read *znode_read, const str
 static void respond_with_znode(struct web_read *read, const struct node_snapshot *snapshot,
                                uint64_t index)
 {
-    struct znode_read *znode_read = CONTAINER_OF(read, struct znode_read, read);
+    struct znode_http_read_request *znode_read =
+        CONTAINER_OF(read, struct znode_http_read_request, read);
     const struct tree_client *client = &znode_read->caller.client;
     struct json_out *out = &znode_read->out;
     struct tree_node node;
@@ -239,7 +242,7 @@ static void respond_with_znode(struct web_read *read, const struct node_snapshot
 
 static void handle_znode_read(const struct web_ask *request)
 {
-    struct znode_read *znode_read =
+    struct znode_http_read_request *znode_read =
         web_op_new(request->frontend, request->http, sizeof(*znode_read));
     if (znode_read == NULL) {
         return;
@@ -356,12 +359,13 @@ static void handle_tree_request(const struct web_ask *request)
     }
 }
 
-void zookeeper_mount_tree(struct zookeeper_tree *tree, struct web *web, const char *super_digest)
+void zookeeper_mount_tree_http_api(struct zookeeper_tree_http_handler *tree, struct web *web,
+                                   const char *super_digest)
 {
     static const struct web_route routes[] = {{"/v1/flotilla/tree",
                                                WEB_GET | WEB_PUT | WEB_POST | WEB_DELETE,
                                                ACCESS_ZNODE, WEB_ASKS, handle_tree_request}};
-    *tree = (struct zookeeper_tree){
+    *tree = (struct zookeeper_tree_http_handler){
         .frontend = {.errors = WEB_ERRORS_JSON, .routes = routes, .route_count = 1},
         .super_digest = super_digest};
     web_mount(web, BYTES_LITERAL("/v1/flotilla/tree"), &tree->frontend);

@@ -94,7 +94,7 @@ COMPONENT_RELEASE(zookeeper_server, zookeeper)
 static void mount_zookeeper(const struct frontend_instance *at)
 {
     const struct zookeeper_server *self = at->self;
-    zookeeper_mount_tree(at->state, at->web, self->plan->cfg.super_digest);
+    zookeeper_mount_tree_http_api(at->state, at->web, self->plan->cfg.super_digest);
     if (self->zookeeper != NULL) {
         zookeeper_mount(self->zookeeper, at->web);
     }
@@ -132,7 +132,7 @@ static const struct server_component COMPONENTS[] = {
 };
 
 static const struct frontend_spec FRONTENDS[] = {
-    {250, mount_zookeeper, .state_size = sizeof(struct zookeeper_tree)},
+    {250, mount_zookeeper, .state_size = sizeof(struct zookeeper_tree_http_handler)},
 };
 /* clang-format on */
 
