@@ -44,7 +44,7 @@ struct server_command_callbacks {
 struct server_plan {
     struct validated_cluster_settings cluster;
     struct gateway_plan gateway;
-    struct zookeeper_plan zookeeper;
+    struct zookeeper_resolved_config zookeeper;
     struct discovery_resolved_config discovery;
     struct queue_resolved_config queue;
     struct logs_plan logs;

@@ -9,7 +9,7 @@
 
 #define ZOOKEEPER_DEFAULT "127.0.0.1:2181"
 #define AT(field)         offsetof(struct zookeeper_settings, field)
-#define PLAN(field)       offsetof(struct zookeeper_plan, field)
+#define PLAN(field)       offsetof(struct zookeeper_resolved_config, field)
 
 enum {
     TICK_MIN_MS = 10,
@@ -27,7 +27,7 @@ static void set_defaults(void *settings)
 static enum err plan_zookeeper_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct zookeeper_settings *given = settings;
-    struct zookeeper_plan *plan = dest;
+    struct zookeeper_resolved_config *plan = dest;
     const char *text = given->addr != NULL ? given->addr : ZOOKEEPER_DEFAULT;
     if (text_is_off(bytes_of_str(text))) {
         return given->tls != NULL ? PLANNER_REJECT(p, "--zookeeper-tls requires --zookeeper")
@@ -63,7 +63,7 @@ static enum err plan_tls_listener(const void *settings, void *plan, struct plann
 {
     return planner_check_tls_listener(
         p, "zookeeper-tls", ((const struct zookeeper_settings *)settings)->tls,
-        p->given.tls_clients, &((struct zookeeper_plan *)plan)->cfg.secure);
+        p->given.tls_clients, &((struct zookeeper_resolved_config *)plan)->cfg.secure);
 }
 
 /* ---- components ------------------------------------------------------------------------------ */
@@ -91,7 +91,7 @@ static enum err start_zookeeper(void *state, struct err_note *note)
 COMPONENT_STOP(zookeeper_server, zookeeper)
 COMPONENT_RELEASE(zookeeper_server, zookeeper)
 
-static void mount_zookeeper(const struct frontend_instance *at)
+static void mount_zookeeper_http_routes(const struct frontend_instance *at)
 {
     const struct zookeeper_server *self = at->self;
     zookeeper_mount_tree_http_api(at->state, at->web, self->plan->cfg.super_digest);
@@ -132,7 +132,7 @@ static const struct server_component COMPONENTS[] = {
 };
 
 static const struct frontend_spec FRONTENDS[] = {
-    {250, mount_zookeeper, .state_size = sizeof(struct zookeeper_tree_http_handler)},
+    {250, mount_zookeeper_http_routes, .state_size = sizeof(struct zookeeper_tree_http_handler)},
 };
 /* clang-format on */
 

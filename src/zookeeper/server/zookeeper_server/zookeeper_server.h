@@ -21,7 +21,7 @@ struct zookeeper_settings {
     const char *words;
 };
 
-struct zookeeper_plan {
+struct zookeeper_resolved_config {
     struct zookeeper_cfg cfg; /* without `tls`, `sessions` and `limits`; zeroed if disabled */
     struct zookeeper_limits limits;
     bool unnamed; /* see struct listener */
@@ -30,7 +30,7 @@ struct zookeeper_plan {
 struct zookeeper_server {
     /* The application sets the following fields before the first component starts. */
     struct cluster_server *cluster;
-    const struct zookeeper_plan *plan;
+    const struct zookeeper_resolved_config *plan;
     const struct kv_server *kv;
 
     struct zookeeper *zookeeper; /* NULL if disabled */
