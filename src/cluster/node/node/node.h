@@ -704,16 +704,16 @@ struct node_status {
 
     struct node_peer_status {
         raft_node_id id;
-        bool connected;
         raft_node_id via; /* the node that relays the connection; 0 if there is none */
+        bool connected;
         bool trusted;
+        bool reluctant; /* the peer has reported that it is more reluctant to lead than this node */
         /* Feature level of the peer's binary as last reported; 0 if not reported since this node
          * started. */
         uint32_t level;
         /* Lowest feature level of all binaries that have started on the peer's data directory; 0 if
          * not reported. */
         uint32_t lowest_level;
-        bool reluctant; /* the peer has reported that it is more reluctant to lead than this node */
         uint32_t round_trip_ms;         /* as TCP has measured it; valid only while connected */
         uint64_t storage_id;            /* valid only while connected */
         char refused[NODE_REFUSED_MAX]; /* why the peer's last connection was rejected, or empty */
