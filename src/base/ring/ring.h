@@ -34,8 +34,8 @@ struct spsc_byte_ring {
 };
 
 /* Initializes a ring of `capacity` bytes, which must be a power of two and at least 64. A
- * heap-allocated struct ring, or any object that embeds one, must come from mem_alloc_aligned(64,
- * ...). */
+ * heap-allocated struct spsc_byte_ring, or any object that embeds one, must come from
+ * mem_alloc_aligned(64, ...). */
 void ring_init(struct spsc_byte_ring *ring, size_t capacity);
 /* Frees the ring's buffer. Both threads must have stopped using the ring. */
 void ring_free_buffer(struct spsc_byte_ring *ring);

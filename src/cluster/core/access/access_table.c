@@ -69,7 +69,7 @@ struct access_table {
     struct arena arena;
     struct access_state state;
     const char *datacenter; /* valid only while the table is being built */
-    struct map by_secret;   /* holds struct token */
+    struct map by_secret;   /* holds struct compiled_token */
     struct map by_id;
     struct map policies;
     struct map roles;

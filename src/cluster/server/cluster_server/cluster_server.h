@@ -54,7 +54,7 @@ void cluster_server_await_async_step(struct cluster_server *server);
 void cluster_server_run_on_edge(struct cluster_server *server, struct node_edge *edge,
                                 void (*fn)(void *self), void *self);
 
-/* The following macros define the callbacks of a struct component. `self` is a `struct TYPE *`, its
+/* The following macros define the callbacks of a server_component. `self` is a `struct TYPE *`, its
  * field NAME holds the component, and its field `cluster` points to the struct cluster_server. */
 
 /* Defines stop_NAME, which calls NAME_stop and waits. Does nothing for a disabled component. */
@@ -86,7 +86,7 @@ void cluster_server_run_on_edge(struct cluster_server *server, struct node_edge 
         NAME##_free(((struct TYPE *)state)->NAME);                                                 \
     }
 
-/* Defines the struct frontend callbacks open_NAME and close_NAME, which call NAME_open and
+/* Defines the frontend_spec callbacks open_NAME and close_NAME, which call NAME_open and
  * NAME_close with the edge. */
 #define FRONTEND_OPEN_CLOSE(NAME)                                                                  \
     static void open_##NAME(const struct frontend_instance *at)                                    \

@@ -64,7 +64,7 @@ struct discovery_flap_monitor {
     struct catalog_watch catalog_watch;
     struct loop_timer timer;
     clk_ns paused_until;
-    struct map services; /* map of struct watched */
+    struct map services; /* map of struct monitored_service */
     struct list due;
     struct map unstable;
     struct discovery_ejections ejections;

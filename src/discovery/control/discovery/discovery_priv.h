@@ -40,7 +40,7 @@ struct discovery {
     /* keys (as blobs) of expired leases whose instances are to be removed */
     struct buf expired_keys;
     struct loop_call remove_expired;
-    /* rate limits for heartbeat notes: struct calm in discovery_heartbeat_note_limit.c */
+    /* rate limits for heartbeat notes: see discovery_heartbeat_note_limit.c */
     struct map calm;
 
     struct discovery_flap_monitor *flap_monitor;

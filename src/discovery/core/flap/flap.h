@@ -1,6 +1,6 @@
 /* Flap damping: holds an instance out of rotation for a while if its health changes too often.
  *
- * The discovery module keeps one struct flap for each instance that has failed recently. The code
+ * The discovery module keeps one flap_history for each instance that has failed recently. The code
  * is pure: the caller passes in the time.
  *
  *   1. A *fall* is a change from healthy to failing. At most one fall counts per FLAP_SPACING.

@@ -130,8 +130,8 @@ ERR_CHECKED enum err catalog_effective_mode(struct table_txn *txn, struct bytes 
                                             enum registry_origin origin,
                                             enum registry_mode *ret_mode);
 
-/* The number of instances in each mode. catalog_count counts one service, or all services if the
- * name is empty. */
+/* The number of instances in each mode. catalog_count_instances counts one service, or all services
+ * if the name is empty. */
 struct catalog_mode_counts {
     uint64_t available;  /* AP instances */
     uint64_t consistent; /* CP instances: those in the replicated state, including znodes */

@@ -220,8 +220,8 @@ struct fleet_instance {
     uint32_t role;    /* enum fleet_instance_role */
     uint32_t run;     /* for FLEET_TASK: number of the job run */
     /* For FLEET_TASK: the value of $TASK, counted from 0. For FLEET_SMOKE: the number of the
-     * instance that $URL points to. For FLEET_SERVER: see rollout_is_replacement. For FLEET_GATE: 0
-     * or FLEET_GATE_RELEASE. */
+     * instance that $URL points to. For FLEET_SERVER: see rollout_is_rebalance_replacement. For
+     * FLEET_GATE: 0 or FLEET_GATE_RELEASE. */
     uint32_t task;
     uint32_t desired; /* enum fleet_desired_state */
     clk_ms desired_ms;

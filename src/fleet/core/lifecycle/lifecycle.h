@@ -1,8 +1,8 @@
 /* The lifecycle state machine of an instance: decides what a node does next with an instance that
  * is assigned to it.
  *
- * The supervisor keeps the inputs (struct lifecycle) up to date, calls lifecycle_next_step after
- * each change, and performs the returned action.
+ * The supervisor keeps the inputs (struct instance_lifecycle) up to date, calls lifecycle_next_step
+ * after each change, and performs the returned action.
  *
  *   FETCHING --> STARTING --> READY <--> UNREADY        any --> STOPPING --> ENDED
  *                   ^           |           |           any --> GIVEN_UP

@@ -18,7 +18,7 @@ struct gateway_anomalies {
     struct gateway_series *series;
     struct loop_timer timer;
     struct hash_seed seed;
-    struct map services; /* struct watched, by name; at most GW_SERVICES_MAX + 1 */
+    struct map services; /* struct monitored_service, by name; at most GW_SERVICES_MAX + 1 */
 };
 
 /* Start and stop watching. Call both on the controller thread, which is `edge`. `*anomalies` must

@@ -31,8 +31,8 @@ struct ingest_push {
     /* the protocol decoder writes lines here; also counts rejected lines and holds the reason */
     struct batch_writer writer;
     /* Completion callback. Runs on the edge thread, never inside ingest_commit. ERR_OK means that
-     * all lines that were not rejected are durably stored. Other errors are those of logs_put, and
-     * the sender should retry. */
+     * all lines that were not rejected are durably stored. Other errors are those of
+     * logstore_controller_put, and the sender should retry. */
     void (*done)(struct ingest_push *push, enum err err);
     /* The remaining field is private to this module. */
     struct inflight_push *run;
