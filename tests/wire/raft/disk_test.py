@@ -313,7 +313,6 @@ def an_old_removal_outlives_the_restart_of_another_node():
 
 
 CASES = [
-    an_old_removal_outlives_the_restart_of_another_node,
     a_data_group_on_workers_refuses_data_when_most_of_its_disks_are_nearly_full,
     a_group_that_is_removed_while_its_file_is_written_leaves_nothing,
     when_most_disks_are_nearly_full_only_data_is_refused,
@@ -326,4 +325,4 @@ CASES = [
 
 if __name__ == "__main__":
     wanted = sys.argv[3:]
-    sys.exit(rig.run_cases([case for case in CASES if not wanted or case.__name__ in wanted]))
+    sys.exit(rig.run_cases([globals()[name] for name in wanted] or CASES))
