@@ -34,7 +34,9 @@ TITLE = "\x1b]0;title\x07\x9b2J"  # a terminal would obey this
 WITHOUT_TOKEN = {"dev", "dev cut", "dev heal", "server", "upgrade", "version", "init", "doctor", "invite", "join", "secret new",
                  "secret rotate", "access init", "snapshot inspect", "recover", "wal dump", "consul agent", "consul validate",
                  "import compose", "consul version", "zookeeper", "nats-server", "help", "completion bash", "completion zsh", "completion fish",
-                 "completion next"}
+                 "completion next", "snapshot verify", "offsite init", "offsite list", "offsite verify", "offsite restore"}
+# These need a restic repository. offsite_test.py has one, in a cluster that requires tokens.
+WITH_REPOSITORY = {"offsite backup", "offsite schedule", "offsite unschedule", "offsite status"}
 
 # In order. "=> WORDS": the command gets past the access check, and ends with these words or keeps running after them.
 COMMANDS = f"""
@@ -261,7 +263,8 @@ def dev_comes_up_again_after_access_init() -> None:
 def every_command_is_listed() -> None:
     names = set(re.findall(r"^  ([a-z-]+(?: [a-z-]+)*)  ", run("help", "all"), re.MULTILINE))
     tried = {max((name for name in names if f"{line} ".startswith(f"{name} ")), key=len) for line in COMMANDS}
-    check(names == tried | WITHOUT_TOKEN, names ^ (tried | WITHOUT_TOKEN))
+    listed = tried | WITHOUT_TOKEN | WITH_REPOSITORY
+    check(names == listed, names ^ listed)
 
 
 def run_commands(flags: list[str], **environment: str) -> None:

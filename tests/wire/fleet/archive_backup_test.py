@@ -128,7 +128,8 @@ def a_node_that_is_no_replica_gets_archives_for_those_who_may_back_up() -> None:
     with Fleet(sys.argv[1], 5) as fleet:
         backups = fleet.root / "backups"
         node = fleet.nodes[3]
-        flotilla("members", "demote", 4, node=fleet.any())
+        demote = [sys.argv[1], "members", "demote", "4", "--addr", f"127.0.0.1:{fleet.any().http}"]
+        wait_until("the new cluster accepts the demotion", lambda: subprocess.run(demote, capture_output=True).returncode == 0)
         wait_until("node 4 does not vote", lambda: flotilla("members", node=fleet.any()).count("learner") == 1)
         deploy(fleet, place={"require": "node=n1"})
         check(not list(node.directory.glob("artifacts/*")), "node 4 has the archive already")
