@@ -32,7 +32,7 @@ __typeof__(node_edge_loop) __wrap_node_edge_loop;
 __typeof__(loop_now) __wrap_loop_now;
 __typeof__(loop_wall_ms) __wrap_loop_wall_ms;
 __typeof__(load_report_listen) __wrap_load_report_listen;
-__typeof__(load_report_is_recent_for_node) __wrap_load_report_is_current;
+__typeof__(load_report_is_recent_for_node) __wrap_load_report_is_recent_for_node;
 __typeof__(search_start) __wrap_search_start;
 __typeof__(search_cancel) __wrap_search_cancel;
 __typeof__(backlog_request) __wrap_backlog_request;
@@ -61,7 +61,7 @@ void __wrap_load_report_listen(struct load_report *reporter, struct load_report_
     the.listener = listener;
 }
 
-bool __wrap_load_report_is_current(const struct load_report *reporter, raft_node_id node)
+bool __wrap_load_report_is_recent_for_node(const struct load_report *reporter, raft_node_id node)
 {
     (void)reporter;
     return node == 1;
