@@ -30,7 +30,7 @@ def every_node_says_the_same_of_all():
         machines.found()
 
         def rows(one):
-            return [line.split()[:4] for line in one.status().splitlines() if line.startswith("n")]
+            return [line.split()[:4] for line in one.status().splitlines() if line.startswith(("n1 ", "n2 ", "n3 "))]
 
         wait_until("all have said who they are", lambda: all(len(rows(one)) == 3 for one in machines.all), 30, 0.2)
         wait_until("all say the same", lambda: rows(machines.all[0]) == rows(machines.all[1]) == rows(machines.all[2]) != [], 30, 0.2)
