@@ -319,6 +319,12 @@ class Node:
     def wait_status(self):
         return wait_until(f"node {self.number} answers", self.status)
 
+    def wait_commit_recorded(self) -> None:
+        """Waits until the node would keep all that it has applied, if it were killed and restarted without a quorum."""
+        applied = self.wait_status()["indices"]["applied"]
+        wait_until(f"node {self.number} records its commit index",
+                   lambda: int.from_bytes((self.directory / "commit").read_bytes()[8:16], "little") >= applied)
+
     def members(self):
         """The member table as it has it."""
         return ask(self.http, "GET", "/v1/flotilla/members", host=self.host).json()["members"]

@@ -193,6 +193,7 @@ def a_node_that_does_not_know_yet_says_so():
     apply("routes: [{match: /*, to: blue}, {match: lost.example/*, to: nobody}]")
     wait_until("it is there", lambda: who("/", "lost.example") == "no_endpoint" and who("/") == "blue-1")
     node, *others = CLUSTER.nodes
+    node.wait_commit_recorded()
     for each in CLUSTER.nodes:
         each.kill()
     node.start()
