@@ -137,8 +137,10 @@ def a_node_reports_each_of_its_own_restarts_once() -> None:
         for restarts in range(1, 7):
             node.stop()
             node.start()
-            wait_until("the restart is logged", lambda: node.log().count("member_restarted member=n1") >= restarts, 10)
-        check(len(changes_with(node, event="member_restarted", member="n1")) == restarts, "a restart is listed twice")
+            wait_until("the restart is logged", lambda: node.log().count("member_restarted member=n1") >= restarts)
+        listed = wait_until("the last restart is listed",
+                            lambda: len(found := changes_with(node, event="member_restarted", member="n1")) >= restarts and found)
+        check(len(listed) == restarts, "a restart is listed twice")
 
 
 CASES = [metrics_cover_the_leader_services_and_memory, every_node_reports_what_has_changed, old_changes_are_evicted_for_new_ones,

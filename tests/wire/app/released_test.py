@@ -54,6 +54,7 @@ def kept(change=lambda directory: None):
         change(node.directory)
         node.start()
         cluster.wait_leader()
+        wait_until("the level can be raised", lambda: node.wait_status()["level"]["known"] == NEWEST)
         yield node, backup, seen
 
 

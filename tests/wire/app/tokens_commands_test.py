@@ -275,7 +275,7 @@ def run_commands(flags: list[str], **environment: str) -> None:
         args = [found.get(word, word) for word in shlex.split(own)] + flags + shlex.split(dashes + passed_on)
         if expected:
             with started(args, expected, **environment) as output:
-                check(not re.search("403|denied|token", output), f"{line}: {output}")
+                check(not re.search(r"\b403\b|denied|token", output), f"{line}: {output}")  # a timestamp may end in 403Z
             continue
         output = run(*args, **environment)
         if text == "groups add":

@@ -105,6 +105,7 @@ def large_objects_wait_for_the_fourth_feature_version() -> str | None:
         for kind, body in large:
             answer = put(node, f"/v1/acl/{kind}", body)
             check(answer.status == 400 and "feature version 4" in answer.text(), f"{answer.status} {answer.text()[:300]}")
+        wait_until("the node reports its feature version", lambda: node.wait_status()["level"]["known"] == released.NEWEST)
         command(node, "members", "level", "--raise")
         for kind, body in large:
             accepted(put(node, f"/v1/acl/{kind}", body))

@@ -130,7 +130,7 @@ def a_damaged_base_is_replaced_with_all_that_rests_on_it():
             base.write(bytes(16))
         wait_until("it is mended", lambda: "damage_mended" in node.log())
         check([file["since"] for file in files(node, 2)] == [0], "one whole file is left")
-        check(node.wait_status()["scrub"]["damages"] == 1, "one file was damaged")
+        check(wait_until("the status counts it", lambda: node.wait_status()["scrub"]["damages"]) == 1, "one file was damaged")
         node.kill()
         cluster.start()
         wait_until("it has everything", lambda: has(node, values))
