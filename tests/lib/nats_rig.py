@@ -149,6 +149,18 @@ class Cluster(rig.Cluster):
         self.wait_leader()
         wait_serving([node.nats for node in self.nodes], streams)
 
+    def wait_balanced(self) -> None:
+        """Until no transfer of a data group's leadership is due. All nodes must run.
+
+        Transfers follow a restart, an election, or the move of another group. A request that meets one may get no response."""
+        def is_balanced(node: Node) -> bool:
+            groups = rig.ask(node.http, "GET", "/v1/flotilla/groups").json().get("groups", [])
+            leads = collections.Counter(group["wished_leader"] for group in groups)
+            return bool(groups) and all(group["leader"] == group["wished_leader"] and
+                                        all(leads[group["leader"]] - leads[other] < 2 for other in group["replicas"]) for group in groups)
+
+        rig.wait_until("the leaders are balanced", lambda: all(map(is_balanced, self.nodes)), rig.START_LIMIT_S, rig.LOOK_S)
+
     def living(self):
         return next(node for node in self.nodes if node.runs())
 

@@ -146,14 +146,22 @@ def the_order_holds_when_the_leader_moves_freezes_and_dies() -> None:
         worker.check()
         for end in (signal.SIGCONT, signal.SIGKILL):
             nodes.wait_ready()
+            nodes.wait_balanced()
             stream, leader = add_stream(nodes)
-            client = next(node for node in nodes.nodes if node is not leader)
+            client, third = (node for node in nodes.nodes if node is not leader)
             worker = Worker(client, stream, PAIRS)
             leader.process.send_signal(signal.SIGSTOP)
-            worker.send()
             if end == signal.SIGCONT:
+                worker.send()
                 nats_rig.wait_successor(client, stream, leader)
-            leader.process.send_signal(end)
+                leader.process.send_signal(signal.SIGCONT)
+                nodes.wait_balanced()
+            else:
+                # After an election, responses would still go through the frozen leader for a moment, and be lost with it.
+                third.process.send_signal(signal.SIGSTOP)
+                worker.send()
+                leader.kill()
+                third.process.send_signal(signal.SIGCONT)
             worker.check()
 
 

@@ -59,6 +59,8 @@ def heal(nodes):
             node.log_path.unlink()
             node.start()
     nodes.wait_ready()
+    if isinstance(nodes, nats_rig.Cluster):
+        nodes.wait_balanced()
 
 
 def live(command, nodes):

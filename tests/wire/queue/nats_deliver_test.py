@@ -698,6 +698,8 @@ def main():
     with nats_rig.Real(1) if real else nats_rig.Cluster(program, 3) as nodes:
         def with_stream(case):
             def run():
+                if not real:
+                    nodes.wait_balanced()
                 stream = Stream(nodes, f"S{(BOTH + OURS).index(case)}")
                 with stream.link:
                     case(stream)
