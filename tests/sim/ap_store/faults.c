@@ -223,6 +223,7 @@ static void inject_fault(struct world *world, enum fault fault, struct host *hos
         }
     } else if (fault == FAULT_BUSY) {
         host->busy_until = world->now + world_random_delay(world, 50, 3000);
+        suspicion_record_local_stall(&host->suspicion, world->now, host->busy_until);
     } else if (fault <= FAULT_OLD_FILE) {
         crash_host(world, host, fault);
     } else if (fault == FAULT_CLOCK) {

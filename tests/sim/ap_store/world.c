@@ -213,7 +213,8 @@ struct ap_clock_readings host_now(const struct host *host)
 {
     const clk_ns now = host->world->now;
     return (struct ap_clock_readings){now + CLK_S(host->id), /* each has its own beginning */
-                                      WALL_AT_START + now / CLK_MS(1) + (uint64_t)host->skew_ms, 0};
+                                      WALL_AT_START + now / CLK_MS(1) + (uint64_t)host->skew_ms,
+                                      suspicion_clock_lag(&host->suspicion, now)};
 }
 
 bool host_runs(const struct host *host)
@@ -306,6 +307,7 @@ void host_crash(struct host *host)
     host->store = NULL;
     forget_lost_removals(world);
     host->paused_until = host->busy_until = 0;
+    host->suspicion = (struct suspicion_local_stall_clock){0};
     host->has_file = host->is_rewriting = false;
     memset(host->views, 0, sizeof(host->views));
     heap_remove(&world->events, &host->turn.node);

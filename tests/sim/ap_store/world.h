@@ -17,6 +17,7 @@
 #include "mem/mem.h"
 #include "rnd/rnd.h"
 #include "sim_main.h"
+#include "suspicion/suspicion.h"
 
 enum {
     HOSTS = 7, /* their ids are 1 to that */
@@ -113,6 +114,7 @@ struct host {
     clk_ns turned;
     clk_ns resumed; /* after a long pause */
     clk_ns busy_until;
+    struct suspicion_local_stall_clock suspicion; /* lags during and after a busy period */
     int64_t skew_ms;
     uint32_t crashes_left; /* of a crash loop */
     struct event turn;

@@ -56,6 +56,9 @@ void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
          !ap_vector_covers(&peer->vector, &store->vector))) {
         return;
     }
+    if (!ap_try_start_repair(store, &store->audit_after)) {
+        return;
+    }
     store->counts.audits++;
     peer->audited = mismatched;
     peer->audit_cursor = 0;

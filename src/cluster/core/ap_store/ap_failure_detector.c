@@ -170,8 +170,8 @@ static void update_reachability(struct ap_store *store)
         schedule_silence_check(store, peer->received_at);
         schedule_silence_check(store, peer->since);
     }
-    if (memcmp(&reachable, &store->reachable, sizeof(reachable)) != 0 ||
-        memcmp(&unsure, &store->unsure, sizeof(unsure)) != 0) {
+    if (!ap_is_slow(store) && (memcmp(&reachable, &store->reachable, sizeof(reachable)) != 0 ||
+                               memcmp(&unsure, &store->unsure, sizeof(unsure)) != 0)) {
         store->beat_at = 0;
     }
     store->reachable = reachable;

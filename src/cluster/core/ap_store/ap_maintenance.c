@@ -81,6 +81,10 @@ static void reconfirm_own_records(struct maintenance_work_budget *step)
 {
     struct ap_store *store = step->store;
     struct ap_maintenance *maintenance = &store->maintenance;
+    if (maintenance->confirmed == 0 && maintenance->confirm_end > 0 &&
+        !ap_try_start_repair(store, &maintenance->confirm_after)) {
+        return;
+    }
     while (maintenance->confirmed < maintenance->confirm_end && step_has_budget(step)) {
         struct ap_stored_record *entry = ap_index_next(store, &maintenance->confirmed);
         if (entry != NULL && entry->arrival <= maintenance->confirm_end &&

@@ -266,15 +266,26 @@ static void request_page(struct ap_store *store, struct ap_peer *peer)
     peer->pull_after = store->now + AP_REQUEST_TIMEOUT;
 }
 
-/* Starts a pull from `peer`, unless a multi-page pull from another peer is in progress, which would
- * deliver the same records. */
+/* Postpones pulls from other peers, which would deliver the same records. */
+static void pull_only_from(struct ap_store *store, const struct ap_peer *peer)
+{
+    store->paging_from = peer->node;
+    store->paging_until = store->now + (ap_is_slow(store) ? AP_SILENCE : AP_ROUND);
+}
+
+/* Starts a pull from `peer`, unless pulls from that peer are postponed. */
 static void begin_pull(struct ap_store *store, struct ap_peer *peer)
 {
-    if (store->now >= peer->pull_after &&
-        (store->now >= store->paging_until || store->paging_from == peer->node)) {
-        store->counts.pulls++;
-        request_page(store, peer);
+    const bool is_pulling = store->now < store->paging_until;
+    if (store->now < peer->pull_after || (is_pulling && store->paging_from != peer->node)) {
+        return;
     }
+    /* A peer that does not receive the request must not delay the pulls from others. */
+    if (ap_is_slow(store) && !is_pulling && ap_node_set_has(&peer->reachable, store->cfg.node)) {
+        pull_only_from(store, peer);
+    }
+    store->counts.pulls++;
+    request_page(store, peer);
 }
 
 void ap_pull_if_behind(struct ap_store *store, struct ap_peer *peer,
@@ -357,8 +368,7 @@ static bool receive_page(struct ap_store *store, struct ap_peer *peer, struct re
     if (is_last) {
         end_pull(store, peer);
     } else {
-        store->paging_from = peer->node;
-        store->paging_until = store->now + AP_ROUND;
+        pull_only_from(store, peer);
         request_page(store, peer);
     }
     return true;

@@ -36,6 +36,9 @@ static void advance_lease_clock(struct ap_store *store, clk_ns passed, clk_ns la
 {
     const clk_ns lost = min_u64(lag > store->lag ? lag - store->lag : 0, passed);
     store->lag += lost;
+    if (lost > 0) {
+        store->slow_until = store->now + AP_SILENCE;
+    }
     store->lease_now += passed < PAUSE_FROM ? passed - lost : min_u64(passed - lost, AP_ROUND);
 }
 
@@ -53,6 +56,20 @@ void ap_advance_clocks(struct ap_store *store, struct ap_clock_readings now)
         store->maintenance.leases_held_until = store->now + AP_SILENCE;
     }
     ap_advance_write_timestamp(store, min_u64(now.wall, WALL_MAX));
+}
+
+bool ap_is_slow(const struct ap_store *store)
+{
+    return store->now < store->slow_until;
+}
+
+bool ap_try_start_repair(const struct ap_store *store, clk_ns *after)
+{
+    if (ap_is_slow(store) && store->lease_now < *after) {
+        return false;
+    }
+    *after = store->lease_now + AP_SILENCE;
+    return true;
 }
 
 clk_ns ap_lease_ms_to_ns(uint64_t ms)

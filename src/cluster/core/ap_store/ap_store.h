@@ -49,7 +49,11 @@
  *      Leases and the verdict that a member is dead also follow the suspicion clock (suspicion.h).
  *   9. If many leases are about to expire together, or several members have just become
  *      unreachable, an expiring lease is extended once, by one to two lease periods and at most
- *      30 s. */
+ *      30 s.
+ *  10. Slow nodes keep losing contact and falling behind, and repairing that would keep them slow.
+ *      While its suspicion clock lags, a node therefore pulls from one member at a time, sends no
+ *      heartbeats between rounds, and starts an audit or rule 3 at most once per AP_SILENCE of
+ *      that clock. */
 #ifndef AP_STORE_AP_STORE_H
 #define AP_STORE_AP_STORE_H
 

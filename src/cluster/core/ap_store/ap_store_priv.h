@@ -129,6 +129,7 @@ struct ap_maintenance {
     uint64_t orphans;
     uint64_t confirmed;   /* cursor of the scan that confirms records again (rule 3) */
     uint64_t confirm_end; /* arrival number at which that scan ends */
+    clk_ns confirm_after; /* a slow node's earliest start of that scan, on `lease_now` */
     uint64_t strays;
     uint64_t stray_end; /* the last arrival number at the time `stray_since` */
     clk_ns stray_since;
@@ -159,7 +160,9 @@ struct ap_store {
     clk_ns real;
     clk_ns now;
     clk_ns lease_now;
-    clk_ns lag; /* the part of the suspicion clock's lag that `lease_now` has made up for */
+    clk_ns lag;         /* the part of the suspicion clock's lag that `lease_now` has made up for */
+    clk_ns slow_until;  /* rule 10 in ap_store.h applies until this time */
+    clk_ns audit_after; /* a slow node's earliest start of any audit, on `lease_now` */
     clk_ns started;
     clk_ms clock; /* value of the clock for record stamps at the time `clock_real` */
     clk_ns clock_real;
@@ -182,7 +185,7 @@ struct ap_store {
 
     clk_ns detect_at;
     clk_ns beat_at;
-    uint32_t paging_from; /* the peer from which a multi-page pull is in progress */
+    uint32_t paging_from; /* the peer of a pull that has several pages, or of a slow node's pull */
     clk_ns paging_until;  /* pulls from other peers wait until this time */
     bool is_busy;
     bool has_short_beats;
@@ -199,6 +202,11 @@ struct ap_store {
 /* ---- ap_store.c ------------------------------------------------------------------------------ */
 
 void ap_advance_clocks(struct ap_store *store, struct ap_clock_readings now);
+/* True if the suspicion clock has recently lagged (rule 10 in ap_store.h). */
+bool ap_is_slow(const struct ap_store *store);
+/* Returns whether a kind of repair may start now, and if so sets *after to the time before which a
+ * slow node does not start it again. */
+bool ap_try_start_repair(const struct ap_store *store, clk_ns *after);
 clk_ms ap_current_write_timestamp(const struct ap_store *store);
 void ap_advance_write_timestamp(struct ap_store *store, clk_ms clock);
 /* Call before accepting a dot or vector from a peer or from the file. If it shows a write by this

@@ -531,6 +531,36 @@ static void a_slow_node_extends_leases_and_is_slow_to_declare_a_death(void **sta
     assert_true(all_have("a", NULL));
 }
 
+static void slow_nodes_that_keep_losing_contact_rarely_confirm_records(void **state)
+{
+    (void)state;
+    start_cluster(8);
+    put(1, "a", "1", 100 * LEASE_MS);
+    net.hosts[1].is_slow = true;
+    for (uint32_t id = 2; id <= 7; id++) {
+        cut_link(1, id);
+        run_for_ms(500);
+    }
+    run_for_ms(3000);
+    assert_int_equal(counts_at(1).writes, 2);
+    run_for_ms(5000); /* the postponed confirmation follows */
+    assert_int_equal(counts_at(1).writes, 3);
+}
+
+static void a_slow_node_pulls_from_one_member_at_a_time(void **state)
+{
+    (void)state;
+    start_cluster(8);
+    net.hosts[8].is_slow = true;
+    ap_store_set_backpressure(store_at(8), true);
+    put(1, "a", "1", 0);
+    run_for_ms(1900);
+    assert_in_range(counts_at(8).pulls, 1, 2);
+    ap_store_set_backpressure(store_at(8), false);
+    run_for_ms(1300);
+    assert_true(all_have("a", "1"));
+}
+
 static void put_leases(uint32_t first, uint32_t end, uint64_t lease_ms)
 {
     for (char key[16]; first < end; first++) {
@@ -1071,6 +1101,8 @@ int main(void)
         CASE(a_renewal_does_not_undo_a_retirement),
         CASE(a_pause_ends_no_lease_and_kills_nobody),
         CASE(a_slow_node_extends_leases_and_is_slow_to_declare_a_death),
+        CASE(slow_nodes_that_keep_losing_contact_rarely_confirm_records),
+        CASE(a_slow_node_pulls_from_one_member_at_a_time),
         CASE(leases_that_end_together_are_extended_once),
         CASE(a_few_leases_among_many_expire_on_time),
         CASE(the_loss_of_two_members_extends_leases_for_a_while),
