@@ -103,7 +103,7 @@ endif
 # `flotilla dev --demo` prefers these files, or those beside the build directory, to its embedded copy.
 install_subdir('demo', install_dir: get_option('datadir') / 'flotilla', exclude_directories: '__pycache__')
 install_subdir('examples', install_dir: get_option('datadir') / 'flotilla', exclude_directories: ['shop/backend/__pycache__'],
-  exclude_files: 'fleet/static/.gitignore')
+  exclude_files: ['fleet/static/.gitignore', 'shop/compose/.gitignore'])
 subdir('system')
 
 if not get_option('tests').disabled()
