@@ -120,12 +120,16 @@ class Gateway:
         body = json.dumps({"Name": name, "Address": "127.0.0.1", "Port": port})
         answer = rig.ask(self.node.http, "PUT", "/v1/agent/service/register", body)
         check(answer.status == 200, f"registering {name}: {answer.status} {answer.text()}")
-        probe = preface + f"GET http://{name}/ready HTTP/1.1\r\nHost: {name}\r\nConnection: close\r\n\r\n".encode()
+
+        def probe(service):
+            request = f"GET http://{service}/ready HTTP/1.1\r\nHost: {service}\r\nConnection: close\r\n\r\n"
+            return rig.talk(self.port, preface + request.encode())[:600]
 
         def knows():
-            answer = rig.talk(self.port, probe)[:600]
+            answer = probe(name)
             return b"Reason: no_" not in answer and b"Reason: starting" not in answer
 
+        rig.wait_until("the gateway has started", lambda: b"Reason: starting" not in probe("unregistered"))
         rig.wait_until(f"the gateway knows {name}", knows)
 
     def configure(self, text):

@@ -21,9 +21,10 @@ import certificates  # noqa: E402
 import machines  # noqa: E402
 import pebble  # noqa: E402
 from machines import PROGRAM, Machine, Machines  # noqa: E402
-from rig import check, wait_until  # noqa: E402
+from rig import ask, check, wait_until  # noqa: E402
 
 FRONT_PORT = 14001
+CHALLENGE = "/.well-known/acme-challenge/abc"
 NO_CHECK_TIME = 0x200000  # OpenSSL's X509_V_FLAG_NO_CHECK_TIME
 # The responses of the failing CA to a new order: status, headers and body.
 FAULTS = {
@@ -36,14 +37,17 @@ FAULTS = {
 
 
 class Front(http.server.ThreadingHTTPServer):
-    """A proxy in front of pebble that counts new orders, fails those of FAULTS, can hold one without a response, and can fail downloads."""
+    """A proxy in front of pebble that counts new orders, fails those of FAULTS, can hold one without a response, and can fail downloads.
+
+    `hosts` maps names to the nodes that get their challenges. An order for such a name waits until its node has loaded the route,
+    because a failed validation would cause one more order."""
 
     directory = f"https://{pebble.ADDRESS}:{FRONT_PORT}/dir"
 
-    def __init__(self, ca: pebble.Pebble):
+    def __init__(self, ca: pebble.Pebble, hosts: dict[str, str]):
         super().__init__((pebble.ADDRESS, FRONT_PORT), FrontHandler)
         self.ca, self.orders, self.hold_next, self.holding, self.closed = ca, collections.Counter(), False, threading.Event(), threading.Event()
-        self.downloads_fail = False
+        self.hosts, self.downloads_fail = hosts, False
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(ca.certificate, ca.key)
         self.socket = context.wrap_socket(self.socket, server_side=True, do_handshake_on_connect=False)
@@ -68,6 +72,9 @@ class FrontHandler(http.server.BaseHTTPRequestHandler):
             front.holding.set()
             front.closed.wait()
             return
+        if host in front.hosts:
+            wait_until("the node responds to challenges",
+                       lambda: ask(80, "GET", CHALLENGE, headers={"Host": host}, host=front.hosts[host]).status == 200)
         if host in FAULTS:
             status, headers, text = FAULTS[host]
         elif front.downloads_fail and self.path.startswith("/certZ/"):
@@ -121,15 +128,14 @@ def rows(machine: Machine) -> dict[str, dict]:
 
 
 def wait_for_reason(machine: Machine, host: str, reason: str) -> dict:
-    wait_until(f"{host} fails with {reason}", lambda: rows(machine).get(host, {}).get("reason") == reason, 180, 0.1)
-    return rows(machine)[host]
+    return wait_until(f"{host} fails with {reason}", lambda: (row := rows(machine).get(host, {})).get("reason") == reason and row, 180, 0.1)
 
 
 def a_renewal_survives_the_death_of_the_leader_without_a_failed_handshake():
     with Machines(3) as cluster:
         leader, followers = found(cluster)
         hosts = {"shop.example": followers[0].address, "dropped.example": followers[1].address}
-        with pebble.Pebble(cluster.root, hosts, lifetime_s=24) as ca, Front(ca) as front:
+        with pebble.Pebble(cluster.root, hosts, lifetime_s=24) as ca, Front(ca, hosts) as front:
             ca.clients.verify_flags |= NO_CHECK_TIME  # a stalled machine may outlast so short a lifetime
             ca.configure(followers[0], list(hosts), front.directory)
             served(ca, cluster.all, "dropped.example")
@@ -155,7 +161,7 @@ def a_failing_ca_gives_reasons_and_its_limit_outlasts_the_leader():
         leader, followers = found(cluster)
         contacted = followers[0]
         hosts = {"shop.example": contacted.address, "late.example": contacted.address, "elsewhere.example": pebble.ADDRESS}
-        with pebble.Pebble(cluster.root, hosts) as ca, Front(ca) as front:
+        with pebble.Pebble(cluster.root, hosts) as ca, Front(ca, {}) as front:
             chain, key = contacted.home / "own.pem", contacted.home / "own.key"
             machines.run("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=own",
                          "-addext", "subjectAltName=DNS:*.own.example", "-keyout", key, "-out", chain)
@@ -195,7 +201,7 @@ def a_failing_ca_gives_reasons_and_its_limit_outlasts_the_leader():
 
 
 def a_failed_download_is_repeated_without_a_new_order():
-    with Machines(1) as cluster, pebble.Pebble(cluster.root, {"shop.example": cluster.all[0].address}) as ca, Front(ca) as front:
+    with Machines(1) as cluster, pebble.Pebble(cluster.root, hosts := {"shop.example": cluster.all[0].address}) as ca, Front(ca, hosts) as front:
         only = cluster.all[0]
         only.start("--public")
         front.downloads_fail = True
@@ -215,7 +221,7 @@ def hosts_that_get_no_certificate_are_reported_and_keep_their_challenges():
         for text in (output, only.on(PROGRAM, "certificate", "ls")):
             check(re.findall(r"no certificate is ordered for (\S+),", text) in (["*.any.example", "10.0.0.1"], ["10.0.0.1", "*.any.example"]), text)
         for host, status in (("shop.example", 200), ("10.0.0.1", 302)):
-            answer = only.request("GET", "/.well-known/acme-challenge/abc", port=80, headers=[f"Host: {host}"])
+            answer = only.request("GET", CHALLENGE, port=80, headers=[f"Host: {host}"])
             check(answer.status == status, f"{host}: {answer.status}")
         check("ordered for a_b.example" in only.on(PROGRAM, "route", "add", "--host", "a_b.example", "--service", "web"), "route add warns")
         file = only.home / "app.yaml"

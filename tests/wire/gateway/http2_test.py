@@ -108,7 +108,7 @@ def what_fails_is_its_stream_alone():
         service = [(b"x-service", b"web")]
         with http2.Client(gateway.port) as client:
             half = client.send_request(http2.request(path=b"/half", fields=service))
-            wait_until("it is there", lambda: any(b"/half" in request for request in origin.requests))
+            wait_until("the response begins", lambda: client.frame()[::2] == (http2.HEADERS, half), pause_s=0)
             equal(client.answer(client.send_request(http2.request(fields=[(b"x-service", b"nobody")])))[0], 404)
             for connection in list(origin.connections):
                 connection.shutdown(2)

@@ -295,6 +295,7 @@ def expiry_shows_in_the_status_the_metrics_and_the_log():
 
 def a_killed_node_serves_again_without_a_quorum():
     store("last", "shop.example")
+    NODES[1].wait_commit_recorded()
     CLUSTER.kill_all()
     start(NODES[1])
     first = wait_until("the listener opens", lambda: shown(NODES[1], "shop.example"), 120)

@@ -85,6 +85,7 @@ def naming_url(one):
 def outside_clients_reach_only_routed_services():
     with machine() as one:
         check(f"Uid:\t{OWNER}\t" in pathlib.Path(f"/proc/{one.server.pid}/status").read_text(), "the server has dropped root")
+        wait_until("the route is served", lambda: get(one, 80) == "site")
         url = naming_url(one)
         check(url.startswith("http://127.0.0.1:8080/.") and one.on("curl", "-s", url) == "private", url)
         check(one.request("GET", "/", port=8080, headers=["Host: private"]).body == b"private", "local callers use names")

@@ -65,8 +65,9 @@ def a_flood_evicts_only_its_own_logs_on_every_node() -> None:
         (syslog,) = rig.free_ports(1)
         for node in cluster.nodes:
             node.start(logs_disk="64MiB", syslog=f"127.0.0.1:{syslog}" if node is third else "off")
+        cluster.wait_settled()
         for node in cluster.nodes:
-            wait_until("a follower", lambda node=node: node.status() and metric_sum(node.http, "flotilla_logs_follower"), rig.START_LIMIT_S)
+            wait_until("a follower", lambda node=node: metric_sum(node.http, "flotilla_logs_follower"), rig.START_LIMIT_S)
             wait_until("a push", lambda node=node: push_loki(node, "payments", [f"charged at {node.number}"]) == 204)
         quiet = {f"charged at {node.number}" for node in cluster.nodes}
 
@@ -94,8 +95,9 @@ def a_node_with_a_full_disk_has_another_node_store_its_logs() -> None:
         disks = [faultfs.Disk(LIBRARY, node.directory) for node in cluster.nodes]
         for node, disk in zip(cluster.nodes, disks):
             node.start(disk.prefix(), loop="epoll")
+        cluster.wait_settled()
         full, second, _ = cluster.nodes
-        wait_until("a push", lambda: full.status() and push_loki(full, "early", ["stored here"]) == 204, rig.START_LIMIT_S)
+        wait_until("a push", lambda: push_loki(full, "early", ["stored here"]) == 204, rig.START_LIMIT_S)
         disks[0].leave(60)
         wait_until("the node has deleted its logs", lambda: "logs_crowded" in full.log() and metric_sum(full.http, "flotilla_logs_disk_bytes") == 0)
         wait_until("a large push", lambda: push_loki(full, "large", random_texts()) == 204, 60)

@@ -83,7 +83,7 @@ def notifications(rule):
 
 def a_trace_is_found_in_the_events_and_requests_of_other_nodes():
     register(0, "shop", TRACED, Meta={"metrics_path": "/numbers"})
-    ask(shared["nodes"][1].gateway, "GET", "/nowhere", None, TRACED)
+    wait_until("the gateway has started", lambda: ask(shared["nodes"][1].gateway, "GET", "/nowhere", None, TRACED).status == 404)
     wanted = {("flotilla", "n1"), ("flotilla-gateway", "n2")}
     wait_until("both are found", lambda: {(labels["service_name"], labels["node"]) for labels, _ in lines(2, f'{{node=~".+"}} |= "{TRACE}"')} == wanted)
     wait_until("it is JSON", lambda: lines(2, '{service_name="flotilla-gateway"} | json | status=404 | path="/nowhere"'))
