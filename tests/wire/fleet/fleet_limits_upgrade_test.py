@@ -7,6 +7,7 @@ The cases are the stages of one upgrade, so each depends on those before it.
 import json
 import os
 import pathlib
+import select
 import shutil
 import signal
 import socket
@@ -18,7 +19,7 @@ import images  # noqa: E402
 import machines  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
-from fleet_rig import AT_ONCE, Fleet, has_ended  # noqa: E402
+from fleet_rig import AT_ONCE, Fleet  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 OWNER = 1  # the server's user
@@ -51,9 +52,11 @@ def server_pid() -> int:
 
 
 def stop_server() -> None:
-    pid = server_pid()
-    os.kill(pid, signal.SIGKILL)
-    wait_until("the server ends", lambda: has_ended(pid))
+    """Waits for all threads, because the main thread may end while another still holds the lock of the data directory."""
+    handle = os.pidfd_open(server_pid())
+    signal.pidfd_send_signal(handle, signal.SIGKILL)
+    check(select.select([handle], [], [], 30)[0], "the server does not end")
+    os.close(handle)
 
 
 def an_instance_of_the_old_shim_keeps_running() -> None:
@@ -137,7 +140,7 @@ if __name__ == "__main__":
         # A server that is tied to its parent, as those of the rig are, cannot be upgraded in place.
         with open(node.log_path, "ab") as log, subprocess.Popen(node.arguments(), stdin=subprocess.DEVNULL, stdout=log, stderr=log):
             try:
-                wait_until("the server runs", lambda: (node.directory / "upgrade.sock").exists())
+                wait_until("the server runs", lambda: (node.directory / "upgrade.sock").exists() and rig.is_settled(node.status(), 1))
                 code = rig.run_cases(CASES)
             finally:
                 if not node.runs():

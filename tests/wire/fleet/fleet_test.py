@@ -230,6 +230,7 @@ def lines_come_again_behind_a_damaged_spool():
 
 def a_machine_comes_back_without_a_majority_but_for_what_must_not_run_twice():
     node, runs = fleet.nodes[0], fleet.root / "runs"
+    runs.touch()
     fleet.deploy("plain", place=on(node))
     fleet.deploy("single", place=on(node), exclusive=True, run=f"echo single >> {runs}; exec sleep 999", listen="none")
     fleet.deploy("once", place=on(node), job={"count": 1}, run=f"echo task $RUN $TASK $TASKS >> {runs}; exec sleep 999")
@@ -238,8 +239,7 @@ def a_machine_comes_back_without_a_majority_but_for_what_must_not_run_twice():
     fleet.wait("once", "it is released", lambda service: service["release"]["phase"] == "stable")
     node.api("POST", "services/once/run")
     wait_until("both run", lambda: sorted(runs.read_text().splitlines()) == ["single", "task 1 0 1"])
-    applied = node.wait_status()["indices"]["applied"]
-    wait_until("its disk knows what is committed", lambda: int.from_bytes((node.directory / "commit").read_bytes()[8:16], "little") >= applied)
+    node.wait_commit_recorded()
     for each in fleet.nodes:
         each.lose_power()
     try:

@@ -222,6 +222,7 @@ def main() -> int:
         machines.run("mount", "--bind", DISK / "data", node.directory)
         fleet.root.chmod(0o755)
         start_node()
+        fleet.wait_settled()
         try:
             return machines.run_cases(CASES)
         finally:

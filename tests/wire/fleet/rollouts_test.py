@@ -65,9 +65,14 @@ class Browser:
         return releases[0]
 
 
+def wait_served(name, count):
+    fleet.wait_ready(name, count)
+    wait_until("the route is served", lambda: ask(node.gateway, "GET", "/", headers={"Host": f"{name}.example"}).status == 200)
+
+
 def begin_canary(name, **rollout):
     fleet.deploy(name, route=f"{name}.example")
-    fleet.wait_ready(name, 1)
+    wait_served(name, 1)
     fleet.deploy(name, route=f"{name}.example", env={"NEW": "1"}, rollout={**AT_ONCE, "steps": ["25% for 1h"], **rollout})
     wait_until("the canary gets requests", lambda: Browser(name).get("/") == 2, 60, 0.02)
 
@@ -92,7 +97,7 @@ def a_browser_stays_with_one_release_and_the_canary_gets_its_share():
 def a_browser_stays_with_one_release_during_a_rolling_update():
     gate = fleet.root / "second-may-start"
     fleet.deploy("rolling", route="rolling.example", scale=2)
-    fleet.wait_ready("rolling", 2)
+    wait_served("rolling", 2)
     fleet.deploy("rolling", route="rolling.example", scale=2, rollout={**AT_ONCE, "batch": "50%"},
                  health={"ready": {"run": f"test $INSTANCE = rolling-3 -o -e {gate}"}})
     fleet.wait("rolling", "one instance is replaced", lambda it: any(one["id"] == "rolling-4" for one in it["instances"]))

@@ -29,8 +29,10 @@ AS_OWNER = ["setpriv", f"--reuid={OWNER.pw_uid}", f"--regid={OWNER.pw_gid}", "--
 ID_BASE = 0x6FFF0000
 PASSWORD = "correct-horse-battery"
 # Appends a line at each start, and holds a lock that a second writer would fail to get.
-WRITER = 'exec flock -n -F "$VOLUME_DATA/lock" sh -c \'echo "$RELEASE" >>"$VOLUME_DATA/starts"; exec sleep 999\''
-HAS_WRITTEN = {"ready": {"run": '! flock -n "$VOLUME_DATA/lock" true && tail -1 "$VOLUME_DATA/starts" | grep -x "$RELEASE"'}}
+WRITER = ('exec flock -n -F "$VOLUME_DATA/lock" sh -c '
+          '\'echo "$RELEASE" >>"$VOLUME_DATA/starts"; exec flock -F "$VOLUME_DATA/written" sleep 999\'')
+# Passes while the writer holds its second lock. A probe of the first lock could make the writer fail.
+HAS_WRITTEN = {"ready": {"run": 'flock -n -E 0 "$VOLUME_DATA/written" false && tail -1 "$VOLUME_DATA/starts" | grep -x "$RELEASE"'}}
 
 
 def command(node, *args):
