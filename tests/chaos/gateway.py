@@ -50,7 +50,7 @@ class Life:
 
     def lines(self):
         text = self.log.read_text(errors="replace")
-        return [json.loads(line) for line in text.splitlines()]
+        return [json.loads(line) for line in text.split("\n")[:-1]]  # the last line may be incomplete
 
     def check_log(self):
         lines = collections.defaultdict(list)

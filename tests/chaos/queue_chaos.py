@@ -79,8 +79,8 @@ class Nemesis:
     def victims(self, count):
         nodes = self.rnd.sample(self.nodes, 3)
         if self.rnd.random() < AIMED:
-            home = next(row["leader"] for row in rig.wait_until("the groups", lambda: groups_of(nodes[0])) if row["id"] == self.group)
-            nodes.sort(key=lambda node: node.number != home)
+            (row,) = rig.wait_until("the node knows the group", lambda: [row for row in groups_of(nodes[0]) if row["id"] == self.group])
+            nodes.sort(key=lambda node: node.number != row["leader"])
         return nodes[:count]
 
     def kill(self, node):
@@ -88,6 +88,7 @@ class Nemesis:
         return node.start
 
     def stop(self, node):
+        node.wait_status()  # a process that has only just started does not handle SIGTERM yet
         rig.check(node.stop() == 0, f"node {node.number} did not end in order")
         return node.start
 

@@ -30,6 +30,13 @@ class Process:
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=bounded(self.program))
         return self
 
+    def start_and_join(self, *flags):
+        """Starts a client agent and waits until it has joined. The catalog shows its node earlier, while the agent still
+        handles registrations without a server."""
+        before = self.log().count("agent_joined") if self.process else 0
+        self.start(*flags).wait("it has joined", lambda: self.log().count("agent_joined") > before)
+        return self
+
     def serf_address(self):
         return f"127.0.0.1:{self.serf}"
 

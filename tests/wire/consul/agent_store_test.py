@@ -214,7 +214,7 @@ def the_agent_keeps_what_an_operator_does_in_the_console() -> None:
     with consul_agent.Yard(PROGRAM) as yard:
         server, agent = pair(yard)
         stray = {"Node": "app", "SkipNodeUpdate": True, "Address": "127.0.0.1", "Service": {"Service": "stray"}}
-        agent.start()
+        agent.start_and_join()
         becomes(server, {})
         for at, name in ((server, "web"), (agent, "web"), (agent, "db")):
             put(at, "agent/service/register", {"Name": name, "Port": 1})
@@ -300,10 +300,10 @@ def without_a_server_a_token_reaches_only_its_own_services() -> None:
         # Adopted registrations have no token, so the agent could not restore them after a leave.
         equal(agent.stop(), 0)
         (agent.data / "flotilla.registered").unlink()
-        agent.start()
+        agent.start_and_join()
         becomes(server, {"new": 4, "db": 2}, ROOT)
         leave(agent, ROOT)
-        agent.start()
+        agent.start_and_join()
         becomes(server, {"new": 4, "db": 2}, ROOT)
 
 

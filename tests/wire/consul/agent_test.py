@@ -33,8 +33,7 @@ def agent(name, *flags, files=None):
     one = YARD.add(name, "-encrypt", KEY, "-retry-join", SERVERS[0].serf_address(), *flags)
     for file, content in (files or {}).items():
         one.write(file, content)
-    one.start().wait("it has joined", lambda: "agent_joined" in one.log())
-    return one
+    return one.start_and_join()
 
 
 def passing(service, at=None):
@@ -95,7 +94,7 @@ def who_has_left_is_listed_so_until_it_is_back_or_pruned():
     equal((members().get("leaver"), one.process.wait(30)), (("node", LEFT), 0))
     SERVERS[2].kill()
     SERVERS[2].start().wait("a server knows it after its start", lambda: SERVERS[2].get("/v1/status/leader") and members(SERVERS[2]).get("leaver") == ("node", LEFT))
-    one.start("-join", server.serf_address()).wait("it is back", lambda: members().get("leaver") == ("node", ALIVE))
+    one.start_and_join("-join", server.serf_address()).wait("it is back", lambda: members().get("leaver") == ("node", ALIVE))
     equal([row["Name"] for row in server.get("/v1/agent/members")].count("leaver"), 1)
     register(one, {"Name": "stays"})
     equal(one.stop(), 0)
@@ -169,7 +168,7 @@ def its_services_fail_when_it_dies_and_come_back_without_its_disk():
     SERVERS[0].wait("its session ends", lambda: SERVERS[0].get(f"/v1/session/info/{session}") == [])
     SERVERS[0].wait("it has failed", lambda: passing("db") == [] and passing("kept") == [] and members()["d"] == ("node", FAILED))
     shutil.rmtree(one.data)
-    one.start().wait("it is back", lambda: passing("db") == ["d"])
+    one.start_and_join().wait("it is back", lambda: passing("db") == ["d"])
     equal(SERVERS[0].request("PUT", "/v1/catalog/deregister", {"Node": "d"}).status, 200)
     one.wait("a node that was removed comes again, with its files", lambda: one.log().count("agent_joined") == 3 and passing("kept") == ["d"])
     one.wait("the adopted service is registered again", lambda: passing("db") == ["d"])

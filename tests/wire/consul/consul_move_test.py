@@ -385,6 +385,7 @@ def an_instance_that_a_restore_brings_again_has_no_history_of_it():
     archive = real_with(*((0, record) for node in ("a", "bb", "ccc", "eeeee") for record in ({**web(node), "Service": 0}, web(node))))
     with consul_agent.Yard(PROGRAM) as yard:
         one = server(yard, "one")
+        one.wait("it records changes", lambda: "node_started" in one.request("GET", "/v1/flotilla/changes").text())
         for node in ("dddd", "ccc", "bb", "a"):
             equal(one.request("PUT", "/v1/catalog/register", web(node)).status, 200)
         one.wait("four have come", lambda: history().count("instance_came") == 4)

@@ -193,7 +193,7 @@ def others_are_served_while_a_filter_goes_through_one_service():
         node.call("GET", "catalog/datacenters")
         served += 1
     equal(long.result().json(), {"many": [f"t5-{n}" for n in range(5)] + ["all"]})
-    check(served > 20, f"{served} were")
+    rig.check_calm(served > 20, f"{served} were")
 
 
 def the_names_of_a_template_share_a_tenth_of_the_time_of_dns():

@@ -27,16 +27,10 @@ def shows(at, keys, primary):
     at.wait(f"it shows {wanted}", lambda: [[row[key] for key in ("WAN", "Keys", "PrimaryKeys", "NumNodes")] for row in at.get(RING) or []] == wanted)
 
 
-def joined(one):
-    before = one.log().count("agent_joined") if one.process else 0
-    one.start().wait("it has joined", lambda: one.log().count("agent_joined") > before)
-    return one
-
-
 def a_key_that_is_removed_opens_nothing():
     with consul_agent.Yard(PROGRAM) as yard:
         first, second, third = yard.servers("-encrypt", OLD)
-        agent = joined(yard.add("a", "-encrypt", OLD, "-join", first.serf_address()))
+        agent = yard.add("a", "-encrypt", OLD, "-join", first.serf_address()).start_and_join()
         change(first, "POST", "secret", 500, "consul keygen")
         change(first, "POST", 7, 400)
         change(first, "PUT", NEW, 500, "not in the keyring")
@@ -50,11 +44,11 @@ def a_key_that_is_removed_opens_nothing():
         check(len(first.get(RING + "?local-only=true")) == 1, "the servers' list, too")
         stranger = yard.add("stranger", "-encrypt", OLD, "-join", second.serf_address()).start()
         stranger.wait("it is refused", lambda: "uses a different -encrypt key" in stranger.log())
-        joined(yard.add("b", "-encrypt", NEW, "-join", second.serf_address()))
+        yard.add("b", "-encrypt", NEW, "-join", second.serf_address()).start_and_join()
         for one in (agent, third):  # their flags still have the old key
             one.kill()
         third.start().wait("it has its ring", lambda: [list(row["Keys"]) for row in third.get(RING) or []] == [[NEW]] * 2)
-        check(joined(agent).request("PUT", "/v1/kv/a", b"1").status == 200, "the agent is not served")
+        check(agent.start_and_join().request("PUT", "/v1/kv/a", b"1").status == 200, "the agent is not served")
         check((agent.data / "keyring").stat().st_mode & 0o077 == 0 and NEW not in agent.log() + first.log(), "the key is shown")
         agent.kill()
         (agent.data / "keyring").write_text("4,half")

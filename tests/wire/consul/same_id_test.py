@@ -94,6 +94,8 @@ def a_client_behind_a_load_balancer_reaches_its_instance_through_every_node() ->
             for port in (two, three):  # a restart, then a move
                 register(port, service, "10.0.0.9")
                 wait_passing(ports, service, ["10.0.0.9"])
+            wait_until("every node shows the move", lambda service=service: all(
+                [row["Node"] for row in call(port, "GET", f"catalog/service/{service}").json()] == ["n3"] for port in ports))
             for port in ports:
                 call(port, "PUT", f"agent/check/pass/service:{service}")
                 call(port, "GET", f"agent/service/{service}")
@@ -104,8 +106,7 @@ def a_client_behind_a_load_balancer_reaches_its_instance_through_every_node() ->
 def consul_agents_know_only_their_own_ids() -> None:
     with consul_agent.Yard(PROGRAM) as yard:
         servers = yard.servers()
-        client = yard.add("client", "-bind=127.0.0.1", "-retry-join", servers[0].serf_address()).start()
-        client.wait("it has joined", lambda: client.get("/v1/agent/services") is not None)
+        client = yard.add("client", "-bind=127.0.0.1", "-retry-join", servers[0].serf_address()).start_and_join()
         ports = [server.http for server in servers]
         for mode in MODES:
             service = new_service(ports, "shop", mode)

@@ -116,6 +116,19 @@ def all_show(service, ports, nodes=None):
                        lambda node=node, reader=reader: reader(node, service) == ports)
 
 
+def has_been_late():
+    return any(line.startswith("flotilla_soft_late_members_total ") and not line.endswith(" 0")
+               for node in cluster.nodes for line in rig.ask(node.http, "GET", "/metrics").text().splitlines())
+
+
+def all_show_at_once(read, wanted, nodes=None):
+    """An acknowledged AP write is visible at every node, except a node that is counted as more than half a second late."""
+    for node in nodes or cluster.nodes:
+        if (seen := read(node)) != wanted:
+            wait_until(f"n{node.number} is counted as late, since it showed {seen} instead of {wanted}", has_been_late, 5)
+            wait_until(f"n{node.number} shows {wanted}", lambda node=node: read(node) == wanted)
+
+
 def outputs(node, service):
     return [found["Output"] for found in consul(node, "GET", f"health/checks/{service}?stale").json()]
 
@@ -136,8 +149,7 @@ def every_protocol_and_the_gateway_show_the_same_set():
     one, two, three = cluster.nodes
     equal(consistency(register(one, "trio", "c", 7001))["kind"], "CP")
     equal(consistency(two.eureka_client.register(eureka_rig.instance("trio", "e", 7002)))["kind"], "AP")
-    for node in cluster.nodes:
-        check(7002 in by_consul(node, "trio"), "what is AP is on every node when it is acknowledged")
+    all_show_at_once(lambda node: 7002 in by_consul(node, "trio"), True)
     link = in_znode(three, "trio", "z", 7003)
     all_show("trio", [7001, 7002, 7003])
     equal(kind(one, "trio"), "AP+CP")
@@ -170,7 +182,7 @@ def a_ghost_gives_way_to_who_has_its_port_now():
     one, two, _ = cluster.nodes
     for name in ("old", "new"):
         one.eureka_client.register(eureka_rig.instance("ghost", name, 7001))
-    equal([row["ServiceID"] for row in consul(two, "GET", "catalog/service/ghost").json()], ["new"])
+    all_show_at_once(lambda node: [row["ServiceID"] for row in consul(node, "GET", "catalog/service/ghost").json()], ["new"])
     equal(by_eureka(two, "ghost"), [7001, 7001])  # its own clients get back what they have put there
 
 
@@ -178,8 +190,9 @@ def services_of_eureka_may_share_an_id():
     one, two, _ = cluster.nodes
     for service in ("left", "right"):
         one.eureka_client.register(eureka_rig.instance(service, "host", 7001))
+    all_show_at_once(lambda node: (by_consul(node, "left"), by_consul(node, "right")), ([7001], [7001]))
     two.eureka_client.done("DELETE", "/apps/LEFT/host")
-    equal((by_consul(one, "left"), by_consul(one, "right")), ([], [7001]))
+    all_show_at_once(lambda node: (by_consul(node, "left"), by_consul(node, "right")), ([], [7001]))
 
 
 def a_named_instance_that_is_deregistered_twice_at_once_leaves_its_namesake():
@@ -269,6 +282,7 @@ def who_waits_for_a_large_service_is_woken_by_no_other():
 def who_waits_is_woken_by_its_own_service_alone():
     one, two, _ = cluster.nodes
     one.eureka_client.register(eureka_rig.instance("awaited", "a", 7001))
+    all_show_at_once(lambda node: by_consul(node, "awaited"), [7001])
     index = int(consul(two, "GET", "health/service/awaited").headers["X-Consul-Index"])
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         waiting = pool.submit(consul, two, "GET", f"health/service/awaited?index={index}&wait=1m")
@@ -286,23 +300,31 @@ def who_waits_is_woken_by_its_own_service_alone():
 # ---- modes ---------------------------------------------------------------------------------------------------------------
 
 def commands_mean_the_same_for_an_ap_service_and_stay_out_of_the_log():
+    def instances(node):
+        """The node of each instance, and the statuses of its checks."""
+        return [(row["Node"]["Node"], sorted(found["Status"] for found in row["Checks"] if found["ServiceID"]))
+                for row in consul(node, "GET", "health/service/soft?stale").json()]
+
     one, two, three = cluster.nodes
     set_mode(one, "soft", "AP")
     equal(consistency(register(one, "soft", "s", 7001, Check={"TTL": "1h"}))["kind"], "AP")
+    all_show_at_once(instances, [("n1", ["critical"])])
     equal(by_consul(two, "soft"), [])
     consul(two, "PUT", "agent/check/pass/service:s?note=fine")
-    equal((by_consul(three, "soft"), outputs(three, "soft")), ([7001], ["fine"]))
+    all_show_at_once(lambda node: (by_consul(node, "soft"), outputs(node, "soft")), ([7001], ["fine"]))
     register(two, "soft", "s", 7001, Check={"TTL": "1h"})  # it moves, and keeps its status
+    all_show_at_once(instances, [("n2", ["passing"])])
     equal(by_consul(one, "soft"), [7001])
     equal(list(consul(two, "GET", "agent/services").json()).count("s") + list(consul(one, "GET", "agent/services").json()).count("s"), 1)
     consul(three, "PUT", "agent/check/register", {"ID": "more", "Name": "more", "ServiceID": "s", "TTL": "1h"})
-    equal(by_consul(one, "soft"), [])
+    all_show_at_once(lambda node: by_consul(node, "soft"), [])
     consul(one, "PUT", "agent/check/deregister/more")
-    equal(by_consul(three, "soft"), [7001])
+    all_show_at_once(lambda node: by_consul(node, "soft"), [7001])
     consul(one, "PUT", "agent/service/maintenance/s?enable=true&reason=night")
+    all_show_at_once(instances, [("n2", ["critical", "passing"])])
     equal(two.eureka_client.request("GET", "/apps/soft").json()["application"]["instance"][0]["overriddenStatus"], "OUT_OF_SERVICE")
     consul(three, "PUT", "agent/service/deregister/s")
-    equal(by_consul(one, "soft", ""), [])
+    all_show_at_once(instances, [])
     dump = subprocess.run([PROGRAM, "wal", "dump", "--data", one.directory], capture_output=True, text=True, timeout=60).stdout
     check("service_mode" in dump and "service_" not in dump.rpartition("service_mode")[2], "nothing of it is in the log")
 
@@ -368,7 +390,9 @@ def an_id_of_a_check_goes_to_who_registers_it_last():
     consul(one, "PUT", "agent/check/register", {"ID": "shared", "Name": "of the node", "TTL": "1h"})
     register(one, "ap-b", "ap-b", 7000)
     equal(holders(), [])
+    wait_until("n2 has the last write", lambda: (by_consul(two, "ap-a", ""), by_consul(two, "ap-b", "")) == ([7000], [7000]))
     consul(two, "PUT", "agent/check/register", {"ID": "shared", "Name": "again", "ServiceID": "ap-a", "TTL": "1h"})
+    all_show_at_once(lambda node: len(outputs(node, "ap-a")), 1)
     consul(one, "PUT", "agent/check/deregister/shared")
     consul(one, "PUT", "agent/check/deregister/shared", status=404)
 
@@ -379,6 +403,7 @@ def what_is_removed_while_its_mode_changes_stays_away():
     ports = range(7000, 7300)
     for mode in ("CP", "AP"):
         leader.eureka_client.register_all([eureka_rig.instance("leaving", f"e{port}", port) for port in ports])
+        wait_until("all are at the node that removes them", lambda: len(by_consul(contacted, "leaving", "")) == len(ports))
         set_mode(leader, "leaving", mode)
         wait_until("the move begins", lambda mode=mode: mode in kind(leader, "leaving"), pause_s=0.001)
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
@@ -438,7 +463,7 @@ def leases_of_a_cp_service_end_too():
 def half_of_a_service_is_kept_when_all_fall_silent():
     one, two, _ = cluster.nodes
     one.eureka_client.register_all([eureka_rig.instance("silent", f"s{port}", port, 2) for port in range(7000, 7010)])
-    wait_until("all leases have ended", lambda: all("kept" in text for text in outputs(two, "silent")))
+    wait_until("all leases have ended", lambda: (texts := outputs(two, "silent")) and all("kept" in text for text in texts))
     equal(len(by_consul(two, "silent")), 5)
     name = consul(two, "GET", "catalog/service/silent").json()[0]["ServiceID"]
     equal(two.eureka_client.beat("SILENT", name).status, 200)
@@ -468,7 +493,7 @@ def both_sides_of_a_cut_go_on_and_agree_after_it():
         alone.eureka_client.register(eureka_rig.instance("free", "spring", 7003))
         alone.eureka_client.done("PUT", "/apps/FREE/spring/status?value=OUT_OF_SERVICE")
         all_show("free", [7001], [alone])
-        equal(by_consul(others[1], "free", ""), [7002, 7009])
+        all_show_at_once(lambda node: by_consul(node, "free", ""), [7002, 7009], others)
 
         refusal = register(alone, "firm", "g", 7002, 500)
         equal(refusal.text(), "No cluster leader: this is a CP write, and this node cannot reach a quorum")

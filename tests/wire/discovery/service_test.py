@@ -261,6 +261,7 @@ def what_gateways_eject_all_protocols_avoid_until_it_is_well():
         both = {good.server_port, bad.server_port}
         by_consul(one, "shop", "good", good.server_port)
         by_eureka(two, "shop", "bad", bad.server_port)
+        wait_served([two], "shop", both)
         run(one, "route", "add", "--service", "shop")
         bad.status = 503
 

@@ -140,8 +140,9 @@ def a_machine_may_be_known_by_another_address_and_have_a_zookeeper(one, three, p
     check("door_left_out door=zookeeper addr=127.0.0.1:2181" in three.log(), three.log())
     register(three, Name="known", Port=5401)
     wait_until("its services are there", lambda: rows(one, "known") == [("n3", "10.0.0.13")])
-    answer = one.request("GET", "/health", port=8080, headers=["Host: known"])
-    equal((answer.status, answer.text()), (200, "3\n"))
+    answer = wait_until("the gateway has the instance",
+                        lambda: (got := one.request("GET", "/health", port=8080, headers=["Host: known"])).status == 200 and got)
+    equal(answer.text(), "3\n")
     other.kill()
 
 
