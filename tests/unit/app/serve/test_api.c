@@ -1,7 +1,12 @@
 /* Tests of serve/api on a real node. */
 #include "doors.h"
 
+#include "check/check.h"
+#include "jobs/jobs.h"
 #include "loop_test.h"
+#include "node/node_ext.h"
+
+#include <semaphore.h>
 
 static struct doors doors;
 
@@ -59,6 +64,31 @@ static void route_lives_from_put_to_delete(void **state)
     doors_expect(&doors, 0, "GET /v1/flotilla/routes/shop", 404, "\"reason\":\"not_found\"");
 }
 
+/* One job for each worker that runs long scans. The jobs end when `scans_may_run` is posted. */
+static struct job blockers[2];
+static sem_t scans_may_run;
+
+static void block_worker(struct job *job)
+{
+    (void)job;
+    while (sem_wait(&scans_may_run) != 0) {
+    }
+    (void)sem_post(&scans_may_run);
+}
+
+static void on_unblocked(struct job *job)
+{
+    (void)job;
+}
+
+static void block_scan_workers(void *edge)
+{
+    for (size_t i = 0; i < COUNT_OF(blockers); i++) {
+        blockers[i] = (struct job){.work = block_worker, .done = on_unblocked, .rank = JOB_LOOK};
+        CHECK_OK(jobs_run(node_jobs(edge), &blockers[i]));
+    }
+}
+
 static void a_long_list_of_routes_holds_up_nobody(void **state)
 {
     (void)state;
@@ -81,11 +111,16 @@ static void a_long_list_of_routes_holds_up_nobody(void **state)
     assert_int_equal(reply.status, 200);
     reply_done(&reply);
     buf_done(&file);
+    struct node_edge *edge = node_edge_at(doors.nodes[0].node, 0);
+    assert_int_equal(sem_init(&scans_may_run, 0, 0), 0);
+    assert_int_equal(node_edge_post(edge, block_scan_workers, edge), ERR_OK);
     for (int i = 0; i < ASKERS; i++) {
         askers[i] = doors_ask(&doors, 0, "GET", "/v1/flotilla/routes?stale", NULL);
     }
     doors_expect(&doors, 0, "GET /v1/flotilla/routes/r1", 200, "\"/1\"");
-    assert_false(doors_answers_within(&askers[ASKERS - 1], 0));
+    const bool was_overtaken = !doors_answers_within(&askers[ASKERS - 1], 0);
+    assert_int_equal(sem_post(&scans_may_run), 0);
+    assert_true(was_overtaken);
     doors_hang_up(&askers[3]);
     for (int i = 0; i < ASKERS; i++) {
         if (i != 3) {
