@@ -161,6 +161,17 @@ static inline void web_close(void)
     loop_free(web.loop);
 }
 
+/* Reserves a TCP port that refuses connections. The caller closes the returned socket. */
+static inline int reserve_refusing_port(struct net_addr *ret_addr)
+{
+    int fd = -1;
+    assert_int_equal(net_addr_parse(BYTES_LITERAL("127.0.0.1:0"), ret_addr), ERR_OK);
+    assert_int_equal(net_socket(ret_addr, &fd), ERR_OK);
+    assert_int_equal(bind(fd, &ret_addr->sa.any, ret_addr->len), 0);
+    assert_int_equal(net_local_addr(fd, ret_addr), ERR_OK);
+    return fd;
+}
+
 /* --- a raw client: blocking to connect, then never waiting --- */
 
 struct raw {

@@ -138,11 +138,8 @@ static void call_to_nobody_is_refused(void **state)
     (void)state;
     struct err_note note = {0};
     struct http_reply reply = {0};
-    int fd = -1;
     struct net_addr addr = {0};
-    assert_int_equal(net_addr_parse(BYTES_LITERAL("127.0.0.1:0"), &addr), ERR_OK);
-    assert_int_equal(net_udp_bind(&addr, &fd, &note), ERR_OK); /* a port without TCP listener */
-    assert_int_equal(net_local_addr(fd, &addr), ERR_OK);
+    int fd = reserve_refusing_port(&addr);
     struct http_call call = call_of(HTTP1_METHOD_GET, "/");
     call.addr = addr;
     assert_int_equal(http_call(&call, &reply, &note), ERR_REFUSED);

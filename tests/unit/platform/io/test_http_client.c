@@ -285,12 +285,8 @@ static void refused_connection_is_told(void **state)
 {
     (void)state;
     both_open();
-    struct net_addr addr = web.addr;
-    int fd = -1;
-    struct err_note note = {0};
-    assert_int_equal(net_addr_parse(BYTES_LITERAL("127.0.0.1:0"), &addr), ERR_OK);
-    assert_int_equal(net_udp_bind(&addr, &fd, &note), ERR_OK); /* a port without TCP listener */
-    assert_int_equal(net_local_addr(fd, &addr), ERR_OK);
+    struct net_addr addr = {0};
+    int fd = reserve_refusing_port(&addr);
     struct got got;
     fetch_prepare(&got, &addr, HTTP1_METHOD_GET, "/a");
     fetch_run(web.loop, &got);
