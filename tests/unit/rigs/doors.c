@@ -24,7 +24,7 @@
 #include <unistd.h>
 
 enum {
-    DEADLINE_S = 30,
+    DEADLINE_S = 60, /* a late node needs up to 48 s for a timeout of 3 s (suspicion.h) */
     REPLY_MAX = 4 * 1024 * 1024
 };
 

@@ -1,7 +1,7 @@
 /* For tests of the HTTP doors: real nodes in this process, each with web, API and Consul door on a
  * port of its own, and a plain client.
  *
- * Client calls block with a deadline of 30 s; a missed one fails the test. */
+ * Client calls block with a deadline of 60 s; a missed one fails the test. */
 #ifndef DOORS_H
 #define DOORS_H
 
@@ -88,7 +88,7 @@ unsigned long long reply_index(const struct reply *reply);
  * have (NULL: any body; "": an empty one). */
 void doors_expect(const struct doors *doors, uint32_t number, const char *request, int status,
                   const char *body);
-/* Asks until the body has this part, 30 s at most. */
+/* Asks until the body has this part, 60 s at most. */
 void doors_until(const struct doors *doors, uint32_t number, const char *path, const char *part);
 
 #endif

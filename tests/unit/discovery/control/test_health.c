@@ -8,6 +8,7 @@
 #include "members/members.h"
 #include "node_test.h"
 #include "registry/registry.h"
+#include "suspicion/suspicion.h"
 
 #include <ares.h>
 #include <semaphore.h>
@@ -18,7 +19,8 @@
 
 enum {
     CLIENTS_EDGE = 1, /* renewals come there; edge 0 has the checks */
-    DEADLINE_MS = 20000,
+    SHORT_TTL_MS = 5000,
+    DEADLINE_MS = 20000 + SHORT_TTL_MS * SUSPICION_SLOWDOWN, /* a late node extends timeouts */
     POLL_MS = 20,
     CHECKS_MAX = 4,
     OUTPUT_MAX = 32,
@@ -276,7 +278,7 @@ static void a_lease_is_renewed_through_any_node_and_expires_without(void **state
     for (uint32_t i = 0; i < 3; i++) {
         start_parts(cluster.nodes[i], &parts[i]);
     }
-    assert_int_equal(register_web(cluster.nodes[2], 5000), ERR_OK);
+    assert_int_equal(register_web(cluster.nodes[2], SHORT_TTL_MS), ERR_OK);
     assert_int_equal(renew(cluster.nodes[0], "no-such-check"), ERR_NOT_FOUND);
     renew_until_accepted(cluster.nodes[0]); /* node 3 owns it */
     wait_for_output(cluster.nodes[1], "fine");

@@ -5,6 +5,7 @@
 #include "loop_test.h"
 #include "node_test.h"
 #include "sessions/sessions_keep.h"
+#include "suspicion/suspicion.h"
 #include "tree/tree.h"
 
 #include <semaphore.h>
@@ -163,7 +164,7 @@ static void a_session_that_was_there_before_ends(void **state)
     struct session before = open_session(node, TIMEOUT_MS);
     assert_int_equal(sessions_start(node, &world.sessions), ERR_OK);
     test_on_edge(node, begin, NULL);
-    clk_ns until = loop_clock() + CLK_S(20);
+    clk_ns until = loop_clock() + CLK_S(20) + CLK_MS(TIMEOUT_MS) * SUSPICION_SLOWDOWN;
     while (atomic_load(&world.end_count) == 0 && loop_clock() < until) {
         (void)usleep(10000);
     }
