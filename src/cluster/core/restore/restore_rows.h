@@ -28,6 +28,8 @@ struct restore_rows {
     uint32_t count;      /* rows in `commands`; some rows count as several */
     uint32_t level;      /* highest feature level of any command so far (level.h) */
     bool has_fleet;      /* the backup has a row of the fleet (deployed services) */
+    /* The caller may set the target cluster's feature level, so that newer commands are used. */
+    uint32_t cluster_level;
     /* For the hooks that encode rows (machine_hooks.h). */
     struct buf body;       /* receives the command for one row */
     struct buf removed;    /* the `lines` of struct kv_removed: removed key subtrees */

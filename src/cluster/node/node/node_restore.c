@@ -181,6 +181,7 @@ static enum err open_check(struct node_restore_run *self)
     self->check = NULL;
     restore_rows_done(&self->rows);
     restore_rows_init(&self->rows, self->edge->node->cfg.machine);
+    self->rows.cluster_level = node_level(self->edge->node);
     hooks_of(self)->import_free(self->messages);
     self->messages = hooks_of(self)->import_new(&(struct payloads_backup_file){read_upload, self},
                                                 &self->parts.list[self->part]);

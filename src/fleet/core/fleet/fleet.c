@@ -267,7 +267,7 @@ uint32_t fleet_restore_required_level(struct bytes key, struct bytes value)
 
 /* Restores one row from a backup. Log indices in the row are adjusted, because a backup from
  * another cluster can contain indices that this log has not reached. */
-static enum err apply_restored_row(struct apply *a, struct reader *r)
+static enum err apply_restored_row(struct apply *a, uint16_t kind, struct reader *r)
 {
     struct fleet_row row;
     struct fleet_row other;
@@ -286,8 +286,8 @@ static enum err apply_restored_row(struct apply *a, struct reader *r)
         err = err == ERR_NOT_FOUND ? fleet_totals_add(a, 0, 1) : err;
     } else if (row.kind == FLEET_INSTANCE && row.instance.created_index > a->index) {
         row.instance.created_index = a->index;
-    } else if (row.kind == FLEET_DISCARD) {
-        return ERR_OK; /* the directory may be in use by now */
+    } else if (row.kind == FLEET_DISCARD && kind == FLEET_CMD_AGAIN) {
+        return ERR_OK; /* the directory may be in use, which only newer commits check */
     } else if (row.kind == FLEET_VOLUME) {
         /* A copy may have been committed since the backup. Canceling it would delete the data. */
         const bool is_import = row.volume.home.id == 0 && row.volume.next.id != 0;
@@ -330,7 +330,8 @@ enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
     case FLEET_CMD_REPORT:
         return apply_reports(a, &r);
     case FLEET_CMD_AGAIN:
-        return apply_restored_row(a, &r);
+    case FLEET_CMD_AGAIN_FOURTH:
+        return apply_restored_row(a, kind, &r);
     case FLEET_CMD_VOLUME:
         return fleet_apply_volume(a, &r);
     default:

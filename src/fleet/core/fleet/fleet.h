@@ -36,7 +36,8 @@ enum {
     FLEET_CMD_VOLUME = 0x1909,        /* see fleet_volume.h */
     FLEET_CMD_RUN = 0x190a,           /* a FLEET_RUN_JOB order with arguments */
     FLEET_CMD_DEPLOY_FOURTH = 0x190b, /* a DEPLOY whose manifest may need feature level 4 */
-    FLEET_CMD_RUN_LARGE = 0x190c      /* a RUN whose arguments may exceed FLEET_TEXT_MAX */
+    FLEET_CMD_RUN_LARGE = 0x190c,     /* a RUN whose arguments may exceed FLEET_TEXT_MAX */
+    FLEET_CMD_AGAIN_FOURTH = 0x190d   /* an AGAIN that also restores FLEET_DISCARD rows */
 };
 
 enum {

@@ -334,10 +334,23 @@ static enum err keep_deletion_on_restore(void *context, const struct fleet_row *
     return err;
 }
 
+/* An earlier restore may have brought back a directory that the snapshot was about to delete. */
+static enum err cancel_restored_deletion(void *context, const struct fleet_row *live)
+{
+    struct apply *staging = context;
+    const uint32_t number = discard_row_number(live->volume.home.id);
+    table_turn(staging->txn, true);
+    const enum err err = fleet_delete_row(staging, FLEET_DISCARD, live->name, number);
+    table_turn(staging->txn, false);
+    return err;
+}
+
 enum err fleet_keep_deletions_on_restore(struct apply *a)
 {
     struct apply staging = *a;
     staging.changes = NULL;
+    TRY(fleet_each_row(a->txn, FLEET_VOLUME, BYTES_LITERAL(""), cancel_restored_deletion,
+                       &staging));
     return fleet_each_row(a->txn, FLEET_DISCARD, BYTES_LITERAL(""), keep_deletion_on_restore,
                           &staging);
 }

@@ -47,8 +47,8 @@ ERR_CHECKED enum err fleet_plan_assign_volume_node(struct bytes name, uint32_t n
 /* The `keep` hook (machine_hooks.h). A snapshot does not contain the data of volumes, so restoring
  * it must not undo their creation or their moves. */
 ERR_CHECKED enum err fleet_keep_volumes_on_restore(struct apply *a, bool spares_members);
-/* The `keep_pending` hook. Keeps the directories that await deletion, except those that the
- * restored state uses. */
+/* The `keep_pending` hook. Keeps the pending deletions of the cluster and of the snapshot, except
+ * those of directories that a volume has in either of them. */
 ERR_CHECKED enum err fleet_keep_deletions_on_restore(struct apply *a);
 
 /* A service's claim on a volume, through one release. */

@@ -5,6 +5,7 @@
 #include "admit/admit.h"
 #include "fleet/fleet.h"
 #include "fleet/fleet_volume.h"
+#include "level/level.h"
 #include "machine_hooks/machine_hooks.h"
 #include "restore/restore_rows.h"
 #include "secret_store/secret_store.h"
@@ -27,6 +28,7 @@ static const struct machine_kind FLEET[] = {
     {FLEET_CMD_RUN, 3, "fleet_run", fleet_apply, NULL},
     {FLEET_CMD_DEPLOY_FOURTH, 4, "fleet_deploy_fourth", admit_deploy, NULL},
     {FLEET_CMD_RUN_LARGE, 4, "fleet_run_large", fleet_apply, NULL},
+    {FLEET_CMD_AGAIN_FOURTH, 4, "fleet_again_fourth", fleet_apply, fleet_apply},
 };
 
 static const struct machine_kind SECRETS[] = {
@@ -43,7 +45,7 @@ static enum err encode_row_for_restore(struct restore_rows *rows, enum table_id 
                                        struct bytes key, struct bytes value, uint16_t *ret_kind)
 {
     if (table == TABLE_FLEET) {
-        *ret_kind = FLEET_CMD_AGAIN;
+        *ret_kind = rows->cluster_level >= LEVEL_FOURTH ? FLEET_CMD_AGAIN_FOURTH : FLEET_CMD_AGAIN;
         const uint32_t level = fleet_restore_required_level(key, value);
         rows->has_fleet = true;
         rows->level = level > rows->level ? level : rows->level;

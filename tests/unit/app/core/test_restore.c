@@ -10,6 +10,7 @@
 #include "gc/gc.h"
 #include "group/group.h"
 #include "kv/kv.h"
+#include "level/level.h"
 #include "lock/lock.h"
 #include "member/member.h"
 #include "registry/registry.h"
@@ -142,6 +143,7 @@ static void stage(struct world *w, struct world *from, struct restore_run *run)
     struct bytes key;
     struct bytes value;
     restore_rows_init(&rows, &APP_MACHINE);
+    rows.cluster_level = run->commit == RESTORE_CMD_COMMIT_FOURTH ? LEVEL_FOURTH : LEVEL_THIRD;
     assert_int_equal(table_txn_finish(&from->txn), ERR_OK);
     assert_int_equal(say(w, run, &rows), RESTORE_READ);
     enum err err = backend->seek(from->mem, 0, (struct bytes){NULL, 0}, &key, &value);
@@ -382,6 +384,30 @@ static void a_commit_is_not_refused_for_the_tokens_that_it_has_brought(void **st
     stage(w, from, &run);
     assert_int_equal(commit_as(w, &run, ADMIT_STRANGER), ERR_OK);
     assert_int_equal(commit_as(w, &run, ADMIT_STRANGER), ERR_OK);
+    world_free(from);
+}
+
+static void add_fleet_row(struct world *w, struct fleet_row row)
+{
+    (void)apply_body_begin(&w->body);
+    assert_int_equal(fleet_append_row(&row, &w->body), ERR_OK);
+    assert_int_equal(world_run(w, FLEET_CMD_AGAIN_FOURTH), ERR_OK);
+}
+
+static void a_backups_volume_deletions_are_kept_unless_the_directory_is_in_use(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    struct restore_run run = {.id = 1, .commit = RESTORE_CMD_COMMIT_FOURTH};
+    struct fleet_row row;
+    add_fleet_row(from, (struct fleet_row){FLEET_DISCARD, str("data"), 11, .discard = {1, 11}});
+    add_fleet_row(from, (struct fleet_row){FLEET_DISCARD, str("data"), 21, .discard = {2, 21}});
+    add_fleet_row(w, (struct fleet_row){FLEET_VOLUME, str("data"), .volume.home = {2, 21}});
+    stage(w, from, &run);
+    commit(w, &run);
+    assert_int_equal(fleet_get_row(&w->txn, FLEET_DISCARD, str("data"), 11, &row), ERR_OK);
+    assert_int_equal(fleet_get_row(&w->txn, FLEET_DISCARD, str("data"), 21, &row), ERR_NOT_FOUND);
+    check_digest(w);
     world_free(from);
 }
 
@@ -1068,6 +1094,7 @@ int main(void)
         WORLD_TEST(the_first_service_overtakes_a_strangers_token_and_restore),
         WORLD_TEST(the_first_token_overtakes_who_was_let_in_without_one),
         WORLD_TEST(a_commit_is_not_refused_for_the_tokens_that_it_has_brought),
+        WORLD_TEST(a_backups_volume_deletions_are_kept_unless_the_directory_is_in_use),
         WORLD_TEST(data_groups_stay),
         WORLD_TEST(a_tree_comes_with_its_stats_and_without_sessions),
         WORLD_TEST(a_join_and_the_history_go_on),
