@@ -1,18 +1,24 @@
 #!/usr/bin/env python3
 """Off-site backups with restic over SFTP: the schedule, verification, a lost volume and a lost cluster.
 
-The cases after the first are one story, in this order. `make check-restore` tells a longer one with PostgreSQL and containers.
+The cases after the first four are one story, in this order. `make check-restore` tells a longer one with PostgreSQL and containers.
 Usage: offsite_test.py PROGRAM. Needs root.
 """
 
+import base64
 import contextlib
+import http.server
 import json
+import os
 import pathlib
+import subprocess
 import sys
+import tempfile
+import threading
 import types
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
-from machines import Machines, run, run_cases  # noqa: E402
+from machines import PROGRAM, Machines, run, run_cases  # noqa: E402
 from offsite_rig import KEY, Site, deploy, expect, form_cluster, missing_requirement  # noqa: E402
 from rig import check, skip_all, wait_until  # noqa: E402
 
@@ -39,19 +45,82 @@ def problem_codes(site):
     return json.dumps(site.api("/v1/flotilla/problems"))
 
 
+def restic(site, *args):
+    return run("env", f"RESTIC_PASSWORD={json.loads(world.key)['password']}", "restic", "--repo", site.home.parent / "vault/files/repository",
+               "--no-cache", *args)
+
+
 @contextlib.contextmanager
 def hidden_parts(site):
     """Makes the volumes of all backups unreadable, but not their main snapshots."""
     vault = site.home.parent / "vault"
     repository = vault / "files/repository"
-    listed = run("env", f"RESTIC_PASSWORD={json.loads(world.key)['password']}", "restic", "--repo", repository, "--no-cache", "--no-lock",
-                 "snapshots", "--json", "--tag", "flotilla-part")
+    listed = restic(site, "--no-lock", "snapshots", "--json", "--tag", "flotilla-part")
     names = [part["id"] for part in json.loads(listed)]
     for name in names:
         (repository / "snapshots" / name).rename(vault / name)
     yield
     for name in names:
         (vault / name).rename(repository / "snapshots" / name)
+
+
+def a_rest_password_comes_from_a_variable_and_is_never_printed():
+    received = []
+
+    class Server(http.server.BaseHTTPRequestHandler):
+        def do_POST(self):
+            received.append(self.headers["Authorization"])
+            self.send_error(403)
+
+        def log_message(self, *_):
+            pass
+
+    with tempfile.TemporaryDirectory() as home, http.server.HTTPServer(("127.0.0.1", 0), Server) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        address = f"127.0.0.1:{server.server_port}"
+        for location, message in ((f"shop:hunter2@{address}/", "must not contain credentials"), (f"{address}x/", "invalid REST location"),
+                                  (f"{address}/", "403")):
+            done = subprocess.run([PROGRAM, "offsite", "init", f"{home}/key", f"rest:http://{location}"], capture_output=True, text=True, timeout=120,
+                                  env={"PATH": os.environ["PATH"], "RESTIC_REST_USERNAME": "shop", "RESTIC_REST_PASSWORD": "hunter2 @/%"}, check=False)
+            check(done.returncode == 1 and message in done.stderr and "hunter2" not in done.stdout + done.stderr, done)
+        server.shutdown()
+    check(received == ["Basic " + base64.b64encode(b"shop:hunter2 @/%").decode()], received)
+
+
+def leftover_temporary_directories_are_deleted_at_the_next_start():
+    with Machines(1, kind=Site) as machines:
+        site = machines.all[0]
+        for name, owner in (("server", "flotilla"), ("manual", "root"), ("locked", "root")):
+            site.sh(f"install -d -m 700 -o {owner} ../tmp/flotilla-offsite-{name} && touch ../tmp/flotilla-offsite-{name}/secret")
+        site.sh("chmod 1777 ../tmp && TMPDIR=/var/lib/tmp flock ../tmp/flotilla-offsite-locked flotilla offsite list missing.key", 1)
+        check(site.sh("ls ../tmp").split() == ["flotilla-offsite-locked", "flotilla-offsite-server"], site.sh("ls ../tmp"))
+        wait_until("the node leads", lambda: site.api("/v1/flotilla/status").get("known_leader"), 60, 0.1)
+        site.sh("systemctl stop flotilla && TMPDIR=/var/lib/tmp systemctl start flotilla")
+        wait_until("the server deletes its directory", lambda: not (site.lib / "tmp/flotilla-offsite-server").exists(), 60, 0.1)
+
+
+def a_failed_or_killed_restore_keeps_the_volumes_and_their_backup():
+    database = {**DATABASE, "volumes": ["rows", "files"]}
+    write = "echo {} | tee $VOLUME_ROWS/rows >$VOLUME_FILES/file"
+    read = "cat $VOLUME_ROWS/rows $VOLUME_FILES/file"
+    with Machines(1, kind=Site) as machines:
+        site = machines.all[0]
+        wait_until("the node leads", lambda: site.api("/v1/flotilla/status").get("known_leader"), 60, 0.1)
+        load = 'cat >"$VOLUME_ROWS/rows"; echo loaded; test -e "$VOLUME_ROWS/never"'
+        deploy(site, **{**database, "backup": {**database["backup"], "restore": load}})
+        run_in(site, "db", write.format("saved"))
+        site.flotilla(f"offsite init {KEY} /var/lib/repository && flotilla offsite backup {KEY}")
+        run_in(site, "db", write.format("newer"))
+        expect(site.flotilla(f"offsite restore-volume {KEY} files rows", 1), "backup.restore of db has failed")
+        check(run_in(site, "db", read) == "newer\nnewer\n", "the failed restore has changed the volumes")
+
+        deploy(site, **{**database, "backup": {**database["backup"], "restore": "exec sleep 9999"}})
+        site.sh(f"flotilla offsite restore-volume {KEY} rows >/dev/null 2>&1 & echo $! >pid")
+        run_in(site, "restoring-db", "test ! -e $VOLUME_ROWS/rows")
+        site.sh("kill -9 $(cat pid) && flotilla remove restoring-db")
+        expect(site.flotilla(f"offsite backup {KEY} --keep 1", 1), "its restore or move has not finished")
+        site.flotilla("start db")
+        check(run_in(site, "db", read) == "newer\nnewer\n", "the killed restore has changed the volumes")
 
 
 def a_backup_without_its_release_archives_is_incomplete():
@@ -135,9 +204,13 @@ def a_lost_machine_fails_the_backup_and_its_volume_is_restored_elsewhere():
     expect(first.take_scheduled_backup()["error"], "incomplete", "volume rows")
     wait_until("the failure is a problem", lambda: "backup_failed" in problem_codes(first), 60, 0.2)
     expect(first.flotilla(f"offsite restore-volume {KEY} rows", 1), "choose one with --node")
+    # Another cluster has the newest backup from now on, and a part that is old and unused.
+    restic(first, "backup", "--tag", "flotilla,cluster:other", "--time", "2099-01-01 00:00:00", first.settings)
+    restic(first, "backup", "--tag", "flotilla-part,cluster:other", "--time", "2020-01-01 00:00:00", first.settings)
+    expect(first.flotilla(f"offsite restore-volume {KEY} rows --node n2", 1), "add --yes")
     with hidden_parts(first):
-        expect(first.flotilla(f"offsite restore-volume {KEY} rows --node n2", 1), "nothing was changed")
-    expect(first.flotilla(f"offsite restore-volume {KEY} rows --node n2"), "The backup of volume rows is from", "s old)", "n3 is unreachable")
+        expect(first.flotilla(f"offsite restore-volume {KEY} rows --node n2 --yes", 1), "the backup cannot be read")
+    expect(first.flotilla(f"offsite restore-volume {KEY} rows --node n2 --yes"), "The backup of volume rows is from", "s old)", "n3 is unreachable")
     found = run_in(first, "db", "grep -qx db $VOLUME_ROWS/starts && cat $VOLUME_ROWS/rows $VOLUME_ROWS/starts")
     check(found == f"order\ndumped by {world.user}\nrestoring-db\ndb\n", found)
 
@@ -147,16 +220,18 @@ def the_next_backup_clears_the_problem_and_deletes_old_backups():
     check(not first.take_scheduled_backup("--keep 1 --logs")["error"], first.flotilla("offsite status"))
     wait_until("the problem is gone", lambda: "backup_failed" not in problem_codes(first), 60, 0.2)
     snapshots = list((first.home.parent / "vault/files/repository/snapshots").iterdir())
-    check(len(snapshots) == 5, f"expected one main snapshot, two volumes and two nodes' logs, but found {len(snapshots)}")
+    check(len(snapshots) == 7, f"expected a main snapshot, two volumes, two nodes' logs and the other cluster's two, but found {len(snapshots)}")
 
 
 def one_command_restores_the_cluster_on_machines_with_other_addresses():
     expect(world.sites[0].flotilla(f"offsite restore {KEY}", 1), "needs an empty one")
+    cluster = world.sites[0].api("/v1/flotilla/offsite")["cluster_id"]
     for site in world.sites[:2]:
         site.destroy()
     new, other = world.sites[3:]
     other.serve_repository()
-    expect(new.flotilla(f"offsite restore {KEY} --nodes 2 --peer-listen {new.address} --wait 1s", 1), "the restore is unfinished")
+    expect(new.flotilla(f"offsite restore {KEY}", 1), "several clusters", "cluster other:", f"cluster {cluster}:")
+    expect(new.flotilla(f"offsite restore {KEY} --cluster {cluster} --nodes 2 --peer-listen {new.address} --wait 1s", 1), "the restore is unfinished")
     expect(new.restore(world.key, [other]), "Resuming", "Restored the cluster as of")
     found = run_in(other, "notes", "cat page $VOLUME_NOTES/saved; echo $PIN")
     check(found == "shipped\nnote\n4711\n", found)
@@ -170,7 +245,8 @@ def one_command_restores_the_cluster_on_machines_with_other_addresses():
 if __name__ == "__main__":
     with story:
         code = (skip_all(missing_requirement()) if missing_requirement() else run_cases([
-            a_backup_without_its_release_archives_is_incomplete,
+            a_rest_password_comes_from_a_variable_and_is_never_printed, leftover_temporary_directories_are_deleted_at_the_next_start,
+            a_failed_or_killed_restore_keeps_the_volumes_and_their_backup, a_backup_without_its_release_archives_is_incomplete,
             the_cluster_takes_a_backup_although_it_requires_tokens, verification_needs_no_cluster_and_starts_nothing,
             a_deployer_can_neither_change_nor_read_the_schedule, the_node_key_is_not_a_token,
             a_schedule_cannot_name_programs_options_or_local_files, a_dump_needs_a_way_back,

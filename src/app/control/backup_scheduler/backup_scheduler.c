@@ -5,6 +5,7 @@
 #include "backup_scheduler/backup_scheduler.h"
 
 #include "backup_scheduler/backup_logs_priv.h"
+#include "backup_scheduler/backup_temp.h"
 #include "clk/clk_now.h"
 #include "json_in/json_in.h"
 #include "level/level.h"
@@ -354,6 +355,7 @@ enum err backup_scheduler_start(struct node *node, const struct backup_scheduler
     static const struct controller_kind KIND = {.open = open_scheduler, .close = close_scheduler};
     struct backup_scheduler *s = mem_alloc(sizeof(*s));
     s->cfg = *cfg;
+    backup_temp_delete_leftovers();
     TRY(controller_start(&s->controller, node, &KIND));
     *ret_scheduler = s;
     return ERR_OK;

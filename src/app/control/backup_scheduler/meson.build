@@ -1,1 +1,1 @@
-control_sources += files('backup_logs.c', 'backup_schedule.c', 'backup_scheduler.c')
+control_sources += files('backup_logs.c', 'backup_schedule.c', 'backup_scheduler.c', 'backup_temp.c')

@@ -131,21 +131,9 @@ static int run_status(const struct cli_work *work)
 
 /* ---- listing and verifying ------------------------------------------------------------------- */
 
-static const char *cluster_id_from_backup_tags(const json_t *backup)
-{
-    const json_t *tags = json_object_get(backup, "tags");
-    JSON_IN_FOREACH (tag, tags) {
-        const char *text = json_string_value(tag);
-        if (text != NULL && strncmp(text, "cluster:", strlen("cluster:")) == 0) {
-            return text + strlen("cluster:");
-        }
-    }
-    return "";
-}
-
 static int list_backups(struct offsite_command_context *o)
 {
-    static const char *const HEADINGS[] = {"BACKUP", "FINISHED", "STATE", "CLUSTER"};
+    static const char *const HEADINGS[] = {"BACKUP", "FINISHED", "STATE", "CLUSTER", "HOST"};
     json_t *backups = NULL;
     struct grid grid;
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
@@ -154,7 +142,8 @@ static int list_backups(struct offsite_command_context *o)
         grid_cell(&grid, "%s", client_text(backup, "short_id"));
         grid_cell(&grid, "%s", offsite_format_age(o, client_text(backup, "time")));
         grid_cell(&grid, "%s", offsite_has_tag(backup, "incomplete") ? "incomplete" : "complete");
-        grid_cell(&grid, "%s", cluster_id_from_backup_tags(backup));
+        grid_cell(&grid, "%s", offsite_cluster_of(backup));
+        grid_cell(&grid, "%s", client_text(backup, "hostname"));
     }
     return cli_print_grid(o->work, &grid);
 }
@@ -163,14 +152,15 @@ static int verify_backup(struct offsite_command_context *o)
 {
     json_t *index = NULL;
     const char *state = NULL;
-    CLIENT_TRY(offsite_read_backup_index(o, o->options->backup, &index));
+    const char *id = NULL;
+    CLIENT_TRY(offsite_choose_backup(o, NULL, &id));
+    CLIENT_TRY(offsite_read_backup_index(o, id, &index));
     CLIENT_TRY(offsite_fetch_state(o, index, &state));
     struct offsite_child_process_spec child =
         offsite_flotilla_child_spec(o, OFFSITE_ARGS("snapshot", "verify", state), false);
     size_t failures = offsite_run_child(o, &child) != CLIENT_OK;
     failures += offsite_verify_parts(o, "volume", json_object_get(index, "volumes"));
     failures += offsite_verify_parts(o, "logs of", json_object_get(index, "logs"));
-    const char *id = client_text(index, "id");
     if (failures > 0) {
         return client_fail(o->client, CLIENT_FAILED, "backup %s is corrupt or cannot be read", id);
     }
@@ -207,7 +197,8 @@ REPOSITORY_ACTION(run_restore_volumes, offsite_restore_volumes)
     CLI_FLAG_TOKEN
 #define FLAG_SECRET {"secret-file", FLAG_TEXT, "FILE", "Cluster secret, for remote access without a token", AT(common.secret_file)}
 #define FLAG_LOGS   {"logs", FLAG_SWITCH, NULL, "Include logs, metrics and traces", AT(logs)}
-#define FLAG_BACKUP {"backup", FLAG_TEXT, "ID", "Use this backup instead of the newest one", AT(backup)}
+#define FLAG_BACKUP {"backup", FLAG_TEXT, "ID", "Use this backup instead of the newest one", AT(backup)}, \
+                    {"cluster", FLAG_TEXT, "ID", "Use the newest backup of this cluster, in a shared repository", AT(cluster)}
 #define FLAG_WAIT   {"wait", FLAG_SECONDS, "DURATION", "Longest wait for a node or a service (default 15m)", AT(wait_s)}
 
 static const struct flag FLAGS_INIT[] = {
@@ -236,8 +227,9 @@ static const struct flag FLAGS_RESTORE_VOLUME[] = {
 static const struct cli_command COMMANDS[] = {
     {"offsite init", "FILE LOCATION", "Create a repository, and write its password and credentials to a file",
      "LOCATION begins with sftp:, s3:, b2:, azure: or rest:, as for restic, or is an absolute path.\n"
-     "Credentials are taken from restic's variables, such as AWS_ACCESS_KEY_ID. To use an existing\n"
-     "repository, set RESTIC_PASSWORD. Keep a copy of FILE outside the cluster.\n",
+     "Credentials are taken from restic's variables, such as AWS_ACCESS_KEY_ID, or RESTIC_REST_USERNAME\n"
+     "and RESTIC_REST_PASSWORD. To use an existing repository, set RESTIC_PASSWORD. Keep a copy of FILE\n"
+     "outside the cluster.\n",
      "  flotilla offsite init backup.key sftp:backup@vault:shop --ssh-key key --known-hosts hosts\n"
      "  flotilla offsite init backup.key s3:s3.amazonaws.com/shop-backups\n",
      FLAGS_OF(FLAGS_INIT), CLI_ACTION(run_init, 2, 2)},
@@ -271,9 +263,10 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla offsite restore backup.key --nodes 3\n",
      FLAGS_OF(FLAGS_RESTORE), CLI_ACTION(run_restore, 1, 1)},
     {"offsite restore-volume", "FILE VOLUME...", "Restore volumes from the newest backup, on any node",
-     "Prints the age of the data, stops the services, and starts them again afterwards. If a volume's\n"
-     "node is unreachable, the command removes that node from the cluster. Name all volumes of a\n"
-     "service together. Asks for confirmation on a terminal.\n",
+     "Prints the age of the data, stops the services, and starts them again afterwards. After a\n"
+     "failure, the volumes keep their contents. Name all volumes of a service together. Asks for\n"
+     "confirmation on a terminal. If a volume's node is unreachable, the command removes that node from\n"
+     "the cluster, which requires that confirmation or --yes.\n",
      "  flotilla offsite restore-volume backup.key pgdata --node n2\n",
      FLAGS_OF(FLAGS_RESTORE_VOLUME), CLI_PRIVILEGED_ACTION(run_restore_volumes, 2, FLAGS_ANY_COUNT)},
 };

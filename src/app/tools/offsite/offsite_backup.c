@@ -33,8 +33,7 @@ enum {
 
 struct backup_run {
     struct offsite_command_context *o;
-    const char *stage;       /* the directory that becomes the main snapshot */
-    const char *cluster_tag; /* "cluster:ID" */
+    const char *stage; /* the directory that becomes the main snapshot */
     json_t *index;
     json_t *previous; /* the index of the previous backup; NULL until it is needed */
     struct secret_ring ring;
@@ -53,7 +52,7 @@ static int add_cluster_secret(struct backup_run *run)
     json_t *status = NULL;
     struct buf text;
     CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
-    run->cluster_tag = offsite_format(o, "cluster:%s", client_text(status, "cluster_id"));
+    o->cluster_id = client_text(status, "cluster_id");
     if (!json_is_true(json_object_get(status, "has_secret"))) {
         return CLIENT_OK;
     }
@@ -101,12 +100,6 @@ static struct offsite_child_process_spec exec_in_service(struct offsite_command_
         o, OFFSITE_ARGS("exec", service, "--", "/bin/sh", "-c", command), true);
 }
 
-static bool is_first_volume(const json_t *file, const char *volume)
-{
-    const char *first = json_string_value(json_array_get(json_object_get(file, "volumes"), 0));
-    return first != NULL && bytes_eq_str(bytes_of(first, strcspn(first, ":")), volume);
-}
-
 /* Runs the `backup.prepare` command of a running service, and notes its `backup.dump` command in
  * `part`. Clears `*is_consistent` if the service has neither for this volume. */
 static int run_service_backup_prepare_hook(struct offsite_command_context *o, const char *volume,
@@ -117,7 +110,7 @@ static int run_service_backup_prepare_hook(struct offsite_command_context *o, co
     const json_t *file = json_object_get(release, "file");
     json_t *commands = json_object_get(file, "backup");
     const char *prepare = client_text(commands, "prepare");
-    if (client_text(commands, "dump")[0] != '\0' && is_first_volume(file, volume)) {
+    if (client_text(commands, "dump")[0] != '\0' && offsite_is_first_volume(file, volume)) {
         (void)json_object_update(part, commands);
         (void)json_object_set_new(part, "service", json_string(service));
     }
@@ -153,17 +146,19 @@ static int store_volume(struct offsite_command_context *o, const json_t *volume,
     const char *label = offsite_format(o, "volume %s", name);
     const json_t *services = json_object_get(volume, "services");
     bool is_consistent = true;
-    if (!cli_fleet_field_is(volume, "state", "ready") &&
-        !cli_fleet_field_is(volume, "state", "copying")) {
+    /* The volume's contents are about to be replaced, so they must not displace older backups. */
+    if (cli_fleet_field_is(volume, "state", "copying")) {
+        return client_fail(
+            o->client, CLIENT_FAILED,
+            "%s: its restore or move has not finished; repeat that, or start its service", label);
+    }
+    if (!cli_fleet_field_is(volume, "state", "ready")) {
         return client_fail(o->client, CLIENT_FAILED,
                            "%s: its node %s is unreachable or was removed", label,
                            client_text(volume, "node"));
     }
     JSON_IN_FOREACH (service, services) {
         const char *user = client_text(service, "name");
-        if (bytes_has_prefix(bytes_of_str(user), BYTES_LITERAL(OFFSITE_LOADER))) {
-            return client_fail(o->client, CLIENT_FAILED, "%s: its restore has not finished", label);
-        }
         if (json_is_true(json_object_get(service, "running"))) {
             CLIENT_TRY(run_service_backup_prepare_hook(o, name, user, part, &is_consistent));
         }
@@ -179,12 +174,24 @@ static int store_volume(struct offsite_command_context *o, const json_t *volume,
         part);
 }
 
+/* Returns the index of this cluster's newest backup, or an empty object. */
+static json_t *read_previous_index(struct offsite_command_context *o)
+{
+    json_t *backups = NULL;
+    json_t *index = offsite_keep_json_until_exit(o, json_object());
+    (void)offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups);
+    const json_t *newest = offsite_newest_of_cluster(backups, o->cluster_id);
+    if (newest != NULL) {
+        (void)offsite_read_backup_index(o, client_text(newest, "short_id"), &index);
+    }
+    return index;
+}
+
 /* Returns the part that the previous backup has of this volume, or NULL. */
 static json_t *volume_part_in_previous_backup(struct backup_run *run, const json_t *volume)
 {
-    if (run->previous == NULL &&
-        offsite_read_backup_index(run->o, NULL, &run->previous) != CLIENT_OK) {
-        run->previous = offsite_keep_json_until_exit(run->o, json_object());
+    if (run->previous == NULL) {
+        run->previous = read_previous_index(run->o);
     }
     json_t *part =
         json_object_get(json_object_get(run->previous, "volumes"), client_text(volume, "name"));
@@ -209,7 +216,8 @@ static int add_volumes(struct backup_run *run, const json_t *known)
         json_t *current = NULL;
         CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &current));
         const json_t *volume = cli_volume_find(current, name);
-        if (client_text(volume, "directory")[0] == '\0') {
+        if (client_text(volume, "directory")[0] == '\0' &&
+            !cli_fleet_field_is(volume, "state", "copying")) {
             continue; /* it was deleted, or has never had any data */
         }
         json_t *part = offsite_keep_json_until_exit(
@@ -274,7 +282,7 @@ static const char *add_part_tags(struct offsite_command_context *o, const char *
 static int store_main_snapshot(struct backup_run *run, const char **ret_id)
 {
     struct offsite_command_context *o = run->o;
-    const char *tags = offsite_format(o, OFFSITE_TAG ",%s%s", run->cluster_tag,
+    const char *tags = offsite_format(o, OFFSITE_TAG ",cluster:%s%s", o->cluster_id,
                                       run->failed[0] != '\0' ? ",incomplete" : "");
     tags = add_part_tags(o, tags, json_object_get(run->index, "volumes"));
     tags = add_part_tags(o, tags, json_object_get(run->index, "logs"));
@@ -289,6 +297,11 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
         o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "."), run->stage, ret_id);
 }
 
+static bool is_own_snapshot(const struct offsite_command_context *o, const json_t *snapshot)
+{
+    return strcmp(offsite_cluster_of(snapshot), o->cluster_id) == 0;
+}
+
 /* Returns the backups of this cluster beyond the newest `keep` complete ones. Moves the others to
  * `kept`. */
 static json_t *select_expired(struct backup_run *run, json_t *backups, const char *new_id,
@@ -298,8 +311,8 @@ static json_t *select_expired(struct backup_run *run, json_t *backups, const cha
     uint64_t count = 1;
     for (size_t i = 0; i < json_array_size(backups); i++) {
         json_t *backup = json_array_get(backups, i);
-        const bool may_expire = offsite_has_tag(backup, run->cluster_tag) &&
-                                !cli_fleet_field_is(backup, "short_id", new_id);
+        const bool may_expire =
+            is_own_snapshot(run->o, backup) && !cli_fleet_field_is(backup, "short_id", new_id);
         (void)json_array_append(may_expire && count >= keep ? expired : kept, backup);
         count += may_expire && !offsite_has_tag(backup, "incomplete");
     }
@@ -346,7 +359,7 @@ static int delete_old_backups(struct backup_run *run, const char *new_id, uint64
         args[count++] = client_text(backup, "id");
     }
     JSON_IN_FOREACH (part, parts) {
-        if (!is_part_referenced_by_backups(o, part, kept) &&
+        if (is_own_snapshot(o, part) && !is_part_referenced_by_backups(o, part, kept) &&
             (is_part_referenced_by_backups(o, part, expired) || is_older_than_orphan_age(part))) {
             args[count++] = client_text(part, "id");
         }

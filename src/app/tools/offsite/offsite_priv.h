@@ -3,8 +3,8 @@
  * printed any error.
  *
  * A backup consists of several restic snapshots. Each volume, and each node's logs, is streamed
- * into a *part*. The *main snapshot* is written last, so a backup that is listed is whole. It has
- * the tag part:ID for each of its parts, and these files:
+ * into a *part*. All snapshots have the tag cluster:ID. The *main snapshot* is written last, so a
+ * backup that is listed is whole. It has the tag part:ID for each of its parts, and these files:
  *
  *   state/       the output of `flotilla backup`
  *   secret       the cluster secret, if there is one
@@ -16,6 +16,7 @@
 #define OFFSITE_OFFSITE_PRIV_H
 
 #include "backup_record/backup_record.h"
+#include "backup_scheduler/backup_temp.h"
 #include "cli_common/cli_common.h"
 #include "text/text.h"
 
@@ -34,8 +35,6 @@
 
 enum {
     OFFSITE_ID_LEN = 8, /* restic 0.14 reports only so many digits of a new snapshot's ID */
-    OFFSITE_DIR_MAX = 512,
-    OFFSITE_PATH_MAX = OFFSITE_DIR_MAX + 64,
     OFFSITE_POLL_MS = 100,
     OFFSITE_KEEP_DEFAULT = 14
 };
@@ -46,6 +45,7 @@ struct offsite_options {
     const char *known_hosts;
     const char *schedule;
     const char *backup;
+    const char *cluster;
     const char *node;
     const char *config;
     const char *peer_listen;
@@ -61,11 +61,14 @@ struct offsite_command_context {
     const struct cli_work *work;
     const struct client *client;
     const struct offsite_options *options;
-    json_t *repository; /* the contents of the repository file */
+    json_t *repository;     /* the contents of the repository file */
+    const char *cluster_id; /* of the cluster that is being backed up */
     /* an array of everything that offsite_keep_json_until_exit was given */
     json_t *owned;
-    const char *secret_file;   /* passed to child commands; may be NULL */
-    char dir[OFFSITE_DIR_MAX]; /* a private directory that is deleted when this process ends */
+    const char *secret_file; /* passed to child commands; may be NULL */
+    /* a private directory that is deleted when this process ends */
+    char dir[BACKUP_TEMP_PATH_MAX];
+    int dir_lock;
     pid_t cleaner;
     int cleaner_fd;
 };
@@ -78,6 +81,7 @@ struct offsite_child_process_spec {
     const char *const *envp; /* NULL to inherit the environment */
     const char *cwd;
     const char *owner_of; /* if not NULL, the child runs as the owner of this path */
+    const char *activity; /* if not NULL, this is reported while the child keeps running */
     int input;
     int output;
 };
@@ -109,6 +113,9 @@ pid_t offsite_spawn_child(const struct offsite_command_context *o,
                           const struct offsite_child_process_spec *child);
 /* Waits for the child. Returns CLIENT_FAILED if it has failed or `pid` is 0, and prints nothing. */
 int offsite_wait_for_child(pid_t pid);
+/* Like offsite_wait_for_child, but reports the child's `activity` meanwhile. */
+int offsite_wait_with_progress(const struct offsite_command_context *o,
+                               const struct offsite_child_process_spec *child, pid_t pid);
 int offsite_run_child(const struct offsite_command_context *o,
                       const struct offsite_child_process_spec *child);
 /* Returns a child that runs a command of this program. If `is_privileged`, the command gets the
@@ -141,6 +148,9 @@ int offsite_init_repository(struct offsite_command_context *o);
 int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
                                   json_t **ret_list);
 bool offsite_has_tag(const json_t *snapshot, const char *tag);
+const char *offsite_cluster_of(const json_t *snapshot);
+/* Returns the first snapshot in `list` that belongs to the cluster, or NULL. */
+const json_t *offsite_newest_of_cluster(const json_t *list, const char *cluster);
 /* Runs `restic backup` with `args` in the directory `cwd`, and returns the snapshot's ID. */
 int offsite_run_restic_backup(struct offsite_command_context *o, const char *const *args,
                               const char *cwd, const char **ret_id);
@@ -155,8 +165,13 @@ size_t offsite_verify_parts(struct offsite_command_context *o, const char *kind,
 /* Passes the contents of a part to the standard input of `consumer`. */
 int offsite_pipe_part_to_command(struct offsite_command_context *o, const char *label,
                                  const json_t *part, struct offsite_child_process_spec consumer);
-/* Reads the index of the backup `id`, or of the newest backup if `id` is NULL. Adds the field "id"
- * to it. */
+/* Returns the ID of the backup that --backup names, or else of the newest backup of the cluster
+ * that
+ * --cluster names, or else of `own_cluster`. If that is NULL too, the repository must have the
+ * backups of only one cluster. */
+int offsite_choose_backup(struct offsite_command_context *o, const char *own_cluster,
+                          const char **ret_id);
+/* Reads the index of the backup `id`, and adds the field "id" to it. */
 int offsite_read_backup_index(struct offsite_command_context *o, const char *id,
                               json_t **ret_index);
 /* Returns the path of the state's file in the private directory, or NULL if there is none. */
@@ -172,14 +187,15 @@ int offsite_fetch_state(struct offsite_command_context *o, const json_t *index,
 /* Returns the service's release that runs, or that would run, with its `file`. */
 int offsite_current_release(struct offsite_command_context *o, const char *service,
                             json_t **ret_release);
+bool offsite_is_first_volume(const json_t *file, const char *volume);
 /* Posts `action`, such as "stop", for each service that is a key of `names`. */
 int offsite_post_action_to_services(struct offsite_command_context *o, json_t *names,
                                     const char *action);
 /* Removes a member, and waits until it has left. */
 int offsite_remove_member(struct offsite_command_context *o, uint64_t id);
-/* Replaces a volume, whose services are stopped, with `part` on the member `node`. */
-int offsite_restore_volume_from_part(struct offsite_command_context *o, const char *volume,
-                                     const json_t *part, const char *node);
+/* Replaces each volume that is a key of `parts` with its part, on the member whose name `nodes` has
+ * for that key. The volumes' services must have been stopped. */
+int offsite_replace_volumes(struct offsite_command_context *o, json_t *parts, const json_t *nodes);
 /* Polls `target` until `is_done` returns true for its response, for at most --wait. */
 int offsite_poll_api_until(struct offsite_command_context *o, const char *what, const char *target,
                            bool (*is_done)(const json_t *response, const void *context),

@@ -1,6 +1,7 @@
 /* Child processes, the private directory and the output of the `flotilla offsite` commands. */
 #include "offsite/offsite_priv.h"
 
+#include "cli_common/cli_progress.h"
 #include "file/file.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
@@ -161,10 +162,22 @@ int offsite_wait_for_child(pid_t pid)
     return pid > 0 && waitpid(pid, &status, 0) == pid && status == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
+int offsite_wait_with_progress(const struct offsite_command_context *o,
+                               const struct offsite_child_process_spec *child, pid_t pid)
+{
+    if (child->activity != NULL) {
+        cli_progress_start(o->work->call->title);
+        cli_progress_step(0, "%s", child->activity);
+    }
+    const int code = offsite_wait_for_child(pid);
+    cli_progress_stop();
+    return code;
+}
+
 int offsite_run_child(const struct offsite_command_context *o,
                       const struct offsite_child_process_spec *child)
 {
-    return offsite_wait_for_child(offsite_spawn_child(o, child));
+    return offsite_wait_with_progress(o, child, offsite_spawn_child(o, child));
 }
 
 struct offsite_child_process_spec offsite_flotilla_child_spec(struct offsite_command_context *o,
@@ -222,15 +235,15 @@ static void exec_temp_dir_remover(const char *dir, int input)
 
 int offsite_make_temp_dir(struct offsite_command_context *o)
 {
-    const char *parent = getenv("TMPDIR");
+    const char *parent = backup_temp_parent();
     int ends[2];
-    parent = parent == NULL || parent[0] == '\0' ? "/var/tmp" : parent;
-    const int len = snprintf(o->dir, sizeof(o->dir), "%s/flotilla-offsite-XXXXXX", parent);
-    if (len >= (int)sizeof(o->dir) || parent[0] != '/' || parent[strspn(parent, PATH_CHARS)] != 0) {
+    if (parent[0] != '/' || parent[strspn(parent, PATH_CHARS)] != 0) {
         return client_fail(o->client, CLIENT_FAILED,
-                           "TMPDIR must be a short absolute path of letters, digits and / . _ -");
+                           "TMPDIR must be an absolute path of letters, digits and / . _ -");
     }
-    if (mkdtemp(o->dir) == NULL || pipe2(ends, O_CLOEXEC) != 0) {
+    backup_temp_delete_leftovers();
+    o->dir_lock = backup_temp_create(o->dir);
+    if (o->dir_lock < 0 || pipe2(ends, O_CLOEXEC) != 0) {
         return client_fail(o->client, CLIENT_FAILED,
                            "cannot create a temporary directory in %s (TMPDIR): %s", parent,
                            strerrordesc_np(errno));
@@ -250,6 +263,7 @@ void offsite_remove_temp_dir(struct offsite_command_context *o)
     if (o->cleaner > 0) {
         (void)close(o->cleaner_fd);
         (void)offsite_wait_for_child(o->cleaner);
+        (void)close(o->dir_lock);
     }
 }
 

@@ -24,18 +24,20 @@ static const struct backend {
     const char *prefix;
     /* Without its keys, restic would use the identity of the machine. */
     const char *required[BACKEND_VARIABLES_MAX];
+    const char *variable_prefix; /* selects the backend's CREDENTIALS */
 } BACKENDS[] = {
-    {"sftp:", {NULL}},
-    {"rest:", {NULL}},
-    {"s3:", {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"}},
-    {"b2:", {"B2_ACCOUNT_ID", "B2_ACCOUNT_KEY"}},
-    {"azure:", {"AZURE_ACCOUNT_NAME", "AZURE_ACCOUNT_KEY"}},
-    {"/", {NULL}},
+    {"sftp:", {NULL}, NULL},
+    {"rest:", {NULL}, "RESTIC_REST_"},
+    {"s3:", {"AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"}, "AWS_"},
+    {"b2:", {"B2_ACCOUNT_ID", "B2_ACCOUNT_KEY"}, "B2_"},
+    {"azure:", {"AZURE_ACCOUNT_NAME", "AZURE_ACCOUNT_KEY"}, "AZURE_"},
+    {"/", {NULL}, NULL},
 };
 
 static const char *const CREDENTIALS[] = {
-    "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION", "B2_ACCOUNT_ID",
-    "B2_ACCOUNT_KEY",    "AZURE_ACCOUNT_NAME",    "AZURE_ACCOUNT_KEY"};
+    "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_DEFAULT_REGION",
+    "B2_ACCOUNT_ID",     "B2_ACCOUNT_KEY",        "AZURE_ACCOUNT_NAME",
+    "AZURE_ACCOUNT_KEY", "RESTIC_REST_USERNAME",  "RESTIC_REST_PASSWORD"};
 /* The variables of this process that restic inherits. */
 static const char *const INHERITED[] = {"PATH",     "HTTPS_PROXY",   "HTTP_PROXY",
                                         "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR"};
@@ -76,6 +78,30 @@ static bool parse_sftp(const char *location, struct sftp_target *ret_target)
            ret_target->port > 0 && ret_target->port <= UINT16_MAX;
 }
 
+/* Returns the part of rest:http[s]://HOST[:PORT][/PATH] from HOST on, or NULL if the location has
+ * another form. Restic prints a URL that it cannot parse together with its password. */
+static const char *parse_rest(const char *location)
+{
+    const char *scheme = strncmp(location, "rest:https:", strlen("rest:https:")) == 0
+                             ? "rest:https://"
+                             : "rest:http://";
+    if (strncmp(location, scheme, strlen(scheme)) != 0) {
+        return NULL;
+    }
+    const char *host = location + strlen(scheme);
+    const char *at = host + strspn(host, NAME_CHARS);
+    if (host[0] == '[') {
+        at = host + 1 + strspn(host + 1, "0123456789abcdefABCDEF:.");
+        at = at[0] == ']' ? at + 1 : host;
+    }
+    if (at == host) {
+        return NULL;
+    }
+    at += at[0] == ':' ? 1 + strspn(at + 1, "0123456789") : 0;
+    at += at[0] == '/' ? strspn(at, NAME_CHARS "/~+") : 0;
+    return at[0] == '\0' ? host : NULL;
+}
+
 static const char *location_of(const struct offsite_command_context *o)
 {
     return client_text(o->repository, "repository");
@@ -94,6 +120,11 @@ static const struct backend *backend_of(const struct offsite_command_context *o)
 static bool is_sftp(const struct offsite_command_context *o)
 {
     return backend_of(o) == &BACKENDS[0];
+}
+
+static bool is_rest(const struct offsite_command_context *o)
+{
+    return backend_of(o) == &BACKENDS[1];
 }
 
 static int validate_credentials(const struct offsite_command_context *o)
@@ -129,6 +160,20 @@ static int validate_repository(const struct offsite_command_context *o)
         return client_fail(o->client, CLIENT_FAILED,
                            "a repository needs a password, and a location that begins with sftp:, "
                            "s3:, b2:, azure:, rest: or /");
+    }
+    if (!is_sftp(o) && location_of(o)[0] != '/' && strchr(location_of(o), '@') != NULL) {
+        (void)client_fail(o->client, CLIENT_FAILED,
+                          "the location must not contain credentials, because the process list and "
+                          "the shell's history show them");
+        return client_next(CLIENT_FAILED,
+                           "change that password, and pass it in a variable, such as "
+                           "RESTIC_REST_PASSWORD with RESTIC_REST_USERNAME");
+    }
+    if (is_rest(o) && parse_rest(location_of(o)) == NULL) {
+        return client_fail(
+            o->client, CLIENT_FAILED,
+            "invalid REST location: expected rest:https://HOST:PORT/PATH, with names "
+            "of letters, digits and . _ -");
     }
     if (is_sftp(o) && !parse_sftp(location_of(o), &target)) {
         return client_fail(o->client, CLIENT_FAILED,
@@ -199,12 +244,35 @@ static const char *restic_sftp_command_option(struct offsite_command_context *o)
         o->dir, o->dir, (unsigned)target.port, BYTES_PRINT(target.user), BYTES_PRINT(target.host));
 }
 
+static const char *encode_credential(struct offsite_command_context *o, const char *name)
+{
+    const char *value = client_text(json_object_get(o->repository, "credentials"), name);
+    struct buf encoded;
+    buf_init(&encoded, SIZE_MAX);
+    CHECK_OK(text_percent_encode(bytes_of_str(value), "", &encoded));
+    const char *text = offsite_format(o, "%.*s", BYTES_PRINT(buf_bytes(&encoded)));
+    buf_done(&encoded);
+    return text;
+}
+
+/* Before version 0.16.1, restic accepts the credentials of a REST server only in the URL. */
+static const char *restic_location(struct offsite_command_context *o)
+{
+    const char *location = location_of(o);
+    const char *host = parse_rest(location);
+    const char *user = encode_credential(o, "RESTIC_REST_USERNAME");
+    return host == NULL || user[0] == '\0'
+               ? location
+               : offsite_format(o, "%.*s%s:%s@%s", (int)(host - location), location, user,
+                                encode_credential(o, "RESTIC_REST_PASSWORD"), host);
+}
+
 static const char *const *restic_environment(struct offsite_command_context *o)
 {
     const json_t *credentials = json_object_get(o->repository, "credentials");
     const char **envp = offsite_alloc(o, ENVIRONMENT_MAX * sizeof(*envp));
     size_t count = 0;
-    envp[count++] = offsite_format(o, "RESTIC_REPOSITORY=%s", location_of(o));
+    envp[count++] = offsite_format(o, "RESTIC_REPOSITORY=%s", restic_location(o));
     envp[count++] = offsite_format(o, "RESTIC_PASSWORD=%s", client_text(o->repository, "password"));
     envp[count++] = offsite_format(o, "RESTIC_CACHE_DIR=%s/cache", o->dir);
     envp[count++] = offsite_format(o, "TMPDIR=%s", o->dir);
@@ -280,10 +348,10 @@ static int build_repository_json(struct offsite_command_context *o, const char *
         o, json_pack("{s:s,s:s,s:o}", "repository", o->work->words.at[1], "password", password,
                      "credentials", credentials));
     const struct backend *backend = backend_of(o);
-    const char *first = backend != NULL ? backend->required[0] : NULL;
-    for (size_t i = 0; i < COUNT_OF(CREDENTIALS) && first != NULL; i++) {
+    const char *prefix = backend != NULL ? backend->variable_prefix : NULL;
+    for (size_t i = 0; i < COUNT_OF(CREDENTIALS) && prefix != NULL; i++) {
         const char *value = getenv(CREDENTIALS[i]);
-        if (value != NULL && strncmp(CREDENTIALS[i], first, strcspn(first, "_")) == 0) {
+        if (value != NULL && strncmp(CREDENTIALS[i], prefix, strlen(prefix)) == 0) {
             (void)json_object_set_new(credentials, CREDENTIALS[i], json_string(value));
         }
     }

@@ -43,7 +43,8 @@ static json_t *finish_captured(struct offsite_command_context *o,
     json_t *json = NULL;
     struct buf text;
     buf_init(&text, OUTPUT_MAX);
-    if (offsite_wait_for_child(pid) == CLIENT_OK && lseek(child->output, 0, SEEK_SET) == 0 &&
+    if (offsite_wait_with_progress(o, child, pid) == CLIENT_OK &&
+        lseek(child->output, 0, SEEK_SET) == 0 &&
         file_read_fd(child->output, &text, NULL) == ERR_OK) {
         struct bytes line = text_trim(buf_bytes(&text));
         while (bytes_find(line, '\n') < line.len) {
@@ -104,6 +105,28 @@ bool offsite_has_tag(const json_t *snapshot, const char *tag)
     return false;
 }
 
+const char *offsite_cluster_of(const json_t *snapshot)
+{
+    const json_t *tags = json_object_get(snapshot, "tags");
+    JSON_IN_FOREACH (tag, tags) {
+        const char *text = json_string_value(tag);
+        if (text != NULL && strncmp(text, "cluster:", strlen("cluster:")) == 0) {
+            return text + strlen("cluster:");
+        }
+    }
+    return "";
+}
+
+const json_t *offsite_newest_of_cluster(const json_t *list, const char *cluster)
+{
+    JSON_IN_FOREACH (snapshot, list) {
+        if (strcmp(offsite_cluster_of(snapshot), cluster) == 0) {
+            return snapshot;
+        }
+    }
+    return NULL;
+}
+
 static int read_snapshot_id(struct offsite_command_context *o, const json_t *summary,
                             const char **ret_id)
 {
@@ -120,15 +143,17 @@ int offsite_run_restic_backup(struct offsite_command_context *o, const char *con
 {
     struct offsite_child_process_spec restic = offsite_restic_child_spec(o, args);
     restic.cwd = cwd;
+    restic.activity = "uploading the state";
     return read_snapshot_id(o, run_captured(o, restic), ret_id);
 }
 
 int offsite_store_stream(struct offsite_command_context *o, const char *label, int from,
                          json_t *part)
 {
+    const char *tags = offsite_format(o, OFFSITE_PART_TAG ",cluster:%s", o->cluster_id);
     struct offsite_child_process_spec restic = offsite_restic_child_spec(
-        o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", OFFSITE_PART_TAG, "--stdin",
-                        "--stdin-filename", OFFSITE_PART_PATH));
+        o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "--stdin", "--stdin-filename",
+                        OFFSITE_PART_PATH));
     const char *id = NULL;
     uint64_t bytes = 0;
     int ends[2];
@@ -203,17 +228,65 @@ int offsite_pipe_part_to_command(struct offsite_command_context *o, const char *
     return offsite_wait_for_child(pid) == CLIENT_OK ? code : CLIENT_FAILED;
 }
 
-int offsite_read_backup_index(struct offsite_command_context *o, const char *id, json_t **ret_index)
+static bool has_several_clusters(const json_t *backups)
 {
-    json_t *backups = NULL;
-    if (id == NULL) {
-        CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
-        id = client_text(json_array_get(backups, 0), "short_id");
+    JSON_IN_FOREACH (backup, backups) {
+        if (strcmp(offsite_cluster_of(backup), offsite_cluster_of(json_array_get(backups, 0))) !=
+            0) {
+            return true;
+        }
     }
-    if (id[0] == '\0') {
+    return false;
+}
+
+static int fail_with_clusters(struct offsite_command_context *o, const json_t *backups)
+{
+    JSON_IN_FOREACH (backup, backups) {
+        const char *cluster = offsite_cluster_of(backup);
+        if (offsite_newest_of_cluster(backups, cluster) == backup) {
+            (void)client_fail(o->client, CLIENT_FAILED, "cluster %s: last backup by host %s at %s",
+                              cluster, client_text(backup, "hostname"),
+                              offsite_format_age(o, client_text(backup, "time")));
+        }
+    }
+    return client_next(CLIENT_FAILED, "choose one of these clusters with --cluster ID");
+}
+
+int offsite_choose_backup(struct offsite_command_context *o, const char *own_cluster,
+                          const char **ret_id)
+{
+    const char *cluster = o->options->cluster != NULL ? o->options->cluster : own_cluster;
+    json_t *backups = NULL;
+    if (o->options->backup != NULL) {
+        *ret_id = o->options->backup;
+        return o->options->cluster == NULL && strspn(*ret_id, "0123456789abcdef") >= OFFSITE_ID_LEN
+                   ? CLIENT_OK
+                   : cli_usage(o->work->call, "--backup requires an ID from flotilla offsite list, "
+                                              "and cannot be combined with --cluster");
+    }
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    const json_t *newest = json_array_get(backups, 0);
+    if (newest == NULL) {
         return client_next(client_fail(o->client, CLIENT_FAILED, "the repository has no backup"),
                            "flotilla offsite backup FILE takes one");
     }
+    if (cluster == NULL && has_several_clusters(backups)) {
+        (void)client_fail(o->client, CLIENT_FAILED,
+                          "the repository has backups of several clusters");
+        return fail_with_clusters(o, backups);
+    }
+    newest = cluster != NULL ? offsite_newest_of_cluster(backups, cluster) : newest;
+    if (newest == NULL) {
+        (void)client_fail(o->client, CLIENT_FAILED, "the repository has no backup of cluster %s",
+                          cluster);
+        return fail_with_clusters(o, backups);
+    }
+    *ret_id = client_text(newest, "short_id");
+    return CLIENT_OK;
+}
+
+int offsite_read_backup_index(struct offsite_command_context *o, const char *id, json_t **ret_index)
+{
     json_t *index =
         run_captured(o, offsite_restic_child_spec(o, OFFSITE_ARGS("dump", "--quiet", "--no-lock",
                                                                   "--", id, "/index.json")));
@@ -242,9 +315,10 @@ int offsite_fetch_state(struct offsite_command_context *o, const json_t *index,
                         const char **ret_path)
 {
     const char *target = offsite_format(o, "%s/main", o->dir);
-    const struct offsite_child_process_spec restic =
+    struct offsite_child_process_spec restic =
         offsite_restic_child_spec(o, OFFSITE_ARGS("restore", "--quiet", "--no-lock", "--target",
                                                   target, "--", client_text(index, "id")));
+    restic.activity = "downloading the state";
     offsite_print("Downloading the state, streams, release archives and images");
     *ret_path =
         offsite_run_child(o, &restic) == CLIENT_OK ? offsite_find_state_snapshot_file(o) : NULL;

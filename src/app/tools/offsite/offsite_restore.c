@@ -303,7 +303,7 @@ static int restore_volumes(const struct cluster_restore *r, bool dumps)
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
         const char *name = json_object_iter_key(at);
         const char *step = offsite_format(o, "volume %s", name);
-        const json_t *part = json_object_iter_value(at);
+        json_t *part = json_object_iter_value(at);
         if (cli_fleet_field_is_truthy(part, "service") != dumps || is_step_done(r, step)) {
             continue;
         }
@@ -312,7 +312,9 @@ static int restore_volumes(const struct cluster_restore *r, bool dumps)
         CLIENT_TRY(offsite_api_get_json(o, CLI_FLEET_NODES, &list));
         const char *node = choose_new_node_for_volumes(r, json_object_get(list, "nodes"),
                                                        client_text(part, "node"));
-        if (offsite_restore_volume_from_part(o, name, part, node) == CLIENT_OK) {
+        if (offsite_replace_volumes(
+                o, offsite_keep_json_until_exit(o, json_pack("{s:O}", name, part)),
+                offsite_keep_json_until_exit(o, json_pack("{s:s}", name, node))) == CLIENT_OK) {
             CLIENT_TRY(finish_step(r, step));
         }
     }
@@ -440,7 +442,9 @@ static int open_journal(struct cluster_restore *r)
         return offsite_read_backup_index(o, id, &r->index);
     }
     CLIENT_TRY(check_machine_is_empty(r));
-    CLIENT_TRY(offsite_read_backup_index(o, o->options->backup, &r->index));
+    const char *id = NULL;
+    CLIENT_TRY(offsite_choose_backup(o, NULL, &id));
+    CLIENT_TRY(offsite_read_backup_index(o, id, &r->index));
     offsite_print("Backup %s is from %s.\n"
                   "The restore starts its services and jobs, so the old cluster must be gone. To "
                   "test a backup, use flotilla offsite verify.",

@@ -1,9 +1,11 @@
 /* Restores volumes from an off-site backup, and implements `flotilla offsite restore-volume`.
  *
- * A dump is loaded by a temporary copy of its service, the *loader*. The loader has another name
- * and no routes, so no client ever reaches a database that is empty or half loaded. After a
- * failure, the service stays stopped, and the loader stays listed so that no backup takes the
- * volume for good. */
+ * A restore fills a new directory for each volume (fleet_volume.h), and switches to those only when
+ * all are complete. After a failure or a kill, the volumes therefore have their old contents.
+ *
+ * A dump is loaded by a temporary copy of its service, the *loader*, which runs on the new
+ * directories. The loader has another name and no routes, so no client ever reaches a database that
+ * is empty or half loaded. */
 #include "offsite/offsite_priv.h"
 
 #include "cluster_cli/cluster_cli.h"
@@ -11,6 +13,9 @@
 #include "json_in/json_in.h"
 #include "loop/loop.h"
 #include "manifest/manifest.h"
+#include "process/process.h"
+#include "tunnel_client/tunnel_client.h"
+#include "volume/volume.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -36,6 +41,12 @@ int offsite_current_release(struct offsite_command_context *o, const char *servi
         has_failed && stable > 0 ? stable : cli_fleet_uint_field(newest, "number");
     return offsite_api_get_json(
         o, offsite_format(o, "%s/releases/%u", service_api_path(o, service), number), ret_release);
+}
+
+bool offsite_is_first_volume(const json_t *file, const char *volume)
+{
+    const char *first = json_string_value(json_array_get(json_object_get(file, "volumes"), 0));
+    return first != NULL && bytes_eq_str(bytes_of(first, strcspn(first, ":")), volume);
 }
 
 int offsite_post_action_to_services(struct offsite_command_context *o, json_t *names,
@@ -103,6 +114,13 @@ static bool is_service_absent(const json_t *list, const void *name)
     return true;
 }
 
+static const char *loader_name(struct offsite_command_context *o, const json_t *part)
+{
+    return offsite_format(o, OFFSITE_LOADER "%.*s",
+                          (int)(MANIFEST_NAME_MAX - strlen(OFFSITE_LOADER)),
+                          client_text(part, "service"));
+}
+
 static int remove_dump_loader_service(struct offsite_command_context *o, const char *loader)
 {
     json_t *list = NULL;
@@ -123,11 +141,10 @@ static bool is_ready_or_failed(const json_t *service, const void *unused)
 }
 
 static int deploy_dump_loader_service(struct offsite_command_context *o, const char *loader,
-                                      json_t *release)
+                                      const json_t *release, json_t *parts)
 {
-    static const char *const OMITTED[] = {"route",   "auth",  "gateway", "aliases",
-                                          "publish", "tags",  "test",    "release",
-                                          "scale",   "place", "backup"};
+    static const char *const OMITTED[] = {"route", "auth", "gateway", "aliases", "publish",
+                                          "tags",  "test", "release", "scale",   "place"};
     json_t *file =
         offsite_keep_json_until_exit(o, json_deep_copy(json_object_get(release, "file")));
     const char *artifact = client_text(release, "artifact");
@@ -136,6 +153,11 @@ static int deploy_dump_loader_service(struct offsite_command_context *o, const c
         (void)json_object_del(file, OMITTED[i]);
     }
     (void)json_object_set_new(file, "name", json_string(loader));
+    json_t *staged = json_array();
+    for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
+        (void)json_array_append_new(staged, json_string(json_object_iter_key(at)));
+    }
+    (void)json_object_set_new(file, "backup", json_pack("{s:o}", "staged", staged));
     const char *target = offsite_format(o, "/v1/fleet/deploy?force%s%s",
                                         artifact[0] != '\0' ? "&artifact=" : "", artifact);
     CLIENT_TRY(
@@ -146,79 +168,161 @@ static int deploy_dump_loader_service(struct offsite_command_context *o, const c
     return client_number(state, "ready") > 0
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED,
-                             "the service does not start on an empty volume: see flotilla why %s",
+                             "the service does not start on an empty volume: see flotilla logs %s",
                              loader);
 }
 
-static struct offsite_child_process_spec volume_restore_command(struct offsite_command_context *o,
-                                                                const char *volume,
-                                                                const char *file, const char *node)
+/* `fd` is an empty temporary file. */
+static int run_dump_loader(struct offsite_command_context *o, const char *volume, json_t *parts,
+                           int fd)
 {
-    return offsite_flotilla_child_spec(
-        o, OFFSITE_ARGS("volume", "restore", volume, file, "--node", node, "--yes", "--json"),
-        true);
-}
-
-static int clear_volume_contents(struct offsite_command_context *o, const char *volume,
-                                 const char *node)
-{
-    const char *path = offsite_format(o, "%s/empty.tar", o->dir);
-    const struct offsite_child_process_spec tar = {
-        .argv = OFFSITE_ARGS("tar", "--create", "--no-recursion", "--owner=0", "--group=0",
-                             "--file", path, "."),
-        .cwd = o->dir};
-    const struct offsite_child_process_spec child = volume_restore_command(o, volume, path, node);
-    CLIENT_TRY(offsite_run_child(o, &tar));
-    return offsite_run_child(o, &child);
-}
-
-/* Downloads the whole dump before it changes the volume. `fd` is an empty temporary file. */
-static int load_dump(struct offsite_command_context *o, const char *volume, const json_t *part,
-                     const char *node, int fd)
-{
+    const json_t *part = json_object_get(parts, volume);
     const char *service = client_text(part, "service");
-    const char *loader = offsite_format(o, OFFSITE_LOADER "%.*s",
-                                        (int)(MANIFEST_NAME_MAX - strlen(OFFSITE_LOADER)), service);
+    const char *loader = loader_name(o, part);
     const char *label = offsite_format(o, "volume %s", volume);
     json_t *release = NULL;
     CLIENT_TRY(offsite_current_release(o, service, &release));
-    const char *command =
-        client_text(json_object_get(json_object_get(release, "file"), "backup"), "restore");
+    const json_t *file = json_object_get(release, "file");
+    /* Otherwise the dump would be loaded into a volume that is not being restored. */
+    if (!offsite_is_first_volume(file, volume)) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "%s: %s must list it first in \"volumes\" to load its dump", label,
+                           service);
+    }
+    const char *command = client_text(json_object_get(file, "backup"), "restore");
     command = command[0] != '\0' ? command : client_text(part, "restore");
     CLIENT_TRY(offsite_fetch_part(o, label, part, fd));
-    CLIENT_TRY(remove_dump_loader_service(o, loader));
-    CLIENT_TRY(clear_volume_contents(o, volume, node));
     offsite_print("%s: loading the dump in the temporary service %s", label, loader);
-    CLIENT_TRY(deploy_dump_loader_service(o, loader, release));
+    CLIENT_TRY(deploy_dump_loader_service(o, loader, release, parts));
     struct offsite_child_process_spec child = offsite_flotilla_child_spec(
         o, OFFSITE_ARGS("exec", loader, "--", "/bin/sh", "-c", command), true);
     child.input = fd;
-    if (lseek(fd, 0, SEEK_SET) != 0 || offsite_run_child(o, &child) != CLIENT_OK) {
-        return client_fail(o->client, CLIENT_FAILED,
-                           "backup.restore of %s has failed, so do not start that service; "
-                           "flotilla exec %s -- COMMAND runs in the partly loaded copy",
-                           service, loader);
-    }
-    return remove_dump_loader_service(o, loader);
+    child.activity = offsite_format(o, "loading the dump of %s", label);
+    return lseek(fd, 0, SEEK_SET) == 0 && offsite_run_child(o, &child) == CLIENT_OK
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED, "backup.restore of %s has failed", service);
 }
 
-int offsite_restore_volume_from_part(struct offsite_command_context *o, const char *volume,
-                                     const json_t *part, const char *node)
+static int load_dump(struct offsite_command_context *o, const char *volume, json_t *parts)
 {
-    const char *label = offsite_format(o, "volume %s", volume);
-    offsite_print("%s: restoring %s of %s on %s", label,
-                  offsite_format_size(o, client_number(part, "bytes")),
-                  offsite_format_age(o, client_text(part, "time")), node);
-    if (!cli_fleet_field_is_truthy(part, "service")) {
-        return offsite_pipe_part_to_command(o, label, part,
-                                            volume_restore_command(o, volume, "-", node));
-    }
     const int fd = open(o->dir, O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
     if (fd < 0) {
         return cli_backup_unwritten(o->client, o->dir, strerrordesc_np(errno));
     }
-    const int code = load_dump(o, volume, part, node, fd);
+    const int code = run_dump_loader(o, volume, parts, fd);
     (void)close(fd);
+    const int removed =
+        remove_dump_loader_service(o, loader_name(o, json_object_get(parts, volume)));
+    return code != CLIENT_OK ? code : removed;
+}
+
+/* ---- replacing volumes ----------------------------------------------------------------------- */
+
+static bool is_dump(const json_t *part)
+{
+    return cli_fleet_field_is_truthy(part, "service");
+}
+
+static bool have_services_stopped(const json_t *volumes, const void *name)
+{
+    const json_t *services = json_object_get(cli_volume_find(volumes, name), "services");
+    JSON_IN_FOREACH (service, services) {
+        /* If a service has been started again, the request to begin fails and names it. */
+        if (json_is_true(json_object_get(service, "running")) &&
+            !json_is_true(json_object_get(service, "enabled"))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* `queries` has the parameters that identify each volume's new directory. */
+static int post_volume_action(struct offsite_command_context *o, const json_t *queries,
+                              const char *volume, const char *action)
+{
+    const char *target =
+        offsite_format(o, CLI_VOLUMES "/%s/%s?%s", volume, action, client_text(queries, volume));
+    return client_do(o->client, HTTP1_METHOD_POST, bytes_of_str(target), bytes_of(NULL, 0));
+}
+
+/* Unpacks the files of `part` into a new directory, which stays empty for a dump. */
+static int fill_directory(struct offsite_command_context *o, const char *label, const json_t *part,
+                          uint32_t node, const char *directory)
+{
+    struct tunnel_client *tunnel = NULL;
+    CLIENT_TRY(tunnel_client_open(o->client, node, "volume",
+                                  bytes_of_str(offsite_format(o, "restore %s", directory)),
+                                  &tunnel));
+    const struct offsite_child_process_spec empty = {
+        .argv = OFFSITE_ARGS("tar", "--create", "--no-recursion", "--owner=0", "--group=0",
+                             "--file=-", "."),
+        .cwd = o->dir,
+        .output = tunnel_client_fd(tunnel)};
+    const int code = is_dump(part) ? offsite_run_child(o, &empty)
+                                   : offsite_fetch_part(o, label, part, empty.output);
+    const int unpacked = tunnel_client_finish(tunnel);
+    return code != CLIENT_OK ? code : unpacked;
+}
+
+static int stage_volume(struct offsite_command_context *o, const char *volume, const json_t *part,
+                        const char *node, json_t *queries)
+{
+    const char *label = offsite_format(o, "volume %s", volume);
+    char directory[VOLUME_DIRECTORY_MAX];
+    struct cli_work work = *o->work;
+    uint64_t node_id = 0;
+    uint64_t id = 0;
+    work.client = *o->client;
+    offsite_print("%s: restoring %s of %s on %s", label,
+                  offsite_format_size(o, client_number(part, "bytes")),
+                  offsite_format_age(o, client_text(part, "time")), node);
+    CLIENT_TRY(cli_member_id(&work, node, &node_id));
+    CLIENT_TRY(offsite_poll_api_until(o, offsite_format(o, "the services of %s to stop", label),
+                                      CLI_VOLUMES, have_services_stopped, volume));
+    process_random(&id, sizeof(id));
+    (void)volume_directory_name(bytes_of_str(volume), id | 1, directory);
+    (void)json_object_set_new(
+        queries, volume,
+        json_string(offsite_format(o, "node=%u&directory=%s", (unsigned)node_id, directory)));
+    CLIENT_TRY(post_volume_action(o, queries, volume, "begin"));
+    return fill_directory(o, label, part, (uint32_t)node_id, directory);
+}
+
+/* Loads the dumps last, because a loader needs all volumes of its service. */
+static int stage_volumes(struct offsite_command_context *o, json_t *parts, const json_t *nodes,
+                         json_t *queries)
+{
+    const char *volume = NULL;
+    const json_t *part = NULL;
+    json_object_foreach(parts, volume, part)
+    { /* an interrupted restore leaves its loader */
+        CLIENT_TRY(is_dump(part) ? remove_dump_loader_service(o, loader_name(o, part)) : CLIENT_OK);
+    }
+    json_object_foreach(parts, volume, part)
+    {
+        CLIENT_TRY(stage_volume(o, volume, part, client_text(nodes, volume), queries));
+    }
+    json_object_foreach(parts, volume, part)
+    {
+        CLIENT_TRY(is_dump(part) ? load_dump(o, volume, parts) : CLIENT_OK);
+    }
+    return CLIENT_OK;
+}
+
+int offsite_replace_volumes(struct offsite_command_context *o, json_t *parts, const json_t *nodes)
+{
+    json_t *queries = offsite_keep_json_until_exit(o, json_object());
+    int code = stage_volumes(o, parts, nodes, queries);
+    for (void *at = json_object_iter(queries); at != NULL;
+         at = json_object_iter_next(queries, at)) {
+        const char *volume = json_object_iter_key(at);
+        code = code == CLIENT_OK ? post_volume_action(o, queries, volume, "commit") : code;
+        if (code == CLIENT_OK) {
+            offsite_print("volume %s: restored", volume);
+        } else {
+            (void)post_volume_action(o, queries, volume, "abort");
+        }
+    }
     return code;
 }
 
@@ -265,15 +369,10 @@ static int plan_volume(struct offsite_command_context *o, struct volume_restore_
     offsite_print("The backup of volume %s is from %s. Later changes are lost.", name,
                   offsite_format_age(o, client_text(part, "time")));
     if (is_unreachable) {
-        offsite_print("Its node %s is unreachable, and will be removed from the cluster.",
+        offsite_print("Its node %s is unreachable, and must be removed from the cluster.",
                       client_text(volume, "node"));
         (void)json_object_set(plan->lost, client_text(volume, "node"),
                               json_object_get(volume, "node_id"));
-    } else if (cli_fleet_field_is_truthy(part, "service") &&
-               cli_fleet_field_is(volume, "state", "ready")) {
-        offsite_print("The volume is emptied before its dump is loaded, even if loading then "
-                      "fails. To keep a copy, first run flotilla volume backup %s FILE --stop.",
-                      name);
     }
     (void)json_object_set(plan->parts, name, part);
     (void)json_object_set_new(plan->nodes, name, json_string(node));
@@ -281,20 +380,19 @@ static int plan_volume(struct offsite_command_context *o, struct volume_restore_
     return CLIENT_OK;
 }
 
-/* Restores dumps after files, because a loader needs all volumes of its service. */
-static int restore_planned_parts(struct offsite_command_context *o,
-                                 const struct volume_restore_plan *plan, bool dumps)
+static int confirm_plan(const struct offsite_command_context *o,
+                        const struct volume_restore_plan *plan)
 {
-    for (void *at = json_object_iter(plan->parts); at != NULL;
-         at = json_object_iter_next(plan->parts, at)) {
-        const char *name = json_object_iter_key(at);
-        const json_t *part = json_object_iter_value(at);
-        if (cli_fleet_field_is_truthy(part, "service") == dumps) {
-            CLIENT_TRY(
-                offsite_restore_volume_from_part(o, name, part, client_text(plan->nodes, name)));
-        }
+    if (json_object_size(plan->lost) > 0 && !o->work->options.yes &&
+        !cli_needs_confirmation(o->work)) {
+        return client_next(
+            client_fail(o->client, CLIENT_FAILED,
+                        "removing a node requires confirmation, so nothing was changed"),
+            "run the command on a terminal, or add --yes");
     }
-    return CLIENT_OK;
+    return cli_confirm(o->work, "%s the services, and replace all data of the volumes?",
+                       json_object_size(plan->lost) > 0 ? "Remove the unreachable node, stop"
+                                                        : "Stop");
 }
 
 /* A removal cannot be undone, so it requires that the backup is readable, and that the nodes are
@@ -346,10 +444,14 @@ int offsite_restore_volumes(struct offsite_command_context *o)
                                        offsite_keep_json_until_exit(o, json_object())};
     json_t *index = NULL;
     json_t *volumes = NULL;
+    json_t *status = NULL;
+    const char *id = NULL;
     if (o->options->node != NULL) {
         CLIENT_TRY(require_live_node(o, o->options->node));
     }
-    CLIENT_TRY(offsite_read_backup_index(o, o->options->backup, &index));
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
+    CLIENT_TRY(offsite_choose_backup(o, client_text(status, "cluster_id"), &id));
+    CLIENT_TRY(offsite_read_backup_index(o, id, &index));
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
     for (size_t i = 1; i < o->work->words.count; i++) {
         const char *name = o->work->words.at[i];
@@ -357,7 +459,7 @@ int offsite_restore_volumes(struct offsite_command_context *o)
                                json_object_get(json_object_get(index, "volumes"), name),
                                cli_volume_find(volumes, name)));
     }
-    CLIENT_TRY(cli_confirm(o->work, "Stop the services, and replace all data of the volumes?"));
+    CLIENT_TRY(confirm_plan(o, &plan));
     CLIENT_TRY(check_before_removal(o, &plan));
     CLIENT_TRY(offsite_post_action_to_services(o, plan.services, "stop"));
     for (void *at = json_object_iter(plan.lost); at != NULL;
@@ -365,16 +467,15 @@ int offsite_restore_volumes(struct offsite_command_context *o)
         CLIENT_TRY(
             offsite_remove_member(o, (uint64_t)json_integer_value(json_object_iter_value(at))));
     }
-    if (restore_planned_parts(o, &plan, false) != CLIENT_OK ||
-        restore_planned_parts(o, &plan, true) != CLIENT_OK) {
-        /* A later backup may contain a volume that this attempt has emptied. */
-        return client_next(
-            CLIENT_FAILED,
-            "the services stay stopped: run this command again with --backup %s, and "
-            "then start any that flotilla ps shows as stopped",
-            client_text(index, "id"));
-    }
+    const int code = offsite_replace_volumes(o, plan.parts, plan.nodes);
     CLIENT_TRY(offsite_post_action_to_services(o, plan.services, "start"));
+    if (code != CLIENT_OK) {
+        return client_next(
+            client_fail(
+                o->client, CLIENT_FAILED,
+                "the restore has failed; volumes that were not restored keep their contents"),
+            "fix the cause, and run this command again with --backup %s", id);
+    }
     offsite_print("The data was restored. Services started: %zu", json_object_size(plan.services));
     return CLIENT_OK;
 }

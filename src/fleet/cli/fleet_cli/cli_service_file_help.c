@@ -42,6 +42,7 @@ static const char *const KEYS[][2] = {
     {"backup.prepare", "Command that makes the volumes' files consistent before an off-site backup"},
     {"backup.dump", "Command whose output an off-site backup stores in place of the first volume"},
     {"backup.restore", "Command that reads that output into an empty instance"},
+    {"backup.staged", "Set by restores: volumes whose unfinished copy the service gets"},
     {"writable", "Directories below dir that an instance may write to"},
     {"release", "Command that runs once before each rollout, such as a database migration"},
     {"port", "Port at which other services reach this one"},

@@ -374,18 +374,20 @@ static enum err read_volume_row(void *context, struct table_txn *txn)
 }
 
 /* Returns ERR_INCOMPLETE while the directory is being created. */
-static enum err find_volume_directory(const struct supervisor *s, struct bytes name,
+static enum err find_volume_directory(const struct supervised_instance *it, struct bytes name,
                                       char dest[VOLUME_DIRECTORY_MAX], struct err_note *note)
 {
+    const struct supervisor *s = it->supervisor;
     const struct volume_create_delete_task *making = &s->volumes->creation;
     struct fleet_row row = {.name = name};
-    if (node_peek(s->controller.edge, 0, read_volume_row, &row) != ERR_OK ||
-        row.volume.home.node != node_config_of(s)->id) {
+    const enum err err = node_peek(s->controller.edge, 0, read_volume_row, &row);
+    const struct fleet_volume_directory directory =
+        fleet_volume_directory_for(&it->manifest, name, &row.volume);
+    if (err != ERR_OK || directory.node != node_config_of(s)->id) {
         return err_note_set(note, ERR_NOT_FOUND, "the volume is not on this node");
     }
-    if (row.volume.home.id != 0) {
-        return check_volume_directory(s, volume_directory_name(name, row.volume.home.id, dest),
-                                      note);
+    if (directory.id != 0) {
+        return check_volume_directory(s, volume_directory_name(name, directory.id, dest), note);
     }
     return making->failure.text[0] != '\0'
                ? err_note_set(note, ERR_IO, "%s", making->failure.text)
@@ -413,9 +415,8 @@ static enum err add_volumes_to_spec(const struct supervised_instance *it,
     for (uint32_t i = 0; i < spec->volume_count; i++) {
         const struct manifest_volume volume = manifest_volume_at(m, i);
         texts->directories[i][0] = '\0';
-        enum err err = are_real ? find_volume_directory(it->supervisor, volume.name,
-                                                        texts->directories[i], note)
-                                : ERR_OK;
+        enum err err =
+            are_real ? find_volume_directory(it, volume.name, texts->directories[i], note) : ERR_OK;
         if (err != ERR_OK) {
             return err_note_wrap(note, err, "waiting for volume %.*s", BYTES_PRINT(volume.name));
         }

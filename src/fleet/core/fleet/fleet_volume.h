@@ -2,13 +2,14 @@
  *
  *   1. A plan that starts an instance pins its new volumes to the instance's node.
  *   2. That node creates the directory and records its ID (CREATED). Only then the instance starts.
- *   3. A restore or a move fills a second directory (BEGIN) and switches to it (COMMIT).
+ *   3. A restore or a move fills a second directory (BEGIN) and switches to it (COMMIT). A
+ *      service that lists the volume in `backup.staged` runs on that second directory.
  *   4. A directory that is no longer needed gets a FLEET_DISCARD row, until its node has deleted it
  *      (DELETED).
  *
  * Invariants:
  *   1. Only COMMIT and REMOVE discard a volume's directory, and only while no instance can use it.
- *   2. COMMIT fails if an instance has been given the volume since BEGIN. */
+ *   2. COMMIT fails if an instance has been given the volume's own directory since BEGIN. */
 #ifndef FLEET_FLEET_VOLUME_H
 #define FLEET_FLEET_VOLUME_H
 
@@ -34,6 +35,15 @@ static inline bool fleet_role_uses_real_volumes(const struct manifest *manifest,
                                                 uint32_t task)
 {
     return manifest->volumes.count > 0 && (role != FLEET_GATE || task != 0) && role != FLEET_SMOKE;
+}
+
+/* Returns the directory that an instance gets for the volume `name`. Its node is 0 if there is
+ * none. */
+static inline struct fleet_volume_directory
+fleet_volume_directory_for(const struct manifest *manifest, struct bytes name,
+                           const struct fleet_volume *volume)
+{
+    return manifest_is_volume_staged(manifest, name) ? volume->next : volume->home;
 }
 
 /* Encodes a VOLUME command. The command may be rejected with ERR_BAD_INPUT, ERR_NOT_FOUND,

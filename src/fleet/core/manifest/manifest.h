@@ -271,6 +271,8 @@ struct manifest_backup {
     struct bytes prepare; /* runs before the files of a volume are copied */
     struct bytes dump;    /* its output is stored in place of the first volume's files */
     struct bytes restore; /* reads that output, in an instance whose first volume was empty */
+    /* volumes for which the service gets the directory of their unfinished restore */
+    struct shape_list staged;
 };
 
 /* A decoded service file. Its slices and lists are borrowed from the row and the arena that were

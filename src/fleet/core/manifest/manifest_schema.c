@@ -359,6 +359,8 @@ static const struct shape_field BACKUP_FIELDS[] = {
     {TEXT(_backup, prepare, 1, OLD_COMMAND_MAX)},
     {TEXT(_backup, dump, 2, OLD_COMMAND_MAX)},
     {TEXT(_backup, restore, 3, OLD_COMMAND_MAX)},
+    {FIELD(_backup, staged, 4, TEXTS), .items = MANIFEST_VOLUMES_MAX, .most = MANIFEST_NAME_MAX,
+     .fault = manifest_validate_name},
 };
 static const struct shape BACKUP = SHAPE_OF(BACKUP_FIELDS);
 

@@ -14,6 +14,16 @@ struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint3
     return parse_volume(manifest->volumes.at[index].name);
 }
 
+bool manifest_is_volume_staged(const struct manifest *manifest, struct bytes name)
+{
+    for (uint32_t i = 0; i < manifest->backup.staged.count; i++) {
+        if (bytes_eq(manifest->backup.staged.at[i].name, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool is_plain_path(struct bytes path)
 {
     for (size_t i = 0; i < path.len; i++) {

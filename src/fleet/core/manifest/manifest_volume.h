@@ -21,6 +21,9 @@ struct manifest_volume {
 /* `index` must be below manifest->volumes.count. */
 struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint32_t index);
 
+/* True if `backup.staged` lists the volume. */
+bool manifest_is_volume_staged(const struct manifest *manifest, struct bytes name);
+
 /* True if the service has one instance at most, which stops before its successor starts. */
 static inline bool manifest_is_single_instance(const struct manifest *manifest)
 {

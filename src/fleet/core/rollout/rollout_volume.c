@@ -16,7 +16,8 @@ bool rollout_has_volumes(const struct rollout_instance *instance)
 }
 
 /* Returns the ID of the volume's node, or 0 for a new volume. */
-static uint32_t node_of_volume(struct rollout_planning_round *round, struct bytes name)
+static uint32_t node_of_volume(struct rollout_planning_round *round,
+                               const struct manifest *manifest, struct bytes name)
 {
     struct fleet_row row;
     for (const struct rollout_volume_pin *pin = round->pins; pin != NULL; pin = pin->next) {
@@ -26,7 +27,7 @@ static uint32_t node_of_volume(struct rollout_planning_round *round, struct byte
     }
     enum err err = fleet_get_row(round->input->txn, FLEET_VOLUME, name, 0, &row);
     rollout_record_error(round, err_ignore(err, ERR_NOT_FOUND));
-    return row.volume.home.node;
+    return fleet_volume_directory_for(manifest, name, &row.volume).node;
 }
 
 static void explain_volume_node_wait(struct rollout_evaluation *eval, struct bytes volume,
@@ -57,7 +58,7 @@ void rollout_restrict_to_volume_node(struct rollout_evaluation *eval,
     bool is_split = false;
     for (uint32_t i = 0; i < manifest->volumes.count; i++) {
         const struct bytes name = manifest_volume_at(manifest, i).name;
-        const uint32_t node = node_of_volume(round, name);
+        const uint32_t node = node_of_volume(round, manifest, name);
         if (home == 0) {
             home = node;
             first = name;
@@ -89,10 +90,12 @@ void rollout_pin_volumes(struct rollout_evaluation *eval, const struct rollout_i
     struct rollout_planning_round *round = eval->round;
     const struct manifest *manifest = instance->release->manifest;
     for (uint32_t i = 0; i < manifest->volumes.count; i++) {
-        struct rollout_volume_pin *pin = rollout_alloc(&round->round_arena, sizeof(*pin));
-        *pin = (struct rollout_volume_pin){round->pins, manifest_volume_at(manifest, i).name,
-                                           instance->row.node};
-        round->pins = pin;
+        const struct bytes name = manifest_volume_at(manifest, i).name;
+        if (!manifest_is_volume_staged(manifest, name)) {
+            struct rollout_volume_pin *pin = rollout_alloc(&round->round_arena, sizeof(*pin));
+            *pin = (struct rollout_volume_pin){round->pins, name, instance->row.node};
+            round->pins = pin;
+        }
     }
     rollout_restrict_to_volume_node(eval, manifest);
 }
@@ -113,8 +116,10 @@ enum err rollout_append_volumes(const struct rollout_instance *instance, struct 
     const bool is_new =
         instance->old_desired == FLEET_DESIRED_STATES && rollout_has_volumes(instance);
     for (uint32_t i = 0; is_new && i < manifest->volumes.count; i++) {
-        TRY(fleet_plan_assign_volume_node(manifest_volume_at(manifest, i).name, instance->row.node,
-                                          to));
+        const struct bytes name = manifest_volume_at(manifest, i).name;
+        if (!manifest_is_volume_staged(manifest, name)) { /* an assignment cancels the copy */
+            TRY(fleet_plan_assign_volume_node(name, instance->row.node, to));
+        }
     }
     return ERR_OK;
 }
