@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Off-site backups with restic over SFTP: the schedule, verification, a lost volume and a lost cluster.
 
-The cases after the first four are one story, in this order. `make check-restore` tells a longer one with PostgreSQL and containers.
+The cases after the first five are one story, in this order. `make check-restore` tells a longer one with PostgreSQL and containers.
 Usage: offsite_test.py PROGRAM. Needs root.
 """
 
@@ -11,6 +11,7 @@ import http.server
 import json
 import os
 import pathlib
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -134,6 +135,19 @@ def a_backup_without_its_release_archives_is_incomplete():
         expect(site.sh(f"{as_guest} backup /var/lib/guest/key", 1), "is incomplete", "release archive")
 
 
+def a_command_that_hangs_costs_only_its_volume_and_a_wrong_clock_does_not_reorder_backups():
+    with Machines(1, kind=Site) as machines:
+        site = machines.all[0]
+        wait_until("the node leads", lambda: site.api("/v1/flotilla/status").get("known_leader"), 60, 0.1)
+        site.flotilla(f"offsite init {KEY} /var/lib/home/repository")
+        (site.lib / "home/restic").write_text('#!/bin/sh\ncase " $* " in *" backup "*) set -- "$@" --time "2200-01-01 00:00:00";; esac\n'
+                                              f'exec {shutil.which("restic")} "$@"\n')
+        site.sh(f'chmod +x restic && PATH="$PWD:$PATH" flotilla offsite backup {KEY}')
+        deploy(site, name="locked", listen="none", volumes=["rows"], run="exec sleep 9999", backup={"prepare": "sleep 9999"})
+        expect(site.flotilla(f"offsite backup {KEY} --idle-timeout 1s", 1), "no data has arrived for 1 s", "no new copy of volume rows")
+        expect(site.flotilla(f"offsite list {KEY}").splitlines()[1], "incomplete")
+
+
 def the_cluster_takes_a_backup_although_it_requires_tokens():
     world.sites = story.enter_context(Machines(5, kind=Site)).all
     first = world.sites[0]
@@ -247,6 +261,7 @@ if __name__ == "__main__":
         code = (skip_all(missing_requirement()) if missing_requirement() else run_cases([
             a_rest_password_comes_from_a_variable_and_is_never_printed, leftover_temporary_directories_are_deleted_at_the_next_start,
             a_failed_or_killed_restore_keeps_the_volumes_and_their_backup, a_backup_without_its_release_archives_is_incomplete,
+            a_command_that_hangs_costs_only_its_volume_and_a_wrong_clock_does_not_reorder_backups,
             the_cluster_takes_a_backup_although_it_requires_tokens, verification_needs_no_cluster_and_starts_nothing,
             a_deployer_can_neither_change_nor_read_the_schedule, the_node_key_is_not_a_token,
             a_schedule_cannot_name_programs_options_or_local_files, a_dump_needs_a_way_back,

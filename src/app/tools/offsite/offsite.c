@@ -207,6 +207,7 @@ static const struct flag FLAGS_INIT[] = {
 static const struct flag FLAGS_BACKUP[] = {
     {"keep", FLAG_NUMBER, "N", "Delete all but the newest N complete backups (default: delete none)", AT(keep)},
     {"secret-file", FLAG_TEXT, "FILE", "Cluster secret to include (default /etc/flotilla/secret)", AT(cluster_secret)},
+    {"idle-timeout", FLAG_SECONDS, "DURATION", "Skip a volume whose command has no output for this long (default 1h)", AT(idle_timeout_s)},
     FLAG_LOGS, FLAG_CONNECTION};
 static const struct flag FLAGS_SCHEDULE[] = {
     {"cron", FLAG_TEXT, "SCHEDULE", "Times of the backups, in UTC (default \"" SCHEDULE_DEFAULT "\")", AT(schedule)},
@@ -280,6 +281,6 @@ static const struct cli_topic TOPIC = {"offsite", "Off-site backups",
 
 const struct cli_table OFFSITE_CLI = {
     .topics = {&TOPIC},
-    CLI_OPTIONS(offsite_options, .schedule = SCHEDULE_DEFAULT, .config = LOCAL_NODE_SETTINGS, .nodes = 1, .wait_s = 900)};
+    CLI_OPTIONS(offsite_options, .schedule = SCHEDULE_DEFAULT, .config = LOCAL_NODE_SETTINGS, .nodes = 1, .wait_s = 900, .idle_timeout_s = 3600)};
 
 /* clang-format on */

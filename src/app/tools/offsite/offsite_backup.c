@@ -20,6 +20,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -78,8 +79,9 @@ static int add_cluster_secret(struct backup_run *run)
 
 /* ---- volumes --------------------------------------------------------------------------------- */
 
-static int store_command_output_as_part(struct offsite_command_context *o, const char *label,
-                                        struct offsite_child_process_spec producer, json_t *part)
+/* Stores the producer's output as `part`, or prints that output if `part` is NULL. */
+static int run_producer(struct offsite_command_context *o, const char *label,
+                        struct offsite_child_process_spec producer, json_t *part)
 {
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) {
@@ -88,9 +90,15 @@ static int store_command_output_as_part(struct offsite_command_context *o, const
     producer.output = ends[1];
     const pid_t pid = offsite_spawn_child(o, &producer);
     (void)close(ends[1]);
-    const int code = offsite_store_stream(o, label, ends[0], part);
+    uint64_t bytes = 0;
+    const bool is_copied =
+        part != NULL ? offsite_store_stream(o, label, ends[0], part) == CLIENT_OK
+                     : offsite_copy_fd_with_progress(o, label, ends[0], STDOUT_FILENO, &bytes);
+    if (!is_copied && pid > 0) {
+        (void)kill(pid, SIGKILL); /* it may hang */
+    }
     (void)close(ends[0]);
-    return offsite_wait_for_child(pid) == CLIENT_OK ? code : CLIENT_FAILED;
+    return offsite_wait_for_child(pid) == CLIENT_OK && is_copied ? CLIENT_OK : CLIENT_FAILED;
 }
 
 static struct offsite_child_process_spec exec_in_service(struct offsite_command_context *o,
@@ -118,19 +126,18 @@ static int run_service_backup_prepare_hook(struct offsite_command_context *o, co
     if (prepare[0] == '\0') {
         return CLIENT_OK;
     }
-    struct offsite_child_process_spec child = exec_in_service(o, service, prepare);
-    child.output = STDOUT_FILENO;
-    return offsite_run_child(o, &child) == CLIENT_OK
+    const char *label = offsite_format(o, "backup.prepare of %s", service);
+    return run_producer(o, label, exec_in_service(o, service, prepare), NULL) == CLIENT_OK
                ? CLIENT_OK
-               : client_fail(o->client, CLIENT_FAILED, "backup.prepare of %s has failed", service);
+               : client_fail(o->client, CLIENT_FAILED, "%s has failed", label);
 }
 
 static int store_service_dump_output(struct offsite_command_context *o, const char *label,
                                      json_t *part)
 {
     const char *service = client_text(part, "service");
-    const int code = store_command_output_as_part(
-        o, label, exec_in_service(o, service, client_text(part, "dump")), part);
+    const int code =
+        run_producer(o, label, exec_in_service(o, service, client_text(part, "dump")), part);
     (void)json_object_set_new(part, "consistent", json_true());
     if (code != CLIENT_OK || client_number(part, "bytes") == 0) {
         return client_fail(o->client, CLIENT_FAILED,
@@ -167,11 +174,10 @@ static int store_volume(struct offsite_command_context *o, const json_t *volume,
         return store_service_dump_output(o, label, part);
     }
     (void)json_object_set_new(part, "consistent", json_boolean(is_consistent));
-    return store_command_output_as_part(
-        o, label,
-        offsite_flotilla_child_spec(o, OFFSITE_ARGS("volume", "backup", name, "-", "--force"),
-                                    true),
-        part);
+    return run_producer(o, label,
+                        offsite_flotilla_child_spec(
+                            o, OFFSITE_ARGS("volume", "backup", name, "-", "--force"), true),
+                        part);
 }
 
 /* Returns the index of this cluster's newest backup, or an empty object. */
@@ -286,6 +292,10 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
                                       run->failed[0] != '\0' ? ",incomplete" : "");
     tags = add_part_tags(o, tags, json_object_get(run->index, "volumes"));
     tags = add_part_tags(o, tags, json_object_get(run->index, "logs"));
+    json_t *backups = NULL;
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    tags = offsite_format(o, "%s," OFFSITE_SEQUENCE_TAG "%llu", tags,
+                          (unsigned long long)offsite_sequence_of(json_array_get(backups, 0)) + 1);
     if (run->failed[0] != '\0') {
         (void)json_object_set_new(run->index, "failed", json_string(run->failed + 2));
     }

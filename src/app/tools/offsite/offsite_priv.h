@@ -28,6 +28,8 @@
 #define OFFSITE_TAG       "flotilla"
 #define OFFSITE_PART_TAG  "flotilla-part"
 #define OFFSITE_PART_PATH "/data"
+/* Main snapshots are ordered by the number after this tag, because a clock may have been wrong. */
+#define OFFSITE_SEQUENCE_TAG "sequence:"
 /* The prefix of the temporary service that loads a dump. */
 #define OFFSITE_LOADER "restoring-"
 /* A NULL-terminated list of arguments. */
@@ -53,6 +55,7 @@ struct offsite_options {
     uint64_t keep;
     uint64_t nodes;
     uint64_t wait_s;
+    uint64_t idle_timeout_s; /* 0 for none */
     bool logs;
 };
 
@@ -124,7 +127,7 @@ struct offsite_child_process_spec offsite_flotilla_child_spec(struct offsite_com
                                                               const char *const *args,
                                                               bool is_privileged);
 /* Copies until the end of `from`, and prints the progress under `label`. Returns false if a read or
- * a write fails. */
+ * a write fails, or if nothing arrives for the option `idle_timeout_s`. */
 bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char *label, int from,
                                    int to, uint64_t *ret_bytes);
 
@@ -144,6 +147,8 @@ int offsite_init_repository(struct offsite_command_context *o);
 
 /* ---- offsite_restic.c ------------------------------------------------------------------------ */
 
+/* Returns the number in the snapshot's OFFSITE_SEQUENCE_TAG, or 0 if it has none. */
+uint64_t offsite_sequence_of(const json_t *snapshot);
 /* Returns the repository's snapshots with the tag, newest first, as restic describes them. */
 int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
                                   json_t **ret_list);

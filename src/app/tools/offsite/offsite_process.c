@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
@@ -199,6 +200,18 @@ struct offsite_child_process_spec offsite_flotilla_child_spec(struct offsite_com
     return (struct offsite_child_process_spec){.argv = argv};
 }
 
+/* Reads like read(2), but fails with ETIME if nothing arrives within the idle timeout. */
+static ssize_t read_unless_idle(const struct offsite_command_context *o, int from, uint8_t *chunk)
+{
+    const struct timespec timeout = {.tv_sec = (time_t)o->options->idle_timeout_s};
+    struct pollfd input = {.fd = from, .events = POLLIN};
+    if (timeout.tv_sec > 0 && ppoll(&input, 1, &timeout, NULL) == 0) {
+        errno = ETIME;
+        return -1;
+    }
+    return read(from, chunk, COPY_BYTES);
+}
+
 bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char *label, int from,
                                    int to, uint64_t *ret_bytes)
 {
@@ -206,7 +219,7 @@ bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char
     clk_ns report_at = loop_clock() + PROGRESS_EVERY;
     ssize_t got = 0;
     *ret_bytes = 0;
-    while ((got = read(from, chunk, COPY_BYTES)) > 0 &&
+    while ((got = read_unless_idle(o, from, chunk)) > 0 &&
            file_write_fd(to, bytes_of(chunk, (size_t)got)) == ERR_OK) {
         *ret_bytes += (uint64_t)got;
         if (loop_clock() >= report_at) {
@@ -216,7 +229,10 @@ bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char
     }
     const int cause = errno;
     mem_free(chunk);
-    if (got != 0 && cause != EPIPE) { /* a reader that has gone prints its own error */
+    if (got != 0 && cause == ETIME) {
+        (void)client_fail(o->client, CLIENT_FAILED, "%s: no data has arrived for %llu s", label,
+                          (unsigned long long)o->options->idle_timeout_s);
+    } else if (got != 0 && cause != EPIPE) { /* a reader that has gone prints its own error */
         (void)client_fail(o->client, CLIENT_FAILED, "%s: %s", label, strerrordesc_np(cause));
     }
     return got == 0;

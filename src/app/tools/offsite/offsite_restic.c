@@ -72,6 +72,29 @@ static uint64_t time_of(const json_t *snapshot)
     return err == ERR_OK ? time_ms : 0;
 }
 
+uint64_t offsite_sequence_of(const json_t *snapshot)
+{
+    const json_t *tags = json_object_get(snapshot, "tags");
+    const struct bytes prefix = BYTES_LITERAL(OFFSITE_SEQUENCE_TAG);
+    uint64_t sequence = 0;
+    JSON_IN_FOREACH (tag, tags) {
+        const struct bytes text = bytes_of(json_string_value(tag), json_string_length(tag));
+        if (bytes_has_prefix(text, prefix) &&
+            text_parse_u64(bytes_from(text, prefix.len), &sequence) == ERR_OK) {
+            return sequence;
+        }
+    }
+    return 0;
+}
+
+static bool is_newer_snapshot(const json_t *snapshot, const json_t *other)
+{
+    const uint64_t sequence = offsite_sequence_of(snapshot);
+    const uint64_t other_sequence = offsite_sequence_of(other);
+    return sequence != other_sequence ? sequence > other_sequence
+                                      : time_of(snapshot) > time_of(other);
+}
+
 int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
                                   json_t **ret_list)
 {
@@ -85,7 +108,7 @@ int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char 
     for (size_t i = 0; i < json_array_size(found); i++) {
         json_t *snapshot = json_array_get(found, i);
         size_t at = 0;
-        while (at < i && time_of(json_array_get(sorted, at)) > time_of(snapshot)) {
+        while (at < i && is_newer_snapshot(json_array_get(sorted, at), snapshot)) {
             at++;
         }
         (void)json_array_insert(sorted, at, snapshot);
