@@ -73,6 +73,7 @@ void rule_runtime_cancel_notify(struct rule_runtime *runtime)
 static void clear_delivery_failure(struct rule_notification_state *delivery)
 {
     delivery->failures = 0;
+    delivery->is_unreachable = false;
     delivery->retry_ms = 0;
     delivery->problem.text[0] = '\0';
 }
@@ -111,6 +112,7 @@ static void on_notification_response(struct url_fetch *call, enum err err, struc
 {
     struct rule_runtime *runtime = CONTAINER_OF(call, struct rule_runtime, delivery.fetch);
     runtime->delivery.is_sending = false;
+    runtime->delivery.is_unreachable = call->response == NULL;
     if (err == ERR_OK) {
         err = notification_check_response(runtime->delivery.format, response, note);
     }
@@ -201,7 +203,8 @@ static bool prepare_delivery(struct rule_runtime *runtime, const struct receiver
                              clk_ms now_ms)
 {
     struct rule_notification_state *delivery = &runtime->delivery;
-    const bool sends = receiver != NULL && alert_rules_is_sender(runtime->rules);
+    const bool sends = receiver != NULL && (alert_rules_is_sender(runtime->rules) ||
+                                            rule_runtime_is_fallback_sender(runtime));
     const uint64_t previous =
         delivery->destination != 0 ? delivery->destination : DESTINATION_UNKNOWN;
     const uint64_t destination = receiver == NULL ? 0

@@ -19,6 +19,7 @@ struct rule_notification_state {
     struct url_fetch fetch;
     bool is_sending;
     bool is_heartbeat_due;             /* until the receiver accepts the heartbeat */
+    bool is_unreachable;               /* the last request got no response */
     enum receiver_format format;       /* of the request in progress */
     char receiver[ALERT_NAME_MAX + 1]; /* name of the last request's receiver */
     uint64_t destination;              /* hash of the receiver's URL and format; 0 without one */
@@ -94,6 +95,9 @@ struct rule_runtime *rule_runtime_find(struct alert_rules_controller *rules, con
 /* Releases the lock and notifies the subscribers of TOPIC_RULES. Call after changing state that the
  * API shows. */
 void alert_rules_unlock_and_publish(struct alert_rules_controller *rules);
+/* True if no reachable node with a lower ID gets a response from the rule's receiver, so that this
+ * node must send the rule's notifications as well. */
+bool rule_runtime_is_fallback_sender(const struct rule_runtime *runtime);
 /* Lists the stored rules that fire or fail, and the notifications that are not delivered. */
 ERR_CHECKED enum err alert_rules_collect_problems(struct problem_source *source,
                                                   struct problem_list *found);

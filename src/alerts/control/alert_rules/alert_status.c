@@ -119,16 +119,33 @@ static void add_firing_problem(const struct rule_runtime *runtime, struct proble
 }
 
 /* All rules of one receiver have the same problem. */
-static void add_delivery_problem(const struct rule_runtime *runtime, struct problem_list *found)
+static struct problem delivery_problem_of(const struct rule_runtime *runtime)
 {
     const struct rule *rule = &runtime->rule;
     const bool has_webhook = rule->webhook.len > 0;
-    problem_add(found,
-                &(struct problem){
-                    .code = PROBLEM_NOTIFICATION_UNDELIVERED,
-                    .subject = has_webhook ? bytes_of_str(rule->name) : receiver_name_of_rule(rule),
-                    .part = bytes_of_str(has_webhook ? "rule" : "receiver"),
-                    .params = {PROBLEM_STRING("detail", runtime->delivery.problem.text)}});
+    return (struct problem){
+        .code = PROBLEM_NOTIFICATION_UNDELIVERED,
+        .subject = has_webhook ? bytes_of_str(rule->name) : receiver_name_of_rule(rule),
+        .part = bytes_of_str(has_webhook ? "rule" : "receiver"),
+        .params = {PROBLEM_STRING("detail", runtime->delivery.problem.text),
+                   PROBLEM_NUMBER("unreachable", runtime->delivery.is_unreachable)}};
+}
+
+bool rule_runtime_is_fallback_sender(const struct rule_runtime *runtime)
+{
+    const struct controller *controller = &runtime->rules->controller;
+    const struct problem key = delivery_problem_of(runtime);
+    const struct problem *listed = problem_list_find(problems_current(controller->node), &key);
+    if (listed == NULL) {
+        return false;
+    }
+    struct controller_live_nodes reachable;
+    size_t lower = 0;
+    controller_live_nodes_get(controller, &reachable);
+    while (reachable.ids[lower] != reachable.self) {
+        lower++;
+    }
+    return lower > 0 && problem_alerts_is_unreachable_from(listed, reachable.ids, lower);
 }
 
 enum err alert_rules_collect_problems(struct problem_source *source, struct problem_list *found)
@@ -137,7 +154,8 @@ enum err alert_rules_collect_problems(struct problem_source *source, struct prob
         CONTAINER_OF(source, struct alert_rules_controller, problem_source);
     LIST_FOREACH_ENTRY (const struct rule_runtime, runtime, &rules->runtimes, link) {
         if (runtime->delivery.problem.text[0] != '\0') {
-            add_delivery_problem(runtime, found);
+            const struct problem problem = delivery_problem_of(runtime);
+            problem_add(found, &problem);
         }
         if (runtime->rule.is_builtin || runtime->is_removed) {
             continue;

@@ -196,3 +196,15 @@ bool problem_alerts_apply(struct problem_alert_inhibitions *state,
     mem_free(found);
     return has_changed;
 }
+
+bool problem_alerts_is_unreachable_from(const struct problem *undelivered, const uint32_t *nodes,
+                                        size_t count)
+{
+    const struct problem_param *unreachable =
+        problem_param(undelivered, BYTES_LITERAL("unreachable"));
+    bool is_unreachable = unreachable != NULL && unreachable->number != 0;
+    for (size_t i = 0; i < count && is_unreachable; i++) {
+        is_unreachable = ((undelivered->nodes[nodes[i] / 64] >> (nodes[i] % 64)) & 1) != 0;
+    }
+    return is_unreachable;
+}

@@ -156,6 +156,20 @@ static void a_chat_message_has_the_cause_the_next_step_and_the_consequences(void
     fixture_done(&fixture);
 }
 
+static void a_node_sends_for_those_that_cannot_reach_the_receiver(void **state)
+{
+    (void)state;
+    static const uint32_t NODES[] = {1, 70};
+    struct problem problem = {.params = {PROBLEM_NUMBER("unreachable", 1)}};
+    problem_add_involved_node(&problem, 1);
+    assert_true(problem_alerts_is_unreachable_from(&problem, NODES, 1));
+    assert_false(problem_alerts_is_unreachable_from(&problem, NODES, 2));
+    problem_add_involved_node(&problem, 70);
+    assert_true(problem_alerts_is_unreachable_from(&problem, NODES, 2));
+    problem.params[0].number = 0; /* the receiver responds with an error */
+    assert_false(problem_alerts_is_unreachable_from(&problem, NODES, 1));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -166,6 +180,7 @@ int main(void)
         cmocka_unit_test(a_firing_alert_is_not_resolved_by_a_new_cause),
         cmocka_unit_test(a_firing_alert_is_not_resolved_before_a_new_server_can_list_it),
         cmocka_unit_test(a_cause_that_is_milder_or_not_notified_inhibits_nothing),
+        cmocka_unit_test(a_node_sends_for_those_that_cannot_reach_the_receiver),
         cmocka_unit_test(a_chat_message_has_the_cause_the_next_step_and_the_consequences),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
