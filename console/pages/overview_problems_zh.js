@@ -5,6 +5,8 @@ const PASSING = '通过检查的实例：{passing} / {instances}。';
 export default {
   no_quorum: ['集群没有 Leader', '可达的投票节点：{reachable} / {voters}。选出 Leader 之前写入会失败。'],
   node_unreachable: ['{subject} 不可达', '节点在 {address} 没有响应：{detail}'],
+  node_isolated: ['{subject} 收不到 Leader 的更新', '该节点能连接到多数投票节点，但找不到 Leader。通过该节点的写入会失败。'],
+  node_flapping: ['{subject} 反复与集群失去联系', '该节点已连续 {outages} 次短暂不可达。'],
   node_overloaded: ['{subject} 过载', '服务器大部分时间都有延迟。它已延长超时时间，因此故障检测会变慢。'],
   link_down: ['{subject} 与 {part} 无法互相连接', '其他节点可以连接这两个节点。'],
   link_slow: ['{subject} 与 {part} 之间的网络很慢', '一次往返需要 {round_trip_ms}。'],
@@ -15,6 +17,7 @@ export default {
   clock_skew: ['{subject} 的时钟偏差 {skew_ms}', '集群会忽略该时钟，但该机器上的应用看到的时间是错误的。'],
   listener_disabled: ['{subject} 启动时禁用了 {part} 监听器', '{address} 已被其他进程占用。'],
   disk_low: ['{subject} 磁盘空间不足', '剩余 {free_bytes}，预留空间为 {reserve_bytes}。'],
+  inodes_low: ['{subject} 的 inode 不足', '剩余 inode：{free} / {inodes}。inode 耗尽后，节点无法创建文件并会停止。'],
   state_full: ['{subject} 已达到状态大小上限', '已使用 {used_bytes}，上限为 {limit_bytes}。'],
   writes_rejected: ['新增数据的写入被拒绝', '多数投票节点磁盘空间不足或已达到状态大小上限。'],
   publishes_rejected: ['消息发布被拒绝', '某个数据组的节点没有空间存放更多消息。'],

@@ -187,6 +187,18 @@ class NodeFaults:
             self.fabric.link(second.number, first.number, 200000, 10000, 1000)
             expect("link_slow", f"n{first.number}")
 
+    def case_large_packets_are_dropped(self) -> None:
+        leader = self.cluster.wait_leader()
+        node = self.others(leader)[0]
+        nft = ["nsenter", f"--net={node.namespace}", "nft"]
+        with self.fault() as expect:
+            subprocess.run([*nft, "table inet mtu { chain in { type filter hook input priority 0; meta length > 1200 drop; }; }"], check=True)
+            try:
+                leader.put("large", bytes(20000), 3)
+                expect("node_isolated", f"n{node.number}", addresses_of(self.others(node)), ("no_quorum", "node_flapping"))
+            finally:
+                subprocess.run([*nft, "delete table inet mtu"], check=True)
+
     def case_stalled_disk(self) -> None:
         with self.fault() as expect:
             self.nodes[0].disk.stall()

@@ -89,6 +89,18 @@ def a_service_that_uses_up_the_inodes_is_evicted() -> None:
     fleet.remove("files")
 
 
+def inodes_that_another_program_has_used_up_are_a_problem() -> None:
+    def is_listed() -> bool:
+        return "inodes_low" in rig.ask(node.http, "GET", "/v1/flotilla/problems").text()
+
+    wait_until("inodes are free", lambda: os.statvfs(DISK).f_favail > 8000 and not is_listed(), 60, 0.1)
+    (DISK / "other").mkdir()
+    for number in range(os.statvfs(DISK).f_favail - 500):
+        (DISK / "other" / str(number)).touch()
+    wait_until("the problem is listed", is_listed, 60, 0.1)
+    shutil.rmtree(DISK / "other")
+
+
 def limit_disk_stops_a_process_and_a_container() -> None:
     deploy("process", f"{write('a', 5)}; exec sleep 999", limit={"disk": "4MiB"})
     deploy("container", f"{write('/a', 5)}; exec sleep 999", limit={"disk": "4MiB"}, **image())
@@ -177,7 +189,8 @@ def corrupt_releases_and_layers_are_repaired_in_place() -> None:
 
 
 CASES = [the_service_that_fills_the_disk_is_evicted_and_the_others_stay, a_service_that_uses_up_the_inodes_is_evicted,
-         limit_disk_stops_a_process_and_a_container, the_largest_service_without_a_limit_is_killed_first,
+         inodes_that_another_program_has_used_up_are_a_problem, limit_disk_stops_a_process_and_a_container,
+         the_largest_service_without_a_limit_is_killed_first,
          corrupt_releases_and_layers_are_repaired_in_place, a_full_volume_is_kept_and_the_node_starts_to_remove_its_service]
 
 

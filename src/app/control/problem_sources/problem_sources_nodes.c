@@ -13,7 +13,8 @@
 #define TLS_WARNING_MS (UINT64_C(14) * 86400 * 1000)
 
 enum {
-    SLOW_LINK_MS = 250 /* a round trip that delays every write noticeably */
+    RECONNECT_MS = 10000, /* a connection that stalls is replaced within this time */
+    SLOW_LINK_MS = 250    /* a round trip that delays every write noticeably */
 };
 
 struct member_scan {
@@ -32,6 +33,14 @@ static bool is_peer_reachable(const struct node_status *status, raft_node_id id)
            (peer != NULL && peer->connected && peer->last_heard_ms < NODE_SILENT_MS);
 }
 
+/* True also if each connection stalls after its handshake. */
+static bool is_peer_connectable(const struct node_status *status, raft_node_id id)
+{
+    const struct node_peer_status *peer = node_status_peer(status, id);
+    return id == status->self ||
+           (peer != NULL && (peer->connected || peer->last_heard_ms < RECONNECT_MS));
+}
+
 static void find_lost_quorum(const struct problem_scan *scan)
 {
     const struct node_status *status = &scan->sources->status;
@@ -40,10 +49,17 @@ static void find_lost_quorum(const struct problem_scan *scan)
     }
     uint32_t voters = 0;
     uint32_t reachable = 0;
+    uint32_t connectable = 0;
     for (uint32_t i = 0; i < status->meta.config.count; i++) {
         const struct raft_member *member = &status->meta.config.members[i];
         voters += raft_member_votes(member) ? 1 : 0;
         reachable += raft_member_votes(member) && is_peer_reachable(status, member->node) ? 1 : 0;
+        connectable +=
+            raft_member_votes(member) && is_peer_connectable(status, member->node) ? 1 : 0;
+    }
+    /* The others may have a leader, and learn only from this report that this node has none. */
+    if (2 * connectable > voters) {
+        problem_add(scan->found, &(struct problem){.code = PROBLEM_NODE_ISOLATED});
     }
     /* Until the cluster is founded, the voters are the initial members. */
     for (uint32_t i = 0; status->meta.config.count == 0 && i <= status->peer_count; i++) {
@@ -144,6 +160,32 @@ static void examine_reachable_node(const struct problem_scan *scan, const struct
     }
 }
 
+static bool is_any_peer_reachable(const struct node_status *status)
+{
+    for (uint32_t i = 0; i < status->peer_count; i++) {
+        if (is_peer_reachable(status, status->peers[i].id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void find_flapping_node(const struct problem_scan *scan, const struct member *member)
+{
+    struct problem_sources *sources = scan->sources;
+    struct flapping_history *history = &sources->outages[member->node];
+    /* A node that loses all its peers at once is probably at fault itself. */
+    if (sources->status.peer_count > 1 && !is_any_peer_reachable(&sources->status)) {
+        *history = (struct flapping_history){0};
+    } else if (flapping_observe(history, is_peer_reachable(&sources->status, member->node),
+                                loop_now(sources->controller.loop))) {
+        add_node_problem(
+            scan, member,
+            &(struct problem){.code = PROBLEM_NODE_FLAPPING,
+                              .params = {PROBLEM_NUMBER("outages", history->outages)}});
+    }
+}
+
 static enum err examine_member(void *context, const struct member *member)
 {
     struct member_scan *members = context;
@@ -160,6 +202,7 @@ static enum err examine_member(void *context, const struct member *member)
     if (member->state != MEMBER_ALIVE) {
         problem_add_involved_node(&members->away, member->node);
     }
+    find_flapping_node(members->scan, member);
     if (is_reachable_only_by_others(sources, member->node)) {
         add_link_problem(members, member, &(struct problem){.code = PROBLEM_LINK_DOWN});
     } else if (!is_peer_reachable(&sources->status, member->node)) {

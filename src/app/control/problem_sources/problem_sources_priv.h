@@ -3,6 +3,7 @@
 #define PROBLEM_SOURCES_PROBLEM_SOURCES_PRIV_H
 
 #include "controller/controller.h"
+#include "problem/flapping.h"
 #include "problem_monitor/problem_monitor.h"
 #include "problem_sources/problem_sources.h"
 
@@ -31,6 +32,7 @@ struct problem_sources {
     struct node_status status;
     struct node_soft_status gossip;
     uint64_t wal_durable_seq; /* at the last scan of the storage */
+    struct flapping_history outages[NODE_ID_MAX + 1];
     struct hash_seed seed;
     struct map restarts; /* the restart history of each deployed instance that has restarted */
 

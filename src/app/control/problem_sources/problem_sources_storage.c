@@ -3,8 +3,11 @@
 #include "problem_sources/problem_sources_priv.h"
 
 #include "broadcast/news.h"
+#include "eviction/eviction.h"
 #include "group/group.h"
 #include "logstore_controller/logstore_controller.h"
+
+#include <sys/statvfs.h>
 
 /* Returns ERR_NO_SPACE if the group rejects publishes. `context` is the node. */
 static enum err check_publish_space(void *context, const struct group *group)
@@ -60,6 +63,21 @@ static void find_lack_of_space(const struct node_room *space, struct problem_lis
     }
 }
 
+/* A file system without a fixed number of inodes reports 0, and so has no reserve. */
+static void find_lack_of_inodes(const char *data_dir, struct problem_list *found)
+{
+    struct statvfs disk = {0};
+    (void)statvfs(data_dir, &disk);
+    const uint64_t reserve = eviction_inode_reserve(disk.f_files);
+    if (disk.f_favail < 2 * reserve) {
+        problem_add(found, &(struct problem){.code = PROBLEM_INODES_LOW,
+                                             .severity = disk.f_favail < reserve ? PROBLEM_CRITICAL
+                                                                                 : PROBLEM_WARNING,
+                                             .params = {PROBLEM_NUMBER("free", disk.f_favail),
+                                                        PROBLEM_NUMBER("inodes", disk.f_files)}});
+    }
+}
+
 enum err problem_scan_storage(struct problem_scan *scan)
 {
     struct problem_sources *sources = scan->sources;
@@ -68,6 +86,7 @@ enum err problem_scan_storage(struct problem_scan *scan)
         sources->env.logs != NULL ? logs_status(sources->env.logs) : (struct logs_status){0};
     node_status_get(sources->controller.edge, &sources->status);
     find_lack_of_space(&status->room, scan->found);
+    find_lack_of_inodes(node_config(sources->controller.node)->data_dir, scan->found);
     if (status->wal_has_pending && status->wal_durable_seq == sources->wal_durable_seq) {
         problem_add(scan->found, &(struct problem){.code = PROBLEM_DISK_STALLED});
     }

@@ -23,6 +23,15 @@
       "The node does not respond at {address}: {detail}.",                                         \
       "Run \"flotilla doctor\" on that machine. If it is lost for good, run \"flotilla members "   \
       "remove {subject}\".")                                                                       \
+    X(PROBLEM_NODE_ISOLATED, "node_isolated", NODE, CRITICAL, 20,                                  \
+      IS_LOCAL | IS_PUBLIC | AFTER_QUORUM | AFTER_NODE,                                            \
+      "{subject} receives no updates from a leader",                                               \
+      "The node can connect to a quorum, but finds no leader. Writes through this node fail.",     \
+      "Check whether the network of that machine drops large packets, as with a wrong MTU.")       \
+    X(PROBLEM_NODE_FLAPPING, "node_flapping", NODE, WARNING, 0, IS_PUBLIC,                         \
+      "{subject} keeps losing contact with the cluster",                                           \
+      "The node was briefly unreachable {outages} times in a row.",                                \
+      "Check the server's log on that machine for restarts, and its network for packet loss.")     \
     X(PROBLEM_NODE_OVERLOADED, "node_overloaded", NODE, WARNING, 0, IS_LOCAL | IS_PUBLIC,          \
       "{subject} is overloaded",                                                                   \
       "The server runs late most of the time. It has extended its timeouts, so it detects "        \
@@ -68,6 +77,11 @@
       "{subject} is low on disk space",                                                            \
       "{free_bytes} are free, and the reserve is {reserve_bytes}.",                                \
       "Free disk space on that machine, purge streams, or lower \"logs-retention\".")              \
+    X(PROBLEM_INODES_LOW, "inodes_low", NODE, CRITICAL, 0, IS_LOCAL | IS_PUBLIC | IS_DISK,         \
+      "{subject} is low on inodes",                                                                \
+      "{free} of {inodes} inodes are free. Without inodes, the node cannot create files and "      \
+      "stops.",                                                                                    \
+      "Delete small files on the disk of the data directory. \"du --inodes -x\" finds them.")      \
     X(PROBLEM_STATE_FULL, "state_full", NODE, CRITICAL, 0, IS_LOCAL | IS_PUBLIC | IS_DISK,         \
       "{subject} is at its state size limit",                                                      \
       "{used_bytes} of {limit_bytes} are used.",                                                   \

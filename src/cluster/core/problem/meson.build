@@ -1,1 +1,1 @@
-core_sources += files('problem.c', 'problem_list.c', 'problem_report.c')
+core_sources += files('flapping.c', 'problem.c', 'problem_list.c', 'problem_report.c')

@@ -2,6 +2,8 @@
 #include "eviction/eviction.h"
 
 enum {
+    INODES_RESERVED_MAX = 16384,
+    INODES_RESERVED_PART = 32,
     /* thresholds of free space, in eighths of the reserve */
     COUNTED_EIGHTHS = 14,
     STOPPED_EIGHTHS = 12,
@@ -13,6 +15,12 @@ static uint64_t free_space_above_threshold(struct eviction_free_disk_space space
 {
     const uint64_t threshold = space.reserve / 8 * eighths;
     return space.free > threshold ? space.free - threshold : 0;
+}
+
+uint64_t eviction_inode_reserve(uint64_t inodes)
+{
+    const uint64_t part = inodes / INODES_RESERVED_PART;
+    return part < INODES_RESERVED_MAX ? part : INODES_RESERVED_MAX;
 }
 
 uint64_t eviction_headroom(struct eviction_free_disk_space space)

@@ -31,6 +31,8 @@ struct eviction_usage_baseline {
     uint64_t baseline; /* the usage when the disk last had enough space */
 };
 
+/* Returns the reserve of inodes on a file system that has `inodes` in total. */
+uint64_t eviction_inode_reserve(uint64_t inodes);
 /* Returns how much more may be written to the disk before growth counts; 0 if it counts now. */
 uint64_t eviction_headroom(struct eviction_free_disk_space space);
 /* Records a measurement, and returns true if the instance must be stopped. If the first measurement

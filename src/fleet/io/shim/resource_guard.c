@@ -21,8 +21,6 @@ enum {
     /* the highest rates that the guards expect, per millisecond */
     BYTES_PER_MS = 2 * MIB,
     INODES_PER_MS = 100,
-    INODES_RESERVED_MAX = 16384,
-    INODES_RESERVED_PART = 32,
     ENTRIES_AT_ONCE = 512,
     /* A measurement is followed by a pause of this many times its duration. */
     PAUSE_FACTOR = 50,
@@ -60,8 +58,8 @@ static void read_free_space(const struct instance_context *context,
     ret_space[GUARD_BYTES] =
         (struct eviction_free_disk_space){(uint64_t)disk.f_bavail * disk.f_frsize,
                                           min_u64(given > 0 ? given : RESERVE_DEFAULT, size / 4)};
-    ret_space[GUARD_INODES] = (struct eviction_free_disk_space){
-        disk.f_favail, min_u64(disk.f_files / INODES_RESERVED_PART, INODES_RESERVED_MAX)};
+    ret_space[GUARD_INODES] =
+        (struct eviction_free_disk_space){disk.f_favail, eviction_inode_reserve(disk.f_files)};
 }
 
 /* Returns the time in which the fastest writer could use up the headroom. */

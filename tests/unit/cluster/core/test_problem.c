@@ -1,6 +1,7 @@
 /* Tests the list of problems: texts, merging, delays, grouping, and the reports between nodes. */
 #include "test.h"
 
+#include "problem/flapping.h"
 #include "problem/problem_report.h"
 
 #include <stdio.h>
@@ -192,12 +193,34 @@ static void a_report_has_local_problems_and_the_starts_of_others(void **state)
     problem_list_clear(&listed);
 }
 
+/* Each character of `states` is 5 s: '-' for reachable and '_' for unreachable. */
+static bool is_flapping_after(const char *states)
+{
+    struct flapping_history history = {0};
+    bool is_flapping = false;
+    for (size_t i = 0; states[i] != '\0'; i++) {
+        is_flapping = flapping_observe(&history, states[i] == '-', CLK_S(5 * i));
+    }
+    return is_flapping;
+}
+
+static void repeated_brief_outages_are_flapping(void **state)
+{
+    (void)state;
+    assert_true(is_flapping_after("-_-__-_-----_-"));
+    assert_true(is_flapping_after("-_-_-_-_-_"));
+    assert_false(is_flapping_after("_-_-_-_-"));              /* the first contact ends no outage */
+    assert_false(is_flapping_after("-_-_-_-_-------------")); /* stable for a minute */
+    assert_false(is_flapping_after("-_-_-____-_-_-_-"));      /* node_unreachable was listed */
+}
+
 #define PROBLEM_TEST(test) cmocka_unit_test_setup_teardown(test, set_up, tear_down)
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         PROBLEM_TEST(a_lost_node_is_one_problem),
+        PROBLEM_TEST(repeated_brief_outages_are_flapping),
         PROBLEM_TEST(unrelated_problems_stay_apart),
         PROBLEM_TEST(a_lost_quorum_includes_its_nodes),
         PROBLEM_TEST(a_cause_is_as_severe_as_its_worst_consequence),
