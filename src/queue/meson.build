@@ -2,6 +2,7 @@
 modules = [
   'proto/natsmsg',
   'core/consumer',
+  'core/offload',
   'core/queue_machine',
   'core/stream',
   'core/subject',

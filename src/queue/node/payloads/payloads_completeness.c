@@ -1,13 +1,14 @@
 /* Tracks which replicas have all their messages. The controller threads of the nodes exchange these
  * little-endian messages on the LANES_PAYLOAD lane:
  *
- *   3 is whole?    group u32 | index u64
- *   4 whole        group u32 | index u64; there is no negative response
+ *   3 is whole?    group u32 | index u64 | tag u64, only from a replica that offloads (offload.h)
+ *   4 whole        the fields of the request; there is no negative response
  *   5 incomplete   u32 count of the sender's incomplete replicas; starts at 0 on each connection */
 #include "payloads/payloads_priv.h"
 
 enum {
     COMPLETE_BYTES = 1 + 4 + 8,
+    TAG_BYTES = 8,
     INCOMPLETE_BYTES = 1 + 4
 };
 
@@ -58,7 +59,7 @@ static bool local_replica_is_complete(struct payloads_thread_state *at, raft_gro
 {
     raft_index applied = 0;
     return node_peek(at->edge, group, get_applied_index, &applied) == ERR_OK && applied >= index &&
-           !payloads_is_offloaded(at->payloads, group) &&
+           payloads_offload_period(at->payloads, group) == NULL &&
            payloads_is_complete(at->payloads, group, true);
 }
 
@@ -94,12 +95,14 @@ static void query_free(struct payloads *payloads, struct completeness_query *que
 
 void payloads_send_completeness(struct payloads *payloads, raft_node_id to,
                                 enum payloads_message_type what, raft_group_id group,
-                                raft_index index)
+                                struct offload_request request)
 {
-    uint8_t body[COMPLETE_BYTES] = {(uint8_t)what};
+    uint8_t body[COMPLETE_BYTES + TAG_BYTES] = {(uint8_t)what};
     put_u32(body + 1, group);
-    put_u64(body + 5, index);
-    (void)send_to_controller_thread(payloads, to, bytes_of(body, sizeof(body)));
+    put_u64(body + 5, request.index);
+    put_u64(body + COMPLETE_BYTES, request.tag);
+    (void)send_to_controller_thread(
+        payloads, to, bytes_of(body, request.tag != 0 ? sizeof(body) : COMPLETE_BYTES));
 }
 
 bool payloads_peer_has_all_messages(struct node_edge *controller_thread, raft_node_id node,
@@ -121,7 +124,8 @@ bool payloads_peer_has_all_messages(struct node_edge *controller_thread, raft_no
     bool is_complete = query->complete_at >= index;
     query->complete_at = 0;
     query->is_new = true;
-    payloads_send_completeness(payloads, node, PAYLOADS_MSG_IS_COMPLETE, group, index);
+    payloads_send_completeness(payloads, node, PAYLOADS_MSG_IS_COMPLETE, group,
+                               (struct offload_request){.index = index});
     return is_complete;
 }
 
@@ -148,19 +152,20 @@ void payloads_completeness_receive(struct payloads_thread_state *controller_thre
         return;
     }
     raft_group_id group = read_u32(r);
-    raft_index index = read_u64(r);
+    const raft_index index = read_u64(r);
+    const struct offload_request request = {index, reader_left(r) >= TAG_BYTES ? read_u64(r) : 0};
     if (!reader_ok(r) || group < GROUP_FIRST_ID) {
         return;
     }
     if (what == PAYLOADS_MSG_COMPLETE) {
-        payloads_offload_confirm(payloads, from, group, index);
+        payloads_offload_confirm(payloads, from, group, request);
     }
     struct completeness_query *query = query_find(payloads, from, group);
     if (what == PAYLOADS_MSG_COMPLETE && query != NULL) {
         query->complete_at = index;
     } else if (what == PAYLOADS_MSG_IS_COMPLETE &&
                local_replica_is_complete(controller_thread, group, index)) {
-        payloads_send_completeness(payloads, from, PAYLOADS_MSG_COMPLETE, group, index);
+        payloads_send_completeness(payloads, from, PAYLOADS_MSG_COMPLETE, group, request);
     }
 }
 

@@ -1,31 +1,22 @@
-/* Decides which buffered messages a node with a nearly full disk need not write (ADR 0115).
+/* Lets a node with a nearly full disk leave buffered messages to other nodes (ADR 0115).
  *
  * Such a node keeps its Raft log and applies it. It *offloads* a group while the group's other
  * voters include a quorum that stores messages: the controller thread repeatedly requests their
  * confirmation of the locally applied index, and confirmed messages leave the tail without being
  * written. The replica is then incomplete, and the repair fetches the messages when there is space.
- *
- * Invariants:
- *   1. A message is skipped only after a quorum of the voters, without this node, has confirmed it.
- *   2. A node confirms nothing for a group that it offloads, so two nodes never rely on each
- *      other's copy. */
+ * The decision is in offload.h. */
 #include "level/level.h"
 #include "mutex/mutex.h"
 #include "payloads/payloads_priv.h"
 
-/* A group that this node offloads. The list, `group` and `confirmed_transaction` are guarded by
- * payloads->lock; the controller thread is their only writer, and owns the other fields. */
+/* A group that this node offloads. The list, `group` and `period` are guarded by payloads->lock;
+ * the controller thread is their only writer, and owns the other fields. */
 struct group_skipping_disk_writes {
     struct list link;
     raft_group_id group;
-    uint64_t confirmed_transaction; /* messages of store transactions up to this one are safe */
-    raft_index confirmed_index;
-    raft_index index;     /* the applied index to be confirmed; 0 if there is none */
-    uint64_t transaction; /* a store transaction after which the group had applied `index` */
-    raft_node_id awaited[GROUP_MEMBERS_MAX]; /* the voters of this tick; 0 once one has confirmed */
-    uint32_t awaited_count;
-    uint32_t needed; /* confirmations that are still missing in this tick */
-    bool is_current; /* the group qualified in this tick */
+    struct offload_period period;
+    struct offload_voters voters; /* of this tick */
+    bool is_current;              /* the group qualified in this tick */
 };
 
 static struct group_skipping_disk_writes *find_offloaded_group(struct payloads *payloads,
@@ -39,109 +30,84 @@ static struct group_skipping_disk_writes *find_offloaded_group(struct payloads *
     return NULL;
 }
 
-bool payloads_is_offloaded(struct payloads *payloads, raft_group_id group)
-{
-    return find_offloaded_group(payloads, group) != NULL;
-}
-
-bool payloads_offload_confirmed_txn(struct payloads *payloads, raft_group_id group,
-                                    uint64_t *ret_transaction)
+const struct offload_period *payloads_offload_period(struct payloads *payloads, raft_group_id group)
 {
     const struct group_skipping_disk_writes *offloaded = find_offloaded_group(payloads, group);
-    if (offloaded != NULL) {
-        *ret_transaction = offloaded->confirmed_transaction;
-    }
-    return offloaded != NULL;
-}
-
-static void mark_index_confirmed_by_peers(struct payloads *payloads,
-                                          struct group_skipping_disk_writes *offloaded)
-{
-    mutex_lock(&payloads->lock);
-    offloaded->confirmed_transaction = offloaded->transaction;
-    mutex_unlock(&payloads->lock);
-    offloaded->confirmed_index = offloaded->index;
-    offloaded->index = 0;
+    return offloaded != NULL ? &offloaded->period : NULL;
 }
 
 void payloads_offload_confirm(struct payloads *payloads, raft_node_id from, raft_group_id group,
-                              raft_index index)
+                              struct offload_request request)
 {
     struct group_skipping_disk_writes *offloaded = find_offloaded_group(payloads, group);
-    if (offloaded == NULL || offloaded->index == 0 || index != offloaded->index) {
-        return;
-    }
-    for (uint32_t i = 0; i < offloaded->awaited_count; i++) {
-        if (offloaded->awaited[i] == from) {
-            offloaded->awaited[i] = 0;
-            offloaded->needed--;
-        }
-    }
-    if (offloaded->needed == 0) {
-        mark_index_confirmed_by_peers(payloads, offloaded);
+    if (offloaded != NULL) {
+        mutex_lock(&payloads->lock);
+        offload_confirm(&offloaded->period, from, request);
+        mutex_unlock(&payloads->lock);
     }
 }
 
-/* Chooses the next index to be confirmed. If the state cannot be read, the next tick retries. */
-static void read_applied_index(struct payloads *payloads,
-                               struct group_skipping_disk_writes *offloaded)
+/* Returns the index 0 if the state cannot be read. The next tick then retries. */
+static struct offload_position read_applied_position(struct payloads *payloads, raft_group_id group)
 {
+    struct offload_position position = {0};
     struct store_reader *view = NULL;
     if (store_reader_new(payloads->store, &view) != ERR_OK) {
-        return;
+        return position;
     }
     if (store_read_begin(view) == ERR_OK) {
         struct table_txn txn;
         raft_index applied = 0;
-        store_read_tables(view, offloaded->group, &txn);
-        offloaded->index = table_applied(&txn, &applied) == ERR_OK ? applied : 0;
-        offloaded->transaction = store_read_number(view);
+        store_read_tables(view, group, &txn);
+        position.index = table_applied(&txn, &applied) == ERR_OK ? applied : 0;
+        position.transaction = store_read_number(view);
         store_read_end(view);
     }
     store_reader_free(view);
+    return position;
 }
 
 static void request_confirmations(struct payloads *payloads,
                                   struct group_skipping_disk_writes *offloaded)
 {
-    if (offloaded->index == 0) {
-        read_applied_index(payloads, offloaded);
-    }
-    if (offloaded->index != 0 && offloaded->index == offloaded->confirmed_index) {
-        mark_index_confirmed_by_peers(payloads, offloaded);
-    }
-    for (uint32_t i = 0; offloaded->index != 0 && i < offloaded->awaited_count; i++) {
-        payloads_send_completeness(payloads, offloaded->awaited[i], PAYLOADS_MSG_IS_COMPLETE,
-                                   offloaded->group, offloaded->index);
+    const struct offload_position applied = read_applied_position(payloads, offloaded->group);
+    const struct offload_voters *voters = &offloaded->voters;
+    struct offload_request request;
+    mutex_lock(&payloads->lock);
+    const bool is_needed = offload_start_round(&offloaded->period, voters, applied, &request);
+    mutex_unlock(&payloads->lock);
+    for (uint32_t i = 0; is_needed && i < voters->storing_count; i++) {
+        payloads_send_completeness(payloads, voters->storing[i], PAYLOADS_MSG_IS_COMPLETE,
+                                   offloaded->group, request);
     }
 }
 
 static enum err offload_group_if_peers_store_it(void *context, const struct group *group)
 {
     struct payloads *payloads = context;
-    raft_node_id voters[GROUP_MEMBERS_MAX];
-    const uint32_t count = group_list_voters(group, voters);
-    uint32_t storing = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        if (voters[i] != node_config(payloads->node)->id &&
-            node_stores_messages(payloads->node, voters[i])) {
-            voters[storing++] = voters[i];
+    raft_node_id all[GROUP_MEMBERS_MAX];
+    struct offload_voters voters = {.total = group_list_voters(group, all)};
+    for (uint32_t i = 0; i < voters.total; i++) {
+        if (all[i] != node_config(payloads->node)->id &&
+            node_stores_messages(payloads->node, all[i])) {
+            voters.storing[voters.storing_count++] = all[i];
         }
     }
-    if (storing * 2 <= count) {
+    if (!offload_is_possible(&voters)) {
         return ERR_OK;
     }
     struct group_skipping_disk_writes *offloaded = find_offloaded_group(payloads, group->id);
     if (offloaded == NULL) {
+        struct rnd *rnd = loop_rnd(node_edge_loop(node_duties(payloads->node)));
         offloaded = mem_alloc(sizeof(*offloaded));
         offloaded->group = group->id;
+        /* A counter would repeat the tags of the previous process. */
+        offloaded->period.tag = rnd_u64(rnd) | 1;
         mutex_lock(&payloads->lock);
         list_push_back(&payloads->offloaded, &offloaded->link);
         mutex_unlock(&payloads->lock);
     }
-    memcpy(offloaded->awaited, voters, storing * sizeof(voters[0]));
-    offloaded->awaited_count = storing;
-    offloaded->needed = (count / 2) + 1;
+    offloaded->voters = voters;
     offloaded->is_current = true;
     return ERR_OK;
 }

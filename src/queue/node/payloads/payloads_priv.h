@@ -22,6 +22,7 @@
 #include "mem/mem.h"
 #include "metrics/metrics.h"
 #include "node/node_ext.h"
+#include "offload/offload.h"
 #include "payloads/payloads.h"
 #include "payloads/payloads_node.h"
 #include "payloads/payloads_rows.h"
@@ -226,21 +227,18 @@ void payloads_completeness_stop(struct payloads *payloads);
  * repeated. */
 void payloads_send_completeness(struct payloads *payloads, raft_node_id to,
                                 enum payloads_message_type what, raft_group_id group,
-                                raft_index index);
+                                struct offload_request request);
 
 /* payloads_offload.c */
 void payloads_offload_tick(struct payloads *payloads);
 void payloads_offload_stop(struct payloads *payloads);
-/* Records that the replica on `from` has all messages up to Raft index `index`. */
+/* Records that the replica on `from` has confirmed a request. */
 void payloads_offload_confirm(struct payloads *payloads, raft_node_id from, raft_group_id group,
-                              raft_index index);
-/* True if this node leaves the group's new messages to the other voters. The caller holds
- * payloads->lock or is the controller thread. */
-bool payloads_is_offloaded(struct payloads *payloads, raft_group_id group);
-/* Works like payloads_is_offloaded. For an offloaded group, also returns the newest store
- * transaction whose messages need not be written. */
-bool payloads_offload_confirmed_txn(struct payloads *payloads, raft_group_id group,
-                                    uint64_t *ret_transaction);
+                              struct offload_request request);
+/* Returns NULL unless this node leaves the group's new messages to the other voters. The caller
+ * holds payloads->lock or is the controller thread. */
+const struct offload_period *payloads_offload_period(struct payloads *payloads,
+                                                     raft_group_id group);
 
 /* payloads_repair.c */
 void payloads_repair_start(struct payloads *payloads);

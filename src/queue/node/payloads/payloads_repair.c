@@ -372,7 +372,7 @@ static bool repair_begin(struct payloads_repair *repair)
     LIST_FOREACH (link, &payloads->pending_checks) {
         const struct payloads_repair_request *check =
             CONTAINER_OF(link, struct payloads_repair_request, link);
-        if (check->due <= now && !payloads_is_offloaded(payloads, check->group)) {
+        if (check->due <= now && payloads_offload_period(payloads, check->group) == NULL) {
             repair->version = check->version;
             repair->key = (struct blocks_stream_key){.group = check->group};
             list_move_back(&payloads->pending_checks, link);

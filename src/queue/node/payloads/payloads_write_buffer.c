@@ -183,16 +183,14 @@ static void select_oldest_messages(struct write_buffer_flush *w,
 {
     w->count = 0;
     w->has_skipped = false;
-    uint64_t confirmed = 0;
     mutex_lock(&w->payloads->lock);
-    const bool is_offloaded =
-        payloads_offload_confirmed_txn(w->payloads, tail->key.group, &confirmed);
-    w->is_confirmed = is_offloaded && tail->messages[tail->begin]->transaction <= confirmed;
+    const struct offload_period *period = payloads_offload_period(w->payloads, tail->key.group);
+    w->is_confirmed = offload_may_skip(period, tail->messages[tail->begin]->transaction);
     for (size_t i = tail->begin; i < tail->end && w->count < WRITE_MESSAGES; i++) {
         if (tail->messages[i]->at >= w->upto || tail->messages[i]->transaction > w->committed) {
             break;
         }
-        if (is_offloaded && tail->messages[i]->transaction > confirmed &&
+        if (period != NULL && !offload_may_skip(period, tail->messages[i]->transaction) &&
             (w->is_confirmed || !w->writes_unconfirmed)) {
             w->has_unconfirmed = true;
             break;
@@ -203,7 +201,8 @@ static void select_oldest_messages(struct write_buffer_flush *w,
 }
 
 /* Removes and frees the first w->count messages of the tail. Returns false if the tail became empty
- * and was freed too. */
+ * and was freed too. Skipped messages stay if offloading has ended since they were selected,
+ * because this node may then have confirmed them to another node. */
 static bool remove_flushed_messages(struct write_buffer_flush *w, struct stream_write_buffer *tail)
 {
     struct payloads *payloads = w->payloads;
@@ -213,6 +212,11 @@ static bool remove_flushed_messages(struct write_buffer_flush *w, struct stream_
     }
     mutex_lock(&payloads->lock);
     if (w->has_skipped) {
+        if (!offload_may_skip(payloads_offload_period(payloads, tail->key.group),
+                              w->kept[w->count - 1]->transaction)) {
+            mutex_unlock(&payloads->lock);
+            return true;
+        }
         payloads_schedule_repair_locked(payloads, tail->key.group);
     }
     payloads->tail_bytes -= cost;

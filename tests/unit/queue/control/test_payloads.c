@@ -6,9 +6,11 @@
 #include "mem/mem.h"
 #include "member/member.h"
 #include "members/members.h"
+#include "node/node_ext.h"
 #include "node_test.h"
 #include "payloads/payloads.h"
 #include "payloads/payloads_node.h"
+#include "payloads/payloads_rows.h"
 #include "restore/restore.h"
 #include "restore/restore_rows.h"
 #include "setting/setting.h"
@@ -997,6 +999,59 @@ static void a_full_tail_that_cannot_be_written_stops_the_node_and_loses_nothing(
 }
 
 /* A replica may lead while it still loads its snapshot. */
+static struct payloads *_Atomic full_payloads;   /* of the node whose disk counts as full */
+static _Thread_local struct rig *recovering_rig; /* set if the next flush lets that disk recover */
+
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+void __real_payloads_set_disk_low(struct payloads *payloads, bool is_disk_low);
+void __wrap_payloads_set_disk_low(struct payloads *payloads, bool is_disk_low);
+void __real_payloads_retain_for_backups(struct payloads_needed_seq_iterator *rows,
+                                        struct payloads *payloads);
+void __wrap_payloads_retain_for_backups(struct payloads_needed_seq_iterator *rows,
+                                        struct payloads *payloads);
+
+void __wrap_payloads_set_disk_low(struct payloads *payloads, bool is_disk_low)
+{
+    __real_payloads_set_disk_low(payloads, is_disk_low || payloads == full_payloads);
+}
+
+/* A flush calls this function after it has selected messages, and before it removes them. */
+void __wrap_payloads_retain_for_backups(struct payloads_needed_seq_iterator *rows,
+                                        struct payloads *payloads)
+{
+    struct rig *rig = recovering_rig;
+    recovering_rig = NULL;
+    if (rig != NULL) {
+        full_payloads = NULL;
+        WAIT_UNTIL(probe_completeness(rig, 0, 2, 1)->whole);
+        stop_node(rig, 0);
+        stop_node(rig, 1);
+    }
+    __real_payloads_retain_for_backups(rows, payloads);
+}
+
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
+
+/* The third node's disk recovers while that node is about to skip messages. The node then confirms
+ * to the first node that it has them. */
+static void a_replica_does_not_skip_what_it_has_confirmed(void **state)
+{
+    (void)state;
+    struct rig rig;
+    rig_init(&rig, 3, 3, 0);
+    WAIT_UNTIL(probe_completeness(&rig, 2, 2, 1)->whole);
+    full_payloads = node_payloads(rig.cluster.nodes[2]);
+    WAIT_UNTIL(!probe_completeness(&rig, 2, 2, 1)->whole);
+    publish(&rig, 10);
+    assert_int_equal(read_all(&rig, 2)->right, 10);
+    recovering_rig = &rig;
+    assert_int_equal(payloads_sync(full_payloads, GROUP, NULL), ERR_OK);
+    recovering_rig = NULL;
+    full_payloads = NULL;
+    assert_int_equal(read_all(&rig, 2)->right, 10);
+    rig_done(&rig);
+}
+
 static void lagging_rows_do_not_report_a_group_as_empty(void **state)
 {
     (void)state;
@@ -1029,6 +1084,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(a_snapshot_does_not_repair_messages_that_may_be_wrong),
         cmocka_unit_test(blocks_are_truncated_to_a_rebuilt_state),
         cmocka_unit_test(a_full_tail_that_cannot_be_written_stops_the_node_and_loses_nothing),
+        cmocka_unit_test(a_replica_does_not_skip_what_it_has_confirmed),
         cmocka_unit_test(lagging_rows_do_not_report_a_group_as_empty),
     };
     cmocka_set_test_filter(argc > 1 ? argv[1] : NULL);
