@@ -3,7 +3,11 @@
  *
  * Once half of the limit is used, each part is measured. When space is short, the oldest part of
  * the largest sender is rewritten without that sender, or deleted if nothing else remains. Each
- * node does this for its own files, copies included. One such task is pending at a time. */
+ * node does this for its own files, copies included. One such task is pending at a time.
+ *
+ * A part whose rewrite fails is kept, and the sender's next part is taken. The other senders of
+ * that part lose it only as a last resort: if the part is corrupt and the sender has no other part,
+ * or if the disk stays too full for any rewrite, which would stop the node. */
 #include "log/log.h"
 #include "logstore/logstore_priv.h"
 #include "mem/mem.h"
@@ -14,8 +18,12 @@ enum {
     HEADROOM_PART = 8,
     HEADROOM_BYTES_MAX = 128 * 1024 * 1024,
     /* A sender's eviction is logged again after this much time without one. */
-    EVENT_PAUSE_MS = 10 * 60 * 1000
+    EVENT_PAUSE_MS = 10 * 60 * 1000,
+    /* Retries, one per round, to measure a part or to rewrite it on a full disk. */
+    RETRIES_MAX = 10
 };
+
+#define FAILED_PART_PAUSE CLK_S(60)
 
 /* The disk space that one sender uses in all measured parts. */
 struct sender_total_disk_usage {
@@ -113,12 +121,15 @@ static void queue_task(struct logstore *store, struct stored_log_file *unit,
     }
 }
 
-/* Returns the oldest part that has lines of the sender, or NULL. */
-static struct stored_log_file *find_oldest_part(const struct logstore *store, uint32_t id)
+/* Returns the oldest part that has lines of the sender and may be rewritten at time `at`, or
+ * NULL. */
+static struct stored_log_file *find_oldest_part(const struct logstore *store, uint32_t id,
+                                                clk_ns at)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
-        if (sender_shares_find(store->units[i]->shares, id) != NULL) {
-            return store->units[i];
+        struct stored_log_file *unit = store->units[i];
+        if (unit->eviction_retry_at <= at && sender_shares_find(unit->shares, id) != NULL) {
+            return unit;
         }
     }
     return NULL;
@@ -139,8 +150,9 @@ void eviction_choose_senders_for_part(struct logstore *store, struct log_file_ta
         const uint32_t id = shares.list[i].id;
         const struct sender_total_disk_usage *usage = find_usage(state, id);
         CHECK(usage != NULL);
-        const bool is_evicted = id == state->largest || (usage->bytes >= state->largest_bytes / 2 &&
-                                                         find_oldest_part(store, id) == task->unit);
+        const bool is_evicted =
+            id == state->largest || (usage->bytes >= state->largest_bytes / 2 &&
+                                     find_oldest_part(store, id, CLK_NEVER) == task->unit);
         task->shares.list[i] =
             (struct sender_part_disk_usage){id, is_evicted ? 0 : shares.list[i].bytes};
     }
@@ -155,6 +167,7 @@ static void apply_measured_sender_usage(struct logstore *store, struct log_file_
             (struct part_disk_usage_by_sender){mem_alloc(sizeof(struct sender_part_disk_usage)), 1};
         task->shares.list[0].bytes = (uint32_t)min_u64(unit->bytes + 1, UINT32_MAX);
     }
+    store->eviction.failed_measurements = 0;
     add_part_usage_to_senders(&store->eviction, unit, task->shares);
     task->shares = (struct part_disk_usage_by_sender){0};
     log_file_queue_placement_check(store, unit);
@@ -184,6 +197,29 @@ static void log_and_store_new_evictions(struct logstore *store,
     state->list = *list;
 }
 
+/* Schedules another attempt of a task that has failed without changing the part. Returns false if
+ * the task must not be repeated. */
+static bool schedule_retry(struct logstore *store, const struct log_file_task *task)
+{
+    struct eviction_state *state = &store->eviction;
+    if (task->err == ERR_FULL) { /* The process has no free file descriptor. */
+        store->tasks_resume_at = store->now + LOGSTORE_ROUND;
+    } else if (task->kind == UNIT_TASK_MEASURE || task->err == ERR_NO_SPACE) {
+        uint32_t *failures = task->kind == UNIT_TASK_MEASURE ? &state->failed_measurements
+                                                             : &state->rewrites_without_space;
+        if (task->err == ERR_CORRUPT || *failures == RETRIES_MAX) {
+            return false;
+        }
+        ++*failures;
+        store->tasks_resume_at = store->now + LOGSTORE_ROUND;
+    } else {
+        task->unit->eviction_retry_at = store->now + FAILED_PART_PAUSE;
+        unit_suspect_corruption(store, task->unit);
+    }
+    log_file_queue_placement_check(store, task->unit);
+    return true;
+}
+
 void eviction_finish_task(struct logstore *store, struct log_file_task *task)
 {
     struct stored_log_file *unit = task->unit;
@@ -194,10 +230,7 @@ void eviction_finish_task(struct logstore *store, struct log_file_task *task)
     if (task->err != ERR_OK) {
         logstore_report_disk_error(store, &task->note);
     }
-    if (task->err == ERR_FULL && !task->is_renamed) {
-        /* The process has no free file descriptor. The part is intact, so retry later. */
-        store->tasks_resume_at = store->now + LOGSTORE_ROUND;
-        log_file_queue_placement_check(store, unit);
+    if (task->err != ERR_OK && !task->is_renamed && schedule_retry(store, task)) {
         return;
     }
     if (task->kind == UNIT_TASK_MEASURE) {
@@ -205,11 +238,12 @@ void eviction_finish_task(struct logstore *store, struct log_file_task *task)
         return;
     }
     log_and_store_new_evictions(store, task->evictions);
-    if (!task->is_renamed) { /* Nothing else is in the part, or it cannot be rewritten. */
+    if (!task->is_renamed) { /* Nothing else is in the part, or the disk stays full. */
         log_file_evict(store, unit);
         return;
     }
     store->counts.evictions++;
+    store->eviction.rewrites_without_space = 0;
     subtract_part_usage_from_senders(&store->eviction, unit);
     unit_set_file_info(store, unit, task->info);
     log_file_queue_placement_check(store, unit);
@@ -289,6 +323,21 @@ static bool seal_segments_for_eviction(struct logstore *store)
     return incoming_transfers_reject_segments(store);
 }
 
+/* Deletes the sender's oldest part that is known to be corrupt, if there is one. */
+static void evict_corrupt_part(struct logstore *store, uint32_t id)
+{
+    for (size_t i = 0; i < store->unit_count; i++) {
+        struct stored_log_file *unit = store->units[i];
+        if (unit->placement.local.is_damaged && unit->checks_left == 0 &&
+            sender_shares_find(unit->shares, id) != NULL) {
+            if (!log_file_is_busy(unit)) {
+                log_file_evict(store, unit);
+            }
+            return;
+        }
+    }
+}
+
 /* Returns false if no part is measured. */
 static bool evict_largest_sender(struct logstore *store)
 {
@@ -302,17 +351,23 @@ static bool evict_largest_sender(struct logstore *store)
             state->largest_bytes = usage->bytes;
         }
     }
-    struct stored_log_file *unit = find_oldest_part(store, state->largest);
+    struct stored_log_file *unit = find_oldest_part(store, state->largest, store->now);
     if (unit != NULL && !log_file_is_busy(unit)) {
         queue_task(store, unit, UNIT_TASK_EVICT, true);
     }
-    return unit != NULL;
+    if (unit == NULL) {
+        evict_corrupt_part(store, state->largest);
+    }
+    return state->largest_bytes > 0;
 }
 
 void eviction_process(struct logstore *store)
 {
-    const struct eviction_state *state = &store->eviction;
+    struct eviction_state *state = &store->eviction;
     size_t from = 0;
+    if (!is_short_of_space(store)) {
+        state->rewrites_without_space = 0;
+    }
     while (must_evict_whole_files(store)) {
         if (!evict_oldest_log_file(store, &from)) {
             return;

@@ -127,6 +127,7 @@ struct stored_log_file {
     /* generation of the deletions against which the part was checked, or the segment was begun */
     uint32_t purged;
     struct part_disk_usage_by_sender shares;
+    clk_ns eviction_retry_at; /* after a failed rewrite, the part is passed over until then */
     bool is_streamed; /* true if this is the open segment, or an incoming transfer writes to it */
     uint8_t checks_left; /* remaining attempts to reread the part */
     bool has_draft;      /* true if `file` is the temporary file of an incoming part */
@@ -263,6 +264,8 @@ struct eviction_state {
     bool has_task;             /* a UNIT_TASK_MEASURE or UNIT_TASK_EVICT is pending */
     uint32_t largest;          /* the sender because of which UNIT_TASK_EVICT runs */
     uint64_t largest_bytes;
+    uint32_t failed_measurements;    /* consecutive failures to read the current part */
+    uint32_t rewrites_without_space; /* consecutive rewrites that found the disk full */
     struct logstore_evictions list;
 };
 

@@ -394,33 +394,35 @@ static void the_largest_sender_is_evicted_first_and_remembered(void **state)
     assert_in_range(flood->until, 3, 60);
 }
 
-static enum err open_without_descriptors(struct disk *disk, const char *name, bool create,
-                                         struct disk_file **ret_file, struct err_note *note)
+static enum err open_error;
+static bool fails_only_to_create;
+static const struct disk_ops *working_ops;
+
+static enum err open_with_error(struct disk *disk, const char *name, bool create,
+                                struct disk_file **ret_file, struct err_note *note)
 {
-    (void)disk;
-    (void)name;
-    (void)create;
-    (void)ret_file;
-    return err_note_set(note, ERR_FULL, "too many open files");
+    return create || !fails_only_to_create ? err_note_set(note, open_error, "cannot open a file")
+                                           : working_ops->open(disk, name, create, ret_file, note);
 }
 
-static void set_limit_without_descriptors(uint64_t limit)
+/* Sets the limit while files cannot be opened for some seconds. */
+static void set_limit_with_error(uint64_t limit, enum err err, int seconds)
 {
     struct disk *disk = mem_disk_base(rig.disk);
-    const struct disk_ops *working = disk->ops;
     static struct disk_ops failing;
-    failing = *working;
-    failing.open = open_without_descriptors;
+    working_ops = disk->ops;
+    failing = *working_ops;
+    failing.open = open_with_error;
+    open_error = err;
     disk->ops = &failing;
     logstore_set_disk_limit(rig.store, limit);
-    pass_seconds(2);
-    disk->ops = working;
-    pass_seconds(2);
+    pass_seconds(seconds);
+    disk->ops = working_ops;
 }
 
-static void a_shortage_of_descriptors_does_not_evict_other_senders(void **state)
+/* The oldest part has two senders. Returns the bytes that the store uses. */
+static uint64_t store_payments_and_a_flood(void)
 {
-    (void)state;
     rig.segment_bytes = 1000;
     restart(MEM_DISK_LOST);
     rig.app = "payments";
@@ -429,11 +431,61 @@ static void a_shortage_of_descriptors_does_not_evict_other_senders(void **state)
     for (int i = 0; i < 40; i++) {
         assert_int_equal(put_and_wait(600), ERR_OK);
     }
-    const uint64_t used = logstore_used_bytes(rig.store);
-    set_limit_without_descriptors(used * 3 / 2); /* The parts are measured. */
-    set_limit_without_descriptors(used);         /* The flood is evicted. */
+    return logstore_used_bytes(rig.store);
+}
+
+static void check_other_senders_survive(enum err err, bool is_only_for_writes)
+{
+    const uint64_t used = store_payments_and_a_flood();
+    fails_only_to_create = is_only_for_writes;
+    set_limit_with_error(used * 3 / 2, err, 2); /* The parts are measured. */
+    pass_seconds(70);
+    set_limit_with_error(used, err, 2); /* The flood is evicted. */
+    pass_seconds(70);
     assert_true(logstore_used_bytes(rig.store) < used);
     assert_int_equal(logstore_status(rig.store).oldest, 1);
+}
+
+static void a_shortage_of_descriptors_does_not_evict_other_senders(void **state)
+{
+    (void)state;
+    check_other_senders_survive(ERR_FULL, false);
+}
+
+static void a_failed_read_does_not_evict_other_senders(void **state)
+{
+    (void)state;
+    check_other_senders_survive(ERR_IO, false);
+}
+
+static void a_failed_rewrite_does_not_evict_other_senders(void **state)
+{
+    (void)state;
+    check_other_senders_survive(ERR_IO, true);
+}
+
+static void a_briefly_full_disk_does_not_evict_other_senders(void **state)
+{
+    (void)state;
+    check_other_senders_survive(ERR_NO_SPACE, true);
+}
+
+static void eviction_frees_a_disk_that_stays_full(void **state)
+{
+    (void)state;
+    const uint64_t used = store_payments_and_a_flood();
+    fails_only_to_create = true;
+    set_limit_with_error(used, ERR_NO_SPACE, 15);
+    assert_true(logstore_used_bytes(rig.store) <= used - (used / 8));
+}
+
+static void corrupt_parts_do_not_block_eviction(void **state)
+{
+    (void)state;
+    const uint64_t used = store_payments_and_a_flood();
+    fails_only_to_create = false;
+    set_limit_with_error(used, ERR_CORRUPT, 120);
+    assert_true(logstore_used_bytes(rig.store) <= used - (used / 8));
 }
 
 /* Tests the limit LOGSTORE_EVICTIONS_MAX. */
@@ -779,6 +831,11 @@ int main(void)
         CASE(the_oldest_units_are_evicted_and_a_full_disk_rejects_puts),
         CASE(the_largest_sender_is_evicted_first_and_remembered),
         CASE(a_shortage_of_descriptors_does_not_evict_other_senders),
+        CASE(a_failed_read_does_not_evict_other_senders),
+        CASE(a_failed_rewrite_does_not_evict_other_senders),
+        CASE(a_briefly_full_disk_does_not_evict_other_senders),
+        CASE(eviction_frees_a_disk_that_stays_full),
+        CASE(corrupt_parts_do_not_block_eviction),
         CASE(the_list_of_evictions_keeps_the_latest_senders),
         CASE(a_directory_that_is_put_back_does_not_name_new_lines_as_before),
         CASE(a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is),
