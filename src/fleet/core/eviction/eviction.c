@@ -8,7 +8,7 @@ enum {
     COUNTED_EIGHTHS = 14,
     STOPPED_EIGHTHS = 12,
     LAST_EIGHTHS = 9,
-    HARMLESS_PART = 32 /* growth up to this fraction of the reserve is always allowed */
+    CULPRIT_PART = 4 /* an instance that accounts for less of the shortage is never stopped */
 };
 
 static uint64_t free_space_above_threshold(struct eviction_free_disk_space space, uint64_t eighths)
@@ -32,7 +32,6 @@ bool eviction_is_due(struct eviction_usage_baseline *history, struct eviction_fr
                      struct eviction_instance_disk_usage usage)
 {
     const uint64_t total = usage.temporary + usage.volumes;
-    const uint64_t harmless = space.reserve / HARMLESS_PART;
     const uint64_t left = free_space_above_threshold(space, LAST_EIGHTHS);
     const bool is_first = !history->is_measured;
     history->is_measured = true;
@@ -45,6 +44,8 @@ bool eviction_is_due(struct eviction_usage_baseline *history, struct eviction_fr
     if (space.reserve == 0 || free_space_above_threshold(space, STOPPED_EIGHTHS) > 0) {
         return false;
     }
+    const uint64_t shortage = (space.reserve / 8 * COUNTED_EIGHTHS) - space.free;
+    const uint64_t harmless = shortage / CULPRIT_PART;
     const uint64_t growth = total - history->baseline;
     return (growth > harmless && growth > left / 2) ||
            (is_first && left == 0 && usage.volumes > harmless);

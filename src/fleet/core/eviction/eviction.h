@@ -1,11 +1,12 @@
 /* Decides when an instance must be stopped to protect its node's disk (ADR 0116).
  *
  * Each instance is judged alone, from the free space and from its own growth since the disk last
- * had enough space. The growth that it is allowed shrinks with the free space, so the instance that
- * has grown the most is stopped first. The thresholds fit between those of disk_budget.h:
+ * had enough space. The *shortage* is the free space that is missing to 1 3/4 reserves. An instance
+ * is stopped only if its growth exceeds a quarter of the shortage, so it is not stopped for what
+ * another program has written. The thresholds fit between those of disk_budget.h:
  *
- *   free   1 3/4 reserves    1 1/2                     1 1/8
- *          |  growth counts  |  large growth is stopped  |  all growth is stopped
+ *   free   1 3/4 reserves    1 1/2                        1 1/8
+ *          |  growth counts  |  the largest growth first  |  a quarter of the shortage is enough
  *
  * All amounts of one call have the same unit, which is either bytes or inodes. */
 #ifndef EVICTION_EVICTION_H

@@ -36,9 +36,20 @@ static void less_growth_is_allowed_as_the_disk_fills(void **state)
     (void)state;
     struct eviction_usage_baseline history = {0};
     assert_false(is_due(&history, PLENTY, 0, 0));
-    assert_false(is_due(&history, 0, 25, 0));
-    assert_false(is_due(&history, 1000, 50, 0));
-    assert_true(is_due(&history, 998, 50, 0));
+    assert_false(is_due(&history, 1140, 120, 0));
+    assert_true(is_due(&history, 1138, 120, 0));
+}
+
+static void a_small_service_stays_when_another_program_fills_the_disk(void **state)
+{
+    (void)state;
+    struct eviction_usage_baseline history = {0};
+    assert_false(is_due(&history, PLENTY, 0, 0));
+    for (uint64_t free = 1400; free > 0; free--) {
+        assert_false(is_due(&history, free, 40, 40));
+    }
+    assert_false(is_due(&history, 0, 350, 0));
+    assert_true(is_due(&history, 0, 351, 0));
 }
 
 static void large_volumes_do_not_start_on_a_full_disk(void **state)
@@ -46,7 +57,7 @@ static void large_volumes_do_not_start_on_a_full_disk(void **state)
     (void)state;
     assert_false(is_due(&(struct eviction_usage_baseline){0}, 901, 0, 50000));
     assert_true(is_due(&(struct eviction_usage_baseline){0}, 900, 0, 50000));
-    assert_false(is_due(&(struct eviction_usage_baseline){0}, 0, 0, 25));
+    assert_false(is_due(&(struct eviction_usage_baseline){0}, 0, 0, 350));
 }
 
 int main(void)
@@ -54,6 +65,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_growing_instance_is_stopped_before_the_large_instance),
         cmocka_unit_test(less_growth_is_allowed_as_the_disk_fills),
+        cmocka_unit_test(a_small_service_stays_when_another_program_fills_the_disk),
         cmocka_unit_test(large_volumes_do_not_start_on_a_full_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
