@@ -5,6 +5,7 @@ usage: full_queue_test.py FLOTILLA FAULTFS_LIBRARY [CASE...]
 """
 
 import json
+import os
 import pathlib
 import subprocess
 import sys
@@ -83,6 +84,24 @@ def check_recovery_works(fleet: FaultyFleet, link: nats_rig.Link, version: int) 
     check(api(link, "STREAM.PURGE.jobs", {"seq": version})["purged"] == 1, "the purge removed one message")
 
 
+def check_rejected_upload_names_a_node_with_space(fleet: FaultyFleet) -> None:
+    directory = fleet.root / "large"
+    directory.mkdir()
+    (directory / "data").write_bytes(os.urandom(9 << 20))
+    (directory / "flotilla.yaml").write_text(json.dumps(
+        {"name": "large", "run": "exec sleep 1000", "dir": ".", "listen": "none", "rollout": AT_ONCE}))
+
+    def deploy_through(node: rig.Node) -> subprocess.CompletedProcess:
+        return subprocess.run([PROGRAM, "deploy", directory, "--no-watch", "--addr", f"127.0.0.1:{node.http}"],
+                              capture_output=True, text=True, timeout=120)
+
+    fleet.nodes[0].disk.leave(DATA_FULL_MIB)
+    wait_until("it has seen its disk", lambda: fleet.nodes[0].wait_status()["disk"]["free"] == DATA_FULL_MIB << 20)
+    wait_until("the error names a node", lambda: "Node 2 is not low on disk space" in deploy_through(fleet.nodes[0]).stderr)
+    done = deploy_through(fleet.nodes[1])
+    check(done.returncode == 0, done.stderr)
+
+
 def a_full_disk_rejects_publishes_but_not_the_recovery() -> None:
     with FaultyFleet() as fleet:
         nats_rig.wait_serving(fleet.nats)
@@ -100,6 +119,7 @@ def a_full_disk_rejects_publishes_but_not_the_recovery() -> None:
             fleet.leave_free(1000)
             wait_until("publishes are accepted again", lambda: publish_error(link) == 0)
             wait_until("the warning is gone", lambda: "rejected" not in fleet.run("status"))
+        check_rejected_upload_names_a_node_with_space(fleet)
 
 
 def the_status_names_a_stream_that_has_reached_its_limit() -> None:

@@ -254,6 +254,39 @@ static void start_replication(struct artifact_sync_upload *upload)
 
 /* ---- receiving the data ---------------------------------------------------------------------- */
 
+/* Adds advice to the note about this node's lack of space: if a quorum of the voters has space,
+ * the note names one of them. Returns ERR_NO_SPACE. */
+static enum err suggest_node_with_space(struct node_edge *edge, struct err_note *note)
+{
+    const struct err_note cause = *note;
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(edge, status);
+    const struct raft_config *config = &status->meta.config;
+    uint32_t voters = 0;
+    uint32_t with_space = 0;
+    raft_node_id suggested = 0;
+    for (uint32_t i = 0; i < config->count; i++) {
+        const raft_node_id id = config->members[i].node;
+        const struct node_peer_status *peer = node_status_peer(status, id);
+        if (!raft_member_votes(&config->members[i])) {
+            continue;
+        }
+        voters++;
+        if (id != status->self && peer != NULL && peer->connected &&
+            !node_is_full_for_messages(node_edge_node(edge), id)) {
+            suggested = with_space++ == 0 ? id : suggested;
+        }
+    }
+    mem_free(status);
+    if (2 * with_space <= voters) {
+        return ERR_NO_SPACE;
+    }
+    return err_note_set(note, ERR_NO_SPACE,
+                        "%s. Node %u is not low on disk space: run the command on that node, or "
+                        "set --addr to its address",
+                        cause.text, suggested);
+}
+
 static void write_upload(struct job *job)
 {
     struct artifact_sync_upload *upload = CONTAINER_OF(job, struct artifact_sync_upload, job);
@@ -280,10 +313,10 @@ static void on_upload_written(struct job *job)
         free_upload(upload);
     } else if (upload->put == NULL) {
         discard_partial_upload(upload);
+    } else if (upload->err == ERR_NO_SPACE) {
+        finish_upload(upload, suggest_node_with_space(upload->edge, &upload->task.note));
     } else if (upload->err != ERR_OK) {
-        finish_upload(upload, upload->err == ERR_CORRUPT    ? ERR_BAD_INPUT
-                              : upload->err == ERR_NO_SPACE ? ERR_NO_SPACE
-                                                            : ERR_IO);
+        finish_upload(upload, upload->err == ERR_CORRUPT ? ERR_BAD_INPUT : ERR_IO);
     } else if (upload->is_ended) {
         start_replication(upload);
     } else {
@@ -358,7 +391,7 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
     TRY(check_artifact_size(artifacts->controller.node, info->bytes, note));
     artifact_sync_set_disk_limits(edge, true, &task);
     if (artifact_sync_check_space(artifacts, edge, info->bytes, &task) != ERR_OK) {
-        return err_note_set(note, ERR_NO_SPACE, "%s", task.note.text);
+        return err_note_set(note, suggest_node_with_space(edge, &task.note), "%s", task.note.text);
     }
     struct artifact_sync_upload *upload = mem_alloc(sizeof(*upload));
     *upload = (struct artifact_sync_upload){
