@@ -280,6 +280,30 @@ static void many_that_are_due_at_once_end_at_the_first_attempt(void **state)
     finish(node);
 }
 
+static void hold_and_stall(void *session)
+{
+    hold(session);
+    (void)usleep(400 * 1000);
+}
+
+/* Consul and ZooKeeper sessions share this tracker. After the stall, the suspicion clock stays slow
+ * for 1.2 s. */
+static void a_delay_of_the_node_extends_a_session(void **state)
+{
+    (void)state;
+    struct node *node = start_alone();
+    struct session session = open_session(node, 60000);
+    const clk_ns start = loop_clock();
+    session.timeout_ms = 200;
+    test_on_edge(node, hold_and_stall, &session);
+    while (atomic_load(&world.end_count) == 0) {
+        assert_true(loop_clock() < start + CLK_S(50));
+        (void)usleep(10000);
+    }
+    assert_true(loop_clock() >= start + CLK_MS(1200));
+    finish(node);
+}
+
 int main(void)
 {
     test_skip_without_backend();
@@ -287,6 +311,7 @@ int main(void)
         cmocka_unit_test(a_session_that_a_door_takes_over_late_does_not_end),
         cmocka_unit_test(a_session_that_was_there_before_ends),
         cmocka_unit_test(a_thread_that_stands_still_twice_ends_no_session),
+        cmocka_unit_test(a_delay_of_the_node_extends_a_session),
         cmocka_unit_test(many_that_are_due_at_once_end_at_the_first_attempt),
         cmocka_unit_test(zxids_begin_above_those_of_any_earlier_cluster),
     };
