@@ -3,6 +3,7 @@
 #include "agent_sync/agent_sync.h"
 
 #include "agent_sync/agent_sync_priv.h"
+#include "agent_sync/discovery_timeout.h"
 #include "log/log.h"
 #include "process/process.h"
 #include "web/web_access.h"
@@ -10,8 +11,6 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define GREETING_TIMEOUT     CLK_S(2)
-#define GREETING_TIMEOUT_MAX CLK_S(16)
 #define PAUSE_SHORT          CLK_MS(250)
 #define PAUSE_KEY_ROTATION   CLK_S(1)
 #define PAUSE_GROWN          CLK_S(2)
@@ -116,22 +115,6 @@ struct http_caller *agent_sync_http_caller(struct agent_sync_thread_state *synce
     return syncer->caller;
 }
 
-/* Doubles a client agent's timeout while all greetings time out. An overloaded server would
- * otherwise spend its time on TLS handshakes that the agents have already abandoned. */
-static void adapt_discovery_timeout(struct agent_sync_thread_state *syncer,
-                                    const struct http_result *results, size_t count)
-{
-    bool all_timed_out = count > 0 && !syncer->cfg.conf->server;
-    for (size_t i = 0; i < count; i++) {
-        all_timed_out = all_timed_out && results[i].err == ERR_TIMEOUT;
-    }
-    if (!all_timed_out) {
-        syncer->greeting_doublings -= syncer->greeting_doublings > 0;
-    } else if (GREETING_TIMEOUT << syncer->greeting_doublings < GREETING_TIMEOUT_MAX) {
-        syncer->greeting_doublings++;
-    }
-}
-
 /* Sends a greeting (discovery request) to every known server. Returns true if the responses
  * revealed more servers. If a server did not respond, `note` says why. */
 static bool discover_servers(struct agent_sync_thread_state *syncer, struct err_note *note)
@@ -160,19 +143,19 @@ static bool discover_servers(struct agent_sync_thread_state *syncer, struct err_
             handle_discovery_result(syncer, &addresses[i], &refused, note);
             continue;
         }
-        calls[called++] =
-            (struct http_call){.addr = addresses[i],
-                               .method = HTTP1_METHOD_GET,
-                               .target = BYTES_LITERAL(SERVER_DISCOVERY_PATH),
-                               .body = buf_bytes(&greeting),
-                               .fields = &field,
-                               .field_count = 1,
-                               .keys = keys.count > 0 ? &keys : NULL,
-                               .timeout = GREETING_TIMEOUT << syncer->greeting_doublings,
-                               .body_max = SERVER_LIST_MESSAGE_MAX};
+        calls[called++] = (struct http_call){.addr = addresses[i],
+                                             .method = HTTP1_METHOD_GET,
+                                             .target = BYTES_LITERAL(SERVER_DISCOVERY_PATH),
+                                             .body = buf_bytes(&greeting),
+                                             .fields = &field,
+                                             .field_count = 1,
+                                             .keys = keys.count > 0 ? &keys : NULL,
+                                             .timeout = syncer->discovery_timeout,
+                                             .body_max = SERVER_LIST_MESSAGE_MAX};
     }
     http_caller_run(agent_sync_http_caller(syncer, &keys), calls, called, results);
-    adapt_discovery_timeout(syncer, results, called);
+    syncer->discovery_timeout = discovery_timeout_next(syncer->discovery_timeout,
+                                                       syncer->cfg.conf->server, results, called);
     for (size_t i = 0; i < called; i++) {
         handle_discovery_result(syncer, &calls[i].addr, &results[i], note);
         http_reply_done(&results[i].reply);
@@ -277,7 +260,8 @@ struct agent_sync_thread_state *agent_sync_start(const struct agent_sync_cfg *cf
                                                .lock = PTHREAD_MUTEX_INITIALIZER,
                                                .joins = json_array(),
                                                .joined = json_object(),
-                                               .joins_at = json_object()};
+                                               .joins_at = json_object(),
+                                               .discovery_timeout = DISCOVERY_TIMEOUT_MIN};
     for (size_t i = 0; i < cfg->conf->joins.count; i++) {
         (void)json_array_append_new(syncer->joins, json_string(cfg->conf->joins.at[i]));
     }

@@ -42,7 +42,7 @@ struct agent_sync_thread_state {
     json_t *joins_at;
     struct http_caller *caller; /* the connections to the servers; NULL before the first request */
     struct tls_keys caller_keys;
-    uint32_t greeting_doublings; /* how often the timeout of greetings is doubled */
+    clk_ns discovery_timeout;
     bool first_token_due;
     clk_ns pause;               /* current retry delay; 0 if the last round left no work */
     struct err_note last_error; /* the last logged error from contacting the servers */

@@ -4,6 +4,7 @@ app_sources += files(
   'agent_sync_definitions.c',
   'agent_sync_file.c',
   'agent_sync_settings.c',
+  'discovery_timeout.c',
   'keyring.c',
   'dns_relay.c',
   'server_list.c',

@@ -1,4 +1,5 @@
 /* Tests of how servers find their cluster: greetings in random orders, of which some are lost. */
+#include "agent_sync/discovery_timeout.h"
 #include "agent_sync/server_list.h"
 #include "rnd/rnd.h"
 #include "test.h"
@@ -172,6 +173,26 @@ static void an_agent_also_learns_unreachable_servers(void **state)
     assert_int_equal(server_list_addresses(agent, false, addresses), 2);
 }
 
+static void an_agent_waits_longer_only_while_all_greetings_time_out(void **state)
+{
+    (void)state;
+    static const struct http_result results[] = {
+        {.err = ERR_TIMEOUT}, {.err = ERR_TIMEOUT}, {.err = ERR_OK}};
+
+    static const struct {
+        size_t results;
+        clk_ns timeout;
+    } rounds[] = {{0, CLK_S(2)}, {2, CLK_S(4)}, {2, CLK_S(8)}, {2, CLK_S(16)}, {2, CLK_S(16)},
+                  {3, CLK_S(8)}, {3, CLK_S(4)}, {3, CLK_S(2)}, {3, CLK_S(2)}};
+
+    clk_ns timeout = DISCOVERY_TIMEOUT_MIN;
+    for (size_t i = 0; i < sizeof(rounds) / sizeof(rounds[0]); i++) {
+        timeout = discovery_timeout_next(timeout, false, results, rounds[i].results);
+        assert_int_equal(timeout, rounds[i].timeout);
+    }
+    assert_int_equal(discovery_timeout_next(CLK_S(2), true, results, 2), CLK_S(2));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -180,6 +201,7 @@ int main(void)
         cmocka_unit_test(a_read_replica_is_no_founder),
         cmocka_unit_test(an_agent_learns_all_servers_from_one),
         cmocka_unit_test(an_agent_also_learns_unreachable_servers),
+        cmocka_unit_test(an_agent_waits_longer_only_while_all_greetings_time_out),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
