@@ -217,6 +217,7 @@ struct sim_coverage {
     uint64_t purges;
     uint64_t streams_deleted;
     uint64_t messages_fetched;
+    uint64_t messages_skipped;
     uint64_t messages_saved; /* from a log that a snapshot replaced */
     uint64_t watch_events;
     uint64_t watches_missed; /* events of clients that came back */
@@ -348,6 +349,9 @@ struct sim_stored_message {
     uint64_t stream;
     uint64_t born;
     uint64_t seq;
+    /* One bit for each node that has skipped the message because its disk was nearly full: */
+    uint32_t skipped_by;
+    uint32_t lacking_on; /* the node has not applied the message again or been repaired since */
 };
 
 struct sim_version {

@@ -34,6 +34,7 @@ static void print_streams(const struct sim_coverage *c)
     sim_print_counter("purges", c->purges);
     sim_print_counter("streams deleted", c->streams_deleted);
     sim_print_counter("messages fetched", c->messages_fetched);
+    sim_print_counter("messages skipped", c->messages_skipped);
     sim_print_counter("messages saved", c->messages_saved);
 }
 

@@ -5,22 +5,34 @@
  * rules (ADR 0046): messages wait in a tail, and are written late and only if they are still
  * wanted; blocks are synced before a snapshot and a clean stop; after a start, a snapshot of
  * another node, a restore or damage, and only then, a replica compares its rows with its blocks and
- * fetches what it lacks. */
+ * fetches what it lacks. In the runs with odd seeds, disks also become nearly full and recover, and
+ * their nodes skip messages as offload.h decides. */
 #include "sim.h"
 
+#include "offload/offload.h"
 #include "payloads/payloads_rows.h"
 
 enum {
     FILE_BYTES = 8192,
     SECTOR_BYTES = 512,
-    TAIL_MAX = 1024
+    TAIL_MAX = 1024,
+    INBOX_MAX = 32
 };
 
 struct sim_message_copy {
     struct blocks_stream_key key;
     uint64_t seq;
+    raft_index index; /* also stands for the number of the store transaction */
     size_t len;
     uint8_t bytes[SIM_MESSAGE_MAX];
+};
+
+/* A request for a confirmation, or a confirmation, that its node has not handled yet. */
+struct offload_packet {
+    raft_node_id from; /* 0 if this slot is free */
+    uint32_t group;
+    bool is_confirmation;
+    struct offload_request request;
 };
 
 /* Of one life. */
@@ -43,6 +55,10 @@ struct sim_payloads {
         raft_index first;
         raft_index last;
     } had[SIM_GROUPS_MAX];
+
+    bool is_disk_low;
+    struct offload_period periods[SIM_GROUPS_MAX]; /* the tag is 0 outside a period */
+    struct offload_packet inbox[INBOX_MAX];
 
     bool unsaved[SIM_GROUPS_MAX]; /* the last sync for a snapshot that came has failed */
     struct sim_message_copy *tail;
@@ -75,8 +91,22 @@ static void record_stored_message(struct sim_group *group, raft_index index,
         group->brought_cap = 2 * group->brought_cap + 16;
         group->brought = mem_resize(group->brought, group->brought_cap * sizeof(group->brought[0]));
     }
-    group->brought[group->brought_count++] =
-        (struct sim_stored_message){index, message->stream, message->born, message->seq};
+    group->brought[group->brought_count++] = (struct sim_stored_message){
+        .index = index, .stream = message->stream, .born = message->born, .seq = message->seq};
+}
+
+static struct sim_stored_message *find_stored_message(struct sim *sim,
+                                                      const struct sim_message_copy *kept)
+{
+    const struct sim_group *group = &sim->groups[kept->key.group - 1];
+    for (size_t i = group->brought_count; i-- > 0 && group->brought[i].index >= kept->index;) {
+        struct sim_stored_message *stored = &group->brought[i];
+        if (stored->index == kept->index && stored->stream == kept->key.stream &&
+            stored->born == kept->key.born && stored->seq == kept->seq) {
+            return stored;
+        }
+    }
+    return NULL;
 }
 
 static void on_message(struct apply_sink *self, const struct apply_message *message)
@@ -92,9 +122,14 @@ static void on_message(struct apply_sink *self, const struct apply_message *mess
     struct sim_message_copy *kept = &p->tail[p->count++];
     *kept = (struct sim_message_copy){.key = {p->group + 1, message->stream, message->born},
                                       .seq = message->seq,
+                                      .index = p->node->states[p->group].applied + 1,
                                       .len = message->bytes.len};
     CHECK(kept->len <= sizeof(kept->bytes));
     memcpy(kept->bytes, message->bytes.data, kept->len);
+    struct sim_stored_message *stored = find_stored_message(p->node->sim, kept);
+    if (stored != NULL) {
+        stored->lacking_on &= ~(1u << p->node->id);
+    }
 }
 
 struct apply_sink *sim_payloads_sink(struct sim_node *node, uint32_t group)
@@ -126,6 +161,30 @@ static bool is_message_live(struct sim_node *node, const struct sim_message_copy
     return payloads_is_needed(&rows, &(struct blocks_seq_mask){0}, kept->seq);
 }
 
+/* Returns true if the message need not be written. Checks that a quorum keeps it. */
+static bool skip_if_confirmed(struct sim_node *node, const struct sim_message_copy *kept)
+{
+    struct sim *sim = node->sim;
+    const uint32_t group = kept->key.group - 1;
+    const struct offload_period *period = &node->payloads->periods[group];
+    struct sim_stored_message *stored =
+        offload_may_skip(period, kept->index) ? find_stored_message(sim, kept) : NULL;
+    if (stored == NULL) {
+        return false;
+    }
+    node->payloads->compares[group] = true;
+    sim->coverage->messages_skipped++;
+    stored->skipped_by |= 1u << node->id;
+    stored->lacking_on |= 1u << node->id;
+    if (!sim->params.churn && !sim->params.moves &&
+        2 * (uint32_t)__builtin_popcount(stored->lacking_on) >= period->awaited.total) {
+        sim_violation(sim, "node %u group %u stream %llu: no quorum keeps message %llu", node->id,
+                      group + 1, (unsigned long long)stored->stream,
+                      (unsigned long long)stored->seq);
+    }
+    return true;
+}
+
 /* The oldest `count`; of one group only, unless that is SIM_GROUPS_MAX. */
 static bool write_tail(struct sim_node *node, size_t count, uint32_t group)
 {
@@ -137,7 +196,7 @@ static bool write_tail(struct sim_node *node, size_t count, uint32_t group)
         const struct sim_message_copy *kept = &p->tail[i];
         bool goes =
             err == ERR_OK && i < count && (group == SIM_GROUPS_MAX || kept->key.group == group + 1);
-        if (goes && is_message_live(node, kept)) {
+        if (goes && is_message_live(node, kept) && !skip_if_confirmed(node, kept)) {
             struct blocks_message message = {kept->seq, bytes_of(kept->bytes, kept->len)};
             err = blocks_append(p->blocks, &kept->key, BLOCKS_NEW, &message, 1, &note);
         }
@@ -149,6 +208,8 @@ static bool write_tail(struct sim_node *node, size_t count, uint32_t group)
     return check_blocks_result(node, err, &note);
 }
 
+static void wait_for_confirmations(struct sim_node *node);
+
 bool sim_payloads_sync(struct sim_node *node, uint32_t group)
 {
     struct sim_payloads *p = node->payloads;
@@ -157,6 +218,7 @@ bool sim_payloads_sync(struct sim_node *node, uint32_t group)
     if (p == NULL) {
         return true;
     }
+    wait_for_confirmations(node);
     if (!write_tail(node, SIZE_MAX, group) ||
         !check_blocks_result(node, blocks_sync(p->blocks, id, &note), &note)) {
         return false;
@@ -295,6 +357,12 @@ static void repair_group(struct sim_node *node, uint32_t group)
         }
     }
     node->payloads->compares[group] = !whole || !sim_payloads_sync(node, group);
+    const struct sim_group *known = &node->sim->groups[group];
+    for (size_t i = 0; !node->payloads->compares[group] && i < known->brought_count &&
+                       known->brought[i].index <= node->states[group].applied;
+         i++) {
+        known->brought[i].lacking_on &= ~(1u << node->id);
+    }
 }
 
 static void compare_after_corruption(struct sim_payloads *p)
@@ -404,6 +472,102 @@ static void check_synced_ranges(struct sim_node *node)
     mem_disk_free(disk);
 }
 
+/* The packet that was in the slot is lost. */
+static void send_offload_packet(struct sim_node *from, raft_node_id to,
+                                struct offload_packet packet)
+{
+    struct sim_node *peer = &from->sim->nodes[to];
+    packet.from = from->id;
+    if (is_peer_reachable(from, peer)) {
+        peer->payloads->inbox[rnd_below(&from->sim->rnd, INBOX_MAX)] = packet;
+    }
+}
+
+static void receive_offload_packet(struct sim_node *node, struct offload_packet packet)
+{
+    if (packet.is_confirmation) {
+        offload_confirm(&node->payloads->periods[packet.group], packet.from, packet.request);
+    } else if (sim_payloads_are_at(node, packet.group, packet.request.index)) {
+        packet.is_confirmation = true;
+        send_offload_packet(node, packet.from, packet);
+    }
+}
+
+/* Every reachable voter seems to have space, because reports of full disks can be late. */
+static void run_offload_round(struct sim_node *node, uint32_t group)
+{
+    struct offload_period *period = &node->payloads->periods[group];
+    struct offload_voters voters = {0};
+    struct raft_view view;
+    const bool is_wanted = node->payloads->is_disk_low && node->states[group].open &&
+                           engine_view(node->engine, group + 1, &view) == ERR_OK;
+    for (uint32_t i = 0; is_wanted && i < view.config.count; i++) {
+        const raft_node_id id = view.config.members[i].node;
+        if (raft_member_votes(&view.config.members[i])) {
+            voters.total++;
+            if (id != node->id && is_peer_reachable(node, &node->sim->nodes[id])) {
+                voters.storing[voters.storing_count++] = id;
+            }
+        }
+    }
+    if (!offload_is_possible(&voters)) {
+        *period = (struct offload_period){0};
+        return;
+    }
+    const raft_index applied = node->states[group].applied;
+    struct offload_packet packet = {.group = group};
+    period->tag = period->tag != 0 ? period->tag : rnd_u64(&node->sim->rnd) | 1;
+    if (offload_start_round(period, &voters, (struct offload_position){applied, applied},
+                            &packet.request)) {
+        for (uint32_t i = 0; i < voters.storing_count; i++) {
+            send_offload_packet(node, voters.storing[i], packet);
+        }
+    }
+}
+
+/* Some packets are delayed. */
+static void handle_inbox(struct sim_node *node)
+{
+    struct sim_payloads *p = node->payloads;
+    for (size_t i = 0; i < INBOX_MAX; i++) {
+        if (p->inbox[i].from != 0 && sim_chance(node->sim, 75)) {
+            receive_offload_packet(node, p->inbox[i]);
+            p->inbox[i].from = 0;
+        }
+    }
+}
+
+static void run_offload_rounds(struct sim_node *node)
+{
+    for (uint32_t g = 1; g < node->sim->group_count; g++) {
+        run_offload_round(node, g);
+    }
+}
+
+/* A sync on a nearly full disk waits for some rounds. Here they take no time. */
+static void wait_for_confirmations(struct sim_node *node)
+{
+    struct sim *sim = node->sim;
+    for (int round = 0; round < 3 && node->running && node->payloads->is_disk_low; round++) {
+        run_offload_rounds(node);
+        for (uint32_t id = 1; id <= sim->params.nodes; id++) {
+            if (id != node->id && is_peer_reachable(node, &sim->nodes[id])) {
+                handle_inbox(&sim->nodes[id]);
+            }
+        }
+        handle_inbox(node);
+    }
+}
+
+static void fill_or_free_disk_and_offload(struct sim_node *node)
+{
+    struct sim *sim = node->sim;
+    struct sim_payloads *p = node->payloads;
+    p->is_disk_low = sim->phase == SIM_CHAOS && sim_chance(sim, p->is_disk_low ? 88 : 4);
+    handle_inbox(node);
+    run_offload_rounds(node);
+}
+
 static void on_maintenance_timer(struct sim *sim, struct sim_event *event)
 {
     struct sim_node *node = &sim->nodes[event->node];
@@ -412,7 +576,11 @@ static void on_maintenance_timer(struct sim *sim, struct sim_event *event)
     if (sim_node_paused(node) || node->fatal) {
         return;
     }
-    if (sim_chance(sim, 40) || p->count > TAIL_MAX) {
+    if (sim->seed % 2 == 1) {
+        fill_or_free_disk_and_offload(node);
+    }
+    /* While the disk is nearly full, messages wait for their confirmation. */
+    if (sim_chance(sim, p->is_disk_low ? 15 : 40) || p->count > TAIL_MAX) {
         (void)write_tail(node, rnd_below(&sim->rnd, p->count + 1), SIM_GROUPS_MAX);
     }
     if (sim_chance(sim, 50)) {
@@ -424,7 +592,7 @@ static void on_maintenance_timer(struct sim *sim, struct sim_event *event)
     }
     compare_after_corruption(p);
     for (uint32_t g = 1; g < sim->group_count && !node->fatal; g++) {
-        if (p->compares[g] && node->states[g].open) {
+        if (p->compares[g] && node->states[g].open && p->periods[g].tag == 0) {
             repair_group(node, g);
         }
     }
@@ -484,7 +652,8 @@ void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
         const struct blocks_stream_key key = {group + 1, message->stream, message->born};
         struct blocks_seq_mask is_incomplete = {message->seq, 1};
         struct payloads_needed_seq_iterator rows;
-        if (message->index < p->had[group].first || message->index > p->had[group].last) {
+        if (message->index < p->had[group].first || message->index > p->had[group].last ||
+            (message->skipped_by >> node->id & 1) != 0) {
             continue;
         }
         payloads_needed_seqs_init(&rows, &txn, &key);
@@ -583,6 +752,7 @@ void sim_payloads_drop(struct sim_node *node, uint32_t group)
         }
     }
     p->count = left;
+    p->periods[group] = (struct offload_period){0};
     memset(p->promised[group], 0, sizeof(p->promised[group]));
     blocks_discard_group(p->blocks, group + 1);
 }
@@ -590,7 +760,7 @@ void sim_payloads_drop(struct sim_node *node, uint32_t group)
 bool sim_payloads_are_at(struct sim_node *node, uint32_t group, raft_index index)
 {
     return node->running && node->states[group].open && node->states[group].applied >= index &&
-           !node->payloads->compares[group];
+           !node->payloads->compares[group] && node->payloads->periods[group].tag == 0;
 }
 
 bool sim_payloads_are_whole(struct sim *sim)
