@@ -36,7 +36,7 @@ static const struct flag FLAGS_DOCTOR[] = {
     FLAG_SETTINGS(struct cli_doctor_options),
     {"backups", FLAG_TEXT, "DIR", "Backup directory to check (default /var/backups/flotilla)",
      offsetof(struct cli_doctor_options, backups)},
-    {"strict", FLAG_SWITCH, NULL, "Also fail if a voter is down or the voters cannot be checked",
+    {"strict", FLAG_SWITCH, NULL, "Also fail if a voter is down, or voters or problems are unknown",
      offsetof(struct cli_doctor_options, strict)},
     {"json", FLAG_SWITCH, NULL, "Print JSON", offsetof(struct cli_doctor_options, json)}};
 static const struct flag FLAGS_CHANGES[] = {
@@ -56,7 +56,8 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla status --json --addr 127.0.0.1:8510\n",
      FLAGS_OF(FLAGS_COMMON), .run = cli_status},
     {"doctor", "", "Diagnose this machine, its node and its cluster, and suggest fixes",
-     "Checks the clock, disk, ports, limits, members and their versions, cluster secret, certificates,\n"
+     "Shows the server's list of problems, and checks what the server cannot see from the inside:\n"
+     "the clock, disk, ports, limits, members and their versions, cluster secret, certificates,\n"
      "tokens and backups. The command changes nothing. It works without a running server, a token or\n"
      "root access, and reports the checks that it had to skip. If it cannot read the configuration\n"
      "file, it checks the cluster through the node at FLOTILLA_ADDR (default 127.0.0.1:8500).\n"

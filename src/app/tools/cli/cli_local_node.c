@@ -35,10 +35,11 @@ static int print_findings_json(const struct client *client, const struct doctor_
     json_t *rows = json_array();
     for (size_t i = 0; i < report->count; i++) {
         const struct doctor_finding *one = &report->at[i];
-        (void)json_array_append_new(rows,
-                                    json_pack("{ssssssssss}", "topic", one->topic, "verdict",
-                                              VERDICT_NAMES[one->verdict], "reason", one->reason,
-                                              "text", one->text, "advice", one->advice));
+        (void)json_array_append_new(rows, json_pack("{ssssssssssss*}", "topic", one->topic,
+                                                    "verdict", VERDICT_NAMES[one->verdict],
+                                                    "reason", one->reason, "text", one->text,
+                                                    "advice", one->advice, "duplicate_of",
+                                                    one->is_duplicate ? one->problem->code : NULL));
     }
     int code = client_print_json(client, rows);
     json_decref(rows);
@@ -50,6 +51,9 @@ static int print_findings(const struct client *client, const struct doctor_repor
 {
     for (size_t i = 0; i < report->count; i++) {
         const struct doctor_finding *one = &report->at[i];
+        if (one->is_duplicate) {
+            continue;
+        }
         (void)printf("%-6s  %-7s  %s\n", VERDICT_LABELS[one->verdict], one->topic, one->text);
         if (one->advice[0] != '\0') {
             (void)printf("%17s-> %s\n", "", one->advice);
@@ -80,7 +84,7 @@ int cli_doctor(const struct cli_call *call)
     }
     for (size_t i = 0; i < report->count; i++) {
         struct doctor_finding *one = &report->at[i];
-        counts[one->verdict]++;
+        counts[one->verdict] += one->is_duplicate ? 0 : 1;
         text_hide_controls((uint8_t *)one->text, strlen(one->text));
         text_hide_controls((uint8_t *)one->advice, strlen(one->advice));
     }

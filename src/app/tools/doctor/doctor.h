@@ -4,6 +4,10 @@
  * Measuring collects facts without evaluating them; evaluation (doctor_findings.c) is pure. The
  * doctor needs no running server, root access or token, and changes nothing.
  *
+ * The server's list of problems decides about the cluster. A check that overlaps with the list
+ * still yields its finding, because scripts rely on the reason, but as a duplicate of the listed
+ * problem.
+ *
  * Invariant: anything that could not be checked is reported as unchecked, never as healthy. A
  * zeroed fact means "not checked". */
 #ifndef DOCTOR_DOCTOR_H
@@ -130,6 +134,9 @@ struct doctor_server_problem_list {
 
     struct doctor_problem {
         char code[DOCTOR_NAME_MAX];
+        /* "" for the cluster, and in the problems of an older server */
+        char subject[DOCTOR_NAME_MAX];
+        char part[DOCTOR_NAME_MAX];
         bool is_critical;
         bool is_consequence; /* of the last problem before it that is not a consequence */
         char text[DOCTOR_TEXT_MAX];
@@ -191,6 +198,10 @@ struct doctor_report {
         enum doctor_verdict verdict;
         char text[DOCTOR_TEXT_MAX];
         char advice[DOCTOR_TEXT_MAX]; /* suggested fix; "" only with DOCTOR_OK */
+        /* The listed problem that the finding shows or repeats, or NULL; points into the facts. */
+        const struct doctor_problem *problem;
+        /* Another finding shows `problem`, with a verdict that is at least as severe. */
+        bool is_duplicate;
     } at[DOCTOR_FINDINGS_MAX];
 };
 
@@ -201,7 +212,8 @@ void doctor_find_status_problems(const struct json_t *status,
                                  struct doctor_server_problem_list *problems);
 
 void doctor_evaluate(const struct doctor_measurements *facts, struct doctor_report *ret_report);
-/* Makes it a failure that a voter is down, or that the voters could not be checked. */
+/* Makes it a failure that a voter is down, or that the voters or the list of problems could not be
+ * read. */
 void doctor_make_strict(struct doctor_report *report);
 
 #endif

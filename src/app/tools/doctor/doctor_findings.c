@@ -60,6 +60,54 @@ __attribute__((format(printf, 2, 3))) static void set_advice(struct findings_bui
     va_end(args);
 }
 
+/* Returns the first listed problem that matches, or NULL. A NULL `subject` or `part` matches
+ * any. */
+static const struct doctor_problem *listed_problem(const struct findings_builder *j,
+                                                   const char *code, const char *subject,
+                                                   const char *part)
+{
+    for (size_t i = 0; i < j->facts->problems.count; i++) {
+        const struct doctor_problem *problem = &j->facts->problems.at[i];
+        if (strcmp(problem->code, code) == 0 &&
+            (subject == NULL || problem->subject[0] == '\0' ||
+             strcmp(problem->subject, subject) == 0) &&
+            (part == NULL || strcmp(problem->part, part) == 0)) {
+            return problem;
+        }
+    }
+    return NULL;
+}
+
+/* Marks the most recent finding as a duplicate of `problem`, unless that is NULL. */
+static void set_duplicate_of(struct findings_builder *j, const struct doctor_problem *problem)
+{
+    struct doctor_finding *finding = &j->report->at[j->report->count - 1];
+    finding->problem = problem;
+    finding->is_duplicate = problem != NULL;
+}
+
+static const char *own_node_name(const struct findings_builder *j)
+{
+    const struct doctor_cluster *cluster = &j->facts->cluster;
+    for (size_t i = 0; i < cluster->count; i++) {
+        if (cluster->members[i].is_self) {
+            return cluster->members[i].name;
+        }
+    }
+    return "";
+}
+
+/* Returns the listed problem that explains why this machine cannot reach the member, or NULL. */
+static const struct doctor_problem *listed_loss_of(const struct findings_builder *j,
+                                                   const struct doctor_member *member)
+{
+    const char *own = own_node_name(j);
+    const struct doctor_problem *problem =
+        listed_problem(j, "node_unreachable", member->name, NULL);
+    problem = problem != NULL ? problem : listed_problem(j, "link_down", own, member->name);
+    return problem != NULL ? problem : listed_problem(j, "link_down", member->name, own);
+}
+
 /* Returns the advice for a check that was skipped because the server could not be examined. */
 static const char *advice_for_skipped_check(const struct doctor_measurements *facts)
 {
@@ -112,24 +160,32 @@ static void check_clock_skew(struct findings_builder *j)
     size_t others = 0;
     size_t seen = 0;
     size_t apart = 0;
+    const bool server_decides =
+        j->facts->problems.is_known && j->facts->problems.unchecked[0] == '\0';
+    const struct doctor_problem *own = listed_problem(j, "clock_skew", own_node_name(j), NULL);
     for (size_t i = 0; i < cluster->count; i++) {
         const struct doctor_member *member = &cluster->members[i];
         int64_t by = member->skew_ms < 0 ? -member->skew_ms : member->skew_ms;
         others += !member->is_self && member->err == ERR_OK ? 1 : 0;
         seen += member->has_skew ? 1 : 0;
-        if (member->has_skew && by >= SKEW_WARN_MS) {
+        const struct doctor_problem *listed = listed_problem(j, "clock_skew", member->name, NULL);
+        listed = listed != NULL ? listed : own;
+        if (member->has_skew && by >= SKEW_WARN_MS && (listed != NULL || !server_decides)) {
             apart++;
             add_finding(
                 j, by >= SKEW_FAIL_MS ? DOCTOR_FAIL : DOCTOR_WARN, "clock_skew",
                 "the clock of %s is %.1f s %s this machine's, so applications see different times",
                 member->name, (double)by / 1000, member->skew_ms > 0 ? "ahead of" : "behind");
             set_advice(j, "configure all machines to use the same time servers");
+            set_duplicate_of(j, listed);
         }
     }
     if (seen < others) {
         add_finding(j, DOCTOR_SKIPPED, "skew_unseen",
                     "%zu of the other nodes did not report their time", others - seen);
         set_advice(j, AS_ROOT ", and upgrade nodes that run an older version");
+    } else if (seen > 0 && apart == 0 && server_decides) {
+        add_finding(j, DOCTOR_OK, "clocks_agree", "agrees with the other nodes");
     } else if (seen > 0 && apart == 0) {
         add_finding(j, DOCTOR_OK, "clocks_agree", "within %d ms of the other nodes", SKEW_WARN_MS);
     }
@@ -200,8 +256,14 @@ static void check_disk(struct findings_builder *j)
         set_advice(j, AS_ROOT);
         return;
     }
-    bool is_full = disk->free_bytes < GIB / 4;
-    bool is_low = disk->free_bytes < 2 * GIB || disk->free_bytes < disk->total_bytes / 20;
+    /* The fixed thresholds apply only without the server's list. */
+    const struct doctor_problem *listed = listed_problem(j, "disk_low", own_node_name(j), NULL);
+    const bool server_decides = j->facts->problems.is_known;
+    const bool is_full =
+        server_decides ? listed != NULL && listed->is_critical : disk->free_bytes < GIB / 4;
+    const bool is_low =
+        server_decides ? listed != NULL
+                       : disk->free_bytes < 2 * GIB || disk->free_bytes < disk->total_bytes / 20;
     add_finding(j,
                 is_full  ? DOCTOR_FAIL
                 : is_low ? DOCTOR_WARN
@@ -213,6 +275,7 @@ static void check_disk(struct findings_builder *j)
         set_advice(j,
                    "free disk space or lower \"logs-retention\"; writes are rejected when the disk "
                    "is full");
+        set_duplicate_of(j, listed);
     }
 }
 
@@ -241,6 +304,9 @@ static bool check_port(struct findings_builder *j, const struct doctor_port *por
         add_finding(j, DOCTOR_FAIL, "port_foreign", "this machine cannot listen on %s", port->addr);
         set_advice(j, "set \"%s\" in %s to an address of this machine", port->name,
                    j->facts->settings);
+    }
+    if (port->err == ERR_IN_USE || port->err == ERR_CLOSED) {
+        set_duplicate_of(j, listed_problem(j, "listener_disabled", own_node_name(j), port->name));
     }
     return port->err != ERR_OK;
 }
@@ -378,6 +444,7 @@ static void check_peer_reachability(struct findings_builder *j)
                        "run flotilla doctor on that machine, and check that firewalls allow "
                        "connections to %s",
                        member->addr);
+            set_duplicate_of(j, listed_loss_of(j, member));
         }
     }
     if (others > 0 && reached == others) {
@@ -420,10 +487,15 @@ static void check_voters_and_fault_tolerance(struct findings_builder *j)
     const struct doctor_cluster *cluster = &j->facts->cluster;
     uint32_t voters = 0;
     uint32_t away = 0;
+    const struct doctor_problem *loss = NULL; /* set if every voter that is away is listed */
     struct err_note tolerance;
     for (size_t i = 0; i < cluster->count; i++) {
-        voters += cluster->members[i].votes ? 1 : 0;
-        away += cluster->members[i].votes && cluster->members[i].err != ERR_OK ? 1 : 0;
+        const struct doctor_member *member = &cluster->members[i];
+        voters += member->votes ? 1 : 0;
+        if (member->votes && member->err != ERR_OK) {
+            loss = away == 0 || loss != NULL ? listed_loss_of(j, member) : NULL;
+            away++;
+        }
     }
     bool is_safe = join_describe_tolerance((uint32_t)cluster->count, voters, cluster->group_voters,
                                            &tolerance);
@@ -434,11 +506,13 @@ static void check_voters_and_fault_tolerance(struct findings_builder *j)
     } else if (!cluster->has_leader) {
         add_finding(j, DOCTOR_FAIL, "no_leader", "this node has no leader");
         set_advice(j, "run flotilla status to see which nodes are unreachable");
+        set_duplicate_of(j, listed_problem(j, "no_quorum", NULL, NULL));
     } else if (away > 0) {
         add_finding(j, DOCTOR_WARN, "voters_away", "of %u voters, %u cannot be reached", voters,
                     away);
         set_advice(
             j, "restart those nodes; if one is permanently lost, run flotilla members remove NODE");
+        set_duplicate_of(j, loss);
     } else if (!is_safe && cluster->count > 1) {
         add_finding(j, DOCTOR_WARN, "bears_nothing", "%s", tolerance.text);
         set_advice(j, "%s",
@@ -500,12 +574,15 @@ static void check_certificates(struct findings_builder *j)
             add_finding(j, DOCTOR_FAIL, "certificate_ended", "%s expired %lld days ago", one->path,
                         days);
             set_advice(j, "%s", renew);
+            set_duplicate_of(j, listed_problem(j, "tls_expired", own_node_name(j), NULL));
         } else {
             bool soon = one->left_s < CERTIFICATE_WARN_S;
             add_finding(j, soon ? DOCTOR_WARN : DOCTOR_OK,
                         soon ? "certificate_ends" : "certificate_fine", "%s expires in %lld days",
                         one->path, days);
             set_advice(j, "%s", soon ? renew : "");
+            set_duplicate_of(j, soon ? listed_problem(j, "tls_expiring", own_node_name(j), NULL)
+                                     : NULL);
         }
     }
     if (j->facts->tls_why.text[0] != '\0') {
@@ -579,13 +656,31 @@ static void check_backups(struct findings_builder *j)
     }
 }
 
+/* Returns the process that now uses the port of a disabled listener, which the server cannot see.
+ * Returns "" if that is unknown, or if the problem is of another kind. */
+static const char *port_holder_of(const struct findings_builder *j,
+                                  const struct doctor_problem *problem)
+{
+    for (size_t i = 0; i < j->facts->port_count; i++) {
+        const struct doctor_port *port = &j->facts->ports[i];
+        if (port->err == ERR_IN_USE &&
+            listed_problem(j, "listener_disabled", own_node_name(j), port->name) == problem) {
+            return port->holder;
+        }
+    }
+    return "";
+}
+
 static void add_problem(struct findings_builder *j, const struct doctor_problem *problem)
 {
     /* A cluster that has a quorum tolerates a lost node, and only --strict fails for it. */
     const bool fails = problem->is_critical && strcmp(problem->code, "node_unreachable") != 0;
-    add_finding(j, fails ? DOCTOR_FAIL : DOCTOR_WARN, problem->code, "%s%s",
-                problem->is_consequence ? "- " : "", problem->text);
+    const char *holder = port_holder_of(j, problem);
+    add_finding(j, fails ? DOCTOR_FAIL : DOCTOR_WARN, problem->code, "%s%s%s%s",
+                problem->is_consequence ? "- " : "", problem->text,
+                holder[0] != '\0' ? " Now in use by " : "", holder);
     set_advice(j, "%s", problem->advice);
+    j->report->at[j->report->count - 1].problem = problem;
 }
 
 static void check_problems(struct findings_builder *j)
@@ -617,6 +712,21 @@ static void check_problems(struct findings_builder *j)
     }
 }
 
+/* Gives the finding of each listed problem the most severe verdict of its duplicates. */
+static void merge_duplicate_verdicts(struct doctor_report *report)
+{
+    for (size_t i = 0; i < report->count; i++) {
+        const struct doctor_finding *duplicate = &report->at[i];
+        for (size_t k = 0; duplicate->is_duplicate && k < report->count; k++) {
+            struct doctor_finding *shown = &report->at[k];
+            if (!shown->is_duplicate && shown->problem == duplicate->problem &&
+                shown->verdict < duplicate->verdict) {
+                shown->verdict = duplicate->verdict;
+            }
+        }
+    }
+}
+
 void doctor_evaluate(const struct doctor_measurements *facts, struct doctor_report *ret_report)
 {
     static const struct {
@@ -643,6 +753,7 @@ void doctor_evaluate(const struct doctor_measurements *facts, struct doctor_repo
             TOPICS[i].check(&j);
         }
     }
+    merge_duplicate_verdicts(ret_report);
 }
 
 void doctor_make_strict(struct doctor_report *report)
@@ -650,8 +761,10 @@ void doctor_make_strict(struct doctor_report *report)
     for (size_t i = 0; i < report->count; i++) {
         struct doctor_finding *finding = &report->at[i];
         if (strcmp(finding->reason, "voters_away") == 0 ||
-            strcmp(finding->reason, "members_unseen") == 0) {
+            strcmp(finding->reason, "members_unseen") == 0 ||
+            strcmp(finding->reason, "problems_unknown") == 0) {
             finding->verdict = DOCTOR_FAIL;
         }
     }
+    merge_duplicate_verdicts(report);
 }

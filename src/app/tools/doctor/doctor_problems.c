@@ -25,6 +25,8 @@ static void copy_problem(const json_t *row, bool is_consequence,
     problem->is_critical = is_critical;
     problem->is_consequence = is_consequence;
     (void)snprintf(problem->code, sizeof(problem->code), "%s", client_text(row, "code"));
+    (void)snprintf(problem->subject, sizeof(problem->subject), "%s", client_text(row, "subject"));
+    (void)snprintf(problem->part, sizeof(problem->part), "%s", client_text(row, "part"));
     struct bytes parts[] = {bytes_of_str(client_text(row, "summary")),
                             bytes_of_str(client_text(row, "cause"))};
     /* The texts are cut between characters, because the JSON output needs valid UTF-8. */

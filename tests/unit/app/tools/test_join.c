@@ -217,29 +217,38 @@ static void set_healthy_facts(void)
     for (size_t i = 0; i < 3; i++) {
         facts.cluster.members[i] = (struct doctor_member){
             .version = "1", .is_self = i == 0, .votes = true, .has_skew = i > 0, .skew_ms = 499};
+        facts.cluster.members[i].name[0] = (char)('a' + i);
     }
 }
 
-/* All that is not well, as "VERDICT:REASON "; then the facts are well again. */
-static void assert_findings(const char *expected)
+/* Compares the findings that are not ok, as "VERDICT:REASON", or "VERDICT=REASON" for a duplicate.
+ * Then resets the facts. */
+static void assert_report(const char *expected)
 {
     static const char *const NAMES[] = {"ok", "unseen", "warn", "fail"};
     char found[1024] = "";
-    doctor_evaluate(&facts, &report);
     for (size_t i = 0; i < report.count; i++) {
         const struct doctor_finding *one = &report.at[i];
         assert_int_equal(one->advice[0] == '\0', one->verdict == DOCTOR_OK);
         if (one->verdict != DOCTOR_OK) {
             size_t len = strlen(found);
-            (void)snprintf(found + len, sizeof(found) - len, "%s%s:%s", len > 0 ? " " : "",
-                           NAMES[one->verdict], one->reason);
+            (void)snprintf(found + len, sizeof(found) - len, "%s%s%c%s", len > 0 ? " " : "",
+                           NAMES[one->verdict], one->is_duplicate ? '=' : ':', one->reason);
         }
     }
     assert_string_equal(found, expected);
     set_healthy_facts();
 }
 
+static void assert_findings(const char *expected)
+{
+    doctor_evaluate(&facts, &report);
+    assert_report(expected);
+}
+
 #define WITH(change, expected) ((void)(change), assert_findings(expected))
+#define WITHOUT_LIST(change, expected)                                                             \
+    WITH((facts.problems.is_known = false, change), expected " unseen:problems_unknown")
 
 static void doctor_reports_machine_problems(void **state)
 {
@@ -253,8 +262,8 @@ static void doctor_reports_machine_problems(void **state)
     WITH((facts.disk.syncs = 0, facts.disk.sync_err = ERR_IO), "fail:sync_fails");
     WITH(facts.disk.in_memory = true, "fail:disk_in_memory");
     WITH(facts.disk.exists = DOCTOR_NO, "warn:data_missing");
-    WITH(facts.disk.total_bytes *= 10, "warn:room_low");
-    WITH(facts.disk.free_bytes = 0, "fail:room_low");
+    WITHOUT_LIST(facts.disk.total_bytes *= 10, "warn:room_low");
+    WITHOUT_LIST(facts.disk.free_bytes = 0, "fail:room_low");
     WITH(facts.ports[0].err = ERR_IN_USE, "warn:port_taken");
     WITH((facts.ports[0].err = ERR_IN_USE, facts.ports[0].is_named = true), "fail:port_taken");
     WITH(facts.ports[0].err = ERR_CLOSED, "warn:port_left_out");
@@ -291,8 +300,8 @@ static void doctor_reports_cluster_problems(void **state)
     (void)state;
     struct doctor_member *other = &facts.cluster.members[1];
     WITH(set_healthy_facts(), "");
-    WITH(other->skew_ms = -500, "warn:clock_skew");
-    WITH(other->skew_ms = 60000, "fail:clock_skew");
+    WITHOUT_LIST(other->skew_ms = -500, "warn:clock_skew");
+    WITHOUT_LIST(other->skew_ms = 60000, "fail:clock_skew");
     WITH(other->err = ERR_TIMEOUT, "warn:voters_away fail:peer_unreachable");
     WITH(other->err = ERR_DENIED, "warn:voters_away fail:peer_refuses");
     WITH(other->err = ERR_MISMATCH, "warn:voters_away fail:peer_foreign");
@@ -314,6 +323,54 @@ static void doctor_reports_cluster_problems(void **state)
     WITH(facts.cluster.group_voters = 2, "warn:bears_nothing");
     WITH(facts.cluster.count = 2, "warn:bears_nothing");
     WITH(facts.cluster.count = 1, "");
+}
+
+static void list_problem_of(const char *code, char node, const char *part)
+{
+    struct doctor_problem *problem = &facts.problems.at[facts.problems.count];
+    list_problem(code, false);
+    problem->subject[0] = node;
+    (void)snprintf(problem->part, sizeof(problem->part), "%s", part);
+}
+
+static void doctor_shows_a_listed_problem_once(void **state)
+{
+    (void)state;
+    struct doctor_member *other = &facts.cluster.members[1];
+    WITH(set_healthy_facts(), "");
+    WITH((facts.disk.total_bytes *= 10, other->skew_ms = 500), "");
+    WITH(list_problem_of("disk_low", 'a', ""), "warn=room_low warn:disk_low");
+    WITH(list_problem_of("disk_low", 'b', ""), "warn:disk_low");
+    WITH((other->skew_ms = 60000, list_problem_of("clock_skew", 'a', "")),
+         "fail=clock_skew fail:clock_skew");
+    WITH((facts.cluster.has_leader = false, list_problem("no_quorum", true)),
+         "fail=no_leader fail:no_quorum");
+    WITH((other->err = ERR_TIMEOUT, list_problem_of("node_unreachable", 'b', "")),
+         "warn=voters_away fail=peer_unreachable fail:node_unreachable");
+    WITH((other->err = ERR_TIMEOUT, list_problem_of("link_down", 'a', "b")),
+         "warn=voters_away fail=peer_unreachable fail:link_down");
+    WITH((other->err = ERR_TIMEOUT, list_problem_of("node_unreachable", 'c', "")),
+         "warn:voters_away fail:peer_unreachable warn:node_unreachable");
+    WITH((facts.ports[0].err = ERR_IN_USE, list_problem_of("listener_disabled", 'a', "")),
+         "warn=port_taken warn:listener_disabled");
+    WITH((facts.certificates[0].left_s = 0, list_problem_of("tls_expiring", 'a', "")),
+         "warn=certificate_ends warn:tls_expiring");
+}
+
+static void strict_doctor_fails_without_the_list_or_a_voter(void **state)
+{
+    (void)state;
+    set_healthy_facts();
+    facts.problems.is_known = false;
+    doctor_evaluate(&facts, &report);
+    doctor_make_strict(&report);
+    assert_report("fail:problems_unknown");
+    facts.settings_err = ERR_DENIED;
+    facts.cluster.members[1].err = ERR_TIMEOUT;
+    list_problem_of("node_unreachable", 'b', "");
+    doctor_evaluate(&facts, &report);
+    doctor_make_strict(&report);
+    assert_report("unseen:settings_unseen fail=voters_away fail:node_unreachable");
 }
 
 static void doctor_reports_secret_tls_and_token_problems(void **state)
@@ -385,6 +442,8 @@ int main(void)
         cmocka_unit_test(only_voters_add_failure_tolerance),
         cmocka_unit_test(doctor_reports_machine_problems),
         cmocka_unit_test(doctor_reports_cluster_problems),
+        cmocka_unit_test(doctor_shows_a_listed_problem_once),
+        cmocka_unit_test(strict_doctor_fails_without_the_list_or_a_voter),
         cmocka_unit_test(doctor_reports_secret_tls_and_token_problems),
         cmocka_unit_test(skipped_checks_are_not_reported_as_healthy),
         cmocka_unit_test(the_report_holds_the_most_findings_possible),
