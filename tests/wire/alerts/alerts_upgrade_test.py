@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Alerting rules keep working while nodes of 8efb36d0 and new nodes run side by side. alerts_upgrade_test.py PROGRAM.
 
-The cases are the stages of one upgrade, so each depends on those before it."""
+The first cases are the stages of one upgrade, so each depends on those before it. The last case has nodes of 472fc8fa."""
 
 import http.server
 import json
@@ -90,6 +90,21 @@ def a_new_sender_takes_over_the_old_rules() -> None:
     expect("from-new", "resolved")
 
 
+def an_upgraded_node_sends_the_rules_that_the_sender_lacks() -> None:
+    shared["cluster"].kill_all()
+    with rig.Cluster(released.program(released.THIRD), 3) as cluster:
+        new = cluster.nodes[2]
+        released.replace(cluster, new, NEW)
+        must(new, "receivers", "set", "default", shared["url"])
+        must(new, "rules", "enable", "flotilla-breaker-forced", "--every", "300ms")
+        for order, status in (("open", "firing"), ("auto", "resolved")):
+            body = json.dumps({"service": "pay", "order": order})
+            wait_until("the breaker is set", lambda: rig.ask(new.http, "PUT", "/v1/flotilla/breakers", body).status == 200, LIMIT_S, 0.3)
+            expect("flotilla-breaker-forced", status)
+            if status == "firing":
+                wait_until("the alert is listed", lambda: "flotilla-breaker-forced" in run(new, "alerts", "ls").stdout, LIMIT_S, 0.3)
+
+
 def main() -> int:
     old = released.program(released.SECOND)
     if old is None:
@@ -98,7 +113,8 @@ def main() -> int:
     threading.Thread(target=webhook.serve_forever, daemon=True).start()
     with rig.Cluster(old, 3) as cluster:
         shared.update(cluster=cluster, url=f"http://127.0.0.1:{webhook.server_address[1]}/hook")
-        return rig.run_cases([old_and_new_nodes_evaluate_each_others_rules, what_an_old_node_cannot_read_is_rejected, a_new_sender_takes_over_the_old_rules])
+        return rig.run_cases([old_and_new_nodes_evaluate_each_others_rules, what_an_old_node_cannot_read_is_rejected, a_new_sender_takes_over_the_old_rules,
+                              an_upgraded_node_sends_the_rules_that_the_sender_lacks])
 
 
 if __name__ == "__main__":

@@ -102,6 +102,24 @@ static void alert_labels_cell(struct grid *grid, const json_t *row, const char *
 
 /* ---- alerts ---------------------------------------------------------------------------------- */
 
+/* Adds the built-in rules that `local` has and `remote` lacks, because its node is older. */
+static void add_missing_builtin_rules(const json_t *local, json_t *remote)
+{
+    json_t *rules = json_object_get(remote, "rules");
+    const json_t *own = json_object_get(local, "rules");
+    for (size_t i = 0; i < json_array_size(own); i++) {
+        json_t *rule = json_array_get(own, i);
+        bool is_missing = json_is_true(json_object_get(rule, "builtin"));
+        for (size_t k = 0; is_missing && k < json_array_size(rules); k++) {
+            is_missing = strcmp(client_text(json_array_get(rules, k), "name"),
+                                client_text(rule, "name")) != 0;
+        }
+        if (is_missing) {
+            (void)json_array_append(rules, rule);
+        }
+    }
+}
+
 /* Reads the alerts from the node that sends the notifications, or else from the contacted node. */
 static int fetch_alerts(const struct cli_work *work, json_t **ret_alerts)
 {
@@ -116,6 +134,7 @@ static int fetch_alerts(const struct cli_work *work, json_t **ret_alerts)
         client_try(&work->client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0), &reply,
                    &note) == ERR_OK &&
         reply.status == 200 && client_parse(buf_bytes(&reply.body), &remote) == ERR_OK) {
+        add_missing_builtin_rules(*ret_alerts, remote);
         json_decref(*ret_alerts);
         *ret_alerts = remote;
     }

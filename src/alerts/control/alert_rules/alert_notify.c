@@ -174,7 +174,7 @@ static void send_notification(struct rule_runtime *runtime, const struct receive
  * recorded alert unreported, in case it becomes the sender. */
 static void add_changes_to_history(struct rule_runtime *runtime)
 {
-    const bool is_sender = alert_rules_is_sender(runtime->rules);
+    const bool is_sender = rule_runtime_is_sender(runtime);
     for (size_t i = 0; i < runtime->alerts.count; i++) {
         struct alert *alert = &runtime->alerts.at[i];
         if (is_sender && alert->state != alert->reported) {
@@ -203,7 +203,7 @@ static bool prepare_delivery(struct rule_runtime *runtime, const struct receiver
                              clk_ms now_ms)
 {
     struct rule_notification_state *delivery = &runtime->delivery;
-    const bool sends = receiver != NULL && (alert_rules_is_sender(runtime->rules) ||
+    const bool sends = receiver != NULL && (rule_runtime_is_sender(runtime) ||
                                             rule_runtime_is_fallback_sender(runtime));
     const uint64_t previous =
         delivery->destination != 0 ? delivery->destination : DESTINATION_UNKNOWN;

@@ -70,13 +70,14 @@ static enum err plan_alert_command(void *context, struct table_txn *txn)
     struct next_alert_store_proposal *command = context;
     struct alert_rules_controller *rules = command->rules;
     LIST_FOREACH_ENTRY (struct rule_runtime, runtime, &rules->runtimes, link) {
-        if (runtime->must_save && command->kind == 0) {
+        if (runtime->must_save && command->kind == 0 && rule_runtime_is_sender(runtime)) {
             runtime->must_save = false;
             TRY(plan_record_update(command, txn, runtime));
         }
     }
     /* While a change of the rules is unread, a record may belong to a rule that is not loaded. */
-    if (command->kind == 0 && rules->must_clean_up && !loop_timer_is_set(&rules->read_timer)) {
+    if (command->kind == 0 && rules->must_clean_up && alert_rules_is_sender(rules) &&
+        !loop_timer_is_set(&rules->read_timer)) {
         TRY(alert_store_for_each(txn, ALERT_ITEM_RECORD, remove_orphaned_record, command));
         TRY(alert_store_for_each(txn, ALERT_ITEM_SILENCE, remove_expired_silence, command));
         rules->must_clean_up = command->kind != 0;
@@ -146,7 +147,7 @@ static void propose_alert_command(struct loop_timer *timer)
     struct node_edge *edge = rules->controller.edge;
     enum err err =
         rules->must_rekey ? node_peek(edge, 0, plan_receiver_reencryption, &command) : ERR_OK;
-    if (err == ERR_OK && command.kind == 0 && alert_rules_is_sender(rules)) {
+    if (err == ERR_OK && command.kind == 0) {
         err = node_peek(edge, 0, plan_alert_command, &command);
     }
     if (err == ERR_OK && command.kind != 0) {

@@ -5,6 +5,7 @@
 #include "alert_rules/builtin_rules.h"
 #include "broadcast/news.h"
 #include "clk/clk_now.h"
+#include "level/level.h"
 #include "log/log.h"
 
 #define RELOAD_DELAY CLK_MS(20)
@@ -74,7 +75,7 @@ static void announce_rule_state(const struct rule_runtime *runtime, bool has_cha
     } else {
         news_drop(edge, NEWS_ALERTS, name);
     }
-    if (has_changed && alert_rules_is_sender(runtime->rules)) {
+    if (has_changed && rule_runtime_is_sender(runtime)) {
         log_event(firing > 0 ? LOG_RULE_FIRING : LOG_RULE_RESOLVED, "rule=%s series=%zu",
                   runtime->rule.name, firing);
     }
@@ -159,17 +160,26 @@ static void on_rule_evaluated(struct search *search, enum err err,
     schedule_next_evaluation(rules);
 }
 
-/* Updates `rules->sender`. Returns whether this node is one of those that evaluate the rules. */
-static bool elect_sender(struct alert_rules_controller *rules)
+static bool is_evaluator(const struct controller_live_nodes *nodes)
+{
+    return nodes->count <= ALERT_RULES_EVALUATORS ||
+           nodes->self < nodes->ids[ALERT_RULES_EVALUATORS];
+}
+
+/* Updates both senders. Returns whether this node is one of those that evaluate the rules with this
+ * value of `needs_fourth_level`. */
+static bool elect_senders(struct alert_rules_controller *rules, bool needs_fourth_level)
 {
     struct controller_live_nodes reachable;
+    struct controller_live_nodes upgraded;
     controller_live_nodes_get(&rules->controller, &reachable);
+    controller_live_nodes_of_level(&rules->controller, LEVEL_FOURTH, &upgraded);
+    rules->fourth_level_sender = upgraded.ids[0];
     rules->self = reachable.self;
     mutex_lock(&rules->lock);
     rules->sender = reachable.ids[0];
     mutex_unlock(&rules->lock);
-    return reachable.count <= ALERT_RULES_EVALUATORS ||
-           reachable.self < reachable.ids[ALERT_RULES_EVALUATORS];
+    return is_evaluator(needs_fourth_level ? &upgraded : &reachable);
 }
 
 /* Resolves the alerts of a removed rule, and discards the rule once nothing is left to deliver. */
@@ -179,7 +189,7 @@ static void drain_removed_rule(struct rule_runtime *runtime)
         apply_evaluation(runtime, &(struct metric_eval_result){0}, "");
     }
     if (!runtime->delivery.is_sending &&
-        (runtime->alerts.count == 0 || !alert_rules_is_sender(runtime->rules))) {
+        (runtime->alerts.count == 0 || !rule_runtime_is_sender(runtime))) {
         alert_rules_save_soon(runtime->rules);
         remove_rule_runtime(runtime);
     }
@@ -214,7 +224,8 @@ static void evaluate_next_rule(struct loop_timer *timer)
     runtime->due = loop_now(rules->controller.loop) + CLK_MS(runtime->rule.every_ms);
     /* A node that still has alerts for the rule keeps evaluating it, so that it can report their
      * resolution. */
-    const bool evaluates = elect_sender(rules) || runtime->alerts.count > 0;
+    const bool evaluates =
+        elect_senders(rules, runtime->needs_fourth_level) || runtime->alerts.count > 0;
     if (runtime->is_removed) {
         drain_removed_rule(runtime);
     } else if (!evaluates) {
@@ -251,6 +262,7 @@ static void set_rule_definition(struct rule_runtime *runtime, const struct rule 
     CHECK(rule_decode(rule->name, buf_bytes(stored), &runtime->rule));
     runtime->rule.is_builtin = rule->is_builtin;
     runtime->rule.source = rule->source;
+    runtime->needs_fourth_level = rule->is_builtin && !builtin_rule_is_legacy(rule->name);
     runtime->is_removed = runtime->delivery.is_heartbeat_due = false;
     runtime->due = loop_now(rules->controller.loop);
     runtime->eval_problem.text[0] = '\0';
@@ -335,7 +347,7 @@ static void on_rules_snapshot(struct node_reading *reading, enum err err,
         rules->must_clean_up = true;
         alert_rules_rekey_soon(rules);
         if (loop_now(rules->controller.loop) >= rules->first_eval_at) {
-            (void)elect_sender(rules);
+            (void)elect_senders(rules, false);
         }
     }
     schedule_next_evaluation(rules);

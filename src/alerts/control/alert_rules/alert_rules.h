@@ -3,7 +3,8 @@
  * Among the nodes that can reach each other, the ALERT_RULES_EVALUATORS nodes with the lowest ids
  * evaluate the rules, so that pending alerts survive the failure of a node. The first of these
  * nodes, the sender, notifies the receivers. No leader is needed: during a partition, each side
- * alerts on the log lines that it has.
+ * alerts on the log lines that it has. During an upgrade, the built-in rules that older binaries
+ * lack have their own evaluators and sender, chosen in the same way among the upgraded nodes.
  *
  * Guarantees:
  *   1. A firing alert is reported, and the request is retried until the receiver accepts it. An

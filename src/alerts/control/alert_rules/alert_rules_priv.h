@@ -40,6 +40,7 @@ struct rule_runtime {
     enum ql_dialect dialect;
     bool is_stored;  /* true if the current scan of the rules table has found this rule */
     bool is_removed; /* the rule is gone, but the resolutions of its alerts are not delivered yet */
+    bool needs_fourth_level; /* a built-in rule that binaries below LEVEL_FOURTH do not have */
     bool is_evaluated;
     bool has_failed; /* true if the last evaluation failed */
     clk_ns due;
@@ -70,8 +71,9 @@ struct alert_rules_controller {
     /* rule whose search is in progress; NULL if no search is running */
     struct rule_runtime *evaluating;
     raft_node_id self;
-    bool must_clean_up; /* ended silences or records of removed rules may be stored */
-    bool must_rekey;    /* a receiver may not be encrypted with the current cluster secrets */
+    raft_node_id fourth_level_sender; /* the sender of the rules with `needs_fourth_level` */
+    bool must_clean_up;               /* ended silences or records of removed rules may be stored */
+    bool must_rekey; /* a receiver may not be encrypted with the current cluster secrets */
     size_t count;
 
     /* The controller thread holds this lock to modify `sender` and `runtimes`; other threads hold
@@ -85,6 +87,15 @@ struct alert_rules_controller {
 static inline bool alert_rules_is_sender(const struct alert_rules_controller *rules)
 {
     return rules->sender != 0 && rules->sender == rules->self;
+}
+
+/* True if this node sends the rule's notifications and stores its record. */
+static inline bool rule_runtime_is_sender(const struct rule_runtime *runtime)
+{
+    const struct alert_rules_controller *rules = runtime->rules;
+    const raft_node_id sender =
+        runtime->needs_fourth_level ? rules->fourth_level_sender : rules->sender;
+    return sender != 0 && sender == rules->self;
 }
 
 /* ---- alert_status.c -------------------------------------------------------------------------- */

@@ -3,6 +3,7 @@
 #include "alert_rules/alert_rules_priv.h"
 #include "change_notify/change_notify.h"
 #include "clk/clk_now.h"
+#include "level/level.h"
 
 struct rule_runtime *rule_runtime_find(struct alert_rules_controller *rules, const char *name)
 {
@@ -141,7 +142,8 @@ bool rule_runtime_is_fallback_sender(const struct rule_runtime *runtime)
     }
     struct controller_live_nodes reachable;
     size_t lower = 0;
-    controller_live_nodes_get(controller, &reachable);
+    controller_live_nodes_of_level(controller, runtime->needs_fourth_level ? LEVEL_FOURTH : 0,
+                                   &reachable);
     while (reachable.ids[lower] != reachable.self) {
         lower++;
     }

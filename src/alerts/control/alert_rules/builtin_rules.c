@@ -59,6 +59,16 @@ static const struct builtin_legacy_rule_traits *builtin_override_of(enum problem
     return NULL;
 }
 
+bool builtin_rule_is_legacy(const char *name)
+{
+    for (size_t i = 0; i < COUNT_OF(OVERRIDES); i++) {
+        if (strcmp(OVERRIDES[i].name, name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void builtin_rule_name(enum problem_code code, char ret_name[ALERT_NAME_MAX + 1])
 {
     const struct builtin_legacy_rule_traits *override = builtin_override_of(code);

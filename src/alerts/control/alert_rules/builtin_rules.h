@@ -40,6 +40,8 @@ struct builtin_legacy_rule_traits {
  * `ret_override` is the rule's override, or NULL. */
 bool builtin_rule_covers_problem_code(const char *name, enum problem_code code,
                                       const struct builtin_legacy_rule_traits **ret_override);
+/* True if the built-in rule `name` is one of those that binaries of LEVEL_THIRD have. */
+bool builtin_rule_is_legacy(const char *name);
 /* Writes the name of the rule that notifies of the problems with this code. */
 void builtin_rule_name(enum problem_code code, char ret_name[ALERT_NAME_MAX + 1]);
 

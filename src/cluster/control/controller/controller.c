@@ -106,6 +106,12 @@ bool controller_peer_has_logs(const struct node_peer_status *peer)
 void controller_live_nodes_get(const struct controller *controller,
                                struct controller_live_nodes *ret_nodes)
 {
+    controller_live_nodes_of_level(controller, 0, ret_nodes);
+}
+
+void controller_live_nodes_of_level(const struct controller *controller, uint32_t level,
+                                    struct controller_live_nodes *ret_nodes)
+{
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(controller->edge, status);
     *ret_nodes =
@@ -113,7 +119,7 @@ void controller_live_nodes_get(const struct controller *controller,
     for (uint32_t i = 0; i < status->peer_count; i++) {
         const struct node_peer_status *peer = &status->peers[i];
         if (peer->id == status->self || !peer->connected || !controller_peer_has_logs(peer) ||
-            peer->last_heard_ms >= NODE_SILENT_MS) {
+            peer->last_heard_ms >= NODE_SILENT_MS || peer->level < level) {
             continue;
         }
         size_t at = ret_nodes->count++;

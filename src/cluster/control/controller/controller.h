@@ -88,6 +88,9 @@ struct controller_live_nodes {
 
 void controller_live_nodes_get(const struct controller *controller,
                                struct controller_live_nodes *ret_nodes);
+/* Likewise, but omits the peers whose binaries do not support this feature level. */
+void controller_live_nodes_of_level(const struct controller *controller, uint32_t level,
+                                    struct controller_live_nodes *ret_nodes);
 /* Frees the controller and calls the `on_stopped` callback given to controller_stop. `controller`
  * points to a `struct controller`. */
 void controller_end(void *controller);
