@@ -30,7 +30,7 @@ export default {
   replicas_incomplete: ['{subject} 可能缺少消息', '该节点上副本不完整的数据组：{groups}。'],
   stream_full: ['消息流 {subject} 已满', '消息发布被拒绝：{detail}'],
   consumer_lag: ['消息流 {subject} 的消费者 {part} 滞后 {lag_ms}', '待处理消息：{pending}。'],
-  dead_letters: ['消息流 {subject} 有死信', '消费者处理失败的消息：{messages}。'],
+  dead_letters: ['消息流 {subject} 有死信', '消费者处理失败的消息：{messages}。最近的消费者：{consumer}。最近的原因：{reason}。'],
   placement_blocked: ['{subject} 正在等待调度'],
   instance_evicted: ['{subject} 在 {part} 上的实例因磁盘占用过多被停止'],
   out_of_memory: ['{subject} 因内存不足被终止', '实例超出了内存上限，或所在机器内存耗尽。'],

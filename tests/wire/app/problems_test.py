@@ -12,6 +12,7 @@ import sys
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import nats_rig  # noqa: E402
 import rig  # noqa: E402
 from console_rig import World  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -49,10 +50,21 @@ def doctor() -> dict[str, str]:
     return {row["reason"]: row["verdict"] for row in json.loads(done.stdout) if row["topic"] == "cluster"}
 
 
+def make_dead_letter() -> bool:
+    config = {"durable_name": "sorter", "ack_policy": "explicit", "ack_wait": 10 ** 9, "metadata": {"dead_letter": "true"}}
+    with nats_rig.Link(WORLD.node.nats, timeout_s=10) as link:
+        link.api("STREAM.CREATE.PARCELS", {"name": "PARCELS", "subjects": ["parcels"]})
+        link.api("CONSUMER.CREATE.PARCELS.sorter", {"stream_name": "PARCELS", "config": config})
+        link.request("parcels", "17")
+        message = link.request("$JS.API.CONSUMER.MSG.NEXT.PARCELS.sorter", {"batch": 1, "no_wait": True})
+        return bool(message.reply and link.request(message.reply, "+TERM no such street"))
+
+
 def failures_of_services_are_listed_alike_on_all_nodes() -> None:
     WORLD.deploy("ledger", run="exec sleep 600", listen="none", place={"require": "node=n3"})
     WORLD.deploy("report", run="exit 3", job={})
     WORLD.deploy("crasher", run=f"while ! test -e {WORLD.root}/crash; do sleep 0.1; done; exit 7", listen="none", place={"require": "node=n1"})
+    wait_until("a consumer gives up on a message", make_dead_letter, LIMIT_S, 0.2)
     for name in ("ledger", "crasher"):
         WORLD.wait(name, "is stable", lambda service: service["stable"] > 0)
     (WORLD.root / "crash").touch()
@@ -70,6 +82,11 @@ def failures_of_services_are_listed_alike_on_all_nodes() -> None:
     check(found["crash_loop"] == "fail" and found["job_failed"] == "warn" and "no_problems" not in found, f"{found}")
 
 
+def dead_letters_name_the_consumer_and_the_reason() -> None:
+    wait_until("the newest dead letter is read", lambda: "Last consumer: sorter. Last reason: no such street."
+               in wait_problem(WORLD.node, "dead_letters", "PARCELS")["cause"], LIMIT_S, 0.2)
+
+
 def a_token_sees_only_the_number_of_problems_that_it_may_not_read() -> None:
     WORLD.must("PUT", "/v1/flotilla/breakers", {"service": "mine", "order": "open"})
     wait_problem(WORLD.node, "breaker_forced", "mine")
@@ -79,6 +96,8 @@ def a_token_sees_only_the_number_of_problems_that_it_may_not_read() -> None:
         answer = listed(WORLD.node, token)
         names = {name for name in ("mine", "crasher", "report") if name in json.dumps(answer)}
         check(names == visible and sum(answer["hidden"].values()) > 0, f"{answer}")
+    text = json.dumps(listed(WORLD.node, WORLD.token('subject "$JS.API.STREAM.LIST" { policy = "write" }')))
+    check("PARCELS" in text and "sorter" not in text and "street" not in text, text)
     WORLD.must("PUT", "/v1/flotilla/breakers", {"service": "mine", "order": "auto"})
     for name in ("crasher", "report"):
         WORLD.must("DELETE", f"/v1/fleet/services/{name}")
@@ -98,10 +117,15 @@ def a_lost_node_is_one_problem_and_a_lost_quorum_needs_no_leader() -> None:
     check(done.returncode == 1 and "CRITICAL  The cluster has no leader" in done.stdout and "- n3 is unreachable" in done.stdout
           and "not checked: without a leader" in done.stdout, f"{done}")
     check(doctor()["no_quorum"] == "fail", f"{doctor()}")
+    arguments = ("doctor", "--config", WORLD.root / "none.yaml", "--backups", WORLD.root)
+    duplicates = {row["reason"]: row.get("duplicate_of") for row in json.loads(run(*arguments, "--json").stdout)}
+    text = run(*arguments).stdout
+    check(duplicates["no_leader"] == "no_quorum" and text.count("has no leader") == 1, f"{duplicates} {text}")
 
 
 if __name__ == "__main__":
     with World(sys.argv[1]) as WORLD:
-        STATUS = rig.run_cases([failures_of_services_are_listed_alike_on_all_nodes, a_token_sees_only_the_number_of_problems_that_it_may_not_read,
+        STATUS = rig.run_cases([failures_of_services_are_listed_alike_on_all_nodes, dead_letters_name_the_consumer_and_the_reason,
+                                a_token_sees_only_the_number_of_problems_that_it_may_not_read,
                                 a_lost_node_is_one_problem_and_a_lost_quorum_needs_no_leader])
     sys.exit(STATUS)

@@ -9,6 +9,8 @@
 #include "problem_monitor/problem_monitor.h"
 #include "text/text.h"
 
+#include <stdio.h>
+
 enum {
     FAILED_NAMES_MAX = 1024
 };
@@ -48,6 +50,23 @@ static bool may_read_problem(const struct web_ask *request, const struct problem
             (service == NULL || web_may(request, ACCESS_SERVICE, ACCESS_READ, service->text)));
 }
 
+/* The consumer and the reason are headers of a dead letter, so they need the permission to read
+ * it. */
+static void hide_dead_letter_headers(const struct web_ask *request, struct problem *problem)
+{
+    char subject[sizeof("$JS.API.STREAM.MSG.GET.-dead") + PROBLEM_VALUE_MAX];
+    (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.MSG.GET.%.*s-dead",
+                   BYTES_PRINT(problem->subject));
+    if (web_may(request, ACCESS_SUBJECT, ACCESS_WRITE, bytes_of_str(subject))) {
+        return;
+    }
+    for (size_t i = 0; i < PROBLEM_PARAMS_MAX; i++) {
+        if (problem->params[i].is_text) {
+            problem->params[i].text = BYTES_LITERAL("hidden");
+        }
+    }
+}
+
 /* Groups after filtering, so that a consequence does not vanish with a hidden cause. */
 static void select_problems_caller_may_read(const struct web_ask *request,
                                             struct problem_response *response)
@@ -56,6 +75,9 @@ static void select_problems_caller_may_read(const struct web_ask *request,
     problem_list_init(&all);
     problems_copy(request->frontend->web->node, &all, &response->failed);
     for (size_t i = 0; i < all.count; i++) {
+        if (all.at[i].code == PROBLEM_DEAD_LETTERS) {
+            hide_dead_letter_headers(request, &all.at[i]);
+        }
         if (may_read_problem(request, &all.at[i])) {
             problem_add(&response->visible, &all.at[i]);
         } else {

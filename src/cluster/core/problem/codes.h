@@ -139,7 +139,8 @@
       "Check that the consumer is running, or add instances.")                                     \
     X(PROBLEM_DEAD_LETTERS, "dead_letters", STREAM, WARNING, 0, IS_LOCAL,                          \
       "Stream {subject} has dead letters",                                                         \
-      "Messages that consumers failed to process: {messages}.",                                    \
+      "Messages that consumers failed to process: {messages}. Last consumer: {consumer}. "         \
+      "Last reason: {reason}.",                                                                    \
       "Run \"flotilla queue dead {subject}\", and then replay or purge the messages.")             \
     /* services */                                                                                 \
     X(PROBLEM_PLACEMENT_BLOCKED, "placement_blocked", SERVICE, WARNING, 15,                        \

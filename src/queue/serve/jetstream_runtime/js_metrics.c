@@ -2,6 +2,7 @@
 #include "jetstream_runtime/js_metrics.h"
 
 #include "consumer/consumer.h"
+#include "jetstream_runtime/js_dead_letter_watch.h"
 #include "jetstream_runtime/js_home.h"
 #include "level/level.h"
 #include "log/log.h"
@@ -84,6 +85,7 @@ struct js_thread_gauges {
     size_t count;
     struct stream_gauge *streams[GAUGED_STREAMS_MAX];
     struct map consumers;
+    struct js_dead_letter_watch *dead_letters;
     atomic_size_t *consumers_output; /* shared by all edges */
     uint64_t refreshes;
     char label[16];
@@ -180,6 +182,9 @@ void js_stream_gauges_refresh(struct js_group_owner_state *home, struct table_tx
         home->maintenance.has_stale_gauges = true;
     }
     (void)pthread_mutex_unlock(&gauges->lock);
+    if (!js_dead_letter_watch_refresh(gauges->dead_letters, home, txn)) {
+        home->maintenance.has_stale_gauges = true;
+    }
 }
 
 /* ---- refreshing the gauges of consumers ------------------------------------------------------ */
@@ -479,30 +484,12 @@ static void report_consumer_lag_problem(const struct consumer_gauge *gauge,
                               PROBLEM_NUMBER("pending", numbers->pending + numbers->ack_pending)}});
 }
 
-static void report_dead_letter_problem(const struct stream_gauge *gauge, struct problem_list *found)
-{
-    const struct bytes suffix = BYTES_LITERAL("-dead");
-    char name[sizeof(gauge->label)];
-    const char *at = gauge->label;
-    const struct bytes stream = read_label(&at, name);
-    if (gauge->messages > 0 && stream.len > suffix.len &&
-        bytes_eq(bytes_from(stream, stream.len - suffix.len), suffix)) {
-        problem_add(found,
-                    &(struct problem){.code = PROBLEM_DEAD_LETTERS,
-                                      .subject = bytes_of(name, stream.len - suffix.len),
-                                      .since_ms = gauge->first_ns / CLK_MS(1),
-                                      .params = {PROBLEM_NUMBER("messages", gauge->messages)}});
-    }
-}
-
 void js_metrics_find_problems(struct js_metrics *metrics, struct problem_list *found)
 {
     for (uint32_t edge = 0; edge < metrics->count; edge++) {
         struct js_thread_gauges *gauges = &metrics->gauges[edge];
+        js_dead_letter_watch_find_problems(gauges->dead_letters, found);
         (void)pthread_mutex_lock(&gauges->lock);
-        for (size_t i = 0; i < gauges->count; i++) {
-            report_dead_letter_problem(gauges->streams[i], found);
-        }
         MAP_FOREACH (node, &gauges->consumers) {
             report_consumer_lag_problem(CONTAINER_OF(node, struct consumer_gauge, by_labels),
                                         found);
@@ -523,6 +510,7 @@ struct js_metrics *js_metrics_new(struct js_thread_state *edges, uint32_t count,
         struct js_thread_gauges *gauges = &metrics->gauges[edge];
         edges[edge].gauges = gauges;
         gauges->consumers_output = &metrics->consumers_output;
+        gauges->dead_letters = js_dead_letter_watch_new();
         (void)pthread_mutex_init(&gauges->lock, NULL);
         (void)snprintf(gauges->label, sizeof(gauges->label), "edge=\"%u\"", (uint8_t)edge);
         for (size_t i = 0; i < QUEUE_COUNTER_COUNT; i++) {
@@ -542,6 +530,7 @@ void js_metrics_free(struct js_metrics *metrics)
     for (uint32_t edge = 0; edge < metrics->count; edge++) {
         CHECK(metrics->gauges[edge].count == 0 && metrics->gauges[edge].consumers.count == 0);
         map_done(&metrics->gauges[edge].consumers);
+        js_dead_letter_watch_free(metrics->gauges[edge].dead_letters);
         (void)pthread_mutex_destroy(&metrics->gauges[edge].lock);
     }
     mem_free(metrics);

@@ -22,8 +22,7 @@ void js_stream_gauges_refresh(struct js_group_owner_state *home, struct table_tx
 /* Likewise for the durable consumers of these streams. */
 void js_consumer_gauges_refresh(struct js_group_owner_state *home, struct table_txn *txn);
 
-/* Adds the lagging consumers and the dead letters that the gauges show. Callable from any
- * thread. */
+/* Adds the lagging consumers and the dead letters. Callable from any thread. */
 void js_metrics_find_problems(struct js_metrics *metrics, struct problem_list *found);
 
 #endif
