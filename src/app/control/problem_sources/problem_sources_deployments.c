@@ -1,8 +1,10 @@
 /* Finds the problems of deployed services and jobs in the fleet's rows.
  *
  * An instance that is starting or stopping in an orderly way is not missing, so releases, scaling
- * and restarts cause no problem, unless they leave a service without a ready instance for long. The
- * rows only count an instance's restarts, so this node remembers when it saw the count grow. */
+ * and restarts cause no problem, unless the instance takes longer than START_LIMIT_MS. A rollout
+ * has its own deadline, so it may take longer while any instance is ready.
+ *
+ * The rows only count an instance's restarts, so this node remembers when it saw the count grow. */
 #include "problem_sources/problem_sources_priv.h"
 
 #include "cluster_clock/cluster_clock.h"
@@ -18,7 +20,7 @@ enum {
     RESTART_WINDOW_MS = 10 * MINUTE_MS,
     RESTART_QUIET_MS = 5 * MINUTE_MS,
     RESTARTS_KEPT = 16,
-    START_GRACE_MS = 40 * 1000, /* for an instance to become ready while no other is */
+    START_LIMIT_MS = 55 * 1000, /* for an instance to become ready, including the problem's delay */
     STUCK_MS = 10 * MINUTE_MS,  /* without progress, beyond the waits that the manifest requires */
     FAILED_RELEASE_MS = 60 * MINUTE_MS /* listed for this long if another release is serving */
 };
@@ -40,12 +42,15 @@ struct service_scan {
     struct problem base; /* has the subject, and involves the lost nodes that had instances */
     uint32_t ready;
     uint32_t changing; /* instances that are starting or stopping in an orderly way */
-    uint32_t slow;     /* those of `changing` that have taken longer than START_GRACE_MS */
+    /* those of `changing` that count as missing for each of the two problems */
+    uint32_t late_for_down;
+    uint32_t late_for_degraded;
     uint32_t restarts;
     clk_ms last_restart_ms;
     struct fleet_instance_report last_exit;
     clk_ms last_memory_kill_ms;
-    struct bytes failure; /* the status text of an instance that is not ready */
+    struct bytes failure;      /* the status text of an instance that is not ready */
+    struct bytes start_status; /* the status text of an instance that is starting normally */
 };
 
 static enum err read_row_or_zero(const struct service_scan *of, enum fleet_row_kind kind,
@@ -180,6 +185,12 @@ static bool is_starting_normally(const struct fleet_instance_report *report)
                                              : report->state == FLEET_READY;
 }
 
+/* True if the problem `code` must be found now, to be listed START_LIMIT_MS after `since_ms`. */
+static bool is_late(const struct service_scan *of, clk_ms since_ms, enum problem_code code)
+{
+    return !happened_recently(of, since_ms, START_LIMIT_MS - 1000 * PROBLEM_KINDS[code].delay_s);
+}
+
 static enum err examine_instance(void *context, const struct fleet_row *row)
 {
     struct service_scan *of = context;
@@ -208,7 +219,11 @@ static enum err examine_instance(void *context, const struct fleet_row *row)
     } else if (is_gone ? report->state == FLEET_STOPPING : is_starting_normally(report)) {
         const clk_ms since_ms = max_u64(instance->desired_ms, report->state_ms);
         of->changing++;
-        of->slow += happened_recently(of, since_ms, START_GRACE_MS) ? 0 : 1;
+        of->late_for_down += is_late(of, since_ms, PROBLEM_SERVICE_DOWN) ? 1 : 0;
+        of->late_for_degraded += is_late(of, since_ms, PROBLEM_SERVICE_DEGRADED) ? 1 : 0;
+        if (!is_gone && report->state == FLEET_STARTING) {
+            of->start_status = report->text;
+        }
     } else if (!is_gone && report->text.len > 0) {
         of->failure = report->text;
     }
@@ -232,12 +247,18 @@ static void report_service_down_or_degraded(const struct service_scan *of, uint3
     if (!has_served || of->ready >= desired) {
         return;
     }
-    const uint32_t expected = of->ready + of->changing - (of->ready == 0 ? of->slow : 0);
+    const bool is_rolling_out = of->deployment.candidate != 0 && phase != FLEET_WATCHING;
+    const uint32_t late = of->ready == 0   ? of->late_for_down
+                          : is_rolling_out ? 0
+                                           : of->late_for_degraded;
+    const uint32_t expected = of->ready + of->changing - late;
     /* A replacement that is starting does not end a shortage that has been listed. */
     if (expected >= desired && of->restarts == 0 && !was_down_or_degraded(of)) {
         return;
     }
-    const struct bytes reason = of->failure.len > 0 ? of->failure : of->deployment.waiting;
+    const struct bytes reason = of->failure.len > 0              ? of->failure
+                                : of->deployment.waiting.len > 0 ? of->deployment.waiting
+                                                                 : of->start_status;
     add_service_problem(of, &(struct problem){.code = of->ready == 0 ? PROBLEM_SERVICE_DOWN
                                                                      : PROBLEM_SERVICE_DEGRADED,
                                               .params = {PROBLEM_NUMBER("ready", of->ready),

@@ -21,35 +21,53 @@ static struct bytes registered_name(struct table_txn *txn, struct bytes key)
     return registry_service_get(txn, key, &service) == ERR_OK ? service.name : key;
 }
 
-static enum err add_node_of_failing_instance(void *context,
-                                             const struct registry_instance *instance,
-                                             enum registry_status status)
+struct failing_service {
+    struct problem problem;
+    bool has_failing_external; /* an instance that Flotilla has not deployed is not passing */
+};
+
+static enum err note_failing_external_instance(void *context,
+                                               const struct registry_instance *instance,
+                                               enum registry_status status)
 {
-    if (status != REGISTRY_PASSING && instance->node <= NODE_ID_MAX) {
-        problem_add_involved_node(context, instance->node);
+    struct failing_service *service = context;
+    if (status != REGISTRY_PASSING && instance->origin != REGISTRY_ORIGIN_FLEET) {
+        service->has_failing_external = true;
+        if (instance->node <= NODE_ID_MAX) {
+            problem_add_involved_node(&service->problem, instance->node);
+        }
     }
     return ERR_OK;
 }
 
+/* Deployed instances have problems of their own, which allow for releases and scaling. Only the
+ * other instances of a service raise this problem. */
 static enum err add_failing_service(const struct problem_scan *scan,
                                     const struct service_summary_row *row)
 {
     const struct node_side side = node_side(scan->sources->controller.node);
     const struct bytes key = bytes_of(row->key, row->key_len);
-    struct problem problem = {
-        .code = row->state == SERVICE_SUMMARY_FAILING ? PROBLEM_SERVICE_FAILING
-                                                      : PROBLEM_SERVICE_UNHEALTHY,
-        .subject = registered_name(scan->txn, key),
-        .since_ms = row->since_ms != 0 ? clk_meta_date(row->since_ms) : 0,
-        .params = {PROBLEM_NUMBER("passing", row->counts.status[REGISTRY_PASSING]),
-                   PROBLEM_NUMBER("instances", row->counts.all)}};
-    /* The instances are read only while a lost node may be the cause. */
-    if (side.heard < side.members) {
+    const uint32_t deployed = row->counts.origin[REGISTRY_ORIGIN_FLEET];
+    if (deployed == row->counts.all) {
+        return ERR_OK;
+    }
+    struct failing_service service = {.has_failing_external = deployed == 0};
+    service.problem =
+        (struct problem){.code = row->state == SERVICE_SUMMARY_FAILING ? PROBLEM_SERVICE_FAILING
+                                                                       : PROBLEM_SERVICE_UNHEALTHY,
+                         .subject = registered_name(scan->txn, key),
+                         .since_ms = row->since_ms != 0 ? clk_meta_date(row->since_ms) : 0,
+                         .params = {PROBLEM_NUMBER("passing", row->counts.status[REGISTRY_PASSING]),
+                                    PROBLEM_NUMBER("instances", row->counts.all)}};
+    /* The instances are read only if some are deployed, or a lost node may be the cause. */
+    if (deployed > 0 || side.heard < side.members) {
         const struct catalog_ask query = {
-            .service = key, .visit = add_node_of_failing_instance, .context = &problem};
+            .service = key, .visit = note_failing_external_instance, .context = &service};
         TRY(catalog_instances(scan->txn, &query));
     }
-    problem_add(scan->found, &problem);
+    if (service.has_failing_external) {
+        problem_add(scan->found, &service.problem);
+    }
     return ERR_OK;
 }
 
@@ -67,10 +85,7 @@ enum err problem_scan_failing_health_checks(struct problem_scan *scan)
     const struct service_summary_page page = service_summary_read(summary, &query, rows);
     enum err err = ERR_OK;
     for (size_t i = 0; i < page.count && err == ERR_OK; i++) {
-        /* Deployed services have problems of their own, which allow for releases and scaling. */
-        if (rows[i].counts.origin[REGISTRY_ORIGIN_FLEET] == 0) {
-            err = add_failing_service(scan, &rows[i]);
-        }
+        err = add_failing_service(scan, &rows[i]);
     }
     const uint64_t failing = page.services[SERVICE_SUMMARY_FAILING];
     const uint64_t failing_unread = failing - min_u64(failing, page.count);
