@@ -201,7 +201,7 @@ chaos-containers: $(MESON_BUILD)
 
 chaos-problems: $(MESON_BUILD)
 	ninja -C build flotilla tests/chaos/fabric tests/lib/faultfs.so tests/lib/wall_clock.so
-	for part in nodes services shop; do python3 tests/chaos/problems.py build/flotilla build/tests $$part || exit; done
+	for part in nodes services data containers shop; do python3 tests/chaos/problems.py build/flotilla build/tests $$part || exit; done
 
 chaos-healthy: MINUTES = 60
 chaos-healthy: $(MESON_BUILD)

@@ -202,13 +202,16 @@ class Run:
 
         wait_until("a runc is killed", catch, LIMIT_S)
 
-    def kill_machine(self, name: str) -> None:
-        machine = self.machine_of(name)
+    def power_off(self, machine: Machine) -> None:
         for number in (signal.SIGSTOP, signal.SIGKILL):
             for pid in processes_of(machine):
                 send(pid, number)
         machine.stop(signal.SIGKILL)
         machine.on("nft", "flush", "ruleset")
+
+    def kill_machine(self, name: str) -> None:
+        machine = self.machine_of(name)
+        self.power_off(machine)
         wait_until("the machine is considered lost", lambda: self.service(name)["ready"] == 0, LIMIT_S, 0.2)
         wait_until("the stateless services have moved", lambda: self.service("api")["ready"] == COUNTS["api"], LIMIT_S, 0.2)
         elsewhere = [one for one in self.service(name)["instances"] if one["alive"] and one["node_id"] != machine.number]
@@ -253,7 +256,8 @@ FAULTS: list[tuple[Callable[[Run, str], None], str]] = [
 ]
 
 
-def no_row_is_lost_and_nothing_is_left_behind() -> None:
+@contextlib.contextmanager
+def deployed_under_load() -> Iterator[Run]:
     with Machines(3, kind=LongMachine) as cluster:
         try:
             cluster.found()
@@ -261,19 +265,24 @@ def no_row_is_lost_and_nothing_is_left_behind() -> None:
             check(deploy.wait(2 * LIMIT_S) == 0, [cluster.all[0].on(PROGRAM, "why", name, expected=None) for name in COUNTS])
             run = Run(cluster, Load(cluster.all))
             run.settle()
-            for fault, name in FAULTS * int(os.environ.get("ROUNDS", "1")):
-                begun = time.monotonic()
-                fault(run, name)
-                run.settle()
-                print(f"# {fault.__name__} {name}: {time.monotonic() - begun:.1f} s, {len(run.load.acknowledged)} rows so far", flush=True)
-            run.load.end()
-            run.check_rows()
-            run.remove_all()
+            yield run
         finally:
             for machine in cluster.all:
                 for pid, command in processes_of(machine).items():
                     if command.startswith("flotilla-"):
                         send(pid, signal.SIGTERM)
+
+
+def no_row_is_lost_and_nothing_is_left_behind() -> None:
+    with deployed_under_load() as run:
+        for fault, name in FAULTS * int(os.environ.get("ROUNDS", "1")):
+            begun = time.monotonic()
+            fault(run, name)
+            run.settle()
+            print(f"# {fault.__name__} {name}: {time.monotonic() - begun:.1f} s, {len(run.load.acknowledged)} rows so far", flush=True)
+        run.load.end()
+        run.check_rows()
+        run.remove_all()
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Each fault is listed as one problem with the right cause within a minute, is notified once, and clears. Healthy load lists nothing.
 
-problems.py FLOTILLA TESTS nodes|services|shop [CASE...]
+problems.py FLOTILLA TESTS nodes|services|data|containers|shop [CASE...]
 problems.py FLOTILLA TESTS healthy [--minutes M]
 
 TESTS is where the tests were built, as for chaos.py. README.md beside this file lists the faults. Prints TAP.
@@ -17,16 +17,23 @@ import json
 import os
 import pathlib
 import random
+import shutil
 import signal
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parent.parent / "lib"))
 import chaos  # noqa: E402
+import container_chaos  # noqa: E402
 import fleet_chaos  # noqa: E402
+import logs_chaos  # noqa: E402
+import machines  # noqa: E402
+import nats_rig  # noqa: E402
+import queue_chaos  # noqa: E402
 import rig  # noqa: E402
 import wall_clock  # noqa: E402
 from fleet_rig import RUN, Fleet, signal_shims  # noqa: E402
@@ -36,6 +43,8 @@ from webhook import Webhook  # noqa: E402
 SHOP = pathlib.Path(__file__).resolve().parents[2] / "examples/shop/shop"
 LISTED_S, NOTIFIED_S, CLEARED_S, POLL_S = 60, 60, 150, 0.5
 RENAMED_RULES = {"disk_low": "flotilla-disk-space", "alert_firing": "shop-unbilled"}
+BRIDGE_ADDRESS = "10.0.0.254"  # of the test itself, in the network of tests/lib/machines.py
+CALLER_CODES = ("error_rate", "latency", "breaker_open", "instance_ejected")  # of services whose database is down
 Address = tuple[str, int]
 
 
@@ -48,14 +57,16 @@ class Observer:
         for rule in ("disk-space", "clock-skew", "crash-loop"):
             self.put(f"builtin/flotilla-{rule}", {"for": "0s", "every": "10s"})
 
+    def request(self, address: Address, method: str, path: str, body: Any = None) -> rig.Answer:
+        return rig.ask(address[1], method, path, body and json.dumps(body), host=address[0], timeout_s=5)
+
     def put(self, path: str, body: Any) -> None:
-        host, port = self.addresses()[0]
-        wait_until(path, lambda: rig.ask(port, "PUT", f"/v1/flotilla/alerts/{path}", json.dumps(body), host=host).status == 200)
+        wait_until(path, lambda: self.request(self.addresses()[0], "PUT", f"/v1/flotilla/alerts/{path}", body).status == 200)
 
     def causes(self, address: Address) -> list[dict[str, Any]]:
         try:
-            return rig.ask(address[1], "GET", "/v1/flotilla/problems", host=address[0], timeout_s=5).json()["problems"]
-        except (OSError, http.client.HTTPException) as error:
+            return self.request(address, "GET", "/v1/flotilla/problems").json()["problems"]
+        except (OSError, ValueError, http.client.HTTPException) as error:
             return [{"code": "no response", "subject": "", "summary": str(error), "cause": "", "consequences": []}]
 
     def wait(self, what: str, addresses: list[Address], condition: Callable[[list[dict[str, Any]]], bool], limit_s: float) -> list[dict[str, Any]]:
@@ -82,12 +93,12 @@ class Observer:
         return {alert["labels"]["alertname"] for body in self.webhook.bodies("/")[start:] for alert in body["alerts"] if alert["status"] == "firing"}
 
     @contextlib.contextmanager
-    def fault(self, cleared_s: float = CLEARED_S) -> Iterator[Callable[..., None]]:
-        """The body injects a fault, calls the function that it gets, and ends the fault."""
+    def fault(self, cleared_s: float = CLEARED_S, tolerated: tuple[str, ...] = ()) -> Iterator[Callable[..., None]]:
+        """The body injects a fault, calls the function that it gets, and ends the fault. The `tolerated` codes may be listed and notified."""
         def expect(code: str, subject: str = "", at: list[Address] | None = None, also: tuple[str, ...] = (), notifies: bool = True) -> None:
             """`also` has the codes that may be listed and notified beside the expected one."""
             def is_listed(causes: list[dict[str, Any]]) -> bool:
-                return {(one["code"], one["subject"]) for one in causes if one["code"] not in also} == {(code, subject)}
+                return {(one["code"], one["subject"]) for one in causes if one["code"] not in also + tolerated} == {(code, subject)}
 
             causes = self.wait(f"{code} {subject} is the only cause", at or self.addresses(), is_listed, LISTED_S)
             print(f"# after {time.monotonic() - began:.0f} s: {describe(causes)}", flush=True)
@@ -96,13 +107,25 @@ class Observer:
                 wait_until(f"{rule_of(code)} is notified", lambda: rule_of(code) in self.notified(start), NOTIFIED_S, POLL_S)
 
         self.wait_clear()
-        allowed: set[str] = set()
+        allowed = set(map(rule_of, tolerated))
         began, start = time.monotonic(), len(self.webhook.bodies("/"))
         yield expect
         ended = time.monotonic()
         self.wait_clear(cleared_s)
         print(f"# cleared after {time.monotonic() - ended:.0f} s; notified: {sorted(self.notified(start))}", flush=True)
         check(self.notified(start) <= allowed, f"further notifications: {self.notified(start) - allowed}")
+
+
+class MachineObserver(Observer):
+    """Each node has its API on the loopback interface of its own network namespace."""
+
+    def __init__(self, everyone: list[machines.Machine]) -> None:
+        self.machines = {(machine.address, 8500): machine for machine in everyone}
+        machines.run("ip", "addr", "add", f"{BRIDGE_ADDRESS}/24", "dev", "br0")
+        super().__init__(lambda: list(self.machines), BRIDGE_ADDRESS)
+
+    def request(self, address: Address, method: str, path: str, body: Any = None) -> rig.Answer:
+        return self.machines[address].request(method, path, body)
 
 
 def rule_of(code: str) -> str:
@@ -179,6 +202,12 @@ class NodeFaults:
         with self.fault() as expect:
             self.nemesis.cut_both(self.nodes[:1], self.nodes[2:])
             expect("link_down", "n1")
+
+    def case_every_node_isolated(self) -> None:
+        with self.fault() as expect:
+            for node in self.nodes:
+                self.nemesis.cut_both([node], self.others(node))
+            expect("no_quorum")
 
     def case_slow_links(self) -> None:
         with self.fault() as expect:
@@ -278,6 +307,145 @@ class ServiceFaults:
             finally:
                 self.fleet.remove("crashing")
 
+    def case_replacement_that_never_becomes_ready(self) -> None:
+        marker = self.fleet.root / "hang"
+        self.fleet.deploy("hanging", run=f"test -e {marker} && exec sleep 600; {RUN}", scale=2)
+        instance, _ = self.fleet.wait_ready("hanging", 2)
+        with self.observer.fault() as expect:
+            try:
+                marker.touch()
+                signal_shims(self.fleet.node_of(instance).directory, signal.SIGKILL, instance["id"] + ".")
+                expect("service_degraded", "hanging")
+            finally:
+                self.fleet.remove("hanging")
+
+    def case_failing_external_instance_of_a_deployed_service(self) -> None:
+        self.fleet.deploy("mixed")
+        self.fleet.wait_ready("mixed", 1)
+        address = self.observer.addresses()[0]
+        instance = {"Name": "mixed", "ID": "external", "Check": {"TTL": "1h", "Status": "critical"}}
+        with self.observer.fault() as expect:
+            try:
+                check(self.observer.request(address, "PUT", "/v1/agent/service/register", instance).status == 200, "the registration failed")
+                expect("service_unhealthy", "mixed")
+            finally:
+                self.observer.request(address, "PUT", "/v1/agent/check/pass/service:external")
+        self.observer.request(address, "PUT", "/v1/agent/service/deregister/external")
+        self.fleet.remove("mixed")
+
+    def case_an_upgrade_in_place_is_no_problem(self) -> None:
+        with self.observer.fault():
+            for node in self.fleet.nodes:
+                old, node.process = node.process, None
+                node.start(take_over="true")
+                check(old.wait(LISTED_S) == 0, f"the old process of n{node.number} has failed")
+
+
+class DataFaults:
+    """The faults of queue_chaos.py and logs_chaos.py, while clients publish, consume and push logs."""
+
+    def __init__(self, cluster: nats_rig.Cluster, cuts: pathlib.Path) -> None:
+        self.cluster, self.nodes, self.ends = cluster, cluster.nodes, threading.Event()
+        self.nemesis = queue_chaos.Nemesis(self.nodes, None, cuts, random.Random(1))
+        self.observer = Observer(lambda: addresses_of(self.nodes))
+        work = {"durable_name": "work", "ack_policy": "explicit", "ack_wait": 10 ** 9, "metadata": {"dead_letter": "true"}}
+        self.api("STREAM.CREATE.ORDERS", {"name": "ORDERS", "subjects": ["orders.*"], "num_replicas": 3})
+        self.api("CONSUMER.CREATE.ORDERS.work", {"stream_name": "ORDERS", "config": work})
+        self.senders = logs_chaos.Senders(self.nodes, 1)
+        threading.Thread(target=self.publish_and_consume, daemon=True).start()
+
+    def api(self, suffix: str, body: Any = b"") -> dict[str, Any]:
+        def attempt() -> dict[str, Any] | None:
+            with nats_rig.Link(self.nodes[0].nats, timeout_s=5) as link:
+                response = link.api(suffix, body)
+            return None if "error" in response else response
+
+        return wait_until(suffix, attempt, LISTED_S, POLL_S)
+
+    def publish_and_consume(self) -> None:
+        while not self.ends.wait(0.2):
+            with contextlib.suppress(OSError), nats_rig.Link(random.choice(self.nodes).nats, timeout_s=1) as link:
+                link.request("orders.good", "order")
+                while (message := link.request("$JS.API.CONSUMER.MSG.NEXT.ORDERS.work", {"batch": 1, "no_wait": True})).reply:
+                    link.request(message.reply, "+TERM unknown currency" if message.data == b"poison" else "+ACK")
+
+    def nodes_from_stream_leader(self) -> list[nats_rig.Node]:
+        leader = self.api("STREAM.INFO.ORDERS")["cluster"]["leader"]
+        return sorted(self.nodes, key=lambda node: f"n{node.number}" != leader)
+
+    @contextlib.contextmanager
+    def strike(self, fault: Callable[[Any], Callable[[], None]], count: int) -> Iterator[tuple[Callable[..., None], list[nats_rig.Node]]]:
+        """Strikes the first `count` of the nodes that it yields."""
+        with self.observer.fault() as expect, contextlib.ExitStack() as undo:
+            nodes = self.nodes_from_stream_leader()
+            for node in nodes[:count]:
+                undo.callback(fault(node))
+            yield expect, nodes
+
+    def lose_stream_leader(self, fault: Callable[[Any], Callable[[], None]]) -> None:
+        with self.strike(fault, 1) as (expect, nodes):
+            expect("node_unreachable", f"n{nodes[0].number}", addresses_of(nodes[1:]))
+
+    def case_kill_the_stream_leader(self) -> None:
+        self.lose_stream_leader(self.nemesis.kill)
+
+    def case_pause_the_stream_leader(self) -> None:
+        self.lose_stream_leader(self.nemesis.pause)
+
+    def case_partition_the_stream_leader(self) -> None:
+        with self.strike(self.nemesis.cut, 1) as (expect, nodes):
+            expect("no_quorum", at=addresses_of(nodes[:1]))
+            expect("node_unreachable", f"n{nodes[0].number}", addresses_of(nodes[1:]))
+
+    def case_stop_two(self) -> None:
+        with self.strike(self.nemesis.stop, 2) as (expect, nodes):
+            expect("no_quorum", at=addresses_of(nodes[2:]))
+
+    def case_a_restart_of_all_and_wiped_logs_leave_nothing(self) -> None:
+        with self.strike(self.nemesis.kill, 3) as (_, nodes):
+            shutil.rmtree(nodes[0].directory / "logs")
+
+    def case_dead_letter(self) -> None:
+        with self.observer.fault() as expect:
+            with nats_rig.Link(self.nodes[0].nats) as link:
+                link.request("orders.bad", "poison")
+            try:
+                expect("dead_letters", "ORDERS")
+                self.observer.wait("the cause is named", addresses_of(self.nodes), lambda causes: "unknown currency" in describe(causes), LISTED_S)
+            finally:
+                self.api("STREAM.PURGE.ORDERS-dead")
+
+
+class ContainerFaults:
+    """The faults of container_chaos.py, under load."""
+
+    def __init__(self, run: container_chaos.Run) -> None:
+        self.run, self.observer = run, MachineObserver(run.cluster.all)
+
+    def lose_database_node(self, how: Callable[[machines.Machine], None]) -> None:
+        with self.observer.fault(tolerated=CALLER_CODES) as expect:
+            machine = self.run.machine_of("postgres")
+            how(machine)
+            try:
+                expect("node_unreachable", f"n{machine.number}",
+                       [address for address, other in self.observer.machines.items() if other is not machine])
+            finally:
+                self.run.start(machine)
+                self.run.settle()
+
+    def case_kill_the_server(self) -> None:
+        self.lose_database_node(lambda machine: machine.stop(signal.SIGKILL))
+
+    def case_kill_the_machine(self) -> None:
+        self.lose_database_node(self.run.power_off)
+
+    def case_killed_shims_and_runc_leave_nothing(self) -> None:
+        for fault, name in container_chaos.FAULTS:
+            if fault in (container_chaos.Run.kill_shim, container_chaos.Run.kill_runc):
+                with self.observer.fault(tolerated=CALLER_CODES):
+                    fault(self.run, name)
+                    self.run.settle()
+
 
 class ShopFaults:
     """The scenarios of `shop break`."""
@@ -371,6 +539,34 @@ def run_services(args: argparse.Namespace) -> int:
         return run_faults(ServiceFaults(fleet, operator), args.cases)
 
 
+def run_data(args: argparse.Namespace) -> int:
+    with nats_rig.Cluster(args.program, 3, start=False) as cluster:
+        cuts = cluster.root / "cuts"
+        cuts.write_bytes(bytes(queue_chaos.SIDES))
+        for node in cluster.nodes:
+            node.more["dev_cuts"] = cuts
+        cluster.start()
+        cluster.wait_ready()
+        faults = DataFaults(cluster, cuts)
+        try:
+            return run_faults(faults, args.cases)
+        finally:
+            faults.ends.set()
+            faults.senders.ends.set()
+
+
+def run_containers(args: argparse.Namespace) -> int:
+    if machines.INSIDE not in os.environ:
+        return machines.run_cases([])  # starts this script again in a network namespace
+    machines.run("ip", "link", "set", "lo", "up")
+    with container_chaos.deployed_under_load() as run:
+        try:
+            return run_faults(ContainerFaults(run), args.cases)
+        finally:
+            run.load.end()
+            run.remove_all()
+
+
 def run_shop(args: argparse.Namespace) -> int:
     base = rig.own_ports().first
     faults = ShopFaults(args.program, base)
@@ -412,7 +608,7 @@ def run_healthy(args: argparse.Namespace) -> int:
 
 
 def main() -> int:
-    parts = {"nodes": run_nodes, "services": run_services, "shop": run_shop, "healthy": run_healthy}
+    parts = {"nodes": run_nodes, "services": run_services, "data": run_data, "containers": run_containers, "shop": run_shop, "healthy": run_healthy}
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("program", type=os.path.abspath)
     parser.add_argument("tests", type=lambda text: pathlib.Path(text).resolve())
