@@ -22,6 +22,7 @@ modules = [
   'io/file_tree',
   'io/layers',
   'io/network',
+  'io/shared_growth',
   'io/shim',
   'io/static_server',
   'io/volume',

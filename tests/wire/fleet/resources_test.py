@@ -83,6 +83,16 @@ def the_service_that_fills_the_disk_is_evicted_and_the_others_stay() -> None:
     fleet.remove("steady")
 
 
+def instances_that_fill_the_disk_together_are_evicted() -> None:
+    # No single instance accounts for a quarter of the shortage.
+    with open(DISK / "filler", "wb") as file:
+        os.posix_fallocate(file.fileno(), 0, free_bytes() - RESERVE * 3 // 2)
+    deploy("crowd", f"{write('$STATE_DIRECTORY/a', 5)}; exec sleep 999", scale=6)
+    wait_evicted("crowd", "MiB free")
+    (DISK / "filler").unlink()
+    fleet.remove("crowd")
+
+
 def a_service_that_uses_up_the_inodes_is_evicted() -> None:
     deploy("files", f"seq {os.statvfs(DISK).f_favail - 500} | xargs touch; exec sleep 999")
     wait_evicted("files", "inodes free")
@@ -189,6 +199,7 @@ def corrupt_releases_and_layers_are_repaired_in_place() -> None:
 
 
 CASES = [the_service_that_fills_the_disk_is_evicted_and_the_others_stay, a_service_that_uses_up_the_inodes_is_evicted,
+         instances_that_fill_the_disk_together_are_evicted,
          inodes_that_another_program_has_used_up_are_a_problem, limit_disk_stops_a_process_and_a_container,
          the_largest_service_without_a_limit_is_killed_first,
          corrupt_releases_and_layers_are_repaired_in_place, a_full_volume_is_kept_and_the_node_starts_to_remove_its_service]

@@ -8,7 +8,7 @@ enum {
     COUNTED_EIGHTHS = 14,
     STOPPED_EIGHTHS = 12,
     LAST_EIGHTHS = 9,
-    CULPRIT_PART = 4 /* an instance that accounts for less of the shortage is never stopped */
+    CULPRIT_PART = 4 /* a service that accounts for less of the shortage is never stopped */
 };
 
 static uint64_t free_space_above_threshold(struct eviction_free_disk_space space, uint64_t eighths)
@@ -28,11 +28,22 @@ uint64_t eviction_headroom(struct eviction_free_disk_space space)
     return free_space_above_threshold(space, COUNTED_EIGHTHS);
 }
 
+/* Returns the largest growth that is allowed with this much free space. */
+static uint64_t allowed_growth(struct eviction_free_disk_space space)
+{
+    if (space.reserve == 0 || free_space_above_threshold(space, STOPPED_EIGHTHS) > 0) {
+        return UINT64_MAX;
+    }
+    const uint64_t shortage = (space.reserve / 8 * COUNTED_EIGHTHS) - space.free;
+    const uint64_t harmless = shortage / CULPRIT_PART;
+    const uint64_t half_left = free_space_above_threshold(space, LAST_EIGHTHS) / 2;
+    return harmless > half_left ? harmless : half_left;
+}
+
 bool eviction_is_due(struct eviction_usage_baseline *history, struct eviction_free_disk_space space,
                      struct eviction_instance_disk_usage usage)
 {
     const uint64_t total = usage.temporary + usage.volumes;
-    const uint64_t left = free_space_above_threshold(space, LAST_EIGHTHS);
     const bool is_first = !history->is_measured;
     history->is_measured = true;
     if (is_first) {
@@ -41,12 +52,21 @@ bool eviction_is_due(struct eviction_usage_baseline *history, struct eviction_fr
     if (eviction_headroom(space) > 0 || total < history->baseline) {
         history->baseline = total;
     }
-    if (space.reserve == 0 || free_space_above_threshold(space, STOPPED_EIGHTHS) > 0) {
-        return false;
+    if (eviction_headroom(space) > 0 || usage.unshared < history->unshared) {
+        history->unshared = usage.unshared;
     }
-    const uint64_t shortage = (space.reserve / 8 * COUNTED_EIGHTHS) - space.free;
-    const uint64_t harmless = shortage / CULPRIT_PART;
-    const uint64_t growth = total - history->baseline;
-    return (growth > harmless && growth > left / 2) ||
-           (is_first && left == 0 && usage.volumes > harmless);
+    const uint64_t allowed = allowed_growth(space);
+    return total - history->baseline > allowed ||
+           (is_first && free_space_above_threshold(space, LAST_EIGHTHS) == 0 &&
+            usage.volumes > allowed);
+}
+
+bool eviction_is_due_with_siblings(const struct eviction_usage_baseline *history,
+                                   struct eviction_free_disk_space space,
+                                   struct eviction_instance_disk_usage usage,
+                                   struct eviction_siblings siblings)
+{
+    const uint64_t growth = usage.temporary + usage.volumes - history->baseline;
+    return growth + siblings.growth > allowed_growth(space) &&
+           (usage.unshared - history->unshared) * siblings.count >= siblings.growth;
 }

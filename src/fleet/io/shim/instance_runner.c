@@ -309,6 +309,7 @@ static void finish_instance(struct instance_runner *runner, enum shim_state stat
     measure_usage(runner);
     runner->status.memory = 0;
     file_tree_close(&runner->disk.walk);
+    shared_growth_close(&runner->disk.shared);
     cgroup_close(&runner->context.cgroup);
     cgroup_close(&runner->context.services_cgroup);
     (void)launch_leave_pid_namespace();

@@ -75,15 +75,15 @@ static uint64_t min_ms_until_headroom_used(const struct eviction_free_disk_space
     return ms;
 }
 
-static void add_file_to_disk_usage(struct disk_guard *guard, const struct stat *status,
-                                   bool is_volume)
+static void add_file_to_disk_usage(struct disk_guard *guard, const struct stat *status, size_t root)
 {
     const uint64_t links = S_ISDIR(status->st_mode) ? 1 : max_u64(status->st_nlink, 1);
     const uint64_t amounts[GUARD_UNITS] = {(uint64_t)status->st_blocks * S_BLKSIZE / links, 1};
     guard->counted_bytes += amounts[GUARD_BYTES];
     for (size_t unit = 0; unit < GUARD_UNITS && status->st_dev == guard->device; unit++) {
         struct eviction_instance_disk_usage *counted = &guard->counted[unit];
-        *(is_volume ? &counted->volumes : &counted->temporary) += amounts[unit];
+        *(root >= ROOT_VOLUMES ? &counted->volumes : &counted->temporary) += amounts[unit];
+        counted->unshared += root <= ROOT_WRITABLE ? amounts[unit] : 0;
     }
 }
 
@@ -123,7 +123,7 @@ static void count_deleted_files(struct disk_guard *guard)
             }
             if (at == count) {
                 count++;
-                add_file_to_disk_usage(guard, &file, false);
+                add_file_to_disk_usage(guard, &file, ROOT_STATE);
             }
         }
     }
@@ -170,7 +170,7 @@ static bool measure_next_batch_of_files(struct disk_guard *guard,
             !state_is_temporary_file(&context->user, &entry)) {
             continue;
         }
-        add_file_to_disk_usage(guard, &entry.status, root >= ROOT_VOLUMES);
+        add_file_to_disk_usage(guard, &entry.status, root);
         if (S_ISDIR(entry.status.st_mode)) {
             (void)file_tree_enter(&guard->walk, entry.parent, entry.name);
         }
@@ -219,11 +219,24 @@ static void begin_measurement(struct disk_guard *guard, const struct instance_co
     guard->roots_entered = 0;
     guard->counted_bytes = 0;
     for (size_t unit = 0; unit < GUARD_UNITS; unit++) {
-        guard->counted[unit] = (struct eviction_instance_disk_usage){0, 0};
+        guard->counted[unit] = (struct eviction_instance_disk_usage){0};
         guard->measured_free[unit] = space[unit].free;
     }
     /* Also with plenty of space: a file that is missing from the baseline would count as growth. */
     count_deleted_files(guard);
+}
+
+static bool is_eviction_due(struct disk_guard *guard, const struct instance_context *context,
+                            enum disk_usage_unit unit, struct eviction_free_disk_space space)
+{
+    struct eviction_usage_baseline *history = &guard->history[unit];
+    const struct eviction_instance_disk_usage usage = guard->counted[unit];
+    if (eviction_is_due(history, space, usage)) {
+        return true;
+    }
+    const struct eviction_siblings siblings = shared_growth_exchange(
+        &guard->shared, context->tag, unit, usage.unshared - history->unshared);
+    return eviction_is_due_with_siblings(history, space, usage, siblings);
 }
 
 static enum err finish_measurement(struct disk_guard *guard, const struct instance_context *context,
@@ -248,7 +261,7 @@ static enum err finish_measurement(struct disk_guard *guard, const struct instan
                             (guard->bytes + MIB - 1) / MIB, limit / MIB);
     }
     for (size_t unit = 0; unit < GUARD_UNITS; unit++) {
-        if (eviction_is_due(&guard->history[unit], space[unit], guard->counted[unit])) {
+        if (is_eviction_due(guard, context, unit, space[unit])) {
             const struct eviction_instance_disk_usage used = guard->counted[unit];
             const uint64_t scale = unit == GUARD_BYTES ? MIB : 1;
             return err_note_set(note, ERR_NO_SPACE,

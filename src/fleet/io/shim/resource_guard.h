@@ -10,22 +10,18 @@
 #include "err/err.h"
 #include "eviction/eviction.h"
 #include "file_tree/file_tree.h"
+#include "shared_growth/shared_growth.h"
 
 /* The file in the shims' directory that sets disk space aside for the server's next start. */
 #define GUARD_SPARE_FILE "spare"
 
 struct instance_context;
 
-enum disk_usage_unit {
-    GUARD_BYTES,
-    GUARD_INODES,
-    GUARD_UNITS
-};
-
 /* Initialize with zeros. */
 struct disk_guard {
     uint64_t bytes; /* the result of the last measurement, on all file systems */
     struct eviction_usage_baseline history[GUARD_UNITS];
+    struct shared_growth shared;
     uint64_t measured_free[GUARD_UNITS]; /* the free space when the last measurement began */
     clk_ns check_at;
     clk_ns earliest_at; /* the bounds for the start of the next measurement */

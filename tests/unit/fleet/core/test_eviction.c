@@ -16,7 +16,7 @@ static bool is_due(struct eviction_usage_baseline *history, uint64_t free, uint6
                    uint64_t volumes)
 {
     return eviction_is_due(history, (struct eviction_free_disk_space){free, RESERVE},
-                           (struct eviction_instance_disk_usage){temporary, volumes});
+                           (struct eviction_instance_disk_usage){temporary, volumes, temporary});
 }
 
 static void the_growing_instance_is_stopped_before_the_large_instance(void **state)
@@ -52,6 +52,25 @@ static void a_small_service_stays_when_another_program_fills_the_disk(void **sta
     assert_true(is_due(&history, 0, 351, 0));
 }
 
+static bool is_due_among_eight(uint64_t free, uint64_t growth, uint64_t growth_of_others)
+{
+    struct eviction_usage_baseline history = {0};
+    assert_false(is_due(&history, PLENTY, 5000, 0));
+    assert_false(is_due(&history, free, 5000 + growth, 0));
+    return eviction_is_due_with_siblings(
+        &history, (struct eviction_free_disk_space){free, RESERVE},
+        (struct eviction_instance_disk_usage){5000 + growth, 0, 5000 + growth},
+        (struct eviction_siblings){7, growth_of_others});
+}
+
+static void the_instances_of_a_service_are_judged_together(void **state)
+{
+    (void)state;
+    assert_true(is_due_among_eight(1200, 25, 175));
+    assert_false(is_due_among_eight(1200, 4, 196)); /* a sibling goes first */
+    assert_false(is_due_among_eight(0, 80, 70));    /* another program has filled the disk */
+}
+
 static void large_volumes_do_not_start_on_a_full_disk(void **state)
 {
     (void)state;
@@ -66,6 +85,7 @@ int main(void)
         cmocka_unit_test(the_growing_instance_is_stopped_before_the_large_instance),
         cmocka_unit_test(less_growth_is_allowed_as_the_disk_fills),
         cmocka_unit_test(a_small_service_stays_when_another_program_fills_the_disk),
+        cmocka_unit_test(the_instances_of_a_service_are_judged_together),
         cmocka_unit_test(large_volumes_do_not_start_on_a_full_disk),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
