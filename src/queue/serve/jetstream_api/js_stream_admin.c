@@ -9,7 +9,6 @@
 #include "jetstream_delivery/deliver.h"
 #include "jetstream_runtime/advisory.h"
 #include "jetstream_runtime/js_home.h"
-#include "jetstream_runtime/js_placement.h"
 #include "jetstream_runtime/js_state_query.h"
 #include "jetstream_runtime/js_suspend.h"
 #include "level/level.h"

@@ -1,5 +1,8 @@
-/* Finds the streams with dead letters, and reads the newest of each. See js_dead_letter_watch.h. */
-#include "jetstream_runtime/js_dead_letter_watch.h"
+/* Tracks the dead-letter streams that have messages, for the list of problems.
+ *
+ * Each edge thread tracks the streams whose home it is. It reads the newest dead letter of each for
+ * the consumer and the reason, one at a time. */
+#include "jetstream_runtime/js_metrics.h"
 
 #include "consumer/consumer.h"
 #include "jetstream_runtime/js_home.h"

@@ -5,7 +5,6 @@
 #include "clk/clk_now.h"
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_metrics.h"
-#include "jetstream_runtime/js_placement.h"
 #include "jetstream_runtime/js_suspend.h"
 #include "log/log.h"
 

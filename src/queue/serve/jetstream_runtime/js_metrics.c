@@ -2,7 +2,6 @@
 #include "jetstream_runtime/js_metrics.h"
 
 #include "consumer/consumer.h"
-#include "jetstream_runtime/js_dead_letter_watch.h"
 #include "jetstream_runtime/js_home.h"
 #include "level/level.h"
 #include "log/log.h"

@@ -8,6 +8,7 @@
 
 #include "jetstream_runtime/js_edge.h"
 
+struct js_dead_letter_watch;
 struct js_metrics;
 struct problem_list;
 
@@ -24,5 +25,18 @@ void js_consumer_gauges_refresh(struct js_group_owner_state *home, struct table_
 
 /* Adds the lagging consumers and the dead letters. Callable from any thread. */
 void js_metrics_find_problems(struct js_metrics *metrics, struct problem_list *found);
+
+/* ---- js_dead_letter_watch.c ------------------------------------------------------------------ */
+
+struct js_dead_letter_watch *js_dead_letter_watch_new(void);
+/* All homes of the edge must be closed. */
+void js_dead_letter_watch_free(struct js_dead_letter_watch *watch);
+/* Updates the home's streams from `txn`. Pass NULL when the home closes, to remove them. Returns
+ * false if another refresh is needed. */
+bool js_dead_letter_watch_refresh(struct js_dead_letter_watch *watch,
+                                  struct js_group_owner_state *home, struct table_txn *txn);
+/* Adds a problem for each stream. Callable from any thread. */
+void js_dead_letter_watch_find_problems(struct js_dead_letter_watch *watch,
+                                        struct problem_list *found);
 
 #endif

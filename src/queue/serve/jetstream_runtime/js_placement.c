@@ -8,7 +8,7 @@
  *
  * Of the streams NAME and NAME-dead, the later one joins the group of the other, and that group
  * grows if necessary. */
-#include "jetstream_runtime/js_placement.h"
+#include "jetstream_runtime/js_edge.h"
 
 #include "jetstream_runtime/js_suspend.h"
 #include "setting/setting.h"
