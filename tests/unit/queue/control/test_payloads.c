@@ -998,7 +998,6 @@ static void a_full_tail_that_cannot_be_written_stops_the_node_and_loses_nothing(
     rig_done(&rig);
 }
 
-/* A replica may lead while it still loads its snapshot. */
 static struct payloads *_Atomic full_payloads;   /* of the node whose disk counts as full */
 static _Thread_local struct rig *recovering_rig; /* set if the next flush lets that disk recover */
 
@@ -1052,6 +1051,7 @@ static void a_replica_does_not_skip_what_it_has_confirmed(void **state)
     rig_done(&rig);
 }
 
+/* A replica may lead while it still loads its snapshot. */
 static void lagging_rows_do_not_report_a_group_as_empty(void **state)
 {
     (void)state;
