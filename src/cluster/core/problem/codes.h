@@ -32,7 +32,7 @@
       "{subject} keeps losing contact with the cluster",                                           \
       "The node was briefly unreachable {outages} times in a row.",                                \
       "Check the server's log on that machine for restarts, and its network for packet loss.")     \
-    X(PROBLEM_NODE_OVERLOADED, "node_overloaded", NODE, WARNING, 0, IS_LOCAL | IS_PUBLIC,          \
+    X(PROBLEM_NODE_OVERLOADED, "node_overloaded", NODE, WARNING, 10, IS_LOCAL | IS_PUBLIC,         \
       "{subject} is overloaded",                                                                   \
       "The server runs late most of the time. It has extended its timeouts, so it detects "        \
       "failures more slowly.",                                                                     \
