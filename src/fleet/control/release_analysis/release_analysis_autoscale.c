@@ -141,8 +141,8 @@ static void request_queue_backlog(struct analyzed_service *service)
 {
     struct autoscale_state *state = service->autoscale;
     const struct bytes queue = buf_bytes(&state->queue);
-    bool is_missing =
-        backlog_request(service->analysis->cfg.backlogs, service->name, queue) == ERR_NOT_FOUND;
+    bool is_missing = backlog_send_request(service->analysis->cfg.backlogs, service->name, queue) ==
+                      ERR_NOT_FOUND;
     if (is_missing && !state->is_queue_missing) {
         log_event(LOG_SIGNAL_UNREADABLE, "service=%.*s queue=%.*s reason=%s",
                   BYTES_PRINT(service->name), BYTES_PRINT(queue), "the stream does not exist");

@@ -186,7 +186,8 @@ static enum err find_backlog_stream(void *context, struct table_txn *txn)
     return query->via == 0 ? ERR_NO_LEADER : ERR_OK;
 }
 
-enum err backlog_request(struct backlog_service *backlogs, struct bytes service, struct bytes queue)
+enum err backlog_send_request(struct backlog_service *backlogs, struct bytes service,
+                              struct bytes queue)
 {
     const size_t slash = bytes_find(queue, '/');
     struct backlog_query query = {.backlogs = backlogs,

@@ -16,7 +16,7 @@ struct backlog_counts {
     uint64_t delivered;
 };
 
-/* Callback for a response. `service` is the value passed to backlog_request, and is borrowed.
+/* Callback for a response. `service` is the value passed to backlog_send_request, and is borrowed.
  * `backlog` is NULL if the queried node has no such stream or consumer. */
 typedef void backlog_response_fn(void *self, struct bytes service,
                                  const struct backlog_counts *backlog);
@@ -29,7 +29,7 @@ void backlog_service_close(struct backlog_service *backlogs);
 /* Requests the backlog of `queue`, which is "STREAM/CONSUMER" or "STREAM". The second form sums all
  * consumers of the stream, or counts its messages if it has no consumer. Returns ERR_NOT_FOUND if
  * the stream does not exist. Other errors mean that no node can be queried now. */
-ERR_CHECKED enum err backlog_request(struct backlog_service *backlogs, struct bytes service,
-                                     struct bytes queue);
+ERR_CHECKED enum err backlog_send_request(struct backlog_service *backlogs, struct bytes service,
+                                          struct bytes queue);
 
 #endif

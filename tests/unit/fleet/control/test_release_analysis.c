@@ -35,7 +35,7 @@ __typeof__(load_report_listen) __wrap_load_report_listen;
 __typeof__(load_report_is_recent_for_node) __wrap_load_report_is_recent_for_node;
 __typeof__(search_start) __wrap_search_start;
 __typeof__(search_cancel) __wrap_search_cancel;
-__typeof__(backlog_request) __wrap_backlog_request;
+__typeof__(backlog_send_request) __wrap_backlog_request;
 
 struct loop *__wrap_node_edge_loop(struct node_edge *edge)
 {
