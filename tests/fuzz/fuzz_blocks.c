@@ -131,7 +131,7 @@ static void repair_missing(struct fuzz_state *run)
     for (size_t i = 0; i < SEQS / BLOCKS_SPAN; i++) {
         spans[i] = (struct blocks_seq_mask){1 + i * BLOCKS_SPAN, UINT64_MAX};
     }
-    enum err err = blocks_find_missing(run->blocks, &KEY, spans, SEQS / BLOCKS_SPAN);
+    enum err err = blocks_find_missing_seqs(run->blocks, &KEY, spans, SEQS / BLOCKS_SPAN);
     CHECK(err == ERR_OK);
     read_all(run);
     for (uint64_t seq = 1; seq <= SEQS; seq++) {

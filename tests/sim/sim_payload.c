@@ -330,7 +330,7 @@ static bool repair_stream(struct sim_node *node, uint32_t group, struct table_tx
     for (uint64_t from = 1;
          stream_next_live_mask(txn, stream, from, &span.first, &span.mask) == ERR_OK;
          from = span.first + BLOCKS_SPAN) {
-        if (blocks_find_missing(node->payloads->blocks, &message.key, &span, 1) != ERR_OK) {
+        if (blocks_find_missing_seqs(node->payloads->blocks, &message.key, &span, 1) != ERR_OK) {
             return false;
         }
         for (; span.mask != 0; span.mask &= span.mask - 1) {
@@ -433,7 +433,7 @@ static void check_synced_range(struct sim_node *node, uint32_t group, const stru
          from <= promised &&
          stream_next_live_mask(&txn, stream, from, &span.first, &span.mask) == ERR_OK;
          from = span.first + BLOCKS_SPAN) {
-        enum err err = blocks_find_missing(after, &key, &span, 1);
+        enum err err = blocks_find_missing_seqs(after, &key, &span, 1);
         CHECK(err == ERR_OK);
         uint64_t seq = span.mask != 0 ? span.first + (uint64_t)__builtin_ctzll(span.mask) : 0;
         if (seq != 0 && seq <= promised) {
@@ -660,7 +660,7 @@ void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
         if (!payloads_is_needed(&rows, &(struct blocks_seq_mask){0}, message->seq)) {
             continue;
         }
-        if (blocks_find_missing(after, &key, &is_incomplete, 1) != ERR_OK ||
+        if (blocks_find_missing_seqs(after, &key, &is_incomplete, 1) != ERR_OK ||
             is_incomplete.mask != 0) {
             sim_violation(node->sim, "node %u group %u stream %llu: message %llu went with the log",
                           node->id, group + 1, (unsigned long long)message->stream,

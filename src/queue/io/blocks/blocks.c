@@ -68,7 +68,7 @@ void block_set_size(struct stream_files *owner, struct block *block, uint32_t by
     block->bytes = bytes;
 }
 
-void block_end_appending(struct stream_files *owner, struct block *block)
+void block_close_for_appends(struct stream_files *owner, struct block *block)
 {
     for (int age = 0; age < BLOCKS_AGES; age++) {
         if (block != NULL && owner->open[age] == block) {
@@ -83,17 +83,17 @@ void block_mark_corrupt(struct stream_files *owner, struct block *block)
     owner->blocks->damaged_files += block->damaged ? 0 : 1;
     owner->blocks->suspicions++;
     block->damaged = true;
-    block_end_appending(owner, block);
+    block_close_for_appends(owner, block);
     if (owner->open[BLOCKS_OLD] != NULL && owner->open[BLOCKS_OLD]->number < block->number) {
         /* Repaired messages must go to a newer file than the corrupt one, because compaction keeps
          * the copy in the newer file. */
-        block_end_appending(owner, owner->open[BLOCKS_OLD]);
+        block_close_for_appends(owner, owner->open[BLOCKS_OLD]);
     }
 }
 
 static void block_free(struct stream_files *owner, struct block *block)
 {
-    block_end_appending(owner, block);
+    block_close_for_appends(owner, block);
     block_set_size(owner, block, 0);
     owner->blocks->files--;
     owner->blocks->damaged_files -= block->damaged ? 1 : 0;

@@ -109,9 +109,9 @@ ERR_CHECKED enum err blocks_read(struct block_store *blocks, const struct blocks
 /* Clears the bits of all messages that are stored here according to the indexes, so that only the
  * missing messages remain in `spans`. The spans must be in ascending order. Returns the same errors
  * as blocks_read. */
-ERR_CHECKED enum err blocks_find_missing(struct block_store *blocks,
-                                         const struct blocks_stream_key *key,
-                                         struct blocks_seq_mask *spans, size_t count);
+ERR_CHECKED enum err blocks_find_missing_seqs(struct block_store *blocks,
+                                              const struct blocks_stream_key *key,
+                                              struct blocks_seq_mask *spans, size_t count);
 
 /* The scrubber's position in one stream's files. Zero it to start from the beginning. */
 struct blocks_scrub_cursor {

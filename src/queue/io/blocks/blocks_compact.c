@@ -40,7 +40,7 @@ static enum err block_find_live_records(struct stream_files *owner, struct block
         live->spans[i] = span;
     }
     if (err == ERR_OK) {
-        err = stream_files_find_missing(owner, block->number, live->spans, live->count);
+        err = stream_files_find_missing_seqs(owner, block->number, live->spans, live->count);
     }
     for (size_t i = 0; i < live->count; i++) {
         if (live->spans[i].mask != 0) {
@@ -54,7 +54,7 @@ static enum err block_find_live_records(struct stream_files *owner, struct block
 
 /* ---- moving messages ------------------------------------------------------------------------- */
 
-struct compaction_copy {
+struct compaction_message_batch {
     struct blocks_read_request reader;
     uint64_t seqs[MOVE_SPANS * BLOCKS_SPAN];
     struct blocks_message messages[MOVE_SPANS * BLOCKS_SPAN];
@@ -63,10 +63,11 @@ struct compaction_copy {
     struct arena bytes;
 };
 
-static bool on_record_to_move(struct blocks_read_request *reader, size_t at,
-                              const struct bytes *message)
+static bool buffer_record_for_compaction(struct blocks_read_request *reader, size_t at,
+                                         const struct bytes *message)
 {
-    struct compaction_copy *m = CONTAINER_OF(reader, struct compaction_copy, reader);
+    struct compaction_message_batch *m =
+        CONTAINER_OF(reader, struct compaction_message_batch, reader);
     if (message == NULL) {
         m->has_missing = true;
         return false;
@@ -76,11 +77,12 @@ static bool on_record_to_move(struct blocks_read_request *reader, size_t at,
     return m->bytes.used < MOVE_BYTES;
 }
 
-static enum err copy_live_messages(struct stream_files *owner, struct compaction_copy *m,
+static enum err copy_live_messages(struct stream_files *owner, struct compaction_message_batch *m,
                                    const struct blocks_seq_mask *spans, size_t count,
                                    struct err_note *note)
 {
-    m->reader = (struct blocks_read_request){.seqs = m->seqs, .on_message = on_record_to_move};
+    m->reader =
+        (struct blocks_read_request){.seqs = m->seqs, .on_message = buffer_record_for_compaction};
     for (size_t i = 0; i < count; i++) {
         for (uint64_t left = spans[i].mask; left != 0; left &= left - 1) {
             m->seqs[m->reader.count++] = spans[i].first + (uint64_t)__builtin_ctzll(left);
@@ -107,9 +109,9 @@ static enum err copy_live_messages(struct stream_files *owner, struct compaction
 static enum err block_move_live_records(struct stream_files *owner, struct block *block,
                                         const struct live_records *live, struct err_note *note)
 {
-    struct compaction_copy *m = mem_alloc(sizeof(*m));
+    struct compaction_message_batch *m = mem_alloc(sizeof(*m));
     arena_init(&m->bytes, BLOCK_RUN_BYTES, MOVE_BYTES + 2 * BLOCKS_MESSAGE_MAX);
-    block_end_appending(owner, block);
+    block_close_for_appends(owner, block);
     stream_files_unlock(owner);
     enum err err = ERR_OK;
     for (size_t i = 0; i < live->count && err == ERR_OK; i += MOVE_SPANS) {
@@ -233,8 +235,8 @@ struct truncation_filter {
     uint64_t last;
 };
 
-static bool truncation_next_live(struct blocks_needed_seq_iterator *liveness, uint64_t from,
-                                 struct blocks_seq_mask *ret_span)
+static bool next_mask_kept_by_truncation(struct blocks_needed_seq_iterator *liveness, uint64_t from,
+                                         struct blocks_seq_mask *ret_span)
 {
     uint64_t last = CONTAINER_OF(liveness, struct truncation_filter, liveness)->last;
     uint64_t more = last - from;
@@ -246,12 +248,13 @@ static bool truncation_next_live(struct blocks_needed_seq_iterator *liveness, ui
 enum err blocks_truncate(struct block_store *blocks, const struct blocks_stream_key *key,
                          uint64_t last, struct err_note *note)
 {
-    struct truncation_filter truncation = {.liveness.next = truncation_next_live, .last = last};
+    struct truncation_filter truncation = {.liveness.next = next_mask_kept_by_truncation,
+                                           .last = last};
     struct stream_files *owner = stream_files_acquire(blocks, key, true);
     enum err err = stream_files_load_headers(owner);
     struct block *block = NULL;
     uint64_t number = 0;
-    block_end_appending(owner, owner->open[BLOCKS_OLD]);
+    block_close_for_appends(owner, owner->open[BLOCKS_OLD]);
     while (err == ERR_OK && (block = stream_files_next_block(owner, number)) != NULL) {
         struct live_records live = {0};
         number = block->number;

@@ -162,8 +162,8 @@ static uint32_t first_run_covering(const struct block_index *index, uint64_t seq
     return first_run_at_or_after(index, seq < BLOCKS_SPAN ? 0 : seq - (BLOCKS_SPAN - 1));
 }
 
-static bool run_can_append(const struct block_index_entry *run, uint64_t seq, uint32_t offset,
-                           uint32_t bytes)
+static bool index_run_can_append(const struct block_index_entry *run, uint64_t seq, uint32_t offset,
+                                 uint32_t bytes)
 {
     uint64_t bit = seq - run->span.first;
     return seq > run->span.first && bit < BLOCKS_SPAN && run->span.mask >> bit == 0 &&
@@ -175,7 +175,7 @@ void block_index_add(struct block *block, const struct blocks_message *message, 
     struct block_index *index = &block->index;
     uint64_t seq = message->seq;
     uint32_t bytes = (uint32_t)(BLOCKS_RECORD_HEAD + message->bytes.len);
-    if (index->count == 0 || !run_can_append(&index->at[index->newest], seq, offset, bytes)) {
+    if (index->count == 0 || !index_run_can_append(&index->at[index->newest], seq, offset, bytes)) {
         if (index->count == index->size) {
             index->size = index->size == 0 ? 2 : index->size * 2;
             index->at = mem_resize(index->at, index->size * sizeof(index->at[0]));

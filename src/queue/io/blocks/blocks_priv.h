@@ -128,7 +128,7 @@ ERR_CHECKED enum err block_open_file(const struct stream_files *owner, const str
                                      struct err_note *note);
 void block_set_size(struct stream_files *owner, struct block *block, uint32_t bytes);
 /* Closes the file for appending. */
-void block_end_appending(struct stream_files *owner, struct block *block);
+void block_close_for_appends(struct stream_files *owner, struct block *block);
 void block_mark_corrupt(struct stream_files *owner, struct block *block);
 /* Deletes the file. If that fails, the file is found again at the next startup. */
 void block_remove(struct stream_files *owner, struct block *block);
@@ -166,8 +166,9 @@ ERR_CHECKED enum err stream_files_load_headers(struct stream_files *owner);
 /* Loads the file's index into memory, where it stays until block_unload_index. */
 ERR_CHECKED enum err block_load_index(struct stream_files *owner, struct block *block);
 void block_unload_index(struct block *block);
-/* Works like blocks_find_missing, but considers only files with a number greater than `above`. */
-ERR_CHECKED enum err stream_files_find_missing(struct stream_files *owner, uint64_t above,
-                                               struct blocks_seq_mask *spans, size_t count);
+/* Works like blocks_find_missing_seqs, but considers only files with a number greater than
+ * `above`. */
+ERR_CHECKED enum err stream_files_find_missing_seqs(struct stream_files *owner, uint64_t above,
+                                                    struct blocks_seq_mask *spans, size_t count);
 
 #endif

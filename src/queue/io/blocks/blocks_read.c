@@ -140,8 +140,8 @@ static bool block_may_contain(const struct block *block, uint64_t first, uint64_
     return block->head.first <= last && first <= block->head.last;
 }
 
-static enum err block_find_missing(struct stream_files *owner, struct block *block,
-                                   struct blocks_seq_mask *spans, size_t count)
+static enum err block_find_missing_seqs(struct stream_files *owner, struct block *block,
+                                        struct blocks_seq_mask *spans, size_t count)
 {
     enum err err = ERR_OK;
     for (size_t i = 0; i < count && err == ERR_OK && spans[i].first <= block->head.last; i++) {
@@ -155,28 +155,28 @@ static enum err block_find_missing(struct stream_files *owner, struct block *blo
     return err;
 }
 
-enum err stream_files_find_missing(struct stream_files *owner, uint64_t above,
-                                   struct blocks_seq_mask *spans, size_t count)
+enum err stream_files_find_missing_seqs(struct stream_files *owner, uint64_t above,
+                                        struct blocks_seq_mask *spans, size_t count)
 {
     enum err err = stream_files_load_headers(owner);
     LIST_FOREACH (link, &owner->files) {
         struct block *block = BLOCK_OF(link);
         if (err == ERR_OK && count > 0 && block->number > above &&
             block_may_contain(block, spans[0].first, spans[count - 1].first + (BLOCKS_SPAN - 1))) {
-            err = block_find_missing(owner, block, spans, count);
+            err = block_find_missing_seqs(owner, block, spans, count);
         }
     }
     return err;
 }
 
-enum err blocks_find_missing(struct block_store *blocks, const struct blocks_stream_key *key,
-                             struct blocks_seq_mask *spans, size_t count)
+enum err blocks_find_missing_seqs(struct block_store *blocks, const struct blocks_stream_key *key,
+                                  struct blocks_seq_mask *spans, size_t count)
 {
     struct stream_files *owner = stream_files_acquire(blocks, key, false);
     if (owner == NULL) {
         return ERR_OK;
     }
-    enum err err = stream_files_find_missing(owner, 0, spans, count);
+    enum err err = stream_files_find_missing_seqs(owner, 0, spans, count);
     stream_files_release(owner);
     return err;
 }

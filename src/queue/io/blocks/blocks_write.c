@@ -83,7 +83,7 @@ static enum err append_to_one_file(struct block_append_state *a, struct err_note
     if (block->bytes == 0) {
         block_remove(owner, block);
     } else if (err != ERR_OK || block->bytes >= owner->blocks->file_bytes) {
-        block_end_appending(owner, block);
+        block_close_for_appends(owner, block);
     }
     return err;
 }

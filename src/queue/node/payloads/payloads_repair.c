@@ -192,7 +192,8 @@ static enum err find_missing_in_window(struct payloads_repair *repair, struct ta
     repair->below = low > stream->first ? low : 0;
     payloads_buffer_find_missing(repair->payloads, &repair->key, repair->spans, listed);
     if (err == ERR_OK) {
-        err = blocks_find_missing(repair->payloads->blocks, &repair->key, repair->spans, listed);
+        err =
+            blocks_find_missing_seqs(repair->payloads->blocks, &repair->key, repair->spans, listed);
     }
     for (size_t i = 0; i < listed && err == ERR_OK; i++) {
         if (repair->spans[i].mask != 0) {

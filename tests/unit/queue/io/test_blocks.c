@@ -120,7 +120,7 @@ static uint64_t present(struct rig *rig, uint64_t first, uint64_t last)
     assert_int_equal(blocks_read(rig->blocks, rig->key, &rig->reader), ERR_OK);
     for (uint64_t from = first; from <= last; from += BLOCKS_SPAN) {
         struct blocks_seq_mask span = {from, UINT64_MAX};
-        assert_int_equal(blocks_find_missing(rig->blocks, rig->key, &span, 1), ERR_OK);
+        assert_int_equal(blocks_find_missing_seqs(rig->blocks, rig->key, &span, 1), ERR_OK);
         for (uint64_t i = 0; i < BLOCKS_SPAN && from + i <= last; i++) {
             assert_int_equal(span.mask >> i & 1, !rig->found[from + i]);
             count += rig->found[from + i];
