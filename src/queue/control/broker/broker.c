@@ -30,7 +30,7 @@ struct message_delivery {
     size_t first;                /* index in broker.matched of its first plain interest */
     size_t queues;               /* index of its first interest with a queue group */
     size_t end;
-    /* the no-echo tag that arrived with the message; see struct broker_recipients */
+    /* the no-echo tag that arrived with the message; see struct broker_forwarded_msg_recipients */
     uint64_t no_echo_tag;
 };
 
@@ -95,7 +95,7 @@ void broker_close(struct node_edge *edge)
     node_broker_set(edge, NULL);
 }
 
-struct broker *broker_of(struct node_edge *edge)
+struct broker *broker_of_edge(struct node_edge *edge)
 {
     struct broker *broker = node_broker(edge);
     CHECK(broker != NULL);
@@ -106,8 +106,8 @@ struct broker *broker_of(struct node_edge *edge)
 
 static int compare_queue_names(const void *a, const void *b)
 {
-    return bytes_cmp(broker_interest_queue(*(struct broker_interest *const *)a),
-                     broker_interest_queue(*(struct broker_interest *const *)b));
+    return bytes_cmp(broker_interest_queue_group(*(struct broker_interest *const *)a),
+                     broker_interest_queue_group(*(struct broker_interest *const *)b));
 }
 
 static inline struct message_delivery
@@ -196,7 +196,7 @@ static bool offer_to_local_member(struct broker_interest *interest,
 /* ---- queue groups ---------------------------------------------------------------------------- */
 
 /* Returns the stack index just past the queue group that starts at index `first`. */
-static size_t end_of_queue_group(const struct broker *broker, size_t first, size_t end)
+static size_t queue_group_end_index(const struct broker *broker, size_t first, size_t end)
 {
     size_t at = first + 1;
     while (at < end && compare_queue_names(&broker->matched[first], &broker->matched[at]) == 0) {
@@ -246,7 +246,7 @@ static uint64_t count_candidate_members(const struct queue_group_range *members,
 
 /* Returns the publisher's tag if it has no_echo set, else 0. The tag is needed because a queue
  * group message can return to this edge when members elsewhere decline it. */
-static uint64_t no_echo_tag(struct broker *broker, struct broker_client *from)
+static uint64_t get_or_assign_no_echo_tag(struct broker *broker, struct broker_client *from)
 {
     if (from == NULL || !from->no_echo) {
         return 0;
@@ -284,9 +284,9 @@ static bool deliver_to_queue_group(struct broker *broker, const struct message_d
         const struct broker_remote_interest *remote =
             members.here_only ? NULL : find_remote_member(interest, member);
         if (remote != NULL) {
-            const struct broker_recipients recipients = {.queue = broker_interest_queue(interest),
-                                                         .no_echo_tag =
-                                                             no_echo_tag(broker, delivery->from)};
+            const struct broker_forwarded_msg_recipients recipients = {
+                .queue = broker_interest_queue_group(interest),
+                .no_echo_tag = get_or_assign_no_echo_tag(broker, delivery->from)};
             broker_forward(broker, pause_publisher_if_peer_paused(broker, remote), delivery->msg,
                            recipients);
             return true;
@@ -337,7 +337,7 @@ pick_queue_member_for_retry(struct broker *broker, struct queue_group_range memb
  * this edge is not tried again, since they would decline again. */
 static void retry_queue_msg_on_other_thread(struct broker *broker, const struct broker_msg *msg,
                                             struct queue_group_range members,
-                                            struct broker_recipients recipients)
+                                            struct broker_forwarded_msg_recipients recipients)
 {
     if (recipients.trail.len % TRAIL_STEP != 0 || recipients.trail.len + TRAIL_STEP > UINT16_MAX) {
         return; /* malformed: no edge writes such a trail */
@@ -376,7 +376,8 @@ static inline bool forward_to_interested_peers(struct broker *broker,
                 broker, CONTAINER_OF(link, struct broker_remote_interest, of_interest));
             if (peer->stamp != broker->stamp) {
                 peer->stamp = broker->stamp;
-                broker_forward(broker, peer, delivery->msg, (struct broker_recipients){0});
+                broker_forward(broker, peer, delivery->msg,
+                               (struct broker_forwarded_msg_recipients){0});
                 passed = true;
             }
         }
@@ -390,7 +391,7 @@ bool broker_publish(struct broker *broker, struct broker_client *from, const str
     bool taken = forward_to_interested_peers(broker, &delivery);
     taken |= deliver_to_plain_subs(broker, &delivery);
     for (size_t first = delivery.queues, end = 0; first < delivery.end; first = end) {
-        end = end_of_queue_group(broker, first, delivery.end);
+        end = queue_group_end_index(broker, first, delivery.end);
         taken |= deliver_to_queue_group(broker, &delivery,
                                         (struct queue_group_range){.first = first, .end = end});
     }
@@ -406,7 +407,7 @@ bool broker_publisher_may_publish(struct broker *broker, struct bytes subject)
 }
 
 void broker_deliver_forwarded(struct broker *broker, const struct broker_msg *msg,
-                              struct broker_recipients recipients)
+                              struct broker_forwarded_msg_recipients recipients)
 {
     struct bytes queue = recipients.queue;
     struct message_delivery delivery = begin_delivery(broker, NULL, msg);
@@ -416,9 +417,9 @@ void broker_deliver_forwarded(struct broker *broker, const struct broker_msg *ms
     }
     for (size_t first = delivery.queues, end = 0; queue.len > 0 && first < delivery.end;
          first = end) {
-        end = end_of_queue_group(broker, first, delivery.end);
+        end = queue_group_end_index(broker, first, delivery.end);
         const struct queue_group_range here = {first, end, true};
-        if (bytes_eq(broker_interest_queue(broker->matched[first]), queue) &&
+        if (bytes_eq(broker_interest_queue_group(broker->matched[first]), queue) &&
             !deliver_to_queue_group(broker, &delivery, here)) {
             retry_queue_msg_on_other_thread(broker, msg, here, recipients);
         }
@@ -426,8 +427,8 @@ void broker_deliver_forwarded(struct broker *broker, const struct broker_msg *ms
     end_delivery(broker, &delivery);
 }
 
-static struct broker_sub *sub_of_client(const struct broker_interest *interest,
-                                        const struct broker_client *client)
+static struct broker_sub *find_client_subscription(const struct broker_interest *interest,
+                                                   const struct broker_client *client)
 {
     LIST_FOREACH_ENTRY (struct broker_sub, sub, &interest->subs, link) {
         if (sub->client == client) {
@@ -442,7 +443,7 @@ void broker_deliver_to_client(struct broker *broker, const struct broker_client 
 {
     const struct message_delivery delivery = begin_delivery(broker, NULL, msg);
     for (size_t i = delivery.first; i < delivery.end; i++) {
-        struct broker_sub *sub = sub_of_client(broker->matched[i], client);
+        struct broker_sub *sub = find_client_subscription(broker->matched[i], client);
         if (sub != NULL && sub->deliver(sub, msg)) {
             break;
         }

@@ -42,7 +42,7 @@ void broker_open(struct node_edge *edge);
 /* Frees the edge's broker, which must have no clients left. Does nothing if the edge has no
  * broker. */
 void broker_close(struct node_edge *edge);
-struct broker *broker_of(struct node_edge *edge);
+struct broker *broker_of_edge(struct node_edge *edge);
 
 /* A published message. All fields are borrowed for the duration of the call that receives it. */
 struct broker_msg {
@@ -59,8 +59,8 @@ struct broker_msg {
 
 /* A party that subscribes and publishes: a client connection or a frontend. */
 struct broker_client {
-    /* Called after broker_must_wait returned true, when the client should call it again. Never
-     * called from inside a broker function. */
+    /* Called after broker_client_must_pause returned true, when the client should call it again.
+     * Never called from inside a broker function. */
     void (*resume)(struct broker_client *client);
     /* Permission check used by broker_publisher_may_publish. NULL allows publishing to any
      * subject. */
@@ -80,20 +80,20 @@ struct broker_client {
     struct list link;
 };
 
-/* The slow path of broker_must_wait. */
+/* The slow path of broker_client_must_pause. */
 bool broker_pause_client_if_needed(struct broker *broker, struct broker_client *client);
 
 /* True if the caller must stop reading from the client until resume() is called. Call it before
  * each publish and before replying to a PING. A client must wait while other edges have not
  * confirmed its latest subscriptions (one round trip, at most a second), while a lane that it
  * published to is full, or while a slow subscriber holds it back. */
-static inline bool broker_must_wait(struct broker *broker, struct broker_client *client)
+static inline bool broker_client_must_pause(struct broker *broker, struct broker_client *client)
 {
     return client->may_wait && broker_pause_client_if_needed(broker, client);
 }
 
 /* Makes the client also wait until everything it has published has arrived. Call it on a PING,
- * before broker_must_wait. */
+ * before broker_client_must_pause. */
 void broker_request_forward_acks(struct broker *broker, struct broker_client *client);
 /* Detaches the client, so that resume() is no longer called. Call it after the client's
  * subscriptions have ended and before the client is freed. */
@@ -137,8 +137,8 @@ void broker_arm_publisher_barrier(struct broker *broker, uint64_t cause);
 bool broker_client_barrier_is_armed(const struct broker *broker,
                                     const struct broker_client *client);
 /* Makes the client wait for the messages to `subject` that follow from its cause. Call it only if
- * broker_client_barrier_is_armed is true and broker_must_wait is false. Returns false if there is
- * no wait. */
+ * broker_client_barrier_is_armed is true and broker_client_must_pause is false. Returns false if
+ * there is no wait. */
 bool broker_wait_at_barrier(struct broker *broker, struct broker_client *client,
                             struct bytes subject);
 
@@ -168,7 +168,7 @@ void broker_unsubscribe(struct broker *broker, struct broker_sub *sub);
 /* Return the subscription's filter and queue group. The results are valid while it is
  * subscribed. */
 struct bytes broker_sub_filter(const struct broker_sub *sub);
-struct bytes broker_sub_queue(const struct broker_sub *sub);
+struct bytes broker_sub_queue_group(const struct broker_sub *sub);
 
 /* Publishes a message. Subscriptions on this edge receive it during the call. `from` is NULL for
  * replies: their sender cannot be paused, and local subscriptions do not receive them. Returns

@@ -18,7 +18,7 @@ struct interest_key {
 
 /* ---- watches --------------------------------------------------------------------------------- */
 
-static void on_watches_due(struct loop_call *call)
+static void run_interest_watch_callbacks(struct loop_call *call)
 {
     struct broker *broker = CONTAINER_OF(call, struct broker, notify_watches);
     LIST_DRAIN (struct broker_interest_watch, watch, &broker->due, due) {
@@ -38,7 +38,7 @@ static void schedule_watch_callbacks(struct broker *broker, const struct broker_
             CONTAINER_OF(found.entries[i], struct broker_interest_watch, entry);
         if (!list_linked(&watch->due)) {
             list_push_back(&broker->due, &watch->due);
-            loop_defer(broker->loop, &broker->notify_watches, on_watches_due);
+            loop_defer(broker->loop, &broker->notify_watches, run_interest_watch_callbacks);
         }
     }
 }
@@ -66,7 +66,7 @@ bool broker_has_interest(struct broker *broker, struct bytes subject, struct byt
         const struct broker_interest *interest =
             CONTAINER_OF(found.entries[i], struct broker_interest, entry);
         if (!interest->local &&
-            (queue.len == 0 || bytes_eq(queue, broker_interest_queue(interest)))) {
+            (queue.len == 0 || bytes_eq(queue, broker_interest_queue_group(interest)))) {
             return true;
         }
     }
@@ -82,7 +82,7 @@ static bool has_interest_key(const struct map_node *node, const void *wanted)
     const struct interest_key *key = wanted;
     return interest->local == key->local &&
            bytes_eq(broker_interest_filter(interest), key->filter) &&
-           bytes_eq(broker_interest_queue(interest), key->queue);
+           bytes_eq(broker_interest_queue_group(interest), key->queue);
 }
 
 /* Finds or creates the interest for `key`. The caller must call remove_interest_if_unused
@@ -211,9 +211,9 @@ struct bytes broker_sub_filter(const struct broker_sub *sub)
     return broker_interest_filter(sub->interest);
 }
 
-struct bytes broker_sub_queue(const struct broker_sub *sub)
+struct bytes broker_sub_queue_group(const struct broker_sub *sub)
 {
-    return broker_interest_queue(sub->interest);
+    return broker_interest_queue_group(sub->interest);
 }
 
 /* ---- remote interests ------------------------------------------------------------------------ */

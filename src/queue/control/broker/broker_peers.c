@@ -11,8 +11,8 @@
  *   MARK      change u64           Requests a confirmation.
  *   SEEN      change u64           Confirms a MARK.
  *   MESSAGE   lengths: u16 of queue, subject, shown and reply, u32 of headers and data, u16 of the
- *             trail (struct broker_recipients); then these seven fields; with a queue also not_to
- *             u64
+ *             trail (struct broker_forwarded_msg_recipients); then these seven fields; with a queue
+ *             also not_to u64
  *   HOLD      length u16, subject  A subscriber is falling behind on this subject. Clients that
  *                                  publish to any matching interest of the sender must wait.
  *   GO                             Ends the wait, as does HELLO. A subscriber that is still
@@ -377,7 +377,7 @@ static bool peer_backlog_has_capacity(const struct broker *broker,
 }
 
 void broker_forward(struct broker *broker, struct broker_peer_thread *peer,
-                    const struct broker_msg *msg, struct broker_recipients recipients)
+                    const struct broker_msg *msg, struct broker_forwarded_msg_recipients recipients)
 {
     struct bytes queue = recipients.queue;
     size_t payload = msg->headers.len + msg->data.len;
@@ -639,7 +639,8 @@ static void on_message_record(struct broker *broker, struct broker_peer_thread *
     uint64_t not_to = queue.len > 0 ? read_u64(in) : 0;
     broker->sender = peer;
     broker->sent = msg.subject;
-    broker_deliver_forwarded(broker, &msg, (struct broker_recipients){queue, trail, not_to});
+    broker_deliver_forwarded(broker, &msg,
+                             (struct broker_forwarded_msg_recipients){queue, trail, not_to});
     broker->sender = NULL;
 }
 

@@ -66,7 +66,7 @@ struct broker_peer_thread {
 };
 
 /* The intended recipients of a message that is forwarded to another edge. */
-struct broker_recipients {
+struct broker_forwarded_msg_recipients {
     /* deliver to one member of this queue group; if empty, to all plain subscriptions */
     struct bytes queue;
     /* edges where no member accepted the message, each listed once as node u8, edge u8, misses
@@ -139,7 +139,7 @@ static inline struct bytes broker_interest_filter(const struct broker_interest *
     return bytes_of(interest->text, interest->filter_len);
 }
 
-static inline struct bytes broker_interest_queue(const struct broker_interest *interest)
+static inline struct bytes broker_interest_queue_group(const struct broker_interest *interest)
 {
     return bytes_of(interest->text + interest->filter_len, interest->queue_len);
 }
@@ -147,7 +147,7 @@ static inline struct bytes broker_interest_queue(const struct broker_interest *i
 /* broker.c */
 /* Delivers a message that another edge has forwarded to this edge. */
 void broker_deliver_forwarded(struct broker *broker, const struct broker_msg *msg,
-                              struct broker_recipients recipients);
+                              struct broker_forwarded_msg_recipients recipients);
 
 /* broker_interest.c */
 /* Records that the peer now has `count` subscriptions to `filter` and `queue`. The filter must be
@@ -163,7 +163,8 @@ void broker_peers_close(struct broker *broker);
 /* Sends all other edges the number of subscriptions that this edge has to `interest`. */
 void broker_announce_interest(struct broker *broker, const struct broker_interest *interest);
 void broker_forward(struct broker *broker, struct broker_peer_thread *peer,
-                    const struct broker_msg *msg, struct broker_recipients recipients);
+                    const struct broker_msg *msg,
+                    struct broker_forwarded_msg_recipients recipients);
 /* Pauses the publisher of the current message at `gate`, if the publisher is a client of this
  * edge. */
 void broker_pause_local_publisher(struct broker *broker, struct broker_paused_publishers *gate);

@@ -43,7 +43,7 @@ static void open_js_edge(void *self)
 {
     struct js_thread_state *edge = self;
     edge->loop = node_edge_loop(edge->node_edge);
-    edge->broker = broker_of(edge->node_edge);
+    edge->broker = broker_of_edge(edge->node_edge);
     process_random(&edge->seed, sizeof(edge->seed));
     buf_init(&edge->response, JS_RESPONSE_MAX);
     buf_init(&edge->scratch, JS_SCRATCH_MAX);

@@ -173,13 +173,14 @@ void barriers_release_delivered(struct consumer_dispatcher *dispatcher)
     }
     LIST_FOREACH_ENTRY_SAFE (struct delivery_barrier_request, barrier, &push->barriers, link) {
         /* A consumer that waits for the broker is not idle: it could not begin a round. */
-        bool is_idle = dispatcher->round == NULL && !broker_must_wait(broker, &push->client);
+        bool is_idle =
+            dispatcher->round == NULL && !broker_client_must_pause(broker, &push->client);
         if (!barrier->is_sent && barrier->rounds != 0 &&
             (is_idle || dispatcher->rounds_ended >= barrier->rounds)) {
             barrier->is_sent = true;
             broker_request_forward_acks(broker, &push->client);
         }
-        if (barrier->is_sent && !broker_must_wait(broker, &push->client)) {
+        if (barrier->is_sent && !broker_client_must_pause(broker, &push->client)) {
             reply_and_free_barrier_request(dispatcher_delivery_state(dispatcher), barrier);
         }
     }

@@ -130,7 +130,7 @@ uint64_t push_sendable_bytes(struct consumer_dispatcher *dispatcher)
     struct push_consumer *push = dispatcher->push;
     struct js_thread_state *edge = dispatcher_edge(dispatcher);
     uint64_t allowance = UINT64_MAX;
-    if (broker_must_wait(edge->broker, &push->client)) {
+    if (broker_client_must_pause(edge->broker, &push->client)) {
         return 0;
     }
     if (push->window != 0) {
@@ -168,7 +168,7 @@ enum send_result push_send_message(struct consumer_dispatcher *dispatcher, const
     if (push == NULL || !push->is_bound) {
         return SEND_REJECTED;
     }
-    if (broker_must_wait(edge->broker, &push->client)) {
+    if (broker_client_must_pause(edge->broker, &push->client)) {
         return SEND_RETRY_LATER;
     }
     const struct broker_msg out = {.subject = bytes_of_str(push->subject),

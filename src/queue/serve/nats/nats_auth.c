@@ -296,7 +296,7 @@ static void reauthorize_subscriptions(struct nats_conn *conn)
 {
     LIST_FOREACH_ENTRY_SAFE (struct nats_sub, sub, &conn->subs, link) {
         struct bytes filter = broker_sub_filter(&sub->sub);
-        struct bytes queue = broker_sub_queue(&sub->sub);
+        struct bytes queue = broker_sub_queue_group(&sub->sub);
         enum nats_subscribe_access_extent access = nats_may_subscribe(conn, filter, queue);
         sub->checks_each_message = access == NATS_ACCESS_SOME;
         if (access == NATS_ACCESS_NONE) {

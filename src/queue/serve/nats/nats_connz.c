@@ -220,7 +220,7 @@ static void add_sub_row(struct connz_subsz_collector *scan, const struct nats_co
 {
     struct writer w = {&scan->subs, scan->err};
     write_blob(&w, broker_sub_filter(&sub->sub));
-    write_blob(&w, broker_sub_queue(&sub->sub));
+    write_blob(&w, broker_sub_queue_group(&sub->sub));
     write_blob(&w, bytes_of(sub->sid, sub->sid_len));
     write_varint(&w, sub->delivered);
     write_varint(&w, sub->max);

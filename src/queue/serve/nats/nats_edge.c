@@ -199,7 +199,7 @@ void nats_edge_open(struct nats_thread_state *edge)
     struct nats_frontend *nats = edge->nats;
     const struct nats_limits *limits = &nats->cfg.limits;
     edge->loop = node_edge_loop(edge->node);
-    edge->broker = broker_of(edge->node);
+    edge->broker = broker_of_edge(edge->node);
     edge->limits = limits;
     edge->parsing = (struct natsmsg_limits){limits->line_max, limits->payload_max};
     edge->users = nats->users;

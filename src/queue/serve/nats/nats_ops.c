@@ -101,7 +101,7 @@ static bool deliver_to_client(struct broker_sub *to, const struct broker_msg *ms
     struct nats_metrics *metrics = &conn->edge->metrics;
     struct natsmsg_op op; /* only the fields that a MSG uses are set */
     if (sub->checks_each_message &&
-        nats_may_subscribe(conn, msg->subject, broker_sub_queue(to)) != NATS_ACCESS_ALL) {
+        nats_may_subscribe(conn, msg->subject, broker_sub_queue_group(to)) != NATS_ACCESS_ALL) {
         return false;
     }
     op.subject = msg->shown.len > 0 ? msg->shown : msg->subject;
@@ -349,7 +349,7 @@ static bool must_wait_for_push_deliveries(struct nats_conn *conn, const struct n
     if (subject.len == 0) {
         return false;
     }
-    if (broker_must_wait(broker, &conn->client)) {
+    if (broker_client_must_pause(broker, &conn->client)) {
         return true;
     }
     conn->at_barrier = broker_wait_at_barrier(broker, &conn->client, subject);
@@ -363,7 +363,7 @@ static inline bool operation_must_wait(struct nats_conn *conn, const struct nats
         return verb != NATSMSG_CONNECT && verb != NATSMSG_PING;
     }
     if (conn->at_barrier) {
-        conn->at_barrier = broker_must_wait(conn->edge->broker, &conn->client);
+        conn->at_barrier = broker_client_must_pause(conn->edge->broker, &conn->client);
         return conn->at_barrier;
     }
     if ((verb == NATSMSG_UNSUB || (verb == NATSMSG_PUB && conn->pushed != NULL)) &&
@@ -374,7 +374,7 @@ static inline bool operation_must_wait(struct nats_conn *conn, const struct nats
         broker_request_forward_acks(conn->edge->broker, &conn->client);
     }
     return (verb == NATSMSG_PUB || verb == NATSMSG_PING) &&
-           broker_must_wait(conn->edge->broker, &conn->client);
+           broker_client_must_pause(conn->edge->broker, &conn->client);
 }
 
 size_t nats_execute_operations(struct nats_conn *conn, struct bytes input, bool *ret_waits)

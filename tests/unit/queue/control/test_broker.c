@@ -88,7 +88,8 @@ static void resume_client(struct broker_client *client)
 {
     static const uint8_t data[1024 * 1024];
     struct instance_key *instance_key = CONTAINER_OF(client, struct instance_key, client);
-    while (instance_key->broker == NULL || !broker_must_wait(instance_key->broker, client)) {
+    while (instance_key->broker == NULL ||
+           !broker_client_must_pause(instance_key->broker, client)) {
         if (instance_key->left == 0) {
             (void)sem_post(&instance_key->done);
             return;
@@ -192,7 +193,7 @@ static bool edge_has_interest(size_t instance_key, const char *subject)
 static void do_open(struct instance_key *instance_key)
 {
     broker_open(instance_key->edge);
-    instance_key->broker = broker_of(instance_key->edge);
+    instance_key->broker = broker_of_edge(instance_key->edge);
 }
 
 static void do_close(struct instance_key *instance_key)
