@@ -342,7 +342,7 @@ bool consumer_parse_change_key(struct bytes key, uint64_t *ret_stream, struct by
 typedef enum err consumer_name_fn(void *context, struct bytes name);
 ERR_CHECKED enum err consumer_each(struct table_txn *view, uint64_t stream, consumer_name_fn *visit,
                                    void *context);
-ERR_CHECKED enum err consumer_total_in_stream(struct table_txn *view, uint64_t stream,
+ERR_CHECKED enum err consumer_count_in_stream(struct table_txn *view, uint64_t stream,
                                               uint64_t *ret_total);
 
 /* A summary of a consumer's pending messages and of the work that is possible at a given time.
@@ -391,7 +391,7 @@ ERR_CHECKED enum err consumer_next_dead_letter(struct table_txn *view,
 
 /* Arguments and results of consumer_fetch_without_raft, which chooses deliveries without using the
  * Raft log. The caller keeps the cursor position, and initializes it from consumer->delivered. */
-struct consumer_fetch {
+struct consumer_unreplicated_fetch {
     uint32_t count; /* capacity of `deliveries` */
     uint32_t overhead;
     uint64_t bytes;   /* limit on the total size of the messages; 0 means unlimited */
@@ -404,7 +404,7 @@ struct consumer_fetch {
 ERR_CHECKED enum err consumer_fetch_without_raft(struct table_txn *view,
                                                  const struct consumer *consumer,
                                                  struct consumer_position *cursor,
-                                                 struct consumer_fetch *fetch);
+                                                 struct consumer_unreplicated_fetch *fetch);
 
 /* A cached count from which num_pending is computed, since num_pending is not part of the
  * replicated state. The caller keeps the cache and zeroes it initially. New messages are counted

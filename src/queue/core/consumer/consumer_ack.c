@@ -37,8 +37,9 @@ static void record_ack_outcome(struct consumer_apply_ctx *ctx, const struct cons
 
 /* Acknowledges all pages below `below` without reading them. Later ticks delete the pages and check
  * whether other consumers still need their messages. */
-static enum err ack_pages_below(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot,
-                                uint64_t first, uint64_t below)
+static enum err ack_pending_pages_below_seq(struct consumer_apply_ctx *ctx,
+                                            struct consumer_cache_slot *slot, uint64_t first,
+                                            uint64_t below)
 {
     ctx->outcome->verdict = CONSUMER_DONE;
     slot->page.top = 0;
@@ -48,8 +49,10 @@ static enum err ack_pages_below(struct consumer_apply_ctx *ctx, struct consumer_
     return stream_recheck_interest(slot->handle, first, below);
 }
 
-static enum err ack_in_page(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot,
-                            const struct consumer_pending_page_header *head, uint64_t seq)
+static enum err ack_page_entries_up_to_seq(struct consumer_apply_ctx *ctx,
+                                           struct consumer_cache_slot *slot,
+                                           const struct consumer_pending_page_header *head,
+                                           uint64_t seq)
 {
     struct consumer_pending_page *page = &slot->page;
     enum err err = consumer_page_read(head, page);
@@ -78,9 +81,9 @@ static enum err ack_up_to(struct consumer_apply_ctx *ctx, struct consumer_cache_
             return err == ERR_NOT_FOUND ? ERR_OK : err;
         }
         if (head.top < seq && ctx->pages_acked++ >= ACKED_PAGES) {
-            TRY(ack_pages_below(ctx, slot, head.first_seq, seq));
+            TRY(ack_pending_pages_below_seq(ctx, slot, head.first_seq, seq));
         } else {
-            TRY(ack_in_page(ctx, slot, &head, seq));
+            TRY(ack_page_entries_up_to_seq(ctx, slot, &head, seq));
         }
     }
 }

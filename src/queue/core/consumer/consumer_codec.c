@@ -223,7 +223,7 @@ bool consumer_op_read(uint8_t number, struct bytes body, struct consumer_op *op,
            read_op_fields(&r, op, ret_config) && apply_body_whole(&r);
 }
 
-enum err consumer_result_write(const struct consumer_op_outcome *outcome, struct buf *to)
+enum err consumer_result_write(const struct consumer_op_result_builder *outcome, struct buf *to)
 {
     struct writer w = writer_of_cleared_buf(to);
     write_u8(&w, (uint8_t)outcome->verdict);

@@ -22,7 +22,7 @@ enum {
 struct delivery_batch {
     struct apply *a;
     struct consumer_cache_slot *slot;
-    struct consumer_op_outcome *outcome;
+    struct consumer_op_result_builder *outcome;
     uint32_t overhead;
     uint32_t count_left;
     uint32_t give_ups_left;
@@ -229,8 +229,8 @@ static void init_delivery_batch(struct delivery_batch *d, struct consumer_apply_
     d->bytes_left = op->bytes == 0 ? UINT64_MAX : op->bytes;
     d->is_too_large = false;
     d->is_truncated = false;
-    consumer_scan_init(&d->scan, ctx->a->txn, stream_handle_state(slot->handle), &slot->consumer,
-                       ctx->a->time_ms);
+    consumer_pending_scan_init(&d->scan, ctx->a->txn, stream_handle_state(slot->handle),
+                               &slot->consumer, ctx->a->time_ms);
 }
 
 enum err consumer_deliver(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot,
@@ -239,7 +239,7 @@ enum err consumer_deliver(struct consumer_apply_ctx *ctx, struct consumer_cache_
     struct consumer *consumer = &slot->consumer;
     const struct stream *stream = stream_handle_state(slot->handle);
     bool has_time = ctx->delivery_cost < DELIVERY_BUDGET;
-    struct consumer_pending_summary summary;
+    struct consumer_pending_scan_result summary;
     enum err err = stream_flush_cache(slot->handle);
     if (err == ERR_OK) {
         err = consumer_page_store(ctx->a, consumer, &slot->page);
@@ -275,7 +275,7 @@ enum err consumer_deliver(struct consumer_apply_ctx *ctx, struct consumer_cache_
         err = deliver_new_messages(&d, &search, &stop);
     }
     ctx->delivery_cost += summary.cost + (uint64_t)(rows - search.budget) * CONSUMER_ROW_COST;
-    consumer_scan_done(&d.scan);
+    consumer_pending_scan_done(&d.scan);
     slot->is_dirty |= consumer->delivered.seq != seq_before ||
                       consumer->interior_removals != stream->interior_removals;
     consumer->interior_removals = stream->interior_removals;

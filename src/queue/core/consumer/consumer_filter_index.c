@@ -106,16 +106,16 @@ static enum err search_result_to_bool(enum err err, bool *ret_found)
     return ERR_OK;
 }
 
-struct overlap_search {
+struct filter_overlap_search {
     struct bytes name;
     struct bytes filter;
     uint64_t rows; /* number of index rows compared so far */
 };
 
-static enum err visit_for_overlap(void *context, struct bytes key, struct bytes value)
+static enum err check_filter_row_for_overlap(void *context, struct bytes key, struct bytes value)
 {
     (void)key;
-    struct overlap_search *search = context;
+    struct filter_overlap_search *search = context;
     if (++search->rows > STREAM_COMPARED_MAX) {
         return ERR_INCOMPLETE;
     }
@@ -129,7 +129,7 @@ static enum err visit_for_overlap(void *context, struct bytes key, struct bytes 
 /* Searches the index for filters that overlap search->filter. Such a filter is stored either under
  * some leading tokens of this filter's prefix, or under a key that starts with the whole prefix. */
 static enum err find_overlapping_filter(struct table_txn *txn, uint64_t stream,
-                                        struct overlap_search *search)
+                                        struct filter_overlap_search *search)
 {
     struct filter_prefix prefix = {0};
     struct bytes rest = search->filter;
@@ -139,15 +139,15 @@ static enum err find_overlapping_filter(struct table_txn *txn, uint64_t stream,
                                              bytes_of(prefix.data, prefix.len + 1));
         is_whole = !prefix_append_token(&prefix, &rest);
         key.len -= is_whole ? 1 : 0;
-        TRY(table_each(txn, TABLE_CONSUMERS, key, visit_for_overlap, search));
+        TRY(table_each(txn, TABLE_CONSUMERS, key, check_filter_row_for_overlap, search));
     }
     return ERR_OK;
 }
 
-enum err consumer_index_overlaps(struct consumer_apply_ctx *ctx, uint64_t stream,
-                                 const struct consumer_config *config, bool *ret_overlaps)
+enum err consumer_filters_overlap_others(struct consumer_apply_ctx *ctx, uint64_t stream,
+                                         const struct consumer_config *config, bool *ret_overlaps)
 {
-    struct overlap_search search = {.name = config->name};
+    struct filter_overlap_search search = {.name = config->name};
     struct bytes rest = filters_or_all(config);
     enum err err = ERR_OK;
     while (err == ERR_OK && stream_filters_next(&rest, &search.filter)) {
@@ -167,8 +167,8 @@ struct message_still_needed_query {
 
 /* Returns ERR_OK if the named consumer still needs the message, or ERR_NOT_FOUND if the consumer is
  * done with it. */
-static enum err consumer_still_needs(const struct message_still_needed_query *query,
-                                     struct bytes name)
+static enum err check_consumer_needs_message(const struct message_still_needed_query *query,
+                                             struct bytes name)
 {
     struct apply *a = query->ctx->a;
     struct consumer_unacked_msg_entry *entry;
@@ -201,7 +201,7 @@ static enum err check_filter_row_needs_message(const struct message_still_needed
     if (err != ERR_OK || !subject_matches(filter, query->subject)) {
         return err;
     }
-    err = query->seq > query->stream->last ? ERR_OK : consumer_still_needs(query, name);
+    err = query->seq > query->stream->last ? ERR_OK : check_consumer_needs_message(query, name);
     return err == ERR_OK ? ERR_EXISTS : err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 

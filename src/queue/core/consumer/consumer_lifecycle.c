@@ -50,7 +50,8 @@ static enum err check_work_queue_rules(struct consumer_apply_ctx *ctx, struct st
         return ERR_OK;
     }
     bool overlaps = false;
-    enum err err = consumer_index_overlaps(ctx, stream_handle_state(handle)->id, config, &overlaps);
+    enum err err =
+        consumer_filters_overlap_others(ctx, stream_handle_state(handle)->id, config, &overlaps);
     if (config->acks != CONSUMER_ACKS_EXPLICIT) {
         *verdict = CONSUMER_QUEUE_NEEDS_ACKS;
     } else if (others > 0 && config->filters.len == 0) {
@@ -304,7 +305,7 @@ static __attribute__((noinline)) enum err update_consumer(struct consumer_apply_
 enum err consumer_create_or_update(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
                                    const struct consumer_op *op, struct bytes config_row)
 {
-    struct consumer_op_outcome *outcome = ctx->outcome;
+    struct consumer_op_result_builder *outcome = ctx->outcome;
     struct consumer_config config;
     if (!consumer_config_read(config_row, &config) || !consumer_config_is_valid(&config)) {
         outcome->verdict = CONSUMER_MALFORMED;

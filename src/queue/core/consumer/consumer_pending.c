@@ -69,8 +69,9 @@ struct consumer_position consumer_ack_floor(const struct consumer *consumer,
     return floor.consumer_seq > consumer->floor.consumer_seq ? floor : consumer->floor;
 }
 
-void consumer_scan_init(struct consumer_pending_scan *scan, struct table_txn *txn,
-                        const struct stream *stream, const struct consumer *consumer, clk_ms now_ms)
+void consumer_pending_scan_init(struct consumer_pending_scan *scan, struct table_txn *txn,
+                                const struct stream *stream, const struct consumer *consumer,
+                                clk_ms now_ms)
 {
     scan->txn = txn;
     scan->stream = stream;
@@ -80,7 +81,7 @@ void consumer_scan_init(struct consumer_pending_scan *scan, struct table_txn *tx
     scan->live_seq = 0;
 }
 
-void consumer_scan_done(struct consumer_pending_scan *scan)
+void consumer_pending_scan_done(struct consumer_pending_scan *scan)
 {
     mem_free(scan->keys.slots);
 }
@@ -144,21 +145,22 @@ enum err consumer_choose_pending_action(struct consumer_pending_scan *scan,
     return ERR_OK;
 }
 
-struct summary_builder {
+struct pending_scan_result_builder {
     struct consumer_pending_scan scan;
-    struct consumer_pending_summary summary;
+    struct consumer_pending_scan_result summary;
     struct consumer_position first; /* the oldest pending message; seq is 0 until one is found */
     struct consumer_pending_page page;
 };
 
-static void record_oldest_pending(struct summary_builder *s, uint64_t seq, uint64_t consumer_seq)
+static void record_oldest_pending(struct pending_scan_result_builder *s, uint64_t seq,
+                                  uint64_t consumer_seq)
 {
     if (s->first.seq == 0) {
         s->first = (struct consumer_position){.consumer_seq = consumer_seq, .seq = seq};
     }
 }
 
-static void summarize_entry(struct summary_builder *s,
+static void summarize_entry(struct pending_scan_result_builder *s,
                             const struct consumer_unacked_msg_entry *entry,
                             enum consumer_pending_msg_action action)
 {
@@ -183,7 +185,7 @@ static void summarize_entry(struct summary_builder *s,
     }
 }
 
-static enum err summarize_page(struct summary_builder *s,
+static enum err summarize_page(struct pending_scan_result_builder *s,
                                const struct consumer_pending_page_header *head)
 {
     if (!consumer_page_needs_scan(&s->scan, head)) {
@@ -205,12 +207,13 @@ static enum err summarize_page(struct summary_builder *s,
 
 enum err consumer_summarize_pending(struct table_txn *txn, const struct stream *stream,
                                     const struct consumer *consumer, clk_ms now_ms,
-                                    uint64_t cost_max, struct consumer_pending_summary *ret_summary)
+                                    uint64_t cost_max,
+                                    struct consumer_pending_scan_result *ret_summary)
 {
-    struct summary_builder s;
-    s.summary = (struct consumer_pending_summary){.status.due_ms = CLK_NEVER};
+    struct pending_scan_result_builder s;
+    s.summary = (struct consumer_pending_scan_result){.status.due_ms = CLK_NEVER};
     s.first = (struct consumer_position){0};
-    consumer_scan_init(&s.scan, txn, stream, consumer, now_ms);
+    consumer_pending_scan_init(&s.scan, txn, stream, consumer, now_ms);
     struct consumer_pending_page_header head;
     enum err err = consumer_page_header_seek(txn, consumer, 0, &head);
     while (err == ERR_OK) {
@@ -221,7 +224,7 @@ enum err consumer_summarize_pending(struct table_txn *txn, const struct stream *
             err = consumer_page_header_next(txn, consumer, &head);
         }
     }
-    consumer_scan_done(&s.scan);
+    consumer_pending_scan_done(&s.scan);
     if (err != ERR_NOT_FOUND) {
         return err;
     }
@@ -240,7 +243,7 @@ enum err consumer_get_status(struct table_txn *view, const struct consumer *cons
                              struct consumer_ack_pending_status *ret_status)
 {
     struct stream stream;
-    struct consumer_pending_summary summary;
+    struct consumer_pending_scan_result summary;
     TRY(stream_get(view, consumer->stream, &stream));
     TRY(consumer_summarize_pending(view, &stream, consumer, now_ms, UINT64_MAX, &summary));
     enum err err = ERR_OK;
@@ -336,7 +339,7 @@ enum err consumer_next_dead_letter(struct table_txn *view, const struct consumer
     struct stream stream = {0};
     struct consumer_pending_page_header head;
     struct consumer_pending_scan scan;
-    consumer_scan_init(&scan, view, &stream, consumer, now_ms);
+    consumer_pending_scan_init(&scan, view, &stream, consumer, now_ms);
     enum err err = stream_get(view, consumer->stream, &stream);
     if (err == ERR_OK) {
         err = consumer_page_header_seek(view, consumer, after + 1, &head);
@@ -348,6 +351,6 @@ enum err consumer_next_dead_letter(struct table_txn *view, const struct consumer
         }
         err = consumer_page_header_next(view, consumer, &head);
     }
-    consumer_scan_done(&scan);
+    consumer_pending_scan_done(&scan);
     return err;
 }

@@ -46,7 +46,7 @@ enum {
 
 /* ---- consumer_codec.c ---- */
 
-struct consumer_op_outcome {
+struct consumer_op_result_builder {
     /* The operation is unfinished and the other fields are invalid. consumer_apply_ctx.result holds
      * the body of the continuation. */
     bool again;
@@ -66,7 +66,7 @@ bool consumer_op_read(uint8_t number, struct bytes body, struct consumer_op *op,
 ERR_CHECKED enum err consumer_op_write(const struct consumer_op *op, struct buf *to);
 /* Checks only the properties that the state machine relies on. The frontend validates the rest. */
 bool consumer_config_is_valid(const struct consumer_config *config);
-ERR_CHECKED enum err consumer_result_write(const struct consumer_op_outcome *outcome,
+ERR_CHECKED enum err consumer_result_write(const struct consumer_op_result_builder *outcome,
                                            struct buf *to);
 
 /* ---- consumer_read.c ---- */
@@ -222,7 +222,7 @@ enum consumer_pending_msg_action {
     CONSUMER_ACTION_DEAD_LETTER
 };
 
-struct consumer_pending_summary {
+struct consumer_pending_scan_result {
     /* considers only pending messages, not new messages */
     struct consumer_ack_pending_status status;
     uint64_t cost; /* work done: 1 per pending message read, plus CONSUMER_ROW_COST per page */
@@ -233,10 +233,10 @@ struct consumer_pending_summary {
 
 /* Adds `key`, which must not be 0, to the set. Returns false if the key was already present. */
 bool consumer_ordering_keys_add(struct consumer_ordering_key_set *keys, uint32_t key);
-void consumer_scan_init(struct consumer_pending_scan *scan, struct table_txn *txn,
-                        const struct stream *stream, const struct consumer *consumer,
-                        clk_ms now_ms);
-void consumer_scan_done(struct consumer_pending_scan *scan);
+void consumer_pending_scan_init(struct consumer_pending_scan *scan, struct table_txn *txn,
+                                const struct stream *stream, const struct consumer *consumer,
+                                clk_ms now_ms);
+void consumer_pending_scan_done(struct consumer_pending_scan *scan);
 /* True if the page's entries must be examined individually. False if all of them are simply waiting
  * for an ack. */
 bool consumer_page_needs_scan(const struct consumer_pending_scan *scan,
@@ -249,7 +249,7 @@ ERR_CHECKED enum err consumer_choose_pending_action(struct consumer_pending_scan
 ERR_CHECKED enum err consumer_summarize_pending(struct table_txn *txn, const struct stream *stream,
                                                 const struct consumer *consumer, clk_ms now_ms,
                                                 uint64_t cost_max,
-                                                struct consumer_pending_summary *ret_summary);
+                                                struct consumer_pending_scan_result *ret_summary);
 bool consumer_retries_exhausted(const struct consumer *consumer,
                                 const struct consumer_unacked_msg_entry *entry);
 /* Returns the maximum number of messages that may be in flight (delivered but unacknowledged). */
@@ -277,9 +277,9 @@ struct consumer_apply_ctx {
     struct apply *a;
     uint64_t uses;
     struct consumer_cache_slot *slots[CONSUMER_SLOTS];
-    struct consumer_op_outcome *outcome; /* outcome of the current operation */
+    struct consumer_op_result_builder *outcome; /* outcome of the current operation */
     struct buf result;
-    uint64_t delivery_cost; /* so far, in the units of consumer_pending_summary.cost */
+    uint64_t delivery_cost; /* so far, in the units of consumer_pending_scan_result.cost */
     uint64_t admin_rows;    /* rows charged against CONSUMER_ADMIN_ROWS */
     uint32_t pages_acked;   /* pages processed by cumulative acks in this Raft entry */
     /* Key of the filter row at which the `needs` hook last found an interested consumer after
@@ -307,9 +307,10 @@ ERR_CHECKED enum err consumer_filter_index_remove(struct consumer_apply_ctx *ctx
                                                   const struct consumer *consumer);
 /* Determines whether the filters of `config` overlap those of any consumer with a different name.
  * Returns ERR_INCOMPLETE if there are too many filters to compare. */
-ERR_CHECKED enum err consumer_index_overlaps(struct consumer_apply_ctx *ctx, uint64_t stream,
-                                             const struct consumer_config *config,
-                                             bool *ret_overlaps);
+ERR_CHECKED enum err consumer_filters_overlap_others(struct consumer_apply_ctx *ctx,
+                                                     uint64_t stream,
+                                                     const struct consumer_config *config,
+                                                     bool *ret_overlaps);
 /* Implements stream_consumer_hooks.needs: determines whether any consumer still needs the message.
  * `self` is the struct consumer_apply_ctx. */
 ERR_CHECKED enum err consumer_any_needs_message(void *self, struct stream_handle *handle,

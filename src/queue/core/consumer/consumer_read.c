@@ -202,7 +202,7 @@ enum err consumer_totals_put(struct apply *a, uint64_t stream,
     return table_put(a->txn, TABLE_CONSUMERS, key, buf_bytes(a->record));
 }
 
-enum err consumer_total_in_stream(struct table_txn *view, uint64_t stream, uint64_t *ret_total)
+enum err consumer_count_in_stream(struct table_txn *view, uint64_t stream, uint64_t *ret_total)
 {
     struct consumer_count_and_last_id totals;
     TRY(consumer_totals_get(view, stream, &totals));
@@ -210,8 +210,8 @@ enum err consumer_total_in_stream(struct table_txn *view, uint64_t stream, uint6
     return ERR_OK;
 }
 
-static struct stream_message_filter selection_after_seq(const struct consumer *consumer,
-                                                        uint64_t after, uint64_t to)
+static struct stream_message_filter consumer_msg_filter_after_seq(const struct consumer *consumer,
+                                                                  uint64_t after, uint64_t to)
 {
     return (struct stream_message_filter){
         .filters = consumer->config.filters,
@@ -224,7 +224,7 @@ void consumer_init_stream_cursor(struct stream_cursor *cursor, struct table_txn 
                                  const struct stream *stream, const struct consumer *consumer,
                                  uint64_t after, uint64_t to)
 {
-    struct stream_message_filter selection = selection_after_seq(consumer, after, to);
+    struct stream_message_filter selection = consumer_msg_filter_after_seq(consumer, after, to);
     stream_cursor_init(cursor, txn, stream, &selection);
     cursor->budget = CONSUMER_SEARCH_ROWS;
 }
@@ -255,7 +255,8 @@ bool consumer_deduct_byte_budget(const struct stream_msg_meta *item, uint32_t ov
 }
 
 enum err consumer_fetch_without_raft(struct table_txn *view, const struct consumer *consumer,
-                                     struct consumer_position *cursor, struct consumer_fetch *fetch)
+                                     struct consumer_position *cursor,
+                                     struct consumer_unreplicated_fetch *fetch)
 {
     struct stream stream;
     TRY(stream_get(view, consumer->stream, &stream));
@@ -303,8 +304,9 @@ static enum err count_matching_between(struct table_txn *view, const struct stre
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static bool count_cache_matches(const struct consumer_num_pending_cache *cache,
-                                const struct stream *stream, const struct consumer *consumer)
+static bool pending_cache_is_for_consumer(const struct consumer_num_pending_cache *cache,
+                                          const struct stream *stream,
+                                          const struct consumer *consumer)
 {
     return cache->born == stream->born && cache->id == consumer->id &&
            cache->version == consumer->version;
@@ -313,8 +315,8 @@ static bool count_cache_matches(const struct consumer_num_pending_cache *cache,
 /* True if a counted message may no longer be pending. Removals caused by acknowledgements are
  * irrelevant: they never affect a message that a consumer has yet to receive, and the stream does
  * not count them in `front_removals` or `interior_removals`. */
-static bool count_cache_is_stale(const struct consumer_num_pending_cache *cache,
-                                 const struct stream *stream, const struct consumer *consumer)
+static bool pending_cache_is_stale(const struct consumer_num_pending_cache *cache,
+                                   const struct stream *stream, const struct consumer *consumer)
 {
     bool front_came =
         cache->front_removals != stream->front_removals && stream->first > cache->after + 1;
@@ -328,12 +330,12 @@ static bool count_cache_is_stale(const struct consumer_num_pending_cache *cache,
 /* Moves the start of the cached count to `after`, or empties the cached count if it cannot be
  * updated. A count in progress continues despite removals; in a busy stream it would otherwise
  * never finish. */
-static enum err count_cache_advance(struct table_txn *view, const struct stream *stream,
-                                    const struct consumer *consumer, uint64_t after,
-                                    struct consumer_num_pending_cache *cache)
+static enum err pending_cache_advance_start(struct table_txn *view, const struct stream *stream,
+                                            const struct consumer *consumer, uint64_t after,
+                                            struct consumer_num_pending_cache *cache)
 {
-    const bool is_same = count_cache_matches(cache, stream, consumer);
-    const bool is_stale = count_cache_is_stale(cache, stream, consumer);
+    const bool is_same = pending_cache_is_for_consumer(cache, stream, consumer);
+    const bool is_stale = pending_cache_is_stale(cache, stream, consumer);
     const bool holds = is_same && after >= cache->after && after < cache->upto &&
                        cache->upto <= stream->last &&
                        (!is_stale || (cache->is_partial && stream->first <= cache->upto));
@@ -362,11 +364,12 @@ static enum err count_cache_advance(struct table_txn *view, const struct stream 
 /* Adds the messages after cache->upto. The subjects' counters usually give their number at once. If
  * that is too much work for one step, the messages are counted in sequence order, and
  * ERR_INCOMPLETE is returned until the end of the stream is reached. */
-static enum err count_cache_extend(struct table_txn *view, const struct stream *stream,
-                                   const struct consumer *consumer,
-                                   struct consumer_num_pending_cache *cache)
+static enum err pending_cache_count_new_msgs(struct table_txn *view, const struct stream *stream,
+                                             const struct consumer *consumer,
+                                             struct consumer_num_pending_cache *cache)
 {
-    struct stream_message_filter selection = selection_after_seq(consumer, cache->upto, 0);
+    struct stream_message_filter selection =
+        consumer_msg_filter_after_seq(consumer, cache->upto, 0);
     uint64_t count = 0;
     enum err err = ERR_OK;
     selection.max_rows = STREAM_STEP_ROWS;
@@ -403,8 +406,8 @@ enum err consumer_count_pending(struct table_txn *view, const struct consumer *c
     uint64_t before = 0;
     uint64_t beyond = 0;
     TRY(stream_get(view, consumer->stream, &stream));
-    TRY(count_cache_advance(view, &stream, consumer, base, cache));
-    const enum err err = count_cache_extend(view, &stream, consumer, cache);
+    TRY(pending_cache_advance_start(view, &stream, consumer, base, cache));
+    const enum err err = pending_cache_count_new_msgs(view, &stream, consumer, cache);
     if (err == ERR_INCOMPLETE) {
         *ret_count = cache->has_counted
                          ? max_u64(cache->counted, cache->wanted)

@@ -24,8 +24,8 @@ static struct bytes staging_key_by_id(struct consumer_row_key *key, const struct
     return consumer_make_key(key, consumer->stream, STAGING_NAME, bytes_of(id, sizeof(id)));
 }
 
-static enum err stage_highest_pending(struct apply *a, const struct consumer *consumer,
-                                      struct bytes name, uint64_t highest)
+static enum err stage_highest_pending_seq(struct apply *a, const struct consumer *consumer,
+                                          struct bytes name, uint64_t highest)
 {
     struct consumer_row_key key;
     struct writer w = writer_of_cleared_buf(a->record);
@@ -91,7 +91,7 @@ static enum err restore_consumer(struct consumer_apply_ctx *ctx, struct stream_h
         TRY(consumer_filter_index_add(ctx, &consumer));
     }
     TRY(add_to_consumer_totals(a, consumer.stream, 1, consumer.id));
-    return stage_highest_pending(a, &consumer, name, 0);
+    return stage_highest_pending_seq(a, &consumer, name, 0);
 }
 
 static enum err restore_page_entries(struct apply *a, const struct consumer *consumer,
@@ -131,7 +131,7 @@ static enum err restore_pending_page(struct apply *a, uint64_t stream, struct by
     if (head.top >= consumer.pages_from) {
         TRY(restore_page_entries(a, &consumer, &old, &highest));
     }
-    return stage_highest_pending(a, &consumer, name, highest);
+    return stage_highest_pending_seq(a, &consumer, name, highest);
 }
 
 static enum err stage_state_row(struct apply *a, struct stream_handle *handle, struct bytes name,

@@ -240,7 +240,7 @@ static void respond_consumer_page(const struct js_request *request, uint64_t lim
         return;
     }
     uint64_t total = 0;
-    enum err err = consumer_total_in_stream(request->txn, request->stream->id, &total);
+    enum err err = consumer_count_in_stream(request->txn, request->stream->id, &total);
     struct json_out *out = js_response_begin(request);
     struct consumer_listing listing = {.request = request,
                                        .out = out,

@@ -419,10 +419,11 @@ static enum err round_begin_from_cursor(struct consumer_dispatcher *dispatcher,
     most = min_u64(min_u64(most, CURSOR_ROUND_MAX), snapshot->pending);
     struct consumer_op share = recipient_count_and_byte_limits(dispatcher, pull, most, allowance);
     struct consumer_position cursor = dispatcher->position;
-    struct consumer_fetch take = {.count = share.count,
-                                  .overhead = estimate_ack_subject_len(dispatcher, snapshot),
-                                  .bytes = share.bytes,
-                                  .deliveries = deliveries};
+    struct consumer_unreplicated_fetch take = {.count = share.count,
+                                               .overhead =
+                                                   estimate_ack_subject_len(dispatcher, snapshot),
+                                               .bytes = share.bytes,
+                                               .deliveries = deliveries};
     TRY(consumer_fetch_without_raft(snapshot->txn, &snapshot->consumer, &cursor, &take));
     if (take.taken == 0 && take.stop == CONSUMER_STOP_END) {
         /* The pending count said that messages exist, which only a stale count may get wrong. */
@@ -450,7 +451,7 @@ static enum err limit_to_replay_rate(struct consumer_dispatcher *dispatcher,
 {
     struct consumer_delivery next[ROUND_RECIPIENTS_MAX];
     struct consumer_position cursor = dispatcher->position;
-    struct consumer_fetch take = {.count = ROUND_RECIPIENTS_MAX, .deliveries = next};
+    struct consumer_unreplicated_fetch take = {.count = ROUND_RECIPIENTS_MAX, .deliveries = next};
     enum err err = consumer_fetch_without_raft(snapshot->txn, &snapshot->consumer, &cursor, &take);
     uint32_t due = 0;
     for (; err == ERR_OK && dispatcher->replayed_ns != 0 && due < take.taken; due++) {

@@ -34,7 +34,7 @@ enum err js_stream_state_read(const struct js_request *request, uint64_t id,
 {
     uint64_t consumers = 0;
     TRY(stream_get(request->txn, id, ret_stream));
-    TRY(consumer_total_in_stream(request->txn, id, &consumers));
+    TRY(consumer_count_in_stream(request->txn, id, &consumers));
     *ret_state = (struct js_stream_stats){
         .id = id,
         .messages = ret_stream->messages,

@@ -475,7 +475,8 @@ static void compare_results(struct model_run *s)
 static void move_cursor(struct model_run *s, struct naive_consumer *c, const struct consumer *real)
 {
     struct consumer_delivery deliveries[20];
-    struct consumer_fetch take = {.count = (uint32_t)random_below(s, 20), .deliveries = deliveries};
+    struct consumer_unreplicated_fetch take = {.count = (uint32_t)random_below(s, 20),
+                                               .deliveries = deliveries};
     struct delivery_round r = {
         .c = c, .e = expect_next(s, true), .count = take.count, .bytes = UINT64_MAX};
     naive_deliver(s, &r);

@@ -214,7 +214,7 @@ static void costly_consumers_are_made_by_several_entries(void **state)
         add_put(r, &config);
     }
     run_steps(r, 40000);
-    assert_int_equal(consumer_total_in_stream(&r->txn, RIG_STREAM, &total), ERR_OK);
+    assert_int_equal(consumer_count_in_stream(&r->txn, RIG_STREAM, &total), ERR_OK);
     assert_int_equal(total, 30);
 }
 
