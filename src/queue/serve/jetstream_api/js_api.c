@@ -65,7 +65,7 @@ enum {
     REQUEST_BYTES_MAX = 8 * 1024 * 1024 /* a request must fit into a lane to be forwarded */
 };
 
-struct js_route_subscription {
+struct js_api_route_subscription {
     struct broker_sub sub;
     struct js_thread_state *edge;
     const struct js_route *route;
@@ -76,7 +76,7 @@ struct js_route_subscription {
 
 /* Builds a request by splitting the subject according to the route's pattern. The route's filter
  * must match the subject. */
-static struct js_request request_from_route(const struct js_route_subscription *route_sub,
+static struct js_request request_from_route(const struct js_api_route_subscription *route_sub,
                                             const struct js_msg *msg)
 {
     struct js_thread_state *edge = route_sub->edge;
@@ -107,7 +107,7 @@ bool js_request_from_msg(struct js_thread_state *edge, const struct js_msg *msg,
                          struct js_request *ret_request)
 {
     for (size_t i = 0; i < JS_ROUTE_COUNT; i++) {
-        const struct js_route_subscription *route_sub = &edge->route_subs[i];
+        const struct js_api_route_subscription *route_sub = &edge->route_subs[i];
         if (bytes_has_prefix(msg->subject, route_sub->head) &&
             subject_matches(route_sub->filter, msg->subject)) {
             *ret_request = request_from_route(route_sub, msg);
@@ -132,8 +132,8 @@ static void arm_barrier_on_consumer_create(const struct js_request *request)
 
 static bool on_api_message(struct broker_sub *sub, const struct broker_msg *received)
 {
-    const struct js_route_subscription *route_sub =
-        CONTAINER_OF(sub, struct js_route_subscription, sub);
+    const struct js_api_route_subscription *route_sub =
+        CONTAINER_OF(sub, struct js_api_route_subscription, sub);
     const struct js_route *route = route_sub->route;
     const struct js_msg msg = {received->subject, received->reply, received->headers,
                                received->data};
@@ -158,7 +158,7 @@ static bool on_api_message(struct broker_sub *sub, const struct broker_msg *rece
     return true;
 }
 
-static void make_route_filter(struct js_route_subscription *route_sub)
+static void make_route_filter(struct js_api_route_subscription *route_sub)
 {
     const char *pattern = route_sub->route->pattern;
     size_t len = 0;
@@ -174,7 +174,7 @@ void js_api_open(struct js_thread_state *edge)
 {
     edge->route_subs = mem_alloc_array(JS_ROUTE_COUNT, sizeof(*edge->route_subs));
     for (size_t i = 0; i < JS_ROUTE_COUNT; i++) {
-        struct js_route_subscription *route_sub = &edge->route_subs[i];
+        struct js_api_route_subscription *route_sub = &edge->route_subs[i];
         route_sub->edge = edge;
         route_sub->route = &JS_ROUTES[i];
         route_sub->sub.deliver = on_api_message;

@@ -194,7 +194,7 @@ struct consumer_listing {
     uint64_t written;
 };
 
-static enum err list_one_consumer(void *context, struct bytes name)
+static enum err add_consumer_to_listing(void *context, struct bytes name)
 {
     struct consumer_listing *listing = context;
     if (listing->skip > 0) {
@@ -253,7 +253,7 @@ static void respond_consumer_page(const struct js_request *request, uint64_t lim
     json_out_field_u64(out, "limit", limit);
     json_out_field_array(out, "consumers");
     if (err == ERR_OK && offset < total) {
-        err = consumer_each(request->txn, request->stream->id, list_one_consumer, &listing);
+        err = consumer_each(request->txn, request->stream->id, add_consumer_to_listing, &listing);
     }
     json_out_array_end(out);
     if (err == ERR_OK || listing.remaining == 0) {
@@ -296,7 +296,7 @@ static const char *immutable_setting_error(uint64_t fixed)
     return texts[fixed <= CONSUMER_FIXED_KEYS ? fixed : CONSUMER_FIXED_NOTHING];
 }
 
-static enum js_error js_error_from_verdict(enum consumer_result_code verdict)
+static enum js_error js_error_from_consumer_result(enum consumer_result_code verdict)
 {
     static const enum js_error errors[CONSUMER_DEAD_LETTER_REJECTED + 1] = {
         [CONSUMER_NOT_FOUND] = JS_ERR_CONSUMER_NOT_FOUND,
@@ -343,8 +343,9 @@ static bool check_consumer_result(const struct js_request *request,
                   STREAM_COMPARED_MAX);
     } else {
         js_reject(request,
-                  decoded.verdict == CONSUMER_NOT_FOUND ? missing
-                                                        : js_error_from_verdict(decoded.verdict),
+                  decoded.verdict == CONSUMER_NOT_FOUND
+                      ? missing
+                      : js_error_from_consumer_result(decoded.verdict),
                   NULL);
     }
     return false;

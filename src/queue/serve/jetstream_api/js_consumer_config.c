@@ -111,7 +111,8 @@ uint64_t js_read_pause_until(const json_t *object, bool *ok)
     return err == ERR_OK ? min_u64(time_ns, INT64_MAX) : INT64_MAX;
 }
 
-static void read_plain_fields(struct config_reader *source, struct js_consumer_config *draft)
+static void read_scalar_config_fields(struct config_reader *source,
+                                      struct js_consumer_config *draft)
 {
     struct consumer_config *config = &draft->config;
     for (size_t i = 0; i < COUNT_OF(config_fields); i++) {
@@ -495,7 +496,7 @@ bool js_consumer_config_read(struct js_consumer_config *draft, const struct js_r
     buf_init(&draft->metadata, JS_METADATA_MAX);
     struct config_reader source = {config, config == NULL || json_is_null(config) ||
                                                json_is_object(config)};
-    read_plain_fields(&source, draft);
+    read_scalar_config_fields(&source, draft);
     struct bytes filter = read_config_string(&source, "filter_subject");
     const json_t *filters = js_read_typed_field(config, "filter_subjects", JSON_ARRAY, &source.ok);
     const json_t *backoff = js_read_typed_field(config, "backoff", JSON_ARRAY, &source.ok);
@@ -529,7 +530,7 @@ void js_consumer_config_done(struct js_consumer_config *draft)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static void out_plain_fields(struct json_out *out, const struct consumer_config *config)
+static void out_scalar_config_fields(struct json_out *out, const struct consumer_config *config)
 {
     for (size_t i = 0; i < COUNT_OF(config_fields); i++) {
         const struct consumer_config_field *field = &config_fields[i];
@@ -589,7 +590,7 @@ void js_out_consumer_config(struct json_out *out, const struct consumer_config *
         json_out_field_i64(out, "max_ack_pending",
                            config->max_ack_pending == 0 ? -1 : (int64_t)config->max_ack_pending);
     }
-    out_plain_fields(out, config);
+    out_scalar_config_fields(out, config);
     if (pause_until_ns != 0) {
         js_out_time(out, "pause_until", pause_until_ns);
     }

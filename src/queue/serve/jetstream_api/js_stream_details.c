@@ -66,8 +66,8 @@ static enum err collect_subject(void *context, const struct stream_subject_info 
 }
 
 /* Records the gap before a live message, if there is one. */
-static void record_gap_before(struct js_stream_subjects_and_deleted *details, struct writer *w,
-                              uint64_t sequence)
+static void record_deleted_seqs_before(struct js_stream_subjects_and_deleted *details,
+                                       struct writer *w, uint64_t sequence)
 {
     if (sequence > details->next) {
         write_varint(w, details->next);
@@ -86,12 +86,12 @@ static enum err collect_deleted_seq_ranges(struct js_stream_subjects_and_deleted
         uint64_t mask = 0;
         const enum err err = stream_next_live_mask(txn, stream, details->next, &first, &mask);
         if (err == ERR_NOT_FOUND) {
-            record_gap_before(details, &w, stream->last + 1);
+            record_deleted_seqs_before(details, &w, stream->last + 1);
             return w.err;
         }
         TRY(err);
         for (; mask != 0; mask &= mask - 1) {
-            record_gap_before(details, &w, first + (uint64_t)__builtin_ctzll(mask));
+            record_deleted_seqs_before(details, &w, first + (uint64_t)__builtin_ctzll(mask));
         }
     }
     TRY(w.err);
@@ -105,8 +105,8 @@ static bool should_list_deleted(const struct js_stream_subjects_and_deleted *det
            stream->last - stream->first >= stream->messages;
 }
 
-bool js_details_collect(struct js_stream_subjects_and_deleted *details,
-                        const struct js_request *request, const struct stream *stream)
+bool js_collect_subjects_and_deleted(struct js_stream_subjects_and_deleted *details,
+                                     const struct js_request *request, const struct stream *stream)
 {
     struct stream_last_message_search search = {.rows = STREAM_STEP_ROWS};
     buf_init(&details->subjects, JS_RESPONSE_MAX);
@@ -130,8 +130,9 @@ bool js_details_collect(struct js_stream_subjects_and_deleted *details,
     return err == ERR_OK;
 }
 
-void js_out_details(struct json_out *out, const struct js_stream_subjects_and_deleted *details,
-                    const struct stream *stream)
+void js_out_subjects_and_deleted(struct json_out *out,
+                                 const struct js_stream_subjects_and_deleted *details,
+                                 const struct stream *stream)
 {
     if (details->subjects.len > 0) {
         json_out_field_object(out, "subjects");
@@ -155,7 +156,7 @@ void js_out_details(struct json_out *out, const struct js_stream_subjects_and_de
     json_out_array_end(out);
 }
 
-void js_details_done(struct js_stream_subjects_and_deleted *details)
+void js_subjects_and_deleted_done(struct js_stream_subjects_and_deleted *details)
 {
     buf_done(&details->subjects);
     buf_done(&details->gaps);

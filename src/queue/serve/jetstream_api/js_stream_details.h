@@ -24,13 +24,14 @@ struct js_stream_subjects_and_deleted {
 };
 
 /* Does the next step, continuing from request->progress. Returns true if the details are complete.
- * Otherwise the request was rejected, or its handler will be called again. Call js_details_done in
- * either case. */
-bool js_details_collect(struct js_stream_subjects_and_deleted *details,
-                        const struct js_request *request, const struct stream *stream);
+ * Otherwise the request was rejected, or its handler will be called again. Call
+ * js_subjects_and_deleted_done in either case. */
+bool js_collect_subjects_and_deleted(struct js_stream_subjects_and_deleted *details,
+                                     const struct js_request *request, const struct stream *stream);
 /* Writes the JSON fields "subjects" and "deleted", unless they would be empty. */
-void js_out_details(struct json_out *out, const struct js_stream_subjects_and_deleted *details,
-                    const struct stream *stream);
-void js_details_done(struct js_stream_subjects_and_deleted *details);
+void js_out_subjects_and_deleted(struct json_out *out,
+                                 const struct js_stream_subjects_and_deleted *details,
+                                 const struct stream *stream);
+void js_subjects_and_deleted_done(struct js_stream_subjects_and_deleted *details);
 
 #endif

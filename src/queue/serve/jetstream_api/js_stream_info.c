@@ -133,15 +133,15 @@ void js_on_stream_info(const struct js_request *request)
         js_reject(request, JS_ERR_BAD_REQUEST, NULL);
     } else if (begin_stream_info(request, &view)) {
         details.filter = subject_is_filter(filter) ? filter : bytes_of(NULL, 0);
-        if (js_details_collect(&details, request, &view.stream)) {
-            js_out_details(view.out, &details, &view.stream);
+        if (js_collect_subjects_and_deleted(&details, request, &view.stream)) {
+            js_out_subjects_and_deleted(view.out, &details, &view.stream);
             json_out_object_end(view.out);
             js_out_stream_alternates(view.out, request);
             out_paging_fields(view.out, details.total, details.offset,
                               details.total > 0 ? JS_SUBJECTS_PAGE : 0);
             js_response_end(request);
         }
-        js_details_done(&details);
+        js_subjects_and_deleted_done(&details);
     }
     json_decref(root);
 }

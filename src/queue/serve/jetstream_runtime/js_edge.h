@@ -22,7 +22,7 @@ struct thread_delivery_state;
 struct jetstream;
 struct js_batched_log_entry;
 struct js_thread_gauges;
-struct js_route_subscription;
+struct js_api_route_subscription;
 struct js_storage_usage;
 
 enum {
@@ -164,7 +164,7 @@ struct js_thread_state {
 
     /* The remaining fields are private. */
     struct js_stream_directory_cache directory;
-    struct js_route_subscription *route_subs; /* one for each route */
+    struct js_api_route_subscription *route_subs; /* one for each route */
     struct buf response;
     struct json_out out;
     struct buf scratch;    /* holds a command or headers until they are sent */
