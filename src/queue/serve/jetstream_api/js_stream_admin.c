@@ -190,7 +190,7 @@ void js_on_stream_create(const struct js_request *request)
 bool js_await_dead_letter_stream(const struct js_request *request)
 {
     struct dead_letter_stream_names names;
-    const struct stream_config config = deliver_dead_stream_config(request->stream, &names);
+    const struct stream_config config = deliver_dead_letter_stream_config(request->stream, &names);
     bool is_missing = js_stream_by_name(request->edge, config.name) == NULL;
     if (is_missing) {
         struct buf *command = js_command_begin(request->edge);

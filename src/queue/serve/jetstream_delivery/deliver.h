@@ -42,8 +42,8 @@ struct dead_letter_stream_names {
 
 /* Returns the configuration of the dead-letter stream for `stream`. The result borrows from
  * `names`. */
-struct stream_config deliver_dead_stream_config(const struct js_cached_stream *stream,
-                                                struct dead_letter_stream_names *names);
+struct stream_config deliver_dead_letter_stream_config(const struct js_cached_stream *stream,
+                                                       struct dead_letter_stream_names *names);
 
 /* The state of a consumer that its home edge keeps in memory, in addition to the replicated row. */
 struct consumer_in_memory_state {

@@ -118,8 +118,9 @@ static void queued_ack_free(struct queued_ack *queued)
     mem_free(queued);
 }
 
-static void ack_order_propose(struct per_message_ack_queue *order, const struct js_request *request,
-                              const struct parsed_ack *ack, const struct consumer_ref *ref)
+static void propose_ack_and_pull_next(struct per_message_ack_queue *order,
+                                      const struct js_request *request,
+                                      const struct parsed_ack *ack, const struct consumer_ref *ref)
 {
     order->proposed += ack_propose(request, ack, ref, order);
     if (ack->wants_next) {
@@ -131,7 +132,7 @@ static void ack_order_propose(struct per_message_ack_queue *order, const struct 
     }
 }
 
-static struct queued_ack *ack_order_first(const struct per_message_ack_queue *order)
+static struct queued_ack *first_queued_ack(const struct per_message_ack_queue *order)
 {
     return list_empty(&order->waiting) ? NULL
                                        : CONTAINER_OF(order->waiting.next, struct queued_ack, link);
@@ -224,7 +225,7 @@ static bool queued_ack_advance(struct queued_ack *queued)
         forward_term_ack_to_owner(queued, stream);
     }
     if (queued->state == QUEUED_ACK_UNSENT) {
-        ack_order_propose(order, queued->request, &queued->ack, &queued->ref);
+        propose_ack_and_pull_next(order, queued->request, &queued->ack, &queued->ref);
     } else if (queued->state != QUEUED_ACK_FORWARDED) {
         js_respond_raw(queued->request,
                        queued->state == QUEUED_ACK_REJECTED ? NATSMSG_NO_RESPONDERS
@@ -243,7 +244,7 @@ static void ack_order_advance(struct per_message_ack_queue *order)
     }
     order->is_busy = true;
     for (struct queued_ack *queued;
-         (queued = ack_order_first(order)) != NULL && queued_ack_advance(queued);) {
+         (queued = first_queued_ack(order)) != NULL && queued_ack_advance(queued);) {
         queued_ack_free(queued);
     }
     order->is_busy = false;
@@ -276,7 +277,7 @@ void ack_order_submit(const struct js_request *request, const struct parsed_ack 
     const bool was_busy = order->is_busy;
     order->is_busy = true;
     if (ack->kind != CONSUMER_OP_TERM && list_empty(&order->waiting)) {
-        ack_order_propose(order, request, ack, ref);
+        propose_ack_and_pull_next(order, request, ack, ref);
     } else if (deliver->queued_ack_bytes < QUEUED_ACK_BYTES_MAX) {
         ack_order_enqueue(order, request, ref);
     } else {

@@ -388,7 +388,7 @@ static bool client_pull_on_message(struct thread_delivery_state *deliver, struct
         }
         return false;
     }
-    if (!pull_remainder_subtract(&pull->remaining, &msg)) {
+    if (!pull_deduct_message_from_limits(&pull->remaining, &msg)) {
         return true;
     }
     if (pull->remaining.bytes > 0) {

@@ -188,8 +188,8 @@ static void dead_letter_on_copied(struct js_thread_state *edge, const struct js_
 
 /* ---- building a dead letter ------------------------------------------------------------------ */
 
-struct stream_config deliver_dead_stream_config(const struct js_cached_stream *stream,
-                                                struct dead_letter_stream_names *names)
+struct stream_config deliver_dead_letter_stream_config(const struct js_cached_stream *stream,
+                                                       struct dead_letter_stream_names *names)
 {
     (void)snprintf(names->name, sizeof(names->name), "%.*s-dead", BYTES_PRINT(stream->name));
     (void)snprintf(names->subjects, sizeof(names->subjects), "$DEAD.%.*s.>",
@@ -209,7 +209,7 @@ static const struct js_cached_stream *find_dead_letter_stream(struct js_thread_s
         return NULL;
     }
     struct dead_letter_stream_names names;
-    const struct stream_config config = deliver_dead_stream_config(stream, &names);
+    const struct stream_config config = deliver_dead_letter_stream_config(stream, &names);
     js_stream_create_if_missing(edge, &config, stream->group);
     return js_stream_by_name(edge, config.name);
 }
@@ -381,7 +381,7 @@ void dead_letter_queue_free(struct consumer_dispatcher *dispatcher)
 }
 
 enum err dead_letters_enqueue_due(struct consumer_dispatcher *dispatcher,
-                                  const struct consumer_snapshot *snapshot)
+                                  const struct stream_and_consumer_snapshot *snapshot)
 {
     struct consumer_pending_dead_letters *queue =
         dead_letter_queue_ensure(dispatcher, &snapshot->consumer.config);

@@ -18,7 +18,8 @@ static void dispatcher_alloc_count_cache(struct consumer_dispatcher *dispatcher)
 }
 
 enum err dispatcher_count_pending(struct consumer_dispatcher *dispatcher,
-                                  const struct consumer_snapshot *snapshot, uint64_t *ret_count)
+                                  const struct stream_and_consumer_snapshot *snapshot,
+                                  uint64_t *ret_count)
 {
     dispatcher_alloc_count_cache(dispatcher);
     uint64_t count = 0;
@@ -79,7 +80,7 @@ static void dispatcher_configure(struct consumer_dispatcher *dispatcher,
 }
 
 static void dispatcher_sync_with_consumer_row(struct consumer_dispatcher *dispatcher,
-                                              struct consumer_snapshot *snapshot)
+                                              struct stream_and_consumer_snapshot *snapshot)
 {
     struct consumer *consumer = &snapshot->consumer;
     if (dispatcher->id != 0 &&
@@ -114,7 +115,7 @@ static void dispatcher_sync_with_consumer_row(struct consumer_dispatcher *dispat
 /* Publishes an advisory when a pause begins, changes or ends, and wakes the dispatcher at the
  * end. */
 static void dispatcher_update_pause(struct consumer_dispatcher *dispatcher,
-                                    const struct consumer_snapshot *snapshot)
+                                    const struct stream_and_consumer_snapshot *snapshot)
 {
     const uint64_t until_ns = snapshot->consumer.pause_until_ns;
     const uint64_t left_ns = consumer_pause_left_ns(&snapshot->consumer, snapshot->now_ms);
@@ -132,7 +133,7 @@ static void dispatcher_update_pause(struct consumer_dispatcher *dispatcher,
 }
 
 static enum err dispatcher_read_snapshot(struct consumer_dispatcher *dispatcher,
-                                         struct consumer_snapshot *snapshot)
+                                         struct stream_and_consumer_snapshot *snapshot)
 {
     struct stream_change_watcher *watcher = dispatcher->watcher;
     TRY(stream_get(snapshot->txn, watcher->id, &snapshot->stream));
@@ -204,7 +205,7 @@ static void delete_inactive_consumer(struct consumer_dispatcher *dispatcher, clk
  * that read reveals it, and the home closes during the short delay before the deletion. */
 static void dispatcher_check_inactivity(struct consumer_dispatcher *dispatcher, clk_ns now)
 {
-    struct linearizable_read_fence *meta_fence = &dispatcher->watcher->home->meta_fence;
+    struct shared_linearizable_reads *meta_fence = &dispatcher->watcher->home->meta_fence;
     clk_ns ends_at = clk_add_saturating(dispatcher->active_at, dispatcher->settings.inactive_ns);
     if (dispatcher->settings.inactive_ns == 0 || dispatcher_has_recipients(dispatcher) ||
         now < ends_at) {
@@ -232,7 +233,7 @@ static void dispatcher_check_inactivity(struct consumer_dispatcher *dispatcher, 
 }
 
 static void dispatcher_save_cursor(struct consumer_dispatcher *dispatcher,
-                                   const struct consumer_snapshot *snapshot)
+                                   const struct stream_and_consumer_snapshot *snapshot)
 {
     if (dispatcher->position.consumer_seq <= snapshot->consumer.delivered.consumer_seq) {
         dispatcher->save_cursor_at = 0;
@@ -256,7 +257,7 @@ static void dispatcher_save_cursor(struct consumer_dispatcher *dispatcher,
 /* ---- the step -------------------------------------------------------------------------------- */
 
 static enum err dispatcher_read_ack_state(struct consumer_dispatcher *dispatcher,
-                                          struct consumer_snapshot *snapshot)
+                                          struct stream_and_consumer_snapshot *snapshot)
 {
     struct consumer_ack_pending_status *status = &snapshot->status;
     if (dispatcher->settings.is_cursor) {
@@ -276,7 +277,7 @@ static enum err dispatcher_read_ack_state(struct consumer_dispatcher *dispatcher
 
 /* Logs, once, that deliveries wait because of a limit that the consumer did not set. */
 static void dispatcher_warn_of_pending_cap(struct consumer_dispatcher *dispatcher,
-                                           const struct consumer_snapshot *snapshot)
+                                           const struct stream_and_consumer_snapshot *snapshot)
 {
     const bool is_held = snapshot->status.held >= CONSUMER_HELD_MAX;
     const bool is_capped = snapshot->status.ack_pending >= CONSUMER_PENDING_MAX &&
@@ -293,7 +294,7 @@ static void dispatcher_warn_of_pending_cap(struct consumer_dispatcher *dispatche
 }
 
 static enum err dispatcher_deliver_or_wait(struct consumer_dispatcher *dispatcher,
-                                           struct consumer_snapshot *snapshot)
+                                           struct stream_and_consumer_snapshot *snapshot)
 {
     struct consumer_ack_pending_status *status = &snapshot->status;
     if (dispatcher->paused_until_ns != 0) {
@@ -326,7 +327,7 @@ static enum err dispatcher_step_in_txn(void *context, struct table_txn *txn)
 {
     struct consumer_dispatcher *dispatcher = context;
     struct loop *loop = dispatcher_edge(dispatcher)->loop;
-    struct consumer_snapshot snapshot = {
+    struct stream_and_consumer_snapshot snapshot = {
         .txn = txn,
         .now = loop_now(loop),
         .now_ms = js_home_cluster_time_ms(dispatcher->watcher->home->home)};
@@ -338,7 +339,7 @@ static enum err dispatcher_step_in_txn(void *context, struct table_txn *txn)
         return ERR_OK;
     }
     TRY(err);
-    pulls_admit_arrived(dispatcher);
+    pulls_validate_and_enqueue_new(dispatcher);
     if (snapshot.now < dispatcher->not_before) {
         dispatcher_wake_at(dispatcher, dispatcher->not_before);
         return ERR_OK;
@@ -360,7 +361,7 @@ static enum err dispatcher_step_in_txn(void *context, struct table_txn *txn)
         TRY(dispatcher_deliver_or_wait(dispatcher, &snapshot));
     }
     if (dispatcher->round == NULL && snapshot.status.can_give_up) {
-        round_expire_max_deliver(dispatcher);
+        round_expire_msgs_at_max_deliver(dispatcher);
     }
     return ERR_OK;
 }

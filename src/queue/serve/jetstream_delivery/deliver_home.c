@@ -150,7 +150,7 @@ void dispatchers_wake_all(struct list *waiting)
 
 /* Handles a failed read. Resets the inactivity time of the waiting dispatchers, so that no consumer
  * is deleted as inactive while the cluster is unavailable. */
-static void fence_on_read_failed(struct linearizable_read_fence *fence)
+static void fence_on_read_failed(struct shared_linearizable_reads *fence)
 {
     clk_ns now = loop_now(fence->deliver->edge->loop);
     for (struct list *link = NULL; (link = list_pop_front(&fence->waiting)) != NULL;) {
@@ -161,11 +161,11 @@ static void fence_on_read_failed(struct linearizable_read_fence *fence)
     }
 }
 
-static void fence_on_read(struct node_reading *reading, enum err err,
-                          const struct node_snapshot *snapshot)
+static void fence_on_linearizable_read(struct node_reading *reading, enum err err,
+                                       const struct node_snapshot *snapshot)
 {
-    struct linearizable_read_fence *fence =
-        CONTAINER_OF(reading, struct linearizable_read_fence, reading);
+    struct shared_linearizable_reads *fence =
+        CONTAINER_OF(reading, struct shared_linearizable_reads, reading);
     (void)snapshot;
     fence->is_reading = false;
     if (err != ERR_OK) {
@@ -176,7 +176,7 @@ static void fence_on_read(struct node_reading *reading, enum err err,
     dispatchers_wake_all(&fence->waiting);
 }
 
-bool fence_check_or_await_read(struct linearizable_read_fence *fence, uint64_t number,
+bool fence_check_or_await_read(struct shared_linearizable_reads *fence, uint64_t number,
                                struct consumer_dispatcher *dispatcher)
 {
     if (fence->passed >= number) {
@@ -197,15 +197,15 @@ bool fence_check_or_await_read(struct linearizable_read_fence *fence, uint64_t n
     return false;
 }
 
-static void fence_init(struct linearizable_read_fence *fence, struct thread_delivery_state *deliver,
-                       raft_group_id group)
+static void fence_init(struct shared_linearizable_reads *fence,
+                       struct thread_delivery_state *deliver, raft_group_id group)
 {
-    *fence = (struct linearizable_read_fence){
-        .deliver = deliver, .group = group, .reading.done = fence_on_read};
+    *fence = (struct shared_linearizable_reads){
+        .deliver = deliver, .group = group, .reading.done = fence_on_linearizable_read};
     list_init(&fence->waiting);
 }
 
-static void fence_done(struct linearizable_read_fence *fence)
+static void fence_done(struct shared_linearizable_reads *fence)
 {
     if (fence->is_reading) {
         node_read_cancel(fence->deliver->edge->node_edge, &fence->reading);
@@ -379,7 +379,7 @@ static enum err stream_watcher_match_filters(struct stream_change_watcher *watch
 }
 
 uint64_t dispatcher_update_unmatched_range(struct consumer_dispatcher *dispatcher,
-                                           const struct consumer_snapshot *snapshot)
+                                           const struct stream_and_consumer_snapshot *snapshot)
 {
     struct stream_change_watcher *watcher = dispatcher->watcher;
     if (dispatcher->filter_count == 0) {
@@ -580,18 +580,18 @@ static void group_schedule_change_scan(struct raft_group_delivery_state *home)
     loop_defer(home->deliver->edge->loop, &home->scan, group_run_change_scan);
 }
 
-static void home_reload_consumers(struct raft_group_delivery_state *home)
+static void group_reload_consumers(struct raft_group_delivery_state *home)
 {
     home->must_load = true;
     group_schedule_change_scan(home);
 }
 
-static void home_on_stream_changed(struct node_watch *watch, const struct apply_change *change)
+static void group_on_stream_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct raft_group_delivery_state *home =
         CONTAINER_OF(watch, struct raft_group_delivery_state, streams);
     if (change->key.len != sizeof(uint64_t)) {
-        home_reload_consumers(home);
+        group_reload_consumers(home);
         return;
     }
     struct stream_change_watcher *watcher = stream_watcher_find(home, get_u64_be(change->key.data));
@@ -615,14 +615,14 @@ static void home_on_stream_changed(struct node_watch *watch, const struct apply_
     }
 }
 
-static void home_on_consumer_changed(struct node_watch *watch, const struct apply_change *change)
+static void group_on_consumer_changed(struct node_watch *watch, const struct apply_change *change)
 {
     struct raft_group_delivery_state *home =
         CONTAINER_OF(watch, struct raft_group_delivery_state, consumers);
     uint64_t stream = 0;
     struct bytes name;
     if (change->below) {
-        home_reload_consumers(home);
+        group_reload_consumers(home);
     } else if (consumer_parse_change_key(change->key, &stream, &name)) {
         struct consumer_dispatcher *dispatcher = dispatcher_find_or_add(home, stream, name);
         if (!dispatcher->settings.is_cursor && dispatcher->push == NULL) {
@@ -636,7 +636,7 @@ static void home_on_consumer_changed(struct node_watch *watch, const struct appl
 static void reload_consumers_if_watch_lagged(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
-        home_reload_consumers(CONTAINER_OF(listener, struct raft_group_delivery_state, listener));
+        group_reload_consumers(CONTAINER_OF(listener, struct raft_group_delivery_state, listener));
     }
 }
 
@@ -647,15 +647,15 @@ enum err deliver_group_state_open(struct js_group_owner_state *js_home)
     *home = (struct raft_group_delivery_state){
         .deliver = edge->deliver,
         .home = js_home,
-        .streams = {.changed = home_on_stream_changed, .group = js_home->group},
-        .consumers = {.changed = home_on_consumer_changed, .group = js_home->group},
+        .streams = {.changed = group_on_stream_changed, .group = js_home->group},
+        .consumers = {.changed = group_on_consumer_changed, .group = js_home->group},
         .listener.event = reload_consumers_if_watch_lagged};
     js_home->deliver = home;
     list_init(&home->changed);
     fence_init(&home->data_fence, edge->deliver, js_home->group);
     fence_init(&home->meta_fence, edge->deliver, 0);
     node_listen(edge->node_edge, &home->listener);
-    home_reload_consumers(home);
+    group_reload_consumers(home);
     const struct bytes all = {0};
     enum err err = node_watch_add(edge->node_edge, &home->streams, TABLE_STREAMS, all, true);
     if (err == ERR_OK) {

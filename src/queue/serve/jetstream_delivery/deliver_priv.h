@@ -110,7 +110,7 @@ struct thread_delivery_state {
 
 /* A series of numbered linearizable reads. Each read serves all dispatchers that requested one
  * before it began. */
-struct linearizable_read_fence {
+struct shared_linearizable_reads {
     struct thread_delivery_state *deliver;
     raft_group_id group;
     struct node_reading reading;
@@ -134,9 +134,9 @@ struct raft_group_delivery_state {
     struct loop_timer scan_retry;
     bool must_load; /* some consumers may have no dispatcher yet */
     /* reads of the data group, which make all acknowledged writes visible */
-    struct linearizable_read_fence data_fence;
+    struct shared_linearizable_reads data_fence;
     /* reads of Raft group 1, which confirm that this edge is still the home */
-    struct linearizable_read_fence meta_fence;
+    struct shared_linearizable_reads meta_fence;
 };
 
 /* Wakes the dispatchers of one stream when it changes. It is freed with its last dispatcher. */
@@ -162,7 +162,7 @@ struct stream_change_watcher {
 
 struct consumer_dispatcher;
 struct delivery_round;
-struct consumer_snapshot;
+struct stream_and_consumer_snapshot;
 struct consumer_pending_dead_letters;
 
 /* The interest, flow control and heartbeat state of a push consumer. Its dispatcher owns it. */
@@ -339,23 +339,23 @@ void dispatcher_remove_filters(struct consumer_dispatcher *dispatcher);
 /* Updates dispatcher->gap to `snapshot`. Returns the sequence of the consumer's
  * last matching message in that snapshot, or 0 if it is unknown. */
 uint64_t dispatcher_update_unmatched_range(struct consumer_dispatcher *dispatcher,
-                                           const struct consumer_snapshot *snapshot);
+                                           const struct stream_and_consumer_snapshot *snapshot);
 
 /* Returns the number that the fence's next read will have. */
-static inline uint64_t fence_next_read_number(const struct linearizable_read_fence *fence)
+static inline uint64_t fence_next_read_number(const struct shared_linearizable_reads *fence)
 {
     return fence->begun + 1;
 }
 
 /* True if read `number` of the fence, or a later read, has succeeded. Otherwise returns false, and
  * the dispatcher is woken when it should check again. */
-bool fence_check_or_await_read(struct linearizable_read_fence *fence, uint64_t number,
+bool fence_check_or_await_read(struct shared_linearizable_reads *fence, uint64_t number,
                                struct consumer_dispatcher *dispatcher);
 
 /* ---- deliver_dispatcher.c -------------------------------------------------------------------- */
 
 /* The snapshot of stream and consumer that a dispatcher works with during one step. */
-struct consumer_snapshot {
+struct stream_and_consumer_snapshot {
     struct table_txn *txn;
     struct stream stream;
     struct consumer consumer;
@@ -375,7 +375,7 @@ void dispatcher_back_off(struct consumer_dispatcher *dispatcher);
 /* Counts the messages that the consumer has yet to receive after its current position. Returns
  * ERR_INCOMPLETE if the count needs another step. */
 ERR_CHECKED enum err dispatcher_count_pending(struct consumer_dispatcher *dispatcher,
-                                              const struct consumer_snapshot *snapshot,
+                                              const struct stream_and_consumer_snapshot *snapshot,
                                               uint64_t *ret_count);
 
 /* ---- deliver_round.c ------------------------------------------------------------------------- */
@@ -389,15 +389,15 @@ enum send_result {
 /* Starts a delivery round for the dispatcher's pull requests or subscribers, if they can accept
  * messages now. */
 ERR_CHECKED enum err round_begin(struct consumer_dispatcher *dispatcher,
-                                 const struct consumer_snapshot *snapshot);
+                                 const struct stream_and_consumer_snapshot *snapshot);
 /* Starts a round that delivers nothing and only gives up on messages that have reached their
  * maximum number of deliveries. */
-void round_expire_max_deliver(struct consumer_dispatcher *dispatcher);
+void round_expire_msgs_at_max_deliver(struct consumer_dispatcher *dispatcher);
 /* True if the round's operations have been applied and round_load_metadata must now read the
  * tables. */
 bool round_awaits_metadata_read(const struct delivery_round *round);
 ERR_CHECKED enum err round_load_metadata(struct consumer_dispatcher *dispatcher,
-                                         const struct consumer_snapshot *snapshot);
+                                         const struct stream_and_consumer_snapshot *snapshot);
 /* Sends as many of the round's messages as possible, and ends the round after the last one. Must
  * not be called inside a read of the tables. */
 void round_send_messages(struct consumer_dispatcher *dispatcher);
@@ -440,7 +440,8 @@ static inline bool message_fits_pull_byte_limit(const struct pull_remaining_limi
 
 /* Subtracts `msg` from the pull's remaining count and bytes. Returns true if the pull is now
  * fulfilled. */
-bool pull_remainder_subtract(struct pull_remaining_limits *remaining, const struct js_msg *msg);
+bool pull_deduct_message_from_limits(struct pull_remaining_limits *remaining,
+                                     const struct js_msg *msg);
 
 /* A pull request on the consumer's home edge. See deliver_pull.c for its states. */
 struct waiting_pull {
@@ -472,10 +473,10 @@ ERR_CHECKED enum err pull_frame_send(struct thread_delivery_state *deliver,
                                      struct lanes_node_thread_address to,
                                      const struct writer *frame);
 /* Moves the dispatcher's newly arrived pull requests to its waiting list, or rejects them. */
-void pulls_admit_arrived(struct consumer_dispatcher *dispatcher);
+void pulls_validate_and_enqueue_new(struct consumer_dispatcher *dispatcher);
 /* Ends the no_wait pull requests for which no message is available. */
 void pulls_end_unserved_no_wait(struct consumer_dispatcher *dispatcher,
-                                const struct consumer_snapshot *snapshot);
+                                const struct stream_and_consumer_snapshot *snapshot);
 void pulls_end_all(struct list *pulls, enum pull_end_reason why);
 enum send_result pull_send_message(struct waiting_pull *pull, const struct js_msg *msg);
 /* Removes the pull from its finished round. `is_too_small` means that the next message exceeds the
@@ -559,7 +560,7 @@ bool dead_letters_handle_ack(const struct js_request *request, const struct pars
                              const struct consumer_ref *ref);
 /* Queues the consumer's messages that still need a dead letter written. */
 ERR_CHECKED enum err dead_letters_enqueue_due(struct consumer_dispatcher *dispatcher,
-                                              const struct consumer_snapshot *snapshot);
+                                              const struct stream_and_consumer_snapshot *snapshot);
 /* Writes the dispatcher's queued dead letters. Must not be called inside a read of the tables. */
 void dead_letters_write_queued(struct consumer_dispatcher *dispatcher);
 void dead_letter_queue_free(struct consumer_dispatcher *dispatcher);

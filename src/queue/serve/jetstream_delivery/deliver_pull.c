@@ -1,13 +1,14 @@
 /* Handles JetStream pull requests on the consumer's home edge, and the lane on which they arrive.
  *
- *   arrived --pulls_admit_arrived--> waiting <--> in a round
+ *   arrived --pulls_validate_and_enqueue_new--> waiting <--> in a round
  *       \--------------------->\--pull_finish--> ended --client's edge notified--> (freed)
  *
  * The status messages for the client are built on the client's edge (deliver_client_pull.c). */
 #include "jetstream_delivery/deliver_priv.h"
 #include "mem/mem.h"
 
-bool pull_remainder_subtract(struct pull_remaining_limits *remaining, const struct js_msg *msg)
+bool pull_deduct_message_from_limits(struct pull_remaining_limits *remaining,
+                                     const struct js_msg *msg)
 {
     uint64_t size = delivery_size(msg);
     remaining->flags |= PULL_SERVED;
@@ -164,7 +165,7 @@ static void pull_validate_and_enqueue(struct consumer_dispatcher *dispatcher,
     }
 }
 
-void pulls_admit_arrived(struct consumer_dispatcher *dispatcher)
+void pulls_validate_and_enqueue_new(struct consumer_dispatcher *dispatcher)
 {
     LIST_FOREACH_SAFE (link, after, &dispatcher->arrived) {
         pull_validate_and_enqueue(dispatcher, CONTAINER_OF(link, struct waiting_pull, link));
@@ -174,7 +175,7 @@ void pulls_admit_arrived(struct consumer_dispatcher *dispatcher)
 /* "No messages" is reported only after a read that shows every write acknowledged before the pull
  * arrived. */
 void pulls_end_unserved_no_wait(struct consumer_dispatcher *dispatcher,
-                                const struct consumer_snapshot *snapshot)
+                                const struct stream_and_consumer_snapshot *snapshot)
 {
     bool is_held_up = snapshot->status.is_full && snapshot->pending > 0;
     uint64_t wanted = 0; /* messages requested by the pulls ahead in the list */
@@ -214,7 +215,7 @@ enum send_result pull_send_message(struct waiting_pull *pull, const struct js_ms
         dispatcher_join_wait_list(pull->dispatcher, &pull->deliver->lane_waiters);
         return SEND_RETRY_LATER;
     }
-    pull->is_over = err != ERR_OK || pull_remainder_subtract(&pull->remaining, msg);
+    pull->is_over = err != ERR_OK || pull_deduct_message_from_limits(&pull->remaining, msg);
     pull_reset_heartbeat(pull);
     return err == ERR_OK ? SEND_DONE : SEND_REJECTED;
 }

@@ -23,7 +23,7 @@ enum {
     HEADERS_ONLY_GUESS = 256
 };
 
-struct round_message {
+struct message_in_delivery_round {
     struct consumer_delivery delivery;
     uint64_t time_ns;
     uint64_t pending;
@@ -59,7 +59,7 @@ struct delivery_round {
     uint32_t capacity;
     uint32_t count;
     uint32_t sent;
-    struct round_message messages[];
+    struct message_in_delivery_round messages[];
 };
 
 struct delivery_op_context {
@@ -203,7 +203,7 @@ static void round_on_delivery_applied(struct js_thread_state *edge,
         } else if (round == NULL || round->count == round->capacity) {
             return_for_redelivery(edge, &note->ref, &delivery);
         } else {
-            round->messages[round->count++] = (struct round_message){
+            round->messages[round->count++] = (struct message_in_delivery_round){
                 .delivery = delivery, .recipient = (uint8_t)round->completed_ops};
         }
     }
@@ -237,7 +237,7 @@ static uint32_t count_digits(uint64_t number)
 /* Returns the estimated length of a message's ack subject, which counts against byte limits in
  * addition to the message. */
 static uint32_t estimate_ack_subject_len(const struct consumer_dispatcher *dispatcher,
-                                         const struct consumer_snapshot *snapshot)
+                                         const struct stream_and_consumer_snapshot *snapshot)
 {
     return (uint32_t)(sizeof("$JS.ACK.") - 1) + dispatcher->watcher->name_len +
            dispatcher->name_len + (ACK_NUMBERS + 1) + 1 +
@@ -281,7 +281,7 @@ static void round_end_if_no_recipient(struct consumer_dispatcher *dispatcher)
     }
 }
 
-void round_expire_max_deliver(struct consumer_dispatcher *dispatcher)
+void round_expire_msgs_at_max_deliver(struct consumer_dispatcher *dispatcher)
 {
     (void)round_propose_delivery(round_new(dispatcher, 0), NULL, (struct consumer_op){.count = 0});
     round_end_if_no_recipient(dispatcher);
@@ -321,8 +321,8 @@ static struct waiting_pull *first_waiting_pull(struct consumer_dispatcher *dispa
 /* Divides the available messages among the waiting pulls, longest-waiting first, and proposes the
  * deliveries. */
 static void round_propose_deliveries(struct consumer_dispatcher *dispatcher,
-                                     const struct consumer_snapshot *snapshot, uint64_t most,
-                                     uint64_t allowance)
+                                     const struct stream_and_consumer_snapshot *snapshot,
+                                     uint64_t most, uint64_t allowance)
 {
     const struct consumer_ack_pending_status *status = &snapshot->status;
     uint64_t recipients =
@@ -361,7 +361,7 @@ static void round_propose_deliveries(struct consumer_dispatcher *dispatcher,
 /* Looks up the timestamps of the round's messages. A deleted message keeps timestamp 0; its payload
  * will not be found either. */
 static enum err round_find_timestamps(struct delivery_round *round,
-                                      const struct consumer_snapshot *snapshot)
+                                      const struct stream_and_consumer_snapshot *snapshot)
 {
     enum {
         NEAR = 32
@@ -396,7 +396,7 @@ bool round_awaits_metadata_read(const struct delivery_round *round)
 }
 
 enum err round_load_metadata(struct consumer_dispatcher *dispatcher,
-                             const struct consumer_snapshot *snapshot)
+                             const struct stream_and_consumer_snapshot *snapshot)
 {
     struct delivery_round *round = dispatcher->round;
     uint64_t pending = 0;
@@ -411,8 +411,8 @@ enum err round_load_metadata(struct consumer_dispatcher *dispatcher,
 }
 
 static enum err round_begin_from_cursor(struct consumer_dispatcher *dispatcher,
-                                        const struct consumer_snapshot *snapshot, uint64_t most,
-                                        uint64_t allowance)
+                                        const struct stream_and_consumer_snapshot *snapshot,
+                                        uint64_t most, uint64_t allowance)
 {
     struct consumer_delivery deliveries[CURSOR_ROUND_MAX];
     struct waiting_pull *pull = first_waiting_pull(dispatcher);
@@ -432,7 +432,7 @@ static enum err round_begin_from_cursor(struct consumer_dispatcher *dispatcher,
     const uint64_t pending = take.stop == CONSUMER_STOP_END ? take.taken : snapshot->pending;
     struct delivery_round *round = round_new(dispatcher, take.taken);
     for (; round->count < take.taken; round->count++) {
-        round->messages[round->count] = (struct round_message){
+        round->messages[round->count] = (struct message_in_delivery_round){
             .delivery = deliveries[round->count], .pending = pending - round->count - 1};
     }
     round->cursor_end = cursor.seq;
@@ -447,7 +447,8 @@ static enum err round_begin_from_cursor(struct consumer_dispatcher *dispatcher,
 /* Implements replay_policy "original": lowers `*most` to the number of upcoming messages that are
  * due now. If none is due, the dispatcher is woken when the first one is. */
 static enum err limit_to_replay_rate(struct consumer_dispatcher *dispatcher,
-                                     const struct consumer_snapshot *snapshot, uint64_t *most)
+                                     const struct stream_and_consumer_snapshot *snapshot,
+                                     uint64_t *most)
 {
     struct consumer_delivery next[ROUND_RECIPIENTS_MAX];
     struct consumer_position cursor = dispatcher->position;
@@ -471,7 +472,7 @@ static enum err limit_to_replay_rate(struct consumer_dispatcher *dispatcher,
 }
 
 enum err round_begin(struct consumer_dispatcher *dispatcher,
-                     const struct consumer_snapshot *snapshot)
+                     const struct stream_and_consumer_snapshot *snapshot)
 {
     uint64_t allowance = dispatcher->push != NULL ? push_sendable_bytes(dispatcher) : UINT64_MAX;
     uint64_t most = dispatcher_delivery_state(dispatcher)->round_capacity < EDGE_ROUND_CAPACITY
@@ -511,8 +512,8 @@ static struct bytes add_msg_size_header(struct thread_delivery_state *deliver,
     return buf_bytes(&deliver->headers);
 }
 
-static void round_record_sent(struct delivery_round *round, const struct round_message *outgoing,
-                              uint64_t size)
+static void round_record_sent(struct delivery_round *round,
+                              const struct message_in_delivery_round *outgoing, uint64_t size)
 {
     struct consumer_dispatcher *dispatcher = round->dispatcher;
     struct js_thread_state *edge = dispatcher_edge(dispatcher);
@@ -535,7 +536,7 @@ static void round_record_sent(struct delivery_round *round, const struct round_m
 }
 
 static enum send_result round_send_to_recipient(struct delivery_round *round,
-                                                struct round_message *outgoing,
+                                                struct message_in_delivery_round *outgoing,
                                                 const struct stream_message *message)
 {
     struct consumer_dispatcher *dispatcher = round->dispatcher;
