@@ -25,7 +25,7 @@ struct bytes js_web_api_subject(const char *verb, struct bytes stream,
 
 const struct js_cached_stream *js_web_find_stream(const struct web_ask *request, struct bytes name)
 {
-    const struct js_cached_stream *stream = js_stream_by_name(js_web_edge(request), name);
+    const struct js_cached_stream *stream = js_stream_by_name(js_web_thread_state(request), name);
     if (stream == NULL) {
         web_refuse(request->frontend, request->http, ERR_NOT_FOUND,
                    "stream %.*s does not exist: list streams with flotilla queue ls",
@@ -40,7 +40,7 @@ static void release_api_call(struct web_op *op)
 {
     struct js_web_api_call *call = CONTAINER_OF(op, struct js_web_api_call, op);
     loop_timer_cancel(op->frontend->web->loop, &call->timer);
-    broker_unsubscribe(js_web_edge(&call->request)->broker, &call->sub);
+    broker_unsubscribe(js_web_thread_state(&call->request)->broker, &call->sub);
     broker_remove_from_wait_list(&call->client);
     buf_done(&call->headers);
     buf_done(&call->data);
@@ -130,7 +130,7 @@ static bool on_inbox_message(struct broker_sub *sub, const struct broker_msg *ms
     return true;
 }
 
-static bool call_may_publish(struct broker_client *client, struct bytes subject)
+static bool http_caller_may_publish(struct broker_client *client, struct bytes subject)
 {
     const struct js_web_api_call *call = CONTAINER_OF(client, struct js_web_api_call, client);
     return web_may(&call->request, ACCESS_SUBJECT, ACCESS_WRITE, subject);
@@ -155,8 +155,8 @@ void *js_web_call_new(const struct web_ask *request, size_t size)
     call->op.cancel = release_api_call;
     call->op.for_client_only = true;
     call->until = loop_now(request->frontend->web->loop) + CALL_TIME;
-    call->client =
-        (struct broker_client){.resume = ignore_broker_resume, .may_publish = call_may_publish};
+    call->client = (struct broker_client){.resume = ignore_broker_resume,
+                                          .may_publish = http_caller_may_publish};
     call->sub = (struct broker_sub){.deliver = on_inbox_message, .client = &call->client};
     buf_init(&call->headers, CALL_BUFFER_MAX);
     buf_init(&call->data, CALL_BUFFER_MAX);
@@ -168,8 +168,8 @@ void *js_web_call_new(const struct web_ask *request, size_t size)
     (void)snprintf(call->inbox, sizeof(call->inbox), "_INBOX.%016llx", (unsigned long long)random);
     (void)snprintf(filter, sizeof(filter), "%s.*", call->inbox);
     web_op_begin(&call->op);
-    enum err err = broker_subscribe(js_web_edge(request)->broker, &call->sub, bytes_of_str(filter),
-                                    bytes_of(NULL, 0));
+    enum err err = broker_subscribe(js_web_thread_state(request)->broker, &call->sub,
+                                    bytes_of_str(filter), bytes_of(NULL, 0));
     if (err != ERR_OK) {
         js_web_call_reject(call, err, bytes_of(NULL, 0));
         return NULL;
@@ -180,12 +180,12 @@ void *js_web_call_new(const struct web_ask *request, size_t size)
 void js_web_call_send_request(struct js_web_api_call *call, const struct js_msg *msg,
                               js_web_call_fn *next)
 {
-    struct js_thread_state *edge = js_web_edge(&call->request);
+    struct js_thread_state *edge = js_web_thread_state(&call->request);
     if (edge->closing) {
         js_web_call_reject(call, ERR_STOPPING, bytes_of(NULL, 0));
         return;
     }
-    if (!call_may_publish(&call->client, msg->subject)) {
+    if (!http_caller_may_publish(&call->client, msg->subject)) {
         struct http_request *http = call->request.http;
         struct bytes subject = {arena_dup(http->arena, msg->subject), msg->subject.len};
         end_api_call(call);
@@ -212,7 +212,7 @@ void js_web_call_send_request(struct js_web_api_call *call, const struct js_msg 
  * credentials (it has users from a file) and the caller has no token. */
 static bool reject_if_closing_or_no_token(const struct web_ask *request)
 {
-    const struct js_thread_state *edge = js_web_edge(request);
+    const struct js_thread_state *edge = js_web_thread_state(request);
     const struct access_holder *who = web_caller(request->http);
     if (edge->closing) {
         web_refuse(request->frontend, request->http, ERR_STOPPING, NULL);

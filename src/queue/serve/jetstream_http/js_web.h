@@ -17,7 +17,7 @@ enum {
     JS_WEB_SUBJECT_MAX = STREAM_NAME_MAX + 48
 };
 
-static inline struct js_thread_state *js_web_edge(const struct web_ask *request)
+static inline struct js_thread_state *js_web_thread_state(const struct web_ask *request)
 {
     return CONTAINER_OF(request->frontend, struct js_thread_state, queues);
 }

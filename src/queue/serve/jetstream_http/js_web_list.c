@@ -54,7 +54,8 @@ static void out_backlog(struct json_out *out, const struct js_backlog *backlog)
     }
 }
 
-static void out_dead_letter_origin(struct json_out *out, const struct js_cached_stream *stream)
+static void out_dead_letter_source_stream(struct json_out *out,
+                                          const struct js_cached_stream *stream)
 {
     size_t suffix = strlen(DEAD_SUFFIX);
     struct bytes of = {stream->name.data,
@@ -80,7 +81,7 @@ static void out_queue_row(struct json_out *out, const struct web_ask *request,
                        stream->config.retention == STREAM_LIMITS     ? "limits"
                        : stream->config.retention == STREAM_INTEREST ? "interest"
                                                                      : "workqueue");
-    out_dead_letter_origin(out, stream);
+    out_dead_letter_source_stream(out, stream);
     json_out_field_bool(out, "known", states[0].is_known);
     if (!states[0].is_known) {
         return;
@@ -118,7 +119,7 @@ static void query_queue_states(struct queue_list_or_info_request *queues,
                                void (*done)(struct js_stream_states_query *query))
 {
     struct js_stream_states_query *query = &queues->query;
-    query->edge = js_web_edge(&queues->request);
+    query->edge = js_web_thread_state(&queues->request);
     query->done = done;
     query->with_consumers = true;
     query->sums_only = queues->is_list;
@@ -176,7 +177,7 @@ static int compare_streams_by_name(const void *a, const void *b)
 
 void js_web_list_streams(const struct web_ask *request)
 {
-    struct map *all = &js_web_edge(request)->directory.by_id;
+    struct map *all = &js_web_thread_state(request)->directory.by_id;
     struct bytes from = {NULL, 0};
     uint64_t limit = QUEUES_LISTED_MAX;
     if (web_refuse_access(request, ACCESS_SUBJECT, ACCESS_WRITE,

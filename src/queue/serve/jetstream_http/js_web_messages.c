@@ -326,7 +326,7 @@ void js_web_publish(const struct web_ask *request, struct bytes name)
         natsmsg_header_end(&w);
         msg.headers = buf_bytes(&call->headers);
     }
-    if (msg.headers.len + msg.data.len > js_web_edge(request)->port.payload_max) {
+    if (msg.headers.len + msg.data.len > js_web_thread_state(request)->port.payload_max) {
         js_web_call_reject(call, ERR_TOO_LARGE,
                            BYTES_LITERAL("the message is larger than --nats-max-payload"));
         return;
