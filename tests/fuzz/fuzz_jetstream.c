@@ -120,7 +120,7 @@ static raft_group_id make_group(void)
 
 static struct js_request request_of(struct bytes body)
 {
-    static const struct js_route route = {.type = "stream_create_response"};
+    static const struct js_api_route route = {.type = "stream_create_response"};
     world.edge.out = (struct json_out){.err = ERR_INCOMPLETE};
     return (struct js_request){.edge = &world.edge,
                                .route = &route,
@@ -165,7 +165,7 @@ static void expect_same(struct buf first, struct buf second)
 static void keep_stream(struct bytes row)
 {
     struct stream_dir_entry entry;
-    struct js_parsed_config again;
+    struct js_parsed_stream_config again;
     buf_clear(&world.entry);
     bool sound = buf_append(&world.entry, row) == ERR_OK &&
                  stream_dir_entry_decode(buf_bytes(&world.entry), &entry);
@@ -185,7 +185,7 @@ static void keep_stream(struct bytes row)
 static void on_stream(struct bytes body)
 {
     const struct js_request request = request_of(body);
-    struct js_parsed_config read;
+    struct js_parsed_stream_config read;
     if (is_accepted(js_config_read(&request, &read))) {
         bool is_new = world.stream.id == 0;
         enum err err = is_new ? stream_create_encode(&read.config, world.stream.group, &world.body)

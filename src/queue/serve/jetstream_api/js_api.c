@@ -24,7 +24,7 @@ enum {
 };
 
 /* clang-format off */
-static const struct js_route JS_ROUTES[] = {
+static const struct js_api_route JS_ROUTES[] = {
     {"$JS.ACK.>",                      NULL,                        JS_NO_REPLY_OK, deliver_on_ack},
     {"$JS.FC.%s.%c.>",                 NULL,           JS_AT_HOME | JS_NO_REPLY_OK, deliver_on_flow_control},
     {API "CONSUMER.MSG.NEXT.%s.%c",    NULL,                              0,        deliver_on_pull},
@@ -68,7 +68,7 @@ enum {
 struct js_api_route_subscription {
     struct broker_sub sub;
     struct js_thread_state *edge;
-    const struct js_route *route;
+    const struct js_api_route *route;
     struct bytes filter;
     struct bytes head; /* the part of `filter` before its first wildcard */
     uint8_t text[ROUTE_FILTER_MAX];
@@ -134,7 +134,7 @@ static bool on_api_message(struct broker_sub *sub, const struct broker_msg *rece
 {
     const struct js_api_route_subscription *route_sub =
         CONTAINER_OF(sub, struct js_api_route_subscription, sub);
-    const struct js_route *route = route_sub->route;
+    const struct js_api_route *route = route_sub->route;
     const struct js_msg msg = {received->subject, received->reply, received->headers,
                                received->data};
     if (msg.reply.len == 0 && (route->flags & JS_NO_REPLY_OK) == 0) {
@@ -148,7 +148,7 @@ static bool on_api_message(struct broker_sub *sub, const struct broker_msg *rece
         return true;
     }
     if (msg.headers.len + msg.data.len > REQUEST_BYTES_MAX) {
-        js_reject_err(&request, ERR_TOO_LARGE);
+        js_reject_with_err(&request, ERR_TOO_LARGE);
     } else if ((route->flags & JS_AT_HOME) != 0) {
         arm_barrier_on_consumer_create(&request);
         js_forward_by_stream_name(&request);

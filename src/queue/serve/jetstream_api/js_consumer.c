@@ -28,7 +28,7 @@ static void out_consumer_position(struct json_out *out, const struct js_group_ow
     json_out_field_u64(out, "consumer_seq", position->consumer_seq);
     json_out_field_u64(out, "stream_seq", position->seq);
     if (position->time_ms != 0) {
-        js_out_time(out, "last_active", js_home_time_to_wall_ns(home, CLK_MS(position->time_ms)));
+        js_out_time(out, "last_active", js_group_time_to_wall_ns(home, CLK_MS(position->time_ms)));
     }
     json_out_object_end(out);
 }
@@ -42,7 +42,7 @@ static enum err out_oldest_undelivered_age(struct json_out *out, const struct js
     enum err err = consumer_next_msg_time(request->txn, consumer, after, &time_ns);
     if (err == ERR_OK) {
         clk_ms then_ms = time_ns / CLK_MS(1);
-        clk_ms now_ms = js_home_cluster_time_ms(request->home);
+        clk_ms now_ms = js_group_cluster_time_ms(request->home);
         json_out_field_u64(out, "oldest_waiting_ms", now_ms > then_ms ? now_ms - then_ms : 0);
     }
     return err == ERR_NOT_FOUND || err == ERR_INCOMPLETE ? ERR_OK : err;
@@ -52,7 +52,7 @@ static enum err out_oldest_undelivered_age(struct json_out *out, const struct js
 static bool out_pause_state(struct json_out *out, const struct js_group_owner_state *home,
                             const struct consumer *consumer)
 {
-    const uint64_t left_ns = consumer_pause_left_ns(consumer, js_home_cluster_time_ms(home));
+    const uint64_t left_ns = consumer_pause_left_ns(consumer, js_group_cluster_time_ms(home));
     if (left_ns > 0) {
         json_out_field_bool(out, "paused", true);
         json_out_field_u64(out, "pause_remaining", left_ns);
@@ -103,11 +103,11 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     json_out_field_bytes(out, "stream_name", request->stream->name);
     json_out_field_bytes(out, "name", consumer.config.name);
     js_out_time(out, "created",
-                js_home_time_to_wall_ns(request->home, CLK_MS(consumer.created_ms)));
+                js_group_time_to_wall_ns(request->home, CLK_MS(consumer.created_ms)));
     consumer.config.start_time_ns =
-        js_home_time_to_wall_ns(request->home, consumer.config.start_time_ns);
+        js_group_time_to_wall_ns(request->home, consumer.config.start_time_ns);
     js_out_consumer_config(out, &consumer.config,
-                           js_home_time_to_wall_ns(request->home, consumer.pause_until_ns));
+                           js_group_time_to_wall_ns(request->home, consumer.pause_until_ns));
     if (exceeds_pending_limit(&consumer.config)) {
         json_out_field_str(out, "warning",
                            "max_ack_pending exceeds the limit of 65536; deliveries wait while that "
@@ -138,10 +138,10 @@ static void respond_consumer_info(const struct js_request *request);
 static void resume_consumer_info(const struct js_request *request)
 {
     struct js_request entered = *request;
-    if (js_request_resolve_home(&entered)) {
+    if (js_request_resolve_group_owner(&entered)) {
         respond_consumer_info(&entered);
     } else {
-        js_reject_err(request, ERR_NO_LEADER);
+        js_reject_with_err(request, ERR_NO_LEADER);
     }
 }
 
@@ -156,7 +156,7 @@ static void respond_consumer_info(const struct js_request *request)
     } else if (err == ERR_NOT_FOUND) {
         js_reject(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
     } else {
-        js_reject_err(request, err);
+        js_reject_with_err(request, err);
     }
 }
 
@@ -263,7 +263,7 @@ static void respond_consumer_page(const struct js_request *request, uint64_t lim
         next.memo = listing.written;
         js_forward_by_stream_name(&next);
     } else {
-        js_reject_err(request, err);
+        js_reject_with_err(request, err);
     }
 }
 
@@ -318,7 +318,7 @@ static bool check_consumer_result(const struct js_request *request,
 {
     struct consumer_op_result decoded = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
-        js_reject_result(request, result);
+        js_reject_with_op_result(request, result);
     } else if (consumer_result_decode(result->more, &decoded) == ERR_OK &&
                (decoded.verdict == CONSUMER_DONE || decoded.verdict == CONSUMER_CREATED)) {
         *ret_verdict = decoded.verdict;
@@ -355,8 +355,8 @@ static void propose_op_for_request(const struct js_request *request, const struc
                                    js_respond_fn *respond)
 {
     struct stream_op_batch *batch = js_op_begin(request->edge, request->stream->group);
-    js_op_end_for_request(request, consumer_write_batch_op(batch, request->stream->id, op),
-                          respond);
+    js_op_end_and_suspend_request(request, consumer_write_batch_op(batch, request->stream->id, op),
+                                  respond);
 }
 
 /* ---- DELETE ---------------------------------------------------------------------------------- */
@@ -395,7 +395,7 @@ static void on_consumer_paused(const struct js_request *request,
     if (!out_pause_state(out, request->home, &(struct consumer){.pause_until_ns = request->memo})) {
         json_out_field_bool(out, "paused", false);
     }
-    js_out_time(out, "pause_until", js_home_time_to_wall_ns(request->home, request->memo));
+    js_out_time(out, "pause_until", js_group_time_to_wall_ns(request->home, request->memo));
     js_response_end(request);
 }
 

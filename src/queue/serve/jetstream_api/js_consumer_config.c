@@ -438,7 +438,7 @@ static bool parse_sample_frequency(const struct js_request *request, struct cons
 static bool check_stream_consumer_limits(const struct js_request *request,
                                          const struct consumer_config *config)
 {
-    const struct js_extra_config *most = &request->stream->extra;
+    const struct js_frontend_only_stream_config *most = &request->stream->extra;
     if (most->max_ack_pending > 0 && config->max_ack_pending > most->max_ack_pending) {
         js_reject(request, JS_ERR_PENDING_EXCEEDS,
                   "consumer max ack pending exceeds system limit of %" PRIu64,
@@ -455,7 +455,8 @@ static bool check_stream_consumer_limits(const struct js_request *request,
     return true;
 }
 
-static void fill_in_defaults(struct consumer_config *config, const struct js_extra_config *stream)
+static void fill_in_defaults(struct consumer_config *config,
+                             const struct js_frontend_only_stream_config *stream)
 {
     bool has_acks = config->acks != CONSUMER_ACKS_NONE;
     /* A push consumer without acks must not have max_ack_pending (see validate_push_config). */

@@ -112,7 +112,7 @@ static void free_message_get(struct pending_message_get *get)
 {
     payloads_read_end(&get->read);
     list_remove(&get->link);
-    js_suspended_free(get->suspended);
+    js_suspended_request_free(get->suspended);
     mem_free(get);
 }
 
@@ -211,16 +211,16 @@ static void fetch_selected_message(const struct js_request *request,
         return;
     }
     if (err != ERR_OK) {
-        js_reject_err(request, err);
+        js_reject_with_err(request, err);
         return;
     }
-    struct js_suspended_request *suspended = js_suspended_new(request);
+    struct js_suspended_request *suspended = js_suspended_request_new(request);
     if (suspended == NULL) {
         return;
     }
     struct pending_message_get *get = mem_alloc(sizeof(*get));
     get->suspended = suspended;
-    get->time_ns = js_home_time_to_wall_ns(request->home, item.time_ns);
+    get->time_ns = js_group_time_to_wall_ns(request->home, item.time_ns);
     get->item.seq = item.sequence;
     get->read = (struct payloads_read){.group = request->stream->group,
                                        .stream = stream.id,
@@ -288,7 +288,7 @@ void js_on_direct_get(const struct js_request *request)
 void js_message_gets_close(struct js_thread_state *edge)
 {
     LIST_FOREACH_ENTRY_SAFE (struct pending_message_get, get, &edge->gets, link) {
-        js_reject_err(get->suspended->request, ERR_STOPPING);
+        js_reject_with_err(get->suspended->request, ERR_STOPPING);
         free_message_get(get);
     }
 }

@@ -45,7 +45,7 @@ static void on_consumer_position_set(const struct js_request *request,
 {
     struct consumer_op_result decoded = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
-        js_reject_result(request, result);
+        js_reject_with_op_result(request, result);
     } else if (consumer_result_decode(result->more, &decoded) == ERR_OK &&
                decoded.verdict == CONSUMER_DONE) {
         js_respond_success(request);
@@ -74,7 +74,7 @@ void js_on_consumer_set_position(const struct js_request *request)
     json_decref(body);
     enum err err = stream_get(request->txn, request->stream->id, &stream);
     if (err != ERR_OK) {
-        js_reject_err(request, err);
+        js_reject_with_err(request, err);
     } else if (!is_whole || done < 0 || count < 0 ||
                request->consumer_name.len > CONSUMER_NAME_MAX) {
         js_reject(request, JS_ERR_BAD_REQUEST, NULL);
@@ -86,7 +86,8 @@ void js_on_consumer_set_position(const struct js_request *request)
                                        .seq = (uint64_t)done + 1,
                                        .consumer_seq = (uint64_t)count};
         struct stream_op_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for_request(request, consumer_write_batch_op(batch, request->stream->id, &op),
-                              on_consumer_position_set);
+        js_op_end_and_suspend_request(request,
+                                      consumer_write_batch_op(batch, request->stream->id, &op),
+                                      on_consumer_position_set);
     }
 }

@@ -50,7 +50,7 @@ static void on_stream_configured_in_group(const struct js_request *request,
                                           const struct stream_op_result *result)
 {
     if (result->error != 0) {
-        js_reject_result(request, result);
+        js_reject_with_op_result(request, result);
     } else {
         js_await_directory_sync(request, js_forward_by_stream_name);
     }
@@ -61,10 +61,10 @@ static void configure_stream_in_group(const struct js_request *request,
 {
     struct stream_dir_entry entry;
     if (!stream_dir_entry_decode(result->more, &entry)) {
-        js_reject_err(request, ERR_UNKNOWN);
+        js_reject_with_err(request, ERR_UNKNOWN);
         return;
     }
-    js_op_end_for_request(
+    js_op_end_and_suspend_request(
         request, stream_batch_add_configure(js_op_begin(request->edge, entry.group), &entry),
         on_stream_configured_in_group);
 }
@@ -97,7 +97,7 @@ static bool reject_excess_replicas(const struct js_request *request,
     enum err err = js_directory_read_cluster(edge, request->txn);
     uint32_t members = edge->directory.members;
     if (err != ERR_OK) {
-        js_reject_err(request, err);
+        js_reject_with_err(request, err);
     } else if (config->replicas <= members || (is_update && members <= 1)) {
         return false;
     } else if (node_is_young(edge->node) && js_retry_after_delay(request, request->route->handle)) {
@@ -156,7 +156,7 @@ static void place_and_create_stream(const struct js_request *request,
                          stream_create_encode(config, group, js_command_begin(edge)),
                          on_stream_created);
     } else if (err != ERR_OK && err != ERR_NOT_FOUND) {
-        js_reject_err(request, err);
+        js_reject_with_err(request, err);
     } else if (!js_retry_after_delay(request, js_on_stream_create)) {
         js_reject(request, JS_ERR_UNAVAILABLE, "JetStream system temporarily unavailable: %s",
                   err == ERR_OK
@@ -167,7 +167,7 @@ static void place_and_create_stream(const struct js_request *request,
 
 static void validate_and_create_stream(const struct js_request *request)
 {
-    struct js_parsed_config read;
+    struct js_parsed_stream_config read;
     if (js_config_read(request, &read) &&
         !reject_unsupported_delete_markers(request, &read.config) &&
         !reject_unsupported_mirror_source(request, &read.config) &&
@@ -216,7 +216,7 @@ static void update_stream(const struct js_request *request, const struct stream_
 
 static void validate_and_update_stream(const struct js_request *request)
 {
-    struct js_parsed_config read;
+    struct js_parsed_stream_config read;
     if (js_config_read(request, &read) &&
         !reject_unsupported_delete_markers(request, &read.config) &&
         !reject_unsupported_mirror_source(request, &read.config) &&
@@ -261,7 +261,7 @@ static void on_stream_deleting(const struct js_request *request,
     struct js_request next = *request;
     struct stream_dir_entry entry;
     if (!stream_dir_entry_decode(result->more, &entry)) {
-        js_reject_err(request, ERR_UNKNOWN);
+        js_reject_with_err(request, ERR_UNKNOWN);
         return;
     }
     if (result->flag) {
@@ -273,9 +273,9 @@ static void on_stream_deleting(const struct js_request *request,
     if (group != NULL && group->row.id == 0) {
         remove_directory_entry(&next, NULL); /* an operator has removed the stream's group */
     } else {
-        js_op_end_for_request(&next,
-                              stream_batch_add_drop(js_op_begin(edge, entry.group), entry.id),
-                              remove_directory_entry);
+        js_op_end_and_suspend_request(
+            &next, stream_batch_add_drop(js_op_begin(edge, entry.group), entry.id),
+            remove_directory_entry);
     }
 }
 
@@ -288,7 +288,7 @@ static void begin_stream_deletion(const struct js_request *request)
     if (err == ERR_NOT_FOUND) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (err != ERR_OK) {
-        js_reject_err(request, err);
+        js_reject_with_err(request, err);
     } else {
         js_await_command(
             request, STREAM_CMD_DELETE,
@@ -314,7 +314,7 @@ static void on_stream_purged(const struct js_request *request,
                              const struct stream_op_result *result)
 {
     if (result->error != 0) {
-        js_reject_result(request, result);
+        js_reject_with_op_result(request, result);
     } else {
         struct json_out *out = js_response_begin(request);
         json_out_field_bool(out, "success", true);
@@ -338,8 +338,8 @@ void js_on_stream_purge(const struct js_request *request)
         js_reject(request, JS_ERR_BAD_REQUEST, NULL);
     } else {
         struct stream_op_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for_request(request, stream_batch_add_purge(batch, request->stream->id, &purge),
-                              on_stream_purged);
+        js_op_end_and_suspend_request(
+            request, stream_batch_add_purge(batch, request->stream->id, &purge), on_stream_purged);
     }
     json_decref(root);
 }
@@ -348,7 +348,7 @@ static void on_message_deleted(const struct js_request *request,
                                const struct stream_op_result *result)
 {
     if (result->error != 0) {
-        js_reject_result(request, result);
+        js_reject_with_op_result(request, result);
     } else {
         js_respond_success(request);
     }
@@ -366,9 +366,9 @@ void js_on_message_delete(const struct js_request *request)
         js_reject(request, JS_ERR_BAD_REQUEST, NULL);
     } else {
         struct stream_op_batch *batch = js_op_begin(request->edge, request->stream->group);
-        js_op_end_for_request(request,
-                              stream_batch_add_delete_msg(batch, request->stream->id, sequence),
-                              on_message_deleted);
+        js_op_end_and_suspend_request(
+            request, stream_batch_add_delete_msg(batch, request->stream->id, sequence),
+            on_message_deleted);
     }
     json_decref(root);
 }

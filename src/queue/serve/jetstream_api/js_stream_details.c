@@ -125,7 +125,7 @@ bool js_collect_subjects_and_deleted(struct js_stream_subjects_and_deleted *deta
     } else if (err == ERR_FULL) {
         js_reject(request, JS_ERR_NO_RESOURCES, "the response is too large");
     } else if (err != ERR_OK) {
-        js_reject_err(request, err);
+        js_reject_with_err(request, err);
     }
     return err == ERR_OK;
 }

@@ -78,7 +78,7 @@ static bool begin_stream_info(const struct js_request *request, struct stream_in
     }
     if (err != ERR_OK) {
         if (err != ERR_NOT_FOUND || !js_retry_after_delay(request, js_forward_by_stream_name)) {
-            js_reject_err(request, err);
+            js_reject_with_err(request, err);
         }
         return false;
     }
@@ -227,14 +227,14 @@ void js_on_stream_names(const struct js_request *request)
 
 static void start_stream_page_query(const struct js_request *request, struct stream_list_page *page)
 {
-    page->suspended = js_suspended_new(request);
+    page->suspended = js_suspended_request_new(request);
     if (page->suspended == NULL) {
         mem_free(page->query.states);
     } else if (js_state_query_start(&page->query)) {
         return;
     } else {
-        js_reject_err(request, ERR_FULL);
-        js_suspended_free(page->suspended);
+        js_reject_with_err(request, ERR_FULL);
+        js_suspended_request_free(page->suspended);
     }
     mem_free(page);
 }
@@ -242,7 +242,7 @@ static void start_stream_page_query(const struct js_request *request, struct str
 static void end_stream_page(struct stream_list_page *page)
 {
     js_response_end(page->suspended->request);
-    js_suspended_free(page->suspended);
+    js_suspended_request_free(page->suspended);
     mem_free(page);
 }
 
@@ -331,7 +331,7 @@ static void query_account_info(const struct js_request *request)
     struct stream_list_page *page = mem_alloc(sizeof(*page));
     page->query.edge = request->edge;
     page->query.done = respond_account_info;
-    js_state_query_select_all(&page->query);
+    js_state_query_select_all_streams(&page->query);
     start_stream_page_query(request, page);
 }
 

@@ -21,8 +21,8 @@ void deliver_close(struct js_thread_state *edge);
 ERR_CHECKED enum err deliver_group_state_open(struct js_group_owner_state *home);
 /* Stops deliveries for the home's group. Must not be called inside a read of the tables. */
 void deliver_group_state_close(struct js_group_owner_state *home);
-/* Call when the result of js_home_locate may have changed for some group, so that pull requests
- * follow the move. */
+/* Call when the result of js_locate_group_owner may have changed for some group, so that pull
+ * requests follow the move. */
 void deliver_on_group_owners_changed(struct js_thread_state *edge);
 
 /* Request handlers. CONSUMER.MSG.NEXT and $JS.ACK run on the client's edge thread; $JS.FC (flow
@@ -84,7 +84,7 @@ const char *pull_request_parse(struct bytes text, struct pull_remaining_limits *
 
 /* A parsed acknowledgement. The names and the reason are borrowed from the message. */
 struct parsed_ack {
-    struct advisory_delivery delivery;
+    struct advisory_delivered_msg_info delivery;
     enum consumer_op_kind kind; /* 0 if the body is not recognized */
     uint64_t delay_ms;
     bool wants_next; /* the body is +NXT, and `next` holds a pull request */

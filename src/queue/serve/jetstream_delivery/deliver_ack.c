@@ -192,7 +192,7 @@ static void ack_reply_via_group_owner(const struct js_request *request, uint64_t
     struct js_request forwarded = *request;
     forwarded.memo = ACK_NEEDS_REPLY;
     forwarded.until = loop_now(edge->loop) + JS_REQUEST_TIMEOUT;
-    js_forward_to_home(&forwarded, stream);
+    js_forward_to_group_owner(&forwarded, stream);
 }
 
 /* Returns ERR_OK if the consumer that `context` refers to exists and expects acks. */
@@ -208,7 +208,7 @@ static enum err check_consumer_expects_acks(void *context, struct table_txn *txn
  * so the client gets "no responders". */
 static void reply_to_no_op_ack(const struct js_request *request, struct consumer_ref ref)
 {
-    if (js_home_read_tables(request->home, check_consumer_expects_acks, &ref) == ERR_OK) {
+    if (js_read_owned_group_tables(request->home, check_consumer_expects_acks, &ref) == ERR_OK) {
         js_respond_raw(request, (struct bytes){0}, (struct bytes){0});
     } else {
         reject_ack(request);

@@ -166,7 +166,7 @@ static void forward_term_ack_to_owner(struct queued_ack *queued,
     struct js_request forwarded = *queued->request;
     forwarded.msg.reply = bytes_of_str(reply);
     forwarded.until = loop_now(loop) + FORWARD_TIMEOUT - FORWARD_RETRY;
-    js_forward_to_home(&forwarded, stream);
+    js_forward_to_group_owner(&forwarded, stream);
 }
 
 bool is_forwarded_term_ack(const struct js_request *request)

@@ -48,7 +48,7 @@ static struct broker_paused_publishers *barrier_begin(struct broker_delivery_bar
     const struct js_cached_stream *stream = js_stream_by_id(edge, stream_id);
     struct lanes_node_thread_address home;
     if (stream == NULL || request_table_count(&deliver->barriers) >= BARRIERS_MAX ||
-        !js_home_locate(edge, stream->group, &home) ||
+        !js_locate_group_owner(edge, stream->group, &home) ||
         (home.node != edge->self.node && node_level(edge->node) < LEVEL_THIRD)) {
         return NULL;
     }
@@ -125,7 +125,7 @@ void barrier_on_request(struct thread_delivery_state *deliver,
                         struct lanes_node_thread_address from, uint64_t id, struct reader *r)
 {
     const struct js_group_owner_state *home =
-        js_local_home(deliver->edge, (raft_group_id)read_varint(r));
+        js_local_group_owner(deliver->edge, (raft_group_id)read_varint(r));
     const uint64_t stream = read_varint(r);
     const struct bytes subject = read_blob(r, BROKER_SUBJECT_MAX);
     struct consumer_dispatcher *dispatcher =

@@ -172,7 +172,7 @@ static bool client_pull_send_to_owner(struct client_pull *pull, clk_ns now)
 {
     struct thread_delivery_state *deliver = pull->deliver;
     const struct pull_remaining_limits *remaining = &pull->remaining;
-    if (!js_home_locate(deliver->edge, pull->group, &pull->home)) {
+    if (!js_locate_group_owner(deliver->edge, pull->group, &pull->home)) {
         return false;
     }
     const uint64_t id = request_table_add(&deliver->sent, &pull->request, pull->home.node);
@@ -258,7 +258,7 @@ void deliver_on_group_owners_changed(struct js_thread_state *edge)
     struct thread_delivery_state *deliver = edge->deliver;
     LIST_FOREACH_ENTRY_SAFE (struct client_pull, pull, &deliver->sent.entries, request.link) {
         struct lanes_node_thread_address home;
-        if (js_home_locate(edge, pull->group, &home) && home.node != pull->home.node) {
+        if (js_locate_group_owner(edge, pull->group, &home) && home.node != pull->home.node) {
             send_pull_cancel(deliver, pull->home, pull->request.id);
             client_pull_queue_resend(pull);
         }

@@ -96,7 +96,7 @@ static void dead_letter_handle_failure(const struct pending_dead_letter *letter,
     if (letter->request->memo == ACK_NEEDS_REPLY) {
         js_respond_raw(letter->request, (struct bytes){0}, (struct bytes){0});
     } else if (is_dropped && is_forwarded_term_ack(letter->request)) {
-        js_reject_err(letter->request, ERR_NO_LEADER);
+        js_reject_with_err(letter->request, ERR_NO_LEADER);
     } else {
         (void)ack_propose(letter->request, &ack, &letter->ref, NULL);
     }
@@ -138,7 +138,7 @@ static void dead_letter_publish_advisories(struct js_thread_state *edge,
     }
     if (stream != NULL && letter->pending.cause == CONSUMER_CAUSE_MAX_DELIVER) {
         advisory_publish_delivery(edge, ADVISORY_MAX_DELIVERIES,
-                                  &(struct advisory_delivery){
+                                  &(struct advisory_delivered_msg_info){
                                       .stream = stream->name,
                                       .consumer = bytes_of(letter->ref.name, letter->ref.name_len),
                                       .seq = letter->pending.seq,
@@ -437,10 +437,10 @@ static enum err queue_dead_letter_for_ack(void *context, struct table_txn *txn)
 bool dead_letters_handle_ack(const struct js_request *request, const struct parsed_ack *ack,
                              const struct consumer_ref *ref)
 {
-    enum err err = js_home_read_tables(request->home, queue_dead_letter_for_ack,
-                                       &(struct negative_ack){request, ack, ref});
+    enum err err = js_read_owned_group_tables(request->home, queue_dead_letter_for_ack,
+                                              &(struct negative_ack){request, ack, ref});
     if (err != ERR_OK && err != ERR_NOT_FOUND && is_forwarded_term_ack(request)) {
-        js_reject_err(request, ERR_FULL);
+        js_reject_with_err(request, ERR_FULL);
         return true;
     }
     return err == ERR_OK;

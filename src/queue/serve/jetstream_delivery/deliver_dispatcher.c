@@ -125,7 +125,7 @@ static void dispatcher_update_pause(struct consumer_dispatcher *dispatcher,
         advisory_publish_pause(dispatcher_edge(dispatcher),
                                watcher_stream_name(dispatcher->watcher),
                                dispatcher_name(dispatcher), left_ns > 0,
-                               js_home_time_to_wall_ns(dispatcher->watcher->home->home, until_ns));
+                               js_group_time_to_wall_ns(dispatcher->watcher->home->home, until_ns));
     }
     if (left_ns > 0) {
         dispatcher_wake_at(dispatcher, snapshot->now + min_u64(left_ns, PAUSE_CHECK_EVERY));
@@ -330,7 +330,7 @@ static enum err dispatcher_step_in_txn(void *context, struct table_txn *txn)
     struct stream_and_consumer_snapshot snapshot = {
         .txn = txn,
         .now = loop_now(loop),
-        .now_ms = js_home_cluster_time_ms(dispatcher->watcher->home->home)};
+        .now_ms = js_group_cluster_time_ms(dispatcher->watcher->home->home)};
     dispatcher_stop_awaiting(dispatcher);
     enum err err = dispatcher_read_snapshot(dispatcher, &snapshot);
     if (err == ERR_NOT_FOUND) {
@@ -378,8 +378,8 @@ void dispatcher_step(struct consumer_dispatcher *dispatcher)
         return; /* clients could neither ack a delivery nor keep the consumer active */
     }
     barriers_await_linearizable_read(dispatcher);
-    enum err err =
-        js_home_read_tables(dispatcher->watcher->home->home, dispatcher_step_in_txn, dispatcher);
+    enum err err = js_read_owned_group_tables(dispatcher->watcher->home->home,
+                                              dispatcher_step_in_txn, dispatcher);
     clk_ns now = loop_now(dispatcher_edge(dispatcher)->loop);
     if (err == ERR_OK && dispatcher->id == 0 && list_empty(&dispatcher->arrived)) {
         dispatcher_free(dispatcher);

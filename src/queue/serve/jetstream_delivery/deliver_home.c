@@ -448,7 +448,7 @@ static struct consumer_dispatcher *dispatcher_find(const struct raft_group_deliv
 struct consumer_dispatcher *dispatcher_find_by_ref(struct js_thread_state *edge,
                                                    const struct consumer_ref *ref)
 {
-    const struct js_group_owner_state *home = js_local_home(edge, ref->group);
+    const struct js_group_owner_state *home = js_local_group_owner(edge, ref->group);
     const struct dispatcher_key key = {ref->stream, bytes_of(ref->name, ref->name_len)};
     return home == NULL || home->deliver == NULL ? NULL : dispatcher_find(home->deliver, &key);
 }
@@ -570,7 +570,7 @@ static void group_run_change_scan(struct loop_call *call)
     struct raft_group_delivery_state *home =
         CONTAINER_OF(call, struct raft_group_delivery_state, scan);
     struct loop *loop = home->deliver->edge->loop;
-    if (js_home_read_tables(home->home, group_scan_changed_streams, home) != ERR_OK) {
+    if (js_read_owned_group_tables(home->home, group_scan_changed_streams, home) != ERR_OK) {
         loop_timer_after(loop, &home->scan_retry, DELIVER_RETRY, group_on_change_scan_retry);
     }
 }

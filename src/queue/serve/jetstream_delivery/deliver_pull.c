@@ -268,7 +268,7 @@ static void pull_on_request_frame(struct thread_delivery_state *deliver,
                                   .heartbeat_at = CLK_NEVER};
     list_init(&pull->link);
     map_insert(&deliver->pulls, &pull->by_id, hash_u64(id));
-    struct js_group_owner_state *home = js_local_home(deliver->edge, group);
+    struct js_group_owner_state *home = js_local_group_owner(deliver->edge, group);
     if (home == NULL || home->deliver == NULL) {
         pull_finish(pull, PULL_NOT_HOME, 0);
         return;

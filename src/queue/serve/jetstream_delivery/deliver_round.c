@@ -175,10 +175,10 @@ static void publish_max_deliver_advisory(struct js_thread_state *edge,
     if (stream != NULL) {
         advisory_publish_delivery(
             edge, ADVISORY_MAX_DELIVERIES,
-            &(struct advisory_delivery){.stream = stream->name,
-                                        .consumer = bytes_of(ref->name, ref->name_len),
-                                        .seq = delivery->seq,
-                                        .deliveries = delivery->deliveries});
+            &(struct advisory_delivered_msg_info){.stream = stream->name,
+                                                  .consumer = bytes_of(ref->name, ref->name_len),
+                                                  .seq = delivery->seq,
+                                                  .deliveries = delivery->deliveries});
     }
 }
 
@@ -531,7 +531,7 @@ static void round_record_sent(struct delivery_round *round,
         dispatcher->position = (struct consumer_position){
             .consumer_seq = outgoing->delivery.consumer_seq,
             .seq = outgoing->delivery.seq,
-            .time_ms = js_home_cluster_time_ms(dispatcher->watcher->home->home)};
+            .time_ms = js_group_cluster_time_ms(dispatcher->watcher->home->home)};
     }
 }
 
@@ -547,7 +547,7 @@ static enum send_result round_send_to_recipient(struct delivery_round *round,
     }
     const uint64_t numbers[ACK_NUMBERS] = {
         outgoing->delivery.deliveries, outgoing->delivery.seq, outgoing->delivery.consumer_seq,
-        js_home_time_to_wall_ns(dispatcher->watcher->home->home, outgoing->time_ns),
+        js_group_time_to_wall_ns(dispatcher->watcher->home->home, outgoing->time_ns),
         outgoing->pending};
     struct js_msg msg = {message->subject, ack_subject_build(dispatcher, numbers, reply),
                          message->headers, message->data};

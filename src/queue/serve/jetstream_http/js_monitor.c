@@ -153,7 +153,7 @@ static void handle_jsz(const struct web_ask *request)
     jsz->query.done = respond_jsz;
     jsz->query.with_consumers = web_flag(request, "consumers");
     jsz->query.consumer_list_body = BYTES_LITERAL("{\"long_page\":true}");
-    js_state_query_select_all(&jsz->query);
+    js_state_query_select_all_streams(&jsz->query);
     if (js_state_query_start(&jsz->query)) {
         web_op_begin(&jsz->op);
     } else {

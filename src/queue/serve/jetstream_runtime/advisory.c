@@ -92,7 +92,7 @@ void advisory_publish_pause(struct js_thread_state *edge, struct bytes stream,
 }
 
 void advisory_publish_delivery(struct js_thread_state *edge, enum advisory_delivery_kind kind,
-                               const struct advisory_delivery *delivery)
+                               const struct advisory_delivered_msg_info *delivery)
 {
     static const struct {
         const char *subject, *type;

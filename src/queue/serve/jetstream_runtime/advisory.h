@@ -33,7 +33,7 @@ enum advisory_delivery_kind {
     ADVISORY_ACKED /* an acknowledgement that was selected for sampling */
 };
 
-struct advisory_delivery {
+struct advisory_delivered_msg_info {
     struct bytes stream;
     struct bytes consumer;
     uint64_t seq;
@@ -44,6 +44,6 @@ struct advisory_delivery {
 };
 
 void advisory_publish_delivery(struct js_thread_state *edge, enum advisory_delivery_kind kind,
-                               const struct advisory_delivery *delivery);
+                               const struct advisory_delivered_msg_info *delivery);
 
 #endif

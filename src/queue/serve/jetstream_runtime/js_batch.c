@@ -176,7 +176,7 @@ static bool retry_or_fail_rejected(struct js_raft_group_state *group,
 
 static void on_queue_flush(struct loop_call *call);
 
-static void complete_ended_entries(struct js_raft_group_state *group)
+static void complete_finished_log_entries(struct js_raft_group_state *group)
 {
     struct js_batch_queue *queue = &group->queue;
     while (!list_empty(&queue->entries)) {
@@ -211,7 +211,7 @@ static void on_entry_done(struct node_proposal *proposal, enum err err,
     } else if (err == ERR_OK && buf_append(&entry->reply, result->reply) != ERR_OK) {
         entry->err = ERR_UNKNOWN;
     }
-    complete_ended_entries(group);
+    complete_finished_log_entries(group);
     if (!list_empty(&queue->entries) &&
         entry_from_link(queue->entries.prev)->state == ENTRY_WAITING) {
         loop_defer(group->edge->loop, &queue->flush, on_queue_flush);
@@ -286,7 +286,7 @@ static void propose_waiting_entries(struct js_raft_group_state *group)
             break;
         }
     }
-    complete_ended_entries(group);
+    complete_finished_log_entries(group);
 }
 
 static void on_queue_flush(struct loop_call *call)
@@ -435,7 +435,7 @@ void js_queue_close(struct js_raft_group_state *group)
     loop_timer_cancel(edge->loop, &queue->retry_timer);
 }
 
-void js_spare_entry_free(struct js_thread_state *edge)
+void js_free_spare_log_entry(struct js_thread_state *edge)
 {
     if (edge->spare != NULL) {
         free_js_entry(edge->spare);

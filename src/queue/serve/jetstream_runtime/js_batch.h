@@ -34,7 +34,7 @@ struct js_op_outcome {
 };
 
 /* Completion callback of an operation. On the group's home edge the tables already show the
- * operation, so the callback may call js_home_read_tables. It may also call js_op_begin. */
+ * operation, so the callback may call js_read_owned_group_tables. It may also call js_op_begin. */
 typedef void js_op_done_fn(struct js_thread_state *edge, const struct js_op_outcome *outcome);
 
 /* Returns the batch to which the caller appends exactly one operation, using an encoder of the
@@ -50,15 +50,15 @@ ERR_CHECKED enum err js_op_end(struct js_thread_state *edge, enum err encoded, j
 void *js_op_end_with_context(struct js_thread_state *edge, enum err encoded, js_op_done_fn *done,
                              size_t size, enum err *ret_err);
 
-/* js_op_end_for_request is like js_op_end, but keeps a copy of `request` and calls `respond` to
- * respond to it. If the operation was not applied, the request is rejected (js_reject_err) and
- * `respond` is not called. If the route has JS_AT_HOME, the request's `stream`, `home` and `txn`
- * are set inside `respond`. If the stream is gone by then, the request is rejected; if the home is
- * gone, no response is sent. */
+/* js_op_end_and_suspend_request is like js_op_end, but keeps a copy of `request` and calls
+ * `respond` to respond to it. If the operation was not applied, the request is rejected
+ * (js_reject_with_err) and `respond` is not called. If the route has JS_AT_HOME, the request's
+ * `stream`, `home` and `txn` are set inside `respond`. If the stream is gone by then, the request
+ * is rejected; if the home is gone, no response is sent. */
 struct js_request;
 typedef void js_respond_fn(const struct js_request *request, const struct stream_op_result *result);
-void js_op_end_for_request(const struct js_request *request, enum err encoded,
-                           js_respond_fn *respond);
+void js_op_end_and_suspend_request(const struct js_request *request, enum err encoded,
+                                   js_respond_fn *respond);
 
 /* ---- internal to the JetStream frontend ------------------------------------------------------ */
 
@@ -88,6 +88,6 @@ void js_queue_apply_backpressure(struct js_raft_group_state *group);
 void js_queue_close(struct js_raft_group_state *group);
 /* Frees the entry that the edge caches for reuse. That entry can exist even when the edge has no
  * groups left. */
-void js_spare_entry_free(struct js_thread_state *edge);
+void js_free_spare_log_entry(struct js_thread_state *edge);
 
 #endif

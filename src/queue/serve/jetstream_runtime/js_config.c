@@ -172,7 +172,7 @@ bool js_is_default_value(json_t *value)
 
 /* Fields that are parsed but not yet validated. */
 struct unvalidated_config {
-    struct js_extra_config extra;
+    struct js_frontend_only_stream_config extra;
     const json_t *metadata;
     int64_t max_age;
     int64_t window;
@@ -183,8 +183,8 @@ struct unvalidated_config {
     bool has_bad_subject;
 };
 
-static void read_stream_subjects(struct js_parsed_config *read, struct unvalidated_config *draft,
-                                 bool *ok)
+static void read_stream_subjects(struct js_parsed_stream_config *read,
+                                 struct unvalidated_config *draft, bool *ok)
 {
     const json_t *list = js_read_typed_field(read->root, "subjects", JSON_ARRAY, ok);
     struct writer w = writer_of(&read->subjects);
@@ -216,7 +216,7 @@ static uint64_t read_stream_limit(const json_t *object, const char *key, bool *o
     return limit > 0 ? (uint64_t)limit : 0;
 }
 
-static void read_stream_extra(json_t *root, struct unvalidated_config *draft, bool *ok)
+static void read_extra_stream_config(json_t *root, struct unvalidated_config *draft, bool *ok)
 {
     const json_t *republish = js_read_typed_field(root, "republish", JSON_OBJECT, ok);
     js_read_mapping_fields(republish, &draft->extra.republish, ok);
@@ -231,7 +231,8 @@ static void read_stream_extra(json_t *root, struct unvalidated_config *draft, bo
     draft->extra.inactive_ns = read_stream_limit(limits, "inactive_threshold", ok);
 }
 
-static bool read_stream_fields(struct js_parsed_config *read, struct unvalidated_config *draft)
+static bool read_stream_fields(struct js_parsed_stream_config *read,
+                               struct unvalidated_config *draft)
 {
     struct stream_config *config = &read->config;
     json_t *root = read->root;
@@ -260,7 +261,7 @@ static bool read_stream_fields(struct js_parsed_config *read, struct unvalidated
     config->max_age_ns = (uint64_t)draft->max_age;
     config->duplicate_window_ns = (uint64_t)draft->window;
     config->replicas = (uint32_t)draft->replicas;
-    read_stream_extra(root, draft, &ok);
+    read_extra_stream_config(root, draft, &ok);
     return ok;
 }
 
@@ -279,7 +280,7 @@ static bool overlaps_stream_subjects(const struct stream_config *config, struct 
 /* Validates the transform and republish mappings. Returns an error text, or NULL if they are
  * valid. */
 static const char *validate_mappings(const struct stream_config *config,
-                                     const struct js_extra_config *extra)
+                                     const struct js_frontend_only_stream_config *extra)
 {
     const struct js_subject_mapping *republish = &extra->republish;
     const struct js_subject_mapping *transform = &extra->transform;
@@ -339,10 +340,10 @@ static const char *validate_stream_config(const struct stream_config *config,
 
 /* Encodes the settings that are stored in config.extra. Returns false if the metadata is too
  * large. */
-static bool encode_extra_config(struct js_parsed_config *read,
+static bool encode_extra_config(struct js_parsed_stream_config *read,
                                 const struct unvalidated_config *draft)
 {
-    const struct js_extra_config *extra = &draft->extra;
+    const struct js_frontend_only_stream_config *extra = &draft->extra;
     struct buf metadata;
     buf_init(&metadata, JS_METADATA_MAX);
     bool fits = js_metadata_write(draft->metadata, &metadata);
@@ -377,11 +378,11 @@ static bool reject_unsupported_fields(const struct js_request *request, json_t *
     return false;
 }
 
-bool js_config_read(const struct js_request *request, struct js_parsed_config *ret_config)
+bool js_config_read(const struct js_request *request, struct js_parsed_stream_config *ret_config)
 {
     struct unvalidated_config draft = {.metadata = NULL};
     const struct stream_config *config = &ret_config->config;
-    *ret_config = (struct js_parsed_config){.root = js_body_parse(request->msg.data)};
+    *ret_config = (struct js_parsed_stream_config){.root = js_body_parse(request->msg.data)};
     buf_init(&ret_config->subjects, STREAM_SUBJECTS_BYTES);
     buf_init(&ret_config->origins, STREAM_ORIGINS_BYTES);
     buf_init(&ret_config->extra, STREAM_EXTRA_MAX);
@@ -414,7 +415,7 @@ bool js_config_read(const struct js_request *request, struct js_parsed_config *r
     return false;
 }
 
-void js_config_done(struct js_parsed_config *config)
+void js_config_done(struct js_parsed_stream_config *config)
 {
     json_decref(config->root);
     buf_done(&config->subjects);
@@ -424,10 +425,10 @@ void js_config_done(struct js_parsed_config *config)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-struct js_extra_config js_extra_config_decode(const struct stream_config *config)
+struct js_frontend_only_stream_config js_extra_config_decode(const struct stream_config *config)
 {
     struct reader r = reader_of(config->extra);
-    struct js_extra_config extra;
+    struct js_frontend_only_stream_config extra;
     struct bytes *const blobs[] = {&extra.description,    &extra.metadata,
                                    &extra.republish.from, &extra.republish.to,
                                    &extra.transform.from, &extra.transform.to};
@@ -457,7 +458,8 @@ static void out_stream_mapping(struct json_out *out, const char *key,
     json_out_object_end(out);
 }
 
-static void out_consumer_limits(struct json_out *out, const struct js_extra_config *extra)
+static void out_consumer_limits(struct json_out *out,
+                                const struct js_frontend_only_stream_config *extra)
 {
     json_out_field_object(out, "consumer_limits");
     if (extra->inactive_ns > 0) {
@@ -469,9 +471,9 @@ static void out_consumer_limits(struct json_out *out, const struct js_extra_conf
     json_out_object_end(out);
 }
 
-static void out_stream_extra(struct json_out *out, const struct stream_config *config)
+static void out_extra_stream_config(struct json_out *out, const struct stream_config *config)
 {
-    const struct js_extra_config extra = js_extra_config_decode(config);
+    const struct js_frontend_only_stream_config extra = js_extra_config_decode(config);
     if (extra.description.len > 0) {
         json_out_field_bytes(out, "description", extra.description);
     }
@@ -522,6 +524,6 @@ void js_out_stream_config(struct json_out *out, const struct stream_config *conf
             json_out_field_bool(out, STREAM_FLAG_FIELDS[i].key, is_set);
         }
     }
-    out_stream_extra(out, config);
+    out_extra_stream_config(out, config);
     json_out_object_end(out);
 }

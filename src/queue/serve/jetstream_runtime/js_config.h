@@ -20,7 +20,7 @@ enum {
     JS_METADATA_MAX = 128 * 1024
 };
 
-struct js_extra_config {
+struct js_frontend_only_stream_config {
     struct bytes description;
     struct bytes metadata; /* a JSON object with sorted keys, or empty */
     struct js_subject_mapping republish;
@@ -33,10 +33,10 @@ struct js_extra_config {
 };
 
 /* Decodes config->extra. The result borrows from `config`. */
-struct js_extra_config js_extra_config_decode(const struct stream_config *config);
+struct js_frontend_only_stream_config js_extra_config_decode(const struct stream_config *config);
 
 /* A parsed stream configuration and the memory that it points into. */
-struct js_parsed_config {
+struct js_parsed_stream_config {
     struct stream_config config;
     json_t *root;
     struct buf subjects;
@@ -46,8 +46,8 @@ struct js_parsed_config {
 
 /* Parses the configuration in a STREAM.CREATE or STREAM.UPDATE request. Returns false after
  * rejecting the request. Call js_config_done in either case. */
-bool js_config_read(const struct js_request *request, struct js_parsed_config *ret_config);
-void js_config_done(struct js_parsed_config *config);
+bool js_config_read(const struct js_request *request, struct js_parsed_stream_config *ret_config);
+void js_config_done(struct js_parsed_stream_config *config);
 
 /* Writes the stream's configuration as the JSON field "config". */
 void js_out_stream_config(struct json_out *out, const struct stream_config *config);
@@ -90,8 +90,8 @@ struct js_mirror_source_config_error {
 
 /* Reads the origins in read->root into read->config. A field of the wrong type sets `*ok` to
  * false. */
-struct js_mirror_source_config_error js_parse_mirror_and_sources(struct js_parsed_config *read,
-                                                                 bool *ok);
+struct js_mirror_source_config_error
+js_parse_mirror_and_sources(struct js_parsed_stream_config *read, bool *ok);
 /* Applies the origin's first matching subject transform. Returns `subject` if there is none or the
  * result is not a usable subject, an empty slice if the result is too long, and otherwise a slice
  * of `dest`. */

@@ -151,7 +151,7 @@ static enum err watch_if_dead_letters(void *context, const struct stream *state)
     if (stream != NULL) {
         stream->is_current = true;
         stream->messages = state->messages;
-        stream->first_ms = js_home_time_to_wall_ns(refresh->home, state->first_ns) / CLK_MS(1);
+        stream->first_ms = js_group_time_to_wall_ns(refresh->home, state->first_ns) / CLK_MS(1);
         copy_cut_text(stream->origin, sizeof(stream->origin),
                       bytes_of(cached->name.data, cached->name.len - suffix.len));
     }

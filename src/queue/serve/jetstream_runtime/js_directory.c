@@ -338,7 +338,7 @@ static void on_directory_retry(struct loop_timer *timer)
 
 /* Opens or closes each group's home and frees unused groups. Iterates over a copy, because
  * callbacks may add groups to the map. */
-static void update_group_homes(struct js_thread_state *edge)
+static void update_group_ownership(struct js_thread_state *edge)
 {
     size_t count = 0;
     struct js_raft_group_state **all =
@@ -347,7 +347,7 @@ static void update_group_homes(struct js_thread_state *edge)
         all[count++] = CONTAINER_OF(node, struct js_raft_group_state, by_id);
     }
     for (size_t i = 0; i < count; i++) {
-        js_home_open_or_close(all[i]);
+        js_group_owner_open_or_close(all[i]);
         if (list_empty(&all[i]->streams) && list_empty(&all[i]->waiting) &&
             list_empty(&all[i]->queue.entries)) {
             free_js_group(all[i]);
@@ -368,7 +368,7 @@ static void on_directory_refresh(struct loop_call *call)
         loop_timer_after(edge->loop, &directory->retry_timer, pause, on_directory_retry);
     }
     if (err == ERR_OK) {
-        update_group_homes(edge);
+        update_group_ownership(edge);
     }
 }
 
@@ -450,11 +450,11 @@ void js_directory_close(struct js_thread_state *edge)
         js_forward_retry_waiting(CONTAINER_OF(node, struct js_raft_group_state, by_id));
     }
     MAP_FOREACH (node, &directory->groups) {
-        js_home_close(CONTAINER_OF(node, struct js_raft_group_state, by_id));
+        js_group_owner_close(CONTAINER_OF(node, struct js_raft_group_state, by_id));
     }
     remove_js_streams(edge);
-    update_group_homes(edge);
-    js_spare_entry_free(edge);
+    update_group_ownership(edge);
+    js_free_spare_log_entry(edge);
     map_done(&directory->groups);
     map_done(&directory->by_name);
     map_done(&directory->by_id);

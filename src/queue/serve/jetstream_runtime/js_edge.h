@@ -70,7 +70,7 @@ struct js_cached_stream {
     raft_group_id group;
     struct bytes name;
     struct stream_config config;
-    struct js_extra_config extra;
+    struct js_frontend_only_stream_config extra;
     uint64_t version;
     clk_ms created_ms;
     /* The remaining fields are private. */
@@ -255,10 +255,10 @@ void js_usage_open(struct js_thread_state *edge);
 /* Call it after js_state_queries_close. */
 void js_usage_close(struct js_thread_state *edge);
 /* Record that this edge has proposed a message of `size` bytes, and that the operation has ended
- * with any outcome. Each js_usage_begin_publish needs one js_usage_end_publish with the same
- * arguments. */
-void js_usage_begin_publish(struct js_thread_state *edge, bool in_memory, uint64_t size);
-void js_usage_end_publish(struct js_thread_state *edge, bool in_memory, uint64_t size);
+ * with any outcome. Each js_usage_add_in_flight_publish needs one js_usage_remove_in_flight_publish
+ * with the same arguments. */
+void js_usage_add_in_flight_publish(struct js_thread_state *edge, bool in_memory, uint64_t size);
+void js_usage_remove_in_flight_publish(struct js_thread_state *edge, bool in_memory, uint64_t size);
 /* Pauses the publishing client until the next measurement if this edge has used its share of the
  * free space. Call it like js_queue_apply_backpressure. */
 void js_usage_apply_backpressure(const struct js_cached_stream *stream);

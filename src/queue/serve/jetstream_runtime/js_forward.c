@@ -88,34 +88,35 @@ bool js_forward_to_edge(const struct js_request *request, struct lanes_node_thre
     return send_forward_frame(edge, to, &w, &request->msg) == ERR_OK;
 }
 
-static bool send_to_remote_home(const struct js_request *request,
-                                const struct js_raft_group_state *group)
+static bool send_to_remote_group_owner(const struct js_request *request,
+                                       const struct js_raft_group_state *group)
 {
     struct lanes_node_thread_address to;
-    return request->hops < FORWARD_HOPS_MAX && js_home_locate(request->edge, group->id, &to) &&
-           js_forward_to_edge(request, to);
+    return request->hops < FORWARD_HOPS_MAX &&
+           js_locate_group_owner(request->edge, group->id, &to) && js_forward_to_edge(request, to);
 }
 
 /* ---- on the home edge ------------------------------------------------------------------------ */
 
-bool js_request_resolve_home(struct js_request *request)
+bool js_request_resolve_group_owner(struct js_request *request)
 {
     request->stream = js_stream_by_name(request->edge, request->stream_name);
-    request->home =
-        request->stream != NULL ? js_local_home(request->edge, request->stream->group) : NULL;
+    request->home = request->stream != NULL
+                        ? js_local_group_owner(request->edge, request->stream->group)
+                        : NULL;
     return request->home != NULL;
 }
 
-static void handle_at_home(const struct js_request *request)
+static void handle_on_group_owner(const struct js_request *request)
 {
     struct js_request entered = *request;
-    if (js_request_resolve_home(&entered)) {
+    if (js_request_resolve_group_owner(&entered)) {
         entered.route->handle(&entered);
     } else if (loop_now(request->edge->loop) < request->until) {
         entered.txn = NULL;
         js_forward_by_stream_name(&entered);
     } else {
-        js_reject_err(request, ERR_NO_LEADER);
+        js_reject_with_err(request, ERR_NO_LEADER);
     }
 }
 
@@ -125,7 +126,7 @@ static void handle_after_group_read(const struct js_request *request)
     if (stream == NULL) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else {
-        js_await_group_read(request, stream->group, handle_at_home);
+        js_await_group_read(request, stream->group, handle_on_group_owner);
     }
 }
 
@@ -134,11 +135,11 @@ static void handle_after_group_read(const struct js_request *request)
 static bool handle_or_forward(const struct js_request *request, struct js_raft_group_state *group,
                               bool may_forward)
 {
-    if (js_local_home(group->edge, group->id) == NULL) {
-        return may_forward && send_to_remote_home(request, group);
+    if (js_local_group_owner(group->edge, group->id) == NULL) {
+        return may_forward && send_to_remote_group_owner(request, group);
     }
     if ((request->route->flags & JS_LINEARIZABLE) == 0) {
-        handle_at_home(request);
+        handle_on_group_owner(request);
     } else if (is_this_edge(group->edge, request->from)) {
         handle_after_group_read(request);
     } else {
@@ -168,14 +169,14 @@ void js_forward_retry_waiting(struct js_raft_group_state *group)
         if (stream == NULL) {
             js_forward_by_stream_name(suspended->request);
         } else if (edge->closing || now >= suspended->request->until) {
-            js_reject_err(suspended->request, ERR_NO_LEADER);
+            js_reject_with_err(suspended->request, ERR_NO_LEADER);
         } else if (!handle_or_forward(suspended->request, stream->group_state, true)) {
             list_push_front(&group->waiting, link);
             loop_timer_set(edge->loop, &group->forward_retry, now + FORWARD_RETRY_DELAY,
                            on_forward_retry);
             return;
         }
-        js_suspended_free(suspended);
+        js_suspended_request_free(suspended);
     }
     loop_timer_cancel(edge->loop, &group->forward_retry);
 }
@@ -188,7 +189,7 @@ static void forward_or_wait(const struct js_request *request, struct js_raft_gro
     if (list_empty(&group->waiting) && handle_or_forward(request, group, request->hops <= 1)) {
         return;
     }
-    struct js_suspended_request *suspended = js_suspended_new(request);
+    struct js_suspended_request *suspended = js_suspended_request_new(request);
     if (suspended != NULL) {
         list_push_back(&group->waiting, &suspended->link);
     }
@@ -207,7 +208,8 @@ static void resume_forwarding(const struct js_request *request)
     }
 }
 
-void js_forward_to_home(const struct js_request *request, const struct js_cached_stream *stream)
+void js_forward_to_group_owner(const struct js_request *request,
+                               const struct js_cached_stream *stream)
 {
     struct js_request forwarded = *request;
     forwarded.stream_name = stream->name;
@@ -225,7 +227,7 @@ static void forward_if_stream_exists(const struct js_request *request)
     if (stream == NULL) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else {
-        js_forward_to_home(request, stream);
+        js_forward_to_group_owner(request, stream);
     }
 }
 

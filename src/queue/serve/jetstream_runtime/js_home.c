@@ -12,15 +12,15 @@ enum {
 
 #define HOME_RETRY CLK_MS(50)
 
-struct js_group_owner_state *js_local_home(struct js_thread_state *edge, raft_group_id group)
+struct js_group_owner_state *js_local_group_owner(struct js_thread_state *edge, raft_group_id group)
 {
     struct js_raft_group_state *js_group = js_group_find(edge, group);
     return js_group != NULL && js_group->home != NULL && js_group->home->is_open ? js_group->home
                                                                                  : NULL;
 }
 
-bool js_home_locate(struct js_thread_state *edge, raft_group_id group,
-                    struct lanes_node_thread_address *ret_at)
+bool js_locate_group_owner(struct js_thread_state *edge, raft_group_id group,
+                           struct lanes_node_thread_address *ret_at)
 {
     const struct js_raft_group_state *js_group = js_group_find(edge, group);
     if (js_group == NULL || js_group->row.state != GROUP_SERVING ||
@@ -35,21 +35,22 @@ bool js_home_locate(struct js_thread_state *edge, raft_group_id group,
     return true;
 }
 
-enum err js_home_read_tables(struct js_group_owner_state *home, node_peek_fn *fn, void *context)
+enum err js_read_owned_group_tables(struct js_group_owner_state *home, node_peek_fn *fn,
+                                    void *context)
 {
     return node_peek(home->edge->node_edge, home->group, fn, context);
 }
 
-static void start_home_catch_up(struct loop_timer *timer);
+static void start_group_owner_catch_up(struct loop_timer *timer);
 
 /* Opens the home. Runs from a timer, outside any read, so that the code that it notifies may read
  * the tables. */
-static void open_home(struct loop_timer *timer)
+static void open_group_owner(struct loop_timer *timer)
 {
     struct js_group_owner_state *home =
         CONTAINER_OF(timer, struct js_group_owner_state, retry_timer);
     if (home->edge->hooks->home_open(home) != ERR_OK) {
-        loop_timer_after(home->edge->loop, timer, HOME_RETRY, open_home);
+        loop_timer_after(home->edge->loop, timer, HOME_RETRY, open_group_owner);
         return;
     }
     home->is_open = true;
@@ -58,31 +59,31 @@ static void open_home(struct loop_timer *timer)
     js_forward_retry_waiting(home->group_state);
 }
 
-static void on_home_caught_up(struct node_reading *reading, enum err err,
-                              const struct node_snapshot *snapshot)
+static void on_group_owner_caught_up(struct node_reading *reading, enum err err,
+                                     const struct node_snapshot *snapshot)
 {
     struct js_group_owner_state *home = CONTAINER_OF(reading, struct js_group_owner_state, reading);
     struct loop *loop = home->edge->loop;
     (void)snapshot;
     home->is_reading = false;
     loop_timer_after(loop, &home->retry_timer, err == ERR_OK ? 0 : HOME_RETRY,
-                     err == ERR_OK ? open_home : start_home_catch_up);
+                     err == ERR_OK ? open_group_owner : start_group_owner_catch_up);
 }
 
-static void start_home_catch_up(struct loop_timer *timer)
+static void start_group_owner_catch_up(struct loop_timer *timer)
 {
     struct js_group_owner_state *home =
         CONTAINER_OF(timer, struct js_group_owner_state, retry_timer);
     const struct node_call call = {.group = home->group};
     home->is_reading = true;
-    home->reading.done = on_home_caught_up;
+    home->reading.done = on_group_owner_caught_up;
     enum err err = node_read(home->edge->node_edge, &call, NODE_CONSISTENT, &home->reading);
     if (err != ERR_OK) {
-        on_home_caught_up(&home->reading, err, NULL);
+        on_group_owner_caught_up(&home->reading, err, NULL);
     }
 }
 
-void js_home_close(struct js_raft_group_state *group)
+void js_group_owner_close(struct js_raft_group_state *group)
 {
     struct js_group_owner_state *home = group->home;
     if (home == NULL) {
@@ -101,18 +102,18 @@ void js_home_close(struct js_raft_group_state *group)
     mem_free(home);
 }
 
-void js_home_open_or_close(struct js_raft_group_state *group)
+void js_group_owner_open_or_close(struct js_raft_group_state *group)
 {
     struct js_thread_state *edge = group->edge;
     struct lanes_node_thread_address at;
-    if (list_empty(&group->streams) || !js_home_locate(edge, group->id, &at) ||
+    if (list_empty(&group->streams) || !js_locate_group_owner(edge, group->id, &at) ||
         at.node != edge->self.node || at.edge != edge->self.edge) {
-        js_home_close(group);
+        js_group_owner_close(group);
     } else if (group->home == NULL) {
         group->home = mem_alloc(sizeof(*group->home));
         *group->home =
             (struct js_group_owner_state){.edge = edge, .group = group->id, .group_state = group};
-        start_home_catch_up(&group->home->retry_timer);
+        start_group_owner_catch_up(&group->home->retry_timer);
     } else if (group->home->is_open) {
         js_maintenance_schedule(group->home);
     }
@@ -126,12 +127,12 @@ static int64_t group_wall_clock_offset_ns(const struct js_thread_state *edge, ra
     return cluster_clock_group_to_wall_ms(node_clock(edge->node), group) * (int64_t)CLK_MS(1);
 }
 
-clk_ms js_home_cluster_time_ms(const struct js_group_owner_state *home)
+clk_ms js_group_cluster_time_ms(const struct js_group_owner_state *home)
 {
     return cluster_clock_now_ms(node_clock(home->edge->node), home->group);
 }
 
-uint64_t js_home_time_to_wall_ns(const struct js_group_owner_state *home, uint64_t time_ns)
+uint64_t js_group_time_to_wall_ns(const struct js_group_owner_state *home, uint64_t time_ns)
 {
     return clk_shift(time_ns, group_wall_clock_offset_ns(home->edge, home->group));
 }

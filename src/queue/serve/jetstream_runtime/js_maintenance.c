@@ -25,7 +25,7 @@ enum {
 
 static void on_maintenance_timer(struct loop_timer *timer);
 
-static void schedule_pass_by(struct js_group_owner_state *home, clk_ns at)
+static void schedule_maintenance_by_deadline(struct js_group_owner_state *home, clk_ns at)
 {
     struct js_maintenance *maintenance = &home->maintenance;
     if (at != CLK_NEVER && (!loop_timer_is_set(&maintenance->timer) || at < maintenance->at)) {
@@ -45,7 +45,7 @@ static void on_maintenance_op_done(struct js_thread_state *edge,
                                    const struct js_op_outcome *outcome)
 {
     const struct maintenance_op_context *note = (const void *)outcome->note.data;
-    struct js_group_owner_state *home = js_local_home(edge, note->group);
+    struct js_group_owner_state *home = js_local_group_owner(edge, note->group);
     bool is_done = outcome->err == ERR_OK && outcome->result->error == 0;
     js_group_find(edge, note->group)->maintenance_ops--;
     if (is_done && note->dropped != 0) {
@@ -56,7 +56,8 @@ static void on_maintenance_op_done(struct js_thread_state *edge,
     }
     if (home != NULL) {
         bool has_more = is_done && outcome->result->flag;
-        schedule_pass_by(home, loop_now(edge->loop) + (has_more ? 0 : MAINTENANCE_PAUSE));
+        schedule_maintenance_by_deadline(home,
+                                         loop_now(edge->loop) + (has_more ? 0 : MAINTENANCE_PAUSE));
     }
 }
 
@@ -68,7 +69,7 @@ static void end_maintenance_op(struct js_group_owner_state *home, enum err err,
     uint8_t *at = js_op_end_with_context(home->edge, err, on_maintenance_op_done,
                                          sizeof(note) + name.len, &err);
     if (at == NULL) {
-        schedule_pass_by(home, loop_now(home->edge->loop) + RECONCILE_PAUSE);
+        schedule_maintenance_by_deadline(home, loop_now(home->edge->loop) + RECONCILE_PAUSE);
         return;
     }
     (void)js_append_bytes(&at, bytes_of(&note, sizeof(note)));
@@ -151,14 +152,15 @@ static enum err propose_expiry_if_due(struct js_group_owner_state *home, struct 
 {
     struct loop *loop = home->edge->loop;
     clk_ms due_ms = 0;
-    clk_ms now_ms = js_home_cluster_time_ms(home);
+    clk_ms now_ms = js_group_cluster_time_ms(home);
     enum err err = stream_next_tick_time(txn, &due_ms);
     if (err == ERR_OK && due_ms <= now_ms) {
         end_maintenance_op(home, stream_batch_add_maintenance(js_op_begin(home->edge, home->group)),
                            NULL);
     } else if (err == ERR_OK && due_ms != UINT64_MAX) {
         bool is_far = due_ms - now_ms > TICK_WAIT_MAX / CLK_MS(1);
-        schedule_pass_by(home, loop_now(loop) + (is_far ? TICK_WAIT_MAX : CLK_MS(due_ms - now_ms)));
+        schedule_maintenance_by_deadline(
+            home, loop_now(loop) + (is_far ? TICK_WAIT_MAX : CLK_MS(due_ms - now_ms)));
     }
     return err;
 }
@@ -175,8 +177,8 @@ static enum err run_maintenance_pass(void *context, struct table_txn *txn)
             reconcile_streams(home, txn);
         }
         err = propose_expiry_if_due(home, txn);
-        schedule_pass_by(home,
-                         maintenance->needs_reconcile ? maintenance->reconcile_at : CLK_NEVER);
+        schedule_maintenance_by_deadline(
+            home, maintenance->needs_reconcile ? maintenance->reconcile_at : CLK_NEVER);
     }
     if (err == ERR_OK && maintenance->has_stale_gauges && now >= maintenance->gauges_at) {
         maintenance->has_stale_gauges = false;
@@ -196,10 +198,11 @@ static enum err run_maintenance_pass(void *context, struct table_txn *txn)
         err = stream_each(txn, log_stream_missing_in_directory,
                           &(struct orphaned_stream_search){home, txn});
     }
-    schedule_pass_by(home, maintenance->has_stale_gauges ? maintenance->gauges_at : CLK_NEVER);
-    schedule_pass_by(home, maintenance->has_stale_consumer_gauges ? maintenance->consumer_gauges_at
-                                                                  : CLK_NEVER);
-    schedule_pass_by(home, maintenance->search_at);
+    schedule_maintenance_by_deadline(home, maintenance->has_stale_gauges ? maintenance->gauges_at
+                                                                         : CLK_NEVER);
+    schedule_maintenance_by_deadline(
+        home, maintenance->has_stale_consumer_gauges ? maintenance->consumer_gauges_at : CLK_NEVER);
+    schedule_maintenance_by_deadline(home, maintenance->search_at);
     return err;
 }
 
@@ -222,7 +225,7 @@ static void on_group_streams_changed(struct node_watch *watch, const struct appl
         schedule_full_recheck(home);
     }
     home->maintenance.has_stale_gauges = true;
-    schedule_pass_by(home, loop_now(home->edge->loop) + MAINTENANCE_PAUSE);
+    schedule_maintenance_by_deadline(home, loop_now(home->edge->loop) + MAINTENANCE_PAUSE);
 }
 
 static void on_group_consumers_changed(struct node_watch *watch, const struct apply_change *change)
@@ -231,8 +234,8 @@ static void on_group_consumers_changed(struct node_watch *watch, const struct ap
         CONTAINER_OF(watch, struct js_group_owner_state, maintenance.consumer_watch);
     (void)change;
     home->maintenance.has_stale_consumer_gauges = true;
-    schedule_pass_by(home, max_u64(home->maintenance.consumer_gauges_at,
-                                   loop_now(home->edge->loop) + MAINTENANCE_PAUSE));
+    schedule_maintenance_by_deadline(home, max_u64(home->maintenance.consumer_gauges_at,
+                                                   loop_now(home->edge->loop) + MAINTENANCE_PAUSE));
 }
 
 static void on_maintenance_node_event(struct node_listener *listener, enum node_event event)
@@ -258,7 +261,7 @@ static void on_maintenance_timer(struct loop_timer *timer)
             node_watch_add(edge->node_edge, &maintenance->consumer_watch, TABLE_CONSUMERS,
                            bytes_of(NULL, 0), true) == ERR_OK;
     }
-    if (js_home_read_tables(home, run_maintenance_pass, home) != ERR_OK ||
+    if (js_read_owned_group_tables(home, run_maintenance_pass, home) != ERR_OK ||
         !maintenance->is_watching || !maintenance->is_watching_consumers) {
         maintenance->at = loop_now(edge->loop) + RECONCILE_PAUSE;
         loop_timer_set(edge->loop, &maintenance->timer, maintenance->at, on_maintenance_timer);
@@ -270,7 +273,7 @@ void js_maintenance_schedule(struct js_group_owner_state *home)
     js_relays_schedule_sync(home);
     home->maintenance.needs_reconcile = true;
     home->maintenance.has_stale_gauges = true;
-    schedule_pass_by(home, loop_now(home->edge->loop));
+    schedule_maintenance_by_deadline(home, loop_now(home->edge->loop));
 }
 
 void js_maintenance_open(struct js_group_owner_state *home)

@@ -50,7 +50,7 @@ enum {
     QUEUE_COUNTER_COUNT = COUNT_OF(QUEUE_COUNTERS)
 };
 
-struct stream_gauge {
+struct stream_gauge_values {
     raft_group_id group;
     uint64_t messages;
     uint64_t bytes;
@@ -82,7 +82,7 @@ struct consumer_gauge {
 struct js_thread_gauges {
     pthread_mutex_t lock;
     size_t count;
-    struct stream_gauge *streams[GAUGED_STREAMS_MAX];
+    struct stream_gauge_values *streams[GAUGED_STREAMS_MAX];
     struct map consumers;
     struct js_dead_letter_watch *dead_letters;
     atomic_size_t *consumers_output; /* shared by all edges */
@@ -120,13 +120,14 @@ static char *write_label(char *dest, const char *prefix, struct bytes name)
 
 /* Returns a gauge for a stream with this many messages. If all gauges are in use, reuses the gauge
  * of the smallest stream, or returns NULL if none has fewer messages. */
-static struct stream_gauge *claim_stream_gauge(struct js_thread_gauges *gauges, uint64_t messages)
+static struct stream_gauge_values *claim_stream_gauge(struct js_thread_gauges *gauges,
+                                                      uint64_t messages)
 {
     if (gauges->count < GAUGED_STREAMS_MAX) {
-        gauges->streams[gauges->count] = mem_alloc(sizeof(struct stream_gauge));
+        gauges->streams[gauges->count] = mem_alloc(sizeof(struct stream_gauge_values));
         return gauges->streams[gauges->count++];
     }
-    struct stream_gauge *least = gauges->streams[0];
+    struct stream_gauge_values *least = gauges->streams[0];
     for (size_t i = 1; messages > 0 && i < gauges->count; i++) {
         least = gauges->streams[i]->messages < least->messages ? gauges->streams[i] : least;
     }
@@ -154,14 +155,14 @@ static enum err update_stream_gauge(void *context, const struct stream *state)
     if (stream != NULL && state->has_excess_ids) {
         log_excess_dedup_message_ids(home, stream);
     }
-    struct stream_gauge *gauge =
+    struct stream_gauge_values *gauge =
         stream != NULL ? claim_stream_gauge(home->edge->gauges, state->messages) : NULL;
     if (gauge != NULL) {
         gauge->group = home->group;
         gauge->messages = state->messages;
         gauge->bytes = state->bytes;
         gauge->last = state->last;
-        gauge->first_ns = js_home_time_to_wall_ns(home, state->first_ns);
+        gauge->first_ns = js_group_time_to_wall_ns(home, state->first_ns);
         (void)write_label(gauge->label, "stream=", stream->name);
     }
     return ERR_OK;
@@ -262,7 +263,7 @@ static enum err compute_consumer_gauges(struct consumer_gauge_refresh *refresh,
         .ack_pending = status.ack_pending,
         .redelivered = status.redelivered,
         .deliveries = consumer->delivered.consumer_seq,
-        .oldest_ns = js_home_time_to_wall_ns(refresh->home, oldest_ns)};
+        .oldest_ns = js_group_time_to_wall_ns(refresh->home, oldest_ns)};
     return ERR_OK;
 }
 
@@ -337,7 +338,7 @@ static uint64_t seconds_since(uint64_t date_ns)
     return then_ms > 0 && now_ms > then_ms ? (now_ms - then_ms) / 1000 : 0;
 }
 
-static uint64_t stream_gauge_value(const struct stream_gauge *gauge, enum metric_id id)
+static uint64_t stream_gauge_value(const struct stream_gauge_values *gauge, enum metric_id id)
 {
     if (id == METRIC_QUEUE_OLDEST) {
         return gauge->messages > 0 ? seconds_since(gauge->first_ns) : 0;
@@ -378,7 +379,7 @@ static enum err print_stream_gauges(const struct js_thread_gauges *gauges,
                                     struct gauge_text_printer *output)
 {
     for (size_t i = 0; i < gauges->count; i++) {
-        const struct stream_gauge *gauge = gauges->streams[i];
+        const struct stream_gauge_values *gauge = gauges->streams[i];
         TRY(print_sample(output, gauge->label, stream_gauge_value(gauge, output->id)));
     }
     return ERR_OK;

@@ -152,8 +152,8 @@ static struct js_mirror_source_config_error parse_mirror_or_source(json_t *objec
                             : fault;
 }
 
-struct js_mirror_source_config_error js_parse_mirror_and_sources(struct js_parsed_config *read,
-                                                                 bool *ok)
+struct js_mirror_source_config_error
+js_parse_mirror_and_sources(struct js_parsed_stream_config *read, bool *ok)
 {
     struct stream_config *config = &read->config;
     struct js_mirror_source_config_error fault = {.text = NULL};
@@ -286,8 +286,8 @@ void js_out_mirror_source_progress(struct json_out *out, const struct js_request
 
 /* ---- a stream's mirrors ---------------------------------------------------------------------- */
 
-static void out_alternate(struct json_out *out, const struct js_thread_state *edge,
-                          struct bytes name)
+static void out_stream_alternate(struct json_out *out, const struct js_thread_state *edge,
+                                 struct bytes name)
 {
     json_out_object(out);
     json_out_field_bytes(out, "name", name);
@@ -310,9 +310,9 @@ void js_out_stream_alternates(struct json_out *out, const struct js_request *req
         }
         if (count++ == 0) {
             json_out_field_array(out, "alternates");
-            out_alternate(out, edge, origin.name);
+            out_stream_alternate(out, edge, origin.name);
         }
-        out_alternate(out, edge, mirror->name);
+        out_stream_alternate(out, edge, mirror->name);
     }
     if (count > 0) {
         json_out_array_end(out);

@@ -149,9 +149,9 @@ static void on_relay_op_done(struct js_thread_state *edge, const struct js_op_ou
 {
     const struct relay_op_context *note = (const void *)outcome->note.data;
     const struct stream_op_result *result = outcome->result;
-    struct js_group_owner_state *home = js_local_home(edge, note->group);
+    struct js_group_owner_state *home = js_local_group_owner(edge, note->group);
     struct mirror_relay *relay = home != NULL ? find_relay(home, note->hash) : NULL;
-    js_usage_end_publish(edge, note->in_memory, note->size);
+    js_usage_remove_in_flight_publish(edge, note->in_memory, note->size);
     if (relay == NULL || relay->op_id != note->op_id) {
         return;
     }
@@ -201,7 +201,7 @@ static enum err end_relay_op(struct mirror_relay *relay, enum err err, struct re
     TRY(js_op_end(edge, err, on_relay_op_done, bytes_of(&note, sizeof(note))));
     relay->op_id = note.op_id;
     home->relays.busy++;
-    js_usage_begin_publish(edge, note.in_memory, note.size);
+    js_usage_add_in_flight_publish(edge, note.in_memory, note.size);
     return ERR_OK;
 }
 
@@ -260,9 +260,9 @@ static struct bytes build_source_headers(struct js_thread_state *edge, struct by
 }
 
 /* Returns the result of a transform, or else logs that it is too long and returns `subject`. */
-static struct bytes transformed_or_original(struct bytes result, struct bytes subject,
-                                            const struct js_cached_stream *target,
-                                            uint64_t sequence)
+static struct bytes transformed_or_original_subject(struct bytes result, struct bytes subject,
+                                                    const struct js_cached_stream *target,
+                                                    uint64_t sequence)
 {
     if (result.len == 0) {
         log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s limit=%d origin_sequence=%llu detail=%s",
@@ -285,9 +285,9 @@ static void append_relayed_message(const struct relay_batch *batch, uint32_t i,
         w->err = ERR_CORRUPT;
         return;
     }
-    message.subject =
-        transformed_or_original(js_origin_transform_subject(origin, message.subject, transformed),
-                                message.subject, target, batch->items[i].seq);
+    message.subject = transformed_or_original_subject(
+        js_origin_transform_subject(origin, message.subject, transformed), message.subject, target,
+        batch->items[i].seq);
     const struct stream_publish parsed =
         js_publish_build_op(message.subject, message.headers, message.data);
     struct stream_publish publish = {
@@ -297,13 +297,13 @@ static void append_relayed_message(const struct relay_batch *batch, uint32_t i,
                       : STREAM_ROLLUP_NONE,
         .copy_sequence = batch->items[i].seq,
         .copy_time_ns = js_wall_to_group_time_ns(
-            home->edge, target->group, js_home_time_to_wall_ns(home, batch->times_ns[i]))};
+            home->edge, target->group, js_group_time_to_wall_ns(home, batch->times_ns[i]))};
     struct stream_publish sourced = publish;
     if (!target->config.is_mirror) {
         sourced.msg_id = parsed.msg_id;
-        sourced.message.subject =
-            transformed_or_original(js_apply_subject_transform(target, message.subject, mapped),
-                                    message.subject, target, batch->items[i].seq);
+        sourced.message.subject = transformed_or_original_subject(
+            js_apply_subject_transform(target, message.subject, mapped), message.subject, target,
+            batch->items[i].seq);
         sourced.message.headers =
             build_source_headers(home->edge, message.headers, origin->name, publish.copy_sequence);
     }
@@ -329,7 +329,7 @@ static enum err propose_relay_batch(struct relay_batch *batch)
     if (target == NULL) {
         return ERR_NOT_FOUND;
     }
-    TRY(js_home_read_tables(batch->relay->home, check_origin_not_restored, &batch->origin));
+    TRY(js_read_owned_group_tables(batch->relay->home, check_origin_not_restored, &batch->origin));
     struct buf messages;
     buf_init(&messages, STREAM_BATCH_BYTES);
     struct writer w = writer_of(&messages);
@@ -429,8 +429,8 @@ static enum err start_relay_batch(struct mirror_relay *relay, const struct js_ca
     struct js_group_owner_state *home = relay->home;
     struct relay_batch *batch = mem_alloc(sizeof(*batch));
     batch->relay = relay;
-    enum err err = js_home_read_tables(home, select_relay_batch,
-                                       &(struct relay_batch_select_context){batch, settings});
+    enum err err = js_read_owned_group_tables(
+        home, select_relay_batch, &(struct relay_batch_select_context){batch, settings});
     if (err != ERR_OK || batch->read.count == 0) {
         const struct stream_copy_from_source_op op = {
             .upto = batch->upto,
@@ -559,7 +559,7 @@ static void on_relays_timer(struct loop_timer *timer)
 {
     struct js_group_owner_state *home =
         CONTAINER_OF(timer, struct js_group_owner_state, relays.timer);
-    struct js_relays *relays = &home->relays;
+    struct js_mirror_relay_table *relays = &home->relays;
     if (relays->is_outdated) {
         relays->is_outdated = false;
         sync_relays_with_directory(home);

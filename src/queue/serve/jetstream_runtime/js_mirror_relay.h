@@ -13,7 +13,7 @@
 struct js_group_owner_state;
 
 /* The relays of one home. The fields are private. */
-struct js_relays {
+struct js_mirror_relay_table {
     struct map by_key;
     struct list all;
     struct list ready; /* relays that may have work */

@@ -50,7 +50,7 @@ static bool has_enough_voters(const struct js_thread_state *edge, const struct g
     return voters >= (size < most ? size : most) && (size > 1 || voters == 1);
 }
 
-static enum err consider_group(void *context, const struct group *row)
+static enum err evaluate_group_for_placement(void *context, const struct group *row)
 {
     struct stream_group_search *placement = context;
     struct js_thread_state *edge = placement->edge;
@@ -85,7 +85,7 @@ static enum err place_in_best_group(struct js_thread_state *edge, struct table_t
     raft_group_id next = 0;
     uint32_t count = 0;
     uint64_t wanted = 0;
-    TRY(group_each(txn, consider_group, &placement));
+    TRY(group_each(txn, evaluate_group_for_placement, &placement));
     TRY(group_numbers(txn, &next, &count));
     TRY(setting_u64(txn, SETTING_GROUPS, &wanted));
     bool needs_one = placement.best == 0 ||

@@ -173,7 +173,7 @@ static void on_publish_done(struct js_thread_state *edge, const struct js_op_out
     struct reader parts = reader_of(bytes_from(outcome->note, sizeof(*note)));
     struct bytes name = read_raw(&parts, note->name_len);
     struct bytes reply = read_raw(&parts, note->reply_len);
-    js_usage_end_publish(edge, note->in_memory, note->size);
+    js_usage_remove_in_flight_publish(edge, note->in_memory, note->size);
     if (outcome->err == ERR_UNKNOWN) {
         metric_add(&edge->counts.unknown, 1);
         return;
@@ -331,7 +331,7 @@ void js_publish_to_stream(const struct js_cached_stream *stream,
         reject_publish_not_proposed(stream, publish, reply, err);
         return;
     }
-    js_usage_begin_publish(edge, note.in_memory, note.size);
+    js_usage_add_in_flight_publish(edge, note.in_memory, note.size);
     (void)js_append_bytes(&at, bytes_of(&note, sizeof(note)));
     (void)js_append_bytes(&at, stream->name);
     (void)js_append_bytes(&at, reply);
@@ -453,7 +453,7 @@ void js_on_import_skip_sequences(const struct js_request *request)
     const struct js_cached_stream *stream = parse_import_subject(request, &rest, &last, 1);
     if (stream != NULL) {
         struct stream_op_batch *batch = js_op_begin(request->edge, stream->group);
-        js_op_end_for_request(request, stream_batch_add_skip_to_seq(batch, stream->id, last),
-                              on_skip_applied);
+        js_op_end_and_suspend_request(
+            request, stream_batch_add_skip_to_seq(batch, stream->id, last), on_skip_applied);
     }
 }

@@ -167,7 +167,7 @@ void js_reject(const struct js_request *request, enum js_error error, const char
     end_error_response(request);
 }
 
-void js_reject_err(const struct js_request *request, enum err err)
+void js_reject_with_err(const struct js_request *request, enum err err)
 {
     if (err != ERR_UNKNOWN) {
         js_reject(request, js_error_from_err(err), NULL);
@@ -186,7 +186,8 @@ static const struct error_limit_detail {
     {"the chains of mirrors", STREAM_CHAIN_MAX, "origins in a chain, and 8192 in all chains"},
 };
 
-void js_reject_result(const struct js_request *request, const struct stream_op_result *result)
+void js_reject_with_op_result(const struct js_request *request,
+                              const struct stream_op_result *result)
 {
     if (request->route->type == NULL) {
         js_reject(request, JS_ERR_UNAVAILABLE, NULL);

@@ -36,11 +36,11 @@ struct js_msg {
     struct bytes data;
 };
 
-struct js_route;
+struct js_api_route;
 
 struct js_request {
     struct js_thread_state *edge;
-    const struct js_route *route;
+    const struct js_api_route *route;
     struct lanes_node_thread_address from; /* the edge that received the request from the client */
     struct js_msg msg;
     /* Parts of the subject, as captured by the route's pattern. A part is empty if the pattern
@@ -70,7 +70,7 @@ enum js_route_flag {
 };
 
 /* One route in the table in js_api.c: a subject pattern and its handler. */
-struct js_route {
+struct js_api_route {
     /* The subject pattern. The token "%s" captures the stream name, "%c" the consumer name, and a
      * final ">" the remaining tokens (at least one). */
     const char *pattern;
@@ -110,9 +110,10 @@ void js_reject(const struct js_request *request, enum js_error error, const char
     __attribute__((format(printf, 3, 4)));
 /* Sends the API error (10008, 10047, ...) for a node failure. Sends nothing for ERR_UNKNOWN,
  * because the protocol cannot express an unknown outcome. */
-void js_reject_err(const struct js_request *request, enum err err);
+void js_reject_with_err(const struct js_request *request, enum err err);
 /* Sends the error with which the state machine rejected the operation, using its text. */
-void js_reject_result(const struct js_request *request, const struct stream_op_result *result);
+void js_reject_with_op_result(const struct js_request *request,
+                              const struct stream_op_result *result);
 /* Sends a response with arbitrary headers and data. Does nothing if the request has no reply
  * subject. */
 void js_respond_raw(const struct js_request *request, struct bytes headers, struct bytes data);

@@ -41,8 +41,8 @@ enum err js_stream_state_read(const struct js_request *request, uint64_t id,
         .bytes = ret_stream->bytes,
         .first = ret_stream->first,
         .last = ret_stream->last,
-        .first_ns = js_home_time_to_wall_ns(request->home, ret_stream->first_ns),
-        .last_ns = js_home_time_to_wall_ns(request->home, ret_stream->last_ns),
+        .first_ns = js_group_time_to_wall_ns(request->home, ret_stream->first_ns),
+        .last_ns = js_group_time_to_wall_ns(request->home, ret_stream->last_ns),
         .subjects = ret_stream->subjects,
         .consumers = consumers,
         .is_known = true};
@@ -105,9 +105,9 @@ static struct bytes build_query_reply_subject(const struct js_stream_states_quer
     return bytes_of(dest, QUERY_REPLY_BYTES);
 }
 
-static void send_query_to_home(struct js_stream_states_query *query,
-                               const struct js_cached_stream *stream, uint32_t index,
-                               struct js_msg msg)
+static void send_query_to_group_owner(struct js_stream_states_query *query,
+                                      const struct js_cached_stream *stream, uint32_t index,
+                                      struct js_msg msg)
 {
     uint8_t reply[QUERY_REPLY_BYTES];
     struct js_request request;
@@ -115,7 +115,7 @@ static void send_query_to_home(struct js_stream_states_query *query,
     if (js_group_has_reachable_quorum(query->edge, &stream->group_state->row) &&
         query->edge->hooks->read_request(query->edge, &msg, &request)) {
         query->awaited++;
-        js_forward_to_home(&request, stream);
+        js_forward_to_group_owner(&request, stream);
     }
 }
 
@@ -131,7 +131,7 @@ static void request_edge_directory_sync(struct js_stream_states_query *query,
     query->awaited += js_forward_to_edge(&request, at);
 }
 
-static void on_first_edge_synced(struct js_stream_states_query *query, struct bytes data)
+static void request_sync_of_other_threads(struct js_stream_states_query *query, struct bytes data)
 {
     struct reader r = reader_of(data);
     raft_node_id node = read_u32(&r);
@@ -162,9 +162,9 @@ static void on_states_response(struct js_stream_states_query *query, struct byte
             char subject[STREAM_NAME_MAX + 32];
             (void)snprintf(subject, sizeof(subject), "$JS.API.CONSUMER.LIST.%.*s",
                            BYTES_PRINT(stream->name));
-            send_query_to_home(query, stream, index,
-                               (struct js_msg){.subject = bytes_of_str(subject),
-                                               .data = query->consumer_list_body});
+            send_query_to_group_owner(query, stream, index,
+                                      (struct js_msg){.subject = bytes_of_str(subject),
+                                                      .data = query->consumer_list_body});
         }
     }
 }
@@ -219,7 +219,7 @@ bool js_state_query_on_response(struct js_thread_state *edge, struct bytes to, s
         if (index < query->count) {
             on_consumer_list_response(query, &query->states[index], data);
         } else if (index == FIRST_EDGE) {
-            on_first_edge_synced(query, data);
+            request_sync_of_other_threads(query, data);
         } else if (index == NO_INDEX) {
             on_states_response(query, data);
         }
@@ -258,7 +258,7 @@ static void request_stream_states(struct js_stream_states_query *query)
         if (i + 1 == count || all[i + 1].stream->group != all[i].stream->group) {
             const struct js_msg msg = {.subject = BYTES_LITERAL(JS_STATES_SUBJECT),
                                        .data = buf_bytes(&body)};
-            send_query_to_home(query, all[i].stream, NO_INDEX, msg);
+            send_query_to_group_owner(query, all[i].stream, NO_INDEX, msg);
             buf_clear(&body);
         }
     }
@@ -315,13 +315,13 @@ static void on_edges_synced(struct js_stream_states_query *query)
     struct directory_sync_wait *wait = CONTAINER_OF(query, struct directory_sync_wait, query);
     wait->suspended->request->until = loop_now(query->edge->loop) + JS_REQUEST_TIMEOUT;
     wait->suspended->next(wait->suspended->request);
-    js_suspended_free(wait->suspended);
+    js_suspended_request_free(wait->suspended);
     mem_free(wait);
 }
 
 void js_await_directory_sync(const struct js_request *request, js_resume_fn *next)
 {
-    struct js_suspended_request *suspended = js_suspended_new(request);
+    struct js_suspended_request *suspended = js_suspended_request_new(request);
     if (suspended == NULL) {
         return;
     }
@@ -348,7 +348,7 @@ void js_handle_directory_sync_request(const struct js_request *request)
     js_await_directory_read(request, respond_directory_synced);
 }
 
-void js_state_query_select_all(struct js_stream_states_query *query)
+void js_state_query_select_all_streams(struct js_stream_states_query *query)
 {
     const struct map *streams = &query->edge->directory.by_id;
     query->states = mem_alloc_array(streams->count, sizeof(*query->states));

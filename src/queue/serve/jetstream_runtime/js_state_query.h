@@ -78,7 +78,7 @@ struct js_stream_states_query {
  * is not called. */
 bool js_state_query_start(struct js_stream_states_query *query);
 /* Fills query->states with all streams in the edge's directory. */
-void js_state_query_select_all(struct js_stream_states_query *query);
+void js_state_query_select_all_streams(struct js_stream_states_query *query);
 /* Cancels the query and frees its states. done() is not called. */
 void js_state_query_cancel(struct js_stream_states_query *query);
 void js_state_queries_close(struct js_thread_state *edge);

@@ -19,7 +19,7 @@ enum {
 };
 
 /* The bytes of one storage type. */
-struct store_usage {
+struct storage_type_usage {
     uint64_t max;  /* 0 for no limit */
     uint64_t used; /* as last measured */
     /* This edge's messages that `used` may not include. They pass through these stages in order. */
@@ -37,15 +37,15 @@ struct stream_size {
 struct js_storage_usage {
     struct js_stream_states_query query;
     bool is_measuring;
-    struct store_usage stores[2]; /* indexed by stream_config.in_memory */
-    struct stream_size *sizes;    /* the last known size of each stream of the last query */
+    struct storage_type_usage stores[2]; /* indexed by stream_config.in_memory */
+    struct stream_size *sizes;           /* the last known size of each stream of the last query */
     size_t size_count;
     struct broker_paused_publishers gate; /* publishers that wait for the next measurement */
     clk_ns rest_until;
     struct loop_timer timer;
 };
 
-static bool is_over_limit(const struct store_usage *store)
+static bool is_over_limit(const struct storage_type_usage *store)
 {
     return store->max != 0 && store->used > store->max;
 }
@@ -53,7 +53,7 @@ static bool is_over_limit(const struct store_usage *store)
 /* True if the edge's unmeasured messages exceed its share of the free space. Other nodes are
  * assumed to have as many edges as this node. */
 static bool exceeds_share_of_free_space(const struct js_thread_state *edge,
-                                        const struct store_usage *store)
+                                        const struct storage_type_usage *store)
 {
     uint64_t edges = max_u64(edge->directory.members, 1) * node_edge_count(edge->node);
     return store->max != 0 && !is_over_limit(store) &&
@@ -73,7 +73,7 @@ static void schedule_measurement(struct js_storage_usage *usage)
         return;
     }
     for (size_t i = 0; i < COUNT_OF(usage->stores); i++) {
-        const struct store_usage *store = &usage->stores[i];
+        const struct storage_type_usage *store = &usage->stores[i];
         is_urgent = is_urgent || (store->added > 0 && exceeds_share_of_free_space(edge, store));
         is_due = is_due || store->added > 0 || is_over_limit(store);
     }
@@ -140,7 +140,7 @@ static void measure_usage(struct loop_timer *timer)
         usage->stores[i].in_query += usage->stores[i].added;
         usage->stores[i].added = 0;
     }
-    js_state_query_select_all(&usage->query);
+    js_state_query_select_all_streams(&usage->query);
     usage->is_measuring = true;
     if (!js_state_query_start(&usage->query)) {
         usage->is_measuring = false;
@@ -168,17 +168,17 @@ void js_usage_close(struct js_thread_state *edge)
 
 /* ---- storing messages ------------------------------------------------------------------------ */
 
-void js_usage_begin_publish(struct js_thread_state *edge, bool in_memory, uint64_t size)
+void js_usage_add_in_flight_publish(struct js_thread_state *edge, bool in_memory, uint64_t size)
 {
-    struct store_usage *store = &edge->usage->stores[in_memory];
+    struct storage_type_usage *store = &edge->usage->stores[in_memory];
     if (store->max != 0) {
         store->in_flight += size + MESSAGE_OVERHEAD;
     }
 }
 
-void js_usage_end_publish(struct js_thread_state *edge, bool in_memory, uint64_t size)
+void js_usage_remove_in_flight_publish(struct js_thread_state *edge, bool in_memory, uint64_t size)
 {
-    struct store_usage *store = &edge->usage->stores[in_memory];
+    struct storage_type_usage *store = &edge->usage->stores[in_memory];
     if (store->max != 0) {
         store->in_flight -= size + MESSAGE_OVERHEAD;
         store->added += size + MESSAGE_OVERHEAD;

@@ -26,19 +26,19 @@ static struct js_suspended_request *alloc_suspended(struct js_thread_state *edge
     return suspended;
 }
 
-struct js_suspended_request *js_suspended_new(const struct js_request *request)
+struct js_suspended_request *js_suspended_request_new(const struct js_request *request)
 {
     struct js_suspended_request *suspended =
         alloc_suspended(request->edge, js_request_size(request));
     if (suspended == NULL) {
-        js_reject_err(request, ERR_FULL);
+        js_reject_with_err(request, ERR_FULL);
         return NULL;
     }
     suspended->request = js_request_copy(request);
     return suspended;
 }
 
-void js_suspended_free(struct js_suspended_request *suspended)
+void js_suspended_request_free(struct js_suspended_request *suspended)
 {
     list_remove(&suspended->link);
     suspended->edge->suspended_bytes -= suspended->size;
@@ -60,15 +60,15 @@ static void on_awaited_read(struct node_reading *reading, enum err err,
         suspended->request->txn = snapshot->txn;
         suspended->next(suspended->request);
     } else {
-        js_reject_err(suspended->request, err);
+        js_reject_with_err(suspended->request, err);
     }
-    js_suspended_free(suspended);
+    js_suspended_request_free(suspended);
 }
 
 void js_await_group_read(const struct js_request *request, raft_group_id group, js_resume_fn *next)
 {
     struct js_thread_state *edge = request->edge;
-    struct js_suspended_request *suspended = js_suspended_new(request);
+    struct js_suspended_request *suspended = js_suspended_request_new(request);
     if (suspended == NULL) {
         return;
     }
@@ -92,20 +92,21 @@ void js_await_directory_read(const struct js_request *request, js_resume_fn *nex
 
 /* ---- timers and operations ------------------------------------------------------------------- */
 
-static struct js_suspended_request *suspended_from_outcome(const struct js_op_outcome *outcome)
+static struct js_suspended_request *
+suspended_request_of_op_outcome(const struct js_op_outcome *outcome)
 {
     return *(struct js_suspended_request *const *)(const void *)outcome->note.data;
 }
 
 static void on_queued_ops_done(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
-    struct js_suspended_request *suspended = suspended_from_outcome(outcome);
+    struct js_suspended_request *suspended = suspended_request_of_op_outcome(outcome);
     if (edge->closing) {
-        js_reject_err(suspended->request, ERR_STOPPING);
+        js_reject_with_err(suspended->request, ERR_STOPPING);
     } else {
         suspended->next(suspended->request);
     }
-    js_suspended_free(suspended);
+    js_suspended_request_free(suspended);
 }
 
 void js_await_queued_ops(const struct js_request *request, struct js_raft_group_state *group,
@@ -115,7 +116,7 @@ void js_await_queued_ops(const struct js_request *request, struct js_raft_group_
         next(request);
         return;
     }
-    struct js_suspended_request *suspended = js_suspended_new(request);
+    struct js_suspended_request *suspended = js_suspended_request_new(request);
     if (suspended != NULL) {
         suspended->next = next;
         js_queue_add_barrier_callback(group, on_queued_ops_done,
@@ -128,7 +129,7 @@ static void on_request_retry(struct loop_timer *timer)
     struct js_suspended_request *suspended =
         CONTAINER_OF(timer, struct js_suspended_request, timer);
     suspended->next(suspended->request);
-    js_suspended_free(suspended);
+    js_suspended_request_free(suspended);
 }
 
 bool js_retry_after_delay(const struct js_request *request, js_resume_fn *next)
@@ -137,7 +138,7 @@ bool js_retry_after_delay(const struct js_request *request, js_resume_fn *next)
     if (loop_now(edge->loop) >= request->until) {
         return false;
     }
-    struct js_suspended_request *suspended = js_suspended_new(request);
+    struct js_suspended_request *suspended = js_suspended_request_new(request);
     if (suspended != NULL) {
         suspended->next = next;
         list_push_back(&edge->suspended, &suspended->link);
@@ -161,25 +162,25 @@ static enum err respond_in_read_txn(void *context, struct table_txn *txn)
 
 static void on_awaited_op(struct js_thread_state *edge, const struct js_op_outcome *outcome)
 {
-    struct js_suspended_request *suspended = suspended_from_outcome(outcome);
+    struct js_suspended_request *suspended = suspended_request_of_op_outcome(outcome);
     struct js_request *request = suspended->request;
     struct op_response_context call = {suspended, outcome->result};
     if (outcome->err != ERR_OK) {
-        js_reject_err(request, outcome->err);
+        js_reject_with_err(request, outcome->err);
     } else if ((request->route->flags & JS_AT_HOME) == 0) {
         suspended->respond(request, outcome->result);
     } else if (js_stream_by_name(edge, request->stream_name) == NULL) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
-    } else if (!js_request_resolve_home(request) ||
-               js_home_read_tables(request->home, respond_in_read_txn, &call) != ERR_OK) {
+    } else if (!js_request_resolve_group_owner(request) ||
+               js_read_owned_group_tables(request->home, respond_in_read_txn, &call) != ERR_OK) {
         /* the operation was applied, but its result cannot be read here */
-        js_reject_err(request, ERR_UNKNOWN);
+        js_reject_with_err(request, ERR_UNKNOWN);
     }
-    js_suspended_free(suspended);
+    js_suspended_request_free(suspended);
 }
 
-void js_op_end_for_request(const struct js_request *request, enum err encoded,
-                           js_respond_fn *respond)
+void js_op_end_and_suspend_request(const struct js_request *request, enum err encoded,
+                                   js_respond_fn *respond)
 {
     struct js_thread_state *edge = request->edge;
     enum err err = encoded;
@@ -189,7 +190,7 @@ void js_op_end_for_request(const struct js_request *request, enum err encoded,
     struct js_suspended_request **note =
         js_op_end_with_context(edge, encoded, on_awaited_op, size, &err);
     if (note == NULL) {
-        js_reject_err(request, err == ERR_TOO_LARGE ? ERR_BAD_INPUT : err);
+        js_reject_with_err(request, err == ERR_TOO_LARGE ? ERR_BAD_INPUT : err);
         return;
     }
     struct js_suspended_request *suspended = mem_alloc(sizeof(*suspended));
@@ -214,13 +215,13 @@ static void respond_to_command(struct js_suspended_request *suspended, enum err 
     struct stream_op_result decoded;
     struct reader reply = reader_of(err == ERR_OK ? result->reply : bytes_of(NULL, 0));
     if (err != ERR_OK) {
-        js_reject_err(suspended->request, err);
+        js_reject_with_err(suspended->request, err);
     } else if (result->verdict.err != ERR_OK) {
         js_reject(suspended->request, JS_ERR_BAD_REQUEST, "%s", result->verdict.reason);
     } else if (!stream_result_next(&reply, &decoded)) {
-        js_reject_err(suspended->request, ERR_UNKNOWN);
+        js_reject_with_err(suspended->request, ERR_UNKNOWN);
     } else if (decoded.error != 0) {
-        js_reject_result(suspended->request, &decoded);
+        js_reject_with_op_result(suspended->request, &decoded);
     } else {
         suspended->respond(suspended->request, &decoded);
     }
@@ -234,7 +235,7 @@ static void on_awaited_command(struct node_proposal *proposal, enum err err,
     if (suspended->request != NULL) {
         respond_to_command(suspended, err, result);
     }
-    js_suspended_free(suspended);
+    js_suspended_request_free(suspended);
 }
 
 static void propose_awaited_command(struct js_suspended_request *suspended, uint16_t kind,
@@ -258,7 +259,7 @@ static void propose_awaited_command(struct js_suspended_request *suspended, uint
 void js_await_command(const struct js_request *request, uint16_t kind, enum err encoded,
                       js_respond_fn *respond)
 {
-    struct js_suspended_request *suspended = js_suspended_new(request);
+    struct js_suspended_request *suspended = js_suspended_request_new(request);
     if (suspended != NULL) {
         suspended->respond = respond;
         propose_awaited_command(suspended, kind, encoded);
@@ -283,8 +284,8 @@ void js_suspend_close(struct js_thread_state *edge)
         node_read_cancel(edge->node_edge, &suspended->reading);
         loop_timer_cancel(edge->loop, &suspended->timer);
         if (suspended->request != NULL) {
-            js_reject_err(suspended->request, is_proposed ? ERR_UNKNOWN : ERR_STOPPING);
+            js_reject_with_err(suspended->request, is_proposed ? ERR_UNKNOWN : ERR_STOPPING);
         }
-        js_suspended_free(suspended);
+        js_suspended_request_free(suspended);
     }
 }

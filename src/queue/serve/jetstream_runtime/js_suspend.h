@@ -29,8 +29,8 @@ struct js_suspended_request {
 
 /* Allocates a suspended copy of the request, not yet in any list. Returns NULL after rejecting the
  * request. */
-struct js_suspended_request *js_suspended_new(const struct js_request *request);
-void js_suspended_free(struct js_suspended_request *suspended);
+struct js_suspended_request *js_suspended_request_new(const struct js_request *request);
+void js_suspended_request_free(struct js_suspended_request *suspended);
 
 /* Calls `next` after a linearizable read of the replicated state. The request's `txn` and the
  * edge's stream directory then reflect that read. */

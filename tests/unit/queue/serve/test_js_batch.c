@@ -91,7 +91,7 @@ static int tear_down_fixture(void **state)
     (void)state;
     fixture.edge.closing = true;
     js_queue_close(&fixture.group);
-    js_spare_entry_free(&fixture.edge);
+    js_free_spare_log_entry(&fixture.edge);
     assert_int_equal(fixture.edge.queued_bytes, 0);
     loop_free(fixture.edge.loop);
     return 0;
