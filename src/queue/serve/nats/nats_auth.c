@@ -104,8 +104,8 @@ static bool is_forbidden_remote_client(const struct nats_conn *conn)
     return !net_addr_eq(&here, peer);
 }
 
-static const struct access_holder *find_token_holder(const struct nats_conn *conn,
-                                                     const struct access_table *table)
+static const struct access_holder *find_token_by_credentials(const struct nats_conn *conn,
+                                                             const struct access_table *table)
 {
     if (conn->identity.has_secret) {
         return access_by_secret(table, conn->identity.secret, clk_cluster_ms());
@@ -125,7 +125,7 @@ static bool authenticate_by_token(struct nats_conn *conn)
     const struct nats_thread_state *edge = conn->edge;
     const struct access_table *table = token_cache_table_unconfirmed(edge->node);
     bool is_on = access_is_on(table);
-    const struct access_holder *holder = is_on ? find_token_holder(conn, table) : NULL;
+    const struct access_holder *holder = is_on ? find_token_by_credentials(conn, table) : NULL;
     if ((!is_on || token_cache_unmet(edge->node) != NULL) && is_forbidden_remote_client(conn)) {
         return false;
     }
@@ -140,7 +140,7 @@ static bool authenticate_by_token(struct nats_conn *conn)
     return true;
 }
 
-const struct access_holder *nats_token_holder(const struct nats_conn *conn)
+const struct access_holder *nats_conn_acl_token(const struct nats_conn *conn)
 {
     const struct nats_thread_state *edge = conn->edge;
     return conn->identity.has_token ? access_token_by_id(token_cache_table_unconfirmed(edge->node),
@@ -148,9 +148,9 @@ const struct access_holder *nats_token_holder(const struct nats_conn *conn)
                                     : NULL;
 }
 
-struct bytes nats_principal(const struct nats_conn *conn)
+struct bytes nats_user_or_token_name(const struct nats_conn *conn)
 {
-    const struct access_holder *holder = nats_token_holder(conn);
+    const struct access_holder *holder = nats_conn_acl_token(conn);
     if (conn->identity.user != NULL && conn->identity.is_admitted) {
         return conn->identity.user->name;
     }
@@ -221,7 +221,7 @@ void nats_login_end(struct nats_conn *conn, bool is_admitted)
         return;
     }
     conn->identity.is_admitted = true;
-    conn->identity.publishes_all = nats_may_publish_anywhere(conn);
+    conn->identity.publishes_all = nats_may_publish_to_all_subjects(conn);
     nats_conn_set_timer(conn);
     if (conn->verbose) {
         nats_send(conn, BYTES_LITERAL("+OK\r\n"));
@@ -268,7 +268,7 @@ void nats_login(struct nats_conn *conn, const struct nats_credentials *credentia
     identity->is_default_user = identity->user != NULL && !users->by_certificate &&
                                 secret.len + credentials->user.len + credentials->key.len == 0;
     if (is_slow && identity->has_secret && access_is_on(table) &&
-        find_token_holder(conn, table) != NULL) {
+        find_token_by_credentials(conn, table) != NULL) {
         identity->user = NULL; /* the secret belongs to a token, not to the file's user */
         is_slow = false;
     }
@@ -342,7 +342,7 @@ void nats_reauthorize(struct nats_conn *conn)
         nats_conn_close(conn, identity->has_token ? end : NATS_END_DENIED);
         return;
     }
-    identity->publishes_all = nats_may_publish_anywhere(conn);
+    identity->publishes_all = nats_may_publish_to_all_subjects(conn);
     reauthorize_subscriptions(conn);
 }
 

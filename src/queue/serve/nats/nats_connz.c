@@ -100,7 +100,7 @@ enum {
 
 static void scan_next_thread(struct connz_subsz_collector *scan);
 
-static void visit_edge(void *self)
+static void scan_current_thread(void *self)
 {
     struct connz_subsz_collector *scan = self;
     scan->visit(scan, &scan->nats->edges[scan->next++]);
@@ -141,7 +141,7 @@ static void scan_next_thread(struct connz_subsz_collector *scan)
     /* Cannot fail: an edge thread's call queue is unbounded. THREAD_SCANS_MAX limits the calls that
      * monitoring requests add. */
     CHECK_OK(scan->next < nats->count
-                 ? node_edge_post(nats->edges[scan->next].node, visit_edge, scan)
+                 ? node_edge_post(nats->edges[scan->next].node, scan_current_thread, scan)
                  : node_edge_post(nats->edges[0].node, on_thread_scan_complete, scan));
 }
 
@@ -335,7 +335,7 @@ static void collect_conns(struct connz_subsz_collector *scan, struct nats_thread
             row.stats.subs = conn->subs_by_sid.count;
         }
         if (conn->state < NATS_LEAVING ? scan->open : scan->closed) {
-            add_conn_row(scan, &row, nats_principal(conn));
+            add_conn_row(scan, &row, nats_user_or_token_name(conn));
         }
     }
     for (size_t i = 0; scan->closed && i < edge->ended_count && i < NATS_ENDED_KEPT; i++) {

@@ -28,7 +28,7 @@ enum {
 };
 
 /* A bcrypt hash and the password to check against it, both NUL-terminated. */
-struct bcrypt_attempt {
+struct bcrypt_hash_and_password {
     char hashed[HASHED_LEN + 1];
     char password[PASSWORD_MAX + 1];
 };
@@ -36,15 +36,15 @@ struct bcrypt_attempt {
 struct nats_bcrypt_request {
     struct list link;
     struct nats_conn *conn;
-    struct bcrypt_attempt attempt;
+    struct bcrypt_hash_and_password attempt;
     struct net_addr from; /* the client's address without the port */
 };
 
 struct nats_bcrypt_verifier {
     struct job job;
     bool is_running;
-    struct bcrypt_attempt attempt; /* the attempt that the running job checks */
-    struct net_addr from;          /* client address of the running job's attempt */
+    struct bcrypt_hash_and_password attempt; /* the attempt that the running job checks */
+    struct net_addr from;                    /* client address of the running job's attempt */
     bool is_correct;
     struct list waiting;
     uint8_t verified[VERIFIED_CACHE_SIZE][ACCESS_HASH_BYTES];
@@ -67,7 +67,7 @@ bool nats_is_same_secret(struct bytes known, struct bytes given)
 /* True if this hash and password were verified before. The cache is indexed by the first byte of
  * their digest. */
 static bool is_cached_as_correct(struct nats_bcrypt_verifier *verifier,
-                                 const struct bcrypt_attempt *attempt,
+                                 const struct bcrypt_hash_and_password *attempt,
                                  uint8_t ret_digest[ACCESS_HASH_BYTES])
 {
     token_cache_hash_secret(bytes_of(attempt, sizeof(*attempt)), ret_digest);

@@ -13,7 +13,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-static struct nats_frontend *nats_from_request(const struct web_ask *request)
+static struct nats_frontend *nats_frontend_of_request(const struct web_ask *request)
 {
     return CONTAINER_OF(request->frontend, struct nats_frontend, monitor.frontend);
 }
@@ -98,7 +98,7 @@ void nats_monitor_response_begin(const struct web_ask *request, struct json_out 
 {
     json_out_init(ret_out, request->http->out, true);
     json_out_object(ret_out);
-    json_out_field_str(ret_out, "server_id", nats_from_request(request)->id);
+    json_out_field_str(ret_out, "server_id", nats_frontend_of_request(request)->id);
     nats_write_time_field(ret_out, "now", loop_wall_ms(request->frontend->web->loop));
 }
 
@@ -187,7 +187,7 @@ static void write_frontend_counts(const struct nats_frontend *nats, struct json_
 
 static void handle_varz(const struct web_ask *request)
 {
-    struct nats_frontend *nats = nats_from_request(request);
+    struct nats_frontend *nats = nats_frontend_of_request(request);
     struct loop *loop = request->frontend->web->loop;
     uint64_t routes = count_and_write_routes(request, NULL);
     struct json_out out;
@@ -222,7 +222,7 @@ static void handle_varz(const struct web_ask *request)
  * process is checked, not the cluster. */
 static void handle_healthz(const struct web_ask *request)
 {
-    struct nats_frontend *nats = nats_from_request(request);
+    struct nats_frontend *nats = nats_frontend_of_request(request);
     struct node_status status;
     const char *text = NULL;
     node_status_get(request->frontend->web->edge, &status);

@@ -119,7 +119,7 @@ static bool deliver_to_client(struct broker_sub *to, const struct broker_msg *ms
     metric_add(&metrics->out_msgs, 1);
     metric_add(&metrics->out_bytes, op.headers.len + op.data.len);
     if (!conn->identity.publishes_all && msg->reply.len > 0) {
-        nats_grant_reply(conn, msg->reply);
+        nats_grant_reply_permission(conn, msg->reply);
     }
     if (sub->use != NATS_USE_OTHER) {
         detect_push_consumer_subscription(conn, sub, msg);

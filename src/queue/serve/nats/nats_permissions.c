@@ -84,8 +84,8 @@ static struct bytes literal_prefix(struct bytes filter)
     return filter;
 }
 
-static enum nats_subscribe_access_extent access_by_token_rules(const struct access_holder *holder,
-                                                               struct bytes filter)
+static enum nats_subscribe_access_extent
+subscribe_access_of_token(const struct access_holder *holder, struct bytes filter)
 {
     struct bytes fixed = literal_prefix(filter);
     if (holder == NULL || !access_may(holder, ACCESS_SUBJECT, ACCESS_READ, filter)) {
@@ -121,7 +121,7 @@ static struct reply_subject_permission *oldest_reply_grant(const struct nats_con
                               : CONTAINER_OF(grants->next, struct reply_subject_permission, link);
 }
 
-void nats_grant_reply(struct nats_conn *conn, struct bytes reply)
+void nats_grant_reply_permission(struct nats_conn *conn, struct bytes reply)
 {
     struct nats_thread_state *edge = conn->edge;
     const struct nats_user *user = conn->identity.user;
@@ -174,10 +174,10 @@ void nats_clear_reply_grants(struct nats_conn *conn)
 
 /* ---- checks for both users and tokens -------------------------------------------------------- */
 
-bool nats_may_publish_anywhere(const struct nats_conn *conn)
+bool nats_may_publish_to_all_subjects(const struct nats_conn *conn)
 {
     const struct nats_user *user = conn->identity.user;
-    const struct access_holder *holder = nats_token_holder(conn);
+    const struct access_holder *holder = nats_conn_acl_token(conn);
     if (user != NULL) {
         return !user->publish.is_listed && user->publish.deny == NULL;
     }
@@ -189,7 +189,7 @@ bool nats_may_publish_anywhere(const struct nats_conn *conn)
 bool nats_may_publish(struct nats_conn *conn, struct bytes subject)
 {
     const struct nats_user *user = conn->identity.user;
-    const struct access_holder *holder = nats_token_holder(conn);
+    const struct access_holder *holder = nats_conn_acl_token(conn);
     if (use_reply_grant(conn, subject)) {
         return true;
     }
@@ -205,6 +205,6 @@ enum nats_subscribe_access_extent nats_may_subscribe(const struct nats_conn *con
     if (conn->identity.user != NULL) {
         return access_by_user_rules(&conn->identity.user->subscribe, filter, queue);
     }
-    return conn->identity.has_token ? access_by_token_rules(nats_token_holder(conn), filter)
+    return conn->identity.has_token ? subscribe_access_of_token(nats_conn_acl_token(conn), filter)
                                     : NATS_ACCESS_ALL;
 }

@@ -439,10 +439,10 @@ void nats_login_end(struct nats_conn *conn, bool is_admitted);
 void nats_reauthorize(struct nats_conn *conn);
 void nats_auth_free_conn_state(struct nats_conn *conn);
 /* Returns the user's name or the token's ID, valid until the end of the loop turn. */
-struct bytes nats_principal(const struct nats_conn *conn);
+struct bytes nats_user_or_token_name(const struct nats_conn *conn);
 /* Returns the client's token. Returns NULL if authentication is off, if the client is a user from
  * the configuration file, or if the token has just been removed. */
-const struct access_holder *nats_token_holder(const struct nats_conn *conn);
+const struct access_holder *nats_conn_acl_token(const struct nats_conn *conn);
 
 /* ---- nats_credentials.c ---------------------------------------------------------------------- */
 
@@ -468,7 +468,7 @@ enum nats_subscribe_access_extent {
     NATS_ACCESS_ALL
 };
 
-bool nats_may_publish_anywhere(const struct nats_conn *conn);
+bool nats_may_publish_to_all_subjects(const struct nats_conn *conn);
 /* True if the client may publish to `subject`. If a temporary reply permission allows it, the call
  * uses up one permitted reply. */
 bool nats_may_publish(struct nats_conn *conn, struct bytes subject);
@@ -476,7 +476,7 @@ enum nats_subscribe_access_extent nats_may_subscribe(const struct nats_conn *con
                                                      struct bytes filter, struct bytes queue);
 /* Temporarily allows the client to publish to `reply`, the reply subject of a message that it is
  * receiving. */
-void nats_grant_reply(struct nats_conn *conn, struct bytes reply);
+void nats_grant_reply_permission(struct nats_conn *conn, struct bytes reply);
 void nats_clear_reply_grants(struct nats_conn *conn);
 
 /* ---- nats_monitor.c, nats_connz.c ------------------------------------------------------------ */
