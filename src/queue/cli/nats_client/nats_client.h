@@ -55,8 +55,8 @@ ERR_CHECKED enum err nats_client_read_url(const char *text, struct nats_client_c
                                           struct err_note *note);
 /* Parses "USER:PASSWORD" or "TOKEN" into `cfg`, without percent-decoding. Returns ERR_BAD_INPUT on
  * failure. */
-ERR_CHECKED enum err nats_client_read_login(struct bytes text, struct nats_client_cfg *cfg,
-                                            struct err_note *note);
+ERR_CHECKED enum err nats_client_parse_credentials(struct bytes text, struct nats_client_cfg *cfg,
+                                                   struct err_note *note);
 
 struct nats_client;
 

@@ -37,8 +37,8 @@ static enum err parse_credentials(struct bytes text, bool is_encoded, struct nat
     return ERR_OK;
 }
 
-enum err nats_client_read_login(struct bytes text, struct nats_client_cfg *cfg,
-                                struct err_note *note)
+enum err nats_client_parse_credentials(struct bytes text, struct nats_client_cfg *cfg,
+                                       struct err_note *note)
 {
     return parse_credentials(text, false, cfg, note);
 }

@@ -654,7 +654,7 @@ static int parse_source_url(const struct cli_work *work, struct nats_client_cfg 
 {
     const char *login = getenv("FLOTILLA_NATS_AUTH");
     struct err_note note = {{0}};
-    if (login != NULL && nats_client_read_login(bytes_of_str(login), cfg, &note) != ERR_OK) {
+    if (login != NULL && nats_client_parse_credentials(bytes_of_str(login), cfg, &note) != ERR_OK) {
         return cli_usage(work->call, "FLOTILLA_NATS_AUTH: %s", note.text);
     }
     if (nats_client_read_url(work->words.at[0], cfg, &note) != ERR_OK) {
