@@ -21,7 +21,7 @@ enum {
     LISTEN_MS = 1000 /* several pauses, so that every waiting server is heard */
 };
 
-struct route_quorum_wait {
+struct server_list_agreement_wait {
     const struct conf_route_servers *mesh;
     struct secret_ring ring;
     uint64_t agreeing; /* bit i is set if server i has shown the same list */
@@ -42,14 +42,14 @@ static uint64_t server_list_digest(const struct conf_route_servers *mesh, size_t
     return digest;
 }
 
-static bool has_majority(const struct route_quorum_wait *wait)
+static bool has_majority(const struct server_list_agreement_wait *wait)
 {
     return (size_t)__builtin_popcountll(wait->agreeing) + 1 > wait->mesh->count / 2;
 }
 
 static bool record_matching_server_list(void *self, uint64_t digest)
 {
-    struct route_quorum_wait *wait = self;
+    struct server_list_agreement_wait *wait = self;
     for (size_t i = 1; i < wait->mesh->count; i++) {
         wait->agreeing |= digest == server_list_digest(wait->mesh, i) ? 1ULL << i : 0;
     }
@@ -57,7 +57,7 @@ static bool record_matching_server_list(void *self, uint64_t digest)
 }
 
 /* True if a route has a cluster, or refuses this server. The join request then reports why. */
-static bool should_join_now(const struct route_quorum_wait *wait)
+static bool should_join_now(const struct server_list_agreement_wait *wait)
 {
     const struct conf_route_servers *mesh = wait->mesh;
     struct peers_look *cluster = mem_alloc(sizeof(*cluster));
@@ -81,7 +81,7 @@ enum err conf_await_bootstrap_or_join(const struct nats_conf *conf,
                                       struct err_note *note)
 {
     const struct raw_cluster_settings *cluster = &conf->config.cluster;
-    struct route_quorum_wait wait = {.mesh = mesh};
+    struct server_list_agreement_wait wait = {.mesh = mesh};
     const struct peers_bootstrap_cfg lobby = {.secret = &wait.ring,
                                               .listen = mesh->listen,
                                               .duration = CLK_MS(LISTEN_MS),

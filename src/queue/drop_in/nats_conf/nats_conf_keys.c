@@ -380,7 +380,7 @@ static bool can_use_node_certificate(struct nats_conf *conf, const struct conf_v
     return true;
 }
 
-static const char *join_origin_list(struct nats_conf *conf, const struct conf_value *origins)
+static const char *join_allowed_origins(struct nats_conf *conf, const struct conf_value *origins)
 {
     struct buf list;
     buf_init(&list, SIZE_MAX); /* bounded by the size of the configuration file */
@@ -422,7 +422,7 @@ static enum err apply_websocket(struct nats_conf *conf, struct err_note *note)
         return err;
     }
     conf->config.queue.websocket_tls = tls != NULL;
-    conf->config.queue.origins = origins != NULL        ? join_origin_list(conf, origins)
+    conf->config.queue.origins = origins != NULL        ? join_allowed_origins(conf, origins)
                                  : conf->is_same_origin ? "same"
                                                         : "*";
     return err;

@@ -506,8 +506,8 @@ static enum err plan_nats_ports(struct nats_conf *conf, uint16_t *ret_port, stru
 /* Builds the server plan. As in nats-server, the NATS ports may listen on any address without
  * insecure-clients. That exception does not extend to the other listeners, so they are validated
  * first under the normal rules. */
-static enum err plan_whole_node(const struct nats_conf *conf, struct server_plan *ret_plan,
-                                struct err_note *note)
+static enum err build_server_plan(const struct nats_conf *conf, struct server_plan *ret_plan,
+                                  struct err_note *note)
 {
     struct config config = conf->config;
     config.queue = (struct queue_settings){.addr = "off"};
@@ -555,7 +555,7 @@ enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan, st
         config->cluster.datacenter = conf->cluster_name;
     }
     TRY(err);
-    TRY(plan_whole_node(conf, ret_plan, note));
+    TRY(build_server_plan(conf, ret_plan, note));
     ret_plan->queue.nats.name = conf->name;
     ret_plan->queue.nats.account = conf->account;
     ret_plan->queue.nats.no_jetstream = conf->no_jetstream;

@@ -30,7 +30,7 @@ static uint32_t add_text_to_checksum(uint32_t crc, const char *text)
     return text != NULL ? crc32c(crc, text, strlen(text) + 1) : crc;
 }
 
-static uint32_t names_checksum(const struct nats_conf *conf)
+static uint32_t cluster_and_server_name_checksum(const struct nats_conf *conf)
 {
     return add_text_to_checksum(add_text_to_checksum(0, conf->cluster_name), conf->name);
 }
@@ -58,7 +58,7 @@ void nats_conf_write_owner_marker(const struct nats_conf *conf)
     (void)unlink(path);
     FILE *file = conf->jetstream ? NULL : fopen(path, "wxe");
     if (file != NULL) { /* without a complete mark, the next server keeps the directory */
-        put_u32(mark, names_checksum(conf));
+        put_u32(mark, cluster_and_server_name_checksum(conf));
         put_u32(mark + 4, routes_checksum(conf));
         (void)fwrite(mark, 1, sizeof(mark), file);
         (void)fclose(file);
@@ -73,7 +73,7 @@ static bool belongs_to_another_server(const struct nats_conf *conf, const char *
     buf_init(&mark, MARK_BYTES + 1);
     (void)snprintf(path, sizeof(path), "%s/" MARK_NAME, dir);
     bool differs = file_read(path, &mark, &unused) == ERR_OK && mark.len == MARK_BYTES &&
-                   get_u32(mark.data) != names_checksum(conf) &&
+                   get_u32(mark.data) != cluster_and_server_name_checksum(conf) &&
                    get_u32(mark.data + 4) != routes_checksum(conf);
     buf_done(&mark);
     return differs;
