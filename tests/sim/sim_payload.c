@@ -158,7 +158,7 @@ static bool is_message_live(struct sim_node *node, const struct sim_message_copy
     struct table_txn txn = sim_state_txn(node, kept->key.group - 1, true);
     struct payloads_needed_seq_iterator rows;
     payloads_needed_seqs_init(&rows, &txn, &kept->key);
-    return payloads_is_needed(&rows, &(struct blocks_seq_mask){0}, kept->seq);
+    return payloads_seq_is_needed(&rows, &(struct blocks_seq_mask){0}, kept->seq);
 }
 
 /* Returns true if the message need not be written. Checks that a quorum keeps it. */
@@ -657,7 +657,7 @@ void sim_payloads_log_gone(struct sim_node *node, uint32_t group,
             continue;
         }
         payloads_needed_seqs_init(&rows, &txn, &key);
-        if (!payloads_is_needed(&rows, &(struct blocks_seq_mask){0}, message->seq)) {
+        if (!payloads_seq_is_needed(&rows, &(struct blocks_seq_mask){0}, message->seq)) {
             continue;
         }
         if (blocks_find_missing_seqs(after, &key, &is_incomplete, 1) != ERR_OK ||

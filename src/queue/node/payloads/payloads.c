@@ -12,7 +12,7 @@ enum {
     PATH_BYTES = 4096 + 16
 };
 
-struct payloads_thread_state *payloads_of_edge(struct node_edge *edge)
+struct payloads_thread_state *payloads_get_thread_state(struct node_edge *edge)
 {
     struct payloads_thread_state *at =
         &node_payloads(node_edge_node(edge))->edges[node_edge_number(edge)];
@@ -204,7 +204,7 @@ void payloads_unregister_edge(struct payloads *payloads, struct node_edge *edge)
         payloads_offload_stop(payloads);
         payloads_maintenance_stop(payloads);
         payloads_repair_stop(payloads);
-        payloads_completeness_stop(payloads);
+        payloads_free_replica_checks(payloads);
     }
     payloads_lane_stop(at);
     payloads_reads_stop(at);

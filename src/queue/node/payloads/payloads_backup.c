@@ -102,8 +102,8 @@ static enum err live_list_add_row(void *context, enum table_id stored, struct by
 
 /* Stores the sequence number of the message at `place` and advances `place`. Returns false at the
  * end of the list. */
-static bool live_list_next(const struct live_message_list *list, struct live_list_cursor *place,
-                           uint64_t *ret_seq)
+static bool live_list_next_seq(const struct live_message_list *list, struct live_list_cursor *place,
+                               uint64_t *ret_seq)
 {
     if (place->span == list->span_count) {
         return false;
@@ -122,7 +122,7 @@ static bool live_list_next(const struct live_message_list *list, struct live_lis
     return true;
 }
 
-/* Returns the stream key of the message that live_list_next returned last. */
+/* Returns the stream key of the message that live_list_next_seq returned last. */
 static struct blocks_stream_key stream_key_at_cursor(const struct live_message_list *list,
                                                      const struct live_list_cursor *place,
                                                      raft_group_id group)
@@ -133,9 +133,9 @@ static struct blocks_stream_key stream_key_at_cursor(const struct live_message_l
 
 /* Returns a span that starts at the stream's first listed message at or after `from`, like
  * blocks_needed_seq_iterator.next. Returns false if there is none. */
-static bool live_list_mask_from(const struct live_message_list *list,
-                                const struct blocks_stream_key *key, uint64_t from,
-                                struct blocks_seq_mask *ret_span)
+static bool live_list_next_seq_mask(const struct live_message_list *list,
+                                    const struct blocks_stream_key *key, uint64_t from,
+                                    struct blocks_seq_mask *ret_span)
 {
     const struct backup_stream_entry *listed = find_listed_stream(list, key->stream);
     if (listed == NULL || listed->born != key->born) {
@@ -219,7 +219,7 @@ bool payloads_next_needed_by_backup(struct payloads *payloads, const struct bloc
     LIST_FOREACH_ENTRY (const struct payloads_export, export, &payloads->exports, link) {
         struct blocks_seq_mask kept = {from, UINT64_MAX};
         if (export->group != key->group ||
-            (export->chosen && !live_list_mask_from(&export->list, key, from, &kept))) {
+            (export->chosen && !live_list_next_seq_mask(&export->list, key, from, &kept))) {
             continue;
         }
         uint64_t first = any && span->first < kept.first ? span->first : kept.first;
@@ -268,7 +268,7 @@ static bool on_export_message(struct blocks_read_request *reader, size_t at,
     if (export->is_missing) {
         return false;
     }
-    (void)live_list_next(&export->list, &export->place, &message.seq);
+    (void)live_list_next_seq(&export->list, &export->place, &message.seq);
     message.bytes = *bytes;
     CHECK_OK(blocks_record_encode(&export->key, &message, &export->records));
     return export->records.len < RECORDS_ENOUGH;
@@ -280,7 +280,7 @@ static enum err export_next_batch(struct payloads_export *export)
     struct live_list_cursor ahead = export->place;
     size_t count = 0;
     size_t stream = 0;
-    while (count < PAYLOADS_READ_MAX && live_list_next(&export->list, &ahead, &seqs[count]) &&
+    while (count < PAYLOADS_READ_MAX && live_list_next_seq(&export->list, &ahead, &seqs[count]) &&
            (count == 0 || ahead.stream == stream)) {
         stream = ahead.stream;
         export->key = stream_key_at_cursor(&export->list, &ahead, export->group);
@@ -388,7 +388,7 @@ static enum err import_record(struct payloads_import *import, raft_group_id grou
                               struct err_note *note)
 {
     uint64_t seq = 0;
-    if (!live_list_next(&import->list, &import->place, &seq)) {
+    if (!live_list_next_seq(&import->list, &import->place, &seq)) {
         return import->offset == import->end && import->taken == import->records.len
                    ? ERR_NOT_FOUND
                    : err_note_set(note, ERR_CORRUPT,

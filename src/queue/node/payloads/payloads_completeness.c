@@ -12,7 +12,7 @@ enum {
     INCOMPLETE_BYTES = 1 + 4
 };
 
-struct completeness_query {
+struct peer_has_all_payloads_query {
     struct map_node by_name;
     struct list link;
     raft_node_id node;
@@ -60,42 +60,42 @@ static bool local_replica_is_complete(struct payloads_thread_state *at, raft_gro
     raft_index applied = 0;
     return node_peek(at->edge, group, get_applied_index, &applied) == ERR_OK && applied >= index &&
            payloads_offload_period(at->payloads, group) == NULL &&
-           payloads_is_complete(at->payloads, group, true);
+           payloads_group_has_all_messages(at->payloads, group, true);
 }
 
 /* ---- requests to other nodes ----------------------------------------------------------------- */
 
-static uint64_t query_hash(const struct completeness_query *query)
+static uint64_t query_hash(const struct peer_has_all_payloads_query *query)
 {
     return hash_u64((uint64_t)query->node << 32 | query->group);
 }
 
 static bool query_has_key(const struct map_node *node, const void *key)
 {
-    const struct completeness_query *query =
-        CONTAINER_OF_CONST(node, struct completeness_query, by_name);
-    const struct completeness_query *name = key;
+    const struct peer_has_all_payloads_query *query =
+        CONTAINER_OF_CONST(node, struct peer_has_all_payloads_query, by_name);
+    const struct peer_has_all_payloads_query *name = key;
     return query->node == name->node && query->group == name->group;
 }
 
-static struct completeness_query *query_find(struct payloads *payloads, raft_node_id node,
-                                             raft_group_id group)
+static struct peer_has_all_payloads_query *query_find(struct payloads *payloads, raft_node_id node,
+                                                      raft_group_id group)
 {
-    const struct completeness_query name = {.node = node, .group = group};
+    const struct peer_has_all_payloads_query name = {.node = node, .group = group};
     struct map_node *found = map_find(&payloads->queries, query_hash(&name), query_has_key, &name);
-    return found == NULL ? NULL : CONTAINER_OF(found, struct completeness_query, by_name);
+    return found == NULL ? NULL : CONTAINER_OF(found, struct peer_has_all_payloads_query, by_name);
 }
 
-static void query_free(struct payloads *payloads, struct completeness_query *query)
+static void query_free(struct payloads *payloads, struct peer_has_all_payloads_query *query)
 {
     map_remove(&payloads->queries, &query->by_name);
     list_remove(&query->link);
     mem_free(query);
 }
 
-void payloads_send_completeness(struct payloads *payloads, raft_node_id to,
-                                enum payloads_message_type what, raft_group_id group,
-                                struct offload_request request)
+void payloads_send_replica_check_msg(struct payloads *payloads, raft_node_id to,
+                                     enum payloads_message_type what, raft_group_id group,
+                                     struct offload_request request)
 {
     uint8_t body[COMPLETE_BYTES + TAG_BYTES] = {(uint8_t)what};
     put_u32(body + 1, group);
@@ -108,31 +108,32 @@ void payloads_send_completeness(struct payloads *payloads, raft_node_id to,
 bool payloads_peer_has_all_messages(struct node_edge *controller_thread, raft_node_id node,
                                     raft_group_id group, raft_index index)
 {
-    struct payloads_thread_state *at = payloads_of_edge(controller_thread);
+    struct payloads_thread_state *at = payloads_get_thread_state(controller_thread);
     struct payloads *payloads = at->payloads;
     CHECK(index > 0);
     if (node == node_config(payloads->node)->id) {
         return local_replica_is_complete(at, group, index);
     }
-    struct completeness_query *query = query_find(payloads, node, group);
+    struct peer_has_all_payloads_query *query = query_find(payloads, node, group);
     if (query == NULL) {
         query = mem_alloc(sizeof(*query));
-        *query = (struct completeness_query){.node = node, .group = group};
+        *query = (struct peer_has_all_payloads_query){.node = node, .group = group};
         map_insert(&payloads->queries, &query->by_name, query_hash(query));
         list_push_back(&payloads->query_list, &query->link);
     }
     bool is_complete = query->complete_at >= index;
     query->complete_at = 0;
     query->is_new = true;
-    payloads_send_completeness(payloads, node, PAYLOADS_MSG_IS_COMPLETE, group,
-                               (struct offload_request){.index = index});
+    payloads_send_replica_check_msg(payloads, node, PAYLOADS_MSG_IS_COMPLETE, group,
+                                    (struct offload_request){.index = index});
     return is_complete;
 }
 
-void payloads_expire_queries(struct node_edge *controller_thread)
+void payloads_expire_replica_checks(struct node_edge *controller_thread)
 {
-    struct payloads *payloads = payloads_of_edge(controller_thread)->payloads;
-    LIST_FOREACH_ENTRY_SAFE (struct completeness_query, query, &payloads->query_list, link) {
+    struct payloads *payloads = payloads_get_thread_state(controller_thread)->payloads;
+    LIST_FOREACH_ENTRY_SAFE (struct peer_has_all_payloads_query, query, &payloads->query_list,
+                             link) {
         if (query->is_new) {
             query->is_new = false;
         } else {
@@ -143,7 +144,7 @@ void payloads_expire_queries(struct node_edge *controller_thread)
 
 /* ---- messages from other nodes --------------------------------------------------------------- */
 
-void payloads_completeness_receive(struct payloads_thread_state *controller_thread,
+void payloads_on_replica_check_msg(struct payloads_thread_state *controller_thread,
                                    raft_node_id from, uint8_t what, struct reader *r)
 {
     struct payloads *payloads = controller_thread->payloads;
@@ -158,24 +159,24 @@ void payloads_completeness_receive(struct payloads_thread_state *controller_thre
         return;
     }
     if (what == PAYLOADS_MSG_COMPLETE) {
-        payloads_offload_confirm(payloads, from, group, request);
+        payloads_on_peer_confirmed_index(payloads, from, group, request);
     }
-    struct completeness_query *query = query_find(payloads, from, group);
+    struct peer_has_all_payloads_query *query = query_find(payloads, from, group);
     if (what == PAYLOADS_MSG_COMPLETE && query != NULL) {
         query->complete_at = index;
     } else if (what == PAYLOADS_MSG_IS_COMPLETE &&
                local_replica_is_complete(controller_thread, group, index)) {
-        payloads_send_completeness(payloads, from, PAYLOADS_MSG_COMPLETE, group, request);
+        payloads_send_replica_check_msg(payloads, from, PAYLOADS_MSG_COMPLETE, group, request);
     }
 }
 
-void payloads_completeness_reset(struct payloads *payloads, raft_node_id node)
+void payloads_reset_peer_replica_checks(struct payloads *payloads, raft_node_id node)
 {
     payloads->incomplete[node] = 0;
     payloads->announced[node] = 0;
     LIST_FOREACH_SAFE (link, after, &payloads->query_list) {
-        if (CONTAINER_OF(link, struct completeness_query, link)->node == node) {
-            query_free(payloads, CONTAINER_OF(link, struct completeness_query, link));
+        if (CONTAINER_OF(link, struct peer_has_all_payloads_query, link)->node == node) {
+            query_free(payloads, CONTAINER_OF(link, struct peer_has_all_payloads_query, link));
         }
     }
 }
@@ -211,10 +212,10 @@ uint32_t payloads_incomplete(const struct node *node, raft_node_id of)
     return of <= NODE_ID_MAX ? node_payloads(node)->incomplete[of] : 0;
 }
 
-void payloads_completeness_stop(struct payloads *payloads)
+void payloads_free_replica_checks(struct payloads *payloads)
 {
     LIST_FOREACH_SAFE (link, after, &payloads->query_list) {
-        query_free(payloads, CONTAINER_OF(link, struct completeness_query, link));
+        query_free(payloads, CONTAINER_OF(link, struct peer_has_all_payloads_query, link));
     }
     map_done(&payloads->queries);
 }

@@ -137,7 +137,7 @@ static void on_payload_message(struct lanes_handler *handler, struct lanes_node_
         uint64_t ticket = read_u64(&r);
         payloads_on_peer_response(at, from.node, ticket, &r);
     } else if (is_controller_thread(at)) {
-        payloads_completeness_receive(at, from.node, what, &r);
+        payloads_on_replica_check_msg(at, from.node, what, &r);
     }
 }
 
@@ -146,7 +146,7 @@ static void on_payload_lane_lost(struct lanes_handler *handler, raft_node_id nod
     struct payloads_thread_state *at = CONTAINER_OF(handler, struct payloads_thread_state, lane);
     payloads_on_peer_lost(at, node);
     if (is_controller_thread(at)) {
-        payloads_completeness_reset(at->payloads, node);
+        payloads_reset_peer_replica_checks(at->payloads, node);
     }
 }
 

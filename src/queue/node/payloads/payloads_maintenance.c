@@ -164,8 +164,8 @@ static enum err compact_stream_files(void *context, struct table_txn *txn)
         maintenance->compaction.at++;
         return ERR_OK;
     }
-    rows.liveness.is_complete =
-        rows.status == PAYLOADS_PRESENT && payloads_is_complete(payloads, key->group, false);
+    rows.liveness.is_complete = rows.status == PAYLOADS_PRESENT &&
+                                payloads_group_has_all_messages(payloads, key->group, false);
     enum err err =
         blocks_compact(payloads->blocks, key, &rows.liveness, &maintenance->compaction_note);
     maintenance->again = maintenance->again || rows.liveness.again;

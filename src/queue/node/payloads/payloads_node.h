@@ -97,12 +97,12 @@ bool payloads_group_is_empty(struct node_edge *controller_thread, raft_group_id 
  * synced every message that any replica has. `index` must be greater than 0.
  *
  * For another node, each call sends a request and uses the response to an earlier request. A
- * response is used by one call only, in the same or the next round (see payloads_expire_queries),
- * and only while its connection lasts. It therefore never applies to a different disk or a
- * restarted process. */
+ * response is used by one call only, in the same or the next round (see
+ * payloads_expire_replica_checks), and only while its connection lasts. It therefore never applies
+ * to a different disk or a restarted process. */
 bool payloads_peer_has_all_messages(struct node_edge *controller_thread, raft_node_id node,
                                     raft_group_id group, raft_index index);
-void payloads_expire_queries(struct node_edge *controller_thread);
+void payloads_expire_replica_checks(struct node_edge *controller_thread);
 
 /* The node's hooks into the payload store, for node_cfg.payloads. */
 extern const struct payloads_hooks PAYLOADS_HOOKS;

@@ -36,8 +36,8 @@ const struct offload_period *payloads_offload_period(struct payloads *payloads, 
     return offloaded != NULL ? &offloaded->period : NULL;
 }
 
-void payloads_offload_confirm(struct payloads *payloads, raft_node_id from, raft_group_id group,
-                              struct offload_request request)
+void payloads_on_peer_confirmed_index(struct payloads *payloads, raft_node_id from,
+                                      raft_group_id group, struct offload_request request)
 {
     struct group_skipping_disk_writes *offloaded = find_offloaded_group(payloads, group);
     if (offloaded != NULL) {
@@ -77,8 +77,8 @@ static void request_confirmations(struct payloads *payloads,
     const bool is_needed = offload_start_round(&offloaded->period, voters, applied, &request);
     mutex_unlock(&payloads->lock);
     for (uint32_t i = 0; is_needed && i < voters->storing_count; i++) {
-        payloads_send_completeness(payloads, voters->storing[i], PAYLOADS_MSG_IS_COMPLETE,
-                                   offloaded->group, request);
+        payloads_send_replica_check_msg(payloads, voters->storing[i], PAYLOADS_MSG_IS_COMPLETE,
+                                        offloaded->group, request);
     }
 }
 

@@ -127,7 +127,7 @@ struct payloads {
 };
 
 /* payloads.c */
-struct payloads_thread_state *payloads_of_edge(struct node_edge *edge);
+struct payloads_thread_state *payloads_get_thread_state(struct node_edge *edge);
 ERR_CHECKED enum err payloads_dir_open(const char *data_dir, struct disk_loop **ret_disk,
                                        struct err_note *note);
 ERR_CHECKED enum err payloads_blocks_open(struct disk_loop *disk, struct block_store **ret_blocks,
@@ -143,8 +143,9 @@ bool payloads_get_buffered(struct payloads *payloads, const struct blocks_stream
                            uint64_t seq, struct arena *to, struct bytes *ret_message);
 /* Clears the bits of all messages that are in the in-memory buffer (the tail), so that only the
  * other messages remain in `spans`. */
-void payloads_buffer_find_missing(struct payloads *payloads, const struct blocks_stream_key *key,
-                                  struct blocks_seq_mask *spans, size_t count);
+void payloads_buffer_find_missing_seqs(struct payloads *payloads,
+                                       const struct blocks_stream_key *key,
+                                       struct blocks_seq_mask *spans, size_t count);
 /* Flushes messages of `group` (0 means every group) from the in-memory buffer to block files.
  * Covers the committed messages that were added before put_bytes reached `upto`. This call blocks,
  * and returns the errors of blocks_append. In an offloaded group, confirmed messages are discarded
@@ -214,27 +215,27 @@ bool payloads_next_response_item(struct reader *response, bool *ret_has, struct 
 /* payloads_completeness.c */
 /* Handles a message about replica completeness from another node. `what` is the message type (its
  * first byte), and `r` reads the rest. */
-void payloads_completeness_receive(struct payloads_thread_state *controller_thread,
+void payloads_on_replica_check_msg(struct payloads_thread_state *controller_thread,
                                    raft_node_id from, uint8_t what, struct reader *r);
 /* Call this when the connection to `node` has closed. Discards the completeness information
  * exchanged with that node in both directions. */
-void payloads_completeness_reset(struct payloads *payloads, raft_node_id node);
+void payloads_reset_peer_replica_checks(struct payloads *payloads, raft_node_id node);
 /* Sends the number of this node's incomplete replicas to every node that does not have the current
  * value. */
 void payloads_announce_incomplete(struct payloads *payloads, uint32_t incomplete);
-void payloads_completeness_stop(struct payloads *payloads);
+void payloads_free_replica_checks(struct payloads *payloads);
 /* Sends a completeness request or response. Send errors are ignored, because the request is
  * repeated. */
-void payloads_send_completeness(struct payloads *payloads, raft_node_id to,
-                                enum payloads_message_type what, raft_group_id group,
-                                struct offload_request request);
+void payloads_send_replica_check_msg(struct payloads *payloads, raft_node_id to,
+                                     enum payloads_message_type what, raft_group_id group,
+                                     struct offload_request request);
 
 /* payloads_offload.c */
 void payloads_offload_tick(struct payloads *payloads);
 void payloads_offload_stop(struct payloads *payloads);
 /* Records that the replica on `from` has confirmed a request. */
-void payloads_offload_confirm(struct payloads *payloads, raft_node_id from, raft_group_id group,
-                              struct offload_request request);
+void payloads_on_peer_confirmed_index(struct payloads *payloads, raft_node_id from,
+                                      raft_group_id group, struct offload_request request);
 /* Returns NULL unless this node leaves the group's new messages to the other voters. The caller
  * holds payloads->lock or is the controller thread. */
 const struct offload_period *payloads_offload_period(struct payloads *payloads,
@@ -252,7 +253,8 @@ void payloads_retry_repairs_now(struct payloads *payloads);
 void payloads_cancel_repairs(struct payloads *payloads, raft_group_id group);
 /* True if the local replica is known to lack no message. With `or_unrecoverable`, also true if it
  * lacks only messages that no replica has. Callable from any thread. */
-bool payloads_is_complete(struct payloads *payloads, raft_group_id group, bool or_unrecoverable);
+bool payloads_group_has_all_messages(struct payloads *payloads, raft_group_id group,
+                                     bool or_unrecoverable);
 
 /* payloads_truncate.c */
 /* Truncates the block files as the "doubted" marker files require, then deletes the markers. Call

@@ -136,7 +136,7 @@ static enum err mark_removed_items(void *context, struct table_txn *txn)
     payloads_needed_seqs_init(&rows, txn, &state->key);
     for (uint32_t i = 0; i < state->count; i++) {
         struct payloads_read_item *item = &state->items[i];
-        if (item->err == ERR_CORRUPT && !payloads_is_needed(&rows, &known, item->seq)) {
+        if (item->err == ERR_CORRUPT && !payloads_seq_is_needed(&rows, &known, item->seq)) {
             item->err = ERR_NOT_FOUND;
         }
     }
@@ -145,7 +145,7 @@ static enum err mark_removed_items(void *context, struct table_txn *txn)
 
 /* True if the read has unresolved items that the stream's rows still need. Marks items that were
  * removed from the stream as ERR_NOT_FOUND. */
-static bool still_needs_items(struct payloads_read_state *state)
+static bool has_unresolved_live_items(struct payloads_read_state *state)
 {
     return has_unresolved_items(state) &&
            (node_peek(state->at->edge, state->key.group, mark_removed_items, state) != ERR_OK ||
@@ -190,7 +190,7 @@ static void store_fetched_payloads(struct job *job)
     }
 }
 
-static void on_fetched_stored(struct job *job)
+static void on_fetched_payloads_stored(struct job *job)
 {
     struct payloads_read_state *state = finish_read_job(job);
     if (state != NULL) {
@@ -205,7 +205,7 @@ static void query_next_replica(struct payloads_read_state *state)
     struct loop *loop = node_edge_loop(state->at->edge);
     loop_timer_cancel(loop, &state->timer);
     request_table_remove(&state->at->requests, &state->request);
-    bool is_missing = still_needs_items(state);
+    bool is_missing = has_unresolved_live_items(state);
     while (is_missing && state->queried < state->other_count) {
         const raft_node_id to = state->others[state->queried++];
         (void)request_table_add(&state->at->requests, &state->request, to);
@@ -217,7 +217,7 @@ static void query_next_replica(struct payloads_read_state *state)
         state->missed_response = true;
     }
     if (state->fetched_count > 0 && !state->at->payloads->is_disk_low) {
-        queue_read_job(state, store_fetched_payloads, on_fetched_stored);
+        queue_read_job(state, store_fetched_payloads, on_fetched_payloads_stored);
     } else {
         complete_read(state);
     }
@@ -375,7 +375,7 @@ bool payloads_read_start(struct payloads_thread_state *at, enum payloads_read_pu
 
 bool payloads_read(struct node_edge *edge, struct payloads_read *read)
 {
-    return payloads_read_start(payloads_of_edge(edge), PAYLOADS_FOR_CLIENT, read);
+    return payloads_read_start(payloads_get_thread_state(edge), PAYLOADS_FOR_CLIENT, read);
 }
 
 void payloads_read_end(struct payloads_read *read)

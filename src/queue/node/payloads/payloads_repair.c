@@ -122,7 +122,8 @@ void payloads_cancel_repairs(struct payloads *payloads, raft_group_id group)
     mutex_unlock(&payloads->lock);
 }
 
-bool payloads_is_complete(struct payloads *payloads, raft_group_id group, bool or_unrecoverable)
+bool payloads_group_has_all_messages(struct payloads *payloads, raft_group_id group,
+                                     bool or_unrecoverable)
 {
     mutex_lock(&payloads->lock);
     const struct payloads_repair_request *check = find_repair_request(payloads, group);
@@ -190,7 +191,7 @@ static enum err find_missing_in_window(struct payloads_repair *repair, struct ta
     }
     repair->width *= listed < WINDOW_SPANS / 4 && repair->width < UINT64_MAX / 2 ? 2 : 1;
     repair->below = low > stream->first ? low : 0;
-    payloads_buffer_find_missing(repair->payloads, &repair->key, repair->spans, listed);
+    payloads_buffer_find_missing_seqs(repair->payloads, &repair->key, repair->spans, listed);
     if (err == ERR_OK) {
         err =
             blocks_find_missing_seqs(repair->payloads->blocks, &repair->key, repair->spans, listed);
@@ -355,7 +356,8 @@ static void fetch_batch(struct payloads_repair *repair)
         return;
     }
     repair->read_at = now;
-    if (payloads_read_start(payloads_of_edge(repair->edge), PAYLOADS_FOR_REPAIR, &repair->read)) {
+    if (payloads_read_start(payloads_get_thread_state(repair->edge), PAYLOADS_FOR_REPAIR,
+                            &repair->read)) {
         on_batch_fetched(&repair->read);
     }
 }

@@ -14,8 +14,8 @@ static uint64_t mask_sequences_after(uint64_t last, uint64_t first)
     return last - first < BLOCKS_SPAN - 1 ? UINT64_MAX << (last - first + 1) : 0;
 }
 
-static bool next_needed_mask(struct blocks_needed_seq_iterator *liveness, uint64_t from,
-                             struct blocks_seq_mask *ret_span)
+static bool next_needed_seq_mask(struct blocks_needed_seq_iterator *liveness, uint64_t from,
+                                 struct blocks_seq_mask *ret_span)
 {
     struct payloads_needed_seq_iterator *rows =
         CONTAINER_OF(liveness, struct payloads_needed_seq_iterator, liveness);
@@ -75,7 +75,7 @@ void payloads_needed_seqs_init(struct payloads_needed_seq_iterator *rows, struct
 {
     uint64_t applied = 0;
     *rows = (struct payloads_needed_seq_iterator){
-        .liveness.next = next_needed_mask, .txn = txn, .status = PAYLOADS_UNKNOWN, .key = *key};
+        .liveness.next = next_needed_seq_mask, .txn = txn, .status = PAYLOADS_UNKNOWN, .key = *key};
     if (table_applied(txn, &applied) != ERR_OK || applied < key->born) {
         return;
     }
@@ -94,8 +94,8 @@ void payloads_retain_for_backups(struct payloads_needed_seq_iterator *rows,
     rows->backups = payloads->export_count > 0 ? payloads : NULL;
 }
 
-bool payloads_is_needed(struct payloads_needed_seq_iterator *rows, struct blocks_seq_mask *known,
-                        uint64_t seq)
+bool payloads_seq_is_needed(struct payloads_needed_seq_iterator *rows,
+                            struct blocks_seq_mask *known, uint64_t seq)
 {
     if (known->first == 0 || seq < known->first || seq - known->first >= BLOCKS_SPAN) {
         struct blocks_seq_mask next;

@@ -41,7 +41,7 @@ void payloads_retain_for_backups(struct payloads_needed_seq_iterator *rows,
                                  struct payloads *payloads);
 /* True if message `seq` is still needed. *known is a cache: zero it at first and keep it between
  * calls, so that ascending sequence numbers share one lookup. */
-bool payloads_is_needed(struct payloads_needed_seq_iterator *rows, struct blocks_seq_mask *known,
-                        uint64_t seq);
+bool payloads_seq_is_needed(struct payloads_needed_seq_iterator *rows,
+                            struct blocks_seq_mask *known, uint64_t seq);
 
 #endif

@@ -91,7 +91,7 @@ static enum err truncate_stream_files(void *context, struct table_txn *txn)
 
 /* Returns the Raft index stored in a marker file, up to which the state is correct. Returns 0
  * (trust nothing) if the marker cannot be read. */
-static raft_index read_trusted_index(struct disk *disk, const char *name)
+static raft_index read_divergence_marker_index(struct disk *disk, const char *name)
 {
     struct buf content;
     buf_init(&content, 2 * sizeof(raft_index));
@@ -108,7 +108,7 @@ static enum err truncate_group(struct payloads *payloads, raft_group_id group,
     char name_buffer[DISK_NAME_MAX];
     const char *name = marker_file_name(name_buffer, group);
     struct disk *disk = disk_loop_base(payloads->disk);
-    raft_index trusted_index = group == 0 ? UINT64_MAX : read_trusted_index(disk, name);
+    raft_index trusted_index = group == 0 ? UINT64_MAX : read_divergence_marker_index(disk, name);
     size_t count = 0;
     struct blocks_stream_key *keys = blocks_list_streams(payloads->blocks, &count);
     enum err err = ERR_OK;
@@ -125,26 +125,26 @@ static enum err truncate_group(struct payloads *payloads, raft_group_id group,
     return disk_sync_dir(disk, note);
 }
 
-struct diverged_marker_search {
+struct diverged_replica_search {
     bool found;
     raft_group_id group;
 };
 
 static void find_marker_file(void *context, const char *name)
 {
-    struct diverged_marker_search *search = context;
+    struct diverged_replica_search *search = context;
     char same[DISK_NAME_MAX];
     const char *number = strchr(name, '-');
     raft_group_id group = number == NULL ? 0 : (raft_group_id)strtoul(number + 1, NULL, 16);
     if (strcmp(name, marker_file_name(same, group)) == 0) {
-        *search = (struct diverged_marker_search){true, group};
+        *search = (struct diverged_replica_search){true, group};
     }
 }
 
 enum err payloads_truncate_diverged(struct payloads *payloads, struct err_note *note)
 {
     for (;;) {
-        struct diverged_marker_search search = {0};
+        struct diverged_replica_search search = {0};
         TRY(disk_list(disk_loop_base(payloads->disk), find_marker_file, &search, note));
         if (!search.found) {
             return ERR_OK;

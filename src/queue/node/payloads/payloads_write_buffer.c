@@ -147,8 +147,9 @@ bool payloads_get_buffered(struct payloads *payloads, const struct blocks_stream
     return true;
 }
 
-void payloads_buffer_find_missing(struct payloads *payloads, const struct blocks_stream_key *key,
-                                  struct blocks_seq_mask *spans, size_t count)
+void payloads_buffer_find_missing_seqs(struct payloads *payloads,
+                                       const struct blocks_stream_key *key,
+                                       struct blocks_seq_mask *spans, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
         mutex_lock(&payloads->lock);
@@ -250,7 +251,7 @@ static enum err write_live_messages(struct write_buffer_flush *w,
     payloads_retain_for_backups(&rows, w->payloads);
     for (size_t i = 0; i < w->count; i++) {
         const struct buffered_message *kept = w->kept[i];
-        if (payloads_is_needed(&rows, &known, kept->seq)) {
+        if (payloads_seq_is_needed(&rows, &known, kept->seq)) {
             w->messages[live++] =
                 (struct blocks_message){kept->seq, bytes_of(kept->bytes, kept->size)};
         }
@@ -299,8 +300,9 @@ static enum err drain_write_buffers(struct write_buffer_flush *w, raft_group_id 
 
 /* Flushes like payloads_flush_buffers. Returns ERR_INCOMPLETE if unconfirmed messages stay in
  * memory. */
-static enum err flush_once(struct payloads *payloads, raft_group_id group, uint64_t upto,
-                           bool writes_unconfirmed, struct err_note *note)
+static enum err try_flush_write_buffers(struct payloads *payloads, raft_group_id group,
+                                        uint64_t upto, bool writes_unconfirmed,
+                                        struct err_note *note)
 {
     struct write_buffer_flush *w = mem_resize(NULL, sizeof(*w));
     w->payloads = payloads;
@@ -323,7 +325,7 @@ static enum err flush_once(struct payloads *payloads, raft_group_id group, uint6
 enum err payloads_flush_buffers(struct payloads *payloads, raft_group_id group, uint64_t upto,
                                 struct err_note *note)
 {
-    return err_ignore(flush_once(payloads, group, upto, false, note), ERR_INCOMPLETE);
+    return err_ignore(try_flush_write_buffers(payloads, group, upto, false, note), ERR_INCOMPLETE);
 }
 
 /* Flushes like payloads_flush_buffers, but leaves no message in memory: the messages of an
@@ -331,10 +333,10 @@ enum err payloads_flush_buffers(struct payloads *payloads, raft_group_id group, 
 static enum err flush_completely(struct payloads *payloads, raft_group_id group, uint64_t upto,
                                  struct err_note *note)
 {
-    enum err err = flush_once(payloads, group, upto, false, note);
+    enum err err = try_flush_write_buffers(payloads, group, upto, false, note);
     for (int poll = 1; err == ERR_INCOMPLETE && poll <= CONFIRMATION_POLLS; poll++) {
         (void)nanosleep(&(const struct timespec){.tv_nsec = CONFIRMATION_POLL_NS}, NULL);
-        err = flush_once(payloads, group, upto, poll == CONFIRMATION_POLLS, note);
+        err = try_flush_write_buffers(payloads, group, upto, poll == CONFIRMATION_POLLS, note);
     }
     return err;
 }
