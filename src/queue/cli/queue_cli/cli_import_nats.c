@@ -20,7 +20,7 @@ enum {
 
 /* True if a server rejected only the current item, which is then skipped. Any other error aborts
  * the round. */
-static bool is_item_rejection(enum err err)
+static bool is_skippable_import_error(enum err err)
 {
     return err == ERR_CONFLICT || err == ERR_EXISTS || err == ERR_NOT_FOUND ||
            err == ERR_TOO_LARGE || err == ERR_MISMATCH;
@@ -188,7 +188,8 @@ struct start_seq_search {
     uint64_t done;
 };
 
-static bool start_search_matches(const struct start_seq_search *self, struct bytes subject)
+static bool subject_matches_consumer_filters(const struct start_seq_search *self,
+                                             struct bytes subject)
 {
     bool wants = json_array_size(self->filters) == 0;
     for (size_t i = 0; i < json_array_size(self->filters) && !wants; i++) {
@@ -203,7 +204,7 @@ static enum err count_matching_message(void *context, const struct nats_client_s
 {
     struct start_seq_search *self = context;
     (void)note;
-    if (start_search_matches(self, message->subject) && self->count++ < self->spare &&
+    if (subject_matches_consumer_filters(self, message->subject) && self->count++ < self->spare &&
         message->time_ns < self->created_ns) {
         self->done = message->sequence;
     }
@@ -212,8 +213,8 @@ static enum err count_matching_message(void *context, const struct nats_client_s
 
 /* Finds the consumer's start position from its delivery count: N deliveries can cover at most the
  * last N matching messages, so earlier messages were not delivered. */
-static enum err find_start_by_deliveries(struct start_seq_search *self, uint64_t deliveries,
-                                         struct err_note *note)
+static enum err find_start_seq_by_delivery_count(struct start_seq_search *self, uint64_t deliveries,
+                                                 struct err_note *note)
 {
     struct nats_client_stream_scan_options *scan = &self->scan;
     enum err err = ERR_OK;
@@ -254,7 +255,7 @@ static enum err skip_superseded_message(void *context, const struct nats_client_
                                                          .limit = 1,
                                                          .visit = count_if_predates_consumer,
                                                          .context = self};
-    if (!start_search_matches(self, message->subject)) {
+    if (!subject_matches_consumer_filters(self, message->subject)) {
         return ERR_OK;
     }
     self->count = 0;
@@ -294,7 +295,8 @@ static enum err find_consumer_start(const struct consumer_import *self, const js
         err = nats_client_scan_stream(search.source, &search.scan, note);
         err = err == ERR_CANCELED ? ERR_OK : err;
     } else {
-        err = find_start_by_deliveries(&search, client_number(delivered, "consumer_seq"), note);
+        err = find_start_seq_by_delivery_count(&search, client_number(delivered, "consumer_seq"),
+                                               note);
     }
     *ret_done = err == ERR_OK ? search.done : *ret_done;
     return err;
@@ -356,7 +358,7 @@ static enum err copy_listed_consumers(struct consumer_import *self, const json_t
         if (err == ERR_OK) {
             err = copy_consumer_position(self, source, key, note);
         }
-        if (is_item_rejection(err)) {
+        if (is_skippable_import_error(err)) {
             nats_import_report_skipped(self->import, "consumer", key, true, note->text);
         } else if (err != ERR_OK) {
             return err;
@@ -536,7 +538,7 @@ static enum err import_stream_with_retry(struct nats_import *self, const char *n
         err = try_import_stream(self, name, NULL, NULL, note);
         idle = round->copied + round->removed > before ? 1 : idle + 1;
     }
-    if (is_item_rejection(err)) {
+    if (is_skippable_import_error(err)) {
         nats_import_report_skipped(self, "stream", name, true, note->text);
         return ERR_OK;
     }
@@ -548,7 +550,7 @@ static enum err import_stream_with_retry(struct nats_import *self, const char *n
 static enum err list_selected_streams(struct nats_import *self, struct nats_client *nats_client,
                                       json_t **ret_named, struct err_note *note)
 {
-    const struct flag_texts *chosen = &queue_options(&self->import.work)->streams;
+    const struct flag_texts *chosen = &queue_cli_get_options(&self->import.work)->streams;
     if (chosen->count == 0) {
         return nats_client == self->source ? list_source_items(self, NULL, ret_named, note)
                                            : list_infos_by_name(nats_client, NULL, ret_named, note);
@@ -573,7 +575,7 @@ static enum err list_selected_streams(struct nats_import *self, struct nats_clie
  * decommissioning the old servers cannot destroy the copy. */
 static void report_missing_streams(struct nats_import *self, json_t *source, json_t *dest)
 {
-    const struct flag_texts *chosen = &queue_options(&self->import.work)->streams;
+    const struct flag_texts *chosen = &queue_cli_get_options(&self->import.work)->streams;
     for (size_t i = 0; i < chosen->count; i++) {
         if (json_object_get(source, chosen->at[i]) == NULL) {
             nats_import_report_skipped(self, "stream", chosen->at[i], true,

@@ -509,7 +509,7 @@ static enum err delete_by_deleted_list(struct stream_copy *self, bool *ret_is_wh
     return err;
 }
 
-struct sequence_diff {
+struct destination_only_sequences {
     /* ascending destination sequences; set to 0 if also at the source */
     uint64_t sequences[DIFF_BATCH_MAX];
     size_t count;
@@ -519,7 +519,7 @@ struct sequence_diff {
 static enum err collect_destination_seq(void *context, const struct nats_client_stream_msg *message,
                                         struct err_note *note)
 {
-    struct sequence_diff *diff = context;
+    struct destination_only_sequences *diff = context;
     (void)note;
     diff->sequences[diff->count++] = message->sequence;
     return ERR_OK;
@@ -528,7 +528,7 @@ static enum err collect_destination_seq(void *context, const struct nats_client_
 static enum err mark_seq_in_source(void *context, const struct nats_client_stream_msg *message,
                                    struct err_note *note)
 {
-    struct sequence_diff *diff = context;
+    struct destination_only_sequences *diff = context;
     (void)note;
     for (; diff->at < diff->count && diff->sequences[diff->at] <= message->sequence; diff->at++) {
         uint64_t *sequence = &diff->sequences[diff->at];
@@ -542,7 +542,7 @@ static enum err mark_seq_in_source(void *context, const struct nats_client_strea
  * leaves millions of gaps. */
 static enum err delete_by_full_comparison(struct stream_copy *self, struct err_note *note)
 {
-    struct sequence_diff diff;
+    struct destination_only_sequences diff;
     struct nats_client_stream_scan_options dest_scan = {.stream = self->name,
                                                         .to = self->sent,
                                                         .limit = DIFF_BATCH_MAX,

@@ -38,7 +38,7 @@ int cli_queue_new_client(const struct cli_work *work, struct nats_client **ret_c
     struct nats_client_cfg cfg = {.timeout = CLK_S(work->options.timeout_s),
                                   .token = client_token()};
     struct err_note note = {{0}};
-    const char *url = queue_options(work)->nats;
+    const char *url = queue_cli_get_options(work)->nats;
     url = url == NULL && work->options.addr == NULL ? getenv("FLOTILLA_NATS") : url;
     if (client_read_trust(&cfg.trust, &note) != ERR_OK) {
         return cli_usage(work->call, "%s", note.text);
@@ -47,7 +47,8 @@ int cli_queue_new_client(const struct cli_work *work, struct nats_client **ret_c
         CLIENT_TRY(discover_nats_address(work, &cfg));
     } else if (nats_client_read_url(url, &cfg, &note) != ERR_OK) {
         return cli_usage(work->call, "%s: %s",
-                         queue_options(work)->nats != NULL ? "--nats" : "FLOTILLA_NATS", note.text);
+                         queue_cli_get_options(work)->nats != NULL ? "--nats" : "FLOTILLA_NATS",
+                         note.text);
     }
     *ret_client = nats_client_new(&cfg);
     return CLIENT_OK;
@@ -56,8 +57,8 @@ int cli_queue_new_client(const struct cli_work *work, struct nats_client **ret_c
 static int validate_queue_args(struct cli_queue_command *queue, bool of_stream)
 {
     const struct cli_work *work = &queue->work;
-    const char *filter = queue_options(work)->subject;
-    const char *consumer = queue_options(work)->consumer;
+    const char *filter = queue_cli_get_options(work)->subject;
+    const char *consumer = queue_cli_get_options(work)->consumer;
     queue->stream = of_stream ? work->words.at[0] : NULL;
     if ((of_stream && !stream_name_is_valid(bytes_of_str(queue->stream))) ||
         (consumer != NULL && !stream_name_is_valid(bytes_of_str(consumer)))) {
@@ -69,11 +70,11 @@ static int validate_queue_args(struct cli_queue_command *queue, bool of_stream)
             work->call,
             "--subject must be a subject or wildcard such as orders.eu, orders.* or orders.>");
     }
-    if (queue_options(work)->limit == 0) {
+    if (queue_cli_get_options(work)->limit == 0) {
         return cli_usage(work->call, "--limit must be at least 1");
     }
-    if (queue_options(work)->limit == CLI_NOT_GIVEN) {
-        queue_options(work)->limit = 0;
+    if (queue_cli_get_options(work)->limit == CLI_NOT_GIVEN) {
+        queue_cli_get_options(work)->limit = 0;
     }
     return CLIENT_OK;
 }

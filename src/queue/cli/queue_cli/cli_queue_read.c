@@ -43,18 +43,19 @@ static int parse_sequence_arg(struct stream_read_command_state *self)
         self->scan.from == 0 || self->scan.from > INT64_MAX / 2) {
         return cli_usage(self->queue.work.call, "the sequence must be a number, starting at 1");
     }
-    self->scan.to = queue_options(&self->queue.work)->limit > 0 ? self->scan.to : self->scan.from;
+    self->scan.to =
+        queue_cli_get_options(&self->queue.work)->limit > 0 ? self->scan.to : self->scan.from;
     return CLIENT_OK;
 }
 
-static bool read_command_begin(const struct cli_call *call, size_t max_args,
-                               struct stream_read_command_state *self, int *ret_code)
+static bool begin_stream_read_command(const struct cli_call *call, size_t max_args,
+                                      struct stream_read_command_state *self, int *ret_code)
 {
     *self = (struct stream_read_command_state){.count = 0};
     if (!cli_queue_begin(call, 1, max_args, true, &self->queue, ret_code)) {
         return false;
     }
-    const struct queue_cli_options *options = queue_options(&self->queue.work);
+    const struct queue_cli_options *options = queue_cli_get_options(&self->queue.work);
     self->scan = (struct nats_client_stream_scan_options){
         .stream = self->queue.stream,
         .filter = options->subject,
@@ -70,7 +71,7 @@ static bool read_command_begin(const struct cli_call *call, size_t max_args,
     return true;
 }
 
-static int read_command_end(struct stream_read_command_state *self, enum err err, int code)
+static int end_stream_read_command(struct stream_read_command_state *self, enum err err, int code)
 {
     return cli_queue_end(&self->queue, err, cli_dump_done(&self->dump, code));
 }
@@ -153,7 +154,7 @@ static enum err print_peeked_message(void *context, const struct nats_client_str
     self->count++;
     if (self->dump.json) {
         print_message_json(&self->dump, message);
-    } else if (!queue_options(&self->queue.work)->raw) {
+    } else if (!queue_cli_get_options(&self->queue.work)->raw) {
         print_message(&self->dump, message,
                       self->scan.from == self->scan.to ? SIZE_MAX : DATA_SHOWN);
     } else if (isatty(STDOUT_FILENO) == 1) {
@@ -165,7 +166,7 @@ static enum err print_peeked_message(void *context, const struct nats_client_str
     return self->dump.failed ? err_note_set(note, ERR_CANCELED, "cannot write the output") : ERR_OK;
 }
 
-static enum err peek_find_last(struct stream_read_command_state *self)
+static enum err start_peek_at_last_message(struct stream_read_command_state *self)
 {
     const struct nats_client_api_subject call = {"STREAM.MSG.GET", self->scan.stream, NULL};
     const char *filter = self->scan.filter != NULL ? self->scan.filter : ">";
@@ -183,20 +184,20 @@ int cli_queue_peek(const struct cli_call *call)
 {
     struct stream_read_command_state self;
     int code = CLIENT_OK;
-    if (!read_command_begin(call, 2, &self, &code)) {
+    if (!begin_stream_read_command(call, 2, &self, &code)) {
         return code;
     }
-    const struct queue_cli_options *options = queue_options(&self.queue.work);
+    const struct queue_cli_options *options = queue_cli_get_options(&self.queue.work);
     if ((options->last && (self.scan.from > 0 || options->limit > 0)) ||
         (options->raw && (options->common.json || options->limit > 0))) {
-        return read_command_end(
+        return end_stream_read_command(
             &self, ERR_OK,
             cli_usage(call, "--last cannot be used with SEQUENCE or --limit, and --raw "
                             "cannot be used with --json or --limit"));
     }
     self.scan.visit = print_peeked_message;
     self.scan.limit = options->raw ? 1 : self.scan.limit;
-    enum err err = options->last ? peek_find_last(&self) : ERR_OK;
+    enum err err = options->last ? start_peek_at_last_message(&self) : ERR_OK;
     if (err == ERR_OK) {
         err = nats_client_scan_stream(self.queue.nats_client, &self.scan, &self.queue.note);
     }
@@ -205,7 +206,7 @@ int cli_queue_peek(const struct cli_call *call)
         code = client_fail(&self.queue.work.client, wants_one ? CLIENT_FAILED : CLIENT_OK,
                            "stream %s has no matching message", self.queue.stream);
     }
-    return read_command_end(&self, err, code);
+    return end_stream_read_command(&self, err, code);
 }
 
 /* ---- dead letters ---------------------------------------------------------------------------- */
@@ -223,7 +224,7 @@ static struct bytes dead_letter_header(const struct nats_client_stream_msg *lett
 static enum err scan_dead_letters(struct stream_read_command_state *self, uint64_t *ret_total)
 {
     struct cli_queue_command *queue = &self->queue;
-    const char *consumer = queue_options(&queue->work)->consumer;
+    const char *consumer = queue_cli_get_options(&queue->work)->consumer;
     json_t *info = NULL;
     (void)snprintf(self->dead, sizeof(self->dead), "%s-dead", queue->stream);
     (void)snprintf(self->filter, sizeof(self->filter), "$DEAD.%s.%s", queue->stream,
@@ -288,7 +289,7 @@ int cli_queue_dead_letters(const struct cli_call *call)
     struct stream_read_command_state self;
     uint64_t total = 0;
     int code = CLIENT_OK;
-    if (!read_command_begin(call, 1, &self, &code)) {
+    if (!begin_stream_read_command(call, 1, &self, &code)) {
         return code;
     }
     grid_init(&self.letters, COUNT_OF(HEADINGS), HEADINGS);
@@ -296,14 +297,14 @@ int cli_queue_dead_letters(const struct cli_call *call)
     enum err err = scan_dead_letters(&self, &total);
     if (err != ERR_OK || self.dump.json) {
         grid_done(&self.letters);
-        return read_command_end(&self, err, code);
+        return end_stream_read_command(&self, err, code);
     }
     code = cli_print_grid(&self.queue.work, &self.letters);
     if (self.count == self.scan.limit && self.count < total) {
         cli_dump_text(&self.dump, "%s has %llu dead letters; use --limit to show more\n", self.dead,
                       (unsigned long long)total);
     }
-    return read_command_end(&self, ERR_OK, code);
+    return end_stream_read_command(&self, ERR_OK, code);
 }
 
 /* ---- replay ---------------------------------------------------------------------------------- */
@@ -387,13 +388,14 @@ int cli_queue_replay(const struct cli_call *call)
     struct cli_queue_command *queue = &reading->queue;
     uint64_t total = 0;
     int code = CLIENT_OK;
-    if (!read_command_begin(call, 2, reading, &code)) {
+    if (!begin_stream_read_command(call, 2, reading, &code)) {
         return code;
     }
     buf_init(&self.scratch, 2 * (size_t)NATS_CLIENT_RESPONSE_MAX);
     reading->scan.visit = replay_dead_letter;
-    reading->scan.limit =
-        queue_options(&queue->work)->limit > 0 ? queue_options(&queue->work)->limit : UINT64_MAX;
+    reading->scan.limit = queue_cli_get_options(&queue->work)->limit > 0
+                              ? queue_cli_get_options(&queue->work)->limit
+                              : UINT64_MAX;
     enum err err = scan_dead_letters(reading, &total);
     if (err == ERR_OK) {
         err = await_replay_responses(&self, &queue->note);
@@ -412,5 +414,5 @@ int cli_queue_replay(const struct cli_call *call)
                                         : "replayed: %llu, rejected: %llu\n",
                      (unsigned long long)reading->count, (unsigned long long)self.refused);
     }
-    return read_command_end(reading, err, self.refused > 0 ? CLIENT_FAILED : CLIENT_OK);
+    return end_stream_read_command(reading, err, self.refused > 0 ? CLIENT_FAILED : CLIENT_OK);
 }

@@ -11,7 +11,7 @@
 
 static int build_publish_headers(const struct cli_work *work, struct buf *to)
 {
-    const struct queue_cli_options *options = queue_options(work);
+    const struct queue_cli_options *options = queue_cli_get_options(work);
     struct writer w = writer_of(to);
     if (options->headers.count == 0 && options->id == NULL) {
         return CLIENT_OK;
@@ -109,7 +109,7 @@ int cli_queue_publish(const struct cli_call *call)
     message.data = buf_bytes(&data);
     enum err err = ERR_OK;
     if (code == CLIENT_OK) {
-        err = queue_options(&queue.work)->core
+        err = queue_cli_get_options(&queue.work)->core
                   ? nats_client_publish(queue.nats_client, &message, &queue.note)
                   : publish_to_stream(&queue, &message, &code);
     }
@@ -185,7 +185,7 @@ static enum err add_stream(struct cli_queue_command *queue, json_t *config, cons
                       is_new ? "created stream %s (subjects %s, retention %s)"
                              : "stream %s already exists (subjects %s, retention %s)",
                       queue->stream, filter,
-                      queue_options(&queue->work)->work_queue ? "workqueue" : "limits");
+                      queue_cli_get_options(&queue->work)->work_queue ? "workqueue" : "limits");
     return ERR_OK;
 }
 
@@ -196,7 +196,7 @@ int cli_queue_add(const struct cli_call *call)
     if (!cli_queue_begin(call, 2, 2, true, &queue, &code)) {
         return code;
     }
-    const struct queue_cli_options *options = queue_options(&queue.work);
+    const struct queue_cli_options *options = queue_cli_get_options(&queue.work);
     const char *filter = queue.work.words.at[1];
     json_t *body = subject_is_filter(bytes_of_str(filter))
                        ? json_pack("{ss s[s] ss}", "name", queue.stream, "subjects", filter,
@@ -219,7 +219,7 @@ int cli_queue_add(const struct cli_call *call)
 /* Sets `*ret_code` to the result of the confirmation prompt, if one is needed. */
 static enum err confirm_purge(struct cli_queue_command *queue, int *ret_code)
 {
-    const struct queue_cli_options *options = queue_options(&queue->work);
+    const struct queue_cli_options *options = queue_cli_get_options(&queue->work);
     const bool is_partial =
         options->subject != NULL || options->below != NULL || options->newest > 0;
     char stream[DESCRIPTION_MAX];
@@ -242,7 +242,7 @@ int cli_queue_purge(const struct cli_call *call)
     if (!cli_queue_begin(call, 1, 1, true, &queue, &code)) {
         return code;
     }
-    const struct queue_cli_options *options = queue_options(&queue.work);
+    const struct queue_cli_options *options = queue_cli_get_options(&queue.work);
     /* --below must be at least 2, because nats-server treats a sequence of 0 or 1 as "all
      * messages". */
     if (options->newest > INT64_MAX ||
@@ -284,7 +284,7 @@ int cli_queue_rm(const struct cli_call *call)
     if (!cli_queue_begin(call, 1, 1, true, &queue, &code)) {
         return code;
     }
-    const char *consumer = queue_options(&queue.work)->consumer;
+    const char *consumer = queue_cli_get_options(&queue.work)->consumer;
     char what[DESCRIPTION_MAX];
     json_t *info = NULL;
     enum err err = fetch_stream_or_consumer_info(&queue, consumer, &info);

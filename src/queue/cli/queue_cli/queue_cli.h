@@ -29,7 +29,7 @@ struct queue_cli_options {
     bool work_queue;
 };
 
-static inline struct queue_cli_options *queue_options(const struct cli_work *work)
+static inline struct queue_cli_options *queue_cli_get_options(const struct cli_work *work)
 {
     return work->own;
 }
