@@ -225,7 +225,7 @@ bool sim_payloads_sync(struct sim_node *node, uint32_t group)
     }
     if (id != 0 && !p->compares[group] && !node->dir.blocks_rotten) {
         struct table_txn txn = sim_state_txn(node, group, true);
-        for (struct stream s = {.id = 0}; stream_get_next(&txn, s.id, &s) == ERR_OK;) {
+        for (struct stream s = {.id = 0}; stream_get_next_by_id(&txn, s.id, &s) == ERR_OK;) {
             p->promised[group][s.id] = (struct synced_range){s.born, s.last};
         }
     }
@@ -352,7 +352,7 @@ static void repair_group(struct sim_node *node, uint32_t group)
     bool whole = true;
     for (int side = payloads_restore_is_running(&txn) == ERR_OK ? 1 : 0; side >= 0; side--) {
         table_turn(&txn, side == 1);
-        for (struct stream s = {.id = 0}; stream_get_next(&txn, s.id, &s) == ERR_OK;) {
+        for (struct stream s = {.id = 0}; stream_get_next_by_id(&txn, s.id, &s) == ERR_OK;) {
             whole = repair_stream(node, group, &txn, &s, &budget) && whole;
         }
     }
@@ -464,7 +464,7 @@ static void check_synced_ranges(struct sim_node *node)
     for (uint32_t g = 1; g < node->sim->group_count; g++) {
         struct table_txn txn = sim_state_txn(node, g, true);
         for (struct stream s = {.id = 0};
-             node->states[g].open && stream_get_next(&txn, s.id, &s) == ERR_OK;) {
+             node->states[g].open && stream_get_next_by_id(&txn, s.id, &s) == ERR_OK;) {
             check_synced_range(node, g, &s, after);
         }
     }

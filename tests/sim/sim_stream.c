@@ -273,7 +273,8 @@ static void add_leader_ops(struct sim_node *node, uint32_t group)
         record_step(s, stream_batch_add_maintenance(&s->batch),
                     (struct batch_step){.op = STREAM_OP_TICK});
     }
-    for (struct stream stream = {.id = 0}; stream_get_next(&txn, stream.id, &stream) == ERR_OK;) {
+    for (struct stream stream = {.id = 0};
+         stream_get_next_by_id(&txn, stream.id, &stream) == ERR_OK;) {
         if (s->draft.count + HOME_STEPS_MAX > STEPS_MAX || s->batch.body.len > ENOUGH_BYTES) {
             send_batch(node, group);
         }

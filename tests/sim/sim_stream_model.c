@@ -634,7 +634,7 @@ void sim_streams_restored(struct sim_node *node, uint32_t group,
     struct group_model *model = &node->sim->stream_model->groups[group];
     struct table_txn txn = sim_state_txn(node, group, true);
     group_model_copy(model, &backup->model);
-    for (struct stream s = {.id = 0}; stream_get_next(&txn, s.id, &s) == ERR_OK;) {
+    for (struct stream s = {.id = 0}; stream_get_next_by_id(&txn, s.id, &s) == ERR_OK;) {
         const struct stream_check t = stream_check_of(node->sim, group, s.id);
         require_invariant(&t, s.born > t.known->born, s.last,
                           "is restored under the name that it had");

@@ -91,7 +91,7 @@ static enum err ack_up_to(struct consumer_apply_ctx *ctx, struct consumer_cache_
 static enum err store_dead_letter(struct consumer_cache_slot *slot,
                                   const struct consumer_dead_letter *letter, bool *ret_stored)
 {
-    struct stream_handle *target;
+    struct stream_opened_for_apply *target;
     struct stream_op_result result = {0};
     struct stream_publish publish = {.message = {letter->subject, letter->headers, letter->data}};
     enum err err = stream_open_sibling_stream(slot->handle, letter->stream, &target);

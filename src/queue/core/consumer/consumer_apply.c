@@ -60,7 +60,7 @@ static struct consumer_cache_slot *choose_slot_to_reuse(struct consumer_apply_ct
 }
 
 static enum err load_consumer_into_cache(struct consumer_apply_ctx *ctx,
-                                         struct stream_handle *handle, struct bytes name,
+                                         struct stream_opened_for_apply *handle, struct bytes name,
                                          struct consumer_cache_slot *slot)
 {
     uint64_t stream = stream_handle_state(handle)->id;
@@ -81,7 +81,7 @@ static enum err load_consumer_into_cache(struct consumer_apply_ctx *ctx,
     return ERR_OK;
 }
 
-enum err consumer_cache_load(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
+enum err consumer_cache_load(struct consumer_apply_ctx *ctx, struct stream_opened_for_apply *handle,
                              struct bytes name, struct consumer_cache_slot **ret_slot)
 {
     struct consumer_cache_slot *slot =
@@ -95,7 +95,8 @@ enum err consumer_cache_load(struct consumer_apply_ctx *ctx, struct stream_handl
     return ERR_OK;
 }
 
-static enum err dispatch_consumer_op(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
+static enum err dispatch_consumer_op(struct consumer_apply_ctx *ctx,
+                                     struct stream_opened_for_apply *handle,
                                      const struct consumer_op *op)
 {
     struct consumer_cache_slot *slot;
@@ -127,8 +128,9 @@ static enum err dispatch_consumer_op(struct consumer_apply_ctx *ctx, struct stre
                                            : consumer_apply_ack(ctx, slot, op);
 }
 
-static enum err apply_consumer_op(void *self, struct stream_handle *handle, uint8_t number,
-                                  struct bytes body, struct stream_op_result *result)
+static enum err apply_consumer_op(void *self, struct stream_opened_for_apply *handle,
+                                  uint8_t number, struct bytes body,
+                                  struct stream_op_result *result)
 {
     struct consumer_apply_ctx *ctx = self;
     if (ctx->outcome == NULL) {

@@ -159,7 +159,7 @@ enum err consumer_filters_overlap_others(struct consumer_apply_ctx *ctx, uint64_
 
 struct message_still_needed_query {
     struct consumer_apply_ctx *ctx;
-    struct stream_handle *handle;
+    struct stream_opened_for_apply *handle;
     const struct stream *stream;
     uint64_t seq;
     struct bytes subject;
@@ -248,8 +248,8 @@ static enum err check_filter_prefix_needs_msg(const struct message_still_needed_
     return check_filter_range_needs_msg(query, prefix, prefix, middle);
 }
 
-enum err consumer_any_needs_message(void *self, struct stream_handle *handle, uint64_t sequence,
-                                    struct bytes subject, bool *ret_needed)
+enum err consumer_any_needs_message(void *self, struct stream_opened_for_apply *handle,
+                                    uint64_t sequence, struct bytes subject, bool *ret_needed)
 {
     struct message_still_needed_query query = {self, handle, stream_handle_state(handle), sequence,
                                                subject};

@@ -16,22 +16,23 @@ uint64_t consumer_memory_cost(const struct consumer_config *config)
            stream_filters_memory_cost(config->deliver_subject);
 }
 
-static enum err check_memory_limit(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
-                                   uint64_t before, const struct consumer_config *config)
+static enum err check_memory_limit(struct consumer_apply_ctx *ctx,
+                                   struct stream_opened_for_apply *handle, uint64_t before,
+                                   const struct consumer_config *config)
 {
     enum err err = stream_charge_consumer_memory(handle, before, consumer_memory_cost(config));
     ctx->outcome->verdict = err == ERR_FULL ? CONSUMER_TOO_HEAVY : CONSUMER_DONE;
     return err == ERR_FULL ? ERR_OK : err;
 }
 
-static bool retention_uses_consumers(const struct stream_handle *handle)
+static bool retention_uses_consumers(const struct stream_opened_for_apply *handle)
 {
     return stream_handle_config(handle)->retention != STREAM_LIMITS;
 }
 
 /* Under interest retention, removes the messages that are no longer needed after a consumer was
  * deleted or its filters changed. A work queue keeps such messages for a future consumer. */
-static enum err remove_unneeded_messages(struct stream_handle *handle)
+static enum err remove_unneeded_messages(struct stream_opened_for_apply *handle)
 {
     const struct stream *stream = stream_handle_state(handle);
     bool by_interest = stream_handle_config(handle)->retention == STREAM_INTEREST;
@@ -42,7 +43,8 @@ static enum err remove_unneeded_messages(struct stream_handle *handle)
 
 /* Checks a configuration against the rules for consumers of a work queue, and sets the verdict on a
  * violation. `others` is the number of the stream's consumers with other names. */
-static enum err check_work_queue_rules(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
+static enum err check_work_queue_rules(struct consumer_apply_ctx *ctx,
+                                       struct stream_opened_for_apply *handle,
                                        const struct consumer_config *config, uint64_t others)
 {
     enum consumer_result_code *verdict = &ctx->outcome->verdict;
@@ -96,7 +98,8 @@ static void decode_start_search_progress(struct bytes from, const struct stream 
 /* Marks a PUT as unfinished and encodes its continuation, including the search progress. If that
  * does not fit in the reply, the original operation is retried unchanged. */
 static enum err encode_put_continuation(struct consumer_apply_ctx *ctx,
-                                        struct stream_handle *handle, struct consumer_op op,
+                                        struct stream_opened_for_apply *handle,
+                                        struct consumer_op op,
                                         const struct start_seq_search *search)
 {
     struct writer w = writer_of_cleared_buf(ctx->a->record);
@@ -116,7 +119,8 @@ static enum err encode_put_continuation(struct consumer_apply_ctx *ctx,
     return err;
 }
 
-static enum err find_last_matching_seq(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
+static enum err find_last_matching_seq(struct consumer_apply_ctx *ctx,
+                                       struct stream_opened_for_apply *handle,
                                        const struct consumer_op *op, uint64_t *ret_seq)
 {
     const struct stream *stream = stream_handle_state(handle);
@@ -155,7 +159,8 @@ static enum err find_last_per_subject_start(struct consumer_apply_ctx *ctx,
     return ERR_OK;
 }
 
-static enum err choose_start_position(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
+static enum err choose_start_position(struct consumer_apply_ctx *ctx,
+                                      struct stream_opened_for_apply *handle,
                                       const struct consumer_op *op, struct consumer *consumer)
 {
     const struct stream *stream = stream_handle_state(handle);
@@ -189,7 +194,8 @@ static enum err choose_start_position(struct consumer_apply_ctx *ctx, struct str
     return err;
 }
 
-static enum err store_consumer_rows(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
+static enum err store_consumer_rows(struct consumer_apply_ctx *ctx,
+                                    struct stream_opened_for_apply *handle,
                                     const struct consumer *consumer, struct bytes config_row)
 {
     struct apply *a = ctx->a;
@@ -203,7 +209,8 @@ static enum err store_consumer_rows(struct consumer_apply_ctx *ctx, struct strea
     return consumer_state_put(a, consumer);
 }
 
-static enum err create_consumer(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
+static enum err create_consumer(struct consumer_apply_ctx *ctx,
+                                struct stream_opened_for_apply *handle,
                                 const struct consumer_op *op, struct bytes config_row)
 {
     struct apply *a = ctx->a;
@@ -274,7 +281,7 @@ static __attribute__((noinline)) enum err update_consumer(struct consumer_apply_
                                                           const struct consumer_config *config,
                                                           struct bytes config_row)
 {
-    struct stream_handle *handle = slot->handle;
+    struct stream_opened_for_apply *handle = slot->handle;
     enum consumer_immutable_field fixed = changed_immutable_field(&slot->consumer.config, config);
     if (fixed != CONSUMER_FIXED_NOTHING) {
         ctx->outcome->verdict = CONSUMER_FIXED;
@@ -302,7 +309,8 @@ static __attribute__((noinline)) enum err update_consumer(struct consumer_apply_
     return has_other_filters ? remove_unneeded_messages(handle) : ERR_OK;
 }
 
-enum err consumer_create_or_update(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
+enum err consumer_create_or_update(struct consumer_apply_ctx *ctx,
+                                   struct stream_opened_for_apply *handle,
                                    const struct consumer_op *op, struct bytes config_row)
 {
     struct consumer_op_result_builder *outcome = ctx->outcome;
@@ -336,7 +344,7 @@ enum err consumer_create_or_update(struct consumer_apply_ctx *ctx, struct stream
 enum err consumer_delete(struct consumer_apply_ctx *ctx, struct consumer_cache_slot *slot)
 {
     struct apply *a = ctx->a;
-    struct stream_handle *handle = slot->handle;
+    struct stream_opened_for_apply *handle = slot->handle;
     const struct consumer *consumer = &slot->consumer;
     struct consumer_row_key key_buffer;
     struct consumer_count_and_last_id totals;

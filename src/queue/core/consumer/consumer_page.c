@@ -266,8 +266,8 @@ enum err consumer_page_append(struct apply *a, const struct consumer *consumer,
     return ERR_OK;
 }
 
-enum err consumer_pages_discard_below(struct stream_handle *handle, struct consumer *consumer,
-                                      uint64_t below)
+enum err consumer_pages_discard_below(struct stream_opened_for_apply *handle,
+                                      struct consumer *consumer, uint64_t below)
 {
     struct consumer_row_key key;
     struct bytes prefix = bytes_of(page_key(&key, consumer, 0).data, PAGE_PREFIX);

@@ -184,7 +184,7 @@ ERR_CHECKED enum err consumer_page_append(struct apply *a, const struct consumer
                                           struct consumer_pending_page *page,
                                           const struct consumer_unacked_msg_entry *entry);
 /* Marks the pages whose `top` is less than `below` as garbage. Lookups skip them from now on. */
-ERR_CHECKED enum err consumer_pages_discard_below(struct stream_handle *handle,
+ERR_CHECKED enum err consumer_pages_discard_below(struct stream_opened_for_apply *handle,
                                                   struct consumer *consumer, uint64_t below);
 /* Deletes all of the consumer's pages, and adds the cost in rows to *rows. */
 ERR_CHECKED enum err consumer_pages_delete(struct apply *a, const struct consumer *consumer,
@@ -263,7 +263,7 @@ struct consumer_position consumer_ack_floor(const struct consumer *consumer,
 
 /* A consumer cached in memory while a Raft entry is applied. */
 struct consumer_cache_slot {
-    struct stream_handle *handle; /* the consumer's stream; NULL if the slot is free */
+    struct stream_opened_for_apply *handle; /* the consumer's stream; NULL if the slot is free */
     uint64_t used;
     bool is_dirty;
     struct buf config_row; /* the encoded configuration, which consumer.config points into */
@@ -293,7 +293,7 @@ struct consumer_cache_slot *consumer_cache_find(struct consumer_apply_ctx *ctx, 
 /* Loads a consumer into a cache slot, which is valid until the next slot is opened. Returns
  * ERR_NOT_FOUND if the consumer does not exist. */
 ERR_CHECKED enum err consumer_cache_load(struct consumer_apply_ctx *ctx,
-                                         struct stream_handle *handle, struct bytes name,
+                                         struct stream_opened_for_apply *handle, struct bytes name,
                                          struct consumer_cache_slot **ret_slot);
 /* Writes the cached consumer's changes and makes the slot available for reuse. */
 ERR_CHECKED enum err consumer_cache_flush_and_evict(struct consumer_apply_ctx *ctx,
@@ -313,20 +313,20 @@ ERR_CHECKED enum err consumer_filters_overlap_others(struct consumer_apply_ctx *
                                                      bool *ret_overlaps);
 /* Implements stream_consumer_hooks.needs: determines whether any consumer still needs the message.
  * `self` is the struct consumer_apply_ctx. */
-ERR_CHECKED enum err consumer_any_needs_message(void *self, struct stream_handle *handle,
+ERR_CHECKED enum err consumer_any_needs_message(void *self, struct stream_opened_for_apply *handle,
                                                 uint64_t sequence, struct bytes subject,
                                                 bool *ret_needed);
 
 /* ---- consumer_restore.c ---- */
 
 /* Implements stream_consumer_hooks.restore_row: restores one consumer row from a backup. */
-ERR_CHECKED enum err consumer_restore_row(void *self, struct stream_handle *handle,
+ERR_CHECKED enum err consumer_restore_row(void *self, struct stream_opened_for_apply *handle,
                                           struct bytes key, struct bytes value);
 
 /* ---- the operations: each fills in ctx->outcome ---- */
 
 ERR_CHECKED enum err consumer_create_or_update(struct consumer_apply_ctx *ctx,
-                                               struct stream_handle *handle,
+                                               struct stream_opened_for_apply *handle,
                                                const struct consumer_op *op,
                                                struct bytes config_row);
 ERR_CHECKED enum err consumer_delete(struct consumer_apply_ctx *ctx,

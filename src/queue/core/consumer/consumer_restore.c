@@ -72,8 +72,9 @@ static enum err restore_staged_state(struct apply *a, struct bytes name, struct 
     return check_row_absent(a->txn, staging_key_by_id(&key, consumer));
 }
 
-static enum err restore_consumer(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
-                                 struct bytes key, struct bytes config_row)
+static enum err restore_consumer(struct consumer_apply_ctx *ctx,
+                                 struct stream_opened_for_apply *handle, struct bytes key,
+                                 struct bytes config_row)
 {
     struct apply *a = ctx->a;
     struct consumer consumer = {.stream = stream_handle_state(handle)->id};
@@ -134,8 +135,8 @@ static enum err restore_pending_page(struct apply *a, uint64_t stream, struct by
     return stage_highest_pending_seq(a, &consumer, name, highest);
 }
 
-static enum err stage_state_row(struct apply *a, struct stream_handle *handle, struct bytes name,
-                                struct bytes value)
+static enum err stage_state_row(struct apply *a, struct stream_opened_for_apply *handle,
+                                struct bytes name, struct bytes value)
 {
     struct consumer_row_key key;
     uint64_t stream = stream_handle_state(handle)->id;
@@ -153,8 +154,9 @@ static enum err restore_totals_row(struct apply *a, uint64_t stream, struct byte
                : ERR_CORRUPT;
 }
 
-static enum err restore_row_by_kind(struct consumer_apply_ctx *ctx, struct stream_handle *handle,
-                                    struct bytes key, struct bytes value)
+static enum err restore_row_by_kind(struct consumer_apply_ctx *ctx,
+                                    struct stream_opened_for_apply *handle, struct bytes key,
+                                    struct bytes value)
 {
     struct apply *a = ctx->a;
     switch (key.data[CONSUMER_KEY_HEAD - 1]) {
@@ -175,7 +177,7 @@ static enum err restore_row_by_kind(struct consumer_apply_ctx *ctx, struct strea
     }
 }
 
-enum err consumer_restore_row(void *self, struct stream_handle *handle, struct bytes key,
+enum err consumer_restore_row(void *self, struct stream_opened_for_apply *handle, struct bytes key,
                               struct bytes value)
 {
     enum err err = key.len <= CONSUMER_KEY_HEAD + CONSUMER_NAME_MAX

@@ -463,7 +463,8 @@ ERR_CHECKED enum err stream_get(struct table_txn *txn, uint64_t id, struct strea
 ERR_CHECKED enum err stream_get_dir_entry(struct table_txn *txn, uint64_t id,
                                           struct stream_dir_entry *ret_entry);
 /* Reads the stream with the lowest ID greater than `id`. */
-ERR_CHECKED enum err stream_get_next(struct table_txn *txn, uint64_t id, struct stream *ret_stream);
+ERR_CHECKED enum err stream_get_next_by_id(struct table_txn *txn, uint64_t id,
+                                           struct stream *ret_stream);
 /* stream_each calls this visitor for every stream of the group, in ID order. */
 typedef enum err stream_visit_fn(void *context, const struct stream *stream);
 ERR_CHECKED enum err stream_each(struct table_txn *txn, stream_visit_fn *visit, void *context);

@@ -11,14 +11,14 @@ enum {
     DROPPED_MS = 60 * 60 * 1000
 };
 
-size_t stream_result_bytes_left(const struct stream_handle *handle)
+size_t stream_result_bytes_left(const struct stream_opened_for_apply *handle)
 {
     const struct buf *reply = handle->ctx->a->reply;
     size_t kept = (size_t)(STREAM_BATCH_OPS - handle->ctx->ops) * RESULT_BYTES;
     return reply->max - reply->len - kept + STREAM_TEXT_MAX;
 }
 
-enum err stream_charge_consumer_memory(struct stream_handle *handle, uint64_t before,
+enum err stream_charge_consumer_memory(struct stream_opened_for_apply *handle, uint64_t before,
                                        uint64_t after)
 {
     enum err err = stream_update_group_memory(handle->ctx->a->txn, before, after);
@@ -45,12 +45,12 @@ static enum err was_dropped(struct table_txn *txn, uint64_t id)
     return table_get(txn, TABLE_STREAM_PARTS, dropped_stream_key(&key, id), &row);
 }
 
-static struct stream_handle *create_stream_in_group(struct stream_apply_ctx *ctx,
-                                                    const struct stream_dir_entry *entry)
+static struct stream_opened_for_apply *create_stream_in_group(struct stream_apply_ctx *ctx,
+                                                              const struct stream_dir_entry *entry)
 {
     struct stream_row row = {.stream = {.id = entry->id, .born = ctx->a->index},
                              .due_ms = UINT64_MAX};
-    struct stream_handle *handle = stream_handle_new(ctx, &row);
+    struct stream_opened_for_apply *handle = stream_handle_new(ctx, &row);
     stream_advance_last_seq(handle, max_u64(entry->config.first_sequence, 1) - 1);
     return handle;
 }
@@ -59,7 +59,7 @@ static enum err configure_stream(struct stream_apply_ctx *ctx, uint64_t id, stru
                                  struct stream_op_result *result)
 {
     struct stream_dir_entry entry;
-    struct stream_handle *handle = NULL;
+    struct stream_opened_for_apply *handle = NULL;
     if (!stream_dir_entry_decode(body, &entry) || entry.id != id || entry.version == 0) {
         return stream_reject_malformed(result);
     }
@@ -89,18 +89,18 @@ static enum err configure_stream(struct stream_apply_ctx *ctx, uint64_t id, stru
     stream_mark_dirty(handle, STREAM_CHANGE_CONFIGURED);
     result->flag = true;
     TRY(table_put(ctx->a->txn, TABLE_STREAM_PARTS,
-                  stream_key_per_stream(&key, id, STREAM_OWN_ENTRY), body));
+                  stream_key_begin_with_id(&key, id, STREAM_OWN_ENTRY), body));
     return stream_run_pending_removals(handle);
 }
 
-static enum err delete_stream_rows(struct stream_handle *handle)
+static enum err delete_stream_rows(struct stream_opened_for_apply *handle)
 {
     struct apply *a = handle->ctx->a;
     struct stream_row_key key;
     enum err err = handle->ctx->hooks->finish(handle->ctx->self);
     stream_handle_clear_cache(handle);
     handle->is_dropped = true;
-    struct bytes entry = stream_key_per_stream(&key, handle->row.stream.id, STREAM_OWN_ENTRY);
+    struct bytes entry = stream_key_begin_with_id(&key, handle->row.stream.id, STREAM_OWN_ENTRY);
     struct bytes own = bytes_of(entry.data, entry.len - 1);
     struct bytes id = bytes_from(own, 1);
     if (err == ERR_OK) {
@@ -127,7 +127,7 @@ static enum err drop_stream(struct stream_apply_ctx *ctx, uint64_t id,
                             struct stream_op_result *result)
 {
     struct table_txn *txn = ctx->a->txn;
-    struct stream_handle *handle = NULL;
+    struct stream_opened_for_apply *handle = NULL;
     struct stream_row_key key;
     enum err err = was_dropped(txn, id);
     if (err != ERR_NOT_FOUND) {
@@ -144,14 +144,15 @@ static enum err drop_stream(struct stream_apply_ctx *ctx, uint64_t id,
     return stream_reschedule_tick(txn, id, due_ms, ctx->a->time_ms + DROPPED_MS);
 }
 
-static enum err flush_stream_row(struct stream_handle *handle)
+static enum err flush_stream_row(struct stream_opened_for_apply *handle)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
     struct stream_row_key key;
     if (handle->is_dropped || !handle->dirty) {
         return ERR_OK;
     }
-    struct bytes last_id = stream_key_per_stream(&key, handle->row.stream.id, STREAM_OWN_LAST_ID);
+    struct bytes last_id =
+        stream_key_begin_with_id(&key, handle->row.stream.id, STREAM_OWN_LAST_ID);
     struct bytes id = bytes_of(last_id.data + 1, sizeof(uint64_t));
     enum err err = stream_flush_cache(handle);
     if (err == ERR_OK) {
@@ -188,7 +189,7 @@ void stream_apply_begin(struct stream_apply_ctx *ctx, struct apply *a,
 
 enum err stream_apply_end(struct stream_apply_ctx *ctx, enum err err)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct stream_handle, handle, &ctx->opened, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct stream_opened_for_apply, handle, &ctx->opened, link) {
         if (err == ERR_OK) {
             err = flush_stream_row(handle);
         }
@@ -215,7 +216,8 @@ static bool batch_is_well_formed(struct reader r)
     return reader_ok(&r) && count > 0 && count <= STREAM_BATCH_OPS;
 }
 
-static enum err dispatch_stream_op(struct stream_handle *handle, const struct stream_operation *o,
+static enum err dispatch_stream_op(struct stream_opened_for_apply *handle,
+                                   const struct stream_operation *o,
                                    struct stream_op_result *result)
 {
     const struct stream_apply_ctx *ctx = handle->ctx;
@@ -229,7 +231,7 @@ static enum err dispatch_stream_op(struct stream_handle *handle, const struct st
     case STREAM_OP_RELAY:
         return stream_relay_apply(handle, o->body, result);
     case STREAM_OP_EPOCH:
-        return stream_epoch_apply(handle, o->body, result);
+        return stream_set_epoch_apply(handle, o->body, result);
     case STREAM_OP_SKIP:
         return stream_skip_to_seq_apply(handle, o->body, result);
     default:
@@ -242,7 +244,7 @@ static enum err dispatch_stream_op(struct stream_handle *handle, const struct st
 static enum err run_operation(struct stream_apply_ctx *ctx, const struct stream_operation *o,
                               struct stream_op_result *result)
 {
-    struct stream_handle *handle = NULL;
+    struct stream_opened_for_apply *handle = NULL;
     if (o->op == STREAM_OP_CONFIGURE) {
         return configure_stream(ctx, o->stream, o->body, result);
     }

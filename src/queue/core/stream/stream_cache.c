@@ -18,14 +18,15 @@ enum {
 
 /* ---- ranges ---------------------------------------------------------------------------------- */
 
-static struct bytes range_key(struct stream_row_key *key, const struct stream_handle *handle,
-                              uint64_t number)
+static struct bytes meta_page_key(struct stream_row_key *key,
+                                  const struct stream_opened_for_apply *handle, uint64_t number)
 {
-    stream_key_in_generation(key, &handle->row.stream, STREAM_GEN_RANGE);
+    stream_key_begin_with_generation(key, &handle->row.stream, STREAM_GEN_RANGE);
     return stream_key_add_u64(key, number);
 }
 
-static enum err flush_range_slot(struct stream_handle *handle, struct stream_cached_meta_page *slot)
+static enum err flush_cached_meta_page(struct stream_opened_for_apply *handle,
+                                       struct stream_cached_meta_page *slot)
 {
     if (slot == NULL || slot->used == 0 || !slot->dirty) {
         return ERR_OK;
@@ -38,12 +39,12 @@ static enum err flush_range_slot(struct stream_handle *handle, struct stream_cac
     slot->stored = true;
     ctx->budget -= STREAM_COST_ROW;
     TRY(w.err);
-    return table_put(ctx->a->txn, TABLE_STREAM_PARTS, range_key(&key, handle, slot->range.number),
-                     buf_bytes(&ctx->row));
+    return table_put(ctx->a->txn, TABLE_STREAM_PARTS,
+                     meta_page_key(&key, handle, slot->range.number), buf_bytes(&ctx->row));
 }
 
-static struct stream_cached_meta_page *find_range_slot(struct stream_handle *handle,
-                                                       uint64_t number)
+static struct stream_cached_meta_page *find_cached_meta_page(struct stream_opened_for_apply *handle,
+                                                             uint64_t number)
 {
     for (size_t i = 0; i < STREAM_SLOTS; i++) {
         struct stream_cached_meta_page *slot = handle->slots[i];
@@ -57,8 +58,8 @@ static struct stream_cached_meta_page *find_range_slot(struct stream_handle *han
 
 /* Returns the least recently used cache slot for reuse, after writing its range if that was
  * dirty. */
-static enum err evict_range_slot(struct stream_handle *handle,
-                                 struct stream_cached_meta_page **ret_slot)
+static enum err evict_cached_meta_page(struct stream_opened_for_apply *handle,
+                                       struct stream_cached_meta_page **ret_slot)
 {
     struct stream_cached_meta_page *spare = NULL;
     for (size_t i = 0; i < STREAM_SLOTS && (spare == NULL || spare->used > 0); i++) {
@@ -68,13 +69,13 @@ static enum err evict_range_slot(struct stream_handle *handle,
         spare = spare == NULL || handle->slots[i]->used < spare->used ? handle->slots[i] : spare;
     }
     *ret_slot = spare;
-    return flush_range_slot(handle, spare);
+    return flush_cached_meta_page(handle, spare);
 }
 
-enum err stream_load_meta_page_from(struct stream_handle *handle, uint64_t number,
-                                    struct stream_cached_meta_page **ret_slot)
+enum err stream_load_meta_page_at_or_after(struct stream_opened_for_apply *handle, uint64_t number,
+                                           struct stream_cached_meta_page **ret_slot)
 {
-    struct stream_cached_meta_page *slot = find_range_slot(handle, number);
+    struct stream_cached_meta_page *slot = find_cached_meta_page(handle, number);
     if (slot != NULL) {
         *ret_slot = slot;
         return ERR_OK;
@@ -82,19 +83,19 @@ enum err stream_load_meta_page_from(struct stream_handle *handle, uint64_t numbe
     struct bytes row = {NULL, 0};
     uint64_t found = 0;
     handle->ctx->budget -= STREAM_COST_READ;
-    enum err err = evict_range_slot(handle, &slot);
+    enum err err = evict_cached_meta_page(handle, &slot);
     if (err == ERR_OK) {
         err = stream_meta_page_seek(handle->ctx->a->txn, &handle->row.stream, number, &found, &row);
     }
     for (size_t i = 0; i < STREAM_SLOTS && err == ERR_NOT_FOUND; i++) {
         const struct stream_cached_meta_page *last = handle->slots[i];
         if (last != NULL && last->used > 0 && last->range.number >= number) {
-            *ret_slot = find_range_slot(handle, last->range.number);
+            *ret_slot = find_cached_meta_page(handle, last->range.number);
             return ERR_OK;
         }
     }
     TRY(err);
-    struct stream_cached_meta_page *kept = find_range_slot(handle, found);
+    struct stream_cached_meta_page *kept = find_cached_meta_page(handle, found);
     if (kept == NULL) {
         slot->used = ++handle->uses;
         slot->stored = true;
@@ -106,8 +107,8 @@ enum err stream_load_meta_page_from(struct stream_handle *handle, uint64_t numbe
 
 /* Uses binary search, because tables can only be scanned forwards and any number of ranges may have
  * been removed. */
-enum err stream_load_meta_page_up_to(struct stream_handle *handle, uint64_t number,
-                                     struct stream_cached_meta_page **ret_slot)
+enum err stream_load_meta_page_at_or_before(struct stream_opened_for_apply *handle, uint64_t number,
+                                            struct stream_cached_meta_page **ret_slot)
 {
     const struct stream *stream = &handle->row.stream;
     uint64_t there = stream->first / STREAM_RANGE;
@@ -117,7 +118,7 @@ enum err stream_load_meta_page_up_to(struct stream_handle *handle, uint64_t numb
     }
     for (uint64_t probe = number; beyond - there > 1; probe = there + (beyond - there) / 2) {
         struct stream_cached_meta_page *slot = NULL;
-        enum err err = stream_load_meta_page_from(handle, probe, &slot);
+        enum err err = stream_load_meta_page_at_or_after(handle, probe, &slot);
         if (err == ERR_OK && slot->range.number <= number) {
             there = slot->range.number;
         } else if (err == ERR_OK || err == ERR_NOT_FOUND) {
@@ -126,24 +127,24 @@ enum err stream_load_meta_page_up_to(struct stream_handle *handle, uint64_t numb
             return err;
         }
     }
-    return stream_load_meta_page_from(handle, there, ret_slot);
+    return stream_load_meta_page_at_or_after(handle, there, ret_slot);
 }
 
-enum err stream_load_meta_page_to_append(struct stream_handle *handle, uint64_t number,
+enum err stream_load_meta_page_to_append(struct stream_opened_for_apply *handle, uint64_t number,
                                          struct stream_cached_meta_page **ret_slot)
 {
-    enum err err = stream_load_meta_page_from(handle, number, ret_slot);
+    enum err err = stream_load_meta_page_at_or_after(handle, number, ret_slot);
     if (err != ERR_NOT_FOUND) {
         return err == ERR_OK && (*ret_slot)->range.number != number ? ERR_CORRUPT : err;
     }
     for (size_t i = 0; i < STREAM_SLOTS; i++) {
         struct stream_cached_meta_page *before = handle->slots[i];
         if (before != NULL && !before->stored) {
-            TRY(flush_range_slot(handle, before));
+            TRY(flush_cached_meta_page(handle, before));
         }
     }
     struct stream_cached_meta_page *slot = NULL;
-    TRY(evict_range_slot(handle, &slot));
+    TRY(evict_cached_meta_page(handle, &slot));
     slot->used = ++handle->uses;
     slot->stored = false;
     slot->range.number = number;
@@ -152,13 +153,13 @@ enum err stream_load_meta_page_to_append(struct stream_handle *handle, uint64_t 
     return ERR_OK;
 }
 
-enum err stream_next_live_msg(struct stream_handle *handle, uint64_t from,
+enum err stream_next_live_msg(struct stream_opened_for_apply *handle, uint64_t from,
                               struct stream_msg_meta *ret_item)
 {
     const struct stream *stream = &handle->row.stream;
     while (stream->messages > 0 && from <= stream->last) {
         struct stream_cached_meta_page *slot = NULL;
-        TRY(stream_load_meta_page_from(handle, from / STREAM_RANGE, &slot));
+        TRY(stream_load_meta_page_at_or_after(handle, from / STREAM_RANGE, &slot));
         uint64_t begin = slot->range.number * STREAM_RANGE;
         uint64_t at = stream_meta_page_next_live(&slot->range, max_u64(from, begin) - begin);
         if (at < STREAM_RANGE) {
@@ -170,12 +171,13 @@ enum err stream_next_live_msg(struct stream_handle *handle, uint64_t from,
     return ERR_NOT_FOUND;
 }
 
-enum err stream_clear_live_bit(struct stream_handle *handle, uint64_t sequence, uint32_t *ret_size)
+enum err stream_clear_live_bit(struct stream_opened_for_apply *handle, uint64_t sequence,
+                               uint32_t *ret_size)
 {
     struct stream_cached_meta_page *slot = NULL;
     uint64_t number = sequence / STREAM_RANGE;
     uint64_t at = sequence % STREAM_RANGE;
-    enum err err = stream_load_meta_page_from(handle, number, &slot);
+    enum err err = stream_load_meta_page_at_or_after(handle, number, &slot);
     if (err != ERR_OK || slot->range.number != number ||
         !stream_meta_page_msg_is_live(&slot->range, at)) {
         return err == ERR_OK || err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
@@ -190,7 +192,7 @@ enum err stream_clear_live_bit(struct stream_handle *handle, uint64_t sequence, 
     slot->used = 0;
     handle->ctx->budget -= STREAM_COST_READ;
     return slot->stored ? table_delete(handle->ctx->a->txn, TABLE_STREAM_PARTS,
-                                       range_key(&key, handle, number))
+                                       meta_page_key(&key, handle, number))
                         : ERR_OK;
 }
 
@@ -203,21 +205,22 @@ static bool cached_subject_has_name(const struct map_node *node, const void *nam
         *(const struct bytes *)name);
 }
 
-static struct bytes subject_name_key(struct stream_row_key *key, const struct stream_handle *handle,
-                                     uint32_t number)
+static struct bytes subject_name_key(struct stream_row_key *key,
+                                     const struct stream_opened_for_apply *handle, uint32_t number)
 {
-    stream_key_in_generation(key, &handle->row.stream, STREAM_GEN_NAME);
+    stream_key_begin_with_generation(key, &handle->row.stream, STREAM_GEN_NAME);
     return stream_key_add_u32(key, number);
 }
 
 static struct bytes subject_state_key(struct stream_row_key *key,
-                                      const struct stream_handle *handle, struct bytes name)
+                                      const struct stream_opened_for_apply *handle,
+                                      struct bytes name)
 {
-    stream_key_in_generation(key, &handle->row.stream, STREAM_GEN_SUBJECT);
+    stream_key_begin_with_generation(key, &handle->row.stream, STREAM_GEN_SUBJECT);
     return stream_key_add_text(key, name);
 }
 
-static enum err read_subject_into_cache(struct stream_handle *handle, struct bytes name,
+static enum err read_subject_into_cache(struct stream_opened_for_apply *handle, struct bytes name,
                                         uint64_t hash, struct stream_cached_subject **ret_cached)
 {
     struct stream_cached_subject *cached = mem_alloc(sizeof(*cached) + name.len);
@@ -245,7 +248,7 @@ static enum err read_subject_into_cache(struct stream_handle *handle, struct byt
     return ERR_OK;
 }
 
-enum err stream_load_subject(struct stream_handle *handle, struct bytes name,
+enum err stream_load_subject(struct stream_opened_for_apply *handle, struct bytes name,
                              struct stream_cached_subject **ret_cached)
 {
     enum err err = ERR_OK;
@@ -265,7 +268,7 @@ enum err stream_load_subject(struct stream_handle *handle, struct bytes name,
 
 /* Loads the subject with this number into the cache. Returns ERR_NOT_FOUND if the number is not in
  * use. */
-static enum err find_subject_by_number(struct stream_handle *handle, uint32_t number,
+static enum err find_subject_by_number(struct stream_opened_for_apply *handle, uint32_t number,
                                        struct stream_cached_subject **ret_cached)
 {
     struct map_node *node = map_find_by_hash_only(&handle->by_number, hash_u64(number));
@@ -279,7 +282,7 @@ static enum err find_subject_by_number(struct stream_handle *handle, uint32_t nu
     return (*ret_cached)->state.number != number ? ERR_CORRUPT : ERR_OK;
 }
 
-enum err stream_load_subject_by_number(struct stream_handle *handle, uint32_t number,
+enum err stream_load_subject_by_number(struct stream_opened_for_apply *handle, uint32_t number,
                                        struct stream_cached_subject **ret_cached)
 {
     enum err err = find_subject_by_number(handle, number, ret_cached);
@@ -288,7 +291,7 @@ enum err stream_load_subject_by_number(struct stream_handle *handle, uint32_t nu
 
 /* Assigns the next free subject number to `cached`. Numbers wrap around at 32 bits, so a number can
  * already be in use only after the first wraparound. */
-static enum err assign_subject_number(struct stream_handle *handle,
+static enum err assign_subject_number(struct stream_opened_for_apply *handle,
                                       struct stream_cached_subject *cached)
 {
     enum err err = ERR_OK;
@@ -308,7 +311,7 @@ static enum err assign_subject_number(struct stream_handle *handle,
     return ERR_OK;
 }
 
-enum err stream_mark_subject_dirty(struct stream_handle *handle,
+enum err stream_mark_subject_dirty(struct stream_opened_for_apply *handle,
                                    struct stream_cached_subject *cached)
 {
     if (!cached->dirty) {
@@ -319,7 +322,7 @@ enum err stream_mark_subject_dirty(struct stream_handle *handle,
     return cached->state.number == 0 ? assign_subject_number(handle, cached) : ERR_OK;
 }
 
-static enum err flush_cached_subject(struct stream_handle *handle,
+static enum err flush_cached_subject(struct stream_opened_for_apply *handle,
                                      struct stream_cached_subject *cached)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
@@ -348,7 +351,7 @@ static enum err flush_cached_subject(struct stream_handle *handle,
                      buf_bytes(&ctx->row));
 }
 
-static void clear_subject_cache(struct stream_handle *handle)
+static void clear_subject_cache(struct stream_opened_for_apply *handle)
 {
     struct list *lists[] = {&handle->clean, &handle->changed};
     for (size_t i = 0; i < 2; i++) {
@@ -366,10 +369,10 @@ static void clear_subject_cache(struct stream_handle *handle)
 
 /* ---- streams --------------------------------------------------------------------------------- */
 
-enum err stream_flush_cache(struct stream_handle *handle)
+enum err stream_flush_cache(struct stream_opened_for_apply *handle)
 {
     for (size_t i = 0; i < STREAM_SLOTS; i++) {
-        TRY(flush_range_slot(handle, handle->slots[i]));
+        TRY(flush_cached_meta_page(handle, handle->slots[i]));
     }
     while (!list_empty(&handle->changed)) {
         struct list *link = list_pop_front(&handle->changed);
@@ -384,14 +387,14 @@ enum err stream_evict_cache_if_full(struct stream_apply_ctx *ctx)
     if (ctx->cached_subjects < CACHED_SUBJECTS_MAX) {
         return ERR_OK;
     }
-    LIST_FOREACH_ENTRY (struct stream_handle, handle, &ctx->opened, link) {
+    LIST_FOREACH_ENTRY (struct stream_opened_for_apply, handle, &ctx->opened, link) {
         TRY(stream_flush_cache(handle));
         clear_subject_cache(handle);
     }
     return ERR_OK;
 }
 
-void stream_handle_clear_cache(struct stream_handle *handle)
+void stream_handle_clear_cache(struct stream_opened_for_apply *handle)
 {
     for (size_t i = 0; i < STREAM_SLOTS; i++) {
         mem_free(handle->slots[i]);
@@ -400,16 +403,17 @@ void stream_handle_clear_cache(struct stream_handle *handle)
     clear_subject_cache(handle);
 }
 
-void stream_handle_free(struct stream_handle *handle)
+void stream_handle_free(struct stream_opened_for_apply *handle)
 {
     stream_handle_clear_cache(handle);
     buf_done(&handle->last_id);
     mem_free(handle);
 }
 
-struct stream_handle *stream_handle_new(struct stream_apply_ctx *ctx, const struct stream_row *row)
+struct stream_opened_for_apply *stream_handle_new(struct stream_apply_ctx *ctx,
+                                                  const struct stream_row *row)
 {
-    struct stream_handle *handle = mem_alloc(sizeof(*handle));
+    struct stream_opened_for_apply *handle = mem_alloc(sizeof(*handle));
     handle->ctx = ctx;
     handle->row = *row;
     buf_init(&handle->last_id, STREAM_MSG_ID_MAX);
@@ -421,7 +425,8 @@ struct stream_handle *stream_handle_new(struct stream_apply_ctx *ctx, const stru
     return handle;
 }
 
-void stream_handle_configure(struct stream_handle *handle, const struct stream_dir_entry *entry)
+void stream_handle_configure(struct stream_opened_for_apply *handle,
+                             const struct stream_dir_entry *entry)
 {
     handle->version = entry->version;
     handle->config = entry->config;
@@ -431,7 +436,7 @@ void stream_handle_configure(struct stream_handle *handle, const struct stream_d
 }
 
 static enum err load_stream_handle(struct stream_apply_ctx *ctx, uint64_t id,
-                                   struct stream_handle **ret_handle)
+                                   struct stream_opened_for_apply **ret_handle)
 {
     struct stream_row row;
     struct stream_dir_entry entry;
@@ -446,12 +451,12 @@ static enum err load_stream_handle(struct stream_apply_ctx *ctx, uint64_t id,
 }
 
 enum err stream_handle_get(struct stream_apply_ctx *ctx, uint64_t id,
-                           struct stream_handle **ret_handle)
+                           struct stream_opened_for_apply **ret_handle)
 {
-    struct stream_handle *handle = ctx->recent;
+    struct stream_opened_for_apply *handle = ctx->recent;
     if (handle == NULL || handle->row.stream.id != id) {
         struct map_node *node = map_find_by_hash_only(&ctx->by_id, hash_u64(id));
-        handle = node != NULL ? CONTAINER_OF(node, struct stream_handle, by_id) : NULL;
+        handle = node != NULL ? CONTAINER_OF(node, struct stream_opened_for_apply, by_id) : NULL;
     }
     if (handle == NULL) {
         TRY(load_stream_handle(ctx, id, &handle));
@@ -463,23 +468,23 @@ enum err stream_handle_get(struct stream_apply_ctx *ctx, uint64_t id,
     return ERR_OK;
 }
 
-enum err stream_open_sibling_stream(struct stream_handle *handle, uint64_t id,
-                                    struct stream_handle **ret_other)
+enum err stream_open_sibling_stream(struct stream_opened_for_apply *handle, uint64_t id,
+                                    struct stream_opened_for_apply **ret_other)
 {
     return stream_handle_get(handle->ctx, id, ret_other);
 }
 
-const struct stream *stream_handle_state(const struct stream_handle *handle)
+const struct stream *stream_handle_state(const struct stream_opened_for_apply *handle)
 {
     return &handle->row.stream;
 }
 
-const struct stream_config *stream_handle_config(const struct stream_handle *handle)
+const struct stream_config *stream_handle_config(const struct stream_opened_for_apply *handle)
 {
     return &handle->config;
 }
 
-enum err stream_peek_message_meta(struct stream_handle *handle, uint64_t sequence,
+enum err stream_peek_message_meta(struct stream_opened_for_apply *handle, uint64_t sequence,
                                   struct stream_msg_meta *ret_item, struct bytes *ret_subject)
 {
     struct stream_msg_meta item;

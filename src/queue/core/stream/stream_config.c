@@ -90,7 +90,7 @@ bool stream_captures_subject(const struct stream_config *config, struct bytes su
     return config->subjects.len > 0 && stream_filters_match(config->subjects, subject);
 }
 
-struct bytes stream_filter_prefix(struct bytes filter)
+struct bytes stream_filter_literal_prefix(struct bytes filter)
 {
     struct bytes rest = filter;
     struct bytes token;
@@ -104,7 +104,7 @@ struct bytes stream_filter_prefix(struct bytes filter)
 
 bool stream_filter_matches_all(const struct stream *stream, struct bytes filter)
 {
-    struct bytes stem = stream_filter_prefix(filter);
+    struct bytes stem = stream_filter_literal_prefix(filter);
     return filter.len == 0 ||
            (bytes_eq_str(bytes_from(filter, stem.len), ">") &&
             bytes_has_prefix(bytes_of(stream->common, stream->common_len), stem));

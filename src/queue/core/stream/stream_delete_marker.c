@@ -30,12 +30,13 @@ static uint64_t max_of_max_age_and_marker_ttl(const struct stream_config *config
     return max_u64(message_lifetime_ns(config), config->marker_ttl_ns);
 }
 
-static bool is_expired(const struct stream_handle *handle, uint64_t time_ns, uint64_t lifetime_ns)
+static bool is_expired(const struct stream_opened_for_apply *handle, uint64_t time_ns,
+                       uint64_t lifetime_ns)
 {
     return handle->ctx->now_ns >= clk_add_saturating(time_ns, lifetime_ns);
 }
 
-uint64_t stream_next_expiry_ns(const struct stream_handle *handle)
+uint64_t stream_next_expiry_ns(const struct stream_opened_for_apply *handle)
 {
     const struct stream_row *row = &handle->row;
     if (row->stream.messages == 0) {
@@ -80,7 +81,7 @@ static void write_go_duration(struct writer *w, uint64_t seconds)
 
 /* Stores a marker for a subject that has no messages. The stream's limits apply as they do to a
  * publish, so the stream may reject the marker. */
-static enum err store_marker(struct stream_handle *handle, struct bytes subject)
+static enum err store_marker(struct stream_opened_for_apply *handle, struct bytes subject)
 {
     uint8_t scratch[MARKER_HEADERS_MAX];
     struct buf headers = {.data = scratch, .cap = sizeof(scratch), .max = sizeof(scratch)};
@@ -98,7 +99,7 @@ static enum err store_marker(struct stream_handle *handle, struct bytes subject)
 
 /* Removes a subject's last message, and the subject's earlier marker if there is one, and stores a
  * new marker. */
-static enum err replace_with_marker(struct stream_handle *handle,
+static enum err replace_with_marker(struct stream_opened_for_apply *handle,
                                     const struct stream_msg_meta *item,
                                     const struct stream_cached_subject *cached)
 {
@@ -117,7 +118,8 @@ static enum err replace_with_marker(struct stream_handle *handle,
     return is_tombstone ? ERR_OK : store_marker(handle, subject);
 }
 
-static enum err expire_if_due(struct stream_handle *handle, const struct stream_msg_meta *item)
+static enum err expire_if_due(struct stream_opened_for_apply *handle,
+                              const struct stream_msg_meta *item)
 {
     struct stream_cached_subject *cached = NULL;
     handle->ctx->budget--;
@@ -134,7 +136,7 @@ static enum err expire_if_due(struct stream_handle *handle, const struct stream_
                : replace_with_marker(handle, item, cached);
 }
 
-static enum err expire_at_cursor(struct stream_handle *handle)
+static enum err expire_from_age_cursor(struct stream_opened_for_apply *handle)
 {
     struct stream_row *row = &handle->row;
     while (handle->ctx->budget > 0) {
@@ -156,10 +158,10 @@ static enum err expire_at_cursor(struct stream_handle *handle)
     return ERR_OK;
 }
 
-enum err stream_expire_with_markers(struct stream_handle *handle)
+enum err stream_expire_with_markers(struct stream_opened_for_apply *handle)
 {
     const struct stream *stream = &handle->row.stream;
-    TRY(expire_at_cursor(handle));
+    TRY(expire_from_age_cursor(handle));
     while (handle->ctx->budget > 0 && stream->messages > 0 &&
            is_expired(handle, stream->first_ns, max_of_max_age_and_marker_ttl(&handle->config))) {
         struct stream_msg_meta item;

@@ -155,7 +155,7 @@ enum err stream_directory_count(struct table_txn *txn, uint32_t group, uint32_t 
 
 /* ---- subject ownership and overlap checks ---------------------------------------------------- */
 
-struct overlap_search {
+struct subject_overlap_search {
     struct bytes name; /* name of the stream being created or updated */
     struct bytes subject;
     uint64_t rows; /* number of rows that may still be compared */
@@ -163,7 +163,7 @@ struct overlap_search {
 
 static enum err check_owned_subject(void *context, struct bytes key, struct bytes owner)
 {
-    struct overlap_search *search = context;
+    struct subject_overlap_search *search = context;
     if (search->rows-- == 0) {
         return ERR_INCOMPLETE;
     }
@@ -172,7 +172,7 @@ static enum err check_owned_subject(void *context, struct bytes key, struct byte
     return overlaps ? ERR_EXISTS : ERR_OK;
 }
 
-static enum err scan_owned_subjects(struct table_txn *txn, struct overlap_search *search,
+static enum err scan_owned_subjects(struct table_txn *txn, struct subject_overlap_search *search,
                                     struct bytes stem, const char *then)
 {
     struct stream_row_key key;
@@ -186,11 +186,11 @@ static enum err scan_owned_subjects(struct table_txn *txn, struct overlap_search
  * subject starts either with the whole stem (the tokens before the first wildcard), or with some
  * leading tokens of the stem followed by a wildcard. A subject that this stream already owns cannot
  * overlap. */
-static enum err check_subject_overlap(struct table_txn *txn, struct overlap_search *search)
+static enum err check_subject_overlap(struct table_txn *txn, struct subject_overlap_search *search)
 {
     struct stream_row_key key;
     struct bytes owner;
-    struct bytes stem = stream_filter_prefix(search->subject);
+    struct bytes stem = stream_filter_literal_prefix(search->subject);
     stream_key_begin(&key, STREAM_PART_SUBJECT_OWNER);
     enum err err =
         table_get(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, search->subject), &owner);
@@ -211,8 +211,8 @@ static enum err check_subject_overlap(struct table_txn *txn, struct overlap_sear
  * in a restore, which adds streams in a different order than they were created. */
 static enum err check_config_overlap(struct table_txn *txn, const struct stream_config *config)
 {
-    struct overlap_search search = {.name = config->name,
-                                    .rows = txn->other ? UINT64_MAX : STREAM_COMPARED_MAX};
+    struct subject_overlap_search search = {.name = config->name,
+                                            .rows = txn->other ? UINT64_MAX : STREAM_COMPARED_MAX};
     struct bytes list = config->subjects;
     while (stream_filters_next(&list, &search.subject)) {
         TRY(check_subject_overlap(txn, &search));
@@ -264,7 +264,8 @@ static enum err load_existing_entry(struct directory_change *c, struct bytes nam
 }
 
 /* Encodes the directory entry into a->record and returns it in the result's `more`. */
-static enum err set_result_entry(struct directory_change *c, const struct stream_dir_entry *entry)
+static enum err encode_dir_entry_into_result(struct directory_change *c,
+                                             const struct stream_dir_entry *entry)
 {
     struct writer w = writer_of_cleared_buf(c->a->record);
     stream_dir_entry_write(&w, entry);
@@ -275,7 +276,7 @@ static enum err set_result_entry(struct directory_change *c, const struct stream
 
 static enum err store_dir_entry(struct directory_change *c, const struct stream_dir_entry *entry)
 {
-    TRY(set_result_entry(c, entry));
+    TRY(encode_dir_entry_into_result(c, entry));
     c->result.flag = true;
     return apply_put(c->a, TABLE_STREAM_NAMES, entry->config.name, c->result.more);
 }
@@ -349,12 +350,12 @@ static enum err add_dir_entry(struct directory_change *c, struct stream_dir_entr
 
 /* Returns the existing directory entry in the result, with its configuration replaced by `config`.
  * Sets *ret_same if the entry already has exactly that configuration. */
-static enum err compare_with_existing(struct directory_change *c,
-                                      const struct stream_config *config, bool *ret_same)
+static enum err compare_config_with_dir_entry(struct directory_change *c,
+                                              const struct stream_config *config, bool *ret_same)
 {
     struct stream_dir_entry entry = c->old;
     entry.config = *config;
-    enum err err = set_result_entry(c, &entry);
+    enum err err = encode_dir_entry_into_result(c, &entry);
     *ret_same = bytes_eq(c->result.more, buf_bytes(&c->copy));
     return err;
 }
@@ -375,7 +376,7 @@ static enum err create_stream(struct directory_change *c, struct stream_config *
     }
     if (c->found) {
         bool same = false;
-        TRY(compare_with_existing(c, config, &same));
+        TRY(compare_config_with_dir_entry(c, config, &same));
         if (same) {
             return ERR_OK;
         }
@@ -425,7 +426,7 @@ static enum err update_stream(struct directory_change *c, struct stream_config *
         return ERR_OK;
     }
     bool same = false;
-    enum err err = compare_with_existing(c, config, &same);
+    enum err err = compare_config_with_dir_entry(c, config, &same);
     if (err == ERR_OK && !same) {
         err = check_config_overlap(c->a->txn, config);
     }
@@ -452,7 +453,7 @@ static enum err mark_stream_deleting(struct directory_change *c)
         return stream_reject_not_found(&c->result);
     }
     if (c->old.deleting) {
-        return set_result_entry(c, &c->old);
+        return encode_dir_entry_into_result(c, &c->old);
     }
     c->old.deleting = true;
     TRY(set_subject_ownership(c->a->txn, &c->old.config, false));

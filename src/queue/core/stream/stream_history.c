@@ -44,8 +44,8 @@ static uint64_t end_of_epoch(const struct stream_restore_epoch_list *history, si
     return index + 1 < history->count ? history->epochs[index + 1].start : UINT64_MAX;
 }
 
-uint64_t stream_history_common_seq(const struct stream_restore_epoch_list *a,
-                                   const struct stream_restore_epoch_list *b)
+uint64_t stream_history_last_common_seq(const struct stream_restore_epoch_list *a,
+                                        const struct stream_restore_epoch_list *b)
 {
     for (size_t i = a->count; i-- > 0;) {
         for (size_t j = 0; j < b->count; j++) {
@@ -99,7 +99,7 @@ static enum err history_row_get(struct table_txn *txn, uint64_t id,
     uint64_t stored = 0;
     uint64_t index = 0;
     enum err err = table_get(txn, TABLE_STREAM_PARTS,
-                             stream_key_per_stream(&key, id, STREAM_OWN_HISTORY), &value);
+                             stream_key_begin_with_id(&key, id, STREAM_OWN_HISTORY), &value);
     ret_history->count = 0;
     *ret_is_outdated = false;
     if (err != ERR_OK) {
@@ -113,7 +113,7 @@ static enum err history_row_get(struct table_txn *txn, uint64_t id,
     return ERR_OK;
 }
 
-static enum err history_row_put(struct stream_handle *handle,
+static enum err history_row_put(struct stream_opened_for_apply *handle,
                                 const struct stream_restore_epoch_list *history)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
@@ -125,7 +125,7 @@ static enum err history_row_put(struct stream_handle *handle,
     stream_history_write(&w, history);
     TRY(w.err);
     return table_put(ctx->a->txn, TABLE_STREAM_PARTS,
-                     stream_key_per_stream(&key, handle->row.stream.id, STREAM_OWN_HISTORY),
+                     stream_key_begin_with_id(&key, handle->row.stream.id, STREAM_OWN_HISTORY),
                      buf_bytes(&ctx->row));
 }
 
@@ -140,7 +140,7 @@ enum err stream_history_get(struct table_txn *txn, uint64_t id,
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-enum err stream_end_epoch_if_restored(struct stream_handle *handle)
+enum err stream_end_epoch_if_restored(struct stream_opened_for_apply *handle)
 {
     struct stream_restore_epoch_list history;
     bool is_outdated = false;
@@ -156,7 +156,7 @@ enum err stream_end_epoch_if_restored(struct stream_handle *handle)
     return history_row_put(handle, &history);
 }
 
-enum err stream_history_restore(struct stream_handle *handle, struct bytes value)
+enum err stream_history_restore(struct stream_opened_for_apply *handle, struct bytes value)
 {
     struct stream_restore_epoch_list history;
     uint64_t index = 0;
@@ -167,8 +167,8 @@ enum err stream_history_restore(struct stream_handle *handle, struct bytes value
     return history_row_put(handle, &history);
 }
 
-enum err stream_epoch_apply(struct stream_handle *handle, struct bytes body,
-                            struct stream_op_result *result)
+enum err stream_set_epoch_apply(struct stream_opened_for_apply *handle, struct bytes body,
+                                struct stream_op_result *result)
 {
     struct stream_restore_epoch_list history;
     bool is_outdated = false;

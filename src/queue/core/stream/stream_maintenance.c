@@ -13,8 +13,8 @@ enum {
 
 /* ---- garbage --------------------------------------------------------------------------------- */
 
-static enum err record_garbage_prefix(struct table_txn *txn, enum table_id table,
-                                      struct bytes prefix, struct bytes below)
+static enum err queue_key_prefix_for_deletion(struct table_txn *txn, enum table_id table,
+                                              struct bytes prefix, struct bytes below)
 {
     struct stream_row_key key;
     uint8_t number = (uint8_t)table;
@@ -25,17 +25,17 @@ static enum err record_garbage_prefix(struct table_txn *txn, enum table_id table
 
 enum err stream_garbage_add(struct table_txn *txn, enum table_id table, struct bytes prefix)
 {
-    return record_garbage_prefix(txn, table, prefix, bytes_of(NULL, 0));
+    return queue_key_prefix_for_deletion(txn, table, prefix, bytes_of(NULL, 0));
 }
 
-enum err stream_discard_rows_below(struct stream_handle *handle, struct bytes prefix,
+enum err stream_discard_rows_below(struct stream_opened_for_apply *handle, struct bytes prefix,
                                    uint64_t below)
 {
     uint8_t raw[sizeof(below)];
     CHECK(prefix.len <= GARBAGE_PREFIX_MAX);
     put_u64_be(raw, below);
-    return record_garbage_prefix(handle->ctx->a->txn, TABLE_CONSUMERS, prefix,
-                                 bytes_of(raw, sizeof(raw)));
+    return queue_key_prefix_for_deletion(handle->ctx->a->txn, TABLE_CONSUMERS, prefix,
+                                         bytes_of(raw, sizeof(raw)));
 }
 
 /* Deletes garbage rows under `prefix` while ctx->garbage_rows allows. Returns ERR_NOT_FOUND once
@@ -114,7 +114,7 @@ enum err stream_reschedule_tick(struct table_txn *txn, uint64_t id, clk_ms from_
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
-static clk_ms compute_tick_time(const struct stream_handle *handle)
+static clk_ms compute_tick_time(const struct stream_opened_for_apply *handle)
 {
     const struct stream_row *row = &handle->row;
     clk_ms due_ms = stream_msg_ids_expiry(handle);
@@ -133,7 +133,7 @@ static clk_ms compute_tick_time(const struct stream_handle *handle)
                       : due_ms;
 }
 
-enum err stream_schedule_tick(struct stream_handle *handle, bool exactly)
+enum err stream_schedule_tick(struct stream_opened_for_apply *handle, bool exactly)
 {
     clk_ms was_ms = handle->row.due_ms;
     clk_ms due_ms = compute_tick_time(handle);
@@ -179,7 +179,7 @@ enum err stream_next_tick_time(struct table_txn *txn, clk_ms *ret_due_ms)
 
 static enum err tick_stream(struct stream_apply_ctx *ctx, uint64_t id, clk_ms due_ms)
 {
-    struct stream_handle *handle = NULL;
+    struct stream_opened_for_apply *handle = NULL;
     enum err err = stream_handle_get(ctx, id, &handle);
     if (err == ERR_NOT_FOUND) {
         struct stream_row_key key;

@@ -10,10 +10,10 @@ enum {
 
 /* ---- positions ------------------------------------------------------------------------------- */
 
-static struct bytes position_key(struct stream_row_key *key, uint64_t id,
-                                 const struct stream_mirror_or_source *origin)
+static struct bytes source_position_key(struct stream_row_key *key, uint64_t id,
+                                        const struct stream_mirror_or_source *origin)
 {
-    stream_key_per_stream(key, id, STREAM_OWN_POSITION);
+    stream_key_begin_with_id(key, id, STREAM_OWN_POSITION);
     stream_key_add_text(key, origin->name);
     stream_key_add_text(key, BYTES_LITERAL(" "));
     stream_key_add_text(key, origin->filter);
@@ -29,7 +29,8 @@ static struct bytes split_at_separator(struct bytes *rest, uint8_t separator)
     return part;
 }
 
-bool stream_position_decode(struct bytes value, struct stream_source_copy_position *ret_position)
+bool stream_source_position_decode(struct bytes value,
+                                   struct stream_source_copy_position *ret_position)
 {
     struct reader r = reader_of(value);
     ret_position->origin = read_varint(&r);
@@ -41,22 +42,22 @@ bool stream_position_decode(struct bytes value, struct stream_source_copy_positi
     return apply_body_whole(&r);
 }
 
-enum err stream_position_get(struct table_txn *txn, uint64_t id,
-                             const struct stream_mirror_or_source *origin,
-                             struct stream_source_copy_position *ret_position)
+enum err stream_source_position_get(struct table_txn *txn, uint64_t id,
+                                    const struct stream_mirror_or_source *origin,
+                                    struct stream_source_copy_position *ret_position)
 {
     struct stream_row_key key;
     struct bytes row = {NULL, 0};
-    enum err err = table_get(txn, TABLE_STREAM_PARTS, position_key(&key, id, origin), &row);
+    enum err err = table_get(txn, TABLE_STREAM_PARTS, source_position_key(&key, id, origin), &row);
     *ret_position = (struct stream_source_copy_position){.origin = 0};
     if (err != ERR_OK) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
-    return stream_position_decode(row, ret_position) ? ERR_OK : ERR_CORRUPT;
+    return stream_source_position_decode(row, ret_position) ? ERR_OK : ERR_CORRUPT;
 }
 
-static enum err position_put(struct stream_apply_ctx *ctx, struct bytes key,
-                             const struct stream_source_copy_position *position)
+static enum err source_position_put(struct stream_apply_ctx *ctx, struct bytes key,
+                                    const struct stream_source_copy_position *position)
 {
     struct writer w = writer_of_cleared_buf(&ctx->row);
     write_varint(&w, position->origin);
@@ -69,16 +70,16 @@ static enum err position_put(struct stream_apply_ctx *ctx, struct bytes key,
     return table_put(ctx->a->txn, TABLE_STREAM_PARTS, key, buf_bytes(&ctx->row));
 }
 
-struct unused_position_search {
+struct removed_source_position_search {
     struct bytes origins;
     uint32_t count;
     /* the first position of a removed source; empty if there is none */
     struct stream_row_key unused;
 };
 
-static enum err find_unused_position(void *context, struct bytes key, struct bytes value)
+static enum err find_unused_source_position(void *context, struct bytes key, struct bytes value)
 {
-    struct unused_position_search *search = context;
+    struct removed_source_position_search *search = context;
     struct bytes rest = bytes_from(key, STREAM_OWN_BYTES);
     struct stream_mirror_or_source origin = {.name = split_at_separator(&rest, ' ')};
     origin.filter = split_at_separator(&rest, '\n');
@@ -92,13 +93,14 @@ static enum err find_unused_position(void *context, struct bytes key, struct byt
 }
 
 /* Makes room for one more position. */
-static enum err evict_unused_position(struct table_txn *txn, const struct stream_dir_entry *entry)
+static enum err evict_unused_source_position(struct table_txn *txn,
+                                             const struct stream_dir_entry *entry)
 {
     struct stream_row_key prefix;
-    struct unused_position_search search = {.origins = entry->config.origins};
+    struct removed_source_position_search search = {.origins = entry->config.origins};
     TRY(table_each(txn, TABLE_STREAM_PARTS,
-                   stream_key_per_stream(&prefix, entry->id, STREAM_OWN_POSITION),
-                   find_unused_position, &search));
+                   stream_key_begin_with_id(&prefix, entry->id, STREAM_OWN_POSITION),
+                   find_unused_source_position, &search));
     return search.count >= POSITIONS_MAX && search.unused.len > 0
                ? table_delete(txn, TABLE_STREAM_PARTS,
                               bytes_of(search.unused.data, search.unused.len))
@@ -141,7 +143,7 @@ static bool relay_decode(struct bytes body, struct stream_copy_from_source_op *r
 }
 
 /* True if the stream would reject the message even when empty. */
-static bool exceeds_size_limits(const struct stream_handle *handle,
+static bool exceeds_size_limits(const struct stream_opened_for_apply *handle,
                                 const struct stream_message *message)
 {
     const struct stream_config *config = &handle->config;
@@ -159,14 +161,14 @@ static void adopt_origin_history(struct stream_source_copy_position *position,
                                  const struct stream_restore_epoch_list *history,
                                  const struct stream *target)
 {
-    uint64_t shared = stream_history_common_seq(&position->history, history);
+    uint64_t shared = stream_history_last_common_seq(&position->history, history);
     position->is_rewound |= shared < min_u64(position->sequence, target->last);
     position->sequence = min_u64(position->sequence, shared);
     position->history = *history;
 }
 
 /* Stores the messages until the stream rejects one, and advances the position over them. */
-static enum err store_relayed_messages(struct stream_handle *handle,
+static enum err store_relayed_messages(struct stream_opened_for_apply *handle,
                                        const struct stream_copy_from_source_op *relay,
                                        struct stream_source_copy_position *position,
                                        uint64_t *ret_skipped)
@@ -196,9 +198,9 @@ static enum err store_relayed_messages(struct stream_handle *handle,
     return ERR_OK;
 }
 
-static enum err report_position(struct stream_apply_ctx *ctx,
-                                const struct stream_source_copy_position *position,
-                                uint64_t skipped, struct stream_op_result *result)
+static enum err set_relay_result_position(struct stream_apply_ctx *ctx,
+                                          const struct stream_source_copy_position *position,
+                                          uint64_t skipped, struct stream_op_result *result)
 {
     struct writer w = writer_of_cleared_buf(&ctx->text);
     write_varint(&w, skipped);
@@ -207,7 +209,7 @@ static enum err report_position(struct stream_apply_ctx *ctx,
     return w.err;
 }
 
-enum err stream_relay_apply(struct stream_handle *handle, struct bytes body,
+enum err stream_relay_apply(struct stream_opened_for_apply *handle, struct bytes body,
                             struct stream_op_result *result)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
@@ -223,10 +225,10 @@ enum err stream_relay_apply(struct stream_handle *handle, struct bytes body,
     }
     TRY(stream_get_dir_entry(ctx->a->txn, handle->row.stream.id, &entry));
     if (relay.version != entry.version ||
-        !stream_origin_at(entry.config.origins, relay.index, &origin)) {
+        !stream_origin_at_index(entry.config.origins, relay.index, &origin)) {
         return stream_reject_busy(result);
     }
-    TRY(stream_position_get(ctx->a->txn, entry.id, &origin, &position));
+    TRY(stream_source_position_get(ctx->a->txn, entry.id, &origin, &position));
     if (relay.origin < position.origin) {
         return stream_reject_busy(result); /* the origin was deleted and created again */
     }
@@ -239,17 +241,17 @@ enum err stream_relay_apply(struct stream_handle *handle, struct bytes body,
     }
     adopt_origin_history(&position, &relay.history, &handle->row.stream);
     if (relay.after != position.sequence) {
-        return report_position(ctx, &position, 0, result);
+        return set_relay_result_position(ctx, &position, 0, result);
     }
     /* The key is built before the first write, which invalidates `origin`. */
-    struct bytes where = position_key(&key, entry.id, &origin);
+    struct bytes where = source_position_key(&key, entry.id, &origin);
     if (is_first) {
-        TRY(evict_unused_position(ctx->a->txn, &entry));
+        TRY(evict_unused_source_position(ctx->a->txn, &entry));
     }
     position.lag = relay.lag + count;
     position.is_blocked = false;
     TRY(store_relayed_messages(handle, &relay, &position, &skipped));
     result->flag = !position.is_blocked;
-    TRY(report_position(ctx, &position, skipped, result));
-    return position_put(ctx, where, &position);
+    TRY(set_relay_result_position(ctx, &position, skipped, result));
+    return source_position_put(ctx, where, &position);
 }

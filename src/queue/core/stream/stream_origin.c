@@ -46,7 +46,8 @@ bool stream_origin_next(struct bytes *list, struct stream_mirror_or_source *ret_
     return true;
 }
 
-bool stream_origin_at(struct bytes list, uint64_t index, struct stream_mirror_or_source *ret_origin)
+bool stream_origin_at_index(struct bytes list, uint64_t index,
+                            struct stream_mirror_or_source *ret_origin)
 {
     for (uint64_t i = 0; stream_origin_next(&list, ret_origin); i++) {
         if (i == index) {
@@ -80,7 +81,7 @@ static enum err validate_mirror(const struct stream_config *config, struct strea
         return stream_reject(result, 400, E_MIRROR_SUBJECTS,
                              "stream mirrors can not contain subjects");
     }
-    return stream_origin_at(config->origins, 1, &second)
+    return stream_origin_at_index(config->origins, 1, &second)
                ? stream_reject(result, 400, E_MIRROR_SOURCES,
                                "stream mirrors can not also contain other sources")
                : ERR_OK;

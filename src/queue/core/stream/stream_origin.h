@@ -47,8 +47,8 @@ void stream_origin_write(struct writer *w, const struct stream_mirror_or_source 
  * malformed. */
 bool stream_origin_next(struct bytes *list, struct stream_mirror_or_source *ret_origin);
 /* Finds the origin with this index in the list. Returns false if there is none. */
-bool stream_origin_at(struct bytes list, uint64_t index,
-                      struct stream_mirror_or_source *ret_origin);
+bool stream_origin_at_index(struct bytes list, uint64_t index,
+                            struct stream_mirror_or_source *ret_origin);
 
 /* How far a stream has copied one origin. */
 struct stream_source_copy_position {
@@ -61,9 +61,9 @@ struct stream_source_copy_position {
 };
 
 /* Reads the position of stream `id` in an origin. A missing row reads as all zeros. */
-ERR_CHECKED enum err stream_position_get(struct table_txn *txn, uint64_t id,
-                                         const struct stream_mirror_or_source *origin,
-                                         struct stream_source_copy_position *ret_position);
+ERR_CHECKED enum err stream_source_position_get(struct table_txn *txn, uint64_t id,
+                                                const struct stream_mirror_or_source *origin,
+                                                struct stream_source_copy_position *ret_position);
 
 /* A relay operation, which holds all selected messages of the origin in (after, upto]. */
 struct stream_copy_from_source_op {

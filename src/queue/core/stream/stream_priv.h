@@ -109,9 +109,9 @@ struct stream_row_key {
 /* Key builders. The first three start a key and the others append to it. All return the key built
  * so far. */
 struct bytes stream_key_begin(struct stream_row_key *key, enum stream_row_kind part);
-struct bytes stream_key_per_stream(struct stream_row_key *key, uint64_t id, uint8_t what);
-struct bytes stream_key_in_generation(struct stream_row_key *key, const struct stream *stream,
-                                      uint8_t what);
+struct bytes stream_key_begin_with_id(struct stream_row_key *key, uint64_t id, uint8_t what);
+struct bytes stream_key_begin_with_generation(struct stream_row_key *key,
+                                              const struct stream *stream, uint8_t what);
 struct bytes stream_key_add_u32(struct stream_row_key *key, uint32_t number);
 struct bytes stream_key_add_u64(struct stream_row_key *key, uint64_t number);
 struct bytes stream_key_add_text(struct stream_row_key *key, struct bytes text);
@@ -237,7 +237,7 @@ const char *stream_config_update_error(const struct stream_config *old,
                                        const struct stream_config *config);
 /* Returns the filter's stem: its tokens before the first wildcard, including the trailing dot, or
  * the whole filter if it has no wildcard. */
-struct bytes stream_filter_prefix(struct bytes filter);
+struct bytes stream_filter_literal_prefix(struct bytes filter);
 /* True if the filter is known to match every message in the stream. */
 bool stream_filter_matches_all(const struct stream *stream, struct bytes filter);
 
@@ -294,7 +294,7 @@ struct stream_apply_ctx {
     bool ticked;
     struct map by_id;
     struct list opened;
-    struct stream_handle *recent;
+    struct stream_opened_for_apply *recent;
     struct buf row;             /* scratch buffer, used within a single call */
     struct buf text;            /* holds `more` for the current operation's result */
     struct buf encoded_message; /* the encoded message that stream_store_message is storing */
@@ -323,7 +323,7 @@ struct stream_cached_subject {
 
 /* A stream that the current Raft entry has opened, with its cached rows. Changes are written when
  * the entry ends, at the latest. stream_cache.c lists the invariants. */
-struct stream_handle {
+struct stream_opened_for_apply {
     struct map_node by_id;
     struct list link;
     struct stream_apply_ctx *ctx;
@@ -351,7 +351,7 @@ static inline struct bytes stream_cached_subject_name(const struct stream_cached
     return bytes_of(cached->name, cached->name_len);
 }
 
-static inline void stream_mark_dirty(struct stream_handle *handle, uint8_t change)
+static inline void stream_mark_dirty(struct stream_opened_for_apply *handle, uint8_t change)
 {
     handle->dirty = true;
     handle->changes |= change;
@@ -366,12 +366,14 @@ ERR_CHECKED enum err stream_apply_end(struct stream_apply_ctx *ctx, enum err err
 /* Opens a stream for the current Raft entry, loading it if necessary. Returns ERR_NOT_FOUND if the
  * stream does not exist. */
 ERR_CHECKED enum err stream_handle_get(struct stream_apply_ctx *ctx, uint64_t id,
-                                       struct stream_handle **ret_handle);
-struct stream_handle *stream_handle_new(struct stream_apply_ctx *ctx, const struct stream_row *row);
-void stream_handle_configure(struct stream_handle *handle, const struct stream_dir_entry *entry);
+                                       struct stream_opened_for_apply **ret_handle);
+struct stream_opened_for_apply *stream_handle_new(struct stream_apply_ctx *ctx,
+                                                  const struct stream_row *row);
+void stream_handle_configure(struct stream_opened_for_apply *handle,
+                             const struct stream_dir_entry *entry);
 /* Discards the stream's cached ranges and subjects, including unwritten changes. */
-void stream_handle_clear_cache(struct stream_handle *handle);
-void stream_handle_free(struct stream_handle *handle);
+void stream_handle_clear_cache(struct stream_opened_for_apply *handle);
+void stream_handle_free(struct stream_opened_for_apply *handle);
 /* Flushes and evicts all cached subjects if there are too many. Call it only where no cached
  * subject is in use. */
 ERR_CHECKED enum err stream_evict_cache_if_full(struct stream_apply_ctx *ctx);
@@ -379,80 +381,84 @@ ERR_CHECKED enum err stream_evict_cache_if_full(struct stream_apply_ctx *ctx);
 /* These two functions load the first range at or after `number`, and the last range at or before
  * `number`. The returned slot is valid until the next stream_slot_* call. They return ERR_NOT_FOUND
  * if there is no such range. */
-ERR_CHECKED enum err stream_load_meta_page_from(struct stream_handle *handle, uint64_t number,
-                                                struct stream_cached_meta_page **ret_slot);
-ERR_CHECKED enum err stream_load_meta_page_up_to(struct stream_handle *handle, uint64_t number,
-                                                 struct stream_cached_meta_page **ret_slot);
+ERR_CHECKED enum err stream_load_meta_page_at_or_after(struct stream_opened_for_apply *handle,
+                                                       uint64_t number,
+                                                       struct stream_cached_meta_page **ret_slot);
+ERR_CHECKED enum err stream_load_meta_page_at_or_before(struct stream_opened_for_apply *handle,
+                                                        uint64_t number,
+                                                        struct stream_cached_meta_page **ret_slot);
 /* Returns the slot of range `number` for appending a message, and creates an empty range if
  * necessary. */
-ERR_CHECKED enum err stream_load_meta_page_to_append(struct stream_handle *handle, uint64_t number,
+ERR_CHECKED enum err stream_load_meta_page_to_append(struct stream_opened_for_apply *handle,
+                                                     uint64_t number,
                                                      struct stream_cached_meta_page **ret_slot);
 /* Finds the first live message at or after sequence number `from`. Returns ERR_NOT_FOUND if there
  * is none. */
-ERR_CHECKED enum err stream_next_live_msg(struct stream_handle *handle, uint64_t from,
+ERR_CHECKED enum err stream_next_live_msg(struct stream_opened_for_apply *handle, uint64_t from,
                                           struct stream_msg_meta *ret_item);
 /* Marks a live message as removed in its range row. *ret_size is the message's size, encoded as in
  * stream_meta_page.sizes. */
-ERR_CHECKED enum err stream_clear_live_bit(struct stream_handle *handle, uint64_t sequence,
-                                           uint32_t *ret_size);
+ERR_CHECKED enum err stream_clear_live_bit(struct stream_opened_for_apply *handle,
+                                           uint64_t sequence, uint32_t *ret_size);
 
 /* Loads a subject's state into the cache. A subject that is not in the stream is cached with no
  * messages and with number 0. */
-ERR_CHECKED enum err stream_load_subject(struct stream_handle *handle, struct bytes name,
+ERR_CHECKED enum err stream_load_subject(struct stream_opened_for_apply *handle, struct bytes name,
                                          struct stream_cached_subject **ret_cached);
-ERR_CHECKED enum err stream_load_subject_by_number(struct stream_handle *handle, uint32_t number,
+ERR_CHECKED enum err stream_load_subject_by_number(struct stream_opened_for_apply *handle,
+                                                   uint32_t number,
                                                    struct stream_cached_subject **ret_cached);
 /* Marks a cached subject as dirty; call it before changing the subject. Assigns a subject number if
  * the subject has none. */
-ERR_CHECKED enum err stream_mark_subject_dirty(struct stream_handle *handle,
+ERR_CHECKED enum err stream_mark_subject_dirty(struct stream_opened_for_apply *handle,
                                                struct stream_cached_subject *cached);
 
 /* ---- stream_retention.c ---------------------------------------------------------------------- */
 
 /* Returns the bytes that a message adds to the stream's byte count. `size` is encoded as in
  * stream_meta_page.sizes. */
-uint64_t stream_msg_accounted_bytes(const struct stream_handle *handle, uint32_t size);
+uint64_t stream_msg_accounted_bytes(const struct stream_opened_for_apply *handle, uint32_t size);
 /* Returns how many of a subject's oldest messages to list in stream_subject_state.heads. */
-uint32_t stream_oldest_seqs_per_subject(const struct stream_handle *handle);
+uint32_t stream_oldest_seq_list_capacity(const struct stream_opened_for_apply *handle);
 /* Finds the oldest message of a subject, which must have messages. Returns ERR_INCOMPLETE if the
  * Raft entry's search budget runs out; the subject's state keeps the progress. */
-ERR_CHECKED enum err stream_subject_oldest_seq(struct stream_handle *handle,
+ERR_CHECKED enum err stream_subject_oldest_seq(struct stream_opened_for_apply *handle,
                                                struct stream_cached_subject *cached,
                                                uint64_t *ret_sequence);
 /* Call this before removing a message that may not be its subject's oldest. Returns ERR_INCOMPLETE
  * if the Raft entry's search budget runs out; the progress is kept for the next call. */
-ERR_CHECKED enum err stream_prepare_removal(struct stream_handle *handle,
+ERR_CHECKED enum err stream_prepare_removal(struct stream_opened_for_apply *handle,
                                             const struct stream_msg_meta *item);
 /* Removes a message, which must be live. Set `by_consumers` if the reason is that consumers are
  * done with it; the stream's two removal counters then do not change. */
-ERR_CHECKED enum err stream_remove_message(struct stream_handle *handle,
+ERR_CHECKED enum err stream_remove_message(struct stream_opened_for_apply *handle,
                                            const struct stream_msg_meta *item, bool by_consumers);
-ERR_CHECKED enum err stream_remove_all(struct stream_handle *handle);
+ERR_CHECKED enum err stream_remove_all(struct stream_opened_for_apply *handle);
 /* Raises the stream's last sequence number to at least `last`. */
-void stream_advance_last_seq(struct stream_handle *handle, uint64_t last);
-bool stream_is_over_limits(const struct stream_handle *handle);
+void stream_advance_last_seq(struct stream_opened_for_apply *handle, uint64_t last);
+bool stream_is_over_limits(const struct stream_opened_for_apply *handle);
 /* These two functions enforce the stream's limits and the per-subject limit. They remove one excess
  * message, then continue while the remaining work budget is above `least`. */
-ERR_CHECKED enum err stream_enforce_limits(struct stream_handle *handle, int64_t least);
-ERR_CHECKED enum err stream_enforce_subject_limit(struct stream_handle *handle,
+ERR_CHECKED enum err stream_enforce_limits(struct stream_opened_for_apply *handle, int64_t least);
+ERR_CHECKED enum err stream_enforce_subject_limit(struct stream_opened_for_apply *handle,
                                                   struct stream_cached_subject *cached,
                                                   int64_t least);
 /* Calls the `needs` hook to check whether any consumer is interested in the message being
  * published. If `may_guess` is set and the Raft entry's interest budget is used up, reports true
  * and schedules a later check. Without `may_guess`, returns ERR_INCOMPLETE once a much larger
  * budget is used up. */
-ERR_CHECKED enum err stream_has_interest(struct stream_handle *handle, struct bytes subject,
-                                         bool may_guess, bool *ret_wanted);
+ERR_CHECKED enum err stream_has_interest(struct stream_opened_for_apply *handle,
+                                         struct bytes subject, bool may_guess, bool *ret_wanted);
 /* Performs the stream's outstanding message removals, as far as the work budget allows. */
-ERR_CHECKED enum err stream_run_pending_removals(struct stream_handle *handle);
+ERR_CHECKED enum err stream_run_pending_removals(struct stream_opened_for_apply *handle);
 
 /* ---- stream_delete_marker.c: for streams whose marker_ttl_ns is not 0 ------------------------ */
 
 /* Removes expired messages and markers, and stores new markers, as far as the work budget
  * allows. */
-ERR_CHECKED enum err stream_expire_with_markers(struct stream_handle *handle);
+ERR_CHECKED enum err stream_expire_with_markers(struct stream_opened_for_apply *handle);
 /* Returns when stream_expire_with_markers may next have work, or UINT64_MAX for never. */
-uint64_t stream_next_expiry_ns(const struct stream_handle *handle);
+uint64_t stream_next_expiry_ns(const struct stream_opened_for_apply *handle);
 /* True if a message with these headers already announces that its subject was removed. */
 bool stream_is_tombstone(struct bytes headers);
 
@@ -463,15 +469,16 @@ void stream_history_write(struct writer *w, const struct stream_restore_epoch_li
 void stream_history_read(struct reader *r, struct stream_restore_epoch_list *ret_history);
 /* Returns the highest sequence number up to which both histories have the same messages. The result
  * is UINT64_MAX if their newest epoch is the same, and 0 if they have no epoch in common. */
-uint64_t stream_history_common_seq(const struct stream_restore_epoch_list *a,
-                                   const struct stream_restore_epoch_list *b);
+uint64_t stream_history_last_common_seq(const struct stream_restore_epoch_list *a,
+                                        const struct stream_restore_epoch_list *b);
 /* Ends the stream's epoch if its group was restored or recovered offline. Call it before storing a
  * message. */
-ERR_CHECKED enum err stream_end_epoch_if_restored(struct stream_handle *handle);
+ERR_CHECKED enum err stream_end_epoch_if_restored(struct stream_opened_for_apply *handle);
 /* Restores the history row and ends its epoch. Returns ERR_BAD_INPUT if the row is malformed. */
-ERR_CHECKED enum err stream_history_restore(struct stream_handle *handle, struct bytes value);
-ERR_CHECKED enum err stream_epoch_apply(struct stream_handle *handle, struct bytes body,
-                                        struct stream_op_result *result);
+ERR_CHECKED enum err stream_history_restore(struct stream_opened_for_apply *handle,
+                                            struct bytes value);
+ERR_CHECKED enum err stream_set_epoch_apply(struct stream_opened_for_apply *handle,
+                                            struct bytes body, struct stream_op_result *result);
 
 /* ---- stream_origin.c, stream_mirror_relay.c -------------------------------------------------- */
 
@@ -482,41 +489,42 @@ bool stream_origins_contain(struct bytes list, const struct stream_mirror_or_sou
 ERR_CHECKED enum err stream_origins_validate(struct table_txn *txn, const struct stream_config *old,
                                              const struct stream_config *config,
                                              struct stream_op_result *result);
-bool stream_position_decode(struct bytes value, struct stream_source_copy_position *ret_position);
-ERR_CHECKED enum err stream_relay_apply(struct stream_handle *handle, struct bytes body,
+bool stream_source_position_decode(struct bytes value,
+                                   struct stream_source_copy_position *ret_position);
+ERR_CHECKED enum err stream_relay_apply(struct stream_opened_for_apply *handle, struct bytes body,
                                         struct stream_op_result *result);
 
 /* ---- stream_publish.c, stream_purge.c, stream_maintenance.c ---------------------------------- */
 
-ERR_CHECKED enum err stream_publish_apply(struct stream_handle *handle, struct bytes body,
+ERR_CHECKED enum err stream_publish_apply(struct stream_opened_for_apply *handle, struct bytes body,
                                           struct stream_op_result *result);
 /* Adds a message's metadata to the stream. No live message may have a higher sequence number.
  * `size` is encoded as in stream_meta_page.sizes. */
-ERR_CHECKED enum err stream_append_meta(struct stream_handle *handle,
-                                        struct stream_cached_subject *cached, uint64_t sequence,
-                                        uint32_t size, uint64_t time_ns);
+ERR_CHECKED enum err stream_append_msg_meta(struct stream_opened_for_apply *handle,
+                                            struct stream_cached_subject *cached, uint64_t sequence,
+                                            uint32_t size, uint64_t time_ns);
 /* Returns when the current generation of deduplication IDs ends, or UINT64_MAX if no IDs are
  * stored. */
-clk_ms stream_msg_ids_expiry(const struct stream_handle *handle);
+clk_ms stream_msg_ids_expiry(const struct stream_opened_for_apply *handle);
 /* Starts a new generation of deduplication IDs if the current generation has ended or is full. */
-ERR_CHECKED enum err stream_rotate_msg_ids(struct stream_handle *handle);
+ERR_CHECKED enum err stream_rotate_msg_ids(struct stream_opened_for_apply *handle);
 
-ERR_CHECKED enum err stream_purge_apply(struct stream_handle *handle, struct bytes body,
+ERR_CHECKED enum err stream_purge_apply(struct stream_opened_for_apply *handle, struct bytes body,
                                         struct stream_op_result *result);
 /* Checks whether a client may delete this message now. Leaves `result` unchanged if so. */
-ERR_CHECKED enum err stream_check_delete_msg(struct stream_handle *handle, uint64_t sequence,
-                                             struct stream_msg_meta *ret_item,
+ERR_CHECKED enum err stream_check_delete_msg(struct stream_opened_for_apply *handle,
+                                             uint64_t sequence, struct stream_msg_meta *ret_item,
                                              struct stream_op_result *result);
-ERR_CHECKED enum err stream_delete_msg_apply(struct stream_handle *handle, struct bytes body,
-                                             struct stream_op_result *result);
-ERR_CHECKED enum err stream_skip_to_seq_apply(struct stream_handle *handle, struct bytes body,
-                                              struct stream_op_result *result);
+ERR_CHECKED enum err stream_delete_msg_apply(struct stream_opened_for_apply *handle,
+                                             struct bytes body, struct stream_op_result *result);
+ERR_CHECKED enum err stream_skip_to_seq_apply(struct stream_opened_for_apply *handle,
+                                              struct bytes body, struct stream_op_result *result);
 
 ERR_CHECKED enum err stream_tick_apply(struct stream_apply_ctx *ctx,
                                        struct stream_op_result *result);
 /* Reschedules the stream's next tick (its 'd' row) if the tick is needed earlier than scheduled.
  * With `exactly`, also moves the tick to a later time. */
-ERR_CHECKED enum err stream_schedule_tick(struct stream_handle *handle, bool exactly);
+ERR_CHECKED enum err stream_schedule_tick(struct stream_opened_for_apply *handle, bool exactly);
 ERR_CHECKED enum err stream_reschedule_tick(struct table_txn *txn, uint64_t id, clk_ms from_ms,
                                             clk_ms to_ms);
 ERR_CHECKED enum err stream_garbage_add(struct table_txn *txn, enum table_id table,

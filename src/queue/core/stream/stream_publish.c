@@ -15,18 +15,19 @@ enum {
 /* ---- message IDs for deduplication ----------------------------------------------------------- */
 
 static struct bytes msg_id_generation_key(struct stream_row_key *key,
-                                          const struct stream_handle *handle, uint64_t generation)
+                                          const struct stream_opened_for_apply *handle,
+                                          uint64_t generation)
 {
-    stream_key_per_stream(key, handle->row.stream.id, STREAM_OWN_IDS);
+    stream_key_begin_with_id(key, handle->row.stream.id, STREAM_OWN_IDS);
     return stream_key_add_u64(key, generation);
 }
 
-static clk_ms duplicate_window_ms(const struct stream_handle *handle)
+static clk_ms duplicate_window_ms(const struct stream_opened_for_apply *handle)
 {
     return (handle->config.duplicate_window_ns - 1) / STREAM_NS_PER_MS + 1;
 }
 
-clk_ms stream_msg_ids_expiry(const struct stream_handle *handle)
+clk_ms stream_msg_ids_expiry(const struct stream_opened_for_apply *handle)
 {
     const struct stream_row *row = &handle->row;
     return row->ids + row->ids_before == 0
@@ -34,7 +35,7 @@ clk_ms stream_msg_ids_expiry(const struct stream_handle *handle)
                : row->generation_ms + max_u64(duplicate_window_ms(handle), GENERATION_MIN_MS);
 }
 
-enum err stream_rotate_msg_ids(struct stream_handle *handle)
+enum err stream_rotate_msg_ids(struct stream_opened_for_apply *handle)
 {
     struct stream_row *row = &handle->row;
     struct apply *a = handle->ctx->a;
@@ -54,7 +55,7 @@ enum err stream_rotate_msg_ids(struct stream_handle *handle)
 
 /* Finds the sequence number of the message published with this Nats-Msg-Id within the duplicate
  * window. Stores 0 if there is no such message. */
-static enum err find_duplicate_msg_id(struct stream_handle *handle, struct bytes id,
+static enum err find_duplicate_msg_id(struct stream_opened_for_apply *handle, struct bytes id,
                                       uint64_t *ret_sequence)
 {
     const struct apply *a = handle->ctx->a;
@@ -83,7 +84,7 @@ static enum err find_duplicate_msg_id(struct stream_handle *handle, struct bytes
 
 /* Records the Nats-Msg-Id (possibly empty) of the message that was just assigned the stream's last
  * sequence number. */
-static enum err record_msg_id(struct stream_handle *handle, struct bytes id)
+static enum err record_msg_id(struct stream_opened_for_apply *handle, struct bytes id)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
     struct stream_row *row = &handle->row;
@@ -112,23 +113,23 @@ static enum err record_msg_id(struct stream_handle *handle, struct bytes id)
                      buf_bytes(&ctx->row));
 }
 
-static enum err get_last_msg_id(struct stream_handle *handle, struct bytes *ret_id)
+static enum err get_last_msg_id(struct stream_opened_for_apply *handle, struct bytes *ret_id)
 {
     *ret_id = handle->has_new_id ? buf_bytes(&handle->last_id) : BYTES_LITERAL("");
     if (handle->row.last_id_len == 0 || handle->has_new_id) {
         return ERR_OK;
     }
     struct stream_row_key key;
-    enum err err =
-        table_get(handle->ctx->a->txn, TABLE_STREAM_PARTS,
-                  stream_key_per_stream(&key, handle->row.stream.id, STREAM_OWN_LAST_ID), ret_id);
+    enum err err = table_get(
+        handle->ctx->a->txn, TABLE_STREAM_PARTS,
+        stream_key_begin_with_id(&key, handle->row.stream.id, STREAM_OWN_LAST_ID), ret_id);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 /* ---- admission checks (a passing check leaves the result unchanged) -------------------------- */
 
 struct incoming_message {
-    struct stream_handle *handle;
+    struct stream_opened_for_apply *handle;
     const struct stream_publish *publish;
     struct bytes stored;
     uint32_t size; /* 2 * stored size, plus 1 if the message has headers */
@@ -162,7 +163,7 @@ static enum err check_expected_msg_id(const struct incoming_message *m)
 static enum err check_publish_headers(const struct incoming_message *m)
 {
     const struct stream_publish *p = m->publish;
-    struct stream_handle *handle = m->handle;
+    struct stream_opened_for_apply *handle = m->handle;
     if (p->expected_stream.len > 0 && !bytes_eq(p->expected_stream, handle->config.name)) {
         return stream_reject(m->result, 400, STREAM_E_WRONG_STREAM,
                              "expected stream does not match");
@@ -215,7 +216,7 @@ static enum err oldest_message_bytes(const struct incoming_message *m, uint64_t 
     stream_mark_dirty(m->handle, 0);
     TRY(stream_mark_subject_dirty(m->handle, m->subject));
     TRY(stream_subject_oldest_seq(m->handle, m->subject, &oldest));
-    TRY(stream_load_meta_page_from(m->handle, oldest / STREAM_RANGE, &slot));
+    TRY(stream_load_meta_page_at_or_after(m->handle, oldest / STREAM_RANGE, &slot));
     *ret_weight = stream_msg_accounted_bytes(m->handle, slot->range.sizes[oldest % STREAM_RANGE]);
     return ERR_OK;
 }
@@ -279,8 +280,8 @@ static enum err check_admission(const struct incoming_message *m)
 
 /* ---- storing the message --------------------------------------------------------------------- */
 
-static void add_to_subject_state(struct stream_handle *handle, struct stream_cached_subject *cached,
-                                 uint64_t sequence)
+static void add_to_subject_state(struct stream_opened_for_apply *handle,
+                                 struct stream_cached_subject *cached, uint64_t sequence)
 {
     struct stream *stream = &handle->row.stream;
     struct stream_subject_state *state = &cached->state;
@@ -298,7 +299,7 @@ static void add_to_subject_state(struct stream_handle *handle, struct stream_cac
         stream->common_len = same;
     }
     if (state->head_count == state->messages) {
-        bool listed = state->head_count < stream_oldest_seqs_per_subject(handle);
+        bool listed = state->head_count < stream_oldest_seq_list_capacity(handle);
         if (listed) {
             state->heads[state->head_count++] = sequence;
         }
@@ -308,8 +309,9 @@ static void add_to_subject_state(struct stream_handle *handle, struct stream_cac
     state->last = sequence;
 }
 
-enum err stream_append_meta(struct stream_handle *handle, struct stream_cached_subject *cached,
-                            uint64_t sequence, uint32_t size, uint64_t time_ns)
+enum err stream_append_msg_meta(struct stream_opened_for_apply *handle,
+                                struct stream_cached_subject *cached, uint64_t sequence,
+                                uint32_t size, uint64_t time_ns)
 {
     struct stream *stream = &handle->row.stream;
     struct stream_cached_meta_page *slot = NULL;
@@ -339,7 +341,7 @@ static enum err append_message(const struct incoming_message *m, uint64_t time_n
     const struct stream *stream = &m->handle->row.stream;
     struct apply_sink *sink = m->handle->ctx->a->changes;
     const struct apply_message message = {stream->id, stream->born, stream->last + 1, m->stored};
-    enum err err = stream_append_meta(m->handle, m->subject, message.seq, m->size, time_ns);
+    enum err err = stream_append_msg_meta(m->handle, m->subject, message.seq, m->size, time_ns);
     if (err == ERR_OK && sink != NULL && sink->message != NULL) {
         sink->message(sink, &message);
     }
@@ -348,7 +350,7 @@ static enum err append_message(const struct incoming_message *m, uint64_t time_n
 
 static enum err append_and_evict(struct incoming_message *m, uint64_t time_ns)
 {
-    struct stream_handle *handle = m->handle;
+    struct stream_opened_for_apply *handle = m->handle;
     const struct stream_publish *p = m->publish;
     enum stream_rollup rollup = handle->config.allow_rollup ? p->rollup : STREAM_ROLLUP_NONE;
     if (rollup == STREAM_ROLLUP_ALL) {
@@ -379,7 +381,7 @@ static bool can_defer_interest_check(const struct incoming_message *m)
 
 static enum err accept_message(struct incoming_message *m)
 {
-    struct stream_handle *handle = m->handle;
+    struct stream_opened_for_apply *handle = m->handle;
     struct stream *stream = &handle->row.stream;
     const struct stream_publish *p = m->publish;
     uint64_t now_ns = handle->ctx->now_ns;
@@ -415,8 +417,9 @@ static enum err accept_message(struct incoming_message *m)
     return record_msg_id(handle, p->msg_id);
 }
 
-static enum err publish_encoded(struct stream_handle *handle, const struct stream_publish *publish,
-                                struct bytes stored, struct stream_op_result *result)
+static enum err publish_encoded_message(struct stream_opened_for_apply *handle,
+                                        const struct stream_publish *publish, struct bytes stored,
+                                        struct stream_op_result *result)
 {
     struct incoming_message m = {
         .handle = handle,
@@ -441,11 +444,11 @@ static enum err publish_encoded(struct stream_handle *handle, const struct strea
     return ERR_OK;
 }
 
-static enum err move_message_between_streams(struct stream_handle *handle,
+static enum err move_message_between_streams(struct stream_opened_for_apply *handle,
                                              const struct stream_publish *publish,
                                              struct bytes stored, struct stream_op_result *result)
 {
-    struct stream_handle *source = NULL;
+    struct stream_opened_for_apply *source = NULL;
     struct stream_msg_meta item;
     enum err err = stream_handle_get(handle->ctx, publish->move_from_stream, &source);
     if (err == ERR_NOT_FOUND || source == handle) {
@@ -456,12 +459,12 @@ static enum err move_message_between_streams(struct stream_handle *handle,
     if (result->error != 0 || result->again) {
         return ERR_OK;
     }
-    TRY(publish_encoded(handle, publish, stored, result));
+    TRY(publish_encoded_message(handle, publish, stored, result));
     return result->error == 0 && !result->flag ? stream_remove_message(source, &item, false)
                                                : ERR_OK;
 }
 
-enum err stream_publish_apply(struct stream_handle *handle, struct bytes body,
+enum err stream_publish_apply(struct stream_opened_for_apply *handle, struct bytes body,
                               struct stream_op_result *result)
 {
     struct stream_publish publish;
@@ -471,10 +474,11 @@ enum err stream_publish_apply(struct stream_handle *handle, struct bytes body,
     }
     return publish.move_from_stream > 0
                ? move_message_between_streams(handle, &publish, stored, result)
-               : publish_encoded(handle, &publish, stored, result);
+               : publish_encoded_message(handle, &publish, stored, result);
 }
 
-enum err stream_store_message(struct stream_handle *handle, const struct stream_publish *publish,
+enum err stream_store_message(struct stream_opened_for_apply *handle,
+                              const struct stream_publish *publish,
                               struct stream_op_result *ret_result)
 {
     struct buf *letter = &handle->ctx->encoded_message;
@@ -490,5 +494,5 @@ enum err stream_store_message(struct stream_handle *handle, const struct stream_
     if (w.err != ERR_OK || !stream_message_decode(buf_bytes(letter), &copy.message)) {
         return stream_reject_malformed(ret_result);
     }
-    return publish_encoded(handle, &copy, buf_bytes(letter), ret_result);
+    return publish_encoded_message(handle, &copy, buf_bytes(letter), ret_result);
 }

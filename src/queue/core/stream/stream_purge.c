@@ -15,7 +15,7 @@ enum {
 };
 
 struct purge_step {
-    struct stream_handle *handle;
+    struct stream_opened_for_apply *handle;
     struct stream_purge_progress progress;
     bool all_subjects;
     uint32_t only; /* subject number if the filter is a literal subject, otherwise 0 */
@@ -54,7 +54,7 @@ static enum err skip_kept_messages(struct purge_step *step)
     struct stream_purge_options *purge = &step->progress.purge;
     struct stream_cached_meta_page *slot = NULL;
     enum err err =
-        stream_load_meta_page_up_to(step->handle, (purge->below - 1) / STREAM_RANGE, &slot);
+        stream_load_meta_page_at_or_before(step->handle, (purge->below - 1) / STREAM_RANGE, &slot);
     if (err != ERR_OK) {
         purge->below = step->progress.from;
         return err == ERR_NOT_FOUND ? ERR_OK : err;
@@ -120,7 +120,8 @@ static enum err run_purge_step(struct purge_step *step)
     return err;
 }
 
-static enum err validate_purge(struct stream_handle *handle, const struct stream_purge_progress *at,
+static enum err validate_purge(struct stream_opened_for_apply *handle,
+                               const struct stream_purge_progress *at,
                                struct stream_op_result *result)
 {
     const struct stream_purge_options *purge = &at->purge;
@@ -140,7 +141,7 @@ static enum err validate_purge(struct stream_handle *handle, const struct stream
     return ERR_OK;
 }
 
-enum err stream_purge_apply(struct stream_handle *handle, struct bytes body,
+enum err stream_purge_apply(struct stream_opened_for_apply *handle, struct bytes body,
                             struct stream_op_result *result)
 {
     struct purge_step step = {.handle = handle};
@@ -169,7 +170,7 @@ enum err stream_purge_apply(struct stream_handle *handle, struct bytes body,
     return w.err;
 }
 
-enum err stream_check_delete_msg(struct stream_handle *handle, uint64_t sequence,
+enum err stream_check_delete_msg(struct stream_opened_for_apply *handle, uint64_t sequence,
                                  struct stream_msg_meta *ret_item, struct stream_op_result *result)
 {
     const struct stream *stream = &handle->row.stream;
@@ -201,7 +202,7 @@ enum err stream_check_delete_msg(struct stream_handle *handle, uint64_t sequence
         buf_printf(text, "sequence %llu not found", (unsigned long long)sequence));
 }
 
-enum err stream_delete_msg_apply(struct stream_handle *handle, struct bytes body,
+enum err stream_delete_msg_apply(struct stream_opened_for_apply *handle, struct bytes body,
                                  struct stream_op_result *result)
 {
     struct reader r = reader_of(body);
@@ -214,7 +215,7 @@ enum err stream_delete_msg_apply(struct stream_handle *handle, struct bytes body
                                                 : ERR_OK;
 }
 
-enum err stream_skip_to_seq_apply(struct stream_handle *handle, struct bytes body,
+enum err stream_skip_to_seq_apply(struct stream_opened_for_apply *handle, struct bytes body,
                                   struct stream_op_result *result)
 {
     struct reader r = reader_of(body);

@@ -18,12 +18,12 @@ enum err stream_get_dir_entry(struct table_txn *txn, uint64_t id,
 {
     struct stream_row_key key;
     struct bytes row;
-    TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_per_stream(&key, id, STREAM_OWN_ENTRY),
+    TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_begin_with_id(&key, id, STREAM_OWN_ENTRY),
                   &row));
     return !stream_dir_entry_decode(row, ret_entry) ? ERR_CORRUPT : ERR_OK;
 }
 
-enum err stream_get_next(struct table_txn *txn, uint64_t id, struct stream *ret_stream)
+enum err stream_get_next_by_id(struct table_txn *txn, uint64_t id, struct stream *ret_stream)
 {
     uint8_t from[sizeof(id) + 1] = {0};
     struct table_scan scan;
@@ -42,7 +42,7 @@ enum err stream_each(struct table_txn *txn, stream_visit_fn *visit, void *contex
 {
     struct stream stream = {.id = 0};
     for (;;) {
-        enum err err = stream_get_next(txn, stream.id, &stream);
+        enum err err = stream_get_next_by_id(txn, stream.id, &stream);
         if (err != ERR_OK) {
             return err_ignore(err, ERR_NOT_FOUND);
         }
@@ -56,7 +56,7 @@ enum err stream_subject_name(struct table_txn *txn, const struct stream *stream,
                              struct bytes *ret_name)
 {
     struct stream_row_key key;
-    stream_key_in_generation(&key, stream, STREAM_GEN_NAME);
+    stream_key_begin_with_generation(&key, stream, STREAM_GEN_NAME);
     TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_add_u32(&key, subject), ret_name));
     return ret_name->len == 0 || ret_name->len > STREAM_SUBJECT_MAX ? ERR_CORRUPT : ERR_OK;
 }
@@ -69,7 +69,7 @@ enum err stream_subject_get(struct table_txn *txn, const struct stream *stream, 
     if (name.len > STREAM_SUBJECT_MAX) {
         return ERR_NOT_FOUND;
     }
-    stream_key_in_generation(&key, stream, STREAM_GEN_SUBJECT);
+    stream_key_begin_with_generation(&key, stream, STREAM_GEN_SUBJECT);
     TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, name), &row));
     ret_subject->name = name;
     return stream_subject_decode(row, ret_subject) ? ERR_OK : ERR_CORRUPT;
@@ -95,7 +95,7 @@ static enum err visit_subject_row(void *context, struct bytes key, struct bytes 
 enum err stream_subject_each(struct table_txn *txn, const struct stream *stream,
                              struct bytes filter, stream_subject_fn *visit, void *context)
 {
-    struct bytes stem = stream_filter_prefix(filter);
+    struct bytes stem = stream_filter_literal_prefix(filter);
     if (stem.len > STREAM_SUBJECT_MAX) {
         return ERR_OK;
     }
@@ -109,7 +109,7 @@ enum err stream_subject_each(struct table_txn *txn, const struct stream *stream,
     }
     struct stream_row_key key;
     struct subject_visitor walk = {filter, visit, context};
-    stream_key_in_generation(&key, stream, STREAM_GEN_SUBJECT);
+    stream_key_begin_with_generation(&key, stream, STREAM_GEN_SUBJECT);
     return table_each(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, stem), visit_subject_row,
                       &walk);
 }
@@ -125,7 +125,7 @@ enum err stream_subject_scan_step(struct table_txn *txn, const struct stream *st
                                   struct bytes filter, struct stream_last_message_search *search,
                                   stream_subject_fn *visit, void *context)
 {
-    struct bytes stem = stream_filter_prefix(filter);
+    struct bytes stem = stream_filter_literal_prefix(filter);
     if (stem.len > STREAM_SUBJECT_MAX || (filter.len > 0 && stem.len == filter.len)) {
         return stream_subject_each(txn, stream, filter, visit, context);
     }
@@ -133,8 +133,8 @@ enum err stream_subject_scan_step(struct table_txn *txn, const struct stream *st
     struct stream_row_key from;
     struct table_scan scan;
     struct subject_visitor walk = {filter, visit, context};
-    stream_key_in_generation(&prefix, stream, STREAM_GEN_SUBJECT);
-    stream_key_in_generation(&from, stream, STREAM_GEN_SUBJECT);
+    stream_key_begin_with_generation(&prefix, stream, STREAM_GEN_SUBJECT);
+    stream_key_begin_with_generation(&from, stream, STREAM_GEN_SUBJECT);
     struct bytes all = stream_key_add_text(&prefix, stem);
     enum err err =
         search->len == 0
@@ -162,7 +162,7 @@ enum err stream_search_last_seq(struct table_txn *txn, const struct stream *stre
                                 struct bytes filter, struct stream_last_message_search *search)
 {
     struct stream_msg_meta item;
-    size_t stem_len = stream_filter_prefix(filter).len;
+    size_t stem_len = stream_filter_literal_prefix(filter).len;
     enum err err = stream_filter_matches_all(stream, filter)
                        ? stream_msg_meta_get(txn, stream, stream->last, &item)
                        : ERR_NOT_FOUND;
@@ -201,8 +201,8 @@ enum err stream_get_last_msg(struct table_txn *txn, const struct stream *stream,
 
 /* ---- ranges ---------------------------------------------------------------------------------- */
 
-static enum err read_range_from(struct table_txn *txn, const struct stream *stream, uint64_t from,
-                                struct stream_meta_page *range)
+static enum err read_meta_page_at_or_after(struct table_txn *txn, const struct stream *stream,
+                                           uint64_t from, struct stream_meta_page *range)
 {
     uint64_t number = 0;
     struct bytes row;
@@ -214,7 +214,7 @@ enum err stream_msg_meta_get(struct table_txn *txn, const struct stream *stream,
                              struct stream_msg_meta *ret_item)
 {
     struct stream_meta_page range;
-    TRY(read_range_from(txn, stream, sequence / STREAM_RANGE, &range));
+    TRY(read_meta_page_at_or_after(txn, stream, sequence / STREAM_RANGE, &range));
     if (range.number != sequence / STREAM_RANGE ||
         !stream_meta_page_msg_is_live(&range, sequence % STREAM_RANGE)) {
         return ERR_NOT_FOUND;
@@ -232,7 +232,7 @@ enum err stream_first_seq_at_time(struct table_txn *txn, const struct stream *st
     while (low < high) {
         struct stream_meta_page range;
         uint64_t middle = low + (high - low) / 2;
-        enum err err = read_range_from(txn, stream, middle, &range);
+        enum err err = read_meta_page_at_or_after(txn, stream, middle, &range);
         TRY(err_ignore(err, ERR_NOT_FOUND));
         uint64_t at = err == ERR_OK ? stream_meta_page_next_live(&range, 0) : STREAM_RANGE;
         while (at < STREAM_RANGE && range.times_ns[at] < time_ns) {
@@ -260,7 +260,7 @@ static enum err scan_live_bitmap(struct table_txn *txn, const struct stream *str
 {
     struct stream_row_key key;
     struct table_scan scan;
-    struct bytes prefix = stream_key_in_generation(&key, stream, STREAM_GEN_RANGE);
+    struct bytes prefix = stream_key_begin_with_generation(&key, stream, STREAM_GEN_RANGE);
     enum err err = table_scan_from(&scan, txn, TABLE_STREAM_PARTS, prefix,
                                    stream_key_add_u64(&key, from / STREAM_RANGE));
     while (err == ERR_OK) {
@@ -286,7 +286,7 @@ struct live_message_mask {
     uint64_t mask; /* 0 until a live message has been found */
 };
 
-static bool fill_live_window(void *context, uint64_t begin, uint64_t bits)
+static bool add_bits_to_live_msg_mask(void *context, uint64_t begin, uint64_t bits)
 {
     struct live_message_mask *window = context;
     if (window->mask != 0) {
@@ -304,7 +304,7 @@ enum err stream_next_live_mask(struct table_txn *txn, const struct stream *strea
                                uint64_t *ret_first, uint64_t *ret_mask)
 {
     struct live_message_mask window = {0, 0};
-    TRY(scan_live_bitmap(txn, stream, from, fill_live_window, &window));
+    TRY(scan_live_bitmap(txn, stream, from, add_bits_to_live_msg_mask, &window));
     if (window.mask == 0) {
         return ERR_NOT_FOUND;
     }
@@ -395,8 +395,8 @@ static enum err cursor_narrow_by_filters(struct stream_cursor *cursor)
     enum err err = ERR_OK;
     while (err == ERR_OK && stream_filters_next(&list, &filter)) {
         struct stream_row_key key;
-        struct bytes stem = stream_filter_prefix(filter);
-        stream_key_in_generation(&key, cursor->stream, STREAM_GEN_SUBJECT);
+        struct bytes stem = stream_filter_literal_prefix(filter);
+        stream_key_begin_with_generation(&key, cursor->stream, STREAM_GEN_SUBJECT);
         if (stem.len <= STREAM_SUBJECT_MAX) {
             err = table_each(cursor->txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, stem),
                              widen_bounds_to_subject_seqs, &bounds);
@@ -473,8 +473,8 @@ static enum err cursor_advance(struct stream_cursor *cursor, bool *ret_there)
             return ERR_INCOMPLETE;
         }
         cursor->budget--;
-        enum err err =
-            read_range_from(cursor->txn, cursor->stream, cursor->next / STREAM_RANGE, range);
+        enum err err = read_meta_page_at_or_after(cursor->txn, cursor->stream,
+                                                  cursor->next / STREAM_RANGE, range);
         cursor->loaded = err == ERR_OK;
         TRY(err);
     }
@@ -554,7 +554,7 @@ static enum err count_live_messages(struct table_txn *txn, const struct stream *
 }
 
 /* The subjects that may have messages both inside and outside the selected sequence interval. */
-struct partly_selected_subjects {
+struct subjects_crossing_seq_bounds {
     struct buf numbers; /* subject numbers, as an array of u32 */
     uint32_t lowest;
     uint32_t highest;
@@ -563,20 +563,20 @@ struct partly_selected_subjects {
     uint64_t last;
 };
 
-struct per_subject_count {
+struct message_count_from_subject_rows {
     const struct stream *stream;
     const struct stream_message_filter *selection;
     struct bytes earlier; /* the preceding filters, whose subjects are already counted */
     uint64_t count;
-    struct partly_selected_subjects rest;
+    struct subjects_crossing_seq_bounds rest;
     struct stream_last_message_search *search; /* holds the number of rows that may still be read */
 };
 
 static enum err add_subject_message_count(void *context, const struct stream_subject_info *subject)
 {
-    struct per_subject_count *c = context;
+    struct message_count_from_subject_rows *c = context;
     const struct stream_message_filter *selection = c->selection;
-    struct partly_selected_subjects *rest = &c->rest;
+    struct subjects_crossing_seq_bounds *rest = &c->rest;
     bool alone = subject->messages == 1 || selection->lasts_to > 0;
     uint64_t first = alone ? subject->last : max_u64(subject->first, c->stream->first);
     if (subject->last < selection->from || first > selection->to ||
@@ -595,7 +595,7 @@ static enum err add_subject_message_count(void *context, const struct stream_sub
     return buf_append(&rest->numbers, bytes_of(&subject->number, sizeof(subject->number)));
 }
 
-struct subject_bitmap_count {
+struct message_count_for_subject_set {
     uint32_t lowest;
     uint64_t width;  /* count of subject numbers, starting at `lowest`, that `marks` covers */
     uint64_t *marks; /* bitmap of `width` bits, plus one sentinel bit that is never set */
@@ -605,11 +605,11 @@ struct subject_bitmap_count {
 /* Adds to c->count the messages in from..to whose subjects are set in c->marks. */
 static enum err count_msgs_of_marked_subjects(struct table_txn *txn, const struct stream *stream,
                                               uint64_t from, uint64_t to,
-                                              struct subject_bitmap_count *c)
+                                              struct message_count_for_subject_set *c)
 {
     struct stream_row_key key;
     struct table_scan scan;
-    struct bytes prefix = stream_key_in_generation(&key, stream, STREAM_GEN_RANGE);
+    struct bytes prefix = stream_key_begin_with_generation(&key, stream, STREAM_GEN_RANGE);
     enum err err = table_scan_from(&scan, txn, TABLE_STREAM_PARTS, prefix,
                                    stream_key_add_u64(&key, from / STREAM_RANGE));
     while (err == ERR_OK) {
@@ -635,13 +635,14 @@ static enum err count_msgs_of_marked_subjects(struct table_txn *txn, const struc
 /* Counts the selected messages of the subjects that straddle the selected interval. Scans the
  * interval itself, or the messages outside it and subtracts, whichever is shorter. Returns ERR_FULL
  * if the subject numbers are too far apart for a bitmap. */
-static enum err count_partly_selected_subjects(struct table_txn *txn, struct per_subject_count *c)
+static enum err count_partly_selected_subjects(struct table_txn *txn,
+                                               struct message_count_from_subject_rows *c)
 {
-    const struct partly_selected_subjects *rest = &c->rest;
+    const struct subjects_crossing_seq_bounds *rest = &c->rest;
     uint64_t from = max_u64(c->selection->from, rest->first);
     uint64_t to = min_u64(c->selection->to, rest->last);
-    struct subject_bitmap_count marked = {.lowest = rest->lowest,
-                                          .width = (uint64_t)rest->highest - rest->lowest + 1};
+    struct message_count_for_subject_set marked = {
+        .lowest = rest->lowest, .width = (uint64_t)rest->highest - rest->lowest + 1};
     if (marked.width / 64 > min_u64(to - from + 1, MARKS_BYTES / sizeof(uint64_t))) {
         return ERR_FULL;
     }
@@ -675,9 +676,10 @@ static enum err count_by_subjects(struct table_txn *txn, const struct stream *st
                                   struct filtered_message_counter *counting)
 {
     const struct stream_message_filter *selection = &counting->selection;
-    struct per_subject_count c = {.stream = stream,
-                                  .selection = selection,
-                                  .rest = {.lowest = UINT32_MAX, .first = UINT64_MAX}};
+    struct message_count_from_subject_rows c = {
+        .stream = stream,
+        .selection = selection,
+        .rest = {.lowest = UINT32_MAX, .first = UINT64_MAX}};
     struct bytes all = selection->filters.len > 0 ? selection->filters : BYTES_LITERAL(">");
     struct bytes list = all;
     struct bytes filter;
@@ -718,8 +720,8 @@ static enum err count_by_cursor(struct table_txn *txn, const struct stream *stre
 
 /* Adds the number of selected messages to *count. The interval in `selection` must select either
  * only each subject's last message or all messages, not a mix of both. */
-static enum err count_interval(struct table_txn *txn, const struct stream *stream,
-                               struct stream_message_filter selection, uint64_t *count)
+static enum err count_msgs_in_seq_range(struct table_txn *txn, const struct stream *stream,
+                                        struct stream_message_filter selection, uint64_t *count)
 {
     struct filtered_message_counter c = {.selection = selection};
     if (stream->messages == 0 || selection.from > selection.to) {
@@ -743,8 +745,8 @@ enum err stream_count_messages(struct table_txn *txn, const struct stream *strea
     lasts.to = min_u64(lasts.to, lasts.lasts_to);
     later.from = max_u64(later.from, later.lasts_to + 1);
     later.lasts_to = 0;
-    TRY(count_interval(txn, stream, lasts, &count));
-    TRY(count_interval(txn, stream, later, &count));
+    TRY(count_msgs_in_seq_range(txn, stream, lasts, &count));
+    TRY(count_msgs_in_seq_range(txn, stream, later, &count));
     *ret_count = count;
     return ERR_OK;
 }

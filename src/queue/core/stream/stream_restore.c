@@ -118,15 +118,15 @@ static enum err restore_stream(struct stream_apply_ctx *ctx, uint64_t id, struct
     row.last_subject_number = row.weight = 0;
     row.sweep_subject = row.sweep_subject > 0 ? 1 : 0;
     row.due_ms = UINT64_MAX;
-    struct stream_handle *handle = stream_handle_new(ctx, &row);
+    struct stream_opened_for_apply *handle = stream_handle_new(ctx, &row);
     stream_handle_configure(handle, &entry);
     stream_mark_dirty(handle, 0);
     TRY(stream_garbage_add(txn, TABLE_STREAM_PARTS, bytes_of(raw, STREAM_OWN_BYTES)));
-    return table_put(txn, TABLE_STREAM_PARTS, stream_key_per_stream(&key, id, STREAM_OWN_ENTRY),
+    return table_put(txn, TABLE_STREAM_PARTS, stream_key_begin_with_id(&key, id, STREAM_OWN_ENTRY),
                      value);
 }
 
-static enum err restore_message_meta(struct stream_handle *handle,
+static enum err restore_message_meta(struct stream_opened_for_apply *handle,
                                      const struct stream_meta_page *range, uint64_t at)
 {
     struct stream_msg_meta item = stream_meta_page_get_msg(range, at);
@@ -144,14 +144,15 @@ static enum err restore_message_meta(struct stream_handle *handle,
         return err == ERR_OK || err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err;
     }
     TRY(stream_load_subject(handle, name, &cached));
-    return stream_append_meta(handle, cached, item.sequence, range->sizes[at], item.time_ns);
+    return stream_append_msg_meta(handle, cached, item.sequence, range->sizes[at], item.time_ns);
 }
 
-static enum err restore_range_row(struct stream_handle *handle, uint64_t number, struct bytes value)
+static enum err restore_meta_page_row(struct stream_opened_for_apply *handle, uint64_t number,
+                                      struct bytes value)
 {
     struct stream_meta_page range;
     struct stream_cached_meta_page *later = NULL;
-    enum err err = stream_load_meta_page_from(handle, number, &later);
+    enum err err = stream_load_meta_page_at_or_after(handle, number, &later);
     if (err != ERR_NOT_FOUND || number > handle->row.stream.last / STREAM_RANGE ||
         !stream_meta_page_decode(number, value, &range)) {
         return err == ERR_OK || err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err;
@@ -166,7 +167,7 @@ static enum err restore_range_row(struct stream_handle *handle, uint64_t number,
 
 /* Restores a subject's row. Only an unfinished rollup and the positions of markers are taken from
  * the row; everything else is rebuilt from the range rows. */
-static enum err restore_subject_row(struct stream_handle *handle, struct bytes name,
+static enum err restore_subject_row(struct stream_opened_for_apply *handle, struct bytes name,
                                     struct bytes value)
 {
     struct stream_subject_state state;
@@ -191,7 +192,7 @@ static enum err restore_subject_row(struct stream_handle *handle, struct bytes n
     return stream_mark_subject_dirty(handle, cached);
 }
 
-static enum err restore_generation_row(struct stream_handle *handle, struct bytes rest,
+static enum err restore_generation_row(struct stream_opened_for_apply *handle, struct bytes rest,
                                        struct bytes value)
 {
     uint8_t key[STAGING_KEY_BYTES];
@@ -204,13 +205,13 @@ static enum err restore_generation_row(struct stream_handle *handle, struct byte
                          value);
     }
     if (what == STREAM_GEN_RANGE && rest.len == 1 + ID_BYTES) {
-        return restore_range_row(handle, get_u64_be(rest.data + 1), value);
+        return restore_meta_page_row(handle, get_u64_be(rest.data + 1), value);
     }
     return what == STREAM_GEN_SUBJECT ? restore_subject_row(handle, bytes_from(rest, 1), value)
                                       : ERR_BAD_INPUT;
 }
 
-static enum err restore_per_stream_row(struct stream_handle *handle, struct bytes key,
+static enum err restore_per_stream_row(struct stream_opened_for_apply *handle, struct bytes key,
                                        struct bytes value)
 {
     struct stream_row *row = &handle->row;
@@ -227,7 +228,7 @@ static enum err restore_per_stream_row(struct stream_handle *handle, struct byte
     }
     if (what == STREAM_OWN_POSITION) {
         struct stream_source_copy_position position;
-        return rest.len <= STREAM_SUBJECT_MAX && stream_position_decode(value, &position)
+        return rest.len <= STREAM_SUBJECT_MAX && stream_source_position_decode(value, &position)
                    ? table_put(handle->ctx->a->txn, TABLE_STREAM_PARTS, key, value)
                    : ERR_BAD_INPUT;
     }
@@ -251,7 +252,7 @@ static enum err restore_per_stream_row(struct stream_handle *handle, struct byte
                : ERR_OK;
 }
 
-enum err stream_discard_consumer_rows(struct stream_handle *handle, uint8_t letter)
+enum err stream_discard_consumer_rows(struct stream_opened_for_apply *handle, uint8_t letter)
 {
     uint8_t prefix[ID_BYTES + 1];
     put_u64_be(prefix, handle->row.stream.id);
@@ -264,7 +265,7 @@ static enum err restore_data_group_row(struct stream_apply_ctx *ctx, unsigned ta
                                        struct bytes key, struct bytes value)
 {
     uint8_t staging[STAGING_KEY_BYTES];
-    struct stream_handle *handle = NULL;
+    struct stream_opened_for_apply *handle = NULL;
     bool is_own = table == TABLE_STREAM_PARTS && key.len >= STREAM_OWN_BYTES &&
                   key.data[0] == STREAM_PART_OWN;
     if (!is_own && !(table == TABLE_STREAMS && key.len == ID_BYTES) &&

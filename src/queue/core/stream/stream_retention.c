@@ -16,7 +16,7 @@ enum {
     FEW_MESSAGES = 8
 };
 
-uint64_t stream_msg_accounted_bytes(const struct stream_handle *handle, uint32_t size)
+uint64_t stream_msg_accounted_bytes(const struct stream_opened_for_apply *handle, uint32_t size)
 {
     uint64_t own = size / 2 - STREAM_STORED_HEAD;
     return handle->config.in_memory
@@ -24,7 +24,7 @@ uint64_t stream_msg_accounted_bytes(const struct stream_handle *handle, uint32_t
                : own + WEIGHT_IN_FILES + (uint64_t)(size % 2) * WEIGHT_OF_HEADERS;
 }
 
-uint32_t stream_oldest_seqs_per_subject(const struct stream_handle *handle)
+uint32_t stream_oldest_seq_list_capacity(const struct stream_opened_for_apply *handle)
 {
     return (uint32_t)min_u64(handle->config.max_per_subject, STREAM_HEADS - 1) + 1;
 }
@@ -41,11 +41,11 @@ static bool search_has_budget(struct stream_apply_ctx *ctx, uint32_t ranges, int
     return ranges < FEW_RANGES || ctx->search_cost < STREAM_SEARCH_BUDGET;
 }
 
-enum err stream_subject_oldest_seq(struct stream_handle *handle,
+enum err stream_subject_oldest_seq(struct stream_opened_for_apply *handle,
                                    struct stream_cached_subject *cached, uint64_t *ret_sequence)
 {
     struct stream_subject_state *state = &cached->state;
-    uint64_t wanted = state->head_count > 0 ? 0 : stream_oldest_seqs_per_subject(handle);
+    uint64_t wanted = state->head_count > 0 ? 0 : stream_oldest_seq_list_capacity(handle);
     int64_t budget = handle->ctx->budget;
     uint32_t ranges = 0;
     while (state->head_count < min_u64(wanted, state->messages) &&
@@ -73,13 +73,14 @@ enum err stream_subject_oldest_seq(struct stream_handle *handle,
 /* Searches one range row backwards: the row with the last live message below *below. Lowers *below
  * to the subject's last message in that row. If there is none, lowers *below to the start of the
  * range and returns ERR_INCOMPLETE. */
-static enum err search_range_backwards(struct stream_handle *handle, uint32_t subject,
-                                       uint64_t *below)
+static enum err search_meta_page_backwards(struct stream_opened_for_apply *handle, uint32_t subject,
+                                           uint64_t *below)
 {
     struct stream_cached_meta_page *slot = NULL;
-    enum err err = *below == 0
-                       ? ERR_NOT_FOUND
-                       : stream_load_meta_page_up_to(handle, (*below - 1) / STREAM_RANGE, &slot);
+    enum err err =
+        *below == 0
+            ? ERR_NOT_FOUND
+            : stream_load_meta_page_at_or_before(handle, (*below - 1) / STREAM_RANGE, &slot);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
@@ -97,7 +98,7 @@ static enum err search_range_backwards(struct stream_handle *handle, uint32_t su
 /* Finds the subject's second-to-last message, which must exist. Remembers the longest interval
  * found without a message of the subject. Otherwise, if a few old messages stay while new messages
  * come and go, each removal would scan the backlog of other subjects again. */
-static enum err find_second_last_seq(struct stream_handle *handle,
+static enum err find_second_last_seq(struct stream_opened_for_apply *handle,
                                      struct stream_subject_state *state, bool may_stop,
                                      uint64_t *ret_sequence)
 {
@@ -111,7 +112,7 @@ static enum err find_second_last_seq(struct stream_handle *handle,
             state->gap_to = state->last;
             return ERR_INCOMPLETE;
         }
-        err = search_range_backwards(handle, state->number, &below);
+        err = search_meta_page_backwards(handle, state->number, &below);
     }
     bool is_of_use = state->gap_to > max_u64(state->rest, handle->row.stream.first);
     if (state->last - below > (is_of_use ? state->gap_to - state->gap_from : STREAM_RANGE)) {
@@ -122,7 +123,8 @@ static enum err find_second_last_seq(struct stream_handle *handle,
     return err;
 }
 
-enum err stream_prepare_removal(struct stream_handle *handle, const struct stream_msg_meta *item)
+enum err stream_prepare_removal(struct stream_opened_for_apply *handle,
+                                const struct stream_msg_meta *item)
 {
     struct stream_cached_subject *cached = NULL;
     uint64_t before = 0;
@@ -139,7 +141,7 @@ enum err stream_prepare_removal(struct stream_handle *handle, const struct strea
 
 /* Updates state->last after the subject's last message was removed while others remain. Any search
  * here repeats the search already done by stream_prepare_removal. */
-static enum err update_subject_last_seq(struct stream_handle *handle,
+static enum err update_subject_last_seq(struct stream_opened_for_apply *handle,
                                         struct stream_subject_state *state)
 {
     if (state->head_count == state->messages) {
@@ -149,7 +151,7 @@ static enum err update_subject_last_seq(struct stream_handle *handle,
     return find_second_last_seq(handle, state, false, &state->last);
 }
 
-static enum err remove_from_subject_state(struct stream_handle *handle,
+static enum err remove_from_subject_state(struct stream_opened_for_apply *handle,
                                           struct stream_subject_state *state, uint64_t sequence)
 {
     uint32_t at = 0;
@@ -171,7 +173,7 @@ static enum err remove_from_subject_state(struct stream_handle *handle,
     return sequence == state->last ? update_subject_last_seq(handle, state) : ERR_OK;
 }
 
-static enum err update_first_seq(struct stream_handle *handle)
+static enum err update_first_seq(struct stream_opened_for_apply *handle)
 {
     struct stream *stream = &handle->row.stream;
     struct stream_msg_meta item = {.sequence = stream->last + 1};
@@ -182,7 +184,7 @@ static enum err update_first_seq(struct stream_handle *handle)
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
-static enum err remove_subject_message(struct stream_handle *handle,
+static enum err remove_subject_message(struct stream_opened_for_apply *handle,
                                        struct stream_cached_subject *cached, uint64_t sequence,
                                        bool by_consumers)
 {
@@ -203,8 +205,8 @@ static enum err remove_subject_message(struct stream_handle *handle,
     return remove_from_subject_state(handle, &cached->state, sequence);
 }
 
-enum err stream_remove_message(struct stream_handle *handle, const struct stream_msg_meta *item,
-                               bool by_consumers)
+enum err stream_remove_message(struct stream_opened_for_apply *handle,
+                               const struct stream_msg_meta *item, bool by_consumers)
 {
     struct stream_cached_subject *cached = NULL;
     TRY(stream_evict_cache_if_full(handle->ctx));
@@ -212,7 +214,7 @@ enum err stream_remove_message(struct stream_handle *handle, const struct stream
     return remove_subject_message(handle, cached, item->sequence, by_consumers);
 }
 
-static enum err remove_first_message(struct stream_handle *handle)
+static enum err remove_first_message(struct stream_opened_for_apply *handle)
 {
     struct stream_msg_meta item;
     enum err err = stream_next_live_msg(handle, handle->row.stream.first, &item);
@@ -222,7 +224,7 @@ static enum err remove_first_message(struct stream_handle *handle)
     return stream_remove_message(handle, &item, false);
 }
 
-enum err stream_remove_all(struct stream_handle *handle)
+enum err stream_remove_all(struct stream_opened_for_apply *handle)
 {
     struct stream *stream = &handle->row.stream;
     if (stream->messages <= FEW_MESSAGES) {
@@ -232,7 +234,7 @@ enum err stream_remove_all(struct stream_handle *handle)
         return ERR_OK;
     }
     struct stream_row_key key;
-    stream_key_per_stream(&key, stream->id, STREAM_OWN_GENERATION);
+    stream_key_begin_with_id(&key, stream->id, STREAM_OWN_GENERATION);
     stream_handle_clear_cache(handle);
     stream_mark_dirty(handle, STREAM_CHANGE_REMOVED);
     stream->messages = stream->bytes = stream->subjects = stream->first_ns = 0;
@@ -243,7 +245,7 @@ enum err stream_remove_all(struct stream_handle *handle)
                               stream_key_add_u64(&key, stream->row_generation++));
 }
 
-void stream_advance_last_seq(struct stream_handle *handle, uint64_t last)
+void stream_advance_last_seq(struct stream_opened_for_apply *handle, uint64_t last)
 {
     struct stream *stream = &handle->row.stream;
     if (last > stream->last) {
@@ -255,7 +257,7 @@ void stream_advance_last_seq(struct stream_handle *handle, uint64_t last)
 
 /* ---- limits ---------------------------------------------------------------------------------- */
 
-bool stream_is_over_limits(const struct stream_handle *handle)
+bool stream_is_over_limits(const struct stream_opened_for_apply *handle)
 {
     const struct stream *stream = &handle->row.stream;
     const struct stream_config *config = &handle->config;
@@ -267,7 +269,7 @@ bool stream_is_over_limits(const struct stream_handle *handle)
              now_ns - stream->first_ns >= config->max_age_ns));
 }
 
-enum err stream_enforce_limits(struct stream_handle *handle, int64_t least)
+enum err stream_enforce_limits(struct stream_opened_for_apply *handle, int64_t least)
 {
     for (bool may = true; may && stream_is_over_limits(handle);) {
         TRY(remove_first_message(handle));
@@ -276,7 +278,7 @@ enum err stream_enforce_limits(struct stream_handle *handle, int64_t least)
     return ERR_OK;
 }
 
-enum err stream_enforce_subject_limit(struct stream_handle *handle,
+enum err stream_enforce_subject_limit(struct stream_opened_for_apply *handle,
                                       struct stream_cached_subject *cached, int64_t least)
 {
     struct stream_subject_state *state = &cached->state;
@@ -308,14 +310,14 @@ enum err stream_enforce_subject_limit(struct stream_handle *handle,
 
 /* Enforces the per-subject limit on the next subject in the sweep over all subjects. The caller has
  * flushed the stream's rows, and no subject is added during the sweep. */
-static enum err trim_next_subject(struct stream_handle *handle)
+static enum err trim_next_subject(struct stream_opened_for_apply *handle)
 {
     struct stream_row_key key;
     struct bytes rest = {NULL, 0};
     struct bytes name = {NULL, 0};
     struct stream_cached_subject *cached = NULL;
     enum err err = stream_evict_cache_if_full(handle->ctx);
-    stream_key_in_generation(&key, &handle->row.stream, STREAM_GEN_NAME);
+    stream_key_begin_with_generation(&key, &handle->row.stream, STREAM_GEN_NAME);
     struct bytes from = stream_key_add_u32(&key, (uint32_t)handle->row.sweep_subject);
     if (err == ERR_OK) {
         err = stream_seek_row(handle->ctx->a->txn, from, STREAM_GEN_BYTES, &rest, &name);
@@ -337,8 +339,9 @@ static enum err trim_next_subject(struct stream_handle *handle)
 
 /* ---- removing messages that consumers are done with ------------------------------------------ */
 
-static enum err check_consumers_need_message(struct stream_handle *handle, uint64_t sequence,
-                                             struct bytes subject, bool *ret_needed)
+static enum err check_consumers_need_message(struct stream_opened_for_apply *handle,
+                                             uint64_t sequence, struct bytes subject,
+                                             bool *ret_needed)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
     ctx->in_needs_hook = true;
@@ -347,12 +350,12 @@ static enum err check_consumers_need_message(struct stream_handle *handle, uint6
     return err;
 }
 
-void stream_spend_work_budget(struct stream_handle *handle, uint32_t cost)
+void stream_spend_work_budget(struct stream_opened_for_apply *handle, uint32_t cost)
 {
     handle->ctx->budget -= cost;
 }
 
-static void defer_interest_check(struct stream_handle *handle, uint64_t from, uint64_t to)
+static void defer_interest_check(struct stream_opened_for_apply *handle, uint64_t from, uint64_t to)
 {
     struct stream_row *row = &handle->row;
     row->recheck_from = row->recheck_to > 0 ? min_u64(row->recheck_from, from) : from;
@@ -360,8 +363,8 @@ static void defer_interest_check(struct stream_handle *handle, uint64_t from, ui
     stream_mark_dirty(handle, 0);
 }
 
-enum err stream_has_interest(struct stream_handle *handle, struct bytes subject, bool may_guess,
-                             bool *ret_wanted)
+enum err stream_has_interest(struct stream_opened_for_apply *handle, struct bytes subject,
+                             bool may_guess, bool *ret_wanted)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
     uint64_t sequence = handle->row.stream.last + 1;
@@ -381,7 +384,7 @@ enum err stream_has_interest(struct stream_handle *handle, struct bytes subject,
 
 /* Removes the message unless a consumer still needs it. Returns ERR_INCOMPLETE if the message must
  * be checked again later. */
-static enum err remove_unless_needed(struct stream_handle *handle,
+static enum err remove_unless_needed(struct stream_opened_for_apply *handle,
                                      const struct stream_msg_meta *item)
 {
     struct stream_cached_subject *cached = NULL;
@@ -397,7 +400,7 @@ static enum err remove_unless_needed(struct stream_handle *handle,
     return stream_remove_message(handle, item, true);
 }
 
-enum err stream_prepare_acked_removal(struct stream_handle *handle, uint64_t sequence)
+enum err stream_prepare_acked_removal(struct stream_opened_for_apply *handle, uint64_t sequence)
 {
     struct stream_msg_meta item;
     if (handle->config.retention != STREAM_WORK_QUEUE) {
@@ -410,7 +413,7 @@ enum err stream_prepare_acked_removal(struct stream_handle *handle, uint64_t seq
     return stream_prepare_removal(handle, &item);
 }
 
-enum err stream_remove_acked_if_unneeded(struct stream_handle *handle, uint64_t sequence)
+enum err stream_remove_acked_if_unneeded(struct stream_opened_for_apply *handle, uint64_t sequence)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
     struct stream_msg_meta item;
@@ -439,7 +442,7 @@ enum err stream_remove_acked_if_unneeded(struct stream_handle *handle, uint64_t 
     return err;
 }
 
-static enum err continue_interest_check(struct stream_handle *handle)
+static enum err continue_interest_check(struct stream_opened_for_apply *handle)
 {
     struct stream_row *row = &handle->row;
     enum err err = ERR_OK;
@@ -460,7 +463,7 @@ static enum err continue_interest_check(struct stream_handle *handle)
     return err;
 }
 
-enum err stream_recheck_interest(struct stream_handle *handle, uint64_t from, uint64_t to)
+enum err stream_recheck_interest(struct stream_opened_for_apply *handle, uint64_t from, uint64_t to)
 {
     to = min_u64(to, handle->row.stream.last);
     if (handle->config.retention == STREAM_LIMITS || from > to || to == 0) {
@@ -470,7 +473,7 @@ enum err stream_recheck_interest(struct stream_handle *handle, uint64_t from, ui
     return continue_interest_check(handle);
 }
 
-enum err stream_run_pending_removals(struct stream_handle *handle)
+enum err stream_run_pending_removals(struct stream_opened_for_apply *handle)
 {
     if (handle->row.sweep_subject > 0) {
         TRY(stream_flush_cache(handle));

@@ -35,17 +35,17 @@ struct bytes stream_key_begin(struct stream_row_key *key, enum stream_row_kind p
     return bytes_of(key->data, key->len);
 }
 
-struct bytes stream_key_per_stream(struct stream_row_key *key, uint64_t id, uint8_t what)
+struct bytes stream_key_begin_with_id(struct stream_row_key *key, uint64_t id, uint8_t what)
 {
     stream_key_begin(key, STREAM_PART_OWN);
     stream_key_add_u64(key, id);
     return stream_key_add_text(key, bytes_of(&what, 1));
 }
 
-struct bytes stream_key_in_generation(struct stream_row_key *key, const struct stream *stream,
-                                      uint8_t what)
+struct bytes stream_key_begin_with_generation(struct stream_row_key *key,
+                                              const struct stream *stream, uint8_t what)
 {
-    stream_key_per_stream(key, stream->id, STREAM_OWN_GENERATION);
+    stream_key_begin_with_id(key, stream->id, STREAM_OWN_GENERATION);
     stream_key_add_u64(key, stream->row_generation);
     return stream_key_add_text(key, bytes_of(&what, 1));
 }
@@ -250,7 +250,7 @@ enum err stream_meta_page_seek(struct table_txn *txn, const struct stream *strea
 {
     struct stream_row_key key;
     struct bytes rest;
-    stream_key_in_generation(&key, stream, STREAM_GEN_RANGE);
+    stream_key_begin_with_generation(&key, stream, STREAM_GEN_RANGE);
     TRY(stream_seek_row(txn, stream_key_add_u64(&key, from), STREAM_GEN_BYTES, &rest, ret_value));
     if (rest.len != sizeof(uint64_t)) {
         return ERR_CORRUPT;

@@ -208,7 +208,7 @@ static enum err check_next_window(struct payloads_repair *repair, struct table_t
 {
     struct stream stream;
     if (repair->below == 0) {
-        enum err err = stream_get_next(txn, repair->key.stream, &stream);
+        enum err err = stream_get_next_by_id(txn, repair->key.stream, &stream);
         repair->over = err == ERR_NOT_FOUND;
         if (err != ERR_OK) {
             return repair->over ? ERR_OK : err;

@@ -46,14 +46,14 @@ enum err payloads_restore_is_running(struct table_txn *txn)
 enum err payloads_rows_any(struct table_txn *txn)
 {
     struct stream any;
-    enum err err = stream_get_next(txn, 0, &any);
+    enum err err = stream_get_next_by_id(txn, 0, &any);
     if (err != ERR_NOT_FOUND) {
         return err;
     }
     err = payloads_restore_is_running(txn);
     table_turn(txn, true);
     if (err == ERR_OK) {
-        err = stream_get_next(txn, 0, &any);
+        err = stream_get_next_by_id(txn, 0, &any);
     }
     table_turn(txn, false);
     return err;

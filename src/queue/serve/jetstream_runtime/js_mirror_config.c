@@ -242,7 +242,7 @@ static void out_origin_state(struct json_out *out, const struct js_request *requ
 {
     const struct js_cached_stream *stream = js_stream_by_name(request->edge, origin->name);
     struct stream_source_copy_position position;
-    enum err err = stream_position_get(request->txn, id, origin, &position);
+    enum err err = stream_source_position_get(request->txn, id, origin, &position);
     bool is_current = err == ERR_OK && stream != NULL && position.origin == stream->id;
     out_origin_begin(out, origin);
     json_out_field_u64(out, "lag", is_current ? position.lag : 0);
@@ -304,7 +304,7 @@ void js_out_stream_alternates(struct json_out *out, const struct js_request *req
     }
     LIST_FOREACH_ENTRY (struct js_cached_stream, mirror, &edge->directory.mirrors, in_mirrors) {
         struct stream_mirror_or_source origin;
-        if (!stream_origin_at(mirror->config.origins, 0, &origin) ||
+        if (!stream_origin_at_index(mirror->config.origins, 0, &origin) ||
             !bytes_eq(origin.name, request->stream->name)) {
             continue;
         }

@@ -138,7 +138,7 @@ static const struct js_cached_stream *find_relay_target(const struct mirror_rela
 {
     const struct js_cached_stream *target = js_stream_by_id(relay->home->edge, relay->key.target);
     return target != NULL && target->version == relay->key.version &&
-                   stream_origin_at(target->config.origins, relay->key.index, ret_origin)
+                   stream_origin_at_index(target->config.origins, relay->key.index, ret_origin)
                ? target
                : NULL;
 }

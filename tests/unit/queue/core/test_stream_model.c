@@ -321,8 +321,8 @@ static struct stream_op_result random_operation(struct model *m)
 
 /* ---- the real one ---------------------------------------------------------------------------- */
 
-static enum err on_operate(void *self, struct stream_handle *open, uint8_t op, struct bytes body,
-                           struct stream_op_result *result)
+static enum err on_operate(void *self, struct stream_opened_for_apply *open, uint8_t op,
+                           struct bytes body, struct stream_op_result *result)
 {
     (void)self;
     (void)result;
@@ -333,7 +333,7 @@ static enum err on_operate(void *self, struct stream_handle *open, uint8_t op, s
                : stream_recheck_interest(open, get_u64(body.data), get_u64(body.data + 8));
 }
 
-static enum err on_needs(void *self, struct stream_handle *open, uint64_t sequence,
+static enum err on_needs(void *self, struct stream_opened_for_apply *open, uint64_t sequence,
                          struct bytes subject, bool *ret_needed)
 {
     (void)open;
