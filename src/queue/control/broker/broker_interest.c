@@ -32,7 +32,7 @@ static void schedule_watch_callbacks(struct broker *broker, const struct broker_
         return;
     }
     struct subject_match_list found =
-        subject_tree_match_by_wildcard(broker->watches, broker_interest_filter(interest));
+        subject_tree_select_by_filter(broker->watches, broker_interest_filter(interest));
     for (size_t i = 0; i < found.count; i++) {
         struct broker_interest_watch *watch =
             CONTAINER_OF(found.entries[i], struct broker_interest_watch, entry);

@@ -65,7 +65,7 @@ void subject_tree_remove(struct subject_tree *tree, struct subject_entry *entry)
 struct subject_match_list subject_tree_match(struct subject_tree *tree, struct bytes subject);
 /* Returns the entries whose subjects match `filter`, in a tree that contains only literal subjects.
  * This is the reverse of subject_tree_match. */
-struct subject_match_list subject_tree_match_by_wildcard(struct subject_tree *tree,
-                                                         struct bytes filter);
+struct subject_match_list subject_tree_select_by_filter(struct subject_tree *tree,
+                                                        struct bytes filter);
 
 #endif

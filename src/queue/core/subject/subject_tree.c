@@ -296,8 +296,8 @@ struct subject_match_list subject_tree_match(struct subject_tree *tree, struct b
     return found;
 }
 
-struct subject_match_list subject_tree_match_by_wildcard(struct subject_tree *tree,
-                                                         struct bytes filter)
+struct subject_match_list subject_tree_select_by_filter(struct subject_tree *tree,
+                                                        struct bytes filter)
 {
     begin_search(tree);
     size_t level = 0;

@@ -108,7 +108,7 @@ static void compare_with_a_list(const struct names *held, const struct names *qu
         }
         struct bytes text = name(queries, rnd_below(&rnd, queries->count));
         struct subject_match_list found =
-            under ? subject_tree_match_by_wildcard(tree, text) : subject_tree_match(tree, text);
+            under ? subject_tree_select_by_filter(tree, text) : subject_tree_match(tree, text);
         int times[NAMES_MAX] = {0};
         for (i = 0; i < found.count; i++) {
             times[found.entries[i] - entries]++;
