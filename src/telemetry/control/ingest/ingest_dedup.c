@@ -29,7 +29,7 @@ struct batch_dedup {
     uint32_t labels_crc;
 };
 
-static void dedup_keep_bytes(struct batch_dedup *self, struct bytes bytes)
+static void dedup_append_to_output(struct batch_dedup *self, struct bytes bytes)
 {
     if (bytes.data != self->batch + self->len) {
         memmove(self->batch + self->len, bytes.data, bytes.len);
@@ -39,7 +39,7 @@ static void dedup_keep_bytes(struct batch_dedup *self, struct bytes bytes)
 
 /* Returns whether the encoded line is new in the current stream, and then records it as the next
  * line to keep. Lines and labels have length prefixes, so equal leading bytes mean equal values. */
-static bool dedup_record_if_new(struct batch_dedup *self, struct bytes line)
+static bool dedup_remember_line_if_new(struct batch_dedup *self, struct bytes line)
 {
     const uint64_t hash = hash_u64(self->seed ^ crc32c(self->labels_crc, line.data, line.len));
     for (size_t i = 0; i < UNIQUE_PROBES_MAX; i++) {
@@ -63,13 +63,13 @@ static void dedup_stream(struct batch_dedup *self, struct bytes head, struct byt
     self->stream_at = self->len;
     self->labels_len = head.len - sizeof(uint32_t);
     self->labels_crc = crc32c(0, head.data, self->labels_len);
-    dedup_keep_bytes(self, head);
+    dedup_append_to_output(self, head);
     const size_t lines_at = self->len;
     struct log_entry line;
     for (const uint8_t *at = lines.data; batch_next_line(&lines, &line); at = lines.data) {
         const struct bytes encoded = bytes_of(at, (size_t)(lines.data - at));
-        if (dedup_record_if_new(self, encoded)) {
-            dedup_keep_bytes(self, encoded);
+        if (dedup_remember_line_if_new(self, encoded)) {
+            dedup_append_to_output(self, encoded);
         }
     }
     put_u32(self->batch + lines_at - sizeof(uint32_t), (uint32_t)(self->len - lines_at));

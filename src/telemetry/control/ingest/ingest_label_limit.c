@@ -20,7 +20,7 @@ struct label_cardinality_slot {
 
 /* What one sender of spans has added in the current hour. Senders whose hashes collide count as
  * one. */
-struct span_sender_cardinality_usage {
+struct trace_sender_label_quota_usage {
     uint32_t slots;
     uint32_t services;
 };
@@ -62,8 +62,8 @@ static void grow_table_for_name_and_value(struct ingest_label_limiter *values)
 
 /* Returns the hash of `text` within a scope; `scope` is the hash of the enclosing service or label
  * name. The result is never 0. */
-static uint64_t hash_in_scope(const struct ingest_label_limiter *values, uint64_t scope,
-                              struct bytes text)
+static uint64_t hash_with_parent_hash(const struct ingest_label_limiter *values, uint64_t scope,
+                                      struct bytes text)
 {
     return hash_bytes((struct hash_seed){values->seed.k0 ^ scope, values->seed.k1}, text) | 1;
 }
@@ -73,11 +73,11 @@ static uint64_t hash_in_scope(const struct ingest_label_limiter *values, uint64_
  * label already has `max` other values, ERR_FULL if the service or the whole table has reached its
  * limit, and ERR_REFUSED if the sender has used its share. `sender` is NULL for log lines. */
 static enum err admit_value(struct ingest_label_limiter *values,
-                            struct span_sender_cardinality_usage *sender, uint64_t service,
+                            struct trace_sender_label_quota_usage *sender, uint64_t service,
                             const struct label *label, uint32_t max)
 {
-    const uint64_t name = hash_in_scope(values, service, label->name);
-    const uint64_t value = hash_in_scope(values, name, label->value);
+    const uint64_t name = hash_with_parent_hash(values, service, label->name);
+    const uint64_t value = hash_with_parent_hash(values, name, label->value);
     grow_table_for_name_and_value(values);
     if (find_value_slot(values, value)->hash != 0) {
         return ERR_OK;
@@ -137,7 +137,7 @@ static void describe_label_limit(enum err err, struct bytes name, struct bytes s
 
 /* Writes the message for a sender that has used its share. */
 static void describe_sender_limit(const struct ingest_label_limiter *values,
-                                  const struct span_sender_cardinality_usage *sender,
+                                  const struct trace_sender_label_quota_usage *sender,
                                   struct bytes service, struct err_note *why)
 {
     if (sender->slots + values->used + 2 > INGEST_KNOWN_MAX) {
@@ -170,10 +170,11 @@ void ingest_label_limiter_admit(struct ingest_label_limiter *values, uint64_t se
     if (of_spans && values->senders == NULL) {
         values->senders = mem_alloc_array(SENDER_SLOTS, sizeof(*values->senders));
     }
-    struct span_sender_cardinality_usage *usage =
+    struct trace_sender_label_quota_usage *usage =
         of_spans ? &values->senders[sender % SENDER_SLOTS] : NULL;
     struct label label = {of_spans ? LABEL_SPAN : LABEL_SERVICE, service};
-    const uint64_t scope = hash_in_scope(values, hash_in_scope(values, 0, label.name), service);
+    const uint64_t scope =
+        hash_with_parent_hash(values, hash_with_parent_hash(values, 0, label.name), service);
     const enum err of_service = admit_value(values, usage, 0, &label, INGEST_SERVICES_MAX);
     ret_split->kept_count = ret_split->refused_count = 0;
     if (of_service != ERR_OK) {

@@ -30,7 +30,7 @@ struct ingest_label_limiter {
     struct hash_seed seed;
     clk_ms hour;
     /* indexed by the low bits of the sender's hash */
-    struct span_sender_cardinality_usage *senders;
+    struct trace_sender_label_quota_usage *senders;
     struct label_cardinality_slot *slots;
     size_t slot_count; /* always a power of two */
     size_t used;
