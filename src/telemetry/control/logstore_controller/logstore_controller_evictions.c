@@ -70,7 +70,7 @@ static void add_eviction_problem(void *context, const struct reported_eviction *
     if (kept_ms >= RECENT_MS || clk_cluster_ms() >= eviction->at_ms + PROBLEM_LASTS_MS) {
         return;
     }
-    const struct sender_service_and_signal sender = sender_of(eviction->labels);
+    const struct sender_service_and_data_type sender = sender_from_labels(eviction->labels);
     struct problem problem = {.code = PROBLEM_LOGS_EVICTED,
                               .subject =
                                   sender.name.value.len > 0 ? sender.name.value : BATCH_NO_SERVICE,

@@ -119,7 +119,7 @@ static void warn_about_eviction(struct search_run *run)
     if (search.newest.node == 0) {
         return;
     }
-    const struct sender_service_and_signal sender = sender_of(search.newest.labels);
+    const struct sender_service_and_data_type sender = sender_from_labels(search.newest.labels);
     const bool was_partial = run->result.is_partial;
     char until[25];
     text_utc((uint64_t)search.newest.until / CLK_MS(1), until);

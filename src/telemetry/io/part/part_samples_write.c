@@ -109,7 +109,7 @@ static bool to_exact_decimal(double value, uint8_t digits, int64_t *ret_whole)
         return false;
     }
     *ret_whole = (int64_t)scaled;
-    return sample_bits(part_decimal_to_double(*ret_whole, digits)) == sample_bits(value);
+    return sample_to_bits(part_decimal_to_double(*ret_whole, digits)) == sample_to_bits(value);
 }
 
 /* Returns the fewest decimal places that represent all the values, or PART_DIGITS_RAW. */
@@ -134,8 +134,8 @@ static void write_values(struct writer *to, const double *values, size_t count, 
     for (size_t i = 0; i < count; i++) {
         int64_t whole = 0;
         if (digits == PART_DIGITS_RAW) {
-            write_u64(to, sample_bits(values[i]) ^ before);
-            before = sample_bits(values[i]);
+            write_u64(to, sample_to_bits(values[i]) ^ before);
+            before = sample_to_bits(values[i]);
         } else {
             CHECK(to_exact_decimal(values[i], digits, &whole));
             write_varint(to, zigzag_encode((uint64_t)whole - before));

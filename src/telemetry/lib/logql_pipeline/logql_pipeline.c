@@ -277,7 +277,7 @@ bool logql_pipeline_selects_stream(struct logql_pipeline *pipeline, struct bytes
 
 bool logql_pipeline_selects_sender(struct logql_pipeline *pipeline, struct bytes labels)
 {
-    const struct label name = sender_of(labels).name;
+    const struct label name = sender_from_labels(labels).name;
     bool is_named = false;
     bool matches = stream_signal_type_matches(pipeline, labels) &&
                    pipeline->is_of_spans == (labels_get(labels, LABEL_SPAN).len > 0);

@@ -189,7 +189,7 @@ static void log_and_store_new_evictions(struct logstore *store,
             (before != NULL && list->senders[i].at_ms <= before->at_ms + EVENT_PAUSE_MS)) {
             continue;
         }
-        const struct sender_service_and_signal sender = sender_of(labels);
+        const struct sender_service_and_data_type sender = sender_from_labels(labels);
         log_event(LOG_LOGS_EVICTED, "signal=%s used_mib=%llu limit_mib=%llu sender=%.*s",
                   sender.signal, (unsigned long long)(usage->bytes >> 20),
                   (unsigned long long)(store->limit >> 20), BYTES_PRINT(sender.name.value));

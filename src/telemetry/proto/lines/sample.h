@@ -23,7 +23,7 @@ static inline double sample_from_bits(uint64_t bits)
     return value;
 }
 
-static inline uint64_t sample_bits(double value)
+static inline uint64_t sample_to_bits(double value)
 {
     uint64_t bits;
     memcpy(&bits, &value, sizeof(bits));
@@ -32,7 +32,7 @@ static inline uint64_t sample_bits(double value)
 
 static inline bool sample_is_stale(double value)
 {
-    return sample_bits(value) == SAMPLE_STALE_BITS;
+    return sample_to_bits(value) == SAMPLE_STALE_BITS;
 }
 
 /* Converts a Prometheus timestamp to ns. A time that does not fit becomes the nearest time that
@@ -49,7 +49,7 @@ static inline int64_t sample_time_from_ms(int64_t time_ms)
 static inline struct bytes sample_encode(double value, uint8_t dest[SAMPLE_BYTES])
 {
     dest[0] = 0;
-    put_u64(dest + 1, sample_bits(value));
+    put_u64(dest + 1, sample_to_bits(value));
     return bytes_of(dest, SAMPLE_BYTES);
 }
 

@@ -10,10 +10,10 @@ enum {
     OTHER_LABELS_BYTES = 80
 };
 
-struct sender_service_and_signal sender_of(struct bytes labels)
+struct sender_service_and_data_type sender_from_labels(struct bytes labels)
 {
-    struct sender_service_and_signal sender = {"logs",
-                                               {LABEL_SERVICE, labels_get(labels, LABEL_SERVICE)}};
+    struct sender_service_and_data_type sender = {
+        "logs", {LABEL_SERVICE, labels_get(labels, LABEL_SERVICE)}};
     if (labels_get(labels, LABEL_METRIC).len > 0) {
         sender.signal = "metrics";
     } else if (labels_get(labels, LABEL_SPAN).len > 0) {
@@ -29,7 +29,7 @@ struct sender_service_and_signal sender_of(struct bytes labels)
 
 uint32_t sender_id(struct bytes labels)
 {
-    const struct sender_service_and_signal sender = sender_of(labels);
+    const struct sender_service_and_data_type sender = sender_from_labels(labels);
     uint32_t id = crc32c(0, sender.signal, 1);
     if (sender.name.value.len > 0) {
         id = crc32c(id, sender.name.value.data, sender.name.value.len);
@@ -39,7 +39,7 @@ uint32_t sender_id(struct bytes labels)
 
 size_t sender_abridge_labels(struct bytes labels, uint8_t dest[SENDER_LABELS_BYTES_MAX])
 {
-    const struct label name = sender_of(labels).name;
+    const struct label name = sender_from_labels(labels).name;
     size_t spare = OTHER_LABELS_BYTES - min_u64(name.value.len, OTHER_LABELS_BYTES);
     struct buf out = {.cap = SENDER_LABELS_BYTES_MAX, .max = SENDER_LABELS_BYTES_MAX};
     out.data = dest;

@@ -10,14 +10,14 @@ enum {
     SENDER_LABELS_BYTES_MAX = 192
 };
 
-struct sender_service_and_signal {
+struct sender_service_and_data_type {
     const char *signal; /* "logs", "metrics" or "traces" */
     /* The service name, or else the job. The value is borrowed, and is empty if there is
      * neither. */
     struct label name;
 };
 
-struct sender_service_and_signal sender_of(struct bytes labels);
+struct sender_service_and_data_type sender_from_labels(struct bytes labels);
 /* Returns a hash of the stream's sender that is never 0. */
 uint32_t sender_id(struct bytes labels);
 /* Writes a label set with the same sender as `labels`, and with as many of the other labels as fit.

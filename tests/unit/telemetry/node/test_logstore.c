@@ -389,8 +389,8 @@ static void the_largest_sender_is_evicted_first_and_remembered(void **state)
     const struct logstore_evictions *evictions = logstore_evictions(rig.store);
     const struct logstore_sender_eviction *flood = &evictions->senders[0];
     assert_int_equal(evictions->count, 1);
-    assert_true(
-        bytes_eq_str(sender_of(bytes_of(flood->labels, flood->labels_len)).name.value, "flood"));
+    assert_true(bytes_eq_str(
+        sender_from_labels(bytes_of(flood->labels, flood->labels_len)).name.value, "flood"));
     assert_in_range(flood->until, 3, 60);
 }
 
