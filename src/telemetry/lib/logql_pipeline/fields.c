@@ -141,7 +141,7 @@ enum err fields_declare_query_label(struct line_fields *fields, struct bytes nam
 
 /* ---- processing a line ----------------------------------------------------------------------- */
 
-void fields_abort_over_limit(struct line_fields *fields)
+void fields_abort_on_memory_limit(struct line_fields *fields)
 {
     fields->err = err_note_set(
         fields->note, ERR_TOO_LARGE,
@@ -153,7 +153,7 @@ void *fields_alloc(struct line_fields *fields, size_t size)
 {
     void *memory = arena_alloc(&fields->line_arena, size);
     if (memory == NULL) {
-        fields_abort_over_limit(fields);
+        fields_abort_on_memory_limit(fields);
     }
     return memory;
 }
@@ -171,7 +171,7 @@ uint8_t *fields_json_scratch(struct line_fields *fields)
         buf_done(scratch);
     }
     if (buf_reserve(scratch, fields->text.len) != ERR_OK) {
-        fields_abort_over_limit(fields);
+        fields_abort_on_memory_limit(fields);
         fields->text.len = 0;
     }
     return scratch->data;
@@ -194,7 +194,7 @@ static void load_stream_labels(struct line_fields *fields, struct bytes labels)
     buf_clear(&fields->stream);
     fields->knows_stream_level = false;
     if (buf_append(&fields->stream, labels) != ERR_OK) {
-        fields_abort_over_limit(fields);
+        fields_abort_on_memory_limit(fields);
     }
     labels = buf_bytes(&fields->stream);
     for (struct label label; fields->count < FIELDS_MAX && labels_next(&labels, &label);) {
@@ -351,7 +351,8 @@ find_or_add_sanitized(struct line_fields *fields, struct bytes prefix, struct by
     return fields_find_or_add(fields, name);
 }
 
-uint16_t fields_for_key(struct line_fields *fields, struct bytes prefix, struct bytes key)
+uint16_t fields_resolve_extracted_key(struct line_fields *fields, struct bytes prefix,
+                                      struct bytes key)
 {
     bool may_be_named = (fields->initials & name_prefilter_bit(key)) != 0;
     if (!fields->wants_all && prefix.len == 0 && !may_be_named &&

@@ -95,7 +95,7 @@ void fields_begin_line(struct line_fields *fields, struct bytes labels,
                        const struct log_entry *line, bool wants_all);
 /* Aborts the current line with ERR_TOO_LARGE because the stages have exceeded the memory limit for
  * one line. */
-void fields_abort_over_limit(struct line_fields *fields);
+void fields_abort_on_memory_limit(struct line_fields *fields);
 /* Allocates memory that lives until the next line. If the limit is exceeded, aborts the line and
  * returns NULL. */
 void *fields_alloc(struct line_fields *fields, size_t size);
@@ -120,7 +120,8 @@ uint16_t fields_resolve_conflict(struct line_fields *fields, uint16_t field);
 /* Returns the field that should store the value of a raw `key` found in the line; combines
  * fields_find_or_add and fields_resolve_conflict. `prefix` holds the sanitized keys of the
  * enclosing objects. Returns FIELD_NONE if the label is not needed or has already been parsed. */
-uint16_t fields_for_key(struct line_fields *fields, struct bytes prefix, struct bytes key);
+uint16_t fields_resolve_extracted_key(struct line_fields *fields, struct bytes prefix,
+                                      struct bytes key);
 /* Appends `key`, sanitized, to the label name in the first `len` bytes of `name`. Returns the new
  * length, or a value above FIELD_NAME_MAX if the key does not fit. */
 size_t fields_sanitize_key(struct bytes key, uint8_t name[FIELD_NAME_MAX], size_t len);

@@ -251,7 +251,7 @@ static bool run_keep(const struct pipeline_step *step, struct line_fields *field
 void prepare_drop_or_keep_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     const struct ql_matcher *matchers = step->stage->matchers;
-    step->count = count_of_matchers(matchers);
+    step->count = count_label_matchers(matchers);
     struct drop_keep_matcher *each = step->data = plan_alloc(plan, step->count * sizeof(*each));
     step->run = step->stage->kind == LOGQL_DROP ? run_drop : run_keep;
     for (; matchers != NULL; matchers = matchers->next, each++) {

@@ -1,4 +1,4 @@
-/* Implements the stages that rewrite a line or its labels: line_format, label_format and
+/* Implements the stages that rewrite a line or its labels: line_format, label_format_assignment and
  * decolorize. */
 #include "logql_pipeline/template.h"
 
@@ -15,7 +15,7 @@ void prepare_line_format_step(struct pipeline_compile_context *plan, struct pipe
     plan->text_is_changed = true;
 }
 
-struct label_format {
+struct label_format_assignment {
     uint16_t field;
     uint16_t from; /* the field to rename; used if `template` is NULL */
     const struct template *template;
@@ -25,9 +25,10 @@ struct label_format {
 
 static bool run_label_format(const struct pipeline_step *step, struct line_fields *fields)
 {
-    struct label_format *end = (struct label_format *)step->data + step->count;
+    struct label_format_assignment *end =
+        (struct label_format_assignment *)step->data + step->count;
     bool are_made = false;
-    for (struct label_format *each = step->data; each < end; each++) {
+    for (struct label_format_assignment *each = step->data; each < end; each++) {
         if (each->template == NULL) {
             if (fields->list[each->from].source != FIELD_UNSET) {
                 fields_set(fields, each->field, fields->list[each->from].value);
@@ -37,7 +38,7 @@ static bool run_label_format(const struct pipeline_step *step, struct line_field
         }
         /* Run all templates when the first is reached, so that they all see the same label
          * values. */
-        for (struct label_format *later = each; !are_made && later < end; later++) {
+        for (struct label_format_assignment *later = each; !are_made && later < end; later++) {
             later->is_made =
                 later->template != NULL && template_run(later->template, fields, &later->made);
         }
@@ -50,7 +51,8 @@ static bool run_label_format(const struct pipeline_step *step, struct line_field
 void prepare_label_format_step(struct pipeline_compile_context *plan, struct pipeline_step *step)
 {
     step->count = step_count_assignments(plan, step);
-    struct label_format *format = step->data = plan_alloc(plan, step->count * sizeof(*format));
+    struct label_format_assignment *format = step->data =
+        plan_alloc(plan, step->count * sizeof(*format));
     step->run = run_label_format;
     plan->labels_are_made = true;
     for (const struct logql_assignment *each = step->stage->assigns; each != NULL;

@@ -44,7 +44,7 @@ static bool run_json(const struct pipeline_step *step, struct line_fields *field
         if (kind == JSON_SCAN_OBJECT) {
             len = fields_sanitize_key(key, prefix, len);
         } else if (kind != JSON_SCAN_ARRAY && kind != JSON_SCAN_NULL) {
-            field = fields_for_key(fields, bytes_of(prefix, len), key);
+            field = fields_resolve_extracted_key(fields, bytes_of(prefix, len), key);
         }
         if (kind == JSON_SCAN_OBJECT && len <= FIELD_NAME_MAX) {
             json_scan_object(&scan);
@@ -210,7 +210,7 @@ static bool scan_packed_object(struct json_scan *scan, struct line_fields *to_se
         if (to_set != NULL && is_entry) {
             to_set->text = fields_copy_if_scratch(to_set, value);
         } else if (to_set != NULL) {
-            fields_set(to_set, fields_for_key(to_set, bytes_of(NULL, 0), key),
+            fields_set(to_set, fields_resolve_extracted_key(to_set, bytes_of(NULL, 0), key),
                        fields_copy_if_scratch(to_set, value));
         }
     }

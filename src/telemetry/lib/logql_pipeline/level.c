@@ -47,7 +47,7 @@ static inline bool is_same_word(struct bytes text, struct bytes word)
 }
 
 /* Returns the log level that `word` names, or an empty string if it names none. */
-static struct bytes level_of_word(struct bytes word, bool must_be_plain)
+static struct bytes level_from_name(struct bytes word, bool must_be_plain)
 {
     for (size_t i = 0; i < COUNT_OF(LEVEL_NAMES); i++) {
         if (is_same_word(word, LEVEL_NAMES[i].word) &&
@@ -60,7 +60,7 @@ static struct bytes level_of_word(struct bytes word, bool must_be_plain)
 
 struct bytes level_normalize(struct bytes level)
 {
-    struct bytes known = level_of_word(level, false);
+    struct bytes known = level_from_name(level, false);
     return known.len > 0 ? known : level;
 }
 
@@ -109,7 +109,7 @@ static struct bytes level_of_json(struct json_scan scan)
         if (kind == JSON_SCAN_OBJECT && scan.depth < LEVEL_JSON_DEPTH) {
             json_scan_object(&scan);
         } else if (kind == JSON_SCAN_STRING && rank_of_level_key(key) != NO_LEVEL_KEY) {
-            return level_of_word(json_scan_string(&scan), false);
+            return level_from_name(json_scan_string(&scan), false);
         } else if (kind == JSON_SCAN_NUMBER && scan.depth == 1 && bytes_eq_str(key, "level")) {
             return level_of_number(json_scan_skip(&scan), 10, 10);
         } else {
@@ -129,7 +129,7 @@ static struct bytes level_of_logfmt(struct bytes text)
         level = rank < best ? scan.value : level;
         best = rank < best ? rank : best;
     }
-    return level_of_word(level, false);
+    return level_from_name(level, false);
 }
 
 static struct bytes level_of_free_text(struct bytes text)
@@ -142,7 +142,7 @@ static struct bytes level_of_free_text(struct bytes text)
             continue;
         }
         struct bytes level = at - start >= LEVEL_WORD_MIN && at - start <= LEVEL_WORD_MAX
-                                 ? level_of_word(bytes_of(text.data + start, at - start), true)
+                                 ? level_from_name(bytes_of(text.data + start, at - start), true)
                                  : bytes_of(NULL, 0);
         if (level.len > 0 &&
             (start == 0 || memchr(before, text.data[start - 1], sizeof(before) - 1) != NULL) &&

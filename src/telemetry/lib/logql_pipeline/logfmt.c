@@ -146,7 +146,7 @@ static bool run_logfmt(const struct pipeline_step *step, struct line_fields *fie
     struct logfmt_scan scan = {.text = fields->text};
     while (!fields_all_needed_are_parsed(fields) && next_valid_pair(step, &scan, fields)) {
         uint16_t field = scan.value.len > 0 || step->stage->keeps_empty
-                             ? fields_for_key(fields, bytes_of(NULL, 0), scan.key)
+                             ? fields_resolve_extracted_key(fields, bytes_of(NULL, 0), scan.key)
                              : FIELD_NONE;
         if (field != FIELD_NONE && unescape_value(&scan, fields)) {
             fields_set(fields, field, scan.value);

@@ -52,8 +52,9 @@ static void plan_selector(struct logql_pipeline *pipeline, const struct ql_match
 {
     struct pipeline_compile_context *plan = &pipeline->plan;
     pipeline->selector =
-        plan_alloc(plan, count_of_matchers(matchers) * sizeof(struct selector_matcher));
-    pipeline->stream_values = plan_alloc(plan, count_of_matchers(matchers) * sizeof(struct bytes));
+        plan_alloc(plan, count_label_matchers(matchers) * sizeof(struct selector_matcher));
+    pipeline->stream_values =
+        plan_alloc(plan, count_label_matchers(matchers) * sizeof(struct bytes));
     bool needs_any = matchers == NULL;
     for (; matchers != NULL && plan->err == ERR_OK; matchers = matchers->next) {
         struct selector_matcher *each = &pipeline->selector[pipeline->selector_count++];
@@ -144,7 +145,7 @@ static void plan_grouping(struct logql_pipeline *pipeline, const struct ql_group
     const struct ql_matcher *names = grouping == NULL ? NULL : grouping->names;
     pipeline->wants_all = grouping == NULL || grouping->is_without;
     pipeline->grouped =
-        plan_alloc(&pipeline->plan, (count_of_matchers(names) + 1) * sizeof(uint16_t));
+        plan_alloc(&pipeline->plan, (count_label_matchers(names) + 1) * sizeof(uint16_t));
     for (; names != NULL; names = names->next) {
         uint16_t field = plan_declare_field(&pipeline->plan, names->name);
         group_by_field(pipeline, field);
@@ -350,7 +351,7 @@ static size_t write_fields(struct logql_pipeline *pipeline, struct label *list,
     }
     size_t before = pipeline->out.len;
     if (labels_encode(list, count, &pipeline->out) != ERR_OK) {
-        fields_abort_over_limit(fields);
+        fields_abort_on_memory_limit(fields);
     }
     return pipeline->out.len - before;
 }
@@ -390,7 +391,7 @@ static void write_grouped_labels(struct logql_pipeline *pipeline, struct logql_p
         }
     }
     if (to.err != ERR_OK) {
-        fields_abort_over_limit(&pipeline->plan.fields);
+        fields_abort_on_memory_limit(&pipeline->plan.fields);
     }
     out->series = buf_bytes(&pipeline->out);
 }

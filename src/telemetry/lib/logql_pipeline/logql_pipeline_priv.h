@@ -75,7 +75,7 @@ void prepare_decolorize_step(struct pipeline_compile_context *plan, struct pipel
  * than PLAN_ASSIGNS_MAX. */
 size_t step_count_assignments(struct pipeline_compile_context *plan,
                               const struct pipeline_step *step);
-size_t count_of_matchers(const struct ql_matcher *matcher);
+size_t count_label_matchers(const struct ql_matcher *matcher);
 
 /* Returns the offset of the first occurrence of `part` in `text`, or SIZE_MAX if there is none. */
 static inline size_t offset_in_text(struct bytes text, struct bytes part)

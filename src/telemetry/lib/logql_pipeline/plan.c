@@ -70,7 +70,7 @@ size_t step_count_assignments(struct pipeline_compile_context *plan,
     return count;
 }
 
-size_t count_of_matchers(const struct ql_matcher *matcher)
+size_t count_label_matchers(const struct ql_matcher *matcher)
 {
     size_t count = 0;
     for (; matcher != NULL; matcher = matcher->next) {

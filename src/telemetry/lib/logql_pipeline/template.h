@@ -1,5 +1,5 @@
-/* Implements the templates of line_format and label_format: the commonly used subset of Go's
- * text/template.
+/* Implements the templates of line_format and label_format_assignment: the commonly used subset of
+ * Go's text/template.
  *
  *   template = { text | "{{" action "}}" }          "{{- " and " -}}" trim adjacent white space
  *   action   = pipe | $name (":=" | "=") pipe | ("if" | "with") pipe | "else" ["if" pipe] | "end"

@@ -200,8 +200,8 @@ static struct bytes quote_as_go_string(struct bytes text, struct line_fields *fi
     return text_builder_bytes(&out);
 }
 
-static void print_by_verb(struct text_builder *out, struct printf_verb verb,
-                          const struct template_value *datum)
+static void format_printf_argument(struct text_builder *out, struct printf_verb verb,
+                                   const struct template_value *datum)
 {
     char scratch[NUMBER_TEXT_MAX];
     struct bytes text;
@@ -253,7 +253,7 @@ struct template_value template_printf(struct template_call *call)
         } else if (next == call->count) {
             call->error = "there are more verbs than values";
         } else {
-            print_by_verb(&out, verb, &call->operands[next++]);
+            format_printf_argument(&out, verb, &call->operands[next++]);
         }
     }
     return datum_of_text(text_builder_bytes(&out));

@@ -282,7 +282,7 @@ static struct template_value call_regex(struct template_call *call)
         if ((uint64_t)count * new.len > FIELDS_ARENA_MAX) {
             /* references to empty groups cost time but produce no output, so they need this
              * separate limit */
-            fields_abort_over_limit(fields);
+            fields_abort_on_memory_limit(fields);
         } else if (found && call->variant == '$') {
             for (struct bytes rest = new; rest.len > 0;) {
                 text_builder_add(&out, regex_go_next_replacement_piece(call->regex, &rest));

@@ -76,12 +76,12 @@ struct logql_label_filter {
     double number;
 };
 
-/* A name="text" argument of a json, logfmt or label_format stage. */
+/* A name="text" argument of a json, logfmt or label_format_assignment stage. */
 struct logql_assignment {
     struct bytes name;
     /* JSON path, logfmt key or template; equals `name` if only a name was given */
     struct bytes text;
-    bool is_rename; /* true for the form `label_format name=other` */
+    bool is_rename; /* true for the form `label_format_assignment name=other` */
     const struct logql_assignment *next;
 };
 
