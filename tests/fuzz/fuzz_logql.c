@@ -16,15 +16,16 @@ static const char *const sets[] = {"\10__name__\1m\1a\1x\2le\0011",
 
 static void put_plain_cells(struct metric_evaluation *evaluation)
 {
-    const struct metric_eval_leaf *leaf = NULL;
-    for (size_t number = 0; (leaf = metric_eval_leaf(evaluation, number)) != NULL; number++) {
+    const struct metric_eval_range_selector *leaf = NULL;
+    for (size_t number = 0; (leaf = metric_eval_get_leaf(evaluation, number)) != NULL; number++) {
         for (int64_t i = 0; i < 24; i++) {
             int64_t time = i * 7 % 24 * 5 * SECOND;
             int64_t slice = metric_eval_slice_for_aggregate(leaf, time);
             struct time_slice_aggregate cell = {0};
             slice_aggregate_add_value(&cell, time, (double)(i % 5));
-            CHECK(slice == -1 || metric_eval_add_cell(evaluation, number, bytes_of_str(sets[i % 3]),
-                                                      slice, &cell) != ERR_BAD_INPUT);
+            CHECK(slice == -1 ||
+                  metric_eval_add_slice_to_leaf(evaluation, number, bytes_of_str(sets[i % 3]),
+                                                slice, &cell) != ERR_BAD_INPUT);
         }
     }
 }
@@ -33,7 +34,8 @@ static void put_any_cells(struct metric_evaluation *evaluation, struct bytes cel
 {
     for (struct reader from = reader_of(cells); reader_left(&from) > 0;) {
         uint8_t choice = read_u8(&from);
-        const struct metric_eval_leaf *leaf = metric_eval_leaf(evaluation, choice & 3);
+        const struct metric_eval_range_selector *leaf =
+            metric_eval_get_leaf(evaluation, choice & 3);
         if (leaf == NULL) {
             continue;
         }
@@ -41,7 +43,7 @@ static void put_any_cells(struct metric_evaluation *evaluation, struct bytes cel
         struct bytes set = choice < 128 ? bytes_of_str(sets[choice / 4 % 4]) : read_blob(&from, 64);
         struct time_slice_aggregate cell;
         slice_aggregate_decode(leaf, &from, &cell);
-        enum err err = metric_eval_add_cell(evaluation, choice & 3, set, slice, &cell);
+        enum err err = metric_eval_add_slice_to_leaf(evaluation, choice & 3, set, slice, &cell);
         CHECK(err == ERR_OK || err == ERR_BAD_INPUT || err == ERR_FULL);
     }
 }

@@ -16,7 +16,8 @@ static enum err put_cell(struct open_cell *open)
     if (open->cell.count == 0) {
         return ERR_OK;
     }
-    const struct metric_eval_leaf *leaf = metric_eval_leaf(open->evaluation, open->leaf);
+    const struct metric_eval_range_selector *leaf =
+        metric_eval_get_leaf(open->evaluation, open->leaf);
     struct buf wire;
     buf_init(&wire, 128);
     struct writer to = writer_of(&wire);
@@ -27,14 +28,15 @@ static enum err put_cell(struct open_cell *open)
     CHECK(to.err == ERR_OK && reader_ok(&from) && reader_left(&from) == 0);
     buf_done(&wire);
     open->cell = (struct time_slice_aggregate){0};
-    return metric_eval_add_cell(open->evaluation, open->leaf, buf_bytes(&open->series), open->slice,
-                                &cell);
+    return metric_eval_add_slice_to_leaf(open->evaluation, open->leaf, buf_bytes(&open->series),
+                                         open->slice, &cell);
 }
 
 static enum err put_lines(const struct logql_rig *rig, struct logql_pipeline *pipeline,
                           struct open_cell *open, struct err_note *note)
 {
-    const struct metric_eval_leaf *leaf = metric_eval_leaf(open->evaluation, open->leaf);
+    const struct metric_eval_range_selector *leaf =
+        metric_eval_get_leaf(open->evaluation, open->leaf);
     enum err err = ERR_OK;
     for (size_t i = 0; i < rig->count && err == ERR_OK; i++) {
         const struct logql_rig_line *line = &rig->lines[rig->is_backward ? rig->count - 1 - i : i];
@@ -66,9 +68,9 @@ static enum err put_lines(const struct logql_rig *rig, struct logql_pipeline *pi
 static enum err put_leaves(const struct logql_rig *rig, struct metric_evaluation *evaluation,
                            struct err_note *note)
 {
-    const struct metric_eval_leaf *leaf = NULL;
+    const struct metric_eval_range_selector *leaf = NULL;
     enum err err = ERR_OK;
-    for (size_t i = 0; err == ERR_OK && (leaf = metric_eval_leaf(evaluation, i)) != NULL; i++) {
+    for (size_t i = 0; err == ERR_OK && (leaf = metric_eval_get_leaf(evaluation, i)) != NULL; i++) {
         struct logql_pipeline *pipeline = NULL;
         struct open_cell open = {.evaluation = evaluation, .leaf = i};
         buf_init(&open.series, SIZE_MAX / 2);

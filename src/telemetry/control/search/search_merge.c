@@ -25,9 +25,9 @@ struct result_merger {
 static enum err validate_leaf_pipelines(const struct metric_evaluation *evaluation,
                                         struct err_note *note)
 {
-    const struct metric_eval_leaf *leaf = NULL;
+    const struct metric_eval_range_selector *leaf = NULL;
     enum err err = ERR_OK;
-    for (size_t i = 0; err == ERR_OK && (leaf = metric_eval_leaf(evaluation, i)) != NULL; i++) {
+    for (size_t i = 0; err == ERR_OK && (leaf = metric_eval_get_leaf(evaluation, i)) != NULL; i++) {
         struct logql_pipeline *pipeline = NULL;
         err = logql_pipeline_new(leaf->log, leaf->goal, leaf->grouping, &pipeline, note);
         logql_pipeline_free(pipeline);

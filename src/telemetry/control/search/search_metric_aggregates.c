@@ -50,7 +50,7 @@ struct pending_batch_time_range {
 struct metric_aggregate_scan {
     struct part_scan scan;
     struct log_file_search *search;
-    const struct metric_eval_leaf *leaf;
+    const struct metric_eval_range_selector *leaf;
     struct logql_pipeline *pipeline;
     struct writer to;
     size_t whole; /* length of the output buffer up to the end of the last complete record */
@@ -265,7 +265,7 @@ static enum err aggregate_file_for_query_leaf(struct log_file_search *search, si
         self->scan.hints.no_text = self->scan.hints.no_metadata = false;
     }
     self->search = search;
-    self->leaf = metric_eval_leaf(search->query->evaluation, number);
+    self->leaf = metric_eval_get_leaf(search->query->evaluation, number);
     self->pipeline = pipeline;
     logql_pipeline_watch_cancel(pipeline, search->source->progress);
     self->to = writer_of(search->to);
@@ -291,10 +291,10 @@ static enum err aggregate_file_for_query_leaf(struct log_file_search *search, si
 
 enum err scan_metric_aggregates(struct log_file_search *search)
 {
-    const struct metric_eval_leaf *leaf = NULL;
+    const struct metric_eval_range_selector *leaf = NULL;
     enum err err = ERR_OK;
     for (size_t i = 0; err == ERR_OK && !search->is_truncated &&
-                       (leaf = metric_eval_leaf(search->query->evaluation, i)) != NULL;
+                       (leaf = metric_eval_get_leaf(search->query->evaluation, i)) != NULL;
          i++) {
         struct logql_pipeline *pipeline = NULL;
         err = logql_pipeline_new(leaf->log, leaf->goal, leaf->grouping, &pipeline, &search->note);
@@ -312,7 +312,7 @@ struct metric_aggregates_decoder {
     struct reader from;
     const struct prepared_query *query;
     struct seen_batches *seen; /* NULL if the body is only being validated */
-    const struct metric_eval_leaf *leaf;
+    const struct metric_eval_range_selector *leaf;
     uint8_t leaf_number;
     struct buf series;  /* array of struct bytes: the labels of each series */
     struct buf batches; /* array of u8: for each batch, 1 if it is counted and 0 if it is skipped */
@@ -321,7 +321,7 @@ struct metric_aggregates_decoder {
 static enum err decode_query_leaf_record(struct metric_aggregates_decoder *self)
 {
     self->leaf_number = read_u8(&self->from);
-    self->leaf = metric_eval_leaf(self->query->evaluation, self->leaf_number);
+    self->leaf = metric_eval_get_leaf(self->query->evaluation, self->leaf_number);
     buf_clear(&self->series);
     buf_clear(&self->batches);
     return self->leaf != NULL ? ERR_OK : ERR_MISMATCH;
@@ -366,8 +366,8 @@ static enum err decode_and_merge_aggregate(struct metric_aggregates_decoder *sel
         return ERR_OK;
     }
     memcpy(&labels, self->series.data + series * sizeof(labels), sizeof(labels));
-    enum err err =
-        metric_eval_add_cell(self->query->evaluation, self->leaf_number, labels, slice, &cell);
+    enum err err = metric_eval_add_slice_to_leaf(self->query->evaluation, self->leaf_number, labels,
+                                                 slice, &cell);
     return err == ERR_BAD_INPUT ? ERR_MISMATCH : err;
 }
 

@@ -97,8 +97,8 @@ static enum err prepare_selectors(struct prepared_query *query,
 static struct search_time_range time_range_of_leaves(const struct metric_evaluation *evaluation)
 {
     struct search_time_range all = {INT64_MAX, INT64_MIN};
-    const struct metric_eval_leaf *leaf = NULL;
-    for (size_t i = 0; (leaf = metric_eval_leaf(evaluation, i)) != NULL; i++) {
+    const struct metric_eval_range_selector *leaf = NULL;
+    for (size_t i = 0; (leaf = metric_eval_get_leaf(evaluation, i)) != NULL; i++) {
         all.from = leaf->from < all.from ? leaf->from : all.from;
         all.to = leaf->to > all.to ? leaf->to : all.to;
     }

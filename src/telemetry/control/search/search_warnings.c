@@ -103,13 +103,13 @@ static void warn_about_eviction(struct search_run *run)
 {
     struct node_edge *edge = run->searches->controller.edge;
     struct eviction_search search = {.query = merger_query(run->merger)};
-    const struct metric_eval_leaf *leaf = NULL;
+    const struct metric_eval_range_selector *leaf = NULL;
     if (search.query->kind == QUERY_LINES) {
         search.pipeline = search.query->pipelines[0];
         evictions_each(edge, track_newest_matching_eviction, &search);
     }
     for (size_t i = 0; search.query->kind == QUERY_SERIES &&
-                       (leaf = metric_eval_leaf(search.query->evaluation, i)) != NULL;
+                       (leaf = metric_eval_get_leaf(search.query->evaluation, i)) != NULL;
          i++) {
         search.selection = leaf->log;
         search.pipeline = NULL;

@@ -101,13 +101,14 @@ static enum err plan_range_function(const struct metric_evaluation *evaluation,
                             "a range needs a function like rate() around it, or an instant query");
     }
     const struct metric_eval_step_times grid = window_end_times(evaluation, expr);
-    struct metric_eval_leaf leaf = {.log = &expr->log,
-                                    .goal = pipeline_output_for_range_function(expr),
-                                    .grouping = grouping_pushed_down_to_leaf(expr, parent),
-                                    .range = expr->range,
-                                    .step = grid.step,
-                                    .steps = (grid.end - grid.start) / grid.step + 1,
-                                    .needs = statistic_for_range_function(expr)};
+    struct metric_eval_range_selector leaf = {.log = &expr->log,
+                                              .goal = pipeline_output_for_range_function(expr),
+                                              .grouping =
+                                                  grouping_pushed_down_to_leaf(expr, parent),
+                                              .range = expr->range,
+                                              .step = grid.step,
+                                              .steps = (grid.end - grid.start) / grid.step + 1,
+                                              .needs = statistic_for_range_function(expr)};
     int64_t last = grid.start + (leaf.steps - 1) * grid.step;
     int64_t span = 0;
     if (__builtin_sub_overflow(last, expr->offset, &leaf.to) ||
@@ -143,7 +144,8 @@ static enum err plan_subquery(struct metric_evaluation *evaluation, const struct
     const struct metric_eval_step_times outer = evaluation->grid;
     struct subquery subquery = {.grid = outer, .first_leaf = evaluation->leaf_count};
     TRY(plan_range_function(evaluation, expr, NULL, &subquery.table, note));
-    TRY(metric_eval_subquery_grid(&subquery.table.leaf, expr->interval, &subquery.grid, note));
+    TRY(metric_eval_subquery_step_times(&subquery.table.leaf, expr->interval, &subquery.grid,
+                                        note));
     metric_eval_set_step_times(evaluation, subquery.grid);
     TRY(plan_expr(evaluation, expr->input, expr, note));
     metric_eval_set_step_times(evaluation, outer);
@@ -257,8 +259,8 @@ void metric_eval_free(struct metric_evaluation *evaluation)
     mem_free(evaluation);
 }
 
-const struct metric_eval_leaf *metric_eval_leaf(const struct metric_evaluation *evaluation,
-                                                size_t number)
+const struct metric_eval_range_selector *
+metric_eval_get_leaf(const struct metric_evaluation *evaluation, size_t number)
 {
     return number < evaluation->leaf_count ? &evaluation->leaves[number].leaf : NULL;
 }
@@ -303,8 +305,8 @@ bool metric_eval_check_memory(struct metric_evaluation *evaluation, size_t bytes
     return evaluation->err == ERR_OK;
 }
 
-void *metric_eval_resize(struct metric_evaluation *evaluation, void *array, size_t old_bytes,
-                         size_t bytes)
+void *metric_eval_resize_array(struct metric_evaluation *evaluation, void *array, size_t old_bytes,
+                               size_t bytes)
 {
     evaluation->arrays_bytes += bytes - old_bytes;
     return mem_resize(array, bytes);
@@ -348,15 +350,16 @@ bool metric_eval_reserve_stack(struct metric_evaluation *evaluation, size_t coun
         size_t capacity = needed + needed / 4 + 16;
         size_t bytes = capacity * sizeof(struct vector_item);
         if (metric_eval_check_memory(evaluation, bytes - old_bytes)) {
-            evaluation->stack = metric_eval_resize(evaluation, evaluation->stack, old_bytes, bytes);
+            evaluation->stack =
+                metric_eval_resize_array(evaluation, evaluation->stack, old_bytes, bytes);
             evaluation->stack_capacity = capacity;
         }
     }
     return evaluation->err == ERR_OK;
 }
 
-void metric_eval_push(struct metric_evaluation *evaluation, struct interned_labels *set,
-                      double value)
+void metric_eval_push_vector_item(struct metric_evaluation *evaluation, struct interned_labels *set,
+                                  double value)
 {
     if (metric_eval_reserve_stack(evaluation, 1)) {
         evaluation->stack[evaluation->top++] = (struct vector_item){.set = set, .value = value};
@@ -369,7 +372,7 @@ struct instant_vector metric_eval_vector_on_stack(const struct metric_evaluation
     return (struct instant_vector){evaluation->stack + base, evaluation->top - base};
 }
 
-void metric_eval_vector(struct metric_evaluation *evaluation, const struct ql_expr *expr)
+void metric_eval_evaluate_to_stack(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     size_t base = evaluation->top;
     if (!metric_eval_may_continue(evaluation)) {
@@ -377,7 +380,7 @@ void metric_eval_vector(struct metric_evaluation *evaluation, const struct ql_ex
     }
     switch (expr->kind) {
     case QL_LITERAL:
-        metric_eval_push(evaluation, &evaluation->no_labels, expr->number);
+        metric_eval_push_vector_item(evaluation, &evaluation->no_labels, expr->number);
         break;
     case QL_RANGE:
         metric_eval_range_function(evaluation, expr);
@@ -395,12 +398,12 @@ void metric_eval_vector(struct metric_evaluation *evaluation, const struct ql_ex
     evaluation->top = evaluation->err == ERR_OK ? evaluation->top : base;
 }
 
-double metric_eval_scalar(struct metric_evaluation *evaluation, const struct ql_expr *expr)
+double metric_eval_evaluate_scalar(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     if (expr == NULL) {
         return 1;
     }
-    metric_eval_vector(evaluation, expr);
+    metric_eval_evaluate_to_stack(evaluation, expr);
     return evaluation->err == ERR_OK ? evaluation->stack[--evaluation->top].value : 0;
 }
 
@@ -420,7 +423,7 @@ struct instant_vector metric_eval_step_result(struct metric_evaluation *evaluati
                                               const struct ql_expr *expr)
 {
     evaluation->top = 0;
-    metric_eval_vector(evaluation, expr);
+    metric_eval_evaluate_to_stack(evaluation, expr);
     struct instant_vector vector = metric_eval_vector_on_stack(evaluation, 0);
     metric_eval_check_unique_labels(
         evaluation, vector,
@@ -441,9 +444,9 @@ static bool add_result_series(struct metric_evaluation *evaluation, struct inter
             return false;
         }
         evaluation->series =
-            metric_eval_resize(evaluation, evaluation->series, count * size, capacity * size);
-        evaluation->points = metric_eval_resize(evaluation, evaluation->points,
-                                                count * sizeof(void *), capacity * sizeof(void *));
+            metric_eval_resize_array(evaluation, evaluation->series, count * size, capacity * size);
+        evaluation->points = metric_eval_resize_array(
+            evaluation, evaluation->points, count * sizeof(void *), capacity * sizeof(void *));
         evaluation->series_capacity = capacity;
     }
     evaluation->series[count] = (struct metric_eval_series){.labels = set->labels};
@@ -468,8 +471,8 @@ static void add_result_point(struct metric_evaluation *evaluation, struct intern
         if (!metric_eval_check_memory(evaluation, more * sizeof(point))) {
             return;
         }
-        *points = metric_eval_resize(evaluation, *points, count * sizeof(point),
-                                     (count + more) * sizeof(point));
+        *points = metric_eval_resize_array(evaluation, *points, count * sizeof(point),
+                                           (count + more) * sizeof(point));
         series->points = *points;
     }
     (*points)[series->count++] = point;
@@ -517,7 +520,7 @@ enum err metric_eval_finish(struct metric_evaluation *evaluation, struct progres
         metric_eval_prepare_leaf(evaluation, &evaluation->leaves[i]);
     }
     evaluation->is_full = false;
-    metric_eval_subqueries(evaluation);
+    metric_eval_run_subqueries(evaluation);
     (is_raw ? collect_raw_samples : evaluate_all_steps)(evaluation);
     if (evaluation->err != ERR_OK) {
         return err_note_set(note, evaluation->err, "%s", evaluation->note.text);

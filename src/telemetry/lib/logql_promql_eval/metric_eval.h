@@ -6,7 +6,7 @@
  * order, and computes the rest of the query.
  *
  *   lines --> pipeline --> metric_eval_slice_for_aggregate, slice_aggregate_add_value ...
- *   metric_eval_add_cell --> metric_eval_finish
+ *   metric_eval_add_slice_to_leaf --> metric_eval_finish
  *
  * This module makes no system calls. Only one thread may use an evaluation at a time, but any
  * thread may read its leaves. */
@@ -35,7 +35,7 @@ struct metric_eval_step_times {
     int64_t step;
 };
 
-struct metric_eval_leaf {
+struct metric_eval_range_selector {
     const struct ql_log_query *log;
     enum logql_pipeline_output_kind goal;
     /* The labels that a series keeps, or NULL for all. These are as few as the result needs: the
@@ -70,12 +70,13 @@ struct time_slice_aggregate {
  * or -1 if no step's window contains it. It returns METRIC_EVAL_OWN_CELL if the leaf needs each
  * value in a separate cell. */
 #define METRIC_EVAL_OWN_CELL INT64_C(-2)
-int64_t metric_eval_slice_for_aggregate(const struct metric_eval_leaf *leaf, int64_t time);
+int64_t metric_eval_slice_for_aggregate(const struct metric_eval_range_selector *leaf,
+                                        int64_t time);
 void slice_aggregate_add_value(struct time_slice_aggregate *cell, int64_t time, double value);
 /* These two serialize and deserialize a cell. Only the fields that the leaf needs are included. */
-void slice_aggregate_encode(const struct metric_eval_leaf *leaf,
+void slice_aggregate_encode(const struct metric_eval_range_selector *leaf,
                             const struct time_slice_aggregate *cell, struct writer *to);
-void slice_aggregate_decode(const struct metric_eval_leaf *leaf, struct reader *from,
+void slice_aggregate_decode(const struct metric_eval_range_selector *leaf, struct reader *from,
                             struct time_slice_aggregate *ret_cell);
 
 struct metric_eval_point {
@@ -110,15 +111,15 @@ void metric_eval_free(struct metric_evaluation *evaluation);
 size_t metric_eval_memory(const struct metric_evaluation *evaluation);
 /* Returns the leaf with this index, or NULL if the index is past the last leaf. The same query and
  * grid produce the same leaves on every node. */
-const struct metric_eval_leaf *metric_eval_leaf(const struct metric_evaluation *evaluation,
-                                                size_t number);
+const struct metric_eval_range_selector *
+metric_eval_get_leaf(const struct metric_evaluation *evaluation, size_t number);
 /* Adds a cell to a leaf. `series` is copied, and `slice` is the value that
  * metric_eval_slice_for_aggregate returned. Returns ERR_FULL once half of the memory limit is used;
  * the evaluation can still be finished with the cells added so far. Returns ERR_BAD_INPUT if the
  * slice does not exist or `series` is not a valid label set. */
-ERR_CHECKED enum err metric_eval_add_cell(struct metric_evaluation *evaluation, size_t leaf,
-                                          struct bytes series, int64_t slice,
-                                          const struct time_slice_aggregate *cell);
+ERR_CHECKED enum err metric_eval_add_slice_to_leaf(struct metric_evaluation *evaluation,
+                                                   size_t leaf, struct bytes series, int64_t slice,
+                                                   const struct time_slice_aggregate *cell);
 /* Computes the result; call this only once. Returns ERR_BAD_INPUT if the series cannot be matched
  * as the query requires, or ERR_FULL if the memory limit is reached; both set `note`. May also
  * return ERR_CANCELED. */

@@ -240,21 +240,22 @@ static struct interned_labels *group_by_value(struct metric_evaluation *evaluati
                           : metric_eval_intern_labels(evaluation, buf_bytes(&evaluation->encoded));
     struct interned_labels *group =
         metric_eval_derive_labels(evaluation, derive_label_union, NULL, item->group, value);
-    return expr->grouping->is_without ? metric_eval_group_of(evaluation, expr, group) : group;
+    return expr->grouping->is_without ? metric_eval_grouping_labels(evaluation, expr, group)
+                                      : group;
 }
 
 void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     size_t base = evaluation->top;
-    double parameter = metric_eval_scalar(evaluation, expr->parameters[0]);
+    double parameter = metric_eval_evaluate_scalar(evaluation, expr->parameters[0]);
     if (isnan(parameter) && expr->aggregation != QL_AGGREGATE_QUANTILE) {
         evaluation->err = err_note_set(&evaluation->note, ERR_BAD_INPUT,
                                        "topk and bottomk take a number of series, not NaN");
     }
-    metric_eval_vector(evaluation, expr->input);
+    metric_eval_evaluate_to_stack(evaluation, expr->input);
     struct instant_vector rest = metric_eval_vector_on_stack(evaluation, base);
     for (size_t i = 0; i < rest.count; i++) {
-        rest.at[i].group = metric_eval_group_of(evaluation, expr, rest.at[i].set);
+        rest.at[i].group = metric_eval_grouping_labels(evaluation, expr, rest.at[i].set);
         if (expr->aggregation == QL_AGGREGATE_COUNT_VALUES) {
             rest.at[i].group = group_by_value(evaluation, expr, &rest.at[i]);
         }

@@ -49,8 +49,8 @@ static void apply_scalar_operator(struct metric_evaluation *evaluation, const st
 {
     size_t base = evaluation->top;
     bool is_right = expr->right->is_scalar;
-    double scalar = metric_eval_scalar(evaluation, is_right ? expr->right : expr->input);
-    metric_eval_vector(evaluation, is_right ? expr->input : expr->right);
+    double scalar = metric_eval_evaluate_scalar(evaluation, is_right ? expr->right : expr->input);
+    metric_eval_evaluate_to_stack(evaluation, is_right ? expr->input : expr->right);
     struct instant_vector vector = metric_eval_vector_on_stack(evaluation, base);
     evaluation->top = base;
     for (size_t i = 0; i < vector.count; i++) {
@@ -177,12 +177,12 @@ void metric_eval_binary(struct metric_evaluation *evaluation, const struct ql_ex
         return;
     }
     size_t base = evaluation->top;
-    metric_eval_vector(evaluation, expr->input);
+    metric_eval_evaluate_to_stack(evaluation, expr->input);
     size_t middle = evaluation->top;
-    metric_eval_vector(evaluation, expr->right);
+    metric_eval_evaluate_to_stack(evaluation, expr->right);
     struct instant_vector both = metric_eval_vector_on_stack(evaluation, base);
     for (size_t i = 0; i < both.count; i++) {
-        both.at[i].group = metric_eval_group_of(evaluation, expr, both.at[i].set);
+        both.at[i].group = metric_eval_grouping_labels(evaluation, expr, both.at[i].set);
     }
     struct instant_vector left = {both.at, middle - base};
     struct instant_vector right = metric_eval_vector_on_stack(evaluation, middle);

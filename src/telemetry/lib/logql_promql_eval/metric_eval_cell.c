@@ -6,7 +6,7 @@
  * many slices as steps, however long the range is. */
 #include "logql_promql_eval/metric_eval_priv.h"
 
-int64_t metric_eval_time_slice(const struct metric_eval_leaf *leaf, int64_t time)
+int64_t metric_eval_time_slice(const struct metric_eval_range_selector *leaf, int64_t time)
 {
     if (time < leaf->from || time > leaf->to) {
         return -1;
@@ -17,7 +17,7 @@ int64_t metric_eval_time_slice(const struct metric_eval_leaf *leaf, int64_t time
     return begun > ended ? begun + ended : -1;
 }
 
-int64_t metric_eval_slice_for_aggregate(const struct metric_eval_leaf *leaf, int64_t time)
+int64_t metric_eval_slice_for_aggregate(const struct metric_eval_range_selector *leaf, int64_t time)
 {
     int64_t slice = metric_eval_time_slice(leaf, time);
     return slice >= 0 && leaf->needs >= METRIC_EVAL_VALUES ? METRIC_EVAL_OWN_CELL : slice;
@@ -38,7 +38,7 @@ void slice_aggregate_add_value(struct time_slice_aggregate *cell, int64_t time, 
         return;
     }
     /* Update the variance with Welford's algorithm, which avoids subtracting large squares. */
-    double distance = value - metric_eval_cell_mean(cell);
+    double distance = value - slice_aggregate_mean(cell);
     double count = (double)cell->count++;
     cell->squares += distance * distance * count / (count + 1);
     struct compensated_sum total = {cell->sum, cell->rest};
@@ -81,7 +81,7 @@ static const uint8_t cell_fields[][5] = {
 
 _Static_assert(offsetof(struct time_slice_aggregate, count) == 0, "0 ends a list of fields");
 
-void slice_aggregate_encode(const struct metric_eval_leaf *leaf,
+void slice_aggregate_encode(const struct metric_eval_range_selector *leaf,
                             const struct time_slice_aggregate *cell, struct writer *to)
 {
     write_varint(to, cell->count);
@@ -90,7 +90,7 @@ void slice_aggregate_encode(const struct metric_eval_leaf *leaf,
     }
 }
 
-void slice_aggregate_decode(const struct metric_eval_leaf *leaf, struct reader *from,
+void slice_aggregate_decode(const struct metric_eval_range_selector *leaf, struct reader *from,
                             struct time_slice_aggregate *ret_cell)
 {
     *ret_cell = (struct time_slice_aggregate){.count = read_varint(from)};

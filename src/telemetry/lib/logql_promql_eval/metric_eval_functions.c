@@ -79,23 +79,23 @@ void metric_eval_call(struct metric_evaluation *evaluation, const struct ql_expr
     const enum ql_instant_function call = expr->call;
     double parameters[2];
     for (size_t i = 0; i < 2; i++) {
-        parameters[i] = metric_eval_scalar(evaluation, expr->parameters[i]);
+        parameters[i] = metric_eval_evaluate_scalar(evaluation, expr->parameters[i]);
     }
     if (expr->input == NULL) {
         double now = ql_ns_to_seconds(metric_eval_step_time(evaluation));
-        metric_eval_push(evaluation, &evaluation->no_labels,
-                         call == QL_CALL_VECTOR ? parameters[0]
-                         : call == QL_CALL_TIME ? now
-                                                : part_of_date(call, now));
+        metric_eval_push_vector_item(evaluation, &evaluation->no_labels,
+                                     call == QL_CALL_VECTOR ? parameters[0]
+                                     : call == QL_CALL_TIME ? now
+                                                            : part_of_date(call, now));
         return;
     }
     size_t base = evaluation->top;
-    metric_eval_vector(evaluation, expr->input);
+    metric_eval_evaluate_to_stack(evaluation, expr->input);
     struct instant_vector vector = metric_eval_vector_on_stack(evaluation, base);
     if (call == QL_CALL_SCALAR) {
         evaluation->top = base;
-        metric_eval_push(evaluation, &evaluation->no_labels,
-                         vector.count == 1 ? vector.at->value : (double)NAN);
+        metric_eval_push_vector_item(evaluation, &evaluation->no_labels,
+                                     vector.count == 1 ? vector.at->value : (double)NAN);
     } else if (call == QL_CALL_ABSENT) {
         metric_eval_absent(evaluation, expr->input->is_selector ? expr->input : expr, base);
     } else if (call == QL_CALL_HISTOGRAM_QUANTILE) {

@@ -14,7 +14,7 @@ struct derived_labels_cache_entry {
     struct interned_labels *set;
 };
 
-static bool set_has_labels(const struct map_node *node, const void *labels)
+static bool interned_labels_equal_key(const struct map_node *node, const void *labels)
 {
     return bytes_eq(CONTAINER_OF_CONST(node, struct interned_labels, node)->labels,
                     *(const struct bytes *)labels);
@@ -26,8 +26,8 @@ struct interned_labels *metric_eval_find_labels(struct metric_evaluation *evalua
     if (labels.len == 0) {
         return &evaluation->no_labels;
     }
-    struct map_node *node =
-        map_find(&evaluation->sets, hash_bytes(evaluation->seed, labels), set_has_labels, &labels);
+    struct map_node *node = map_find(&evaluation->sets, hash_bytes(evaluation->seed, labels),
+                                     interned_labels_equal_key, &labels);
     return node != NULL ? CONTAINER_OF(node, struct interned_labels, node) : NULL;
 }
 
@@ -59,8 +59,8 @@ void metric_eval_add_label(struct metric_evaluation *evaluation, struct bytes na
         evaluation, buf_append(&evaluation->list, bytes_of(&label, sizeof(label))));
 }
 
-static struct interned_labels *make_derived_set(struct metric_evaluation *evaluation,
-                                                const struct derived_labels_cache_key *from)
+static struct interned_labels *build_derived_label_set(struct metric_evaluation *evaluation,
+                                                       const struct derived_labels_cache_key *from)
 {
     buf_clear(&evaluation->list);
     buf_clear(&evaluation->value);
@@ -104,7 +104,7 @@ struct interned_labels *metric_eval_derive_labels(struct metric_evaluation *eval
         return &evaluation->no_labels;
     }
     derived->from = from;
-    derived->set = make_derived_set(evaluation, &from);
+    derived->set = build_derived_label_set(evaluation, &from);
     map_insert(&evaluation->derived, &derived->node, hash);
     return derived->set;
 }
@@ -147,9 +147,9 @@ static void derive_group_labels(struct metric_evaluation *evaluation, const stru
     }
 }
 
-struct interned_labels *metric_eval_group_of(struct metric_evaluation *evaluation,
-                                             const struct ql_expr *expr,
-                                             const struct interned_labels *set)
+struct interned_labels *metric_eval_grouping_labels(struct metric_evaluation *evaluation,
+                                                    const struct ql_expr *expr,
+                                                    const struct interned_labels *set)
 {
     if (expr->grouping->names == NULL && !expr->grouping->is_without) {
         return &evaluation->no_labels;
@@ -163,7 +163,7 @@ void metric_eval_drop_metric_names(struct metric_evaluation *evaluation, const s
     static const struct ql_grouping nothing_else = {.is_without = true};
     static const struct ql_expr nameless = {.grouping = &nothing_else};
     for (size_t i = 0; expr->dialect == QL_DIALECT_PROMQL && i < vector.count; i++) {
-        vector.at[i].set = metric_eval_group_of(evaluation, &nameless, vector.at[i].set);
+        vector.at[i].set = metric_eval_grouping_labels(evaluation, &nameless, vector.at[i].set);
     }
 }
 
@@ -191,9 +191,9 @@ void metric_eval_absent(struct metric_evaluation *evaluation, const struct ql_ex
     bool is_absent = evaluation->top == base;
     evaluation->top = base;
     if (is_absent) {
-        metric_eval_push(evaluation,
-                         metric_eval_derive_labels(evaluation, derive_absent_labels, expr,
-                                                   &evaluation->no_labels, NULL),
-                         1);
+        metric_eval_push_vector_item(evaluation,
+                                     metric_eval_derive_labels(evaluation, derive_absent_labels,
+                                                               expr, &evaluation->no_labels, NULL),
+                                     1);
     }
 }

@@ -33,7 +33,7 @@ static void pack_integer(struct writer *to, struct linear_predictor *predictor, 
     update_predictor(predictor, deviation);
 }
 
-static void pack_raw(struct writer *to, const void *bits)
+static void pack_uncompressed_number(struct writer *to, const void *bits)
 {
     write_u8(to, NUMBER_IS_RAW);
     write_u64(to, get_u64(bits));
@@ -70,13 +70,13 @@ void metric_eval_pack_point(struct metric_evaluation *evaluation, struct compres
     if (point.time % NS_OF_MS == 0) {
         pack_integer(&to, &pack->time, point.time / NS_OF_MS);
     } else {
-        pack_raw(&to, &point.time);
+        pack_uncompressed_number(&to, &point.time);
     }
     if (fabs(point.value) < 0x1p53 &&
         metric_eval_compare_doubles((double)(int64_t)point.value, point.value) == 0) {
         pack_integer(&to, &pack->value, (int64_t)point.value);
     } else {
-        pack_raw(&to, &point.value);
+        pack_uncompressed_number(&to, &point.value);
     }
     CHECK(to.err == ERR_OK);
     pack->count++;

@@ -141,12 +141,13 @@ struct series_list_entry {
 
 /* The series of one leaf or subquery. */
 struct series_table {
-    struct metric_eval_leaf leaf;
+    struct metric_eval_range_selector leaf;
     const struct ql_expr *expr;
     struct map by_set;
     /* the samples of one series usually arrive in a row */
     struct selector_series_data *last_put;
-    struct series_list_entry *sorted; /* sorted by labels after the last metric_eval_add_cell */
+    /* sorted by labels after the last metric_eval_add_slice_to_leaf */
+    struct series_list_entry *sorted;
 };
 
 /* A subquery is evaluated on its own grid before the expression around it. Its results then serve
@@ -159,7 +160,7 @@ struct subquery {
 };
 
 /* One metric query in its three phases: planned by metric_eval_new, filled with cells by
- * metric_eval_add_cell, and computed by metric_eval_finish. */
+ * metric_eval_add_slice_to_leaf, and computed by metric_eval_finish. */
 struct metric_evaluation {
     const struct ql_expr *root;
     struct metric_eval_step_times whole_grid;
@@ -180,9 +181,10 @@ struct metric_evaluation {
     bool is_sorted; /* the query specifies the order of the result */
 
     size_t memory_max;
-    /* sorting and merging failed to free space, so later metric_eval_add_cell calls fail at once */
+    /* sorting and merging failed to free space, so later metric_eval_add_slice_to_leaf calls fail
+     * at once */
     bool is_full;
-    size_t arrays_bytes; /* total size of the arrays allocated with metric_eval_resize */
+    size_t arrays_bytes; /* total size of the arrays allocated with metric_eval_resize_array */
     struct arena arena;
     struct hash_seed seed;
     struct map sets;
@@ -248,7 +250,7 @@ static inline int metric_eval_compare_points(int64_t time, double value, int64_t
 }
 
 /* Returns the mean of the cell's values. The result is exact if all values are equal. */
-static inline double metric_eval_cell_mean(const struct time_slice_aggregate *cell)
+static inline double slice_aggregate_mean(const struct time_slice_aggregate *cell)
 {
     return metric_eval_doubles_equal(cell->min, cell->max) ? cell->min
                                                            : cell->sum / (double)cell->count;
@@ -289,8 +291,8 @@ bool metric_eval_may_continue(struct metric_evaluation *evaluation);
 bool metric_eval_check_memory(struct metric_evaluation *evaluation, size_t bytes);
 /* Resizes an array and accounts for it in the evaluation's memory use. The caller must check the
  * memory limit first. */
-void *metric_eval_resize(struct metric_evaluation *evaluation, void *array, size_t old_bytes,
-                         size_t bytes);
+void *metric_eval_resize_array(struct metric_evaluation *evaluation, void *array, size_t old_bytes,
+                               size_t bytes);
 /* Allocates zeroed memory owned by the evaluation. Returns NULL if the evaluation has failed. */
 void *metric_eval_alloc(struct metric_evaluation *evaluation, size_t bytes);
 /* Fails the evaluation with ERR_BAD_INPUT. The error message is `message` followed by the labels
@@ -300,17 +302,19 @@ void metric_eval_fail(struct metric_evaluation *evaluation, const char *message,
 /* Ensures that the stack can hold `count` more items. Returns false if the evaluation has
  * failed. */
 bool metric_eval_reserve_stack(struct metric_evaluation *evaluation, size_t count);
-void metric_eval_push(struct metric_evaluation *evaluation, struct interned_labels *set,
-                      double value);
+void metric_eval_push_vector_item(struct metric_evaluation *evaluation, struct interned_labels *set,
+                                  double value);
 /* Returns the stack items from index `base` to the top, as a vector. */
 struct instant_vector metric_eval_vector_on_stack(const struct metric_evaluation *evaluation,
                                                   size_t base);
 /* Evaluates `expr` at the current step and pushes the resulting vector. A scalar is pushed as one
  * item. */
-void metric_eval_vector(struct metric_evaluation *evaluation, const struct ql_expr *expr);
+void metric_eval_evaluate_to_stack(struct metric_evaluation *evaluation,
+                                   const struct ql_expr *expr);
 /* Evaluates a scalar expression at the current step. Returns 1, the default for an omitted
  * parameter, if `expr` is NULL. */
-double metric_eval_scalar(struct metric_evaluation *evaluation, const struct ql_expr *expr);
+double metric_eval_evaluate_scalar(struct metric_evaluation *evaluation,
+                                   const struct ql_expr *expr);
 /* Evaluates `expr` at the current step on an empty stack, as the result of a query or subquery. */
 struct instant_vector metric_eval_step_result(struct metric_evaluation *evaluation,
                                               const struct ql_expr *expr);
@@ -347,9 +351,9 @@ bool metric_eval_names_include(const struct ql_matcher *names, struct bytes name
 /* Compares two label sets label by label, first by name and then by value. */
 int metric_eval_compare_labels(struct bytes a, struct bytes b);
 /* Returns the labels of `set` that remain after applying the grouping (by/without) of `expr`. */
-struct interned_labels *metric_eval_group_of(struct metric_evaluation *evaluation,
-                                             const struct ql_expr *expr,
-                                             const struct interned_labels *set);
+struct interned_labels *metric_eval_grouping_labels(struct metric_evaluation *evaluation,
+                                                    const struct ql_expr *expr,
+                                                    const struct interned_labels *set);
 /* Removes the metric name from each item of `vector`, the result of `expr`, if the query is
  * PromQL. */
 void metric_eval_drop_metric_names(struct metric_evaluation *evaluation, const struct ql_expr *expr,
@@ -373,7 +377,7 @@ void metric_eval_relabel(struct metric_evaluation *evaluation, const struct ql_e
 
 /* Returns the time slice like metric_eval_slice_for_aggregate, but never returns
  * METRIC_EVAL_OWN_CELL. */
-int64_t metric_eval_time_slice(const struct metric_eval_leaf *leaf, int64_t time);
+int64_t metric_eval_time_slice(const struct metric_eval_range_selector *leaf, int64_t time);
 
 /* ---- metric_eval_series.c -------------------------------------------------------------------- */
 
@@ -385,11 +389,11 @@ void metric_eval_merge_elements(enum metric_eval_statistic needs,
 void metric_eval_compact_series(const struct series_table *leaf,
                                 struct selector_series_data *series);
 
-/* Like metric_eval_add_cell, for a leaf or a subquery. */
-ERR_CHECKED enum err metric_eval_add_cell_to(struct metric_evaluation *evaluation,
-                                             struct series_table *table, struct bytes series,
-                                             int64_t slice,
-                                             const struct time_slice_aggregate *cell);
+/* Like metric_eval_add_slice_to_leaf, for a leaf or a subquery. */
+ERR_CHECKED enum err metric_eval_add_slice_to_table(struct metric_evaluation *evaluation,
+                                                    struct series_table *table, struct bytes series,
+                                                    int64_t slice,
+                                                    const struct time_slice_aggregate *cell);
 /* Resizes the series' array to `capacity` elements. The caller must check the memory limit
  * first. */
 void metric_eval_resize_series(struct metric_evaluation *evaluation,
@@ -408,7 +412,7 @@ struct metric_eval_point metric_eval_unpack_point(struct compressed_points *pack
 /* ---- metric_eval_range.c --------------------------------------------------------------------- */
 
 /* Sorts and indexes a leaf's series for evaluation. Call this once, after the last
- * metric_eval_add_cell. */
+ * metric_eval_add_slice_to_leaf. */
 void metric_eval_prepare_leaf(struct metric_evaluation *evaluation, struct series_table *leaf);
 void metric_eval_range_function(struct metric_evaluation *evaluation, const struct ql_expr *expr);
 
@@ -416,12 +420,12 @@ void metric_eval_range_function(struct metric_evaluation *evaluation, const stru
 
 /* Computes the grid of a subquery whose results are needed for the windows of `leaf`. Returns
  * ERR_TOO_LARGE and sets `note` if it has too many steps. */
-ERR_CHECKED enum err metric_eval_subquery_grid(const struct metric_eval_leaf *leaf,
-                                               int64_t interval,
-                                               struct metric_eval_step_times *ret_grid,
-                                               struct err_note *note);
+ERR_CHECKED enum err metric_eval_subquery_step_times(const struct metric_eval_range_selector *leaf,
+                                                     int64_t interval,
+                                                     struct metric_eval_step_times *ret_grid,
+                                                     struct err_note *note);
 /* Evaluates all subqueries. Call this once, after the leaves are prepared. */
-void metric_eval_subqueries(struct metric_evaluation *evaluation);
+void metric_eval_run_subqueries(struct metric_evaluation *evaluation);
 
 /* ---- metric_eval_aggregate.c ----------------------------------------------------------------- */
 

@@ -297,8 +297,8 @@ static double regress_points(const struct selector_series_data *series,
 
 /* Computes a range function that needs individual points. Returns false if the window has too few
  * points for a result. */
-static bool compute_from_points(struct selector_series_data *series,
-                                const struct range_window *step, double *ret_value)
+static bool eval_range_function_on_points(struct selector_series_data *series,
+                                          const struct range_window *step, double *ret_value)
 {
     enum ql_range_function window = step->expr->window;
     const struct series_point_or_aggregate *last = &series->elements[series->high - 1];
@@ -330,8 +330,8 @@ static void push_range_result_from_points(struct metric_evaluation *evaluation,
                                           const struct range_window *step)
 {
     double value = 0;
-    if (compute_from_points(series, step, &value)) {
-        metric_eval_push(evaluation, series->set, value);
+    if (eval_range_function_on_points(series, step, &value)) {
+        metric_eval_push_vector_item(evaluation, series->set, value);
     }
     if (series->elements[series->high - 1].key < step->next_start) {
         (void)discard_points_before(evaluation, series, series->high);
@@ -340,8 +340,8 @@ static void push_range_result_from_points(struct metric_evaluation *evaluation,
 
 /* ---- evaluating a step ----------------------------------------------------------------------- */
 
-static double compute_from_slices(struct selector_series_data *series,
-                                  const struct range_window *step)
+static double eval_range_function_on_slices(struct selector_series_data *series,
+                                            const struct range_window *step)
 {
     enum ql_range_function window = step->expr->window;
     struct series_point_or_aggregate all =
@@ -371,7 +371,7 @@ static bool series_is_stale(struct selector_series_data *series, const struct ra
 static struct range_window current_window_of_leaf(struct metric_evaluation *evaluation,
                                                   const struct series_table *table)
 {
-    const struct metric_eval_leaf *leaf = &table->leaf;
+    const struct metric_eval_range_selector *leaf = &table->leaf;
     /* With the @ modifier, every step has the same window, so its points are kept. */
     int64_t stride = table->expr->at_modifier == QL_AT_NONE ? leaf->step : 0;
     int64_t start = leaf->from + evaluation->step * stride;
@@ -389,7 +389,7 @@ static struct range_window current_window_of_leaf(struct metric_evaluation *eval
         .first_key = is_by_time ? start : metric_eval_time_slice(leaf, start),
         .last_key = is_by_time ? end : metric_eval_time_slice(leaf, end),
         .next_start = is_last ? INT64_MAX : start + stride,
-        .parameter = metric_eval_scalar(evaluation, table->expr->parameters[0])};
+        .parameter = metric_eval_evaluate_scalar(evaluation, table->expr->parameters[0])};
 }
 
 void metric_eval_range_function(struct metric_evaluation *evaluation, const struct ql_expr *expr)
@@ -413,11 +413,13 @@ void metric_eval_range_function(struct metric_evaluation *evaluation, const stru
             continue;
         }
         if (step.needs == METRIC_EVAL_VALUES) {
-            metric_eval_push(evaluation, series->set, quantile_of_window(series, step.parameter));
+            metric_eval_push_vector_item(evaluation, series->set,
+                                         quantile_of_window(series, step.parameter));
         } else if (step.needs == METRIC_EVAL_POINTS) {
             push_range_result_from_points(evaluation, series, &step);
         } else if (!series_is_stale(series, &step)) {
-            metric_eval_push(evaluation, series->set, compute_from_slices(series, &step));
+            metric_eval_push_vector_item(evaluation, series->set,
+                                         eval_range_function_on_slices(series, &step));
         }
     }
     if (expr->window == QL_RANGE_ABSENT) {

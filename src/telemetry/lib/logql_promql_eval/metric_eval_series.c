@@ -112,9 +112,9 @@ void metric_eval_compact_series(const struct series_table *leaf,
 
 /* Converts a cell to an element. Returns false if the slice or the cell is not valid for this
  * leaf. */
-static bool element_from_cell(const struct metric_eval_leaf *leaf, int64_t slice,
-                              const struct time_slice_aggregate *cell,
-                              struct series_point_or_aggregate *ret_element)
+static bool element_from_slice_aggregate(const struct metric_eval_range_selector *leaf,
+                                         int64_t slice, const struct time_slice_aggregate *cell,
+                                         struct series_point_or_aggregate *ret_element)
 {
     struct series_point_or_aggregate element = {.key = slice, .count = (double)cell->count};
     switch ((enum metric_eval_statistic)leaf->needs) {
@@ -125,7 +125,7 @@ static bool element_from_cell(const struct metric_eval_leaf *leaf, int64_t slice
         element.total = (struct compensated_sum){cell->sum, cell->rest};
         break;
     case METRIC_EVAL_VARIANCE:
-        element.mean = metric_eval_cell_mean(cell);
+        element.mean = slice_aggregate_mean(cell);
         element.squares = cell->squares;
         break;
     case METRIC_EVAL_MIN:
@@ -190,8 +190,8 @@ void metric_eval_resize_series(struct metric_evaluation *evaluation,
                                struct selector_series_data *series, size_t capacity)
 {
     const size_t size = sizeof(*series->elements);
-    series->elements =
-        metric_eval_resize(evaluation, series->elements, series->capacity * size, capacity * size);
+    series->elements = metric_eval_resize_array(evaluation, series->elements,
+                                                series->capacity * size, capacity * size);
     series->capacity = (uint32_t)capacity;
 }
 
@@ -260,22 +260,23 @@ static enum err put_point(struct metric_evaluation *evaluation, struct compresse
     return ERR_OK;
 }
 
-enum err metric_eval_add_cell(struct metric_evaluation *evaluation, size_t leaf,
-                              struct bytes series, int64_t slice,
-                              const struct time_slice_aggregate *cell)
+enum err metric_eval_add_slice_to_leaf(struct metric_evaluation *evaluation, size_t leaf,
+                                       struct bytes series, int64_t slice,
+                                       const struct time_slice_aggregate *cell)
 {
     CHECK(evaluation->stack == NULL);
     return leaf < evaluation->leaf_count
-               ? metric_eval_add_cell_to(evaluation, &evaluation->leaves[leaf], series, slice, cell)
+               ? metric_eval_add_slice_to_table(evaluation, &evaluation->leaves[leaf], series,
+                                                slice, cell)
                : ERR_BAD_INPUT;
 }
 
-enum err metric_eval_add_cell_to(struct metric_evaluation *evaluation, struct series_table *table,
-                                 struct bytes series, int64_t slice,
-                                 const struct time_slice_aggregate *cell)
+enum err metric_eval_add_slice_to_table(struct metric_evaluation *evaluation,
+                                        struct series_table *table, struct bytes series,
+                                        int64_t slice, const struct time_slice_aggregate *cell)
 {
     struct series_point_or_aggregate element;
-    if (!element_from_cell(&table->leaf, slice, cell, &element)) {
+    if (!element_from_slice_aggregate(&table->leaf, slice, cell, &element)) {
         return ERR_BAD_INPUT;
     }
     if (evaluation->is_full) {

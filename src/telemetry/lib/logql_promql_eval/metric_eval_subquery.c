@@ -9,8 +9,9 @@
 /* The limit on steps times selected series, summed over all subqueries of a query. */
 #define SUBQUERY_WORK_MAX UINT64_C(50000000)
 
-enum err metric_eval_subquery_grid(const struct metric_eval_leaf *leaf, int64_t interval,
-                                   struct metric_eval_step_times *ret_grid, struct err_note *note)
+enum err metric_eval_subquery_step_times(const struct metric_eval_range_selector *leaf,
+                                         int64_t interval, struct metric_eval_step_times *ret_grid,
+                                         struct err_note *note)
 {
     const int64_t rest = leaf->from % interval;
     const int64_t wait = rest <= 0 ? -rest : interval - rest;
@@ -38,8 +39,8 @@ static void store_subquery_step(struct metric_evaluation *evaluation, struct ser
     for (size_t i = 0; slice != -1 && i < vector.count && evaluation->err == ERR_OK; i++) {
         struct time_slice_aggregate cell = {0};
         slice_aggregate_add_value(&cell, now, vector.at[i].value);
-        if (metric_eval_add_cell_to(evaluation, table, vector.at[i].set->labels, slice, &cell) !=
-            ERR_OK) {
+        if (metric_eval_add_slice_to_table(evaluation, table, vector.at[i].set->labels, slice,
+                                           &cell) != ERR_OK) {
             evaluation->err = err_note_set(&evaluation->note, ERR_FULL,
                                            "a subquery produces too many values: aggregate inside "
                                            "it, or use a longer step after the colon");
@@ -57,7 +58,7 @@ static uint64_t count_subquery_series(const struct metric_evaluation *evaluation
     return count;
 }
 
-void metric_eval_subqueries(struct metric_evaluation *evaluation)
+void metric_eval_run_subqueries(struct metric_evaluation *evaluation)
 {
     uint64_t work = 0;
     for (size_t i = 0; i < evaluation->subquery_count; i++) {

@@ -502,8 +502,8 @@ static void a_grouping_goes_down_only_where_that_is_exact(void **state)
     (void)state;
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct metric_evaluation *evaluation = planned(rows[i].query);
-        assert_int_equal(metric_eval_leaf(evaluation, 0)->grouping != NULL, rows[i].is_pushed);
-        assert_null(metric_eval_leaf(evaluation, 1));
+        assert_int_equal(metric_eval_get_leaf(evaluation, 0)->grouping != NULL, rows[i].is_pushed);
+        assert_null(metric_eval_get_leaf(evaluation, 1));
         metric_eval_free(evaluation);
     }
 }
@@ -533,19 +533,21 @@ static void what_no_node_would_send_is_refused(void **state)
     struct metric_evaluation *evaluation = planned("rate(" A "[1s]) + rate_counter(" V "[1s])");
     const struct bytes good = set_of("{a='b'}");
     const struct time_slice_aggregate one = {.count = 1};
-    assert_int_equal(metric_eval_add_cell(evaluation, 0, good, 1999, &one), ERR_OK);
-    assert_int_equal(metric_eval_add_cell(evaluation, 1, good, METRIC_EVAL_OWN_CELL, &one), ERR_OK);
+    assert_int_equal(metric_eval_add_slice_to_leaf(evaluation, 0, good, 1999, &one), ERR_OK);
+    assert_int_equal(metric_eval_add_slice_to_leaf(evaluation, 1, good, METRIC_EVAL_OWN_CELL, &one),
+                     ERR_OK);
 
     const enum err errs[] = {
-        metric_eval_add_cell(evaluation, 2, good, 1, &one),
-        metric_eval_add_cell(evaluation, 0, good, 2000, &one),
-        metric_eval_add_cell(evaluation, 0, good, METRIC_EVAL_OWN_CELL, &one),
-        metric_eval_add_cell(evaluation, 0, good, 1, &(struct time_slice_aggregate){0}),
-        metric_eval_add_cell(evaluation, 1, good, 1, &one),
-        metric_eval_add_cell(evaluation, 1, good, METRIC_EVAL_OWN_CELL,
-                             &(struct time_slice_aggregate){.count = 1, .last_time = INT64_MIN}),
-        metric_eval_add_cell(evaluation, 0, bytes_of(good.data, good.len - 1), 1, &one),
-        metric_eval_add_cell(evaluation, 0, BYTES_LITERAL("\1b\1x\1a\1x"), 1, &one),
+        metric_eval_add_slice_to_leaf(evaluation, 2, good, 1, &one),
+        metric_eval_add_slice_to_leaf(evaluation, 0, good, 2000, &one),
+        metric_eval_add_slice_to_leaf(evaluation, 0, good, METRIC_EVAL_OWN_CELL, &one),
+        metric_eval_add_slice_to_leaf(evaluation, 0, good, 1, &(struct time_slice_aggregate){0}),
+        metric_eval_add_slice_to_leaf(evaluation, 1, good, 1, &one),
+        metric_eval_add_slice_to_leaf(
+            evaluation, 1, good, METRIC_EVAL_OWN_CELL,
+            &(struct time_slice_aggregate){.count = 1, .last_time = INT64_MIN}),
+        metric_eval_add_slice_to_leaf(evaluation, 0, bytes_of(good.data, good.len - 1), 1, &one),
+        metric_eval_add_slice_to_leaf(evaluation, 0, BYTES_LITERAL("\1b\1x\1a\1x"), 1, &one),
     };
 
     for (size_t i = 0; i < COUNT(errs); i++) {
@@ -560,9 +562,9 @@ static enum err put_numbered(struct metric_evaluation *evaluation, uint32_t seri
     put_u32(labels + 3, series);
     struct time_slice_aggregate cell = {0};
     slice_aggregate_add_value(&cell, time, 1);
-    return metric_eval_add_cell(
+    return metric_eval_add_slice_to_leaf(
         evaluation, 0, bytes_of(labels, sizeof(labels)),
-        metric_eval_slice_for_aggregate(metric_eval_leaf(evaluation, 0), time), &cell);
+        metric_eval_slice_for_aggregate(metric_eval_get_leaf(evaluation, 0), time), &cell);
 }
 
 static void the_edges_of_windows_are_exact_to_a_nanosecond(void **state)
@@ -576,7 +578,7 @@ static void the_edges_of_windows_are_exact_to_a_nanosecond(void **state)
         assert_int_equal(
             plan(query, (struct metric_eval_step_times){10, 30, 1 + i % 7}, &evaluation), ERR_OK);
         for (int64_t time = 0; time < 40; time++) {
-            if (metric_eval_slice_for_aggregate(metric_eval_leaf(evaluation, 0), time) != -1) {
+            if (metric_eval_slice_for_aggregate(metric_eval_get_leaf(evaluation, 0), time) != -1) {
                 assert_int_equal(put_numbered(evaluation, 0, time), ERR_OK);
             }
         }
@@ -636,8 +638,8 @@ static enum err put_sample(struct metric_evaluation *evaluation, uint8_t series,
     const uint8_t labels[] = {1, 'a', 1, series};
     struct time_slice_aggregate cell = {0};
     slice_aggregate_add_value(&cell, time, value);
-    return metric_eval_add_cell(evaluation, 0, bytes_of(labels, sizeof(labels)),
-                                METRIC_EVAL_OWN_CELL, &cell);
+    return metric_eval_add_slice_to_leaf(evaluation, 0, bytes_of(labels, sizeof(labels)),
+                                         METRIC_EVAL_OWN_CELL, &cell);
 }
 
 /* Hours come the newest first, that one backward. Scrapes are up to 9 ms late, and each counter
