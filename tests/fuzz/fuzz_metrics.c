@@ -25,7 +25,7 @@ static void check_samples(const struct batch_writer *writer)
         CHECK(label_count <= BATCH_LABELS_MAX + 1);
         for (struct log_entry line; batch_next_line(&lines, &line); count++) {
             double value = 0;
-            CHECK(ql_read_sample(line.text, &value) && line.metadata.len == 0);
+            CHECK(ql_read_sample_value(line.text, &value) && line.metadata.len == 0);
         }
         CHECK(lines.len == 0);
     }

@@ -413,7 +413,7 @@ static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
         return false;
     }
     if (pipeline->is_promql && pipeline->goal == LOGQL_PIPELINE_VALUE &&
-        (!ql_read_sample(line.text, &pipeline->value) ||
+        (!ql_read_sample_value(line.text, &pipeline->value) ||
          (sample_is_stale(pipeline->value) && !pipeline->passes_markers))) {
         return false;
     }

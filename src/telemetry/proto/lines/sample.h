@@ -53,7 +53,8 @@ static inline struct bytes sample_encode(double value, uint8_t dest[SAMPLE_BYTES
     return bytes_of(dest, SAMPLE_BYTES);
 }
 
-/* Reads the binary form. Returns false for any other text; ql_read_sample reads both forms. */
+/* Reads the binary form. Returns false for any other text; ql_read_sample_value reads both
+ * forms. */
 static inline bool sample_decode(struct bytes text, double *ret_value)
 {
     if (text.len != SAMPLE_BYTES || text.data[0] != 0) {

@@ -210,7 +210,7 @@ bool ql_read_number(struct bytes text, enum ql_value_unit unit, double *ret_numb
     return true;
 }
 
-bool ql_read_sample(struct bytes text, double *ret_value)
+bool ql_read_sample_value(struct bytes text, double *ret_value)
 {
     return sample_decode(text, ret_value) || read_plain_number(text, ret_value);
 }

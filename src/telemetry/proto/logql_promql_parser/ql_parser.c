@@ -119,7 +119,7 @@ static struct ql_expr *new_expr(struct ql_parser *p, enum ql_expr_kind kind, uns
     return expr;
 }
 
-static bool is_raw_range(const struct ql_expr *expr)
+static bool is_range_without_function(const struct ql_expr *expr)
 {
     return expr->kind == QL_RANGE && expr->window == QL_RANGE_RAW;
 }
@@ -129,7 +129,7 @@ static bool is_raw_range(const struct ql_expr *expr)
 static const struct ql_expr *attach_operand(struct ql_parser *p, struct ql_expr *parent,
                                             const struct ql_expr *child, size_t at)
 {
-    if (is_raw_range(child)) {
+    if (is_range_without_function(child)) {
         QL_FAIL(p, ERR_BAD_INPUT, at, "a range needs a function like rate() around it here");
     }
     parent->depth = child->depth >= parent->depth ? child->depth + 1 : parent->depth;
@@ -305,7 +305,7 @@ static void parse_promql_range(struct ql_parser *p, struct ql_expr *expr)
 {
     size_t at = p->at;
     const struct ql_expr *range = parse_binary_expr(p, 1);
-    if (!is_raw_range(range)) {
+    if (!is_range_without_function(range)) {
         QL_FAIL(p, ERR_BAD_INPUT, at,
                 "expected a selector with a range, like requests[5m], or a subquery");
     }

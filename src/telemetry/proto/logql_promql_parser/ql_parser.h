@@ -168,6 +168,6 @@ ERR_CHECKED enum err ql_parse_selector(struct bytes text, enum ql_dialect dialec
  * QL_BYTES ("1.5 kB", "2KiB"). Returns false if the text is not a valid value of that unit. */
 bool ql_read_number(struct bytes text, enum ql_value_unit unit, double *ret_number);
 /* Reads the value of a stored metric sample, in either form of lines/sample.h. */
-bool ql_read_sample(struct bytes text, double *ret_value);
+bool ql_read_sample_value(struct bytes text, double *ret_value);
 
 #endif

@@ -228,7 +228,7 @@ static struct label_filter_tree parse_label_filter(struct ql_parser *p)
 
 /* ---- stages ---------------------------------------------------------------------------------- */
 
-static void parse_line_operands(struct ql_parser *p, struct logql_stage *stage)
+static void parse_line_filter_alternatives(struct ql_parser *p, struct logql_stage *stage)
 {
     const struct ql_line_filter_alternative **link = &stage->operands;
     do {
@@ -398,7 +398,7 @@ static struct logql_stage *parse_stage(struct ql_parser *p)
             struct logql_stage *stage = QL_NEW_NODE(p, stage);
             stage->kind = (enum logql_stage_kind)(LOGQL_CONTAINS + i / 2);
             stage->is_negated = i % 2 == 1;
-            parse_line_operands(p, stage);
+            parse_line_filter_alternatives(p, stage);
             return stage;
         }
     }
