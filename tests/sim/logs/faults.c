@@ -14,7 +14,7 @@ static void on_put_done(struct logstore_put_request *put, enum err err)
 {
     struct batch *batch = CONTAINER_OF(put, struct batch, put);
     struct node *node = batch->at;
-    const uint64_t alone_puts = logstore_counts(node->store).alone_puts;
+    const uint64_t alone_puts = logstore_get_counters(node->store).alone_puts;
     const bool is_alone = alone_puts != node->alone_puts;
     trace("n%u: batch %zu %s%s", node->id, (size_t)(batch - world.batches), err_name(err),
           is_alone ? ", alone" : "");

@@ -267,7 +267,7 @@ static void node_start(struct node *node)
 
 static void node_end(struct node *node)
 {
-    const struct logstore_counts counts = logstore_counts(node->store);
+    const struct logstore_counts counts = logstore_get_counters(node->store);
     world.seen->seals += counts.seals;
     world.seen->evictions += counts.evictions;
     logstore_free(node->store);

@@ -92,7 +92,7 @@ static void publish_metric(struct logstore_controller *logs, enum metric_id id, 
 static void publish_status_and_metrics(struct logstore_controller *logs)
 {
     const struct logs_status status = logstore_status(logs->store);
-    const struct logstore_counts counts = logstore_counts(logs->store);
+    const struct logstore_counts counts = logstore_get_counters(logs->store);
     (void)pthread_mutex_lock(&logs->lock);
     logs->published = status;
     (void)pthread_mutex_unlock(&logs->lock);
@@ -116,7 +116,7 @@ static void publish_status_and_metrics(struct logstore_controller *logs)
 
 static void broadcast_evictions(struct logstore_controller *logs)
 {
-    logs->broadcast_eviction_count = logstore_counts(logs->store).evictions;
+    logs->broadcast_eviction_count = logstore_get_counters(logs->store).evictions;
     evictions_broadcast(logs->controller.edge, logstore_evictions(logs->store),
                         logs->cfg.retention_ms, &logs->evictions);
 }
@@ -138,10 +138,10 @@ static void process_store(struct logstore_controller *logs)
     struct loop *loop = logs->controller.loop;
     loop_timer_set(loop, &logs->timer, logstore_process(logs->store), on_store_timer);
     if (logs->published.alone_bytes == 0 &&
-        logstore_counts(logs->store).alone_puts != logs->published_alone_puts) {
+        logstore_get_counters(logs->store).alone_puts != logs->published_alone_puts) {
         publish_status_and_metrics(logs);
     }
-    if (logstore_counts(logs->store).evictions != logs->broadcast_eviction_count) {
+    if (logstore_get_counters(logs->store).evictions != logs->broadcast_eviction_count) {
         broadcast_evictions(logs);
     }
     if (logstore_has_stopped(logs->store)) {

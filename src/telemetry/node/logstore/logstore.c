@@ -131,7 +131,7 @@ enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env 
     buf_init(&store->seal_memory, SEGMENT_BYTES_MAX);
     buf_init(&store->message, MESSAGE_BYTES_MAX);
     buf_init(&store->purging.list, DELETION_LIST_BYTES_MAX);
-    puts_init(store);
+    put_queue_init(store);
     outgoing_transfers_init(store);
     enum err err = disk != NULL ? files_load_directory(store, note) : ERR_OK;
     if (err != ERR_OK) {
@@ -210,12 +210,12 @@ clk_ns logstore_process(struct logstore *store)
         store->refuses = ERR_OK;
     }
     logstore_update_peer_status(store, is_round);
-    log_files_evict_and_place(store);
+    log_files_run_eviction_and_placement(store);
     incoming_transfers_process(store);
     forwarding_process(store);
-    puts_process(store);
+    put_queue_process(store);
     outgoing_transfers_process(store);
-    unit_tasks_start_next(store);
+    log_file_tasks_start_next(store);
     inventory_send_pending(store);
     if (!list_empty(&store->to_evaluate)) {
         logstore_wake(store);
@@ -293,8 +293,9 @@ static struct logstore_file_info log_file_info_for_readers(const struct logstore
         .size = local_copy.is_sealed ? unit->bytes : local_copy.covers};
 }
 
-static bool unit_overlaps_range(const struct logstore *store, const struct stored_log_file *unit,
-                                int64_t from, int64_t to)
+static bool log_file_overlaps_time_range(const struct logstore *store,
+                                         const struct stored_log_file *unit, int64_t from,
+                                         int64_t to)
 {
     const struct logstore_file_info listed = log_file_info_for_readers(store, unit);
     return unit->placement.local.is_present && listed.oldest <= to && listed.newest >= from;
@@ -305,12 +306,12 @@ struct logstore_file_info *logstore_list_files_in_range(const struct logstore *s
 {
     size_t count = 0;
     for (size_t i = 0; i < store->unit_count; i++) {
-        count += unit_overlaps_range(store, store->units[i], from, to);
+        count += log_file_overlaps_time_range(store, store->units[i], from, to);
     }
     struct logstore_file_info *found = mem_alloc_array(count, sizeof(*found));
     *ret_count = count;
     for (size_t i = 0, at = 0; at < count; i++) {
-        if (unit_overlaps_range(store, store->units[i], from, to)) {
+        if (log_file_overlaps_time_range(store, store->units[i], from, to)) {
             found[at++] = log_file_info_for_readers(store, store->units[i]);
         }
     }
@@ -337,7 +338,7 @@ bool logstore_report_corrupt(struct logstore *store, const struct logstore_file_
     struct stored_log_file *found =
         log_files_find(store, (struct log_file_id){unit->number, unit->origin});
     if (found != NULL) {
-        unit_suspect_corruption(store, found);
+        log_file_suspect_corruption(store, found);
         logstore_wake(store);
     }
     return found != NULL && found->placement.local.is_present;
@@ -384,7 +385,7 @@ struct logs_status logstore_status(const struct logstore *store)
         writable == ERR_FULL || (writable == ERR_NO_SPACE && forwarding_choose_peer(store) != 0);
     struct logs_status status = {.disk_bytes = store->used,
                                  .units = store->held,
-                                 .follower = open_segment_replica_node(store),
+                                 .follower = replica_node_of_open_segment(store),
                                  .refuses = accepts ? ERR_OK : writable};
     for (size_t i = 0; i < store->unit_count; i++) {
         const struct stored_log_file *unit = store->units[i];
@@ -407,7 +408,7 @@ const struct logstore_evictions *logstore_evictions(const struct logstore *store
     return &store->eviction.list;
 }
 
-struct logstore_counts logstore_counts(const struct logstore *store)
+struct logstore_counts logstore_get_counters(const struct logstore *store)
 {
     return store->counts;
 }

@@ -197,6 +197,6 @@ ERR_CHECKED enum err logstore_open_log_file(const struct logstore *store,
 /* Returns the senders whose data this node has evicted. The list survives a restart. */
 const struct logstore_evictions *logstore_evictions(const struct logstore *store);
 struct logs_status logstore_status(const struct logstore *store);
-struct logstore_counts logstore_counts(const struct logstore *store);
+struct logstore_counts logstore_get_counters(const struct logstore *store);
 
 #endif

@@ -79,8 +79,8 @@ static void subtract_part_usage_from_senders(struct eviction_state *state,
     unit->shares = (struct part_disk_usage_by_sender){0};
 }
 
-void eviction_track_unit(struct logstore *store, struct stored_log_file *unit,
-                         struct log_file_content_summary info)
+void eviction_track_log_file_change(struct logstore *store, struct stored_log_file *unit,
+                                    struct log_file_content_summary info)
 {
     struct eviction_state *state = &store->eviction;
     const bool was_sealed = unit->placement.local.is_sealed;
@@ -114,7 +114,7 @@ static void queue_task(struct logstore *store, struct stored_log_file *unit,
                        enum log_file_task_kind kind, bool is_urgent)
 {
     store->eviction.has_task = true;
-    unit_queue_task(store, unit, kind);
+    log_file_queue_task(store, unit, kind);
     if (is_urgent) {
         list_remove(&unit->link);
         list_push_front(&store->tasks, &unit->link);
@@ -128,7 +128,7 @@ static struct stored_log_file *find_oldest_part(const struct logstore *store, ui
 {
     for (size_t i = 0; i < store->unit_count; i++) {
         struct stored_log_file *unit = store->units[i];
-        if (unit->eviction_retry_at <= at && sender_shares_find(unit->shares, id) != NULL) {
+        if (unit->eviction_retry_at <= at && sender_usage_find(unit->shares, id) != NULL) {
             return unit;
         }
     }
@@ -214,7 +214,7 @@ static bool schedule_retry(struct logstore *store, const struct log_file_task *t
         store->tasks_resume_at = store->now + LOGSTORE_ROUND;
     } else {
         task->unit->eviction_retry_at = store->now + FAILED_PART_PAUSE;
-        unit_suspect_corruption(store, task->unit);
+        log_file_suspect_corruption(store, task->unit);
     }
     log_file_queue_placement_check(store, task->unit);
     return true;
@@ -245,7 +245,7 @@ void eviction_finish_task(struct logstore *store, struct log_file_task *task)
     store->counts.evictions++;
     store->eviction.rewrites_without_space = 0;
     subtract_part_usage_from_senders(&store->eviction, unit);
-    unit_set_file_info(store, unit, task->info);
+    log_file_set_summary(store, unit, task->info);
     log_file_queue_placement_check(store, unit);
 }
 
@@ -316,7 +316,7 @@ static bool seal_segments_for_eviction(struct logstore *store)
         if (copy.is_damaged) {
             log_file_evict(store, unit);
         } else {
-            unit_queue_task(store, unit, UNIT_TASK_SEAL);
+            log_file_queue_task(store, unit, UNIT_TASK_SEAL);
         }
         return true;
     }
@@ -329,7 +329,7 @@ static void evict_corrupt_part(struct logstore *store, uint32_t id)
     for (size_t i = 0; i < store->unit_count; i++) {
         struct stored_log_file *unit = store->units[i];
         if (unit->placement.local.is_damaged && unit->checks_left == 0 &&
-            sender_shares_find(unit->shares, id) != NULL) {
+            sender_usage_find(unit->shares, id) != NULL) {
             if (!log_file_is_busy(unit)) {
                 log_file_evict(store, unit);
             }

@@ -20,8 +20,8 @@ enum {
 
 static const char *const ENDINGS[FILES_OF_UNIT] = {"seg", "part", "new"};
 
-static void name_unit_file(struct log_file_id key, enum log_file_kind which,
-                           char name[DISK_NAME_MAX])
+static void format_log_file_name(struct log_file_id key, enum log_file_kind which,
+                                 char name[DISK_NAME_MAX])
 {
     (void)snprintf(name, DISK_NAME_MAX, "%016llx-%016llx.%s", (unsigned long long)key.number,
                    (unsigned long long)key.origin, ENDINGS[which]);
@@ -31,33 +31,34 @@ enum err files_open(struct disk *disk, struct log_file_id key, enum log_file_kin
                     struct disk_file **ret_file, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
-    name_unit_file(key, which, name);
+    format_log_file_name(key, which, name);
     return disk_open(disk, name, ret_file, note);
 }
 
-static enum err remove_unit_file(struct disk *disk, struct log_file_id key,
-                                 enum log_file_kind which, struct err_note *note)
+static enum err remove_log_file(struct disk *disk, struct log_file_id key, enum log_file_kind which,
+                                struct err_note *note)
 {
     char name[DISK_NAME_MAX];
-    name_unit_file(key, which, name);
+    format_log_file_name(key, which, name);
     enum err err = disk_remove(disk, name, note);
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
 /* Deletes a file of a unit, ignoring errors. If that fails, the file is deleted later together with
  * its unit, or at the next start. */
-static void discard_unit_file(struct disk *disk, struct log_file_id key, enum log_file_kind which)
+static void remove_log_file_ignoring_errors(struct disk *disk, struct log_file_id key,
+                                            enum log_file_kind which)
 {
     struct err_note ignored;
-    (void)remove_unit_file(disk, key, which, &ignored);
+    (void)remove_log_file(disk, key, which, &ignored);
 }
 
 enum err files_create(struct disk *disk, struct log_file_id key, enum log_file_kind which,
                       struct disk_file **ret_file, struct err_note *note)
 {
     char name[DISK_NAME_MAX];
-    name_unit_file(key, which, name);
-    TRY(remove_unit_file(disk, key, which, note));
+    format_log_file_name(key, which, name);
+    TRY(remove_log_file(disk, key, which, note));
     return disk_create(disk, name, ret_file, note);
 }
 
@@ -78,7 +79,8 @@ static enum err read_part_info(struct disk_file *file, struct log_file_content_s
     return ERR_OK;
 }
 
-static struct log_file_content_summary examine_part(struct disk *disk, struct log_file_id key)
+static struct log_file_content_summary read_part_content_summary(struct disk *disk,
+                                                                 struct log_file_id key)
 {
     struct err_note note;
     struct disk_file *file = NULL;
@@ -159,7 +161,8 @@ static bool scan_segment_records(struct bytes all, struct log_file_content_summa
 /* Rewrites and syncs the end of a segment. The OS can return data that is not on disk: after the
  * process was killed, and indefinitely after a failed sync. Another node will rely on these bytes,
  * so they must be written again. */
-static enum err resync_segment_tail(struct disk_file *file, struct bytes sound, size_t last)
+static enum err rewrite_and_sync_segment_tail(struct disk_file *file, struct bytes sound,
+                                              size_t last)
 {
     struct err_note note;
     const size_t from = last > LOGSTORE_WRITE_BYTES ? last - LOGSTORE_WRITE_BYTES : 0;
@@ -169,8 +172,9 @@ static enum err resync_segment_tail(struct disk_file *file, struct bytes sound, 
 
 /* Reads a segment and fills in `info`. If the segment cannot be read, `info` is still set: it
  * then describes a corrupt segment that may contain log lines of any time. */
-static enum err examine_segment(struct disk *disk, struct log_file_id key,
-                                struct log_file_content_summary *info, struct err_note *note)
+static enum err read_segment_content_summary(struct disk *disk, struct log_file_id key,
+                                             struct log_file_content_summary *info,
+                                             struct err_note *note)
 {
     struct disk_file *file = NULL;
     *info = (struct log_file_content_summary){0};
@@ -191,7 +195,7 @@ static enum err examine_segment(struct disk *disk, struct log_file_id key,
             .is_present = true, .is_damaged = true, .covers = (uint32_t)size, .newest = INT64_MAX};
     } else if (info->copy.is_present) {
         info->copy.is_damaged =
-            resync_segment_tail(file, bytes_of(all, info->copy.covers), last) != ERR_OK;
+            rewrite_and_sync_segment_tail(file, bytes_of(all, info->copy.covers), last) != ERR_OK;
     }
     mem_free(all);
     disk_close(file);
@@ -221,7 +225,7 @@ static void collect_listed_file(void *context, const char *name)
             {parse_hex_in_file_name(name), parse_hex_in_file_name(name + KEY_DIGITS + 1)},
             (enum log_file_kind)which};
         char proper[DISK_NAME_MAX];
-        name_unit_file(file.key, file.which, proper);
+        format_log_file_name(file.key, file.which, proper);
         if (strcmp(name, proper) == 0) {
             write_raw(context, bytes_of(&file, sizeof(file)));
         }
@@ -236,27 +240,27 @@ static int listed_file_cmp(const void *a, const void *b)
     return order != 0 ? order : (int)one->which - (int)other->which;
 }
 
-static void load_unit_file(struct logstore *store, struct listed_file file)
+static void load_listed_log_file(struct logstore *store, struct listed_file file)
 {
     struct stored_log_file *unit = log_files_get_or_create(store, file.key);
     struct log_file_content_summary info = {0};
     struct err_note note;
     if (file.which == FILE_OF_PART) {
-        info = examine_part(store->disk, file.key);
+        info = read_part_content_summary(store->disk, file.key);
     } else if (file.which == FILE_OF_SEGMENT &&
-               examine_segment(store->disk, file.key, &info, &note) != ERR_OK) {
+               read_segment_content_summary(store->disk, file.key, &info, &note) != ERR_OK) {
         logstore_report_disk_error(store, &note);
     }
     const bool has_segment = unit->placement.local.is_present;
     if (!info.copy.is_present ||
         (has_segment && !replica_supersedes_old_replica(info.copy, unit->placement.local))) {
-        discard_unit_file(store->disk, file.key, file.which);
+        remove_log_file_ignoring_errors(store->disk, file.key, file.which);
         return;
     }
     if (has_segment) {
-        discard_unit_file(store->disk, file.key, FILE_OF_SEGMENT);
+        remove_log_file_ignoring_errors(store->disk, file.key, FILE_OF_SEGMENT);
     }
-    unit_set_file_info(store, unit, info);
+    log_file_set_summary(store, unit, info);
     unit->checks_left = info.copy.covers == UINT32_MAX ? LOGSTORE_CHECKS : 0;
     if (file.key.origin == store->cfg.storage_id) {
         store->open.last_number = file.key.number;
@@ -280,7 +284,7 @@ enum err files_load_directory(struct logstore *store, struct err_note *note)
     for (size_t i = 0; err == ERR_OK && i < count; i++) {
         struct listed_file file;
         memcpy(&file, listed.data + i * sizeof(file), sizeof(file));
-        load_unit_file(store, file);
+        load_listed_log_file(store, file);
     }
     buf_done(&listed);
     evictions_load(store->disk, &store->eviction.list);
@@ -292,12 +296,12 @@ enum err files_load_directory(struct logstore *store, struct err_note *note)
 static enum err rename_temp_file_to_part(struct log_file_task *task)
 {
     char name[DISK_NAME_MAX];
-    name_unit_file(task->key, FILE_OF_PART, name);
+    format_log_file_name(task->key, FILE_OF_PART, name);
     TRY(disk_sync(task->file, &task->note));
     TRY(disk_rename(task->file, name, &task->note));
     task->is_renamed = true;
     TRY(disk_sync_dir(task->disk, &task->note));
-    discard_unit_file(task->disk, task->key, FILE_OF_SEGMENT);
+    remove_log_file_ignoring_errors(task->disk, task->key, FILE_OF_SEGMENT);
     return ERR_OK;
 }
 
@@ -310,7 +314,7 @@ static enum err seal_segment_into_part(struct log_file_task *task)
     if (task->info.copy.is_damaged && task->info.copy.newest == INT64_MAX) {
         /* Examine the segment again, because reading it may have failed at startup. Otherwise an
          * incomplete write at its end would count as corruption. */
-        err = examine_segment(task->disk, task->key, &task->info, note);
+        err = read_segment_content_summary(task->disk, task->key, &task->info, note);
     }
     if (err == ERR_OK) {
         err = files_open(task->disk, task->key, FILE_OF_SEGMENT, &segment, note);
@@ -352,8 +356,8 @@ static enum err verify_stored_part(struct log_file_task *task)
     return part_verify(task->file, &task->job.progress, &task->note);
 }
 
-static enum err purge_open_part(struct log_file_task *task, struct disk_file *part,
-                                struct deletion_filter *filter)
+static enum err purge_deleted_lines_from_part(struct log_file_task *task, struct disk_file *part,
+                                              struct deletion_filter *filter)
 {
     struct err_note *note = &task->note;
     bool has_deleted = false;
@@ -376,14 +380,14 @@ static enum err purge_part(struct log_file_task *task)
                             &task->job.progress, &filter, &task->note));
     enum err err = files_open(task->disk, task->key, FILE_OF_PART, &part, &task->note);
     if (err == ERR_OK) {
-        err = purge_open_part(task, part, filter);
+        err = purge_deleted_lines_from_part(task, part, filter);
     }
     disk_close(part);
     deletion_filter_free(filter);
     return err;
 }
 
-static enum err measure_or_trim_part(struct log_file_task *task)
+static enum err measure_or_evict_senders_in_part(struct log_file_task *task)
 {
     struct disk_file *part = NULL;
     TRY(files_open(task->disk, task->key, FILE_OF_PART, &part, &task->note));
@@ -397,10 +401,10 @@ static enum err measure_or_trim_part(struct log_file_task *task)
     return rename_temp_file_to_part(task);
 }
 
-static enum err remove_unit_files(struct log_file_task *task)
+static enum err remove_all_forms_of_log_file(struct log_file_task *task)
 {
     for (int which = 0; which < FILES_OF_UNIT; which++) {
-        TRY(remove_unit_file(task->disk, task->key, (enum log_file_kind)which, &task->note));
+        TRY(remove_log_file(task->disk, task->key, (enum log_file_kind)which, &task->note));
     }
     return ERR_OK;
 }
@@ -421,11 +425,11 @@ static enum err dispatch_task(struct log_file_task *task)
         return purge_part(task);
     case UNIT_TASK_MEASURE:
     case UNIT_TASK_EVICT:
-        return measure_or_trim_part(task);
+        return measure_or_evict_senders_in_part(task);
     case UNIT_TASK_DISCARD_DRAFT:
-        return remove_unit_file(task->disk, task->key, FILE_OF_DRAFT, &task->note);
+        return remove_log_file(task->disk, task->key, FILE_OF_DRAFT, &task->note);
     case UNIT_TASK_REMOVE:
-        return remove_unit_files(task);
+        return remove_all_forms_of_log_file(task);
     case UNIT_TASK_NONE:
         break;
     }
@@ -440,6 +444,6 @@ void files_run_task(struct job *job)
     task->file = NULL;
     if (task->err != ERR_OK && (task->kind == UNIT_TASK_SEAL || task->kind == UNIT_TASK_INSTALL ||
                                 task->kind == UNIT_TASK_PURGE || task->kind == UNIT_TASK_EVICT)) {
-        discard_unit_file(task->disk, task->key, FILE_OF_DRAFT);
+        remove_log_file_ignoring_errors(task->disk, task->key, FILE_OF_DRAFT);
     }
 }

@@ -14,7 +14,7 @@ enum {
     GROUPS_PER_PEER = 2 /* more pile up only if this node's disk hangs */
 };
 
-struct received_put {
+struct put_forwarded_by_peer {
     struct logstore_put_request put;
     struct forwarded_records *group;
 };
@@ -30,7 +30,7 @@ struct forwarded_records {
     bool is_received;
     bool has_failed;
     uint32_t pending; /* puts that have not completed */
-    struct received_put puts[LOGSTORE_WRITE_PUTS];
+    struct put_forwarded_by_peer puts[LOGSTORE_WRITE_PUTS];
 };
 
 void logstore_allow_forwarding(struct logstore *store, bool is_allowed)
@@ -54,9 +54,9 @@ void forwarding_free(struct logstore *store)
     }
 }
 
-static void on_received_put_done(struct logstore_put_request *put, enum err err)
+static void on_forwarded_put_stored(struct logstore_put_request *put, enum err err)
 {
-    struct forwarded_records *group = CONTAINER_OF(put, struct received_put, put)->group;
+    struct forwarded_records *group = CONTAINER_OF(put, struct put_forwarded_by_peer, put)->group;
     group->has_failed |= err != ERR_OK;
     group->pending--;
     logstore_wake(group->store);
@@ -67,10 +67,10 @@ static void put_received_records(struct forwarded_records *group)
     struct bytes rest = buf_bytes(&group->records);
     struct segment_record record;
     while (group->pending < LOGSTORE_WRITE_PUTS && segment_record_read(rest, &record) == ERR_OK) {
-        struct received_put *received = &group->puts[group->pending++];
+        struct put_forwarded_by_peer *received = &group->puts[group->pending++];
         received->group = group;
         received->put.record = bytes_of(rest.data, record.size);
-        received->put.done = on_received_put_done;
+        received->put.done = on_forwarded_put_stored;
         logstore_put(group->store, &received->put);
         rest = bytes_from(rest, record.size);
     }
@@ -159,7 +159,7 @@ static void complete_puts(struct list *puts, enum err err)
 
 void forwarding_take_queued_puts(struct logstore *store)
 {
-    struct forwarding_state *state = &store->forwarding;
+    struct put_forwarding_state *state = &store->forwarding;
     const bool is_idle = state->to == 0;
     const raft_node_id to = is_idle ? forwarding_choose_peer(store) : state->to;
     struct list rejected;
@@ -167,7 +167,7 @@ void forwarding_take_queued_puts(struct logstore *store)
     uint32_t bytes = 0;
     list_init(&rejected);
     LIST_FOREACH_ENTRY_SAFE (struct logstore_put_request, put, &store->open.queued, link) {
-        if (to == 0 || put->done == on_received_put_done) {
+        if (to == 0 || put->done == on_forwarded_put_stored) {
             list_move_back(&rejected, &put->link);
         } else if (is_idle && count < LOGSTORE_WRITE_PUTS && bytes < LOGSTORE_WRITE_BYTES) {
             list_move_back(&state->puts, &put->link);
@@ -188,7 +188,7 @@ void forwarding_take_queued_puts(struct logstore *store)
 
 static void send_forwarded_put_pieces(struct logstore *store)
 {
-    struct forwarding_state *state = &store->forwarding;
+    struct put_forwarding_state *state = &store->forwarding;
     size_t start = 0;
     LIST_FOREACH_ENTRY (struct logstore_put_request, put, &state->puts, link) {
         while (state->sent_bytes < start + put->record.len) {
@@ -211,7 +211,7 @@ static void send_forwarded_put_pieces(struct logstore *store)
 /* Returns the forwarded puts to the front of the queue, in their order. */
 static void requeue_puts(struct logstore *store)
 {
-    struct forwarding_state *state = &store->forwarding;
+    struct put_forwarding_state *state = &store->forwarding;
     if (logstore_find_peer(store, state->to) != NULL) {
         logstore_avoid_peer(store, state->to);
     }
@@ -225,7 +225,7 @@ static void requeue_puts(struct logstore *store)
 
 void forwarding_on_result(struct logstore *store, raft_node_id node, struct reader *from)
 {
-    struct forwarding_state *state = &store->forwarding;
+    struct put_forwarding_state *state = &store->forwarding;
     const uint64_t ticket = read_u64(from);
     const bool are_stored = read_u8(from) != 0;
     if (!reader_ok(from) || node != state->to || ticket != state->ticket) {
@@ -241,7 +241,7 @@ void forwarding_on_result(struct logstore *store, raft_node_id node, struct read
 
 void forwarding_process(struct logstore *store)
 {
-    struct forwarding_state *state = &store->forwarding;
+    struct put_forwarding_state *state = &store->forwarding;
     acknowledge_forwarded_records(store);
     if (state->to == 0) {
         return;

@@ -49,7 +49,7 @@ static void resend_inventory_from_start(struct logstore *store, struct logstore_
 static void forget_peer_replicas(struct logstore *store, raft_node_id node)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
-        unit_set_remote_replica(store, store->units[i], node, (struct log_file_replica){0});
+        log_file_set_remote_replica(store, store->units[i], node, (struct log_file_replica){0});
     }
 }
 
@@ -305,7 +305,7 @@ static void apply_inventory_entry(struct logstore *store, struct logstore_peer *
         unit = store->unit_count < TRACKED_UNITS_MAX ? log_files_get_or_create(store, key) : NULL;
     }
     if (unit != NULL) {
-        unit_set_remote_replica(store, unit, peer->placement.id, copy);
+        log_file_set_remote_replica(store, unit, peer->placement.id, copy);
         if (wants_reply && copy.is_present && unit->placement.local.is_present) {
             queue_inventory_update(store, peer, (struct inventory_update){key, false});
         }

@@ -230,7 +230,7 @@ struct open_segment {
 };
 
 /* The puts that this node forwards, one group at a time, and those that it stores for others. */
-struct forwarding_state {
+struct put_forwarding_state {
     bool is_allowed;
     struct list puts;
     raft_node_id to; /* 0 if no group is in flight */
@@ -328,7 +328,7 @@ struct logstore {
     struct eviction_state eviction;
 
     struct open_segment open;
-    struct forwarding_state forwarding;
+    struct put_forwarding_state forwarding;
     struct outgoing_transfer outgoing[LOGSTORE_SEND_SLOTS];
     struct list incoming;
     struct buf message;
@@ -357,18 +357,18 @@ struct stored_log_file *log_files_find(const struct logstore *store, struct log_
 struct stored_log_file *log_files_get_or_create(struct logstore *store, struct log_file_id key);
 void log_files_free(struct logstore *store);
 bool log_file_is_busy(const struct stored_log_file *unit);
-struct log_file_content_summary unit_get_file_info(const struct stored_log_file *unit);
+struct log_file_content_summary log_file_get_summary(const struct stored_log_file *unit);
 /* Records a change of the unit's local file: updates the store's totals and, where needed, notifies
  * the peers and queues the unit for evaluation. */
-void unit_set_file_info(struct logstore *store, struct stored_log_file *unit,
-                        struct log_file_content_summary info);
-void log_file_set_partial_bytes(struct logstore *store, struct stored_log_file *unit,
-                                uint64_t bytes);
-void unit_set_remote_replica(struct logstore *store, struct stored_log_file *unit,
-                             raft_node_id node, struct log_file_replica copy);
+void log_file_set_summary(struct logstore *store, struct stored_log_file *unit,
+                          struct log_file_content_summary info);
+void log_file_set_temp_file_bytes(struct logstore *store, struct stored_log_file *unit,
+                                  uint64_t bytes);
+void log_file_set_remote_replica(struct logstore *store, struct stored_log_file *unit,
+                                 raft_node_id node, struct log_file_replica copy);
 /* Reports that the unit's file seems corrupt. A part is queued for verification; a segment is
  * marked as corrupt. */
-void unit_suspect_corruption(struct logstore *store, struct stored_log_file *unit);
+void log_file_suspect_corruption(struct logstore *store, struct stored_log_file *unit);
 /* Deletes the unit for lack of disk space, and raises the floor so that it is not sent back. */
 void log_file_evict(struct logstore *store, struct stored_log_file *unit);
 /* Releases a unit that is no longer written to, because the open segment was closed or an incoming
@@ -378,11 +378,11 @@ void log_file_queue_placement_check(struct logstore *store, struct stored_log_fi
 void log_files_recheck_all_placements(struct logstore *store);
 /* Raises the floor (the unit number up to which this node has no disk space) as if a unit with this
  * number and size had been evicted. */
-void units_raise_eviction_floor(struct logstore *store, uint64_t number, uint64_t bytes);
+void log_files_raise_eviction_floor(struct logstore *store, uint64_t number, uint64_t bytes);
 /* Returns ERR_OK if the store may write now, ERR_FULL if disk space is expected to be freed soon,
  * or else the error that prevents writing. */
 enum err logstore_check_writable(const struct logstore *store);
-void log_files_evict_and_place(struct logstore *store);
+void log_files_run_eviction_and_placement(struct logstore *store);
 
 /* ---- logstore_files.c ------------------------------------------------------------------------ */
 ERR_CHECKED enum err files_open(struct disk *disk, struct log_file_id key, enum log_file_kind which,
@@ -395,21 +395,21 @@ ERR_CHECKED enum err files_load_directory(struct logstore *store, struct err_not
 void files_run_task(struct job *job);
 
 /* ---- logstore_tasks.c ------------------------------------------------------------------------ */
-void unit_queue_task(struct logstore *store, struct stored_log_file *unit,
-                     enum log_file_task_kind kind);
-void unit_tasks_start_next(struct logstore *store);
+void log_file_queue_task(struct logstore *store, struct stored_log_file *unit,
+                         enum log_file_task_kind kind);
+void log_file_tasks_start_next(struct logstore *store);
 
 /* ---- logstore_purge.c ------------------------------------------------------------------------ */
 /* Returns whether the unit may have deleted lines that it has not been checked for. */
-bool unit_awaits_purge(const struct logstore *store, const struct stored_log_file *unit);
+bool log_file_awaits_purge(const struct logstore *store, const struct stored_log_file *unit);
 /* Queues UNIT_TASK_PURGE for the next part that needs it, if any. */
 void purge_next_part(struct logstore *store);
 void purge_record_failure(struct logstore *store);
 
 /* ---- logstore_evict.c ------------------------------------------------------------------------ */
 /* Updates the accounts of the senders. Call it before the unit's file info becomes `info`. */
-void eviction_track_unit(struct logstore *store, struct stored_log_file *unit,
-                         struct log_file_content_summary info);
+void eviction_track_log_file_change(struct logstore *store, struct stored_log_file *unit,
+                                    struct log_file_content_summary info);
 /* Takes the next step towards keeping the files within the disk limit. */
 void eviction_process(struct logstore *store);
 /* Fill in the input of a UNIT_TASK_EVICT, and apply the result of that or a UNIT_TASK_MEASURE. */
@@ -419,8 +419,8 @@ void eviction_free(struct logstore *store);
 
 /* ---- logstore_senders.c ---------------------------------------------------------------------- */
 /* Returns the share of the sender `id`, or NULL. */
-struct sender_part_disk_usage *sender_shares_find(struct part_disk_usage_by_sender shares,
-                                                  uint32_t id);
+struct sender_part_disk_usage *sender_usage_find(struct part_disk_usage_by_sender shares,
+                                                 uint32_t id);
 struct logstore_sender_eviction *evictions_find(struct logstore_evictions *list, uint32_t id);
 /* Reads the stored list of evictions. A missing or corrupt file yields an empty list. */
 void evictions_load(struct disk *disk, struct logstore_evictions *ret_list);
@@ -440,9 +440,9 @@ void append_start(struct log_file_append *append, struct stored_log_file *unit, 
 /* Processes a completed write: extends the unit on success, or puts the store into the failed
  * state. Resets `append` for the next write. */
 enum err append_finish(struct log_file_append *append, struct stored_log_file *unit);
-void puts_init(struct logstore *store);
-void puts_process(struct logstore *store);
-raft_node_id open_segment_replica_node(const struct logstore *store);
+void put_queue_init(struct logstore *store);
+void put_queue_process(struct logstore *store);
+raft_node_id replica_node_of_open_segment(const struct logstore *store);
 
 /* ---- logstore_forward.c ---------------------------------------------------------------------- */
 /* Forwards the queued puts, or fails those that cannot be forwarded with ERR_NO_SPACE. */

@@ -36,7 +36,7 @@ clk_ms logstore_purged_until(const struct logstore *store)
     return store->purging.done_until;
 }
 
-bool unit_awaits_purge(const struct logstore *store, const struct stored_log_file *unit)
+bool log_file_awaits_purge(const struct logstore *store, const struct stored_log_file *unit)
 {
     return unit->placement.local.is_present && unit->purged != store->purging.generation &&
            deletion_list_overlaps(buf_bytes(&store->purging.list), unit->oldest,
@@ -60,7 +60,7 @@ void purge_next_part(struct logstore *store)
         if (segment_placement_key_cmp(unit->placement.key, purging->cursor) == 0) {
             continue;
         }
-        if (!unit_awaits_purge(store, unit)) {
+        if (!log_file_awaits_purge(store, unit)) {
             unit->purged = unit->placement.local.is_sealed ? purging->generation : unit->purged;
         } else if (!unit->placement.local.is_sealed) {
             /* A later segment has only the lines that arrived after the requests. */
@@ -70,7 +70,7 @@ void purge_next_part(struct logstore *store)
             purging->is_incomplete = true;
         } else {
             purging->cursor = unit->placement.key;
-            unit_queue_task(store, unit, UNIT_TASK_PURGE);
+            log_file_queue_task(store, unit, UNIT_TASK_PURGE);
             return;
         }
     }

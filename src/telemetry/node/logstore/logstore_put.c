@@ -52,7 +52,7 @@ void append_start(struct log_file_append *append, struct stored_log_file *unit, 
                   int count)
 {
     struct logstore *store = append->store;
-    struct log_file_content_summary info = unit_get_file_info(unit);
+    struct log_file_content_summary info = log_file_get_summary(unit);
     const uint64_t offset = unit->has_draft ? unit->draft_bytes : info.copy.covers;
     append->op = (struct disk_op){.kind = unit->has_draft ? DISK_WRITE : DISK_WRITE_DURABLE,
                                   .file = unit->file,
@@ -63,10 +63,10 @@ void append_start(struct log_file_append *append, struct stored_log_file *unit, 
     append->is_first = !unit->has_draft && offset == 0;
     append->is_in_flight = true;
     if (unit->has_draft) {
-        log_file_set_partial_bytes(store, unit, offset + append->bytes);
+        log_file_set_temp_file_bytes(store, unit, offset + append->bytes);
     } else if (offset + append->bytes > info.bytes) {
         info.bytes = offset + append->bytes;
-        unit_set_file_info(store, unit, info);
+        log_file_set_summary(store, unit, info);
     }
     disk_start(store->disk, &append->op);
 }
@@ -74,7 +74,7 @@ void append_start(struct log_file_append *append, struct stored_log_file *unit, 
 enum err append_finish(struct log_file_append *append, struct stored_log_file *unit)
 {
     struct logstore *store = append->store;
-    struct log_file_content_summary info = unit_get_file_info(unit);
+    struct log_file_content_summary info = log_file_get_summary(unit);
     struct err_note note;
     enum err err = append->err;
     if (err != ERR_OK) {
@@ -88,7 +88,7 @@ enum err append_finish(struct log_file_append *append, struct stored_log_file *u
         info.copy.covers += (uint32_t)append->bytes;
         info.copy.is_present = true;
         info.copy.is_open = unit == store->open.unit;
-        unit_set_file_info(store, unit, info);
+        log_file_set_summary(store, unit, info);
     }
     append_init(append, store);
     return err;
@@ -96,7 +96,7 @@ enum err append_finish(struct log_file_append *append, struct stored_log_file *u
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-void puts_init(struct logstore *store)
+void put_queue_init(struct logstore *store)
 {
     list_init(&store->open.queued);
     list_init(&store->open.written);
@@ -228,7 +228,7 @@ static void finish_local_write(struct logstore *store)
 
 /* ---- the follower ---------------------------------------------------------------------------- */
 
-raft_node_id open_segment_replica_node(const struct logstore *store)
+raft_node_id replica_node_of_open_segment(const struct logstore *store)
 {
     const struct open_segment *open = &store->open;
     const struct log_file_replica_set next = {.key = {.number = UINT64_MAX},
@@ -256,7 +256,7 @@ static void choose_segment_replica_node(struct logstore *store)
         outgoing_transfer_end(transfer);
     }
     raft_node_id to = outgoing_transfer_is_free(transfer) && !store->is_stopping
-                          ? open_segment_replica_node(store)
+                          ? replica_node_of_open_segment(store)
                           : 0;
     if (to != 0 && open->unit->placement.local.is_present &&
         !open->unit->placement.local.is_damaged) {
@@ -298,7 +298,7 @@ static void complete_synced_puts(struct logstore *store)
     for (struct logstore_put_request *put; (put = first_put(&open->synced)) != NULL;) {
         bool is_alone = transfer->to == 0 || put->end > transfer->synced;
         if (is_alone && store->now < put->synced_at + REPLICATION_TIMEOUT &&
-            (open_segment_replica_node(store) != 0 || replica_node_may_appear_soon(store))) {
+            (replica_node_of_open_segment(store) != 0 || replica_node_may_appear_soon(store))) {
             return;
         }
         list_remove(&put->link);
@@ -314,7 +314,7 @@ static void complete_synced_puts(struct logstore *store)
 
 /* ---- advancing the open segment -------------------------------------------------------------- */
 
-static bool open_segment_must_close(const struct logstore *store)
+static bool must_close_current_segment(const struct logstore *store)
 {
     const struct log_file_replica_set *placement = &store->open.unit->placement;
     for (uint32_t i = 0; i < placement->holder_count; i++) {
@@ -332,12 +332,12 @@ static bool open_segment_must_close(const struct logstore *store)
         }
     }
     return store->is_stopping || placement->local.is_damaged ||
-           unit_awaits_purge(store, store->open.unit) ||
+           log_file_awaits_purge(store, store->open.unit) ||
            placement->local.covers >= segment_size_limit(store) ||
            store->now >= store->open.since + store->cfg.segment_age;
 }
 
-void puts_process(struct logstore *store)
+void put_queue_process(struct logstore *store)
 {
     struct open_segment *open = &store->open;
     if (open->append.has_ended) {
@@ -346,7 +346,7 @@ void puts_process(struct logstore *store)
     if (open->unit != NULL) {
         choose_segment_replica_node(store);
         complete_synced_puts(store);
-        open->is_ending = open->is_ending || open_segment_must_close(store);
+        open->is_ending = open->is_ending || must_close_current_segment(store);
         if (open->is_ending && !open->append.is_in_flight && list_empty(&open->synced)) {
             outgoing_transfer_end(&store->outgoing[0]);
             log_file_end_writing(store, open->unit);

@@ -102,7 +102,7 @@ void incoming_transfers_on_offer(struct logstore *store, raft_node_id node, stru
     list_push_back(&store->incoming, &transfer->link);
     struct stored_log_file *unit = log_files_get_or_create(store, offer.key);
     unit->offers++;
-    unit_set_remote_replica(store, unit, node, offer.offered);
+    log_file_set_remote_replica(store, unit, node, offer.offered);
 }
 
 void incoming_transfers_on_piece(struct logstore *store, raft_node_id node, struct reader *from)
@@ -193,7 +193,7 @@ static void open_transfer_file(struct incoming_transfer *transfer, struct stored
     if (err != ERR_OK) {
         logstore_suspend_writes(store, err, &note);
         if (resumes) {
-            unit_suspect_corruption(store, unit);
+            log_file_suspect_corruption(store, unit);
         }
         end_transfer(transfer, TRANSFER_REJECTED);
         return;
@@ -219,7 +219,7 @@ static void accept_or_reject_offer(struct incoming_transfer *transfer, struct st
         return;
     }
     if (transfer->size > store->limit / 2) {
-        units_raise_eviction_floor(store, transfer->key.number, transfer->size);
+        log_files_raise_eviction_floor(store, transfer->key.number, transfer->size);
     }
     if (!segment_placement_node_retains(&store->view.self, transfer->key, transfer->offered)) {
         end_transfer(transfer, TRANSFER_REJECTED);
@@ -287,7 +287,7 @@ static void continue_receiving(struct incoming_transfer *transfer)
         }
     } else if (transfer->offered.is_sealed && transfer->received == transfer->size) {
         transfer->state = INCOMING_INSTALLING;
-        unit_queue_task(store, transfer->unit, UNIT_TASK_INSTALL);
+        log_file_queue_task(store, transfer->unit, UNIT_TASK_INSTALL);
     } else if (store->now >= transfer->progress_at + LOGSTORE_ROUND) {
         buf_done(&transfer->pending);
         buf_done(&transfer->written);

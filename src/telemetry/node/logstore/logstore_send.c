@@ -52,7 +52,7 @@ static void fail_transfer(struct outgoing_transfer *transfer, bool suspects_file
     struct stored_log_file *unit = log_files_find(transfer->store, transfer->key);
     if (unit != NULL && suspects_file &&
         unit->placement.local.is_sealed == transfer->copy.is_sealed) {
-        unit_suspect_corruption(transfer->store, unit);
+        log_file_suspect_corruption(transfer->store, unit);
     }
     if (transfer->copy.is_sealed || !suspects_file) {
         logstore_avoid_peer(transfer->store, transfer->to);
@@ -209,7 +209,7 @@ static void apply_transfer_ack(struct outgoing_transfer *transfer, uint8_t statu
     struct logstore *store = transfer->store;
     struct stored_log_file *unit = log_files_find(store, transfer->key);
     if (unit != NULL) {
-        unit_set_remote_replica(store, unit, transfer->to, peer_copy);
+        log_file_set_remote_replica(store, unit, transfer->to, peer_copy);
         unit->placement.is_fresh = unit->placement.is_fresh && !peer_copy.is_sealed;
     }
     if (status == TRANSFER_DONE) {

@@ -15,7 +15,7 @@ enum {
     EVICTIONS_FILE_BYTES_MAX = (LOGSTORE_EVICTIONS_MAX * (SENDER_LABELS_BYTES_MAX + 18)) + 4
 };
 
-static uint32_t shares_lower_bound(struct part_disk_usage_by_sender shares, uint32_t id)
+static uint32_t sender_usage_lower_bound(struct part_disk_usage_by_sender shares, uint32_t id)
 {
     uint32_t low = 0;
     uint32_t high = shares.count;
@@ -30,10 +30,10 @@ static uint32_t shares_lower_bound(struct part_disk_usage_by_sender shares, uint
     return low;
 }
 
-struct sender_part_disk_usage *sender_shares_find(struct part_disk_usage_by_sender shares,
-                                                  uint32_t id)
+struct sender_part_disk_usage *sender_usage_find(struct part_disk_usage_by_sender shares,
+                                                 uint32_t id)
 {
-    const uint32_t at = shares_lower_bound(shares, id);
+    const uint32_t at = sender_usage_lower_bound(shares, id);
     return at < shares.count && shares.list[at].id == id ? &shares.list[at] : NULL;
 }
 
@@ -62,8 +62,8 @@ static void add_bytes_to_sender(struct sender_size_scan *self, struct bytes labe
 {
     struct part_disk_usage_by_sender *shares = &self->shares;
     uint32_t id = sender_id(labels);
-    id = shares->count < SHARES_MAX || sender_shares_find(*shares, id) != NULL ? id : 0;
-    const uint32_t at = shares_lower_bound(*shares, id);
+    id = shares->count < SHARES_MAX || sender_usage_find(*shares, id) != NULL ? id : 0;
+    const uint32_t at = sender_usage_lower_bound(*shares, id);
     struct sender_part_disk_usage *share = &shares->list[at];
     if (at == shares->count || share->id != id) {
         memmove(share + 1, share, (shares->count++ - at) * sizeof(*share));
@@ -198,8 +198,8 @@ static bool stream_survives_eviction(struct part_stream_keep_predicate *choice, 
 {
     const struct part_disk_usage_by_sender shares =
         CONTAINER_OF(choice, struct sender_eviction_scan, choice)->task->shares;
-    const struct sender_part_disk_usage *share = sender_shares_find(shares, sender_id(labels));
-    share = share != NULL ? share : sender_shares_find(shares, 0);
+    const struct sender_part_disk_usage *share = sender_usage_find(shares, sender_id(labels));
+    share = share != NULL ? share : sender_usage_find(shares, 0);
     return share != NULL && share->bytes > 0;
 }
 

@@ -7,8 +7,8 @@
 /* how long the memory for sealing is kept for the next segment */
 #define SEAL_MEMORY_KEPT CLK_S(3)
 
-void unit_queue_task(struct logstore *store, struct stored_log_file *unit,
-                     enum log_file_task_kind kind)
+void log_file_queue_task(struct logstore *store, struct stored_log_file *unit,
+                         enum log_file_task_kind kind)
 {
     CHECK(unit->task == UNIT_TASK_NONE);
     unit->task = kind;
@@ -22,9 +22,9 @@ static void apply_task_result(struct logstore *store, const struct log_file_task
 {
     if (task->kind == UNIT_TASK_REMOVE) {
         store->leaving -= unit->bytes;
-        unit_set_file_info(store, unit, (struct log_file_content_summary){0});
+        log_file_set_summary(store, unit, (struct log_file_content_summary){0});
     } else if (task->kind != UNIT_TASK_DISCARD_DRAFT) {
-        unit_set_file_info(store, unit, task->info);
+        log_file_set_summary(store, unit, task->info);
     }
     if (task->kind == UNIT_TASK_SEAL) {
         store->counts.seals++;
@@ -43,7 +43,7 @@ static void apply_purge_result(struct logstore *store, const struct log_file_tas
                                struct stored_log_file *unit)
 {
     if (task->is_renamed) {
-        unit_set_file_info(store, unit, task->info);
+        log_file_set_summary(store, unit, task->info);
     }
     if (task->err == ERR_OK) {
         unit->purged = task->generation;
@@ -52,7 +52,7 @@ static void apply_purge_result(struct logstore *store, const struct log_file_tas
         logstore_report_disk_error(store, &task->note);
     }
     if (task->err == ERR_CORRUPT) {
-        unit_suspect_corruption(store, unit);
+        log_file_suspect_corruption(store, unit);
     }
     log_file_queue_placement_check(store, unit);
 }
@@ -60,7 +60,7 @@ static void apply_purge_result(struct logstore *store, const struct log_file_tas
 static void handle_task_failure(struct logstore *store, const struct log_file_task *task,
                                 struct stored_log_file *unit)
 {
-    struct log_file_content_summary info = unit_get_file_info(unit);
+    struct log_file_content_summary info = log_file_get_summary(unit);
     const bool was_damaged = info.copy.is_damaged;
     const bool is_out_of_resources = task->err == ERR_NO_SPACE || task->err == ERR_FULL;
     const bool has_lost_part = task->is_renamed && info.copy.is_sealed;
@@ -79,7 +79,7 @@ static void handle_task_failure(struct logstore *store, const struct log_file_ta
         } else if (unit->checks_left > 0) {
             unit->checks_left--;
         }
-        unit_set_file_info(store, unit, info);
+        log_file_set_summary(store, unit, info);
     }
     if (task->kind == UNIT_TASK_REMOVE || task->kind == UNIT_TASK_DISCARD_DRAFT) {
         unit->task = task->kind;
@@ -108,7 +108,7 @@ static void on_task_done(struct job *job)
     } else {
         unit->task = UNIT_TASK_NONE;
         unit->installed = task->err;
-        log_file_set_partial_bytes(store, unit, 0);
+        log_file_set_temp_file_bytes(store, unit, 0);
         unit->purged = task->is_renamed ? 0 : unit->purged;
         if (task->kind == UNIT_TASK_MEASURE || task->kind == UNIT_TASK_EVICT) {
             eviction_finish_task(store, task);
@@ -139,7 +139,7 @@ static void start_task(struct logstore *store, struct stored_log_file *unit)
         .disk = store->disk};
     if (unit != NULL) {
         task->key = unit->placement.key;
-        task->info = unit_get_file_info(unit);
+        task->info = log_file_get_summary(unit);
         task->file = unit->file;
     }
     if (task->kind == UNIT_TASK_PURGE) {
@@ -170,7 +170,7 @@ static void scrub_next_part(struct logstore *store)
             store->scrub_at = store->now +
                               CLK_MS(unit->bytes * 1000 / store->cfg.scrub_bytes_per_s) +
                               LOGSTORE_ROUND / 2;
-            unit_queue_task(store, unit, UNIT_TASK_CHECK);
+            log_file_queue_task(store, unit, UNIT_TASK_CHECK);
             return;
         }
     }
@@ -178,7 +178,7 @@ static void scrub_next_part(struct logstore *store)
     store->scrub_at = store->now + store->cfg.scrub_every;
 }
 
-void unit_tasks_start_next(struct logstore *store)
+void log_file_tasks_start_next(struct logstore *store)
 {
     if (store->task.kind == UNIT_TASK_NONE && store->now >= store->sealed_at + SEAL_MEMORY_KEPT) {
         buf_done(&store->seal_memory);

@@ -53,7 +53,7 @@ struct stored_log_file *log_files_get_or_create(struct logstore *store, struct l
     return unit;
 }
 
-static void free_unit(struct stored_log_file *unit)
+static void free_stored_log_file(struct stored_log_file *unit)
 {
     disk_close(unit->file);
     mem_free(unit->placement.holders);
@@ -66,13 +66,13 @@ static void drop_log_file_from_table(struct logstore *store, struct stored_log_f
     size_t at = log_files_lower_bound(store, unit->placement.key);
     memmove(store->units + at, store->units + at + 1,
             (--store->unit_count - at) * sizeof(struct stored_log_file *));
-    free_unit(unit);
+    free_stored_log_file(unit);
 }
 
 void log_files_free(struct logstore *store)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
-        free_unit(store->units[i]);
+        free_stored_log_file(store->units[i]);
     }
     mem_free(store->units);
 }
@@ -84,7 +84,7 @@ bool log_file_is_busy(const struct stored_log_file *unit)
     return unit->is_streamed || unit->task != UNIT_TASK_NONE;
 }
 
-struct log_file_content_summary unit_get_file_info(const struct stored_log_file *unit)
+struct log_file_content_summary log_file_get_summary(const struct stored_log_file *unit)
 {
     return (struct log_file_content_summary){unit->placement.local, unit->oldest, unit->bytes};
 }
@@ -102,11 +102,11 @@ static bool waits_for_seal(const struct logstore *store, const struct stored_log
            !local_copy.is_sealed && !local_copy.is_damaged;
 }
 
-void unit_set_file_info(struct logstore *store, struct stored_log_file *unit,
-                        struct log_file_content_summary info)
+void log_file_set_summary(struct logstore *store, struct stored_log_file *unit,
+                          struct log_file_content_summary info)
 {
     const struct log_file_replica was = unit->placement.local;
-    eviction_track_unit(store, unit, info);
+    eviction_track_log_file_change(store, unit, info);
     store->unsealed -= waits_for_seal(store, unit);
     store->held = store->held - was.is_present + info.copy.is_present;
     store->used = store->used - unit->bytes + info.bytes;
@@ -128,15 +128,15 @@ void unit_set_file_info(struct logstore *store, struct stored_log_file *unit,
     }
 }
 
-void log_file_set_partial_bytes(struct logstore *store, struct stored_log_file *unit,
-                                uint64_t bytes)
+void log_file_set_temp_file_bytes(struct logstore *store, struct stored_log_file *unit,
+                                  uint64_t bytes)
 {
     store->used = store->used - unit->draft_bytes + bytes;
     unit->draft_bytes = bytes;
 }
 
-void unit_set_remote_replica(struct logstore *store, struct stored_log_file *unit,
-                             raft_node_id node, struct log_file_replica copy)
+void log_file_set_remote_replica(struct logstore *store, struct stored_log_file *unit,
+                                 raft_node_id node, struct log_file_replica copy)
 {
     struct log_file_replica_set *placement = &unit->placement;
     const struct log_file_replica was = segment_placement_replica_on(placement, node);
@@ -159,9 +159,9 @@ void unit_set_remote_replica(struct logstore *store, struct stored_log_file *uni
     log_file_queue_placement_check(store, unit);
 }
 
-void unit_suspect_corruption(struct logstore *store, struct stored_log_file *unit)
+void log_file_suspect_corruption(struct logstore *store, struct stored_log_file *unit)
 {
-    struct log_file_content_summary info = unit_get_file_info(unit);
+    struct log_file_content_summary info = log_file_get_summary(unit);
     if (!info.copy.is_present || info.copy.is_damaged) {
         return;
     }
@@ -170,23 +170,23 @@ void unit_suspect_corruption(struct logstore *store, struct stored_log_file *uni
         log_file_queue_placement_check(store, unit);
     } else { /* Sealing the segment will show whether it is really corrupt. */
         info.copy.is_damaged = true;
-        unit_set_file_info(store, unit, info);
+        log_file_set_summary(store, unit, info);
     }
 }
 
 static void queue_log_file_removal(struct logstore *store, struct stored_log_file *unit)
 {
-    unit_set_file_info(store, unit, (struct log_file_content_summary){.bytes = unit->bytes});
+    log_file_set_summary(store, unit, (struct log_file_content_summary){.bytes = unit->bytes});
     store->leaving += unit->bytes;
-    unit_queue_task(store, unit, UNIT_TASK_REMOVE);
+    log_file_queue_task(store, unit, UNIT_TASK_REMOVE);
 }
 
 void log_file_end_writing(struct logstore *store, struct stored_log_file *unit)
 {
-    struct log_file_content_summary info = unit_get_file_info(unit);
+    struct log_file_content_summary info = log_file_get_summary(unit);
     unit->is_streamed = false;
     info.copy.is_open = false;
-    unit_set_file_info(store, unit, info);
+    log_file_set_summary(store, unit, info);
     inventory_announce_change(store, unit->placement.key);
     log_file_queue_placement_check(store, unit);
     if (unit->file == NULL || unit->task != UNIT_TASK_NONE) {
@@ -195,7 +195,7 @@ void log_file_end_writing(struct logstore *store, struct stored_log_file *unit)
     if (!info.copy.is_present) {
         queue_log_file_removal(store, unit);
     } else if (unit->has_draft) {
-        unit_queue_task(store, unit, UNIT_TASK_DISCARD_DRAFT);
+        log_file_queue_task(store, unit, UNIT_TASK_DISCARD_DRAFT);
     } else {
         disk_close(unit->file);
         unit->file = NULL;
@@ -204,7 +204,7 @@ void log_file_end_writing(struct logstore *store, struct stored_log_file *unit)
 
 /* ---- disk space ------------------------------------------------------------------------------ */
 
-void units_raise_eviction_floor(struct logstore *store, uint64_t number, uint64_t bytes)
+void log_files_raise_eviction_floor(struct logstore *store, uint64_t number, uint64_t bytes)
 {
     struct segment_placement_node *self = &store->view.self;
     if (self->floor == 0) {
@@ -218,7 +218,7 @@ void units_raise_eviction_floor(struct logstore *store, uint64_t number, uint64_
 
 void log_file_evict(struct logstore *store, struct stored_log_file *unit)
 {
-    units_raise_eviction_floor(store, unit->placement.key.number, unit->bytes);
+    log_files_raise_eviction_floor(store, unit->placement.key.number, unit->bytes);
     store->counts.evictions++;
     queue_log_file_removal(store, unit);
 }
@@ -280,9 +280,9 @@ static void apply_placement_plan(struct logstore *store, struct stored_log_file 
     if (act == SEGMENT_PLACEMENT_DROP) {
         queue_log_file_removal(store, unit);
     } else if (act == SEGMENT_PLACEMENT_SEAL) {
-        unit_queue_task(store, unit, UNIT_TASK_SEAL);
+        log_file_queue_task(store, unit, UNIT_TASK_SEAL);
     } else if (unit->checks_left > 0) {
-        unit_queue_task(store, unit, UNIT_TASK_CHECK);
+        log_file_queue_task(store, unit, UNIT_TASK_CHECK);
     } else if (act == SEGMENT_PLACEMENT_SEND && unit->placement.is_fresh) {
         /* A newly sealed part goes first, because the follower keeps the segment until the part
          * arrives. */
@@ -292,7 +292,7 @@ static void apply_placement_plan(struct logstore *store, struct stored_log_file 
     }
 }
 
-void log_files_evict_and_place(struct logstore *store)
+void log_files_run_eviction_and_placement(struct logstore *store)
 {
     eviction_process(store);
     reset_eviction_floor_if_space(store);

@@ -496,11 +496,11 @@ static void the_list_of_evictions_keeps_the_latest_senders(void **state)
     char app[] = {'s', 'A', '\0'};
     rig.app = app;
     logstore_set_disk_limit(rig.store, 4000);
-    while (logstore_counts(rig.store).evictions <= LOGSTORE_EVICTIONS_MAX) {
+    while (logstore_get_counters(rig.store).evictions <= LOGSTORE_EVICTIONS_MAX) {
         app[1]++;
         assert_int_equal(put_and_wait(300), ERR_OK);
-        assert_int_equal(evictions->count,
-                         min_u64(logstore_counts(rig.store).evictions, LOGSTORE_EVICTIONS_MAX));
+        assert_int_equal(evictions->count, min_u64(logstore_get_counters(rig.store).evictions,
+                                                   LOGSTORE_EVICTIONS_MAX));
         pass_seconds(1);
     }
     assert_true(evictions->senders[0].at_ms > evictions->senders[LOGSTORE_EVICTIONS_MAX / 2].at_ms);
