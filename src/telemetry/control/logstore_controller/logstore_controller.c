@@ -121,19 +121,19 @@ static void broadcast_evictions(struct logstore_controller *logs)
                         logs->cfg.retention_ms, &logs->evictions);
 }
 
-static void process_store(struct logstore_controller *logs);
+static void run_logstore_and_publish_status(struct logstore_controller *logs);
 
 static void on_store_wakeup(struct loop_call *call)
 {
-    process_store(CONTAINER_OF(call, struct logstore_controller, call));
+    run_logstore_and_publish_status(CONTAINER_OF(call, struct logstore_controller, call));
 }
 
 static void on_store_timer(struct loop_timer *timer)
 {
-    process_store(CONTAINER_OF(timer, struct logstore_controller, timer));
+    run_logstore_and_publish_status(CONTAINER_OF(timer, struct logstore_controller, timer));
 }
 
-static void process_store(struct logstore_controller *logs)
+static void run_logstore_and_publish_status(struct logstore_controller *logs)
 {
     struct loop *loop = logs->controller.loop;
     loop_timer_set(loop, &logs->timer, logstore_process(logs->store), on_store_timer);
@@ -167,7 +167,7 @@ static clk_ms env_cluster_ms(void *self)
     return clk_cluster_ms();
 }
 
-static enum logstore_age_basis env_age_basis(void *self)
+static enum logstore_age_basis env_retention_age_basis(void *self)
 {
     const struct logstore_controller *logs = self;
     if (!cluster_clock_is_usable(node_clock(logs->controller.node))) {
@@ -431,7 +431,7 @@ static enum err load_store(struct logstore_controller *logs, struct node *node,
                                      .scrub_bytes_per_s = of_node->scrub_bytes_per_s,
                                      .scrub_every = of_node->scrub_every};
     const struct logstore_env env = {
-        logs,           env_now,          env_cluster_ms, env_age_basis,
+        logs,           env_now,          env_cluster_ms, env_retention_age_basis,
         env_wake_store, env_send_message, env_run_job,    make_logs_directory};
     struct loop *loop = node_edge_loop(node_duties(node));
     enum err err = disk_loop_open(loop, logs->path, false, &logs->disk, note);

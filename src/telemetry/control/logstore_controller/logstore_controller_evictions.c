@@ -11,12 +11,12 @@ enum {
     RECENT_MS = 24 * 3600 * 1000
 };
 
-struct eviction_visit {
+struct eviction_visitor {
     eviction_visit_fn *visit;
     void *context;
 };
 
-static struct bytes key_of(const struct logstore_sender_eviction *eviction)
+static struct bytes eviction_broadcast_key(const struct logstore_sender_eviction *eviction)
 {
     return bytes_of(eviction->labels, eviction->labels_len);
 }
@@ -25,8 +25,9 @@ void evictions_broadcast(struct node_edge *edge, const struct logstore_evictions
                          uint64_t retention_ms, struct logstore_evictions *broadcast)
 {
     for (uint32_t i = 0; i < broadcast->count; i++) {
-        if (!bytes_eq(key_of(&broadcast->senders[i]), key_of(&list->senders[i]))) {
-            news_drop(edge, BROADCAST_EVICTED, key_of(&broadcast->senders[i]));
+        if (!bytes_eq(eviction_broadcast_key(&broadcast->senders[i]),
+                      eviction_broadcast_key(&list->senders[i]))) {
+            news_drop(edge, BROADCAST_EVICTED, eviction_broadcast_key(&broadcast->senders[i]));
         }
     }
     for (uint32_t i = 0; i < list->count; i++) {
@@ -35,11 +36,11 @@ void evictions_broadcast(struct node_edge *edge, const struct logstore_evictions
         put_u64(value, (uint64_t)eviction->until);
         put_u64(value + 8, eviction->at_ms);
         if (((uint64_t)eviction->until / CLK_MS(1)) + retention_ms < clk_cluster_ms()) {
-            news_drop(edge, BROADCAST_EVICTED, key_of(eviction));
+            news_drop(edge, BROADCAST_EVICTED, eviction_broadcast_key(eviction));
         } else { /* After ERR_FULL, the next call retries. */
-            CHECK_OK(err_ignore(
-                news_put(edge, BROADCAST_EVICTED, key_of(eviction), bytes_of(value, sizeof(value))),
-                ERR_FULL));
+            CHECK_OK(err_ignore(news_put(edge, BROADCAST_EVICTED, eviction_broadcast_key(eviction),
+                                         bytes_of(value, sizeof(value))),
+                                ERR_FULL));
         }
     }
     *broadcast = *list;
@@ -47,7 +48,7 @@ void evictions_broadcast(struct node_edge *edge, const struct logstore_evictions
 
 static void decode_eviction(void *context, const struct news_fact *fact)
 {
-    const struct eviction_visit *self = context;
+    const struct eviction_visitor *self = context;
     if (fact->value.len >= VALUE_BYTES) {
         const struct reported_eviction eviction = {.node = fact->node,
                                                    .labels = fact->key,
@@ -59,7 +60,7 @@ static void decode_eviction(void *context, const struct news_fact *fact)
 
 void evictions_each(struct node_edge *edge, eviction_visit_fn *visit, void *context)
 {
-    struct eviction_visit self = {visit, context};
+    struct eviction_visitor self = {visit, context};
     news_each(edge, BROADCAST_EVICTED, decode_eviction, &self);
 }
 
