@@ -7,7 +7,7 @@
 
 /* Writes `number` as field 1 and `text` as field 2. The text is sanitized, because protobuf
  * decoders reject invalid UTF-8 and an error message may have been truncated inside a character. */
-static void write_number_and_text(struct writer *out, uint64_t number, const char *text)
+static void write_varint_and_string_fields(struct writer *out, uint64_t number, const char *text)
 {
     const struct bytes all = bytes_of_str(text);
     protobuf_write_field(out, (struct protobuf_field){.tag = PROTOBUF_VARINT(1), .number = number});
@@ -27,7 +27,7 @@ enum err otlp_write_response(struct otlp_format format, uint32_t refused, const 
         struct buf partial;
         buf_init(&partial, to->max);
         struct writer out = writer_of(&partial);
-        write_number_and_text(&out, refused, why);
+        write_varint_and_string_fields(&out, refused, why);
         out.to = to;
         protobuf_write_field(
             &out, (struct protobuf_field){.tag = PROTOBUF_BYTES(1), .bytes = buf_bytes(&partial)});
@@ -68,7 +68,7 @@ enum err otlp_write_status(enum otlp_encoding encoding, unsigned http_status, co
 {
     if (encoding == OTLP_PROTOBUF) {
         struct writer out = writer_of(to);
-        write_number_and_text(&out, rpc_code_of(http_status), message);
+        write_varint_and_string_fields(&out, rpc_code_of(http_status), message);
         return out.err;
     }
     struct json_out json;
