@@ -51,7 +51,7 @@ static bool may_be_in_field_name(struct bytes piece)
     return is_in_unsampled || contains_bytes(request_line_render(&entry, scratch), piece);
 }
 
-struct access_log_search_hints part_pack_hints_of(const struct part_search_hints *hints)
+struct access_log_search_hints part_derive_access_log_hints(const struct part_search_hints *hints)
 {
     struct access_log_search_hints found = {.id = {NULL, 0}};
     for (size_t i = 0; i < hints->needle_count; i++) {
@@ -80,7 +80,7 @@ bool part_parse_pack(const struct log_entry *line, struct request_pack *ret_pack
     return request_pack_next(&rest, ret_pack) && rest.len == 0;
 }
 
-bool part_stream_count_pack(struct part_stream_stats *stream, const struct log_entry *line)
+bool part_stream_count_packed_lines(struct part_stream_stats *stream, const struct log_entry *line)
 {
     struct request_pack pack;
     if (!part_parse_pack(line, &pack)) {
@@ -98,14 +98,14 @@ static void add_entry_ids_to_filter(struct part_bloom_keys *values,
     if ((cursor->entry.flags & REQUEST_HAS_TRACE) != 0) {
         uint8_t digits[PART_ID_BYTES];
         request_id_to_hex(cursor->entry.trace_id, REQUEST_TRACE_ID_BYTES, digits);
-        part_keys_add_value(values, bytes_of(digits, sizeof(digits)));
+        part_bloom_keys_add_value(values, bytes_of(digits, sizeof(digits)));
     }
     for (unsigned rest = cursor->changed; rest != 0; rest &= rest - 1) {
         size_t end = 0;
         size_t run = 0;
         for (struct bytes id;
              find_next_hex_id(cursor->entry.texts[__builtin_ctz(rest)], &end, &run, &id);) {
-            part_keys_add_value(values, id);
+            part_bloom_keys_add_value(values, id);
         }
     }
 }
@@ -149,8 +149,8 @@ static bool pack_may_match(struct bytes pack, const struct access_log_search_hin
            contains_bytes(pack, hints->id);
 }
 
-enum err part_pack_expand_to_scan(struct part_reader *reader, struct part_scan *scan,
-                                  const struct part_line *stored, bool *ret_is_malformed)
+enum err part_scan_access_log_pack(struct part_reader *reader, struct part_scan *scan,
+                                   const struct part_line *stored, bool *ret_is_malformed)
 {
     uint8_t scratch[REQUEST_LINE_BYTES_MAX];
     struct request_pack pack;
@@ -158,7 +158,7 @@ enum err part_pack_expand_to_scan(struct part_reader *reader, struct part_scan *
         *ret_is_malformed = true;
         return ERR_OK;
     }
-    if (!part_scan_overlaps(scan, stored->line.time, stored->line.time) ||
+    if (!part_scan_overlaps_time_range(scan, stored->line.time, stored->line.time) ||
         !pack_may_match(pack.whole, &reader->packs)) {
         return ERR_OK;
     }

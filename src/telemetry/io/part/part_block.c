@@ -33,7 +33,7 @@ struct part_block_writer *part_block_writer_new(struct part_file_output *output,
     buf_init(&blocks->table, PART_CHUNK_BYTES_MAX);
     for (size_t i = 0; i < PART_FILTERS; i++) {
         buf_init(&blocks->filters[i], SEGMENT_BYTES_MAX);
-        blocks->keys[i] = part_keys_new(
+        blocks->keys[i] = part_bloom_keys_new(
             segment_bytes < PART_CHUNK_BYTES_MAX ? segment_bytes : PART_CHUNK_BYTES_MAX);
     }
     for (size_t i = 0; i < PART_COLUMNS; i++) {
@@ -47,7 +47,7 @@ void part_block_writer_free(struct part_block_writer *blocks)
     buf_done(&blocks->table);
     for (size_t i = 0; i < PART_FILTERS; i++) {
         buf_done(&blocks->filters[i]);
-        part_keys_free(blocks->keys[i]);
+        part_bloom_keys_free(blocks->keys[i]);
     }
     for (size_t i = 0; i < PART_COLUMNS; i++) {
         buf_done(&blocks->columns[i]);
@@ -58,7 +58,7 @@ void part_block_writer_free(struct part_block_writer *blocks)
 /* Computes a block's time range and the coarsest unit that represents its timestamp differences
  * exactly. Most senders have millisecond or microsecond clocks, so this avoids storing trailing
  * zeros. */
-static struct part_block_header describe_block_times(const int64_t *times, uint32_t count)
+static struct part_block_header block_header_from_timestamps(const int64_t *times, uint32_t count)
 {
     struct part_block_header block = {.oldest = INT64_MAX, .lines = count, .unit_ns = 1000000000};
     for (uint32_t i = 0; i < count; i++) {
@@ -73,7 +73,7 @@ static struct part_block_header describe_block_times(const int64_t *times, uint3
 
 void part_write_times(const int64_t *times, uint32_t count, struct buf *column, struct buf *table)
 {
-    const struct part_block_header block = describe_block_times(times, count);
+    const struct part_block_header block = block_header_from_timestamps(times, count);
     struct writer deltas = writer_of(column);
     int64_t before = block.oldest;
     for (uint32_t i = 0; i < count; i++) {
@@ -92,12 +92,12 @@ static void block_flush(struct part_block_writer *blocks)
 {
     part_write_times(blocks->times, blocks->lines, &blocks->columns[PART_TIMES], &blocks->table);
     if (!blocks->is_packed) {
-        part_keys_add_text(blocks->keys[PART_TOKENS], blocks->keys[PART_GRAMS],
-                           buf_bytes(&blocks->columns[PART_TEXT]));
+        part_bloom_keys_add_text(blocks->keys[PART_TOKENS], blocks->keys[PART_GRAMS],
+                                 buf_bytes(&blocks->columns[PART_TEXT]));
     }
     for (enum part_bloom_filter_kind kind = 0; kind < PART_FILTERS; kind++) {
         struct writer filters = writer_of(&blocks->filters[kind]);
-        part_keys_build_filter(blocks->keys[kind], kind, &filters);
+        part_bloom_keys_build_filter(blocks->keys[kind], kind, &filters);
     }
     for (size_t i = 0; i < PART_COLUMNS; i++) {
         part_output_compressed(blocks->output, buf_bytes(&blocks->columns[i]));
@@ -129,7 +129,7 @@ void part_blocks_add_line(struct part_block_writer *blocks, const struct log_ent
     write_blob(&metadata, line->metadata);
     CHECK(batches.err == ERR_OK && lengths.err == ERR_OK);
     CHECK(text.err == ERR_OK && metadata.err == ERR_OK);
-    part_keys_add_metadata_values(blocks->keys[PART_VALUES], line->metadata);
+    part_bloom_keys_add_metadata_values(blocks->keys[PART_VALUES], line->metadata);
     blocks->batch = batch;
     blocks->times[blocks->lines++] = line->time;
     if (blocks->lines == PART_BLOCK_LINES_MAX ||

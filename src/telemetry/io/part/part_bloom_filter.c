@@ -109,7 +109,7 @@ static inline uint32_t token_key(const uint8_t *token, size_t len)
     return hash_filter_key(get_u64(token) & get_u64(mask), get_u64(token + 8) & get_u64(mask + 8));
 }
 
-static inline uint32_t gram_key(const uint8_t *gram)
+static inline uint32_t ngram_bloom_key(const uint8_t *gram)
 {
     return hash_filter_key(get_u32(gram), 0);
 }
@@ -128,7 +128,7 @@ static inline size_t bloom_bit_index(uint32_t key, uint32_t probe, size_t filter
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-struct part_bloom_keys *part_keys_new(size_t bytes_max)
+struct part_bloom_keys *part_bloom_keys_new(size_t bytes_max)
 {
     struct part_bloom_keys *keys =
         mem_resize(NULL, sizeof(*keys) + bytes_max * sizeof(keys->list[0]));
@@ -136,7 +136,7 @@ struct part_bloom_keys *part_keys_new(size_t bytes_max)
     return keys;
 }
 
-void part_keys_free(struct part_bloom_keys *keys)
+void part_bloom_keys_free(struct part_bloom_keys *keys)
 {
     mem_free(keys);
 }
@@ -183,13 +183,13 @@ static void keys_add_grams(struct part_bloom_keys *grams, struct bytes text, siz
     const size_t end = token_end(text, start + TOKEN_LONG);
     size_t count = grams->count;
     for (size_t at = start; at + GRAM_BYTES <= end; at++) {
-        count = keys_add(grams, count, gram_key(text.data + at));
+        count = keys_add(grams, count, ngram_bloom_key(text.data + at));
     }
     grams->count = dedup_keys_if_due(grams, count);
 }
 
-void part_keys_add_text(struct part_bloom_keys *tokens, struct part_bloom_keys *grams,
-                        struct bytes text)
+void part_bloom_keys_add_text(struct part_bloom_keys *tokens, struct part_bloom_keys *grams,
+                              struct bytes text)
 {
     CHECK(text.len < PART_CHUNK_BYTES_MAX && tokens->count == 0 && grams->count == 0);
     size_t count = 0;
@@ -223,21 +223,21 @@ void part_keys_add_text(struct part_bloom_keys *tokens, struct part_bloom_keys *
     tokens->count = count;
 }
 
-void part_keys_add_value(struct part_bloom_keys *values, struct bytes value)
+void part_bloom_keys_add_value(struct part_bloom_keys *values, struct bytes value)
 {
     values->count = dedup_keys_if_due(values, keys_add(values, values->count, value_key(value)));
 }
 
-void part_keys_add_metadata_values(struct part_bloom_keys *values, struct bytes metadata)
+void part_bloom_keys_add_metadata_values(struct part_bloom_keys *values, struct bytes metadata)
 {
     struct label label;
     while (labels_next(&metadata, &label)) {
-        part_keys_add_value(values, label.value);
+        part_bloom_keys_add_value(values, label.value);
     }
 }
 
-void part_keys_build_filter(struct part_bloom_keys *keys, enum part_bloom_filter_kind kind,
-                            struct writer *to)
+void part_bloom_keys_build_filter(struct part_bloom_keys *keys, enum part_bloom_filter_kind kind,
+                                  struct writer *to)
 {
     keys->count = dedup_keys(keys, keys->count);
     size_t size = keys->count * bloom_params[kind].bits_per_key / 8 + FILTER_BYTES_MIN;
@@ -270,8 +270,8 @@ static bool bloom_may_contain(enum part_bloom_filter_kind kind, struct bytes fil
     return true;
 }
 
-bool part_filter_may_have_text(enum part_bloom_filter_kind kind, struct bytes filter,
-                               struct bytes needle)
+bool part_bloom_may_have_text(enum part_bloom_filter_kind kind, struct bytes filter,
+                              struct bytes needle)
 {
     bool may = true;
     for (size_t start = 0, end = 0; may && start < needle.len; start = end + 1) {
@@ -279,7 +279,7 @@ bool part_filter_may_have_text(enum part_bloom_filter_kind kind, struct bytes fi
         const size_t len = end - start;
         if (kind == PART_GRAMS && len >= TOKEN_LONG) {
             for (size_t at = start; may && at + GRAM_BYTES <= end; at++) {
-                may = bloom_may_contain(kind, filter, gram_key(needle.data + at));
+                may = bloom_may_contain(kind, filter, ngram_bloom_key(needle.data + at));
             }
         } else if (kind == PART_TOKENS && len >= TOKEN_MIN && len < TOKEN_LONG && start > 0 &&
                    end < needle.len) {
@@ -291,12 +291,12 @@ bool part_filter_may_have_text(enum part_bloom_filter_kind kind, struct bytes fi
     return may;
 }
 
-bool part_filter_is_useful_for_text(enum part_bloom_filter_kind kind, struct bytes needle)
+bool part_bloom_is_useful_for_text(enum part_bloom_filter_kind kind, struct bytes needle)
 {
-    return !part_filter_may_have_text(kind, (struct bytes){0}, needle);
+    return !part_bloom_may_have_text(kind, (struct bytes){0}, needle);
 }
 
-bool part_filter_may_have_value(struct bytes filter, struct bytes value)
+bool part_bloom_may_have_value(struct bytes filter, struct bytes value)
 {
     return bloom_may_contain(PART_VALUES, filter, value_key(value));
 }

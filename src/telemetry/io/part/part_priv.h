@@ -78,7 +78,7 @@ enum {
 };
 
 /* Returns the statistics of a stream that has these labels and no lines yet. */
-static inline struct part_stream_stats part_stream_stats_empty(struct bytes labels)
+static inline struct part_stream_stats part_empty_stream_stats(struct bytes labels)
 {
     return (struct part_stream_stats){.labels = labels, .oldest = INT64_MAX};
 }
@@ -92,7 +92,8 @@ static inline void part_stream_count_line(struct part_stream_stats *stream,
     stream->text_bytes += line->text.len;
 }
 
-static inline bool part_scan_overlaps(const struct part_scan *scan, int64_t oldest, int64_t newest)
+static inline bool part_scan_overlaps_time_range(const struct part_scan *scan, int64_t oldest,
+                                                 int64_t newest)
 {
     return oldest <= scan->to && newest >= scan->from;
 }
@@ -192,23 +193,23 @@ enum err part_input_corrupt_error(const struct part_file_input *input, const cha
 /* Collects the keys of one Bloom filter while the filter is being built. */
 struct part_bloom_keys;
 /* Creates a key collector for blocks that have at most `bytes_max` bytes of text or of metadata. */
-struct part_bloom_keys *part_keys_new(size_t bytes_max);
-void part_keys_free(struct part_bloom_keys *keys);
-void part_keys_add_text(struct part_bloom_keys *tokens, struct part_bloom_keys *grams,
-                        struct bytes text);
-void part_keys_add_value(struct part_bloom_keys *values, struct bytes value);
-void part_keys_add_metadata_values(struct part_bloom_keys *values, struct bytes metadata);
+struct part_bloom_keys *part_bloom_keys_new(size_t bytes_max);
+void part_bloom_keys_free(struct part_bloom_keys *keys);
+void part_bloom_keys_add_text(struct part_bloom_keys *tokens, struct part_bloom_keys *grams,
+                              struct bytes text);
+void part_bloom_keys_add_value(struct part_bloom_keys *values, struct bytes value);
+void part_bloom_keys_add_metadata_values(struct part_bloom_keys *values, struct bytes metadata);
 /* Builds the Bloom filter, appends it to `to` as a blob, and clears the keys. */
-void part_keys_build_filter(struct part_bloom_keys *keys, enum part_bloom_filter_kind kind,
-                            struct writer *to);
+void part_bloom_keys_build_filter(struct part_bloom_keys *keys, enum part_bloom_filter_kind kind,
+                                  struct writer *to);
 
-/* part_filter_is_useful_for_text returns whether a filter of this kind (PART_TOKENS or PART_GRAMS)
+/* part_bloom_is_useful_for_text returns whether a filter of this kind (PART_TOKENS or PART_GRAMS)
  * can ever exclude `needle`. The other two functions return false if `filter` proves that the block
  * does not contain the text or value. */
-bool part_filter_is_useful_for_text(enum part_bloom_filter_kind kind, struct bytes needle);
-bool part_filter_may_have_text(enum part_bloom_filter_kind kind, struct bytes filter,
-                               struct bytes needle);
-bool part_filter_may_have_value(struct bytes filter, struct bytes value);
+bool part_bloom_is_useful_for_text(enum part_bloom_filter_kind kind, struct bytes needle);
+bool part_bloom_may_have_text(enum part_bloom_filter_kind kind, struct bytes filter,
+                              struct bytes needle);
+bool part_bloom_may_have_value(struct bytes filter, struct bytes value);
 
 /* ---- part_template.c: the templates of one stream -------------------------------------------- */
 
@@ -364,19 +365,19 @@ enum {
     PART_ID_BYTES = 2 * REQUEST_TRACE_ID_BYTES
 };
 
-struct access_log_search_hints part_pack_hints_of(const struct part_search_hints *hints);
+struct access_log_search_hints part_derive_access_log_hints(const struct part_search_hints *hints);
 /* These two return false if the line is not exactly one pack. Neither reads the entries. */
 bool part_parse_pack(const struct log_entry *line, struct request_pack *ret_pack);
-bool part_stream_count_pack(struct part_stream_stats *stream, const struct log_entry *line);
+bool part_stream_count_packed_lines(struct part_stream_stats *stream, const struct log_entry *line);
 /* Adds the entries of a pack to `templates`, and their IDs to `values`, which may be NULL. */
 void part_pack_index_ids_and_templates(const struct log_entry *line,
                                        struct part_line_template_counts *templates,
                                        struct part_bloom_keys *values);
 /* Passes the entries of a pack that match the scan to its line callback, and returns that
  * callback's error. Sets `*ret_is_malformed` if some entries cannot be read. */
-ERR_CHECKED enum err part_pack_expand_to_scan(struct part_reader *reader, struct part_scan *scan,
-                                              const struct part_line *stored,
-                                              bool *ret_is_malformed);
+ERR_CHECKED enum err part_scan_access_log_pack(struct part_reader *reader, struct part_scan *scan,
+                                               const struct part_line *stored,
+                                               bool *ret_is_malformed);
 
 /* Returns the labels of a stream as the scan's callbacks get them. */
 static inline struct bytes part_labels_for_scan_callback(const struct part_scan *scan,

@@ -283,8 +283,10 @@ enum err part_purge(struct disk_file *part, struct deletion_filter *filter, stru
     return rewrite_part(part, filter, NULL, to, progress, note);
 }
 
-enum err part_keep_streams(struct disk_file *part, struct part_stream_keep_predicate *choice,
-                           struct disk_file *to, struct progress *progress, struct err_note *note)
+enum err part_rewrite_with_chosen_streams(struct disk_file *part,
+                                          struct part_stream_keep_predicate *choice,
+                                          struct disk_file *to, struct progress *progress,
+                                          struct err_note *note)
 {
     struct deletion_filter *none = NULL;
     TRY(deletion_filter_new(bytes_of(NULL, 0), 0, 0, progress, &none, note));

@@ -24,9 +24,10 @@ struct part_stream_keep_predicate {
 };
 
 /* Works like part_purge, but leaves out whole streams, whose lines it does not read. */
-ERR_CHECKED enum err part_keep_streams(struct disk_file *part,
-                                       struct part_stream_keep_predicate *choice,
-                                       struct disk_file *to, struct progress *progress,
-                                       struct err_note *note);
+ERR_CHECKED enum err part_rewrite_with_chosen_streams(struct disk_file *part,
+                                                      struct part_stream_keep_predicate *choice,
+                                                      struct disk_file *to,
+                                                      struct progress *progress,
+                                                      struct err_note *note);
 
 #endif

@@ -119,7 +119,7 @@ static enum err read_templates(struct part_read_state *self, struct reader *from
             break;
         }
         const struct bytes text = row.labels;
-        if (labels != NULL && part_scan_overlaps(self->scan, row.oldest, row.newest)) {
+        if (labels != NULL && part_scan_overlaps_time_range(self->scan, row.oldest, row.newest)) {
             row.labels = *labels;
             err = self->scan->template(self->scan, &row, text);
         }
@@ -169,7 +169,7 @@ static enum err choose_streams(struct part_read_state *self)
         const bool is_packed = labels_mark_packed_access_log(row.labels);
         row.labels = part_labels_for_scan_callback(scan, row.labels);
         const bool is_wanted =
-            part_scan_overlaps(scan, row.oldest, row.newest) && scan->stream(scan, &row);
+            part_scan_overlaps_time_range(scan, row.oldest, row.newest) && scan->stream(scan, &row);
         if (is_wanted) {
             self->streams[self->stream_count++] = (struct stream_selected_for_scan){
                 row.labels, self->streams_wanted++, line, line + (uint32_t)stored, is_packed};
@@ -189,16 +189,16 @@ static enum err choose_streams(struct part_read_state *self)
 static bool block_may_have_value(const struct part_read_state *self,
                                  const struct block_selected_for_scan *block, struct bytes value)
 {
-    bool may = part_filter_may_have_value(buf_bytes(&self->reader->filter), value);
+    bool may = part_bloom_may_have_value(buf_bytes(&self->reader->filter), value);
     for (uint32_t i = block->first_stream; !may && i < block->end_stream; i++) {
         may = part_labels_have_value(self->streams[i].labels, value);
     }
     return may;
 }
 
-static bool block_uses_filter(const struct part_read_state *self,
-                              const struct block_selected_for_scan *block,
-                              enum part_bloom_filter_kind kind)
+static bool block_uses_bloom_filter(const struct part_read_state *self,
+                                    const struct block_selected_for_scan *block,
+                                    enum part_bloom_filter_kind kind)
 {
     if (!block->is_packed || self->with_filters) {
         return self->uses_filter[kind];
@@ -214,17 +214,16 @@ static bool block_passes_filter(struct part_read_state *self,
     struct buf *filter = &self->reader->filter;
     const uint32_t chunk =
         self->first_chunk + self->block_count * (PART_COLUMNS + kind) + block->number;
-    if (!block_uses_filter(self, block, kind) || !read_chunk(self, chunk, filter, ret_err)) {
+    if (!block_uses_bloom_filter(self, block, kind) || !read_chunk(self, chunk, filter, ret_err)) {
         return true;
     }
     const struct bytes id = self->reader->packs.id;
-    bool may =
-        !block->is_packed || id.len == 0 || part_filter_may_have_value(buf_bytes(filter), id);
+    bool may = !block->is_packed || id.len == 0 || part_bloom_may_have_value(buf_bytes(filter), id);
     for (size_t i = 0; kind == PART_VALUES && may && i < hints->label_count; i++) {
         may = block_may_have_value(self, block, hints->labels[i].value);
     }
     for (size_t i = 0; kind != PART_VALUES && may && i < hints->needle_count; i++) {
-        may = part_filter_may_have_text(kind, buf_bytes(filter), hints->needles[i]);
+        may = part_bloom_may_have_text(kind, buf_bytes(filter), hints->needles[i]);
     }
     return may;
 }
@@ -266,7 +265,7 @@ static void choose_blocks(struct part_read_state *self)
             block.end_stream++;
         }
         if (block.end_stream > stream &&
-            part_scan_overlaps(self->scan, block.block.oldest, block.block.newest)) {
+            part_scan_overlaps_time_range(self->scan, block.block.oldest, block.block.newest)) {
             block.is_packed = self->streams[stream].is_packed;
             self->blocks[self->candidate_count++] = block;
         }
@@ -329,7 +328,7 @@ static enum err expand_access_log_pack_to_scan(struct part_read_state *self,
                                                const struct part_line *line)
 {
     bool is_malformed = false;
-    const enum err err = part_pack_expand_to_scan(self->reader, self->scan, line, &is_malformed);
+    const enum err err = part_scan_access_log_pack(self->reader, self->scan, line, &is_malformed);
     if (is_malformed) {
         record_corruption(self, "a pack of access log entries");
     }
@@ -393,7 +392,7 @@ static enum err scan_selected_blocks(struct part_read_state *self)
     uint32_t read = 0;
     for (uint32_t i = 0; i < self->candidate_count && err == ERR_OK; i++) {
         const struct block_selected_for_scan *block = &self->blocks[i];
-        if (part_scan_overlaps(scan, block->block.oldest, block->block.newest)) {
+        if (part_scan_overlaps_time_range(scan, block->block.oldest, block->block.newest)) {
             read++;
             err = pass_block_lines_to_scan(self, block);
         }
@@ -469,17 +468,18 @@ enum err part_read(struct part_reader *reader, struct disk_file *file, struct pa
     struct part_read_state self = {
         .reader = reader, .input = &reader->input, .scan = scan, .with_filters = with_filters};
     const struct part_search_hints *hints = &scan->hints;
-    reader->packs = part_pack_hints_of(hints);
+    reader->packs = part_derive_access_log_hints(hints);
     self.uses_filter[PART_TOKENS] = self.uses_filter[PART_GRAMS] = with_filters;
     self.uses_filter[PART_VALUES] = with_filters || hints->label_count > 0;
     for (size_t i = 0; i < hints->needle_count; i++) {
         self.uses_filter[PART_TOKENS] |=
-            part_filter_is_useful_for_text(PART_TOKENS, hints->needles[i]);
+            part_bloom_is_useful_for_text(PART_TOKENS, hints->needles[i]);
         self.uses_filter[PART_GRAMS] |=
-            part_filter_is_useful_for_text(PART_GRAMS, hints->needles[i]);
+            part_bloom_is_useful_for_text(PART_GRAMS, hints->needles[i]);
     }
     TRY(part_input_open(self.input, file, note));
-    if (!part_scan_overlaps(scan, self.input->summary.oldest, self.input->summary.newest)) {
+    if (!part_scan_overlaps_time_range(scan, self.input->summary.oldest,
+                                       self.input->summary.newest)) {
         return ERR_OK;
     }
     enum err err = part_input_read_directory(self.input);

@@ -92,7 +92,7 @@ static enum err read_sample_times(struct sample_read_state *self)
     return reader_ok(&from) ? ERR_OK : corrupt_samples_error(self);
 }
 
-static enum err read_batch_numbers(struct sample_read_state *self)
+static enum err read_sample_batch_indexes(struct sample_read_state *self)
 {
     struct part_reader *reader = self->reader;
     if (!self->has_ids) {
@@ -136,7 +136,7 @@ static enum err pass_series_samples_to_scan(struct sample_read_state *self,
                                             const struct series_row *row, struct bytes labels)
 {
     if (!self->has_values) {
-        TRY(read_batch_numbers(self));
+        TRY(read_sample_batch_indexes(self));
         TRY(read_sample_values(self));
         self->has_values = true;
     }
@@ -167,13 +167,13 @@ static enum err scan_series_of_section(struct sample_read_state *self)
     while (next_series_row(self, &rows, &row)) {
         bytes_copy(self->labels + row.shared, row.rest);
         struct part_stream_stats stream =
-            part_stream_stats_empty(bytes_of(self->labels, row.shared + row.rest.len));
+            part_empty_stream_stats(bytes_of(self->labels, row.shared + row.rest.len));
         for (uint32_t i = row.first; i < row.first + row.count; i++) {
             part_stream_count_line(
                 &stream, &(struct log_entry){.time = self->times[i], .text.len = SAMPLE_BYTES});
         }
-        if (part_scan_overlaps(scan, stream.oldest, stream.newest) && scan->stream(scan, &stream) &&
-            scan->line != NULL) {
+        if (part_scan_overlaps_time_range(scan, stream.oldest, stream.newest) &&
+            scan->stream(scan, &stream) && scan->line != NULL) {
             TRY(pass_series_samples_to_scan(self, &row, stream.labels));
             wanted_bytes += stream.text_bytes;
         }
@@ -188,7 +188,7 @@ static enum err read_section(struct sample_read_state *self)
 {
     struct part_scan *scan = self->scan;
     const struct part_search_hints *hints = &scan->hints;
-    bool is_wanted = part_scan_overlaps(scan, self->block.oldest, self->block.newest);
+    bool is_wanted = part_scan_overlaps_time_range(scan, self->block.oldest, self->block.newest);
     enum err of_filter = ERR_OK;
     if (is_wanted && (self->with_filters || hints->stream_value_count > 0)) {
         struct reader from = {0};
@@ -198,7 +198,7 @@ static enum err read_section(struct sample_read_state *self)
             of_filter = corrupt_samples_error(self);
         }
         for (size_t i = 0; of_filter == ERR_OK && is_wanted && i < hints->stream_value_count; i++) {
-            is_wanted = part_filter_may_have_value(filter, hints->stream_values[i]);
+            is_wanted = part_bloom_may_have_value(filter, hints->stream_values[i]);
         }
     }
     *(is_wanted ? &scan->blocks_read : &scan->blocks_skipped) += 1;

@@ -81,13 +81,13 @@ struct part_sample_writer *part_sample_writer_new(struct part_file_output *outpu
     for (size_t i = 0; i < PART_SAMPLE_CHUNKS; i++) {
         buf_init(&samples->chunks[i], PART_CHUNK_BYTES_MAX);
     }
-    samples->keys = part_keys_new(PART_TABLE_FULL_BYTES + BATCH_LABELS_BYTES_MAX);
+    samples->keys = part_bloom_keys_new(PART_TABLE_FULL_BYTES + BATCH_LABELS_BYTES_MAX);
     return samples;
 }
 
 void part_sample_writer_free(struct part_sample_writer *samples)
 {
-    part_keys_free(samples->keys);
+    part_bloom_keys_free(samples->keys);
     for (size_t i = 0; i < PART_SAMPLE_CHUNKS; i++) {
         buf_done(&samples->chunks[i]);
     }
@@ -151,7 +151,7 @@ static void end_section(struct part_sample_writer *samples)
     struct buf *chunks = samples->chunks;
     part_write_times(samples->times, samples->count, &chunks[PART_SAMPLE_TIMES], &samples->table);
     struct writer filter = writer_of(&chunks[PART_SAMPLE_FILTER]);
-    part_keys_build_filter(samples->keys, PART_VALUES, &filter);
+    part_bloom_keys_build_filter(samples->keys, PART_VALUES, &filter);
     for (size_t i = 0; i < PART_SAMPLE_CHUNKS; i++) {
         part_output_compressed(samples->output, buf_bytes(&chunks[i]));
         buf_clear(&chunks[i]);
@@ -193,7 +193,7 @@ static uint32_t write_series(struct part_sample_writer *samples, struct bytes la
     write_varint(&series, count);
     write_u8(&series, digits);
     CHECK(series.err == ERR_OK && batches.err == ERR_OK && values.err == ERR_OK);
-    part_keys_add_metadata_values(samples->keys, labels);
+    part_bloom_keys_add_metadata_values(samples->keys, labels);
     samples->last_labels = labels;
     samples->labels_bytes += labels.len;
     if (samples->count == PART_BLOCK_LINES_MAX || samples->labels_bytes >= PART_TABLE_FULL_BYTES) {

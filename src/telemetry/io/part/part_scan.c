@@ -110,7 +110,7 @@ static bool line_has_first_needle(struct part_substring_matcher *matcher, struct
 bool part_matcher_accepts(struct part_substring_matcher *matcher, const struct part_line *line)
 {
     const struct part_search_hints *hints = &matcher->scan->hints;
-    if (!part_scan_overlaps(matcher->scan, line->line.time, line->line.time) ||
+    if (!part_scan_overlaps_time_range(matcher->scan, line->line.time, line->line.time) ||
         (matcher->hit != NULL && !line_has_first_needle(matcher, line->line.text)) ||
         !contains_all_needles(hints, 1, line->line.text)) {
         return false;
@@ -136,8 +136,8 @@ struct segment_scan {
     bool has_malformed_pack;
 };
 
-static enum err scan_run_templates(struct segment_scan *self,
-                                   const struct part_consecutive_lines *run)
+static enum err scan_templates_of_line_run(struct segment_scan *self,
+                                           const struct part_consecutive_lines *run)
 {
     struct part_line_template_counts *templates = &self->reader->templates;
     const bool is_packed = labels_mark_packed_access_log(run->stream.labels);
@@ -154,14 +154,15 @@ static enum err scan_run_templates(struct segment_scan *self,
     }
     for (uint32_t i = 0; i < templates->texts.count; i++) {
         const struct part_stream_stats *lines = &templates->lines[i];
-        if (part_scan_overlaps(self->scan, lines->oldest, lines->newest)) {
+        if (part_scan_overlaps_time_range(self->scan, lines->oldest, lines->newest)) {
             TRY(self->scan->template(self->scan, lines, part_string_set_get(&templates->texts, i)));
         }
     }
     return ERR_OK;
 }
 
-static enum err scan_run_lines(struct segment_scan *self, const struct part_consecutive_lines *run)
+static enum err scan_matching_lines_of_run(struct segment_scan *self,
+                                           const struct part_consecutive_lines *run)
 {
     const bool is_packed = labels_mark_packed_access_log(run->stream.labels);
     struct part_substring_matcher matcher = {.scan = self->scan};
@@ -180,8 +181,8 @@ static enum err scan_run_lines(struct segment_scan *self, const struct part_cons
     for (struct bytes rest = run->lines; batch_next_line(&rest, &line.line);) {
         line.order = self->lines++;
         if (is_packed) {
-            TRY(part_pack_expand_to_scan(self->reader, self->scan, &line,
-                                         &self->has_malformed_pack));
+            TRY(part_scan_access_log_pack(self->reader, self->scan, &line,
+                                          &self->has_malformed_pack));
         } else if (part_matcher_accepts(&matcher, &line)) {
             TRY(self->scan->line(self->scan, &line));
         }
@@ -196,14 +197,14 @@ static enum err scan_line_run(struct part_segment_walk *walk,
     struct part_scan *scan = self->scan;
     struct part_stream_stats stream = run->stream;
     stream.labels = part_labels_for_scan_callback(scan, stream.labels);
-    const bool is_wanted =
-        part_scan_overlaps(scan, stream.oldest, stream.newest) && scan->stream(scan, &stream);
+    const bool is_wanted = part_scan_overlaps_time_range(scan, stream.oldest, stream.newest) &&
+                           scan->stream(scan, &stream);
     enum err err = part_report_progress(scan->progress, is_wanted ? run->stream.text_bytes : 0);
     if (err == ERR_OK && is_wanted && scan->template != NULL) {
-        err = scan_run_templates(self, run);
+        err = scan_templates_of_line_run(self, run);
     }
     if (err == ERR_OK && is_wanted && scan->line != NULL) {
-        err = scan_run_lines(self, run);
+        err = scan_matching_lines_of_run(self, run);
     }
     return err;
 }
@@ -224,7 +225,7 @@ enum err part_scan(struct part_reader *reader, const struct part_or_segment_file
                                          .ids = &reader->batches},
                                 .reader = reader,
                                 .scan = scan};
-    reader->packs = part_pack_hints_of(&scan->hints);
+    reader->packs = part_derive_access_log_hints(&scan->hints);
     const enum err err = part_walk_segment(&self.walk);
     part_string_set_clear(&reader->batches);
     part_string_set_clear(&reader->streams);

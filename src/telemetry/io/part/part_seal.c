@@ -86,7 +86,8 @@ static void write_and_index_access_log_pack(struct segment_seal_state *self,
 {
     part_pack_index_ids_and_templates(line, &self->templates, self->pack_ids);
     part_blocks_add_line(self->blocks, line, batch);
-    CHECK(part_stream_count_pack(stream, line) && part_stream_count_pack(&self->all, line));
+    CHECK(part_stream_count_packed_lines(stream, line) &&
+          part_stream_count_packed_lines(&self->all, line));
     self->packs++;
 }
 
@@ -164,7 +165,7 @@ static enum err seal_stream(struct segment_seal_state *self,
                             const struct stream_line_run_list *gathered)
 {
     struct part_stream_stats stream =
-        part_stream_stats_empty(part_string_set_get(&self->streams, gathered->number));
+        part_empty_stream_stats(part_string_set_get(&self->streams, gathered->number));
     const bool is_packed = labels_mark_packed_access_log(stream.labels);
     struct part_bloom_keys *values = part_blocks_begin_stream(self->blocks, is_packed);
     self->pack_ids = is_packed ? values : NULL;
@@ -324,7 +325,7 @@ enum err part_seal_with_buffer(struct buf *memory, const struct part_or_segment_
                                             .note = note,
                                             .ids = &self->ids};
     self->progress = progress;
-    self->all = part_stream_stats_empty((struct bytes){0});
+    self->all = part_empty_stream_stats((struct bytes){0});
     self->segment = *memory;
     buf_init(&self->template_table, PART_CHUNK_BYTES_MAX);
     buf_init(&self->stream_table, PART_CHUNK_BYTES_MAX);

@@ -360,7 +360,7 @@ struct part_stream_stats *part_templates_count_line(struct part_line_template_co
     const uint32_t count = templates->texts.count;
     const uint32_t number = intern_template(templates, part_derive_template(line->text, scratch));
     if (number == count) {
-        templates->lines[number] = part_stream_stats_empty(templates->labels);
+        templates->lines[number] = part_empty_stream_stats(templates->labels);
     }
     part_stream_count_line(&templates->lines[number], line);
     return &templates->lines[number];

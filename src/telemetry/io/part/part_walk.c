@@ -17,7 +17,7 @@ enum {
 
 /* The file range and time range of the records that start within one RANGE_BYTES interval of the
  * segment. */
-struct segment_range {
+struct segment_offset_and_time_range {
     uint32_t start;
     uint32_t end;
     int64_t oldest;
@@ -74,14 +74,14 @@ static enum err walk_lines(struct part_segment_walk *walk, struct part_consecuti
     while (at < end) {
         struct bytes rest;
         TRY(view_file_range(walk, at, end, LINE_BYTES_MAX, &rest));
-        run->stream = part_stream_stats_empty(run->stream.labels);
+        run->stream = part_empty_stream_stats(run->stream.labels);
         run->lines = bytes_of(rest.data, 0);
         struct log_entry line;
         while (batch_next_line(&rest, &line) && line.text.len <= BATCH_TEXT_MAX &&
                line.metadata.len <= BATCH_METADATA_BYTES_MAX) {
             if (!is_packed) {
                 part_stream_count_line(&run->stream, &line);
-            } else if (!part_stream_count_pack(&run->stream, &line)) {
+            } else if (!part_stream_count_packed_lines(&run->stream, &line)) {
                 break;
             }
             run->lines.len = (size_t)(rest.data - run->lines.data);
@@ -161,7 +161,8 @@ static enum err walk_forward(struct part_segment_walk *walk, uint64_t at, uint64
     struct segment_record record;
     enum err err;
     while ((err = seek_next_record_header(walk, &at, end, &record)) == ERR_OK && record.size > 0) {
-        if (walk->times == NULL || part_scan_overlaps(walk->times, record.oldest, record.newest)) {
+        if (walk->times == NULL ||
+            part_scan_overlaps_time_range(walk->times, record.oldest, record.newest)) {
             err = walk_record(walk, &record, at);
         }
         if (err != ERR_OK) {
@@ -177,14 +178,14 @@ static enum err walk_forward(struct part_segment_walk *walk, uint64_t at, uint64
  * earlier ranges are not read. */
 static enum err walk_backward(struct part_segment_walk *walk)
 {
-    struct segment_range ranges[SEGMENT_BYTES_MAX / RANGE_BYTES + 1] = {0};
+    struct segment_offset_and_time_range ranges[SEGMENT_BYTES_MAX / RANGE_BYTES + 1] = {0};
     struct segment_record record;
     enum err err;
     for (uint64_t at = 0;
          (err = seek_next_record_header(walk, &at, walk->size, &record)) == ERR_OK &&
          record.size > 0;
          at += record.size) {
-        struct segment_range *range = &ranges[at / RANGE_BYTES];
+        struct segment_offset_and_time_range *range = &ranges[at / RANGE_BYTES];
         if (range->end == 0) {
             range->start = (uint32_t)at;
             range->oldest = INT64_MAX;
@@ -194,7 +195,7 @@ static enum err walk_backward(struct part_segment_walk *walk)
         range->newest = record.newest > range->newest ? record.newest : range->newest;
     }
     for (size_t i = COUNT_OF(ranges); i-- > 0 && err == ERR_OK;) {
-        if (part_scan_overlaps(walk->times, ranges[i].oldest, ranges[i].newest)) {
+        if (part_scan_overlaps_time_range(walk->times, ranges[i].oldest, ranges[i].newest)) {
             err = walk_forward(walk, ranges[i].start, ranges[i].end);
         }
     }

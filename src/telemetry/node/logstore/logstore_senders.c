@@ -229,5 +229,6 @@ enum err senders_evict_from_part(struct log_file_task *task, struct disk_file *p
         return ERR_OK;
     }
     TRY(files_create(task->disk, task->key, FILE_OF_DRAFT, &task->file, &task->note));
-    return part_keep_streams(part, &self.choice, task->file, &task->job.progress, &task->note);
+    return part_rewrite_with_chosen_streams(part, &self.choice, task->file, &task->job.progress,
+                                            &task->note);
 }
