@@ -16,10 +16,11 @@ enum {
     SEARCHES_MAX = 128
 };
 
-static void searches_begin_next(struct search_service *searches)
+static void searches_start_queued(struct search_service *searches)
 {
     LIST_FOREACH_SAFE (link, after, &searches->queued) {
-        struct search_run *run = CONTAINER_OF(link, struct search_run, link);
+        struct search_coordinator_state *run =
+            CONTAINER_OF(link, struct search_coordinator_state, link);
         if (run->stage == RUN_QUEUED && (run->is_urgent || searches_have_capacity(searches))) {
             list_move_back(&searches->running, link);
             search_run_begin(run);
@@ -34,7 +35,7 @@ static void searches_on_tick(struct loop_timer *timer)
     struct search_service *searches = CONTAINER_OF(timer, struct search_service, tick);
     remote_calls_tick(&searches->calls);
     replies_send_heartbeats_and_retry(&searches->replies);
-    searches_begin_next(searches);
+    searches_start_queued(searches);
     if (request_table_count(&searches->calls.all) > 0 || searches->replies.count > 0) {
         searches_start_ticking(searches);
     }
@@ -53,8 +54,8 @@ static void searches_on_message(struct lanes_handler *handler,
     if (body.len < WIRE_HEAD_BYTES) {
         return;
     }
-    const struct search_message message = {from.node, body.data[0], get_u64(body.data + 1),
-                                           bytes_from(body, WIRE_HEAD_BYTES)};
+    const struct search_peer_message message = {from.node, body.data[0], get_u64(body.data + 1),
+                                                bytes_from(body, WIRE_HEAD_BYTES)};
     calls_on_message(&searches->calls, &message);
     if (message.kind != WIRE_PIECE && message.kind != WIRE_HEARTBEAT) {
         replies_on_message(&searches->replies, &message);
@@ -93,14 +94,14 @@ static void searches_finish_close_if_idle(struct search_service *searches)
 
 static void enqueue_search_on_controller(void *self)
 {
-    struct search_run *run = self;
+    struct search_coordinator_state *run = self;
     struct search_service *searches = run->searches;
     list_push_back(&searches->queued, &run->link);
     search_run_arm_deadline(run);
     if (searches->is_closing) {
         search_run_fail(run, ERR_STOPPING, err_text(ERR_STOPPING));
     }
-    searches_begin_next(searches);
+    searches_start_queued(searches);
 }
 
 static void searches_on_cancel(void *self)
@@ -110,13 +111,13 @@ static void searches_on_cancel(void *self)
 
 static void free_search_on_controller(void *self)
 {
-    struct search_run *run = self;
+    struct search_coordinator_state *run = self;
     struct search_service *searches = run->searches;
     list_remove(&run->link);
     search_run_free(run);
     (void)atomic_fetch_sub(&searches->admitted, 1);
     searches_resume_waiting(searches);
-    searches_begin_next(searches);
+    searches_start_queued(searches);
     searches_finish_close_if_idle(searches);
 }
 
@@ -124,7 +125,7 @@ static void free_search_on_controller(void *self)
 
 static void on_search_finished(void *self)
 {
-    struct search_run *run = self;
+    struct search_coordinator_state *run = self;
     struct search *search = run->search;
     bool is_kept = search != NULL && search->keeps_result && run->err == ERR_OK;
     run->is_delivered = true;
@@ -137,7 +138,7 @@ static void on_search_finished(void *self)
     }
 }
 
-void searches_deliver_result(struct search_run *run)
+void searches_deliver_result(struct search_coordinator_state *run)
 {
     struct search_service *searches = run->searches;
     enum search_outcome outcome = run->err == ERR_FULL       ? SEARCH_BUSY
@@ -152,7 +153,8 @@ void searches_deliver_result(struct search_run *run)
 
 /* Copies the query text or selectors of `search` into `run`. Returns ERR_TOO_LARGE if they are too
  * many or too long. */
-static enum err search_copy_query_texts(const struct search *search, struct search_run *run)
+static enum err search_copy_query_texts(const struct search *search,
+                                        struct search_coordinator_state *run)
 {
     size_t bytes = 0;
     for (size_t i = 0; i < search->text_count; i++) {
@@ -183,7 +185,7 @@ enum err search_start(struct search_service *searches, struct node_edge *edge,
             return ERR_FULL;
         }
     } while (!atomic_compare_exchange_weak(&searches->admitted, &admitted, admitted + 1));
-    struct search_run *run = mem_alloc(sizeof(*run));
+    struct search_coordinator_state *run = mem_alloc(sizeof(*run));
     run->searches = searches;
     run->edge = edge;
     run->search = search;
@@ -203,7 +205,7 @@ enum err search_start(struct search_service *searches, struct node_edge *edge,
 
 void search_cancel(struct search *search)
 {
-    struct search_run *run = search->run;
+    struct search_coordinator_state *run = search->run;
     if (run == NULL) {
         return;
     }
@@ -215,7 +217,7 @@ void search_cancel(struct search *search)
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-static void searches_on_job_done(struct search_replies *replies)
+static void searches_on_job_done(struct search_incoming_calls *replies)
 {
     searches_finish_close_if_idle(CONTAINER_OF(replies, struct search_service, replies));
 }
@@ -242,7 +244,7 @@ static void searches_open(struct controller *controller)
 static void searches_fail_all(struct list *runs)
 {
     LIST_FOREACH (link, runs) {
-        search_run_fail(CONTAINER_OF(link, struct search_run, link), ERR_STOPPING,
+        search_run_fail(CONTAINER_OF(link, struct search_coordinator_state, link), ERR_STOPPING,
                         err_text(ERR_STOPPING));
     }
 }

@@ -4,7 +4,8 @@
  * There is one instance per node. Worker threads read the lines and compute the results.
  *
  *   coordinating node                            each member, including the coordinator
- *   search_run: search_plan -- list files -->  search_replies: logstore_controller_list_files
+ *   search_coordinator_state: search_plan -- list files -->  search_incoming_calls:
+ *   logstore_controller_list_files
  *     search_outgoing_calls            -- read file --->    a job: search_unit
  *     jobs: search_gather     <-- response ----
  *
@@ -20,7 +21,7 @@
 #include "logstore_controller/logstore_controller.h"
 
 struct search_service;
-struct search_run;
+struct search_coordinator_state;
 
 enum {
     SEARCH_LIMIT_MAX = 50000, /* maximum number of log lines that a search may request */
@@ -98,7 +99,7 @@ struct search {
     void (*done)(struct search *search, enum err err, const struct search_result *result,
                  const char *why);
     /* The remaining field is private to this module. */
-    struct search_run *run;
+    struct search_coordinator_state *run;
 };
 
 ERR_CHECKED enum err searches_start(struct node *node, struct logstore_controller *logs,

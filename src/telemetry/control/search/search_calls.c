@@ -10,7 +10,7 @@ enum {
 };
 
 static struct writer remote_call_begin(struct search_outgoing_calls *calls,
-                                       struct search_remote_call *call,
+                                       struct search_outgoing_call *call,
                                        enum search_message_kind kind)
 {
     call->state = CALL_UNSENT;
@@ -22,7 +22,8 @@ static struct writer remote_call_begin(struct search_outgoing_calls *calls,
     return to;
 }
 
-static bool call_send_request(struct search_outgoing_calls *calls, struct search_remote_call *call)
+static bool call_send_request(struct search_outgoing_calls *calls,
+                              struct search_outgoing_call *call)
 {
     enum err err = search_send_message(calls->lanes, call->to, buf_bytes(&call->request));
     if (err == ERR_OK) {
@@ -33,7 +34,7 @@ static bool call_send_request(struct search_outgoing_calls *calls, struct search
 }
 
 bool call_request_log_file_list(struct search_outgoing_calls *calls,
-                                struct search_remote_call *call, struct search_time_range times)
+                                struct search_outgoing_call *call, struct search_time_range times)
 {
     struct writer to = remote_call_begin(calls, call, WIRE_LIST);
     write_u64(&to, (uint64_t)times.from);
@@ -42,7 +43,7 @@ bool call_request_log_file_list(struct search_outgoing_calls *calls,
 }
 
 bool call_request_log_file_search(struct search_outgoing_calls *calls,
-                                  struct search_remote_call *call,
+                                  struct search_outgoing_call *call,
                                   const struct logstore_file_info *unit,
                                   const struct search_request *request)
 {
@@ -57,7 +58,7 @@ void calls_send_pending(struct search_outgoing_calls *calls)
 {
     /* Memory is granted in list order, or else the largest response would starve. */
     bool fits = true;
-    LIST_FOREACH_ENTRY (struct search_remote_call, call, &calls->all.entries, entry.link) {
+    LIST_FOREACH_ENTRY (struct search_outgoing_call, call, &calls->all.entries, entry.link) {
         if (call->state == CALL_UNSENT) {
             (void)call_send_request(calls, call);
         } else if (call->state == CALL_NEEDS_MEMORY) {
@@ -72,7 +73,7 @@ void calls_send_pending(struct search_outgoing_calls *calls)
     }
 }
 
-void remote_call_release(struct search_outgoing_calls *calls, struct search_remote_call *call)
+void remote_call_release(struct search_outgoing_calls *calls, struct search_outgoing_call *call)
 {
     if (call->state != CALL_UNSENT && call->state != CALL_OVER) {
         /* If this send fails, the node's next heartbeat triggers another cancel. */
@@ -87,14 +88,14 @@ void remote_call_release(struct search_outgoing_calls *calls, struct search_remo
     }
 }
 
-static void remote_call_complete(struct search_remote_call *call, enum err err)
+static void remote_call_complete(struct search_outgoing_call *call, enum err err)
 {
     call->state = CALL_OVER;
     call->done(call, err);
 }
 
-static void call_receive_piece(struct search_outgoing_calls *calls, struct search_remote_call *call,
-                               struct bytes message)
+static void call_receive_piece(struct search_outgoing_calls *calls,
+                               struct search_outgoing_call *call, struct bytes message)
 {
     struct reader from = reader_of(message);
     size_t size = read_u32(&from);
@@ -117,12 +118,13 @@ static void call_receive_piece(struct search_outgoing_calls *calls, struct searc
     }
 }
 
-void calls_on_message(struct search_outgoing_calls *calls, const struct search_message *message)
+void calls_on_message(struct search_outgoing_calls *calls,
+                      const struct search_peer_message *message)
 {
     /* Heartbeats can be delayed behind long messages, so a long message resets the timeout of all
      * calls to that node. */
     if (message->rest.len >= CALL_LONG_MESSAGE_BYTES) {
-        LIST_FOREACH_ENTRY (struct search_remote_call, call, &calls->all.entries, entry.link) {
+        LIST_FOREACH_ENTRY (struct search_outgoing_call, call, &calls->all.entries, entry.link) {
             call->silent_ticks = call->to == message->from ? 0 : call->silent_ticks;
         }
     }
@@ -130,8 +132,8 @@ void calls_on_message(struct search_outgoing_calls *calls, const struct search_m
         return;
     }
     struct pending_request *entry = request_table_find(&calls->all, message->from, message->tag);
-    struct search_remote_call *call =
-        entry == NULL ? NULL : CONTAINER_OF(entry, struct search_remote_call, entry);
+    struct search_outgoing_call *call =
+        entry == NULL ? NULL : CONTAINER_OF(entry, struct search_outgoing_call, entry);
     if (call != NULL && call->state != CALL_OVER) {
         call->silent_ticks = 0;
         if (message->kind == WIRE_PIECE) {
@@ -149,7 +151,8 @@ static void remote_calls_fail(struct search_outgoing_calls *calls, raft_node_id 
 {
     struct list *link = calls->all.entries.next;
     while (link != &calls->all.entries) {
-        struct search_remote_call *call = CONTAINER_OF(link, struct search_remote_call, entry.link);
+        struct search_outgoing_call *call =
+            CONTAINER_OF(link, struct search_outgoing_call, entry.link);
         link = link->next;
         if (call->state != CALL_OVER &&
             (call->to == node || call->silent_ticks > CALL_SILENT_TICKS_MAX)) {
@@ -166,7 +169,7 @@ void calls_on_peer_lost(struct search_outgoing_calls *calls, raft_node_id node)
 
 void remote_calls_tick(struct search_outgoing_calls *calls)
 {
-    LIST_FOREACH_ENTRY (struct search_remote_call, call, &calls->all.entries, entry.link) {
+    LIST_FOREACH_ENTRY (struct search_outgoing_call, call, &calls->all.entries, entry.link) {
         call->silent_ticks += call->to != calls->self ? 1 : 0;
     }
     remote_calls_fail(calls, 0, ERR_TIMEOUT);

@@ -61,7 +61,7 @@ void tallies_done(struct stream_totals_table *tallies)
 
 struct stream_totals_scan {
     struct part_scan scan;
-    struct log_file_search *search;
+    struct single_file_query_state *search;
     struct stream_totals_table tallies;
     enum err err; /* error from evaluating a selector */
 };
@@ -70,7 +70,7 @@ static enum err tally_scanned_lines(struct part_scan *scan, const struct part_st
                                     struct bytes key)
 {
     struct stream_totals_scan *self = CONTAINER_OF(scan, struct stream_totals_scan, scan);
-    struct log_file_search *search = self->search;
+    struct single_file_query_state *search = self->search;
     /* A tally is larger in memory than in the response body, so this memory limit ensures that the
      * body fits. */
     struct stream_totals_entry *tally = tallies_get_or_create(
@@ -82,10 +82,10 @@ static enum err tally_scanned_lines(struct part_scan *scan, const struct part_st
     return ERR_OK;
 }
 
-static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+static bool tallies_scan_on_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
     struct stream_totals_scan *self = CONTAINER_OF(scan, struct stream_totals_scan, scan);
-    struct log_file_search *search = self->search;
+    struct single_file_query_state *search = self->search;
     const struct prepared_query *query = search->query;
     bool is_wanted = false;
     for (size_t i = 0; i < query->pipeline_count && !is_wanted && self->err == ERR_OK; i++) {
@@ -99,10 +99,10 @@ static bool tallies_scan_stream(struct part_scan *scan, const struct part_stream
     return is_wanted && query->of_templates;
 }
 
-enum err count_lines_per_stream_or_template(struct log_file_search *search)
+enum err count_lines_per_stream_or_template(struct single_file_query_state *search)
 {
     struct stream_totals_scan self = {
-        .scan = {.stream = tallies_scan_stream,
+        .scan = {.stream = tallies_scan_on_stream,
                  .template = search->query->of_templates ? tally_scanned_lines : NULL},
         .search = search};
     const struct part_search_hints first = logql_pipeline_scan_hints(search->query->pipelines[0]);

@@ -21,7 +21,7 @@ struct seen_batch_slot {
     uint32_t second;
 };
 
-static uint32_t encode_slot_second(int64_t time)
+static uint32_t time_to_nonzero_seconds(int64_t time)
 {
     int64_t second = time > 0 ? time / (int64_t)CLK_S(1) : 0;
     return second < UINT32_MAX ? (uint32_t)second + 1 : UINT32_MAX;
@@ -43,9 +43,9 @@ static struct seen_batch_slot *find_batch_slot(const struct seen_batches *seen,
 static bool batch_may_appear_in_later_file(const struct seen_batches *seen,
                                            const struct seen_batch_slot *slot)
 {
-    return slot->second != 0 && (slot->second <= encode_slot_second(seen->horizon) ||
-                                 (slot->second >= encode_slot_second(seen->kept.from) &&
-                                  slot->second <= encode_slot_second(seen->kept.to)));
+    return slot->second != 0 && (slot->second <= time_to_nonzero_seconds(seen->horizon) ||
+                                 (slot->second >= time_to_nonzero_seconds(seen->kept.from) &&
+                                  slot->second <= time_to_nonzero_seconds(seen->kept.to)));
 }
 
 static enum err prune_and_resize_table(struct seen_batches *seen, struct hash_seed seed)
@@ -80,7 +80,7 @@ enum err seen_batches_add(struct seen_batches *seen, struct hash_seed seed,
         return ERR_FULL;
     }
     const struct seen_batch_slot wanted = {get_u64(id->bytes), id->bytes[BATCH_HASH_BYTES - 1],
-                                           encode_slot_second(time)};
+                                           time_to_nonzero_seconds(time)};
     struct seen_batch_slot *slot = find_batch_slot(seen, seed, &wanted);
     if (slot->second != 0) {
         return ERR_EXISTS;

@@ -136,7 +136,7 @@ static bool ranked_line_read(const struct prepared_query *query, struct reader *
 
 struct lines_scan {
     struct part_scan scan;
-    struct log_file_search *search;
+    struct single_file_query_state *search;
     struct logql_pipeline *pipeline;
     /* binary heap; its root is the line that would come last in the result */
     struct ranked_line **heap;
@@ -214,7 +214,8 @@ static bool merge_with_equal_line(struct lines_scan *self, const struct ranked_l
     return true;
 }
 
-static bool lines_scan_stream(struct part_scan *scan, const struct part_stream_stats *stream)
+static bool lines_scan_selects_stream(struct part_scan *scan,
+                                      const struct part_stream_stats *stream)
 {
     return logql_pipeline_selects_stream(CONTAINER_OF(scan, struct lines_scan, scan)->pipeline,
                                          stream->labels);
@@ -242,7 +243,7 @@ static enum err keep_top_line(struct lines_scan *self, const struct ranked_line 
     return ERR_OK;
 }
 
-static enum err lines_scan_line(struct part_scan *scan, const struct part_line *line)
+static enum err lines_scan_on_line(struct part_scan *scan, const struct part_line *line)
 {
     struct lines_scan *self = CONTAINER_OF(scan, struct lines_scan, scan);
     struct ranked_line next;
@@ -274,12 +275,12 @@ static enum err lines_scan_line(struct part_scan *scan, const struct part_line *
     return keep_top_line(self, &next);
 }
 
-enum err top_lines_scan(struct log_file_search *search)
+enum err top_lines_scan(struct single_file_query_state *search)
 {
     const struct prepared_query *query = search->query;
     struct lines_scan self = {.scan = {.hints = logql_pipeline_scan_hints(query->pipelines[0]),
-                                       .stream = lines_scan_stream,
-                                       .line = lines_scan_line},
+                                       .stream = lines_scan_selects_stream,
+                                       .line = lines_scan_on_line},
                               .search = search,
                               .pipeline = query->pipelines[0],
                               .heap = mem_resize(NULL, query->limit * sizeof(struct ranked_line *)),
@@ -324,7 +325,7 @@ static bool validate_lines_body(const struct prepared_query *query, struct bytes
     return reader_ok(&from);
 }
 
-static void top_lines_free_from(struct top_lines *best, size_t first)
+static void top_lines_free_from_index(struct ordered_result_lines *best, size_t first)
 {
     for (size_t i = first; i < best->count; i++) {
         mem_free(best->lines[i]);
@@ -348,7 +349,8 @@ static uint64_t hash_line_batch(const struct same_timestamp_lines *tied,
 
 /* Returns whether `next`, which sorts at the end of `list`, is a duplicate of a line in the
  * list. */
-static bool is_duplicate_line(struct same_timestamp_lines *tied, const struct top_lines *list,
+static bool is_duplicate_line(struct same_timestamp_lines *tied,
+                              const struct ordered_result_lines *list,
                               const struct ranked_line *next)
 {
     struct ranked_line *last = list->count > 0 ? list->lines[list->count - 1] : NULL;
@@ -377,7 +379,7 @@ static bool is_duplicate_line(struct same_timestamp_lines *tied, const struct to
                    &next->line.batch, BATCH_ID_BYTES) != 0);
 }
 
-enum err top_lines_merge(struct top_lines *best, const struct prepared_query *query,
+enum err top_lines_merge(struct ordered_result_lines *best, const struct prepared_query *query,
                          struct bytes body, bool is_truncated)
 {
     size_t coming = 0;
@@ -388,7 +390,8 @@ enum err top_lines_merge(struct top_lines *best, const struct prepared_query *qu
         return ERR_OK;
     }
     size_t most = best->count + coming < query->limit ? best->count + coming : query->limit;
-    struct top_lines both = {.lines = mem_alloc_array(most, sizeof(struct ranked_line *))};
+    struct ordered_result_lines both = {.lines =
+                                            mem_alloc_array(most, sizeof(struct ranked_line *))};
     struct reader from = reader_of(body);
     struct ranked_line next;
     bool has_next = ranked_line_read(query, &from, &next);
@@ -421,12 +424,12 @@ enum err top_lines_merge(struct top_lines *best, const struct prepared_query *qu
     }
     map_done(&tied.entries);
     map_done(&tied.batches);
-    top_lines_free_from(best, old);
+    top_lines_free_from_index(best, old);
     *best = both;
     return ERR_OK;
 }
 
-struct search_time_range top_lines_remaining_time_range(const struct top_lines *best,
+struct search_time_range top_lines_remaining_time_range(const struct ordered_result_lines *best,
                                                         const struct prepared_query *query)
 {
     struct search_time_range times = query->times;
@@ -440,7 +443,7 @@ struct search_time_range top_lines_remaining_time_range(const struct top_lines *
     return times;
 }
 
-void top_lines_to_result(struct top_lines *best, struct search_result *result)
+void top_lines_to_result(struct ordered_result_lines *best, struct search_result *result)
 {
     best->shown = mem_alloc_array(best->count, sizeof(*best->shown));
     for (size_t i = 0; i < best->count; i++) {
@@ -451,8 +454,8 @@ void top_lines_to_result(struct top_lines *best, struct search_result *result)
     result->is_partial |= best->is_truncated;
 }
 
-void top_lines_done(struct top_lines *best)
+void top_lines_done(struct ordered_result_lines *best)
 {
-    top_lines_free_from(best, 0);
+    top_lines_free_from_index(best, 0);
     mem_free(best->shown);
 }

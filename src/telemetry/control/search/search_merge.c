@@ -12,7 +12,7 @@ enum {
 struct result_merger {
     struct prepared_query *query;
     size_t series_max;
-    struct top_lines lines;
+    struct ordered_result_lines lines;
     struct stream_totals_table tallies;
     struct seen_batches seen;
     struct time_overlap_finder overlaps;
@@ -128,7 +128,7 @@ static void defer_corrupt_response(struct result_merger *merger, struct bytes bo
 }
 
 enum err merger_add_response(struct result_merger *merger,
-                             const struct file_response_to_merge *input, struct err_note *note)
+                             const struct file_search_result_to_merge *input, struct err_note *note)
 {
     CHECK(!merger->result.is_partial);
     struct reader from = reader_of(input->response);

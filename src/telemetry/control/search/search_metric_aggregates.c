@@ -49,7 +49,7 @@ struct pending_batch_time_range {
 
 struct metric_aggregate_scan {
     struct part_scan scan;
-    struct log_file_search *search;
+    struct single_file_query_state *search;
     const struct metric_eval_range_selector *leaf;
     struct logql_pipeline *pipeline;
     struct writer to;
@@ -67,7 +67,7 @@ struct metric_aggregate_scan {
 
 /* Completes the record being written. If the record did not fit, removes it and returns
  * ERR_FULL. */
-static enum err cells_end_record(struct metric_aggregate_scan *self)
+static enum err end_aggregate_record(struct metric_aggregate_scan *self)
 {
     if (self->to.err != ERR_OK) {
         self->to.to->len = self->whole;
@@ -79,8 +79,8 @@ static enum err cells_end_record(struct metric_aggregate_scan *self)
 
 /* Returns the series with these labels; a new series is added and written to the body. Returns NULL
  * if the series table or the body is full. */
-static const struct stream_totals_entry *cells_intern_series(struct metric_aggregate_scan *self,
-                                                             struct bytes labels)
+static const struct stream_totals_entry *intern_aggregate_series(struct metric_aggregate_scan *self,
+                                                                 struct bytes labels)
 {
     const struct stream_totals_entry **recent =
         &self->recent[crc32c(0, labels.data, labels.len) % CELLS_RECENT];
@@ -94,7 +94,7 @@ static const struct stream_totals_entry *cells_intern_series(struct metric_aggre
         write_u8(&self->to, CELLS_SERIES);
         write_blob(&self->to, labels);
     }
-    return cells_end_record(self) == ERR_OK ? *recent : NULL;
+    return end_aggregate_record(self) == ERR_OK ? *recent : NULL;
 }
 
 static enum err write_batch_record_once(struct metric_aggregate_scan *self,
@@ -116,7 +116,7 @@ static enum err write_batch_record_once(struct metric_aggregate_scan *self,
         write_raw(&self->to, bytes_of(line->id->bytes, BATCH_ID_BYTES));
         write_u64(&self->to, (uint64_t)line->line.time);
     }
-    return cells_end_record(self);
+    return end_aggregate_record(self);
 }
 
 static enum err flush_pending_aggregate(struct metric_aggregate_scan *self,
@@ -130,7 +130,7 @@ static enum err flush_pending_aggregate(struct metric_aggregate_scan *self,
     write_varint(&self->to, open->series);
     write_varint(&self->to, (uint64_t)open->slice - (uint64_t)METRIC_EVAL_OWN_CELL);
     slice_aggregate_encode(self->leaf, &open->cell, &self->to);
-    return cells_end_record(self);
+    return end_aggregate_record(self);
 }
 
 static enum err flush_batch_time_range(struct metric_aggregate_scan *self,
@@ -145,7 +145,7 @@ static enum err flush_batch_time_range(struct metric_aggregate_scan *self,
     write_u32(&self->to, open->extent.stream);
     write_u64(&self->to, (uint64_t)times.from);
     write_varint(&self->to, (uint64_t)(times.to - times.from));
-    return cells_end_record(self);
+    return end_aggregate_record(self);
 }
 
 /* Includes the line in the extent of its batch and stream. */
@@ -185,7 +185,7 @@ static enum err write_entry_as_own_batch(struct metric_aggregate_scan *self,
     write_varint(&self->to, series);
     write_varint(&self->to, (uint64_t)slice - (uint64_t)METRIC_EVAL_OWN_CELL);
     slice_aggregate_encode(self->leaf, &cell, &self->to);
-    return cells_end_record(self);
+    return end_aggregate_record(self);
 }
 
 static enum err pipeline_error_of_line(struct metric_aggregate_scan *self, struct bytes series,
@@ -222,7 +222,7 @@ static enum err aggregate_scanned_line(struct part_scan *scan, const struct part
     if (out.has_error) {
         return pipeline_error_of_line(self, out.series, line->labels);
     }
-    const struct stream_totals_entry *series = cells_intern_series(self, out.series);
+    const struct stream_totals_entry *series = intern_aggregate_series(self, out.series);
     if (series == NULL) {
         return ERR_FULL;
     }
@@ -254,7 +254,7 @@ static enum err aggregate_scanned_line(struct part_scan *scan, const struct part
     return ERR_OK;
 }
 
-static enum err aggregate_file_for_query_leaf(struct log_file_search *search, size_t number,
+static enum err aggregate_file_for_query_leaf(struct single_file_query_state *search, size_t number,
                                               struct logql_pipeline *pipeline)
 {
     struct metric_aggregate_scan *self = mem_alloc(sizeof(*self));
@@ -273,7 +273,7 @@ static enum err aggregate_file_for_query_leaf(struct log_file_search *search, si
     buf_init(&self->batches, CELLS_TABLE_BYTES_MAX);
     write_u8(&self->to, CELLS_LEAF);
     write_u8(&self->to, (uint8_t)number);
-    search->is_truncated = cells_end_record(self) != ERR_OK;
+    search->is_truncated = end_aggregate_record(self) != ERR_OK;
     const struct search_time_range times = {self->leaf->from, self->leaf->to};
     enum err err = scan_log_file_hiding_deleted(search, &self->scan,
                                                 time_range_intersect(times, search->query->times));
@@ -289,7 +289,7 @@ static enum err aggregate_file_for_query_leaf(struct log_file_search *search, si
     return err;
 }
 
-enum err scan_metric_aggregates(struct log_file_search *search)
+enum err scan_metric_aggregates(struct single_file_query_state *search)
 {
     const struct metric_eval_range_selector *leaf = NULL;
     enum err err = ERR_OK;

@@ -91,7 +91,7 @@ static int compare_batch_time_ranges(const void *left, const void *right)
 }
 
 /* Records the overlaps among the extents, and keeps the extents that start by `horizon`. */
-static void record_extent_overlaps(struct time_overlap_finder *self, int64_t horizon)
+static void record_batch_time_overlaps(struct time_overlap_finder *self, int64_t horizon)
 {
     if (self->extent_count == 0) {
         return;
@@ -121,7 +121,7 @@ void overlaps_add_batch_time_range(struct time_overlap_finder *self, struct batc
                                    int64_t horizon)
 {
     if (!self->is_full && self->extent_count == self->extent_cap) {
-        record_extent_overlaps(self, horizon);
+        record_batch_time_overlaps(self, horizon);
         self->extent_cap =
             min_u64(2 * self->extent_count + self->range_count + EXTENTS_FIRST, EXTENTS_MAX);
         self->extents = mem_resize(self->extents, self->extent_cap * sizeof(*self->extents));
@@ -133,7 +133,7 @@ void overlaps_add_batch_time_range(struct time_overlap_finder *self, struct batc
 
 void overlaps_finish(struct time_overlap_finder *self)
 {
-    record_extent_overlaps(self, INT64_MIN);
+    record_batch_time_overlaps(self, INT64_MIN);
     mem_free(self->extents);
     self->extents = NULL;
     self->extent_cap = 0;

@@ -103,7 +103,7 @@ static size_t rank_replicas_of_log_file(struct read_plan *plan, size_t first,
     for (; first + count < plan->count && steps_read_same_log_file(&steps[0], &steps[count]);
          count++) {
         const struct logstore_file_info *unit = &steps[count].unit;
-        /* this rank also serves as `file_response_to_merge.horizon` */
+        /* this rank also serves as `file_search_result_to_merge.horizon` */
         int64_t own = query->kind == QUERY_SERIES ? widest_time_range(unit).to
                       : query->backward           ? unit->newest
                                                   : -1 - unit->oldest;
@@ -154,12 +154,12 @@ struct log_file_read_step *read_plan_start_next(struct read_plan *plan,
     return NULL;
 }
 
-struct file_response_to_merge read_plan_merger_input(const struct read_plan *plan,
-                                                     const struct log_file_read_step *step)
+struct file_search_result_to_merge
+read_plan_build_merge_input(const struct read_plan *plan, const struct log_file_read_step *step)
 {
     CHECK(step->state == READ_STEP_STARTED);
-    struct file_response_to_merge input = {.times = widest_time_range(&step->unit),
-                                           .horizon = plan->steps[plan->first].rank};
+    struct file_search_result_to_merge input = {.times = widest_time_range(&step->unit),
+                                                .horizon = plan->steps[plan->first].rank};
     size_t at = (size_t)(step - plan->steps);
     for (size_t i = at > READ_PLAN_WINDOW ? at - READ_PLAN_WINDOW : 0;
          i < plan->count && i < at + READ_PLAN_WINDOW; i++) {

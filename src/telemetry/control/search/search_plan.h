@@ -68,8 +68,8 @@ bool read_step_overlaps(const struct log_file_read_step *step, struct search_tim
 struct log_file_read_step *read_plan_start_next(struct read_plan *plan,
                                                 struct search_time_range times, uint64_t busy);
 /* Returns the parameters that merger_add_response needs to merge the response of a taken step. */
-struct file_response_to_merge read_plan_merger_input(const struct read_plan *plan,
-                                                     const struct log_file_read_step *step);
+struct file_search_result_to_merge
+read_plan_build_merge_input(const struct read_plan *plan, const struct log_file_read_step *step);
 /* Marks a step as done. If the read was not successful (`succeeded` is false), the other copies of
  * the unit become due. */
 void read_plan_finish_step(struct read_plan *plan, struct log_file_read_step *step, bool succeeded);

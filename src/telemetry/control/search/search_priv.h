@@ -34,7 +34,7 @@ struct search_service {
     struct lanes_handler handler;
     struct loop_timer tick;
     struct search_outgoing_calls calls;
-    struct search_replies replies;
+    struct search_incoming_calls replies;
     struct list queued;
     struct list running; /* searches that have left the queue; each stays here until it is freed */
     bool is_closing;
@@ -54,7 +54,7 @@ enum search_stage {
 };
 
 /* Records why a search stopped before it had read all files. */
-struct search_early_stop {
+struct search_early_stop_reason {
     /* ERR_TIMEOUT for the time limit, ERR_FULL for the memory limit, ERR_OK if neither was
      * reached */
     enum err by;
@@ -62,7 +62,7 @@ struct search_early_stop {
 };
 
 /* The first pass of a metric query, while or after its second pass runs. */
-struct search_first_pass_result {
+struct search_result_before_dedup {
     struct result_merger *merger; /* NULL if there is no second pass */
     struct search_result result;
     struct bytes overlaps;
@@ -72,7 +72,7 @@ struct search_first_pass_result {
 struct member_request;
 
 /* One search, on the node that coordinates it. */
-struct search_run {
+struct search_coordinator_state {
     /* The following fields are set at the start and may be read by any thread. */
     struct search_service *searches;
     struct node_edge *edge;
@@ -95,9 +95,9 @@ struct search_run {
     struct queried_members members;
     struct list requests;
     struct read_plan plan;
-    struct search_early_stop cut;
+    struct search_early_stop_reason cut;
     uint64_t response_bytes; /* total size of the responses merged in this pass */
-    struct search_first_pass_result first;
+    struct search_result_before_dedup first;
     bool has_unmerged; /* true if the result may count equal entries more than once */
     size_t memory;     /* bytes used by the results merged so far */
     enum err err;      /* error with which the search failed; ERR_OK otherwise */
@@ -110,7 +110,7 @@ struct search_run {
     struct hash_seed seed;
     struct result_merger *merger;
     struct member_request *being_merged;
-    struct file_response_to_merge input;
+    struct file_search_result_to_merge input;
     struct search_result result;
     enum err job_err;
     struct err_note job_note;
@@ -122,28 +122,28 @@ struct search_run {
  * progress. */
 void searches_start_ticking(struct search_service *searches);
 /* Hands a finished search to the edge thread that requested it. */
-void searches_deliver_result(struct search_run *run);
+void searches_deliver_result(struct search_coordinator_state *run);
 
 /* ---- search_run.c ---------------------------------------------------------------------------- */
 
 /* Takes over a new search on the controller thread and starts its deadline timer. */
-void search_run_arm_deadline(struct search_run *run);
+void search_run_arm_deadline(struct search_coordinator_state *run);
 /* Returns whether another search may start. The result can change merely because time passes. */
 bool searches_have_capacity(const struct search_service *searches);
 /* Starts executing a search that leaves the queue. */
-void search_run_begin(struct search_run *run);
+void search_run_begin(struct search_coordinator_state *run);
 /* Makes a search fail with `err` and the message `why`. Does nothing if the search is over or has
  * already failed. */
-void search_run_fail(struct search_run *run, enum err err, const char *why);
+void search_run_fail(struct search_coordinator_state *run, enum err err, const char *why);
 /* Resumes the searches that were waiting for memory. Call when a search has released memory. */
 void searches_resume_waiting(struct search_service *searches);
 /* Frees a search that is over. */
-void search_run_free(struct search_run *run);
+void search_run_free(struct search_coordinator_state *run);
 
 /* ---- search_warnings.c ----------------------------------------------------------------------- */
 
 /* Adds warnings to the search result about unresponsive nodes, corrupt files and limits that were
  * reached. */
-void search_run_add_warnings(struct search_run *run);
+void search_run_add_warnings(struct search_coordinator_state *run);
 
 #endif

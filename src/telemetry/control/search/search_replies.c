@@ -25,24 +25,24 @@ enum reply_state {
     REPLY_WANTED
 };
 
-struct search_reply {
+struct search_incoming_call {
     struct list link;
-    struct search_replies *replies;
+    struct search_incoming_calls *replies;
     enum reply_state state;
     /* the bytes of `request.rest` are stored directly after this struct */
-    struct search_message request;
+    struct search_peer_message request;
     size_t sent;
     /* While the job is running, the worker thread owns the following fields. */
     struct job job;
-    struct log_file_source source;
+    struct log_file_with_reader source;
     struct logstore_file_info unit;
     enum err damage;
     struct buf response; /* empty if the request was malformed */
 };
 
-static void reply_free(struct search_reply *reply)
+static void reply_free(struct search_incoming_call *reply)
 {
-    struct search_replies *replies = reply->replies;
+    struct search_incoming_calls *replies = reply->replies;
     replies->count--;
     replies->request_bytes -= reply->request.rest.len;
     replies->ready_bytes -= reply->state >= REPLY_READY ? reply->response.len : 0;
@@ -51,7 +51,7 @@ static void reply_free(struct search_reply *reply)
     mem_free(reply);
 }
 
-static void reply_drop(struct search_reply *reply)
+static void reply_drop(struct search_incoming_call *reply)
 {
     if (reply->state == REPLY_RUNS || reply->state == REPLY_DROPPED) {
         reply->state = REPLY_DROPPED;
@@ -63,15 +63,15 @@ static void reply_drop(struct search_reply *reply)
 
 /* ---- building responses ---------------------------------------------------------------------- */
 
-static void mark_reply_ready(struct search_reply *reply)
+static void mark_reply_ready(struct search_incoming_call *reply)
 {
     reply->state = REPLY_READY;
     reply->replies->ready_bytes += reply->response.len;
 }
 
-static void build_log_file_list_reply(struct search_reply *reply)
+static void build_log_file_list_reply(struct search_incoming_call *reply)
 {
-    struct search_replies *replies = reply->replies;
+    struct search_incoming_calls *replies = reply->replies;
     struct reader from = reader_of(reply->request.rest);
     int64_t first = (int64_t)read_u64(&from);
     int64_t last = (int64_t)read_u64(&from);
@@ -94,8 +94,8 @@ static void build_log_file_list_reply(struct search_reply *reply)
 
 static void run_log_file_search_job(struct job *job)
 {
-    struct search_reply *reply = CONTAINER_OF(job, struct search_reply, job);
-    struct log_file_source *source = &reply->source;
+    struct search_incoming_call *reply = CONTAINER_OF(job, struct search_incoming_call, job);
+    struct log_file_with_reader *source = &reply->source;
     struct reader from = reader_of(reply->request.rest);
     struct search_request request;
     reply->unit = search_decode_log_file_info(&from);
@@ -118,8 +118,8 @@ static void run_log_file_search_job(struct job *job)
 
 static void on_log_file_search_done(struct job *job)
 {
-    struct search_reply *reply = CONTAINER_OF(job, struct search_reply, job);
-    struct search_replies *replies = reply->replies;
+    struct search_incoming_call *reply = CONTAINER_OF(job, struct search_incoming_call, job);
+    struct search_incoming_calls *replies = reply->replies;
     replies->running--;
     if (reply->source.reader != NULL) {
         replies->readers[replies->reader_count++] = reply->source.reader;
@@ -145,12 +145,12 @@ static void on_log_file_search_done(struct job *job)
 
 /* Starts the job that reads the requested log file. If the worker pool does not accept the job, the
  * next tick retries. */
-static void reply_start_reading(struct search_reply *reply)
+static void reply_start_reading(struct search_incoming_call *reply)
 {
-    struct search_replies *replies = reply->replies;
+    struct search_incoming_calls *replies = reply->replies;
     struct rnd *rnd = loop_rnd(node_edge_loop(replies->edge));
     bool has_reader = replies->reader_count > 0;
-    reply->source = (struct log_file_source){
+    reply->source = (struct log_file_with_reader){
         .reader = has_reader ? replies->readers[replies->reader_count - 1] : NULL,
         .progress = &reply->job.progress,
         .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
@@ -166,7 +166,7 @@ static void reply_start_reading(struct search_reply *reply)
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static enum err reply_send_piece(struct search_reply *reply, size_t most)
+static enum err reply_send_piece(struct search_incoming_call *reply, size_t most)
 {
     struct bytes piece = bytes_from(buf_bytes(&reply->response), reply->sent);
     piece.len = piece.len < most ? piece.len : most;
@@ -185,7 +185,7 @@ static enum err reply_send_piece(struct search_reply *reply, size_t most)
     return err;
 }
 
-static void reply_send(struct search_reply *reply)
+static void reply_send(struct search_incoming_call *reply)
 {
     enum err err = ERR_OK;
     if (reply->state == REPLY_READY) {
@@ -200,14 +200,14 @@ static void reply_send(struct search_reply *reply)
     }
 }
 
-void replies_process(struct search_replies *replies)
+void replies_process(struct search_incoming_calls *replies)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct search_reply, reply, &replies->all, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct search_incoming_call, reply, &replies->all, link) {
         if (reply->state >= REPLY_READY) {
             reply_send(reply);
         }
     }
-    LIST_FOREACH_ENTRY_SAFE (struct search_reply, reply, &replies->all, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct search_incoming_call, reply, &replies->all, link) {
         if (reply->state != REPLY_WAITS || replies->ready_bytes >= REPLIES_READY_BYTES_MAX) {
             continue;
         }
@@ -222,13 +222,14 @@ void replies_process(struct search_replies *replies)
 
 /* ---- handling messages and events ------------------------------------------------------------ */
 
-static void replies_add(struct search_replies *replies, const struct search_message *request)
+static void replies_add(struct search_incoming_calls *replies,
+                        const struct search_peer_message *request)
 {
     if (replies->count == REPLIES_MAX || request->rest.len == 0 ||
         replies->request_bytes + request->rest.len > REPLIES_REQUEST_BYTES_MAX) {
         return;
     }
-    struct search_reply *reply = mem_alloc(sizeof(*reply) + request->rest.len);
+    struct search_incoming_call *reply = mem_alloc(sizeof(*reply) + request->rest.len);
     reply->replies = replies;
     reply->request = *request;
     reply->request.rest.data = memcpy(reply + 1, request->rest.data, request->rest.len);
@@ -238,10 +239,10 @@ static void replies_add(struct search_replies *replies, const struct search_mess
     replies->request_bytes += request->rest.len;
 }
 
-static struct search_reply *replies_find(struct search_replies *replies,
-                                         const struct search_message *message)
+static struct search_incoming_call *replies_find(struct search_incoming_calls *replies,
+                                                 const struct search_peer_message *message)
 {
-    LIST_FOREACH_ENTRY (struct search_reply, reply, &replies->all, link) {
+    LIST_FOREACH_ENTRY (struct search_incoming_call, reply, &replies->all, link) {
         if (reply->request.from == message->from && reply->request.tag == message->tag) {
             return reply;
         }
@@ -249,9 +250,10 @@ static struct search_reply *replies_find(struct search_replies *replies,
     return NULL;
 }
 
-void replies_on_message(struct search_replies *replies, const struct search_message *message)
+void replies_on_message(struct search_incoming_calls *replies,
+                        const struct search_peer_message *message)
 {
-    struct search_reply *reply = replies_find(replies, message);
+    struct search_incoming_call *reply = replies_find(replies, message);
     if (reply == NULL && (message->kind == WIRE_LIST || message->kind == WIRE_READ)) {
         replies_add(replies, message);
     } else if (reply != NULL && message->kind == WIRE_MORE && reply->state == REPLY_OFFERED) {
@@ -262,9 +264,9 @@ void replies_on_message(struct search_replies *replies, const struct search_mess
     replies_process(replies);
 }
 
-void replies_drop_for_node(struct search_replies *replies, raft_node_id node)
+void replies_drop_for_node(struct search_incoming_calls *replies, raft_node_id node)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct search_reply, reply, &replies->all, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct search_incoming_call, reply, &replies->all, link) {
         if (node == 0 || reply->request.from == node) {
             reply_drop(reply);
         }
@@ -272,9 +274,9 @@ void replies_drop_for_node(struct search_replies *replies, raft_node_id node)
     replies_process(replies);
 }
 
-void replies_send_heartbeats_and_retry(struct search_replies *replies)
+void replies_send_heartbeats_and_retry(struct search_incoming_calls *replies)
 {
-    LIST_FOREACH_ENTRY (const struct search_reply, reply, &replies->all, link) {
+    LIST_FOREACH_ENTRY (const struct search_incoming_call, reply, &replies->all, link) {
         if (reply->state != REPLY_DROPPED) {
             (void)search_send_bodyless_message(node_lanes(replies->edge), reply->request.from,
                                                WIRE_HEARTBEAT, reply->request.tag);

@@ -33,7 +33,7 @@ enum file_search_status {
 
 /* ---- on the node that stores the file -------------------------------------------------------- */
 
-struct log_file_source {
+struct log_file_with_reader {
     struct part_reader *reader;
     struct part_or_segment_file file;
     struct progress *progress;
@@ -44,8 +44,8 @@ struct log_file_source {
  * truncated at the buffer's limit. Returns ERR_CORRUPT, ERR_IO or ERR_MISMATCH if the file has such
  * a problem, in which case the response is still valid. Only after ERR_CANCELED is there no
  * response. */
-enum err search_log_file(const struct search_request *request, const struct log_file_source *source,
-                         struct buf *to);
+enum err search_log_file(const struct search_request *request,
+                         const struct log_file_with_reader *source, struct buf *to);
 /* Writes the response for a log file that could not be opened because of the error `why`. */
 void search_write_open_error(enum err why, struct buf *to);
 
@@ -53,7 +53,7 @@ void search_write_open_error(enum err why, struct buf *to);
 
 struct result_merger;
 
-struct file_response_to_merge {
+struct file_search_result_to_merge {
     struct bytes response;          /* the encoded response; untrusted, and may contain any bytes */
     struct search_time_range times; /* a time range that contains all log lines of the file */
     bool is_again; /* true if another copy of the same file has already been read successfully */
@@ -80,7 +80,7 @@ size_t merger_memory(const struct result_merger *merger);
  *   ERR_FULL if only a portion was merged; no more responses may be added.
  *   ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`, if the query has failed. */
 ERR_CHECKED enum err merger_add_response(struct result_merger *merger,
-                                         const struct file_response_to_merge *input,
+                                         const struct file_search_result_to_merge *input,
                                          struct err_note *note);
 /* Computes the final result; call only once. The result borrows from `merger` and has no warnings
  * yet. It is marked partial if the memory limit truncated it. Returns ERR_BAD_INPUT or

@@ -12,9 +12,9 @@
 #include "search/search_response.h"
 
 /* State for reading one log file (a segment or part) for a query. */
-struct log_file_search {
+struct single_file_query_state {
     const struct prepared_query *query;
-    const struct log_file_source *source;
+    const struct log_file_with_reader *source;
     struct deletion_filter *deletions;
     struct buf *to;
     bool is_truncated; /* true if the output was truncated because the buffer was full */
@@ -26,7 +26,7 @@ struct log_file_search {
 
 /* Runs `scan`, whose callbacks must be set, over the file. ERR_FULL from a callback and corruption
  * of the file are recorded in `search` instead of being returned as errors. */
-ERR_CHECKED enum err scan_log_file_hiding_deleted(struct log_file_search *search,
+ERR_CHECKED enum err scan_log_file_hiding_deleted(struct single_file_query_state *search,
                                                   struct part_scan *scan,
                                                   struct search_time_range times);
 /* Reads a blob that must be a valid label set. If the blob is invalid, puts the reader into its
@@ -41,7 +41,7 @@ uint64_t entry_fingerprint(struct hash_seed seed, struct bytes labels,
 
 struct ranked_line;
 
-struct top_lines {
+struct ordered_result_lines {
     struct ranked_line **lines; /* in the requested order */
     size_t count;
     size_t bytes;
@@ -50,13 +50,14 @@ struct top_lines {
     struct search_line *shown;
 };
 
-ERR_CHECKED enum err top_lines_scan(struct log_file_search *search);
-ERR_CHECKED enum err top_lines_merge(struct top_lines *best, const struct prepared_query *query,
-                                     struct bytes body, bool is_truncated);
-struct search_time_range top_lines_remaining_time_range(const struct top_lines *best,
+ERR_CHECKED enum err top_lines_scan(struct single_file_query_state *search);
+ERR_CHECKED enum err top_lines_merge(struct ordered_result_lines *best,
+                                     const struct prepared_query *query, struct bytes body,
+                                     bool is_truncated);
+struct search_time_range top_lines_remaining_time_range(const struct ordered_result_lines *best,
                                                         const struct prepared_query *query);
-void top_lines_to_result(struct top_lines *best, struct search_result *result);
-void top_lines_done(struct top_lines *best);
+void top_lines_to_result(struct ordered_result_lines *best, struct search_result *result);
+void top_lines_done(struct ordered_result_lines *best);
 
 /* ---- tallies --------------------------------------------------------------------------------- */
 
@@ -78,7 +79,7 @@ struct stream_totals_table {
 struct stream_totals_entry *tallies_get_or_create(struct stream_totals_table *tallies,
                                                   struct hash_seed seed, struct bytes key,
                                                   size_t bytes_max);
-ERR_CHECKED enum err count_lines_per_stream_or_template(struct log_file_search *search);
+ERR_CHECKED enum err count_lines_per_stream_or_template(struct single_file_query_state *search);
 /* Merges the tallies of a response body into `tallies`. If `is_again` is true (the body may repeat
  * data that is already merged), only keys not seen before are counted. */
 ERR_CHECKED enum err tallies_merge(struct stream_totals_table *tallies,
@@ -134,7 +135,7 @@ ERR_CHECKED enum err seen_batches_add(struct seen_batches *seen, struct hash_see
 size_t seen_batches_memory(const struct seen_batches *seen);
 void seen_batches_done(struct seen_batches *seen);
 
-ERR_CHECKED enum err scan_metric_aggregates(struct log_file_search *search);
+ERR_CHECKED enum err scan_metric_aggregates(struct single_file_query_state *search);
 /* Merges the cells (partial aggregates) of a response body into `query->evaluation`, skipping the
  * batches that are already in `seen`. */
 ERR_CHECKED enum err merge_metric_aggregates(struct seen_batches *seen,

@@ -29,23 +29,23 @@ enum {
 };
 
 struct member_request {
-    struct search_remote_call call;
+    struct search_outgoing_call call;
     struct list link;
-    struct search_run *run;
+    struct search_coordinator_state *run;
     uint8_t holder;
     /* the file to read; NULL if this request is for the node's list of files */
     struct log_file_read_step *step;
     bool has_response;
 };
 
-static void advance_search(struct search_run *run);
-static void on_member_response(struct search_remote_call *call, enum err err);
-static void start_stage_job(struct search_run *run, enum search_stage stage);
+static void advance_search(struct search_coordinator_state *run);
+static void on_member_response(struct search_outgoing_call *call, enum err err);
+static void start_search_stage_job(struct search_coordinator_state *run, enum search_stage stage);
 
 /* ---- requests to members --------------------------------------------------------------------- */
 
-static struct member_request *member_request_new(struct search_run *run, uint8_t holder,
-                                                 struct log_file_read_step *step)
+static struct member_request *member_request_new(struct search_coordinator_state *run,
+                                                 uint8_t holder, struct log_file_read_step *step)
 {
     struct member_request *request = mem_alloc(sizeof(*request));
     request->call.done = on_member_response;
@@ -76,7 +76,7 @@ static void member_request_finish(struct member_request *request, bool succeeded
 }
 
 /* Cancels all requests of a search, except the request whose response the job is merging. */
-static void cancel_member_requests(struct search_run *run)
+static void cancel_member_requests(struct search_coordinator_state *run)
 {
     LIST_FOREACH_ENTRY_SAFE (struct member_request, request, &run->requests, link) {
         if (request != run->being_merged) {
@@ -85,7 +85,7 @@ static void cancel_member_requests(struct search_run *run)
     }
 }
 
-static void give_up_on_member(struct search_run *run, uint8_t holder, enum err why)
+static void give_up_on_member(struct search_coordinator_state *run, uint8_t holder, enum err why)
 {
     run->members.holders[holder].failure = why;
     run->plan.lost |= UINT64_C(1) << holder;
@@ -98,7 +98,8 @@ static void give_up_on_member(struct search_run *run, uint8_t holder, enum err w
 
 /* ---- ending early ---------------------------------------------------------------------------- */
 
-static void record_search_failure(struct search_run *run, enum err err, const char *why)
+static void record_search_failure(struct search_coordinator_state *run, enum err err,
+                                  const char *why)
 {
     if (run->err == ERR_OK) {
         run->err = err_note_set(&run->why, err, "%s", why);
@@ -106,7 +107,7 @@ static void record_search_failure(struct search_run *run, enum err err, const ch
     }
 }
 
-void search_run_fail(struct search_run *run, enum err err, const char *why)
+void search_run_fail(struct search_coordinator_state *run, enum err err, const char *why)
 {
     if (run->stage != RUN_OVER) {
         record_search_failure(run, err, why);
@@ -117,14 +118,15 @@ void search_run_fail(struct search_run *run, enum err err, const char *why)
 static void on_grace_period_expired(struct loop_timer *timer)
 {
     search_run_fail(
-        CONTAINER_OF(timer, struct search_run, timer), ERR_TOO_LARGE,
+        CONTAINER_OF(timer, struct search_coordinator_state, timer), ERR_TOO_LARGE,
         "the query takes too long to evaluate: use a shorter time range, a longer step or a "
         "shorter range in [...]");
 }
 
 static void on_search_deadline(struct loop_timer *timer)
 {
-    struct search_run *run = CONTAINER_OF(timer, struct search_run, timer);
+    struct search_coordinator_state *run =
+        CONTAINER_OF(timer, struct search_coordinator_state, timer);
     if (run->stage == RUN_QUEUED) {
         search_run_fail(run, ERR_FULL,
                         "the query timed out waiting for other queries: try again later");
@@ -133,7 +135,7 @@ static void on_search_deadline(struct loop_timer *timer)
     struct loop *loop = run->searches->controller.loop;
     loop_timer_after(loop, timer, RUN_GRACE, on_grace_period_expired);
     if (run->stage < RUN_FINISHING && run->cut.by == ERR_OK) {
-        run->cut = (struct search_early_stop){ERR_TIMEOUT, run->searches->calls.self};
+        run->cut = (struct search_early_stop_reason){ERR_TIMEOUT, run->searches->calls.self};
         if (!list_empty(&run->requests)) {
             run->cut.waits_for =
                 CONTAINER_OF(run->requests.next, struct member_request, link)->call.to;
@@ -146,11 +148,12 @@ static void on_search_deadline(struct loop_timer *timer)
 
 /* Returns whether this search may request more files. When all searches together use a lot of
  * memory, only the small searches and the oldest large search may. */
-static bool memory_allows_more_file_reads(const struct search_run *run)
+static bool memory_allows_more_file_reads(const struct search_coordinator_state *run)
 {
-    const struct search_run *oldest = NULL;
+    const struct search_coordinator_state *oldest = NULL;
     size_t bytes = 0;
-    LIST_FOREACH_ENTRY (const struct search_run, other, &run->searches->running, link) {
+    LIST_FOREACH_ENTRY (const struct search_coordinator_state, other, &run->searches->running,
+                        link) {
         bytes += other->memory;
         oldest = oldest == NULL && other->memory >= RUN_SMALL_BYTES ? other : oldest;
     }
@@ -165,7 +168,7 @@ bool searches_have_capacity(const struct search_service *searches)
     size_t count = 0;
     size_t long_ones = 0;
     size_t bytes = 0;
-    LIST_FOREACH_ENTRY (const struct search_run, run, &searches->running, link) {
+    LIST_FOREACH_ENTRY (const struct search_coordinator_state, run, &searches->running, link) {
         count++;
         long_ones += now >= run->runs_since + RUN_LONG;
         bytes += run->memory;
@@ -176,7 +179,7 @@ bool searches_have_capacity(const struct search_service *searches)
 
 void searches_resume_waiting(struct search_service *searches)
 {
-    LIST_FOREACH_ENTRY (struct search_run, run, &searches->running, link) {
+    LIST_FOREACH_ENTRY (struct search_coordinator_state, run, &searches->running, link) {
         if (run->stage == RUN_READING) {
             advance_search(run);
         }
@@ -187,9 +190,9 @@ void searches_resume_waiting(struct search_service *searches)
  * search early with a partial result. */
 static void enforce_memory_limit(struct search_service *searches)
 {
-    struct search_run *largest = NULL;
+    struct search_coordinator_state *largest = NULL;
     size_t bytes = 0;
-    LIST_FOREACH_ENTRY (struct search_run, run, &searches->running, link) {
+    LIST_FOREACH_ENTRY (struct search_coordinator_state, run, &searches->running, link) {
         if (run->stage == RUN_READING && run->cut.by == ERR_OK) {
             bytes += run->memory;
             largest = largest == NULL || run->memory > largest->memory ? run : largest;
@@ -203,9 +206,9 @@ static void enforce_memory_limit(struct search_service *searches)
 
 /* ---- the job --------------------------------------------------------------------------------- */
 
-static void run_stage_job(struct job *job)
+static void run_search_stage_job(struct job *job)
 {
-    struct search_run *run = CONTAINER_OF(job, struct search_run, job);
+    struct search_coordinator_state *run = CONTAINER_OF(job, struct search_coordinator_state, job);
     struct err_note *note = &run->job_note;
     run->job_err = ERR_OK;
     if (run->stage == RUN_PARSING) {
@@ -224,7 +227,7 @@ static void run_stage_job(struct job *job)
     }
 }
 
-static void on_response_merged(struct search_run *run, enum err err)
+static void on_response_merged(struct search_coordinator_state *run, enum err err)
 {
     struct member_request *request = run->being_merged;
     run->being_merged = NULL;
@@ -250,7 +253,7 @@ static void on_response_merged(struct search_run *run, enum err err)
     }
 }
 
-static void request_log_file_lists(struct search_run *run)
+static void request_log_file_lists(struct search_coordinator_state *run)
 {
     struct search_service *searches = run->searches;
     run->request.times = merger_remaining_time_range(run->merger);
@@ -275,7 +278,7 @@ static void request_log_file_lists(struct search_run *run)
 }
 
 /* Returns the overlaps that a request for this unit must carry. */
-static struct bytes overlap_ranges_for_log_file(const struct search_run *run,
+static struct bytes overlap_ranges_for_log_file(const struct search_coordinator_state *run,
                                                 const struct logstore_file_info *unit)
 {
     const struct search_time_range times = {unit->oldest,
@@ -285,7 +288,7 @@ static struct bytes overlap_ranges_for_log_file(const struct search_run *run,
 
 /* Starts the second pass of a metric query that needs one. If the second pass reaches a limit, the
  * result of the first pass is used, with a warning. */
-static void finish_query_pass(struct search_run *run)
+static void finish_query_pass(struct search_coordinator_state *run)
 {
     const bool is_whole = run->cut.by == ERR_OK && !run->result.is_partial;
     if (run->first.merger != NULL) {
@@ -305,17 +308,17 @@ static void finish_query_pass(struct search_run *run)
         run->has_unmerged = true;
         return;
     }
-    run->first =
-        (struct search_first_pass_result){run->merger, run->result, overlaps, run->response_bytes};
+    run->first = (struct search_result_before_dedup){run->merger, run->result, overlaps,
+                                                     run->response_bytes};
     run->merger = NULL;
     run->response_bytes = 0;
     run->request.dedup.is_second_pass = true;
-    start_stage_job(run, RUN_SORTING);
+    start_search_stage_job(run, RUN_SORTING);
 }
 
-static void on_stage_job_done(struct job *job)
+static void on_search_stage_job_done(struct job *job)
 {
-    struct search_run *run = CONTAINER_OF(job, struct search_run, job);
+    struct search_coordinator_state *run = CONTAINER_OF(job, struct search_coordinator_state, job);
     struct search_service *searches = run->searches;
     run->has_job = false;
     if (run->job_err == ERR_BAD_INPUT || run->job_err == ERR_TOO_LARGE) {
@@ -338,11 +341,11 @@ static void on_stage_job_done(struct job *job)
     searches_resume_waiting(searches);
 }
 
-static void start_stage_job(struct search_run *run, enum search_stage stage)
+static void start_search_stage_job(struct search_coordinator_state *run, enum search_stage stage)
 {
     run->stage = stage;
-    run->job.work = run_stage_job;
-    run->job.done = on_stage_job_done;
+    run->job.work = run_search_stage_job;
+    run->job.done = on_search_stage_job_done;
     run->job.rank = JOB_GATHER;
     run->has_job = jobs_run(node_jobs(run->searches->controller.edge), &run->job) == ERR_OK;
     if (!run->has_job) {
@@ -353,10 +356,10 @@ static void start_stage_job(struct search_run *run, enum search_stage stage)
 
 /* ---- advancing the search -------------------------------------------------------------------- */
 
-static void on_member_response(struct search_remote_call *call, enum err err)
+static void on_member_response(struct search_outgoing_call *call, enum err err)
 {
     struct member_request *request = CONTAINER_OF(call, struct member_request, call);
-    struct search_run *run = request->run;
+    struct search_coordinator_state *run = request->run;
     if (err == ERR_OK && request->step == NULL) {
         err = read_plan_add_node_file_list(&run->plan, request->holder, buf_bytes(&call->response));
     }
@@ -373,7 +376,7 @@ static void on_member_response(struct search_remote_call *call, enum err err)
     advance_search(run);
 }
 
-static void request_log_file_reads(struct search_run *run)
+static void request_log_file_reads(struct search_coordinator_state *run)
 {
     for (;;) {
         /* Even a search that must wait calls read_plan_start_next, which may find that no steps are
@@ -403,20 +406,20 @@ static void request_log_file_reads(struct search_run *run)
     }
 }
 
-static void merge_next_response(struct search_run *run)
+static void merge_next_response(struct search_coordinator_state *run)
 {
     LIST_FOREACH_ENTRY (struct member_request, request, &run->requests, link) {
         if (request->has_response) {
             run->being_merged = request;
-            run->input = read_plan_merger_input(&run->plan, request->step);
+            run->input = read_plan_build_merge_input(&run->plan, request->step);
             run->input.response = buf_bytes(&request->call.response);
-            start_stage_job(run, RUN_READING);
+            start_search_stage_job(run, RUN_READING);
             return;
         }
     }
 }
 
-static void schedule_next_step(struct search_run *run)
+static void schedule_next_step(struct search_coordinator_state *run)
 {
     if (run->cut.by == ERR_OK && run->stage == RUN_READING) {
         request_log_file_reads(run);
@@ -430,14 +433,14 @@ static void schedule_next_step(struct search_run *run)
     if (!list_empty(&run->requests)) {
         merge_next_response(run);
     } else if (run->stage == RUN_LISTING && run->plan.count > 0) {
-        start_stage_job(run, RUN_SORTING);
+        start_search_stage_job(run, RUN_SORTING);
     } else if (run->stage < RUN_FINISHING &&
                (run->cut.by != ERR_OK || run->plan.first == run->plan.count)) {
-        start_stage_job(run, RUN_FINISHING);
+        start_search_stage_job(run, RUN_FINISHING);
     }
 }
 
-static void advance_search(struct search_run *run)
+static void advance_search(struct search_coordinator_state *run)
 {
     CHECK(run->stage != RUN_OVER);
     if (run->err == ERR_OK) {
@@ -459,7 +462,7 @@ static void advance_search(struct search_run *run)
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-void search_run_arm_deadline(struct search_run *run)
+void search_run_arm_deadline(struct search_coordinator_state *run)
 {
     list_init(&run->requests);
     loop_timer_set(run->searches->controller.loop, &run->timer, run->began + run->time,
@@ -469,7 +472,7 @@ void search_run_arm_deadline(struct search_run *run)
     }
 }
 
-static void start_query_parsing(struct search_run *run)
+static void start_query_parsing(struct search_coordinator_state *run)
 {
     if (run->request.dialect == QL_DIALECT_LOGQL) {
         const struct bytes deletions = logstore_controller_deletions(run->searches->logs);
@@ -479,7 +482,7 @@ static void start_query_parsing(struct search_run *run)
     }
     run->request.dedup = (struct log_entry_dedup_settings){
         .is_on = node_level(run->searches->controller.node) >= LEVEL_THIRD, .seed = run->seed};
-    start_stage_job(run, RUN_PARSING);
+    start_search_stage_job(run, RUN_PARSING);
     advance_search(run);
 }
 
@@ -489,12 +492,12 @@ static void on_caught_up_with_leader(struct node_reading *reading, enum err err,
 {
     (void)err;
     (void)snapshot;
-    start_query_parsing(CONTAINER_OF(reading, struct search_run, catching_up));
+    start_query_parsing(CONTAINER_OF(reading, struct search_coordinator_state, catching_up));
 }
 
 /* Starts a linearizable read, so that the search sees every acknowledged deletion. Returns false if
  * no read was started. */
-static bool start_linearizable_read(struct search_run *run)
+static bool start_linearizable_read(struct search_coordinator_state *run)
 {
     const struct controller *controller = &run->searches->controller;
     const struct node_call call = {.principal = BYTES_LITERAL("system:logs"),
@@ -506,7 +509,7 @@ static bool start_linearizable_read(struct search_run *run)
            node_read(controller->edge, &call, NODE_CONSISTENT, &run->catching_up) == ERR_OK;
 }
 
-void search_run_begin(struct search_run *run)
+void search_run_begin(struct search_coordinator_state *run)
 {
     struct loop *loop = run->searches->controller.loop;
     /* A jump of the wall clock must not hide log lines before their retention period has passed. */
@@ -523,7 +526,7 @@ void search_run_begin(struct search_run *run)
     }
 }
 
-void search_run_free(struct search_run *run)
+void search_run_free(struct search_coordinator_state *run)
 {
     merger_free(run->merger);
     merger_free(run->first.merger);

@@ -4,7 +4,7 @@
 #include "search/search_results.h"
 
 /* A scan that passes everything but the deleted lines on to `inner`. */
-struct deletion_hiding_scan {
+struct scan_skipping_deleted_lines {
     struct part_scan scan;
     struct part_scan *inner;
     struct deletion_filter *deletions;
@@ -13,7 +13,8 @@ struct deletion_hiding_scan {
 static bool select_stream_and_its_deletions(struct part_scan *scan,
                                             const struct part_stream_stats *stream)
 {
-    struct deletion_hiding_scan *self = CONTAINER_OF(scan, struct deletion_hiding_scan, scan);
+    struct scan_skipping_deleted_lines *self =
+        CONTAINER_OF(scan, struct scan_skipping_deleted_lines, scan);
     if (!self->inner->stream(self->inner, stream)) {
         return false;
     }
@@ -25,7 +26,8 @@ static bool select_stream_and_its_deletions(struct part_scan *scan,
 
 static enum err forward_undeleted_line(struct part_scan *scan, const struct part_line *line)
 {
-    struct deletion_hiding_scan *self = CONTAINER_OF(scan, struct deletion_hiding_scan, scan);
+    struct scan_skipping_deleted_lines *self =
+        CONTAINER_OF(scan, struct scan_skipping_deleted_lines, scan);
     if (deletion_filter_line_is_deleted(self->deletions, line->stream, line->labels, &line->line)) {
         return ERR_OK;
     }
@@ -37,21 +39,23 @@ static enum err forward_undeleted_line(struct part_scan *scan, const struct part
 
 static bool select_undeleted_stream(struct part_scan *scan, const struct part_stream_stats *stream)
 {
-    struct deletion_hiding_scan *self = CONTAINER_OF(scan, struct deletion_hiding_scan, scan);
+    struct scan_skipping_deleted_lines *self =
+        CONTAINER_OF(scan, struct scan_skipping_deleted_lines, scan);
     return !deletion_filter_select_stream(self->deletions, stream->labels) &&
            self->inner->stream(self->inner, stream);
 }
 
-static enum err forward_template(struct part_scan *scan, const struct part_stream_stats *lines,
-                                 struct bytes text)
+static enum err pass_template_to_inner_scan(struct part_scan *scan,
+                                            const struct part_stream_stats *lines,
+                                            struct bytes text)
 {
-    struct part_scan *inner = CONTAINER_OF(scan, struct deletion_hiding_scan, scan)->inner;
+    struct part_scan *inner = CONTAINER_OF(scan, struct scan_skipping_deleted_lines, scan)->inner;
     return inner->template(inner, lines, text);
 }
 
 /* A template can contain the text of a deleted line. Until a file is purged, the streams that a
  * deletion selects therefore report no templates from that file. */
-static bool must_hide_templates(const struct log_file_search *search)
+static bool must_hide_templates(const struct single_file_query_state *search)
 {
     struct err_note ignored;
     bool has_deleted = true;
@@ -60,8 +64,8 @@ static bool must_hide_templates(const struct log_file_search *search)
            has_deleted;
 }
 
-enum err scan_log_file_hiding_deleted(struct log_file_search *search, struct part_scan *scan,
-                                      struct search_time_range times)
+enum err scan_log_file_hiding_deleted(struct single_file_query_state *search,
+                                      struct part_scan *scan, struct search_time_range times)
 {
     if (time_range_is_empty(times)) {
         return ERR_OK;
@@ -70,7 +74,7 @@ enum err scan_log_file_hiding_deleted(struct log_file_search *search, struct par
     scan->to = times.to;
     scan->backward = search->query->backward;
     scan->progress = search->source->progress;
-    struct deletion_hiding_scan hiding = {
+    struct scan_skipping_deleted_lines hiding = {
         .scan = *scan, .inner = scan, .deletions = search->deletions};
     if (scan->line != NULL && search->deletions->count > 0) {
         scan = &hiding.scan;
@@ -80,7 +84,7 @@ enum err scan_log_file_hiding_deleted(struct log_file_search *search, struct par
                must_hide_templates(search)) {
         scan = &hiding.scan;
         scan->stream = select_undeleted_stream;
-        scan->template = forward_template;
+        scan->template = pass_template_to_inner_scan;
     }
     struct err_note of_file = {{0}};
     enum err err = part_scan(search->source->reader, &search->source->file, scan, &of_file);
@@ -107,7 +111,7 @@ struct bytes search_read_labels(struct reader *from)
     return labels;
 }
 
-static void begin_unit_response(enum file_search_status status, struct buf *to)
+static void begin_log_file_response(enum file_search_status status, struct buf *to)
 {
     const uint8_t head[UNIT_RESPONSE_HEAD_BYTES] = {(uint8_t)status};
     buf_clear(to);
@@ -116,10 +120,10 @@ static void begin_unit_response(enum file_search_status status, struct buf *to)
 
 void search_write_open_error(enum err why, struct buf *to)
 {
-    begin_unit_response(why == ERR_NOT_FOUND ? UNIT_RESPONSE_GONE : UNIT_RESPONSE_CORRUPT, to);
+    begin_log_file_response(why == ERR_NOT_FOUND ? UNIT_RESPONSE_GONE : UNIT_RESPONSE_CORRUPT, to);
 }
 
-static enum err run_query_on_log_file(struct log_file_search *search,
+static enum err run_query_on_log_file(struct single_file_query_state *search,
                                       const struct search_request *request)
 {
     struct prepared_query *query = NULL;
@@ -147,18 +151,18 @@ static bool part_has_lost_lines(const struct part_or_segment_file *file)
            summary.damaged_bytes > 0;
 }
 
-enum err search_log_file(const struct search_request *request, const struct log_file_source *source,
-                         struct buf *to)
+enum err search_log_file(const struct search_request *request,
+                         const struct log_file_with_reader *source, struct buf *to)
 {
     CHECK(to->max >= UNIT_RESPONSE_HEAD_BYTES + ERR_NOTE_MAX);
-    struct log_file_search search = {.source = source, .to = to};
-    begin_unit_response(UNIT_RESPONSE_OK, to);
+    struct single_file_query_state search = {.source = source, .to = to};
+    begin_log_file_response(UNIT_RESPONSE_OK, to);
     enum err err = run_query_on_log_file(&search, request);
     if (err == ERR_CANCELED) {
         return err;
     }
     if (err != ERR_OK) {
-        begin_unit_response(
+        begin_log_file_response(
             err == ERR_BAD_INPUT ? UNIT_RESPONSE_BAD_QUERY : UNIT_RESPONSE_TOO_COSTLY, to);
         err = buf_append(to, bytes_of_str(search.note.text));
         CHECK(err == ERR_OK);

@@ -16,7 +16,7 @@ static_assert(READ_PLAN_HOLDERS_MAX + 5 <= SEARCH_WARNINGS_MAX,
 
 /* Adds a warning to the result, marks the result as partial, and returns a buffer of
  * WARNING_BYTES_MAX bytes for the warning's text. */
-static char *add_result_warning(struct search_run *run)
+static char *add_result_warning(struct search_coordinator_state *run)
 {
     struct search_result *result = &run->result;
     if (run->warnings == NULL) {
@@ -28,7 +28,8 @@ static char *add_result_warning(struct search_run *run)
     return text;
 }
 
-static void warn_about_member(struct search_run *run, const struct queried_member *holder)
+static void warn_about_member(struct search_coordinator_state *run,
+                              const struct queried_member *holder)
 {
     if (holder->failure != ERR_OK) {
         (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
@@ -46,7 +47,7 @@ static void warn_about_member(struct search_run *run, const struct queried_membe
     }
 }
 
-static void warn_about_members(struct search_run *run)
+static void warn_about_members(struct search_coordinator_state *run)
 {
     const struct queried_members *members = &run->members;
     uint32_t there = members->old_voters_there;
@@ -99,7 +100,7 @@ static void track_newest_matching_eviction(void *context, const struct reported_
 }
 
 /* Like the end of the retention period, an eviction does not make the result partial. */
-static void warn_about_eviction(struct search_run *run)
+static void warn_about_eviction(struct search_coordinator_state *run)
 {
     struct node_edge *edge = run->searches->controller.edge;
     struct eviction_search search = {.query = merger_query(run->merger)};
@@ -132,7 +133,7 @@ static void warn_about_eviction(struct search_run *run)
     run->result.is_partial = was_partial;
 }
 
-void search_run_add_warnings(struct search_run *run)
+void search_run_add_warnings(struct search_coordinator_state *run)
 {
     bool hit_memory_limit = run->result.is_partial || run->cut.by == ERR_FULL;
     run->result.is_truncated = hit_memory_limit || run->cut.by == ERR_TIMEOUT;

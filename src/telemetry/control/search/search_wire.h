@@ -39,7 +39,7 @@ enum search_message_kind {
     WIRE_CANCEL
 };
 
-struct search_message {
+struct search_peer_message {
     raft_node_id from;
     uint8_t kind;
     uint64_t tag;
@@ -72,12 +72,12 @@ enum search_call_state {
     CALL_OVER
 };
 
-struct search_remote_call {
+struct search_outgoing_call {
     /* Completion callback; never called from inside another function of the call API. With ERR_OK,
      * `response` holds the complete response until remote_call_release. The errors are ERR_CLOSED,
      * ERR_TIMEOUT (the node stopped responding) and ERR_MISMATCH (malformed response). The callback
      * may end any call. */
-    void (*done)(struct search_remote_call *call, enum err err);
+    void (*done)(struct search_outgoing_call *call, enum err err);
     raft_node_id to;
     struct buf response;
     /* The remaining fields are private to search_calls.c. */
@@ -100,17 +100,18 @@ struct search_outgoing_calls {
  * the destination node is connected. If it is not, the call waits for the connection with the same
  * timeout as for a response. */
 bool call_request_log_file_list(struct search_outgoing_calls *calls,
-                                struct search_remote_call *call, struct search_time_range times);
+                                struct search_outgoing_call *call, struct search_time_range times);
 bool call_request_log_file_search(struct search_outgoing_calls *calls,
-                                  struct search_remote_call *call,
+                                  struct search_outgoing_call *call,
                                   const struct logstore_file_info *unit,
                                   const struct search_request *request);
 /* Releases a call, cancelling it if it has not completed. Must be called exactly once for each
  * call. */
-void remote_call_release(struct search_outgoing_calls *calls, struct search_remote_call *call);
+void remote_call_release(struct search_outgoing_calls *calls, struct search_outgoing_call *call);
 /* Handles an incoming WIRE_PIECE or WIRE_HEARTBEAT. Messages of other kinds serve only as a sign
  * that the sender is alive. */
-void calls_on_message(struct search_outgoing_calls *calls, const struct search_message *message);
+void calls_on_message(struct search_outgoing_calls *calls,
+                      const struct search_peer_message *message);
 /* Sends the pending requests and WIRE_MORE messages that can be sent now. */
 void calls_send_pending(struct search_outgoing_calls *calls);
 void calls_on_peer_lost(struct search_outgoing_calls *calls, raft_node_id node);
@@ -118,11 +119,11 @@ void remote_calls_tick(struct search_outgoing_calls *calls);
 
 /* ---- replies --------------------------------------------------------------------------------- */
 
-struct search_replies {
+struct search_incoming_calls {
     struct node_edge *edge;
     struct logstore_controller *logs;
     /* called as the last step after a job, so the callback may free `replies` */
-    void (*on_job_done)(struct search_replies *replies);
+    void (*on_job_done)(struct search_incoming_calls *replies);
     struct metric_counter bytes_read;
     /* The remaining fields are private to search_replies.c, but the owner must initialize `all`. */
     struct list all;
@@ -136,14 +137,15 @@ struct search_replies {
 };
 
 /* Handles an incoming WIRE_LIST, WIRE_READ, WIRE_MORE or WIRE_CANCEL. */
-void replies_on_message(struct search_replies *replies, const struct search_message *message);
+void replies_on_message(struct search_incoming_calls *replies,
+                        const struct search_peer_message *message);
 /* Sends the responses that are ready, and starts waiting requests as far as the limits allow. */
-void replies_process(struct search_replies *replies);
+void replies_process(struct search_incoming_calls *replies);
 /* Drops the replies to `node`, or to all nodes if `node` is 0. A reply whose job is running stays
  * in `all` until the job has ended. */
-void replies_drop_for_node(struct search_replies *replies, raft_node_id node);
+void replies_drop_for_node(struct search_incoming_calls *replies, raft_node_id node);
 /* Sends a heartbeat for each reply in progress. If there are no replies, frees the cached
  * readers. */
-void replies_send_heartbeats_and_retry(struct search_replies *replies);
+void replies_send_heartbeats_and_retry(struct search_incoming_calls *replies);
 
 #endif

@@ -165,7 +165,7 @@ static void unit_response_of(struct world *w, const struct held_unit *held,
     struct search_request come;
     assert_true(search_request_read(&from, &come));
     struct progress progress = {0};
-    const struct log_file_source source = {
+    const struct log_file_with_reader source = {
         w->reader, {held->file, held->unit.is_sealed, held->unit.size}, &progress, {1, 2}};
     buf_init(answer, w->answer_max);
     assert_int_not_equal(search_log_file(&come, &source, answer), ERR_CANCELED);
@@ -204,7 +204,7 @@ static enum err execute_read_plan(struct world *w, struct read_plan *plan,
             return ERR_OK;
         }
         size_t next = rnd_below(&w->model.rnd, count);
-        struct file_response_to_merge input = read_plan_merger_input(plan, steps[next]);
+        struct file_search_result_to_merge input = read_plan_build_merge_input(plan, steps[next]);
         input.response = buf_bytes(&answers[next]);
         err = merger_add_response(w->gather, &input, &w->note);
         assert_int_not_equal(err, ERR_MISMATCH);
@@ -483,7 +483,7 @@ static void a_batch_is_not_taken_from_a_damaged_answer_that_comes_first(void **s
     answers[0].data[0] = UNIT_RESPONSE_CORRUPT;
     assert_int_equal(merger_new(&question, (struct hash_seed){0}, &w->gather, &w->note), ERR_OK);
     for (size_t i = 0; i < 2; i++) {
-        const struct file_response_to_merge input = {
+        const struct file_search_result_to_merge input = {
             buf_bytes(&answers[i]), {0, INT64_MAX}, false, INT64_MAX};
         assert_int_equal(merger_add_response(w->gather, &input, &w->note),
                          i == 0 ? ERR_CORRUPT : ERR_OK);
@@ -646,7 +646,7 @@ static void malformed_responses_do_no_harm(void **state)
         answer.len = i % 7 == 0 ? rnd_below(rnd, answer.len) : answer.len;
         struct result_merger *gather = NULL;
         assert_int_equal(merger_new(&question, (struct hash_seed){0}, &gather, &w->note), ERR_OK);
-        const struct file_response_to_merge input = {
+        const struct file_search_result_to_merge input = {
             buf_bytes(&answer), {0, INT64_MAX}, false, INT64_MAX};
         refused += merger_add_response(gather, &input, &w->note) == ERR_MISMATCH ? 1 : 0;
         buf_done(&answer);
