@@ -24,8 +24,8 @@ bool replica_supersedes_old_replica(struct log_file_replica part, struct log_fil
            (!old.is_sealed || !replica_covers_other_replica(old, part));
 }
 
-struct log_file_replica segment_placement_replica_on(const struct log_file_replica_set *unit,
-                                                     uint32_t node)
+struct log_file_replica segment_placement_replica_on_node(const struct log_file_replica_set *unit,
+                                                          uint32_t node)
 {
     for (uint32_t i = 0; i < unit->holder_count; i++) {
         if (unit->holders[i].node == node) {
@@ -87,7 +87,7 @@ static bool peer_outranks_self(const struct segment_placement_cluster *view,
                                const struct log_file_replica_set *unit,
                                const struct segment_placement_node *peer)
 {
-    const struct log_file_replica peer_copy = segment_placement_replica_on(unit, peer->id);
+    const struct log_file_replica peer_copy = segment_placement_replica_on_node(unit, peer->id);
     if (!peer->is_live || !peer_copy.is_sealed ||
         !replica_covers_other_replica(peer_copy, unit->local)) {
         return false;
@@ -106,8 +106,8 @@ static bool node_reaches_node(const struct segment_placement_node *node,
 
 /* True if two peers rank before this node as holders of the unit, so the local copy is not needed.
  * The two must be able to reach each other; otherwise they would send the unit here again. */
-static bool copy_is_surplus(const struct segment_placement_cluster *view,
-                            const struct log_file_replica_set *unit)
+static bool local_replica_is_redundant(const struct segment_placement_cluster *view,
+                                       const struct log_file_replica_set *unit)
 {
     for (uint32_t i = 0; unit->holder_count >= 2 && i < view->peer_count; i++) {
         const struct segment_placement_node *one = view->peers[i];
@@ -125,7 +125,7 @@ static bool copy_is_surplus(const struct segment_placement_cluster *view,
 static bool peer_would_accept_copy(const struct segment_placement_node *peer,
                                    const struct log_file_replica_set *unit)
 {
-    const struct log_file_replica peer_copy = segment_placement_replica_on(unit, peer->id);
+    const struct log_file_replica peer_copy = segment_placement_replica_on_node(unit, peer->id);
     bool fits = unit->local.is_sealed ? replica_supersedes_old_replica(unit->local, peer_copy)
                                       : !peer_copy.is_sealed && !peer_copy.is_damaged;
     return fits && peer->is_live && !peer->is_avoided &&
@@ -139,7 +139,7 @@ uint32_t segment_placement_pick_follower(const struct segment_placement_cluster 
     uint64_t most = 0;
     for (uint32_t i = 0; i < view->peer_count; i++) {
         const struct segment_placement_node *peer = view->peers[i];
-        const struct log_file_replica peer_copy = segment_placement_replica_on(unit, peer->id);
+        const struct log_file_replica peer_copy = segment_placement_replica_on_node(unit, peer->id);
         uint64_t has = (uint64_t)peer_copy.covers + peer_copy.is_present;
         if (peer_would_accept_copy(peer, unit) &&
             (best == NULL || has > most ||
@@ -166,13 +166,13 @@ static bool is_top_ranked_holder(const struct segment_placement_cluster *view,
 
 /* Returns the node that should receive this node's part so that two copies exist, or 0 if nothing
  * should be sent now. */
-static uint32_t choose_second_holder(const struct segment_placement_cluster *view,
-                                     const struct log_file_replica_set *unit)
+static uint32_t choose_second_replica_node(const struct segment_placement_cluster *view,
+                                           const struct log_file_replica_set *unit)
 {
     bool can_wait = !unit->is_fresh && has_pending_inventory(view);
     for (uint32_t i = 0; i < view->peer_count; i++) {
         const struct segment_placement_node *peer = view->peers[i];
-        const struct log_file_replica peer_copy = segment_placement_replica_on(unit, peer->id);
+        const struct log_file_replica peer_copy = segment_placement_replica_on_node(unit, peer->id);
         if (!peer->is_counted || !replica_covers_other_replica(peer_copy, unit->local)) {
             continue;
         }
@@ -183,7 +183,7 @@ static uint32_t choose_second_holder(const struct segment_placement_cluster *vie
         can_wait = true;
     }
     uint32_t to = segment_placement_pick_follower(view, unit, unit->key.number);
-    return can_wait && !segment_placement_replica_on(unit, to).is_present ? 0 : to;
+    return can_wait && !segment_placement_replica_on_node(unit, to).is_present ? 0 : to;
 }
 
 static uint32_t choose_part_receiver(const struct segment_placement_cluster *view,
@@ -191,7 +191,7 @@ static uint32_t choose_part_receiver(const struct segment_placement_cluster *vie
 {
     const struct segment_placement_node *origin = find_origin_peer(view, unit);
     if (origin != NULL && !replica_covers_other_replica(
-                              segment_placement_replica_on(unit, origin->id), unit->local)) {
+                              segment_placement_replica_on_node(unit, origin->id), unit->local)) {
         if (!segment_placement_node_retains(origin, unit->key, unit->local) && !view->is_leaving) {
             return 0;
         }
@@ -199,7 +199,7 @@ static uint32_t choose_part_receiver(const struct segment_placement_cluster *vie
             return origin->id;
         }
     }
-    return choose_second_holder(view, unit);
+    return choose_second_replica_node(view, unit);
 }
 
 /* True if this node should seal its own copy of another node's segment. Only sealed parts are
@@ -211,7 +211,7 @@ static bool must_seal_foreign_segment(const struct segment_placement_cluster *vi
     if (origin == NULL) {
         return !has_pending_inventory(view);
     }
-    const struct log_file_replica peer_copy = segment_placement_replica_on(unit, origin->id);
+    const struct log_file_replica peer_copy = segment_placement_replica_on_node(unit, origin->id);
     return !replica_covers_other_replica(peer_copy, unit->local) ||
            !segment_placement_node_retains(&view->self, unit->key, peer_copy);
 }
@@ -226,7 +226,7 @@ segment_placement_plan(const struct segment_placement_cluster *view,
         return (struct segment_placement_decision){SEGMENT_PLACEMENT_KEEP, 0};
     }
     if ((local_copy.is_sealed && copy_is_expired(&view->self, unit->key, local_copy)) ||
-        (!is_own && copy_is_surplus(view, unit))) {
+        (!is_own && local_replica_is_redundant(view, unit))) {
         return (struct segment_placement_decision){SEGMENT_PLACEMENT_DROP, 0};
     }
     if (!local_copy.is_sealed) {
@@ -246,7 +246,7 @@ uint32_t segment_placement_replicated_bytes(const struct segment_placement_clust
     uint32_t most = 0;
     for (uint32_t i = 0; i < view->peer_count; i++) {
         const struct log_file_replica peer_copy =
-            segment_placement_replica_on(unit, view->peers[i]->id);
+            segment_placement_replica_on_node(unit, view->peers[i]->id);
         if (view->peers[i]->is_counted && !peer_copy.is_damaged) {
             uint32_t covers = peer_copy.is_open ? unit->local.covers : peer_copy.covers;
             most = covers > most ? covers : most;

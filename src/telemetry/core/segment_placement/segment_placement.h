@@ -40,7 +40,7 @@ struct log_file_replica {
     int64_t newest;  /* timestamp of the newest line */
 };
 
-struct segment_placement_holder {
+struct log_file_remote_replica {
     uint32_t node;
     struct log_file_replica copy;
 };
@@ -51,7 +51,7 @@ struct log_file_replica_set {
     /* sealed by this node since startup and not sent yet, so no other node has this part */
     bool is_fresh;
     uint32_t holder_count;
-    struct segment_placement_holder *holders; /* the copies on other nodes, as last reported */
+    struct log_file_remote_replica *holders; /* the copies on other nodes, as last reported */
 };
 
 /* The state of a node: what it last reported, and how the local node currently sees it. */
@@ -88,8 +88,8 @@ bool replica_covers_other_replica(struct log_file_replica a, struct log_file_rep
  * either unsealed, corrupt or shorter. */
 bool replica_supersedes_old_replica(struct log_file_replica part, struct log_file_replica old);
 /* Returns the copy of the unit that the peer `node` has, or all zeroes if it has none. */
-struct log_file_replica segment_placement_replica_on(const struct log_file_replica_set *unit,
-                                                     uint32_t node);
+struct log_file_replica segment_placement_replica_on_node(const struct log_file_replica_set *unit,
+                                                          uint32_t node);
 /* True if the node would keep this copy, given its retention period and disk space. */
 bool segment_placement_node_retains(const struct segment_placement_node *node,
                                     struct log_file_id key, struct log_file_replica copy);

@@ -301,7 +301,7 @@ static bool transfer_is_abandoned(const struct incoming_transfer *transfer,
 {
     const struct logstore *store = transfer->store;
     if (transfer->state == INCOMING_RECEIVING && !transfer->offered.is_sealed) {
-        return !segment_placement_replica_on(&unit->placement, transfer->from).is_open ||
+        return !segment_placement_replica_on_node(&unit->placement, transfer->from).is_open ||
                unit->placement.local.is_damaged;
     }
     return store->now >= transfer->progress_at + 2 * LOGSTORE_TIMEOUT;

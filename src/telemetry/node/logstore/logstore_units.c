@@ -139,7 +139,7 @@ void log_file_set_remote_replica(struct logstore *store, struct stored_log_file 
                                  raft_node_id node, struct log_file_replica copy)
 {
     struct log_file_replica_set *placement = &unit->placement;
-    const struct log_file_replica was = segment_placement_replica_on(placement, node);
+    const struct log_file_replica was = segment_placement_replica_on_node(placement, node);
     if (is_in_same_state(was, copy) && was.covers == copy.covers) {
         return;
     }
@@ -152,7 +152,7 @@ void log_file_set_remote_replica(struct logstore *store, struct stored_log_file 
             mem_resize(placement->holders, ++placement->holder_count * sizeof(*placement->holders));
     }
     if (copy.is_present) {
-        placement->holders[at] = (struct segment_placement_holder){node, copy};
+        placement->holders[at] = (struct log_file_remote_replica){node, copy};
     } else if (at < placement->holder_count) {
         placement->holders[at] = placement->holders[--placement->holder_count];
     }
