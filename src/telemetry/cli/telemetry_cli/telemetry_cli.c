@@ -88,7 +88,7 @@ struct cli_log_line *cli_logs_collect_lines(const json_t *streams, bool backward
     return lines;
 }
 
-static json_t *line_labels_in_category(const struct cli_log_line *line, const char *name)
+static json_t *get_line_labels_of_category(const struct cli_log_line *line, const char *name)
 {
     return json_object_get(json_array_get(line->value, 2), name);
 }
@@ -101,7 +101,8 @@ static struct bytes label_of_line(const struct cli_log_line *line, const char *c
     for (; *names != NULL && found == NULL; names++) {
         found = json_object_get(line->stream, *names);
         if (found == NULL) {
-            found = json_object_get(line_labels_in_category(line, "structuredMetadata"), *names);
+            found =
+                json_object_get(get_line_labels_of_category(line, "structuredMetadata"), *names);
         }
     }
     return json_in_text(found);
@@ -155,8 +156,8 @@ static bool print_line_as_json(const struct cli_log_line *line)
 {
     json_t *object = json_pack("{sO*sO*sO*sO*sO*}", "time", json_array_get(line->value, 0),
                                "labels", line->stream, "line", json_array_get(line->value, 1),
-                               "metadata", line_labels_in_category(line, "structuredMetadata"),
-                               "parsed", line_labels_in_category(line, "parsed"));
+                               "metadata", get_line_labels_of_category(line, "structuredMetadata"),
+                               "parsed", get_line_labels_of_category(line, "parsed"));
     size_t len = json_dumpb(object, NULL, 0, JSON_COMPACT);
     char *text = mem_alloc(len + 1);
     text[json_dumpb(object, text, len, JSON_COMPACT)] = '\n';
