@@ -67,7 +67,7 @@ void loki_handle_detected_labels(const struct web_ask *request)
                                                 .write = write_detected_labels};
     summary.text = telemetry_param(&params, "query");
     summary.grid = telemetry_param_range(&params, DETECTED_SINCE);
-    telemetry_summarize(request, &params, &summary);
+    telemetry_start_summary_query(request, &params, &summary);
 }
 
 /* ---- finding the fields of lines ------------------------------------------------------------- */
@@ -286,7 +286,7 @@ static void start_field_detection(const struct web_ask *request, struct bytes na
     if (parsed.log == NULL) {
         telemetry_params_fail(&params, "fields are detected in a log query, not in a metric query");
     }
-    telemetry_summarize(request, &params, &summary);
+    telemetry_start_summary_query(request, &params, &summary);
 }
 
 void loki_handle_detected_fields(const struct web_ask *request)

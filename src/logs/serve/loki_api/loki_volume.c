@@ -133,12 +133,12 @@ static bool write_volumes(const struct telemetry_summary_request *summary,
 static bool write_volume_series(const struct telemetry_summary_request *summary,
                                 const struct search_result *result, struct json_out *out)
 {
-    struct telemetry_index_with_size *ranks =
+    struct telemetry_result_sort_entry *ranks =
         mem_alloc_array(result->series.count + 1, sizeof(*ranks));
     size_t count = 0;
     for (size_t i = 0; i < result->series.count; i++) {
         const struct metric_eval_series *series = &result->series.series[i];
-        ranks[count] = (struct telemetry_index_with_size){.index = i};
+        ranks[count] = (struct telemetry_result_sort_entry){.index = i};
         for (size_t point = 0; point < series->count; point++) {
             ranks[count].size += series->points[point].value;
         }
@@ -232,7 +232,7 @@ void loki_handle_volume(const struct web_ask *request)
     struct telemetry_summary_request summary = read_volume_request(&params);
     summary.kind = SEARCH_STREAMS;
     summary.write = write_volumes;
-    telemetry_summarize(request, &params, &summary);
+    telemetry_start_summary_query(request, &params, &summary);
 }
 
 /* Returns the metric query that sums the bytes of each group in each step. */
@@ -275,5 +275,5 @@ void loki_handle_volume_range(const struct web_ask *request)
     }
     summary.kind = SEARCH_QUERY;
     summary.write = write_volume_series;
-    telemetry_summarize(request, &params, &summary);
+    telemetry_start_summary_query(request, &params, &summary);
 }

@@ -76,8 +76,8 @@ struct bytes telemetry_param(struct telemetry_param_parser *params, const char *
     return value.len > 0 ? value : next_param(params, &target, name);
 }
 
-size_t telemetry_param_all(struct telemetry_param_parser *params, const char *name,
-                           struct bytes *values, size_t count, size_t max)
+size_t telemetry_param_all_values(struct telemetry_param_parser *params, const char *name,
+                                  struct bytes *values, size_t count, size_t max)
 {
     struct bytes places[] = {params->request->body, params->request->query.text};
     for (size_t i = 0; i < 2; i++) {

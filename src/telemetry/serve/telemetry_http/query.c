@@ -56,7 +56,7 @@ struct response_body_being_sent {
 
 /* ---- writing the response, on a worker thread ------------------------------------------------ */
 
-static size_t write_lines_at_interval(struct query_request *query, struct json_out *out)
+static size_t write_lines_sampled_by_interval(struct query_request *query, struct json_out *out)
 {
     const struct search_result *result = query->result;
     struct search_line *kept = mem_alloc_array(query->limit, sizeof(*kept));
@@ -109,7 +109,7 @@ static void write_query_result(struct query_request *query, struct json_out *out
         }
         json_out_key(out, "result");
         if (query->interval > 0) {
-            lines = write_lines_at_interval(query, out);
+            lines = write_lines_sampled_by_interval(query, out);
         } else {
             loki_write_lines(out, result->lines, lines, query->categories);
         }
@@ -129,7 +129,7 @@ static void write_query_labels(struct query_request *query, struct json_out *out
 static void write_query_streams(struct query_request *query, struct json_out *out)
 {
     write_success_and_data_key(out);
-    telemetry_write_streams(out, query->result);
+    telemetry_write_stream_label_sets(out, query->result);
 }
 
 static void write_query_index_stats(struct query_request *query, struct json_out *out)
@@ -407,8 +407,8 @@ static void start_stream_search(const struct web_ask *request, enum search_kind 
     struct search *search = &query->search;
     bool of_samples = search->dialect == QL_DIALECT_PROMQL;
     for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
-        search->text_count = telemetry_param_all(&params, NAMES[i], query->texts,
-                                                 search->text_count, SEARCH_SELECTORS_MAX);
+        search->text_count = telemetry_param_all_values(&params, NAMES[i], query->texts,
+                                                        search->text_count, SEARCH_SELECTORS_MAX);
     }
     search->grid = telemetry_param_range(&params, of_samples ? params.now : 6 * HOUR);
     search->grid.end += of_samples ? 1 : 0; /* Prometheus time ranges include their end. */
@@ -444,8 +444,9 @@ void loki_handle_patterns(const struct web_ask *request)
     start_stream_search(request, SEARCH_TEMPLATES, BYTES_LITERAL(""), write_query_patterns);
 }
 
-void telemetry_summarize(const struct web_ask *request, struct telemetry_param_parser *params,
-                         const struct telemetry_summary_request *summary)
+void telemetry_start_summary_query(const struct web_ask *request,
+                                   struct telemetry_param_parser *params,
+                                   const struct telemetry_summary_request *summary)
 {
     struct query_request *query = query_request_new(request, summary->kind, write_query_summary);
     if (query == NULL) {

@@ -167,7 +167,7 @@ void telemetry_write_series(struct json_out *out, const struct metric_eval_resul
 
 /* ---- streams and templates ------------------------------------------------------------------- */
 
-void telemetry_write_streams(struct json_out *out, const struct search_result *result)
+void telemetry_write_stream_label_sets(struct json_out *out, const struct search_result *result)
 {
     json_out_array(out);
     for (size_t i = 0; i < result->tally_count; i++) {
@@ -246,13 +246,13 @@ void loki_write_index_stats(struct json_out *out, const struct search_result *re
 
 static int compare_by_size_descending(const void *left, const void *right)
 {
-    const struct telemetry_index_with_size *a = left;
-    const struct telemetry_index_with_size *b = right;
+    const struct telemetry_result_sort_entry *a = left;
+    const struct telemetry_result_sort_entry *b = right;
     const int sign = (a->size < b->size) - (a->size > b->size);
     return sign != 0 ? sign : (a->index > b->index) - (a->index < b->index);
 }
 
-void telemetry_sort_by_size_descending(struct telemetry_index_with_size *ranks, size_t count)
+void telemetry_sort_by_size_descending(struct telemetry_result_sort_entry *ranks, size_t count)
 {
     qsort(ranks, count, sizeof(*ranks), compare_by_size_descending);
 }
@@ -260,10 +260,10 @@ void telemetry_sort_by_size_descending(struct telemetry_index_with_size *ranks, 
 /* Logs Drilldown shows only the first 500 patterns. */
 void loki_write_patterns(struct json_out *out, const struct search_result *result)
 {
-    struct telemetry_index_with_size *ranks =
+    struct telemetry_result_sort_entry *ranks =
         mem_alloc_array(result->tally_count + 1, sizeof(*ranks));
     for (size_t i = 0; i < result->tally_count; i++) {
-        ranks[i] = (struct telemetry_index_with_size){i, (double)result->tallies[i].lines};
+        ranks[i] = (struct telemetry_result_sort_entry){i, (double)result->tallies[i].lines};
     }
     telemetry_sort_by_size_descending(ranks, result->tally_count);
     json_out_array(out);

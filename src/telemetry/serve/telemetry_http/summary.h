@@ -22,7 +22,8 @@ struct telemetry_summary_request {
 };
 
 /* Runs the search and sends the summary, or rejects the request if `params` has an error. */
-void telemetry_summarize(const struct web_ask *request, struct telemetry_param_parser *params,
-                         const struct telemetry_summary_request *summary);
+void telemetry_start_summary_query(const struct web_ask *request,
+                                   struct telemetry_param_parser *params,
+                                   const struct telemetry_summary_request *summary);
 
 #endif

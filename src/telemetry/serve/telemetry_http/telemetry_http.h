@@ -142,8 +142,8 @@ void telemetry_params_fail(struct telemetry_param_parser *params, const char *fo
 struct bytes telemetry_param(struct telemetry_param_parser *params, const char *name);
 /* Appends all values of the parameter `name` to `values`, which already has `count` entries, and
  * returns the new count. */
-size_t telemetry_param_all(struct telemetry_param_parser *params, const char *name,
-                           struct bytes *values, size_t count, size_t max);
+size_t telemetry_param_all_values(struct telemetry_param_parser *params, const char *name,
+                                  struct bytes *values, size_t count, size_t max);
 /* Returns an integer parameter in the range 1 to `max`, or `fallback` if the parameter is absent or
  * invalid. */
 uint32_t telemetry_param_bounded_uint(struct telemetry_param_parser *params, const char *name,
@@ -182,7 +182,7 @@ void loki_write_lines(struct json_out *out, const struct search_line *lines, siz
 void telemetry_write_series(struct json_out *out, const struct metric_eval_result *result,
                             bool instant);
 /* Writes the label sets of the result's streams as a JSON array. */
-void telemetry_write_streams(struct json_out *out, const struct search_result *result);
+void telemetry_write_stream_label_sets(struct json_out *out, const struct search_result *result);
 /* Writes a JSON array of the values that the result's streams have for the label `name`. If `name`
  * is empty, writes their label names instead. */
 void telemetry_write_labels(struct json_out *out, const struct search_result *result,
@@ -191,13 +191,13 @@ void telemetry_write_labels(struct json_out *out, const struct search_result *re
 void loki_write_index_stats(struct json_out *out, const struct search_result *result);
 
 /* The position of an item in a result, and a size to order it by. */
-struct telemetry_index_with_size {
+struct telemetry_result_sort_entry {
     size_t index;
     double size;
 };
 
 /* Sorts by descending size, and then by position. */
-void telemetry_sort_by_size_descending(struct telemetry_index_with_size *ranks, size_t count);
+void telemetry_sort_by_size_descending(struct telemetry_result_sort_entry *ranks, size_t count);
 /* Writes the result's line templates (patterns) as a JSON array, the most frequent first. */
 void loki_write_patterns(struct json_out *out, const struct search_result *result);
 

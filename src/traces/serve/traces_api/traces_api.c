@@ -38,7 +38,7 @@ void traces_api_read_tags(struct telemetry_param_parser *params, char separator,
                           struct trace_request *request)
 {
     struct bytes tags[TRACE_TAGS_MAX];
-    const size_t count = telemetry_param_all(params, "tag", tags, 0, COUNT_OF(tags));
+    const size_t count = telemetry_param_all_values(params, "tag", tags, 0, COUNT_OF(tags));
     for (size_t i = 0; i < count; i++) {
         const size_t at = bytes_find(tags[i], (uint8_t)separator);
         if (at == 0 || at == tags[i].len) {
