@@ -47,7 +47,7 @@ struct server_plan {
     struct zookeeper_resolved_config zookeeper;
     struct discovery_resolved_config discovery;
     struct queue_resolved_config queue;
-    struct logs_plan logs;
+    struct logs_resolved_config logs;
     struct fleet_validated_settings fleet;
 
     /* callbacks of the running command, or NULL; borrowed */

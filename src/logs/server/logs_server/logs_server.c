@@ -17,7 +17,7 @@
 #define LOKI_DEFAULT   "127.0.0.1:3100"
 #define SYSLOG_DEFAULT "127.0.0.1:5514"
 #define AT(field)      offsetof(struct logs_settings, field)
-#define PLAN(field)    offsetof(struct logs_plan, field)
+#define PLAN(field)    offsetof(struct logs_resolved_config, field)
 
 enum {
     LOKI_DEFAULT_PORT = 3100,
@@ -43,8 +43,8 @@ static void set_defaults(void *settings)
         (struct logs_settings){.retention = 30 * 86400, .requests = "on", .scrape_every = 15000};
 }
 
-static enum err validate_logs_limits(const struct logs_settings *given, struct logs_plan *plan,
-                                     struct planner *p)
+static enum err validate_logs_limits(const struct logs_settings *given,
+                                     struct logs_resolved_config *plan, struct planner *p)
 {
     /* Reject a retention below one hour: writing "90" for 90 days, or "6m" for six months, would
      * delete all logs. */
@@ -77,7 +77,7 @@ static enum err validate_logs_limits(const struct logs_settings *given, struct l
 /* A node whose Loki listener is off or on another port probably shares its machine with other nodes
  * or another telemetry system. Such a node opens only the receivers that its settings name. */
 static enum err plan_otlp_zipkin_listeners(const struct logs_settings *given,
-                                           struct logs_plan *plan, struct planner *p)
+                                           struct logs_resolved_config *plan, struct planner *p)
 {
     const bool has_defaults = plan->loki.len > 0 && net_addr_port(&plan->loki) == LOKI_DEFAULT_PORT;
     for (size_t i = 0; i < LOKI_RECEIVERS; i++) {
@@ -95,7 +95,7 @@ static enum err plan_otlp_zipkin_listeners(const struct logs_settings *given,
 static enum err validate_logs_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct logs_settings *given = settings;
-    struct logs_plan *plan = dest;
+    struct logs_resolved_config *plan = dest;
     const char *loki = given->loki != NULL ? given->loki : LOKI_DEFAULT;
     const char *syslog = given->syslog != NULL ? given->syslog : SYSLOG_DEFAULT;
     plan->loki_unnamed = given->loki == NULL;

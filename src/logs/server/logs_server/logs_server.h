@@ -22,7 +22,7 @@ struct logs_settings {
 };
 
 /* The len of an address is 0 if its listener is disabled. */
-struct logs_plan {
+struct logs_resolved_config {
     struct net_addr loki;
     struct net_addr loki_tls;
     struct net_addr syslog; /* UDP and TCP */
@@ -40,7 +40,7 @@ struct logs_plan {
 struct logs_server {
     /* The application sets the following fields before the first component starts. */
     struct cluster_server *cluster;
-    const struct logs_plan *plan;
+    const struct logs_resolved_config *plan;
     struct journal *journal; /* not yet started; outlives the components */
 
     struct logstore_controller *logstore_controller;
