@@ -24,7 +24,7 @@ enum detected_log_format {
 /* ---- labels ---------------------------------------------------------------------------------- */
 
 /* Returns how many of the `count` rows have the name of the first row. */
-static size_t count_rows_of_name(const struct label_pair_count *rows, size_t count)
+static size_t count_leading_rows_with_same_name(const struct label_pair_count *rows, size_t count)
 {
     size_t same = 1;
     while (same < count && bytes_eq(rows[same].key.name, rows->key.name)) {
@@ -48,7 +48,7 @@ static bool write_detected_labels(const struct telemetry_summary_request *summar
     const struct label_pair_count *rows = label_counts_sort_and_merge(&counts);
     json_out_field_array(out, "detectedLabels");
     for (size_t at = 0; at < counts.count;) {
-        const size_t values = count_rows_of_name(&rows[at], counts.count - at);
+        const size_t values = count_leading_rows_with_same_name(&rows[at], counts.count - at);
         json_out_object(out);
         json_out_field_bytes(out, "label", rows[at].key.name);
         json_out_field_u64(out, "cardinality", values);
@@ -191,7 +191,7 @@ static struct bytes json_path_of_field(const struct label_pair_count *paths, siz
         ++*at;
     }
     const bool has_one = *at < count && bytes_eq(paths[*at].key.name, name) &&
-                         count_rows_of_name(&paths[*at], count - *at) == 1;
+                         count_leading_rows_with_same_name(&paths[*at], count - *at) == 1;
     return has_one ? paths[*at].key.value : BYTES_LITERAL("");
 }
 
@@ -231,7 +231,7 @@ static bool write_detected_fields(const struct telemetry_summary_request *summar
     json_out_field_array(out, "fields");
     for (size_t at = 0, path_at = 0, fields = 0; at < counts.count && fields < summary->limit;
          fields++) {
-        const size_t values = count_rows_of_name(&rows[at], counts.count - at);
+        const size_t values = count_leading_rows_with_same_name(&rows[at], counts.count - at);
         write_detected_field(
             &rows[at], values,
             json_path_of_field(all_paths, paths.count, &path_at, rows[at].key.name), out);
