@@ -76,10 +76,10 @@ static int64_t seasonal_utc_offset(struct bytes zone, int64_t time_s)
 
 static void write_stream(struct bytes stream, size_t piece, struct batch_writer *to)
 {
-    const struct syslogmsg_arrival arrival = {.time = NOW_NS,
-                                              .host = BYTES_LITERAL("::1"),
-                                              .offset_s =
-                                                  stream.len % 2 == 0 ? seasonal_utc_offset : NULL};
+    const struct syslogmsg_default_time_and_host arrival = {
+        .time = NOW_NS,
+        .host = BYTES_LITERAL("::1"),
+        .offset_s = stream.len % 2 == 0 ? seasonal_utc_offset : NULL};
     struct syslogmsg_framer frames = {0};
     struct bytes rest = bytes_of(stream.data, 0);
     for (size_t left = stream.len; left > 0;) {

@@ -30,7 +30,7 @@ bool syslogmsg_next_frame(struct syslogmsg_framer *framer, struct bytes *stream,
 
 /* Arrival time and sender of a message. Used when the message has no host or timestamp of its own,
  * or its timestamp is implausible. */
-struct syslogmsg_arrival {
+struct syslogmsg_default_time_and_host {
     int64_t time; /* Unix time in ns */
     struct bytes host;
     int64_t oldest; /* earliest timestamp that the store accepts; Unix time in ns */
@@ -42,7 +42,8 @@ struct syslogmsg_arrival {
 
 /* Converts a message of up to SYSLOGMSG_MAX bytes to one log line in the batch. The line is always
  * within the batch writer's limits. */
-void syslogmsg_parse_into_batch(struct bytes message, const struct syslogmsg_arrival *arrival,
+void syslogmsg_parse_into_batch(struct bytes message,
+                                const struct syslogmsg_default_time_and_host *arrival,
                                 struct batch_writer *to);
 
 #endif

@@ -175,7 +175,8 @@ static int64_t parse_local_time(struct bytes stamp, int64_t arrival)
 /* Returns the Unix time of a timestamp in the configured zone, or -1 if it is invalid or in the
  * future. A local time occurs twice when daylight saving time ends; the later one that has passed
  * is chosen. */
-static int64_t parse_time_in_zone(struct bytes stamp, const struct syslogmsg_arrival *arrival)
+static int64_t parse_time_in_zone(struct bytes stamp,
+                                  const struct syslogmsg_default_time_and_host *arrival)
 {
     const int64_t local = parse_local_time(stamp, arrival->time);
     int64_t best = -1;
@@ -194,7 +195,8 @@ static int64_t parse_time_in_zone(struct bytes stamp, const struct syslogmsg_arr
 /* Returns the time for the log line: the message's timestamp if its zone is known and the store
  * accepts it, otherwise the arrival time. Clears `*stamp` if it adds no information to the returned
  * time. */
-static int64_t time_of_message(struct bytes *stamp, const struct syslogmsg_arrival *arrival)
+static int64_t time_of_message(struct bytes *stamp,
+                               const struct syslogmsg_default_time_and_host *arrival)
 {
     if (stamp->len == 0) {
         return arrival->time;
@@ -384,7 +386,8 @@ static void parse_rfc3164_header(struct bytes *text, struct syslog_header *head)
     }
 }
 
-void syslogmsg_parse_into_batch(struct bytes message, const struct syslogmsg_arrival *arrival,
+void syslogmsg_parse_into_batch(struct bytes message,
+                                const struct syslogmsg_default_time_and_host *arrival,
                                 struct batch_writer *to)
 {
     uint8_t bytes[STRUCTURED_MAX];

@@ -75,10 +75,10 @@ static void push_syslog_queue(struct syslog *frontend)
     struct reader from = reader_of(buf_bytes(&frontend->queue));
     const int64_t oldest_ms =
         (int64_t)loop_wall_ms(frontend->loop) - (int64_t)frontend->cfg.retention_ms;
-    struct syslogmsg_arrival arrival = {.oldest = (oldest_ms + SYSLOG_EXPIRY_MARGIN_MS) * 1000000,
-                                        .offset_s =
-                                            frontend->zone_len > 0 ? utc_offset_in_zone : NULL,
-                                        .zone = {frontend->zone, frontend->zone_len}};
+    struct syslogmsg_default_time_and_host arrival = {
+        .oldest = (oldest_ms + SYSLOG_EXPIRY_MARGIN_MS) * 1000000,
+        .offset_s = frontend->zone_len > 0 ? utc_offset_in_zone : NULL,
+        .zone = {frontend->zone, frontend->zone_len}};
     while (reader_left(&from) > 0 && writer->to->len < SYSLOG_BATCH_LIMIT) {
         arrival.time = (int64_t)read_u64(&from);
         arrival.host = read_blob(&from, NET_IP_TEXT_MAX);

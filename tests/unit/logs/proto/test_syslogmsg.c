@@ -72,8 +72,8 @@ static void a_long_message_is_truncated_and_the_next_is_intact(void **state)
 /* ---- lines ----------------------------------------------------------------------------------- */
 
 /* Shown as "FACILITY.SEVERITY HOST APP MS|TEXT|METADATA", with the ms since the arrival. */
-static void expect_line_at(const struct syslogmsg_arrival *arrival, const char *message,
-                           const char *expected)
+static void expect_line_at(const struct syslogmsg_default_time_and_host *arrival,
+                           const char *message, const char *expected)
 {
     struct buf batch;
     struct buf shown;
@@ -104,7 +104,7 @@ static void expect_line_at(const struct syslogmsg_arrival *arrival, const char *
 
 static void expect_line(const char *message, const char *expected)
 {
-    const struct syslogmsg_arrival arrival = {
+    const struct syslogmsg_default_time_and_host arrival = {
         .time = ARRIVAL, .host = BYTES_LITERAL("peer"), .oldest = ARRIVAL - 30 * DAY};
     expect_line_at(&arrival, message, expected);
 }
@@ -225,7 +225,7 @@ static int64_t offset_in_berlin(struct bytes zone, int64_t time_s)
 static void a_late_message_keeps_its_time_in_the_configured_zone(void **state)
 {
     (void)state;
-    struct syslogmsg_arrival at = {
+    struct syslogmsg_default_time_and_host at = {
         .time = ARRIVAL, .oldest = ARRIVAL - 90 * DAY, .offset_s = offset_in_berlin};
     expect_line_at(&at, "<14>Jan  1 00:59:58 h a: on time", "user.info h a 0|on time|{}");
     expect_line_at(&at, "<14>Jan 1 00:45:00.25 h a: x", "user.info h a -900250|x|{}");
