@@ -15,10 +15,11 @@ enum {
 
 /* ---- batch messages -------------------------------------------------------------------------- */
 
-struct tails_batch_message *tails_batch_message_new(raft_node_id from, struct bytes head,
-                                                    struct bytes rest)
+struct tails_unfiltered_log_batch *tails_batch_message_new(raft_node_id from, struct bytes head,
+                                                           struct bytes rest)
 {
-    struct tails_batch_message *message = mem_resize(NULL, sizeof(*message) + head.len + rest.len);
+    struct tails_unfiltered_log_batch *message =
+        mem_resize(NULL, sizeof(*message) + head.len + rest.len);
     list_init(&message->link);
     message->from = from;
     message->size = head.len + rest.len;
@@ -30,7 +31,7 @@ struct tails_batch_message *tails_batch_message_new(raft_node_id from, struct by
 void tails_batch_messages_free(struct list *messages)
 {
     for (struct list *link; (link = list_pop_front(messages)) != NULL;) {
-        mem_free(CONTAINER_OF(link, struct tails_batch_message, link));
+        mem_free(CONTAINER_OF(link, struct tails_unfiltered_log_batch, link));
     }
 }
 
@@ -38,7 +39,7 @@ void tails_enqueue_batch(struct live_tail_service *tails, raft_node_id from, str
                          struct bytes rest)
 {
     if (tails->waiting_bytes < TAILS_WAITING_BYTES) {
-        struct tails_batch_message *message = tails_batch_message_new(from, head, rest);
+        struct tails_unfiltered_log_batch *message = tails_batch_message_new(from, head, rest);
         list_push_back(&tails->waiting, &message->link);
         tails->waiting_bytes += message->size + TAILS_ITEM_COST;
         tails_schedule_update(tails);
@@ -123,7 +124,8 @@ static void start_filter_job(struct live_tail_service *tails, struct tails_filte
 {
     for (size_t bytes = 0; bytes < FILTER_JOB_BYTES && !list_empty(&tails->waiting);) {
         struct list *link = list_pop_front(&tails->waiting);
-        size_t cost = CONTAINER_OF(link, struct tails_batch_message, link)->size + TAILS_ITEM_COST;
+        size_t cost =
+            CONTAINER_OF(link, struct tails_unfiltered_log_batch, link)->size + TAILS_ITEM_COST;
         list_push_back(&filter->messages, link);
         tails->waiting_bytes -= cost;
         bytes += cost;

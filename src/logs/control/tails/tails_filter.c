@@ -103,12 +103,13 @@ static bool is_stream_subscribed(struct tails_forwarder *forwarder, struct bytes
 /* Queues the collected streams for a peer, or records their loss. A peer's backlog may be as large
  * as the memory that is still free, so a stalled peer leaves memory for the other peers. */
 static void queue_streams_for_peer(struct live_tail_service *tails, struct tails_peer *peer,
-                                   const struct tails_batch_message *source, struct buf *streams)
+                                   const struct tails_unfiltered_log_batch *source,
+                                   struct buf *streams)
 {
     if (streams->len > 0 && peer->outgoing_bytes + tails->outgoing_bytes >= TAILS_OUTGOING_BYTES) {
         peer->forwarder.has_lost = true;
     } else if (streams->len > 0) {
-        struct tails_batch_message *message = tails_batch_message_new(
+        struct tails_unfiltered_log_batch *message = tails_batch_message_new(
             0, bytes_of(source->bytes, TAILS_BATCH_HEAD), buf_bytes(streams));
         peer->outgoing_bytes += message->size + TAILS_ITEM_COST;
         tails->outgoing_bytes += message->size + TAILS_ITEM_COST;
@@ -117,13 +118,13 @@ static void queue_streams_for_peer(struct live_tail_service *tails, struct tails
     buf_clear(streams);
 }
 
-static struct bytes batch_of_message(const struct tails_batch_message *message)
+static struct bytes batch_of_message(const struct tails_unfiltered_log_batch *message)
 {
     return bytes_of(message->bytes + TAILS_BATCH_HEAD, message->size - TAILS_BATCH_HEAD);
 }
 
 static void forward_subscribed_streams(struct live_tail_service *tails, struct tails_peer *peer,
-                                       const struct tails_batch_message *message)
+                                       const struct tails_unfiltered_log_batch *message)
 {
     struct buf streams;
     buf_init(&streams, TAILS_WIRE_MAX);
@@ -161,7 +162,7 @@ static void forward_subscribed_streams(struct live_tail_service *tails, struct t
 /* Returns whether the message belongs to a batch that has already arrived from another source, and
  * remembers new batches. 64 bits of the batch id are enough to distinguish so few batches. */
 static bool is_duplicate_batch(struct tails_filter_job *filter,
-                               const struct tails_batch_message *message)
+                               const struct tails_unfiltered_log_batch *message)
 {
     uint64_t batch = get_u64(message->bytes + 1);
     uint64_t serial = get_u64(message->bytes + 1 + BATCH_ID_BYTES);
@@ -266,7 +267,7 @@ static void filter_stream_lines(struct tail_encoder *encoder, struct bytes label
 }
 
 static void filter_batch_for_query(struct tail_encoder *encoder,
-                                   const struct tails_batch_message *message)
+                                   const struct tails_unfiltered_log_batch *message)
 {
     struct err_note note;
     note.text[0] = '\0';
@@ -295,8 +296,8 @@ static void assign_cpu_shares(struct tails_filter_job *filter)
 {
     filter->share = CPU_SHARE_MIN;
     LIST_FOREACH (link, &filter->messages) {
-        filter->share +=
-            CPU_SHARE_NS_PER_BYTE * CONTAINER_OF(link, struct tails_batch_message, link)->size;
+        filter->share += CPU_SHARE_NS_PER_BYTE *
+                         CONTAINER_OF(link, struct tails_unfiltered_log_batch, link)->size;
     }
     for (size_t i = 0; i < filter->query_count; i++) {
         filter->queries[i]->spent = 0;
@@ -309,7 +310,7 @@ void tails_filter_batches(struct live_tail_service *tails)
     struct tail_encoder encoder;
     tail_encoder_init(&encoder, tails);
     assign_cpu_shares(filter);
-    LIST_FOREACH_ENTRY (const struct tails_batch_message, message, &filter->messages, link) {
+    LIST_FOREACH_ENTRY (const struct tails_unfiltered_log_batch, message, &filter->messages, link) {
         for (size_t i = 0; message->from == 0 && i < filter->peer_count; i++) {
             forward_subscribed_streams(tails, filter->peers[i], message);
         }

@@ -41,8 +41,8 @@ static void format_peer_warning(struct live_tail_service *tails, raft_node_id no
                        search_get_node_name(tails->controller.edge, node).text, what);
 }
 
-void tails_format_peer_missing(struct live_tail_service *tails, raft_node_id node,
-                               struct err_note *ret_warning)
+void tails_format_unresponsive_warning(struct live_tail_service *tails, raft_node_id node,
+                                       struct err_note *ret_warning)
 {
     format_peer_warning(
         tails, node,
@@ -63,7 +63,7 @@ static void mark_peer_unresponsive(struct live_tail_service *tails, struct tails
 {
     if (peer->is_member && !peer->is_unresponsive) {
         struct err_note warning;
-        tails_format_peer_missing(tails, peer->node, &warning);
+        tails_format_unresponsive_warning(tails, peer->node, &warning);
         tail_query_warn(tails, NULL, warning.text);
         peer->is_unresponsive = true;
     }
@@ -201,7 +201,7 @@ static void handle_subscription_ack(struct live_tail_service *tails, struct tail
 
 void tails_peer_flush_outgoing(struct live_tail_service *tails, struct tails_peer *peer)
 {
-    LIST_FOREACH_ENTRY_SAFE (struct tails_batch_message, message, &peer->outgoing, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct tails_unfiltered_log_batch, message, &peer->outgoing, link) {
         if (peer->subscription.len > 0 &&
             send_to_peer(tails, peer, bytes_of(message->bytes, message->size)) == ERR_FULL) {
             return;

@@ -42,7 +42,7 @@ enum {
 
 /* A TAILS_BATCH message: either some streams of a batch as sent between nodes, or a whole local
  * batch in the same format. */
-struct tails_batch_message {
+struct tails_unfiltered_log_batch {
     struct list link;
     raft_node_id from; /* source node; 0 for this node */
     size_t size;
@@ -102,7 +102,7 @@ struct tails_peer {
     struct buf subscription;  /* the peer's subscription: an encoded count, then the selectors */
     bool has_new_subscription;
     bool has_lost;
-    struct list outgoing; /* list of struct tails_batch_message waiting to be sent */
+    struct list outgoing; /* list of struct tails_unfiltered_log_batch waiting to be sent */
     atomic_size_t outgoing_bytes;
 
     /* The worker thread's state for selecting the lines to forward to this peer. */
@@ -156,7 +156,8 @@ struct live_tail_service {
     uint32_t search_count;
     struct tails_peer *peers[NODE_ID_MAX + 1]; /* indexed by node id; allocated on demand */
     uint32_t subscriber_count; /* number of peers that subscribe to this node's lines */
-    struct list waiting; /* list of struct tails_batch_message waiting for the worker thread */
+    /* list of struct tails_unfiltered_log_batch waiting for the worker thread */
+    struct list waiting;
     size_t waiting_bytes;
     bool has_lost; /* true if lines were dropped since the last tick */
     uint64_t serial;
@@ -179,8 +180,8 @@ struct live_tail_service {
  * iteration. */
 void tails_schedule_update(struct live_tail_service *tails);
 /* Allocates a batch message that holds a copy of `head` followed by `rest`. */
-struct tails_batch_message *tails_batch_message_new(raft_node_id from, struct bytes head,
-                                                    struct bytes rest);
+struct tails_unfiltered_log_batch *tails_batch_message_new(raft_node_id from, struct bytes head,
+                                                           struct bytes rest);
 void tails_batch_messages_free(struct list *messages);
 /* Queues a copy of `head` and `rest` as a message for the worker thread. If the queue is full,
  * drops the lines and records the loss. */
@@ -215,8 +216,8 @@ void tails_peers_tick(struct live_tail_service *tails);
  * version or a later version. */
 bool tails_peers_have_acked(const struct live_tail_service *tails, uint64_t version);
 /* Writes the warning that informs a reader that `node` is not responding. */
-void tails_format_peer_missing(struct live_tail_service *tails, raft_node_id node,
-                               struct err_note *ret_warning);
+void tails_format_unresponsive_warning(struct live_tail_service *tails, raft_node_id node,
+                                       struct err_note *ret_warning);
 void tails_peer_flush_outgoing(struct live_tail_service *tails, struct tails_peer *peer);
 void tails_peers_close(struct live_tail_service *tails);
 void tails_peers_free(struct live_tail_service *tails);

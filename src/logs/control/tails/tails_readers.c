@@ -422,7 +422,7 @@ static void register_reader(void *self)
         const struct tails_peer *peer = tails->peers[node];
         if (peer != NULL && peer->is_member && peer->is_unresponsive) {
             struct err_note warning;
-            tails_format_peer_missing(tails, node, &warning);
+            tails_format_unresponsive_warning(tails, node, &warning);
             mutex_lock(&tails->lock);
             warn_reader(reader, warning.text);
             mutex_unlock(&tails->lock);
