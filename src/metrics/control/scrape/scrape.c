@@ -269,7 +269,7 @@ static void on_stored_series_lookup_done(struct search *search, enum err err,
     /* The next round tries again if the node was busy. A search that exceeds a limit would do so in
      * every round, so its series are left to end after five minutes. */
     const struct search_result *failure = err == ERR_FULL ? NULL : &NOTHING_FOUND;
-    scrape_series_end_lookup(&scrape->series, err == ERR_OK ? result : failure);
+    scrape_series_end_stored_lookup(&scrape->series, err == ERR_OK ? result : failure);
     if (err == ERR_OK) {
         store_stale_markers(scrape);
         start_series_lookup(scrape);
@@ -290,16 +290,16 @@ static void start_series_lookup(struct scrape_controller *scrape)
         .kind = SEARCH_STREAMS,
         .dialect = QL_DIALECT_PROMQL,
         .texts = selectors,
-        .text_count = scrape_series_begin_lookup(&scrape->series, &texts, selectors),
+        .text_count = scrape_series_begin_stored_lookup(&scrape->series, &texts, selectors),
         .grid = {time - SCRAPE_LOOKBACK, time, 0},
         .done = on_stored_series_lookup_done};
     if (node_level(scrape->controller.node) < LEVEL_THIRD) { /* no markers are stored yet */
-        scrape_series_end_lookup(&scrape->series, &NOTHING_FOUND);
+        scrape_series_end_stored_lookup(&scrape->series, &NOTHING_FOUND);
     } else if (scrape->lookup.text_count > 0) {
         scrape->is_lookup_running =
             search_start(scrape->searches, scrape->controller.edge, &scrape->lookup) == ERR_OK;
         if (!scrape->is_lookup_running) {
-            scrape_series_end_lookup(&scrape->series, NULL);
+            scrape_series_end_stored_lookup(&scrape->series, NULL);
         }
     }
     buf_done(&texts);

@@ -267,8 +267,8 @@ void scrape_series_mark_stale(struct scrape_series_tracker *tracker, struct batc
 
 /* ---- lookups --------------------------------------------------------------------------------- */
 
-size_t scrape_series_begin_lookup(struct scrape_series_tracker *tracker, struct buf *texts,
-                                  struct bytes ret_selectors[SEARCH_SELECTORS_MAX])
+size_t scrape_series_begin_stored_lookup(struct scrape_series_tracker *tracker, struct buf *texts,
+                                         struct bytes ret_selectors[SEARCH_SELECTORS_MAX])
 {
     size_t count = 0;
     for (struct tracked_target *at = next_target(tracker, NULL);
@@ -289,8 +289,8 @@ size_t scrape_series_begin_lookup(struct scrape_series_tracker *tracker, struct 
     return count;
 }
 
-void scrape_series_end_lookup(struct scrape_series_tracker *tracker,
-                              const struct search_result *result)
+void scrape_series_end_stored_lookup(struct scrape_series_tracker *tracker,
+                                     const struct search_result *result)
 {
     for (size_t i = 0; result != NULL && i < result->tally_count; i++) {
         const struct search_stream_totals *found = &result->tallies[i];

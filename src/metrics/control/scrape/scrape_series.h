@@ -52,11 +52,11 @@ void scrape_series_mark_stale(struct scrape_series_tracker *tracker, struct batc
 
 /* Begins a lookup: prints the selectors of up to SEARCH_SELECTORS_MAX targets to `texts`, and
  * returns their number. `ret_selectors` points into `texts`. */
-size_t scrape_series_begin_lookup(struct scrape_series_tracker *tracker, struct buf *texts,
-                                  struct bytes ret_selectors[SEARCH_SELECTORS_MAX]);
+size_t scrape_series_begin_stored_lookup(struct scrape_series_tracker *tracker, struct buf *texts,
+                                         struct bytes ret_selectors[SEARCH_SELECTORS_MAX]);
 /* Ends the lookup with the streams that were found. If `result` is NULL, the lookup has failed, and
  * the same targets are due again. */
-void scrape_series_end_lookup(struct scrape_series_tracker *tracker,
-                              const struct search_result *result);
+void scrape_series_end_stored_lookup(struct scrape_series_tracker *tracker,
+                                     const struct search_result *result);
 
 #endif

@@ -110,11 +110,11 @@ static size_t run_series_lookup(bool succeeds)
     struct bytes selectors[SEARCH_SELECTORS_MAX];
     struct buf texts;
     buf_init(&texts, 1024);
-    const size_t count = scrape_series_begin_lookup(&all, &texts, selectors);
+    const size_t count = scrape_series_begin_stored_lookup(&all, &texts, selectors);
     const struct search_stream_totals tally = {.key = buf_bytes(&key),
                                                .newest = all.round_time - 1};
     const struct search_result result = {.tallies = &tally, .tally_count = count};
-    scrape_series_end_lookup(&all, succeeds ? &result : NULL);
+    scrape_series_end_stored_lookup(&all, succeeds ? &result : NULL);
     buf_done(&texts);
     return count;
 }
