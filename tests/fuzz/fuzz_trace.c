@@ -38,7 +38,7 @@ static void feed_rows(struct trace_lookup *reading, struct bytes rows)
     buf_done(&set);
 }
 
-static void check_query_parses(const struct trace_query *query)
+static void check_query_parses(const struct trace_log_store_query *query)
 {
     struct arena arena;
     struct ql_query parsed;
@@ -70,7 +70,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     CHECK(trace_id_parse(BYTES_LITERAL(ID), request.id));
 
     struct trace_lookup *reading = trace_lookup_new(&request);
-    for (struct trace_query query; trace_lookup_next_query(reading, &query);) {
+    for (struct trace_log_store_query query; trace_lookup_next_query(reading, &query);) {
         check_query_parses(&query);
         feed_rows(reading, rows);
     }

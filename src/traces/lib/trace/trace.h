@@ -56,7 +56,7 @@ enum trace_query_kind {
     TRACE_QUERY_SAMPLES  /* PromQL, evaluated at `end`; a row is a series with its value */
 };
 
-struct trace_query {
+struct trace_log_store_query {
     enum trace_query_kind kind;
     struct bytes text; /* valid until the next call of trace_lookup_next_query */
     int64_t start;
@@ -86,7 +86,7 @@ void trace_lookup_free(struct trace_lookup *lookup);
 /* Returns about how many bytes the lookup holds. */
 size_t trace_lookup_memory_used(const struct trace_lookup *lookup);
 /* Ends the current query, if any. Returns false if no further query is needed. */
-bool trace_lookup_next_query(struct trace_lookup *lookup, struct trace_query *ret_query);
+bool trace_lookup_next_query(struct trace_lookup *lookup, struct trace_log_store_query *ret_query);
 /* Adds a row of the current query's result. The row is copied. */
 void trace_lookup_add_row(struct trace_lookup *lookup, const struct trace_result_row *row);
 /* Adds a warning to the response, unless the same text is there already. The text is copied. */

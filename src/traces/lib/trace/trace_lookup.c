@@ -50,8 +50,8 @@ static const struct trace_lookup_step STEPS[TRACE_REQUEST_KINDS][STEPS_MAX] = {
     [TRACE_SEARCH] = {
         {trace_query_matching_spans, trace_add_stored_span, LIMIT_SAMPLES},
         {trace_query_matching_access_log, trace_add_gateway_span, LIMIT_SAMPLES},
-        {trace_query_access_log_of_chosen, trace_add_gateway_span, LIMIT_CUTS_SPANS},
-        {trace_query_spans_of_chosen, trace_add_stored_span, LIMIT_CUTS_SPANS}},
+        {trace_query_newest_traces_access_log, trace_add_gateway_span, LIMIT_CUTS_SPANS},
+        {trace_query_spans_of_newest_traces, trace_add_stored_span, LIMIT_CUTS_SPANS}},
     [TRACE_MAP] = {
         {trace_query_call_counts, trace_add_call_count, LIMIT_UNREACHABLE},
         {trace_query_failed_calls, trace_set_failed_calls, LIMIT_UNREACHABLE},
@@ -183,14 +183,14 @@ void trace_array_sort(struct buf *array, size_t size, int (*compare)(const void 
     }
 }
 
-bool trace_lookup_next_query(struct trace_lookup *lookup, struct trace_query *ret_query)
+bool trace_lookup_next_query(struct trace_lookup *lookup, struct trace_log_store_query *ret_query)
 {
     const struct trace_lookup_step *steps = STEPS[lookup->request.kind];
     while (lookup->step < STEPS_MAX && steps[lookup->step].prepare != NULL) {
         lookup->step++;
         lookup->rows = 0;
-        lookup->query =
-            (struct trace_query){.start = lookup->request.start, .end = lookup->request.end};
+        lookup->query = (struct trace_log_store_query){.start = lookup->request.start,
+                                                       .end = lookup->request.end};
         buf_clear(&lookup->query_text);
         if (current_step(lookup)->prepare(lookup) && !lookup->is_too_long) {
             *ret_query = lookup->query;

@@ -73,7 +73,7 @@ struct service_map_edge {
 struct trace_lookup {
     struct trace_request request;
     size_t step; /* number of steps begun */
-    struct trace_query query;
+    struct trace_log_store_query query;
     uint32_t rows; /* taken for the current query */
     struct buf query_text;
     bool is_too_long; /* a query did not fit */
@@ -124,8 +124,8 @@ bool trace_query_logs_by_uppercase_id(struct trace_lookup *lookup);
 bool trace_query_logs_by_metadata(struct trace_lookup *lookup);
 bool trace_query_matching_spans(struct trace_lookup *lookup);
 bool trace_query_matching_access_log(struct trace_lookup *lookup);
-bool trace_query_spans_of_chosen(struct trace_lookup *lookup);
-bool trace_query_access_log_of_chosen(struct trace_lookup *lookup);
+bool trace_query_spans_of_newest_traces(struct trace_lookup *lookup);
+bool trace_query_newest_traces_access_log(struct trace_lookup *lookup);
 bool trace_query_span_streams(struct trace_lookup *lookup);
 bool trace_query_access_log_streams(struct trace_lookup *lookup);
 bool trace_query_recent_spans(struct trace_lookup *lookup);

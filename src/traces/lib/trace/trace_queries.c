@@ -346,13 +346,13 @@ static bool query_chosen_traces(struct trace_lookup *lookup, const char *before,
     return lookup->chosen.len > 0;
 }
 
-bool trace_query_access_log_of_chosen(struct trace_lookup *lookup)
+bool trace_query_newest_traces_access_log(struct trace_lookup *lookup)
 {
     choose_newest_traces(lookup);
     return query_chosen_traces(lookup, REQUESTS " |~ `\"trace_id\":\"(?:", ")`");
 }
 
-bool trace_query_spans_of_chosen(struct trace_lookup *lookup)
+bool trace_query_spans_of_newest_traces(struct trace_lookup *lookup)
 {
     return query_chosen_traces(lookup, SPANS " | trace_id=~`", "`");
 }

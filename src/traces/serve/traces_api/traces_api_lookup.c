@@ -20,7 +20,7 @@ struct trace_lookup_op {
     const struct search_result *result;
     struct job job;
     struct trace_lookup *lookup;
-    struct trace_query query;
+    struct trace_log_store_query query;
     bool has_query;
     bool is_partial;
     struct buf text;
@@ -86,7 +86,7 @@ static void fail_trace_lookup(struct trace_lookup_op *lookup_op, enum err err, c
 
 static void start_next_search(struct trace_lookup_op *lookup_op)
 {
-    const struct trace_query *query = &lookup_op->query;
+    const struct trace_log_store_query *query = &lookup_op->query;
     const bool of_samples = query->kind == TRACE_QUERY_SAMPLES;
     const size_t memory = trace_lookup_memory_used(lookup_op->lookup);
     const size_t more = memory > lookup_op->held ? memory - lookup_op->held : 0;

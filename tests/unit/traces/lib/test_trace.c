@@ -13,7 +13,7 @@
 
 struct trace_rig {
     struct trace_lookup *reading;
-    struct trace_query query;
+    struct trace_log_store_query query;
     struct buf text;
     json_t *response;
 };
