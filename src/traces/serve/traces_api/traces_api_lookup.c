@@ -50,7 +50,7 @@ static void add_search_result_rows(struct trace_lookup *lookup, const struct sea
     }
 }
 
-static void prepare_query_or_response(struct trace_lookup_op *lookup_op)
+static void build_next_query_or_response(struct trace_lookup_op *lookup_op)
 {
     lookup_op->has_query = trace_lookup_next_query(lookup_op->lookup, &lookup_op->query);
     if (!lookup_op->has_query) {
@@ -64,7 +64,7 @@ static void process_search_result_job(struct job *job)
     struct trace_lookup_op *lookup_op = CONTAINER_OF(job, struct trace_lookup_op, job);
     add_search_result_rows(lookup_op->lookup, lookup_op->result);
     lookup_op->is_partial |= lookup_op->result->is_partial;
-    prepare_query_or_response(lookup_op);
+    build_next_query_or_response(lookup_op);
 }
 
 static void free_trace_lookup(struct trace_lookup_op *lookup_op)
@@ -190,6 +190,6 @@ void traces_api_start_lookup(const struct web_ask *web_request,
     lookup_op->op.for_client_only = true;
     buf_init(&lookup_op->text, TELEMETRY_RESPONSE_MAX);
     web_op_begin(&lookup_op->op);
-    prepare_query_or_response(lookup_op);
+    build_next_query_or_response(lookup_op);
     continue_trace_lookup(lookup_op);
 }
