@@ -230,7 +230,7 @@ static bool prepare_delivery(struct rule_runtime *runtime, const struct receiver
     return is_needed;
 }
 
-static enum err notify_in_transaction(void *context, struct table_txn *txn)
+static enum err apply_silences_and_notify(void *context, struct table_txn *txn)
 {
     struct rule_runtime *runtime = context;
     struct rule_notification_state *delivery = &runtime->delivery;
@@ -273,7 +273,7 @@ void rule_runtime_notify(struct rule_runtime *runtime)
     if (!runtime->is_evaluated) {
         return;
     }
-    if (node_peek(controller->edge, 0, notify_in_transaction, runtime) != ERR_OK) {
+    if (node_peek(controller->edge, 0, apply_silences_and_notify, runtime) != ERR_OK) {
         loop_timer_after(controller->loop, &runtime->delivery.timer, CLK_MS(RETRY_FIRST_MS),
                          on_notify_timer);
     }

@@ -25,8 +25,8 @@ static enum err plan_stored_item_removal(struct next_alert_store_proposal *comma
     return alert_store_remove_encode(item, bytes_of_str(name), &command->body, NULL);
 }
 
-static enum err plan_record_update(struct next_alert_store_proposal *command, struct table_txn *txn,
-                                   const struct rule_runtime *runtime)
+static enum err plan_saved_alerts_update(struct next_alert_store_proposal *command,
+                                         struct table_txn *txn, const struct rule_runtime *runtime)
 {
     const struct bytes name = bytes_of_str(runtime->rule.name);
     struct bytes stored = {NULL, 0};
@@ -39,7 +39,7 @@ static enum err plan_record_update(struct next_alert_store_proposal *command, st
         if (stored.len > 0) {
             err = plan_stored_item_removal(command, ALERT_ITEM_RECORD, runtime->rule.name);
         }
-    } else if (alerts_records_differ(buf_bytes(&record), stored)) {
+    } else if (alerts_saved_states_differ(buf_bytes(&record), stored)) {
         command->kind = SETTING_CMD_PUT;
         err = alert_store_put_encode(ALERT_ITEM_RECORD, name, buf_bytes(&record), &command->body,
                                      NULL);
@@ -48,7 +48,7 @@ static enum err plan_record_update(struct next_alert_store_proposal *command, st
     return err;
 }
 
-static enum err remove_orphaned_record(void *context, const char *name, struct bytes value)
+static enum err remove_orphaned_saved_alerts(void *context, const char *name, struct bytes value)
 {
     (void)value;
     struct next_alert_store_proposal *command = context;
@@ -72,13 +72,13 @@ static enum err plan_alert_command(void *context, struct table_txn *txn)
     LIST_FOREACH_ENTRY (struct rule_runtime, runtime, &rules->runtimes, link) {
         if (runtime->must_save && command->kind == 0 && rule_runtime_is_sender(runtime)) {
             runtime->must_save = false;
-            TRY(plan_record_update(command, txn, runtime));
+            TRY(plan_saved_alerts_update(command, txn, runtime));
         }
     }
     /* While a change of the rules is unread, a record may belong to a rule that is not loaded. */
     if (command->kind == 0 && rules->must_clean_up && alert_rules_is_sender(rules) &&
         !loop_timer_is_set(&rules->read_timer)) {
-        TRY(alert_store_for_each(txn, ALERT_ITEM_RECORD, remove_orphaned_record, command));
+        TRY(alert_store_for_each(txn, ALERT_ITEM_RECORD, remove_orphaned_saved_alerts, command));
         TRY(alert_store_for_each(txn, ALERT_ITEM_SILENCE, remove_expired_silence, command));
         rules->must_clean_up = command->kind != 0;
     }

@@ -183,7 +183,7 @@ static bool elect_senders(struct alert_rules_controller *rules, bool needs_fourt
 }
 
 /* Resolves the alerts of a removed rule, and discards the rule once nothing is left to deliver. */
-static void drain_removed_rule(struct rule_runtime *runtime)
+static void resolve_alerts_of_removed_rule(struct rule_runtime *runtime)
 {
     if (runtime->alerts.count > 0) {
         apply_evaluation(runtime, &(struct metric_eval_result){0}, "");
@@ -227,7 +227,7 @@ static void evaluate_next_rule(struct loop_timer *timer)
     const bool evaluates =
         elect_senders(rules, runtime->needs_fourth_level) || runtime->alerts.count > 0;
     if (runtime->is_removed) {
-        drain_removed_rule(runtime);
+        resolve_alerts_of_removed_rule(runtime);
     } else if (!evaluates) {
         mutex_lock(&rules->lock);
         runtime->is_evaluated = runtime->has_failed = false;

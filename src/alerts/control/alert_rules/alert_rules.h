@@ -62,7 +62,7 @@ const char *alert_rules_decrypt_receiver(struct alert_rules_controller *rules,
                                          struct receiver *receiver, struct buf *ret_plain);
 /* Returns a static message if this node cannot decrypt a stored receiver, or if the receiver is not
  * yet encrypted with exactly the node's cluster secrets. Otherwise returns NULL. */
-const char *alert_rules_receiver_problem(struct alert_rules_controller *rules,
-                                         const struct receiver *receiver);
+const char *alert_rules_receiver_key_error(struct alert_rules_controller *rules,
+                                           const struct receiver *receiver);
 
 #endif

@@ -245,7 +245,7 @@ void alerts_encode_saved_state(const struct alert_set *alerts, uint32_t sender, 
     }
 }
 
-bool alerts_records_differ(struct bytes one, struct bytes other)
+bool alerts_saved_states_differ(struct bytes one, struct bytes other)
 {
     struct reader readers[] = {reader_of(one), reader_of(other)};
     bool is_same = one.len == other.len;
@@ -261,8 +261,8 @@ bool alerts_records_differ(struct bytes one, struct bytes other)
     return !is_same;
 }
 
-static void adopt_recorded_alert(struct alert *alert, const struct rule *rule, clk_ms since_ms,
-                                 uint64_t value_bits, bool is_notified)
+static void restore_saved_alert(struct alert *alert, const struct rule *rule, clk_ms since_ms,
+                                uint64_t value_bits, bool is_notified)
 {
     if (alert->state == ALERT_PENDING) {
         memcpy(&alert->value, &value_bits, sizeof(value_bits));
@@ -290,7 +290,7 @@ void alerts_merge_saved_state(struct alert_set *alerts, struct bytes record,
         const bool is_notified = read_u8(&from) != 0;
         struct alert *alert = reader_ok(&from) ? find_or_add_alert(alerts, series, adopts) : NULL;
         if (alert != NULL && adopts) {
-            adopt_recorded_alert(alert, rule, since_ms, value_bits, is_notified);
+            restore_saved_alert(alert, rule, since_ms, value_bits, is_notified);
         }
         if (alert != NULL) {
             is_present[alert - alerts->at] = true;

@@ -90,7 +90,7 @@ size_t alerts_abandon_undelivered(struct alert_set *alerts, clk_ms now_ms);
 /* Appends the record of the alerts, as far as they fit. */
 void alerts_encode_saved_state(const struct alert_set *alerts, uint32_t sender, struct buf *to);
 /* True if two records differ in more than their senders and values. */
-bool alerts_records_differ(struct bytes one, struct bytes other);
+bool alerts_saved_states_differ(struct bytes one, struct bytes other);
 /* Takes note of the replicated record, which is empty if there is none. Also adopts its alerts,
  * unless the node `self` wrote it. Pass 0 as `self` for the first record after a start. */
 void alerts_merge_saved_state(struct alert_set *alerts, struct bytes record,

@@ -20,7 +20,7 @@ enum {
 };
 
 /* clang-format off */
-static const struct builtin_legacy_rule_traits OVERRIDES[] = {
+static const struct builtin_rule_compat_override OVERRIDES[] = {
     {PROBLEM_CERTIFICATE_EXPIRING, "flotilla-certificate-expiry", MINUTES(10), "warning", "left_ms", 1000},
     {PROBLEM_CLOCK_SKEW, "flotilla-clock-skew", MINUTES(2), "warning", "skew_ms", 1000},
     {PROBLEM_CONSUMER_LAG, "flotilla-consumer-lag", MINUTES(5), "warning", "lag_ms", 1000},
@@ -36,7 +36,7 @@ struct builtin_rule {
     char name[ALERT_NAME_MAX + 1];
     char query[BUILTIN_QUERY_MAX];
     enum rule_evaluation_kind source;
-    struct builtin_options defaults;
+    struct builtin_rule_options defaults;
     const char *severity; /* "" if each alert has the severity of its problem */
     const char *summary;  /* "" if each alert has the summary of its problem */
 };
@@ -49,7 +49,7 @@ static const struct builtin_rule HEARTBEAT = {
     .severity = "none",
     .summary = "The cluster is running and can send notifications"};
 
-static const struct builtin_legacy_rule_traits *builtin_override_of(enum problem_code code)
+static const struct builtin_rule_compat_override *find_compat_override(enum problem_code code)
 {
     for (size_t i = 0; i < COUNT_OF(OVERRIDES); i++) {
         if (OVERRIDES[i].code == code) {
@@ -71,7 +71,7 @@ bool builtin_rule_is_legacy(const char *name)
 
 void builtin_rule_name(enum problem_code code, char ret_name[ALERT_NAME_MAX + 1])
 {
-    const struct builtin_legacy_rule_traits *override = builtin_override_of(code);
+    const struct builtin_rule_compat_override *override = find_compat_override(code);
     (void)snprintf(ret_name, ALERT_NAME_MAX + 1, "%s%s", override != NULL ? "" : "flotilla-",
                    override != NULL ? override->name : PROBLEM_KINDS[code].name);
     for (char *at = strchr(ret_name, '_'); at != NULL; at = strchr(at, '_')) {
@@ -80,7 +80,7 @@ void builtin_rule_name(enum problem_code code, char ret_name[ALERT_NAME_MAX + 1]
 }
 
 bool builtin_rule_covers_problem_code(const char *name, enum problem_code code,
-                                      const struct builtin_legacy_rule_traits **ret_override)
+                                      const struct builtin_rule_compat_override **ret_override)
 {
     char own[ALERT_NAME_MAX + 1];
     builtin_rule_name(code, own);
@@ -89,7 +89,7 @@ bool builtin_rule_covers_problem_code(const char *name, enum problem_code code,
         code = PROBLEM_CERTIFICATE_EXPIRING;
         builtin_rule_name(code, own);
     }
-    *ret_override = builtin_override_of(code);
+    *ret_override = find_compat_override(code);
     return strcmp(name, own) == 0;
 }
 
@@ -102,7 +102,7 @@ static bool builtin_rule_at_index(size_t position, struct builtin_rule *ret_rule
         return true;
     }
     const enum problem_code code = (enum problem_code)position;
-    const struct builtin_legacy_rule_traits *override = builtin_override_of(code);
+    const struct builtin_rule_compat_override *override = find_compat_override(code);
     *ret_rule = (struct builtin_rule){.source = RULE_SOURCE_PROBLEMS,
                                       .defaults = {.every_ms = PROBLEM_EVERY_MS},
                                       .severity = "",
@@ -123,12 +123,12 @@ static bool builtin_rule_at_index(size_t position, struct builtin_rule *ret_rule
 }
 
 static enum err read_builtin_options(struct table_txn *txn, const struct builtin_rule *builtin,
-                                     struct builtin_options *ret_options)
+                                     struct builtin_rule_options *ret_options)
 {
     struct bytes value = {NULL, 0};
     TRY(err_ignore(alert_store_get(txn, ALERT_ITEM_BUILTIN, bytes_of_str(builtin->name), &value),
                    ERR_NOT_FOUND));
-    struct builtin_options stored;
+    struct builtin_rule_options stored;
     struct reader from = reader_of(value);
     const uint8_t version = read_u8(&from);
     stored.mode = (enum builtin_rule_enablement)read_u8(&from);
@@ -145,7 +145,7 @@ static enum err read_builtin_options(struct table_txn *txn, const struct builtin
 }
 
 enum err builtin_options_get(struct table_txn *txn, struct bytes name,
-                             struct builtin_options *ret_options)
+                             struct builtin_rule_options *ret_options)
 {
     struct builtin_rule builtin;
     for (size_t i = 0; i <= PROBLEM_CODE_COUNT; i++) {
@@ -156,7 +156,7 @@ enum err builtin_options_get(struct table_txn *txn, struct bytes name,
     return ERR_NOT_FOUND;
 }
 
-enum err builtin_options_encode(struct bytes name, const struct builtin_options *options,
+enum err builtin_options_encode(struct bytes name, const struct builtin_rule_options *options,
                                 struct buf *to, struct err_note *note)
 {
     TRY(rule_check_durations(options->for_ms, options->every_ms, note));
@@ -181,7 +181,7 @@ enum err builtin_options_encode(struct bytes name, const struct builtin_options 
 static enum err visit_builtin_rule(struct table_txn *txn, const struct builtin_rule *builtin,
                                    rule_visit_fn *visit, void *context)
 {
-    struct builtin_options options;
+    struct builtin_rule_options options;
     struct receiver receiver;
     TRY(read_builtin_options(txn, builtin, &options));
     struct rule rule = {.for_ms = options.for_ms,

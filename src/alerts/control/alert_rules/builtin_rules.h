@@ -19,7 +19,7 @@ enum builtin_rule_enablement {
     BUILTIN_DISABLED
 };
 
-struct builtin_options {
+struct builtin_rule_options {
     enum builtin_rule_enablement mode;
     uint64_t for_ms;
     uint64_t every_ms;
@@ -27,7 +27,7 @@ struct builtin_options {
 };
 
 /* What a rule that is older than the list of problems keeps as it was released. */
-struct builtin_legacy_rule_traits {
+struct builtin_rule_compat_override {
     enum problem_code code;
     const char *name;
     uint64_t for_ms;
@@ -39,7 +39,7 @@ struct builtin_legacy_rule_traits {
 /* True if the built-in rule `name` raises alerts for the problems with this code. In that case,
  * `ret_override` is the rule's override, or NULL. */
 bool builtin_rule_covers_problem_code(const char *name, enum problem_code code,
-                                      const struct builtin_legacy_rule_traits **ret_override);
+                                      const struct builtin_rule_compat_override **ret_override);
 /* True if the built-in rule `name` is one of those that binaries of LEVEL_THIRD have. */
 bool builtin_rule_is_legacy(const char *name);
 /* Writes the name of the rule that notifies of the problems with this code. */
@@ -47,12 +47,12 @@ void builtin_rule_name(enum problem_code code, char ret_name[ALERT_NAME_MAX + 1]
 
 /* Returns the options in effect. Returns ERR_NOT_FOUND if no built-in rule has this name. */
 ERR_CHECKED enum err builtin_options_get(struct table_txn *txn, struct bytes name,
-                                         struct builtin_options *ret_options);
+                                         struct builtin_rule_options *ret_options);
 /* Validates the options and writes the body of the SETTING_CMD_PUT that stores them. Returns
  * ERR_BAD_INPUT with the reason in `note`. */
 ERR_CHECKED enum err builtin_options_encode(struct bytes name,
-                                            const struct builtin_options *options, struct buf *to,
-                                            struct err_note *note);
+                                            const struct builtin_rule_options *options,
+                                            struct buf *to, struct err_note *note);
 /* Calls `visit` for each built-in rule that no stored rule replaces, active or not. */
 ERR_CHECKED enum err builtin_rules_for_each(struct table_txn *txn, rule_visit_fn *visit,
                                             void *context);

@@ -17,7 +17,7 @@ struct inhibited_problem {
 };
 
 /* A problem that raises an alert. */
-struct problem_series {
+struct problem_alert_series {
     const struct problem *problem;
     struct buf labels;
     struct metric_eval_point point;
@@ -41,9 +41,9 @@ static const char *subject_label(enum problem_subject_kind subject)
 
 /* The series of a rule with an override has the labels that its released query returned. In other
  * series, the severity is a label, so that the receiver is notified when it rises. */
-static void make_series(const struct problem *problem,
-                        const struct builtin_legacy_rule_traits *override,
-                        struct problem_series *ret_series)
+static void make_problem_alert_series(const struct problem *problem,
+                                      const struct builtin_rule_compat_override *override,
+                                      struct problem_alert_series *ret_series)
 {
     const enum problem_subject_kind subject = problem_kind_of(problem)->subject;
     const bool has_consumer = subject == PROBLEM_OF_STREAM;
@@ -62,8 +62,8 @@ static void make_series(const struct problem *problem,
     CHECK_OK(labels_encode(labels, count, &ret_series->labels));
 }
 
-static void append_consequences(const struct problem_list *problems, const struct problem *cause,
-                                struct buf *to)
+static void append_problems_caused_by(const struct problem_list *problems,
+                                      const struct problem *cause, struct buf *to)
 {
     size_t count = 0;
     for (size_t i = 0; i < problems->count; i++) {
@@ -91,7 +91,7 @@ static void annotate_alert(const struct problem_list *problems, const struct pro
         if (i < COUNT_OF(patterns)) {
             CHECK_OK(problem_expand_text_template(problem, patterns[i], &texts[i]));
         } else {
-            append_consequences(problems, problem, &texts[i]);
+            append_problems_caused_by(problems, problem, &texts[i]);
         }
         annotations[i] = (struct label){bytes_of_str(NAMES[i]),
                                         text_truncate(buf_bytes(&texts[i]), ANNOTATION_MAX)};
@@ -127,18 +127,18 @@ static clk_ms inhibited_until(const struct problem_alert_inhibitions *state,
 /* Fills `found`, which has capacity for every problem, and returns the number of series. */
 static size_t select_problems(struct problem_alert_inhibitions *state,
                               const struct problem_rule_inputs *evaluation,
-                              struct alert_set *alerts, struct problem_series *found)
+                              struct alert_set *alerts, struct problem_alert_series *found)
 {
     const struct problem_list *problems = evaluation->problems;
     struct problem_alert_inhibitions next = {0};
     size_t count = 0;
     for (size_t i = 0; i < problems->count; i++) {
         const struct problem *problem = &problems->at[i];
-        const struct builtin_legacy_rule_traits *override = NULL;
+        const struct builtin_rule_compat_override *override = NULL;
         if (!builtin_rule_covers_problem_code(evaluation->rule->name, problem->code, &override)) {
             continue;
         }
-        make_series(problem, override, &found[count]);
+        make_problem_alert_series(problem, override, &found[count]);
         const struct alert *alert = alerts_find(alerts, buf_bytes(&found[count].labels));
         const clk_ms until_ms = inhibited_until(state, evaluation, problem);
         if (until_ms <= evaluation->now_ms || (alert != NULL && alert->state == ALERT_FIRING)) {
@@ -160,7 +160,7 @@ static bool is_list_incomplete(const struct problem_rule_inputs *evaluation)
 {
     for (enum problem_code code = 0; code < PROBLEM_CODE_COUNT; code++) {
         const uint64_t delay_ms = PROBLEM_KINDS[code].delay_s * UINT64_C(1000);
-        const struct builtin_legacy_rule_traits *override = NULL;
+        const struct builtin_rule_compat_override *override = NULL;
         if (delay_ms > 0 && evaluation->running_ms < delay_ms + DETECTION_MS &&
             builtin_rule_covers_problem_code(evaluation->rule->name, code, &override)) {
             return true;
@@ -176,7 +176,7 @@ bool problem_alerts_apply(struct problem_alert_inhibitions *state,
         return false;
     }
     const struct problem_list *problems = evaluation->problems;
-    struct problem_series *found = mem_alloc_array(problems->count, sizeof(*found));
+    struct problem_alert_series *found = mem_alloc_array(problems->count, sizeof(*found));
     const size_t count = select_problems(state, evaluation, alerts, found);
     struct metric_eval_series *series = mem_alloc_array(count, sizeof(*series));
     for (size_t i = 0; i < count; i++) {

@@ -38,8 +38,8 @@ const char *alert_rules_decrypt_receiver(struct alert_rules_controller *rules,
     return err == ERR_OK ? NULL : err == ERR_DENIED ? foreign : RECEIVER_CORRUPT;
 }
 
-const char *alert_rules_receiver_problem(struct alert_rules_controller *rules,
-                                         const struct receiver *receiver)
+const char *alert_rules_receiver_key_error(struct alert_rules_controller *rules,
+                                           const struct receiver *receiver)
 {
     mutex_lock(&rules->lock);
     const bool has_secret = rules->keys.encrypting > 0;
@@ -59,7 +59,7 @@ enum err alert_rules_encode_rekey(struct alert_rules_controller *rules, struct b
 {
     struct receiver receiver;
     if (!receiver_decode(name, stored, &receiver) ||
-        alert_rules_receiver_problem(rules, &receiver) == NULL) {
+        alert_rules_receiver_key_error(rules, &receiver) == NULL) {
         return ERR_OK;
     }
     enum err err = ERR_OK;

@@ -24,7 +24,7 @@ static enum err write_receiver(void *context, const char *name, struct bytes val
     struct json_out *out = listing->out;
     struct receiver receiver;
     if (receiver_decode(bytes_of_str(name), value, &receiver)) {
-        const char *problem = alert_rules_receiver_problem(listing->rules, &receiver);
+        const char *problem = alert_rules_receiver_key_error(listing->rules, &receiver);
         json_out_object(out);
         json_out_field_str(out, "name", name);
         json_out_field_str(out, "format", RECEIVER_FORMATS[receiver.format]);
@@ -147,7 +147,7 @@ static enum err write_test_request(void *context, struct table_txn *txn)
     if (target->rule.len > 0) {
         struct bytes value = {NULL, 0};
         TRY(err_ignore(alert_store_get(txn, ALERT_ITEM_RULE, target->rule, &value), ERR_NOT_FOUND));
-        struct builtin_options builtin;
+        struct builtin_rule_options builtin;
         if (value.len == 0 && builtin_options_get(txn, target->rule, &builtin) == ERR_OK) {
             rule.receiver = builtin.receiver;
         } else if (!rule_decode("", value, &rule)) {

@@ -278,7 +278,7 @@ void alerts_api_change_rule(const struct web_ask *request)
 static enum err encode_builtin_options(void *context, struct table_txn *txn)
 {
     const struct alert_put_request *put = context;
-    struct builtin_options options;
+    struct builtin_rule_options options;
     struct bytes receiver = {NULL, 0};
     bool is_enabled = false;
     const enum err err = builtin_options_get(txn, put->request->rest, &options);

@@ -86,7 +86,7 @@ static void a_released_rule_keeps_its_name_its_labels_and_its_value(void **state
 static void the_expiry_of_a_certificate_does_not_resolve_its_warning(void **state)
 {
     (void)state;
-    const struct builtin_legacy_rule_traits *override = NULL;
+    const struct builtin_rule_compat_override *override = NULL;
     const enum problem_code code = PROBLEM_CERTIFICATE_EXPIRED;
     assert_true(builtin_rule_covers_problem_code("flotilla-certificate-expiry", code, &override));
     assert_non_null(override);
