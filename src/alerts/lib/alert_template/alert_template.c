@@ -102,7 +102,7 @@ static bool translate_template(struct bytes text, struct writer *to)
 }
 
 /* Appends `labels` plus ALL_LABELS, whose value is the label set as Go prints a map. */
-static enum err append_labels_with_map_text(struct bytes labels, struct buf *to)
+static enum err append_labels_and_go_map_label(struct bytes labels, struct buf *to)
 {
     struct label list[TEMPLATE_LABELS_MAX + 1];
     size_t count = 0;
@@ -197,7 +197,7 @@ void alert_template_expand(struct bytes text, struct bytes labels, double value,
     buf_init(&stream, TRANSLATION_MAX);
     const bool has_run =
         compile_template(text, &compiled, &note) == ERR_OK &&
-        append_labels_with_map_text(labels, &stream) == ERR_OK &&
+        append_labels_and_go_map_label(labels, &stream) == ERR_OK &&
         logql_pipeline_run(compiled.pipeline, buf_bytes(&stream), &line, &out, &note) == ERR_OK &&
         out.passes && !out.has_error;
     append_truncated(has_run ? out.text : text, to);
