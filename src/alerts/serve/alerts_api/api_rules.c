@@ -82,15 +82,15 @@ void alerts_api_list_rules(const struct web_ask *request)
 
 /* ---- changes --------------------------------------------------------------------------------- */
 
-struct alert_item_count {
+struct alert_item_limit_check {
     enum alert_store_item_kind item;
     struct bytes except;
     size_t others;
 };
 
-static enum err count_other_item(void *context, const char *name, struct bytes value)
+static enum err count_item_toward_limit(void *context, const char *name, struct bytes value)
 {
-    struct alert_item_count *count = context;
+    struct alert_item_limit_check *count = context;
     struct silence silence;
     const bool has_ended =
         count->item == ALERT_ITEM_SILENCE && !silence_decode(value, clk_cluster_ms(), &silence);
@@ -101,8 +101,8 @@ static enum err count_other_item(void *context, const char *name, struct bytes v
 enum err alerts_api_check_item_limit(const struct alert_put_request *put, struct table_txn *txn,
                                      enum alert_store_item_kind item, size_t max)
 {
-    struct alert_item_count count = {item, put->request->rest, 0};
-    TRY(alert_store_for_each(txn, item, count_other_item, &count));
+    struct alert_item_limit_check count = {item, put->request->rest, 0};
+    TRY(alert_store_for_each(txn, item, count_item_toward_limit, &count));
     if (count.others < max) {
         return ERR_OK;
     }
