@@ -26,7 +26,7 @@ struct alerts_cli_options {
     bool all;
 };
 
-static inline struct alerts_cli_options *alerts_options(const struct cli_work *work)
+static inline struct alerts_cli_options *alerts_cli_options_of(const struct cli_work *work)
 {
     return work->own;
 }

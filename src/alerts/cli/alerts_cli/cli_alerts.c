@@ -175,7 +175,7 @@ int cli_alerts_ls(const struct cli_work *work)
 
 static int write_history_query_url(const struct cli_work *work, char target[CLIENT_TARGET_MAX])
 {
-    const struct alerts_cli_options *options = alerts_options(work);
+    const struct alerts_cli_options *options = alerts_cli_options_of(work);
     const char *rule = work->words.count > 0 ? work->words.at[0] : "";
     uint64_t since_ms = 0;
     if (text_read_time_ms(bytes_of_str(options->since != NULL ? options->since : "7d"),
@@ -257,7 +257,7 @@ static int read_credential(const struct cli_work *work, const char *arg, struct 
 
 int cli_receivers_set(const struct cli_work *work)
 {
-    const struct alerts_cli_options *options = alerts_options(work);
+    const struct alerts_cli_options *options = alerts_cli_options_of(work);
     struct cli_alerts_json_body_field fields[] = {{"url", NULL, CLI_ALERT_TEXT},
                                                   {"secret", NULL, CLI_ALERT_TEXT},
                                                   {"format", options->format, CLI_ALERT_TEXT},
@@ -330,7 +330,7 @@ static void append_silence_matcher(const char *arg, struct writer *to)
 
 int cli_silences_add(const struct cli_work *work)
 {
-    const struct alerts_cli_options *options = alerts_options(work);
+    const struct alerts_cli_options *options = alerts_cli_options_of(work);
     const bool is_selector = work->words.count == 1 && work->words.at[0][0] == '{';
     uint64_t random = 0;
     char id[17];

@@ -83,9 +83,10 @@ static int print_rules(const struct cli_work *work, const json_t *rules)
 
 int cli_rules_ls(const struct cli_work *work)
 {
-    return cli_show(
-        work, alerts_options(work)->all ? "/v1/flotilla/alerts?stale" : "/v1/flotilla/rules?stale",
-        "rules", print_rules);
+    return cli_show(work,
+                    alerts_cli_options_of(work)->all ? "/v1/flotilla/alerts?stale"
+                                                     : "/v1/flotilla/rules?stale",
+                    "rules", print_rules);
 }
 
 /* Converts NAME=VALUE arguments to a JSON object in `scratch`. `*ret_json` is borrowed from
@@ -114,7 +115,7 @@ static int name_value_args_to_json(const struct cli_work *work, const struct fla
 
 int cli_rules_set(const struct cli_work *work)
 {
-    const struct alerts_cli_options *options = alerts_options(work);
+    const struct alerts_cli_options *options = alerts_cli_options_of(work);
     struct cli_alerts_json_body_field fields[] = {{"labels", NULL, CLI_ALERT_JSON},
                                                   {"annotations", NULL, CLI_ALERT_JSON},
                                                   {"query", work->words.at[1], CLI_ALERT_TEXT},
@@ -153,7 +154,7 @@ int cli_rules_test(const struct cli_work *work)
 
 static int set_builtin_rule_enabled(const struct cli_work *work, const char *enabled)
 {
-    const struct alerts_cli_options *options = alerts_options(work);
+    const struct alerts_cli_options *options = alerts_cli_options_of(work);
     const struct cli_alerts_json_body_field fields[] = {
         {"enabled", enabled, CLI_ALERT_JSON},
         {"receiver", options->receiver, CLI_ALERT_TEXT},

@@ -110,7 +110,7 @@ int cli_rules_import(const struct cli_work *work)
                                                 {"NAME", "name", cli_field_cell},
                                                 {"RESULT", "result", cli_text_cell},
                                                 {"RULE OR REASON", "detail", cli_text_cell}};
-    const char *receiver = alerts_options(work)->receiver;
+    const char *receiver = alerts_cli_options_of(work)->receiver;
     struct rule_import import = {
         .reader = {.receiver = bytes_of_str(receiver != NULL ? receiver : ""),
                    .rule = on_import_rule,
