@@ -217,7 +217,7 @@ static enum err verify_state(struct backup_verification *self)
 /* ---- the command ----------------------------------------------------------------------------- */
 
 static int report_result(const struct backup_verification *self, const struct archive_list *list,
-                         const struct archive_outcome_counts *archives)
+                         const struct archive_intact_missing_counts *archives)
 {
     (void)printf("%s\n  state     intact and loadable: %llu rows, %u data groups\n"
                  "  streams   %llu of %llu intact\n  archives  %zu of %zu intact\n",
@@ -242,7 +242,7 @@ static int verify_backup(void *context, const char *path)
 {
     struct backup_verification *self = context;
     struct archive_list list = {0};
-    struct archive_outcome_counts archives = {0};
+    struct archive_intact_missing_counts archives = {0};
     self->path = path;
     cli_progress_start(self->client->command);
     enum err err = verify_state(self);

@@ -29,7 +29,7 @@ struct archive_download {
     const struct client *client;
     const struct archive_list *list;
     int folder_fd;
-    struct archive_outcome_counts totals;
+    struct archive_intact_missing_counts totals;
     bool is_unsupported; /* the node's version cannot send archives */
     bool is_denied;      /* only the cluster's owner may download archives */
     /* The following fields describe the current archive: */

@@ -39,7 +39,7 @@ struct archive_list {
 };
 
 /* The outcome of handling all archives of a list. */
-struct archive_outcome_counts {
+struct archive_intact_missing_counts {
     size_t intact;
     size_t copied; /* the intact archives that had to be transferred */
     size_t missing;
@@ -65,7 +65,7 @@ void archive_backup_prune(const char *title, const char *dir_path);
  * unreadable. Prints nothing, and checks no hashes. */
 size_t archive_backup_count_missing(const char *backup_path);
 /* Checks the hash of each listed archive, and warns of each that is missing or corrupt. */
-struct archive_outcome_counts
+struct archive_intact_missing_counts
 archive_backup_verify(const char *title, const struct archive_list *list, const char *backup_path);
 
 /* Copies the listed archives into a new node's data directory, and warns of each that is missing or

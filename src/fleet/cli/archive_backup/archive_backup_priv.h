@@ -19,6 +19,6 @@ void archive_show_progress(const char *verb, const struct archive_list *list, si
                            uint64_t total_bytes);
 /* Prints a warning about an archive that is not available, and counts it. */
 void archive_report_missing(const char *title, const struct release_archive_entry *entry,
-                            const char *cause, struct archive_outcome_counts *totals);
+                            const char *cause, struct archive_intact_missing_counts *totals);
 
 #endif

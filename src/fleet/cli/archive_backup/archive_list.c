@@ -192,7 +192,7 @@ void archive_show_progress(const char *verb, const struct archive_list *list, si
 }
 
 void archive_report_missing(const char *title, const struct release_archive_entry *entry,
-                            const char *cause, struct archive_outcome_counts *totals)
+                            const char *cause, struct archive_intact_missing_counts *totals)
 {
     totals->missing++;
     totals->missing_required += entry->is_required ? 1 : 0;
@@ -223,10 +223,10 @@ size_t archive_backup_count_missing(const char *backup_path)
     return missing;
 }
 
-struct archive_outcome_counts
+struct archive_intact_missing_counts
 archive_backup_verify(const char *title, const struct archive_list *list, const char *backup_path)
 {
-    struct archive_outcome_counts totals = {0};
+    struct archive_intact_missing_counts totals = {0};
     const int folder_fd = archive_open_folder(backup_path);
     for (size_t i = 0; i < list->count; i++) {
         struct err_note note = {{0}};

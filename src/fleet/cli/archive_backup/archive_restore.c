@@ -59,7 +59,7 @@ enum err archive_restore_offline(const char *title, const struct archive_list *l
                                  struct err_note *note)
 {
     struct artifact_store store;
-    struct archive_outcome_counts totals = {0};
+    struct archive_intact_missing_counts totals = {0};
     if (list->count == 0) {
         return ERR_OK;
     }
@@ -97,7 +97,7 @@ struct archive_upload {
     const struct archive_list *list;
     int folder_fd;
     bool warns;
-    struct archive_outcome_counts totals;
+    struct archive_intact_missing_counts totals;
 };
 
 static int upload_archive(struct archive_upload *upload, size_t index)
