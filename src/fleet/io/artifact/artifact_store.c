@@ -65,7 +65,7 @@ static const char *format_temporary_path(const struct artifact_store_op *task,
 }
 
 /* An unpacked directory and its checksums. */
-struct unpacked_paths {
+struct unpacked_artifact_paths {
     char directory[ARTIFACT_STORE_PATH_MAX];
     char checksums[ARTIFACT_STORE_PATH_MAX + sizeof(CHECKSUMS_SUFFIX)];
     struct file_tree_with_checksums tree;
@@ -73,7 +73,7 @@ struct unpacked_paths {
 
 static const struct file_tree_with_checksums *
 format_unpacked_paths(const struct artifact_store_op *task, bool is_temporary,
-                      struct unpacked_paths *dest)
+                      struct unpacked_artifact_paths *dest)
 {
     const char *directory = is_temporary
                                 ? format_temporary_path(task, dest->directory)
@@ -303,7 +303,7 @@ static enum err unpack_or_repair(struct artifact_store_op *task, bool repairs)
 {
     const struct file_tree_scan_options scan = {0, task->progress, -1, &task->note};
     char path[ARTIFACT_STORE_PATH_MAX];
-    struct unpacked_paths paths[2];
+    struct unpacked_artifact_paths paths[2];
     const struct file_tree_with_checksums *tree = format_unpacked_paths(task, false, &paths[0]);
     const struct file_tree_with_checksums *fresh = format_unpacked_paths(task, true, &paths[1]);
     TRY(create_store_directory(task, ARTIFACT_UNPACKED));
@@ -342,7 +342,7 @@ enum err artifact_store_verify_unpacked(struct artifact_store_op *task)
 {
     const struct file_tree_scan_options scan = {task->scrub_bytes_per_s, task->progress, -1,
                                                 &task->note};
-    struct unpacked_paths paths;
+    struct unpacked_artifact_paths paths;
     return file_tree_verify(format_unpacked_paths(task, false, &paths), &scan);
 }
 
@@ -355,7 +355,7 @@ void artifact_store_remove(const struct artifact_store_op *task, enum artifact_s
         (void)unlink(path);
         return;
     }
-    struct unpacked_paths paths;
+    struct unpacked_artifact_paths paths;
     (void)unlink(format_unpacked_paths(task, false, &paths)->checksums);
     remove_tree(format_temporary_path(task, scratch));
     /* Rename the directory before deleting it, so that a half-deleted tree never appears under the
