@@ -89,7 +89,7 @@ static bool is_item_in_use(const struct tracked_artifact *item)
     return item->runs_here || artifact_sync_has_waiters(item) || !list_empty(&item->holding);
 }
 
-bool artifact_sync_node_must_store(const struct raft_config *config, raft_node_id node)
+bool artifact_sync_is_replica_node(const struct raft_config *config, raft_node_id node)
 {
     const struct raft_member *member = raft_config_find(config, node);
     uint32_t voters = 0;
@@ -101,7 +101,8 @@ bool artifact_sync_node_must_store(const struct raft_config *config, raft_node_i
 
 /* ---- the next step --------------------------------------------------------------------------- */
 
-static bool is_form_available(const struct tracked_artifact *item, enum artifact_storage_form form)
+static bool is_storage_form_available(const struct tracked_artifact *item,
+                                      enum artifact_storage_form form)
 {
     return form == ARTIFACT_PACKED ? artifact_sync_is_verified(item) : item->has[form];
 }
@@ -109,8 +110,8 @@ static bool is_form_available(const struct tracked_artifact *item, enum artifact
 /* Returns a form that is requested but not available, or ARTIFACT_FORMS if there is none. */
 static enum artifact_storage_form find_missing_storage_form(struct tracked_artifact *item)
 {
-    LIST_FOREACH_ENTRY (struct artifact_sync_local_copy_request, request, &item->waiting, link) {
-        if (!is_form_available(item, request->form)) {
+    LIST_FOREACH_ENTRY (struct artifact_sync_unpacked_dir_request, request, &item->waiting, link) {
+        if (!is_storage_form_available(item, request->form)) {
             return request->form;
         }
     }
@@ -129,13 +130,13 @@ static void notify_requests(struct tracked_artifact *item, enum err status)
         list_push_back(&notified, link);
     }
     while ((link = list_pop_front(&notified)) != NULL) {
-        struct artifact_sync_local_copy_request *request =
-            CONTAINER_OF(link, struct artifact_sync_local_copy_request, link);
+        struct artifact_sync_unpacked_dir_request *request =
+            CONTAINER_OF(link, struct artifact_sync_unpacked_dir_request, link);
         /* An operator may have deleted the directory to free disk space. */
         item->has[request->form] =
             item->has[request->form] &&
             access(artifact_store_path(&task, request->form, path), F_OK) == 0;
-        const bool is_there = is_form_available(item, request->form);
+        const bool is_there = is_storage_form_available(item, request->form);
         const bool waits = !is_there && (status == ERR_OK || status == ERR_INCOMPLETE);
         list_push_back(waits ? &item->waiting : &item->holding, link);
         if (is_there || status != ERR_OK) {
@@ -157,8 +158,8 @@ static void notify_requests_and_peers(struct tracked_artifact *item)
 
 /* True if this form of the artifact has been unused for long enough to be removed. `is_disk_low`
  * selects the rules for low disk space, which remove more and sooner. */
-static bool is_form_removable(const struct tracked_artifact *item, enum artifact_storage_form form,
-                              bool is_disk_low)
+static bool is_storage_form_removable(const struct tracked_artifact *item,
+                                      enum artifact_storage_form form, bool is_disk_low)
 {
     const struct artifact_sync *artifacts = item->artifacts;
     const clk_ns grace = artifacts->cfg.grace;
@@ -183,7 +184,7 @@ static void remove_unused_artifact_files(struct tracked_artifact *item)
     struct artifact_sync_operation *op = NULL;
     char name[ARTIFACT_NAME_MAX];
     for (enum artifact_storage_form form = 0; form < ARTIFACT_FORMS; form++) {
-        if (is_form_removable(item, form, item->is_evictable) &&
+        if (is_storage_form_removable(item, form, item->is_evictable) &&
             (op != NULL || (op = artifact_sync_op_new(item)) != NULL)) {
             op->removes[form] = true;
             op->form = form;
@@ -248,7 +249,7 @@ void artifact_sync_schedule_step(struct tracked_artifact *item)
 }
 
 void artifact_sync_request_unpacked_dir(struct artifact_sync *artifacts, struct bytes hash,
-                                        struct artifact_sync_local_copy_request *request)
+                                        struct artifact_sync_unpacked_dir_request *request)
 {
     struct artifact_hash copy;
     CHECK(hash.len == sizeof(copy));
@@ -259,7 +260,7 @@ void artifact_sync_request_unpacked_dir(struct artifact_sync *artifacts, struct 
 void artifact_sync_request_local_copy(struct artifact_sync *artifacts,
                                       const struct artifact_hash *hash,
                                       enum artifact_storage_form form,
-                                      struct artifact_sync_local_copy_request *request)
+                                      struct artifact_sync_unpacked_dir_request *request)
 {
     CHECK(request->item == NULL && form != ARTIFACT_PARTIAL);
     request->item = artifact_sync_ensure_item(artifacts, hash);
@@ -278,7 +279,7 @@ const char *artifact_sync_file_path(const struct artifact_sync *artifacts,
         dest);
 }
 
-void artifact_sync_cancel_request(struct artifact_sync_local_copy_request *request)
+void artifact_sync_cancel_request(struct artifact_sync_unpacked_dir_request *request)
 {
     if (request->item != NULL) {
         request->item->used[request->form] = loop_now(request->item->artifacts->controller.loop);
@@ -412,7 +413,7 @@ static void on_periodic_pass(struct loop_timer *timer)
     const struct node_status *status = &artifacts->status;
     uint64_t spare = 0;
     node_status_get(artifacts->controller.edge, &artifacts->status);
-    artifacts->is_replica = artifact_sync_node_must_store(&status->meta.config, status->self);
+    artifacts->is_replica = artifact_sync_is_replica_node(&status->meta.config, status->self);
     if (artifacts->is_stale &&
         (node_read(artifacts->controller.edge, &call, NODE_STALE, &artifacts->rows) != ERR_OK ||
          artifacts->is_stale)) {
@@ -427,9 +428,9 @@ static void on_periodic_pass(struct loop_timer *timer)
         update_progress_message(item);
         item->is_evictable = spare < status->room.budget.owes[BUDGET_RELEASES];
         /* The packed size also serves for the unpacked directory, which is at least as large. */
-        spare += is_form_removable(item, ARTIFACT_PACKED, true) ? item->bytes : 0;
-        spare += is_form_removable(item, ARTIFACT_UNPACKED, true) ? item->bytes : 0;
-        spare += is_form_removable(item, ARTIFACT_LAYER, true) ? item->bytes : 0;
+        spare += is_storage_form_removable(item, ARTIFACT_PACKED, true) ? item->bytes : 0;
+        spare += is_storage_form_removable(item, ARTIFACT_UNPACKED, true) ? item->bytes : 0;
+        spare += is_storage_form_removable(item, ARTIFACT_LAYER, true) ? item->bytes : 0;
         artifact_sync_schedule_step(item);
     }
     atomic_store_explicit(&artifacts->evictable_bytes, spare, memory_order_relaxed);

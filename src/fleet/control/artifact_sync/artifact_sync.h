@@ -55,14 +55,14 @@ size_t artifact_sync_hashes_of_release(const struct fleet_release *release,
 /* ---- on the controller thread ---------------------------------------------------------------- */
 
 /* A request to have an artifact available as an unpacked directory on this node. */
-struct artifact_sync_local_copy_request {
+struct artifact_sync_unpacked_dir_request {
     /* Callback for progress and for the result. It may be called any number of times with
      * ERR_INCOMPLETE and a `text` that describes what the request is waiting for; retries continue
      * even while no node has the artifact. It is then called once with the result: ERR_OK with the
      * directory's absolute path in `text`, or ERR_NO_SPACE, ERR_BAD_INPUT, ERR_TOO_LARGE or ERR_IO
      * with the reason in `text`. `text` is valid only during the call. The callback may call
      * artifact_sync_request_dir or artifact_sync_cancel_request for any request. */
-    void (*on_status)(struct artifact_sync_local_copy_request *request, enum err err,
+    void (*on_status)(struct artifact_sync_unpacked_dir_request *request, enum err err,
                       const char *text);
     /* The remaining fields are private and must be zero-initialized. */
     struct tracked_artifact *item;
@@ -75,19 +75,19 @@ struct artifact_sync_local_copy_request {
  * it is called in the same loop iteration. The directory is kept until
  * artifact_sync_cancel_request. No quorum is required. */
 void artifact_sync_request_unpacked_dir(struct artifact_sync *artifacts, struct bytes hash,
-                                        struct artifact_sync_local_copy_request *request);
+                                        struct artifact_sync_unpacked_dir_request *request);
 /* Like artifact_sync_request_dir, for the file itself (ARTIFACT_PACKED) or either unpacked form. */
 void artifact_sync_request_local_copy(struct artifact_sync *artifacts,
                                       const struct artifact_hash *hash,
                                       enum artifact_storage_form form,
-                                      struct artifact_sync_local_copy_request *request);
+                                      struct artifact_sync_unpacked_dir_request *request);
 /* Writes to `dest` the path of an artifact's file, which may not exist, and returns `dest`. */
 const char *artifact_sync_file_path(const struct artifact_sync *artifacts,
                                     const struct artifact_hash *hash,
                                     char dest[ARTIFACT_STORE_PATH_MAX]);
 /* Withdraws a request made with artifact_sync_request_dir; this is also required after a failure.
  * Does nothing if the request is not active. */
-void artifact_sync_cancel_request(struct artifact_sync_local_copy_request *request);
+void artifact_sync_cancel_request(struct artifact_sync_unpacked_dir_request *request);
 
 /* ---- on an edge thread that serves clients --------------------------------------------------- */
 

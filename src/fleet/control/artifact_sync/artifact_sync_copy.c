@@ -140,7 +140,7 @@ static void on_piece_received(struct artifact_sync_operation *op, struct bytes r
 
 /* ---- serving pieces to other nodes ----------------------------------------------------------- */
 
-struct piece_read_job {
+struct artifact_chunk_read_job {
     struct job job;
     struct list link;
     struct artifact_sync *artifacts;
@@ -152,7 +152,8 @@ struct piece_read_job {
 
 static void read_requested_piece(struct job *job)
 {
-    struct piece_read_job *reading = CONTAINER_OF(job, struct piece_read_job, job);
+    struct artifact_chunk_read_job *reading =
+        CONTAINER_OF(job, struct artifact_chunk_read_job, job);
     struct buf *message = &reading->message;
     struct writer w = writer_of(message);
     write_u8(&w, ARTIFACT_MSG_PIECE);
@@ -168,7 +169,7 @@ static void read_requested_piece(struct job *job)
     }
 }
 
-static void free_piece_read_job(struct piece_read_job *reading)
+static void free_piece_read_job(struct artifact_chunk_read_job *reading)
 {
     jobs_stop(&reading->job);
     list_remove(&reading->link);
@@ -179,7 +180,8 @@ static void free_piece_read_job(struct piece_read_job *reading)
 
 static void send_piece(struct job *job)
 {
-    struct piece_read_job *reading = CONTAINER_OF(job, struct piece_read_job, job);
+    struct artifact_chunk_read_job *reading =
+        CONTAINER_OF(job, struct artifact_chunk_read_job, job);
     struct artifact_sync *artifacts = reading->artifacts;
     if (reading->message.len == 0 ||
         lanes_send(node_lanes(artifacts->controller.edge), reading->to, LANES_ARTIFACT,
@@ -198,8 +200,8 @@ static void on_piece_requested(struct artifact_sync *artifacts,
     if (request->payload.len != sizeof(uint64_t) || artifacts->reading_count == READINGS_MAX) {
         return;
     }
-    struct piece_read_job *reading = mem_alloc(sizeof(*reading));
-    *reading = (struct piece_read_job){
+    struct artifact_chunk_read_job *reading = mem_alloc(sizeof(*reading));
+    *reading = (struct artifact_chunk_read_job){
         .job = {.work = read_requested_piece, .done = send_piece, .rank = JOB_SHORT},
         .artifacts = artifacts,
         .to = from,
@@ -300,6 +302,6 @@ void artifact_sync_stop_serving_peers(struct artifact_sync *artifacts)
 {
     lanes_set_handler(node_lanes(artifacts->controller.edge), LANES_ARTIFACT, NULL);
     LIST_FOREACH_SAFE (link, after, &artifacts->readings) {
-        free_piece_read_job(CONTAINER_OF(link, struct piece_read_job, link));
+        free_piece_read_job(CONTAINER_OF(link, struct artifact_chunk_read_job, link));
     }
 }

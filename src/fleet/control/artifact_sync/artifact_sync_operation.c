@@ -257,8 +257,8 @@ static enum err take_earliest_release_time(void *context, const struct fleet_row
     return ERR_OK;
 }
 
-static void on_mtime_snapshot(struct node_reading *reading, enum err err,
-                              const struct node_snapshot *snapshot)
+static void on_snapshot_for_file_mtime(struct node_reading *reading, enum err err,
+                                       const struct node_snapshot *snapshot)
 {
     struct artifact_store_op *task =
         CONTAINER_OF(reading, struct oldest_release_time_lookup, reading)->task;
@@ -273,7 +273,7 @@ static void on_mtime_snapshot(struct node_reading *reading, enum err err,
 static void choose_file_mtime(struct artifact_sync_operation *op)
 {
     static const struct node_call call = {.principal = {(const uint8_t *)"system:artifacts", 16}};
-    struct oldest_release_time_lookup lookup = {.reading = {.done = on_mtime_snapshot},
+    struct oldest_release_time_lookup lookup = {.reading = {.done = on_snapshot_for_file_mtime},
                                                 .task = &op->task};
     if (node_read(op->item->artifacts->controller.edge, &call, NODE_STALE, &lookup.reading) !=
         ERR_OK) {

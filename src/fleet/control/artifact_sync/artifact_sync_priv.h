@@ -187,7 +187,7 @@ void artifact_sync_schedule_step(struct tracked_artifact *item);
 bool artifact_sync_is_verified(const struct tracked_artifact *item);
 bool artifact_sync_has_waiters(const struct tracked_artifact *item);
 /* True if `node` must keep every artifact that a release refers to. */
-bool artifact_sync_node_must_store(const struct raft_config *config, raft_node_id node);
+bool artifact_sync_is_replica_node(const struct raft_config *config, raft_node_id node);
 
 /* ---- artifact_sync_operation.c --------------------------------------------------------------- */
 

@@ -234,7 +234,7 @@ static void start_replication(struct artifact_sync_upload *upload)
         const struct node_peer_status *peer = node_status_peer(status, id);
         const bool is_target = upload->is_for_this_node
                                    ? id == status->self
-                                   : artifact_sync_node_must_store(config, id) ||
+                                   : artifact_sync_is_replica_node(config, id) ||
                                          (id == status->self && upload->offset > 0);
         if (is_target) {
             upload->replicas[upload->replica_count++] = (struct upload_target_node_status){

@@ -14,7 +14,7 @@ enum {
 };
 
 struct image_blob_request {
-    struct artifact_sync_local_copy_request request;
+    struct artifact_sync_unpacked_dir_request request;
     struct supervised_instance *instance;
     bool is_ready;
 };
@@ -85,7 +85,7 @@ static enum err check_image_platform(const struct image_config *config, struct e
                         BYTES_PRINT(text_truncate(config->architecture, 32)), BYTES_PRINT(own));
 }
 
-static void on_blob_status(struct artifact_sync_local_copy_request *request, enum err err,
+static void on_blob_status(struct artifact_sync_unpacked_dir_request *request, enum err err,
                            const char *text)
 {
     struct image_blob_request *blob = CONTAINER_OF(request, struct image_blob_request, request);

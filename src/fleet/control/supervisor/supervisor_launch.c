@@ -29,8 +29,8 @@ _Static_assert((int)MANIFEST_PORTS_MAX <= (int)SHIM_SOCKETS_MAX &&
 
 /* ---- files and ports ------------------------------------------------------------------------- */
 
-static void on_release_files_status(struct artifact_sync_local_copy_request *request, enum err err,
-                                    const char *text)
+static void on_release_files_status(struct artifact_sync_unpacked_dir_request *request,
+                                    enum err err, const char *text)
 {
     struct supervised_instance *it =
         CONTAINER_OF(request, struct supervised_instance, files_request);

@@ -143,7 +143,7 @@ struct supervised_instance {
     struct bytes artifact;
 
     /* Resources for starting the instance: */
-    struct artifact_sync_local_copy_request files_request;
+    struct artifact_sync_unpacked_dir_request files_request;
     bool has_requested_files;
     /* directory of the unpacked release; NULL if it is not available yet or the release has no
      * files */

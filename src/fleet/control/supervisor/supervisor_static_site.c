@@ -14,7 +14,7 @@
 #define EARLIER_WAIT CLK_S(30)
 
 struct earlier_release {
-    struct artifact_sync_local_copy_request request;
+    struct artifact_sync_unpacked_dir_request request;
     struct supervised_instance *it;
     uint8_t artifact[FLEET_HASH_BYTES];
     bool is_settled;
@@ -75,7 +75,7 @@ static enum err find_earlier_releases(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-static void on_earlier_release_status(struct artifact_sync_local_copy_request *request,
+static void on_earlier_release_status(struct artifact_sync_unpacked_dir_request *request,
                                       enum err err, const char *text)
 {
     struct earlier_release *earlier = CONTAINER_OF(request, struct earlier_release, request);

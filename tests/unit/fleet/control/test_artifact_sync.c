@@ -181,12 +181,12 @@ static enum err upload_sample(size_t size)
 }
 
 static struct {
-    struct artifact_sync_local_copy_request want;
+    struct artifact_sync_unpacked_dir_request want;
     bool was_missed;
     char text[PATH];
 } wanting;
 
-static void on_request_status(struct artifact_sync_local_copy_request *want, enum err err,
+static void on_request_status(struct artifact_sync_unpacked_dir_request *want, enum err err,
                               const char *text)
 {
     const bool is_missed =
