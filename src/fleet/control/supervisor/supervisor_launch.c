@@ -489,7 +489,7 @@ static struct shim_spec build_shim_spec(struct launch_context *launch)
         return spec;
     }
     spec.when = whens[m->restart.when];
-    spec.budget = (struct backoff_budget){m->restart.budget, m->restart.within};
+    spec.budget = (struct backoff_restart_budget){m->restart.budget, m->restart.within};
     spec.notify = m->health.ready.notify;
     spec.watchdog = m->health.watchdog != CLK_NEVER ? m->health.watchdog : 0;
     spec.lease = m->exclusive ? m->lease : 0;

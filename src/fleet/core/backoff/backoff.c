@@ -4,8 +4,8 @@
 #define DELAY_FIRST CLK_MS(250)
 #define DELAY_LAST  CLK_S(60)
 
-clk_ns backoff_next_restart(struct backoff *backoff, struct backoff_budget budget, clk_ns started,
-                            clk_ns now, struct rnd *rnd)
+clk_ns backoff_next_restart(struct backoff *backoff, struct backoff_restart_budget budget,
+                            clk_ns started, clk_ns now, struct rnd *rnd)
 {
     if (backoff->restarts == 0 || now - backoff->since >= budget.within) {
         backoff->since = now;

@@ -10,7 +10,7 @@
 #include "clk/clk.h"
 #include "rnd/rnd.h"
 
-struct backoff_budget {
+struct backoff_restart_budget {
     uint32_t restarts;
     clk_ns within; /* time window for `restarts`; 0 allows unlimited restarts */
 };
@@ -24,7 +24,7 @@ struct backoff {
 
 /* Returns when to restart a process that started at `started` and ended at `now`, or CLK_NEVER if
  * the restart budget is used up. */
-clk_ns backoff_next_restart(struct backoff *backoff, struct backoff_budget budget, clk_ns started,
-                            clk_ns now, struct rnd *rnd);
+clk_ns backoff_next_restart(struct backoff *backoff, struct backoff_restart_budget budget,
+                            clk_ns started, clk_ns now, struct rnd *rnd);
 
 #endif

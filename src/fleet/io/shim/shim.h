@@ -95,7 +95,7 @@ struct shim_spec {
     size_t socket_count;
     struct cgroup_limits limits;
     enum shim_restart_policy when; /* restart policy */
-    struct backoff_budget budget;
+    struct backoff_restart_budget budget;
     int stop_signal;
     clk_ns grace;   /* time between `stop_signal` and SIGKILL */
     clk_ns timeout; /* time limit for each run; 0 for no limit */

@@ -764,7 +764,7 @@ static void delays_double_and_a_long_run_resets_them(void **state)
     struct backoff backoff = {0};
     struct rnd rnd;
     rnd_init(&rnd, 1);
-    const struct backoff_budget any = {0, 0};
+    const struct backoff_restart_budget any = {0, 0};
     clk_ns now = 0;
     for (clk_ns delay = CLK_MS(250); delay < CLK_S(500); delay *= 2) {
         clk_ns capped = delay < CLK_S(60) ? delay : CLK_S(60);
@@ -775,7 +775,7 @@ static void delays_double_and_a_long_run_resets_them(void **state)
     clk_ns end = now + CLK_S(60);
     assert_true(backoff_next_restart(&backoff, any, now, end, &rnd) - end < CLK_MS(320));
 
-    const struct backoff_budget two = {2, CLK_S(10)};
+    const struct backoff_restart_budget two = {2, CLK_S(10)};
     backoff = (struct backoff){0};
     for (now = CLK_S(100); now <= CLK_S(110); now += CLK_S(5)) {
         assert_true(backoff_next_restart(&backoff, two, now, now, &rnd) != CLK_NEVER);
