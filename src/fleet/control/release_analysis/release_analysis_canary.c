@@ -63,7 +63,7 @@ static void start_canary_analysis(struct analyzed_service *service,
      * candidate started. */
     canary->baseline = canary_counts_decode(subject->deployment->baseline);
     if (service->recent != NULL) {
-        canary->baseline = (struct canary_counts){0};
+        canary->baseline = (struct canary_error_and_slow_counts){0};
         canary_add_responses(&canary->baseline, &service->recent[0], &canary->limit);
         canary_add_responses(&canary->baseline, &service->recent[1], &canary->limit);
     }
@@ -88,7 +88,7 @@ void canary_analysis_end(struct analyzed_service *service)
 static bool has_candidate_failed(struct canary_analysis *canary,
                                  const struct canary_response_counts *answers)
 {
-    const struct canary_counts *stable = &answers->stable;
+    const struct canary_error_and_slow_counts *stable = &answers->stable;
     struct buf *why = &canary->reason;
     buf_clear(why);
     bool has_failed = canary_has_failed(&answers->candidate, stable, &canary->limit, why);
@@ -107,7 +107,7 @@ static bool update_canary_verdict(struct analyzed_service *service)
     if (was == ROLLOUT_FAIL || canary->step_ms == 0) {
         return false;
     }
-    const struct canary_counts *step = &canary->step.candidate;
+    const struct canary_error_and_slow_counts *step = &canary->step.candidate;
     if (has_candidate_failed(canary, &canary->step) ||
         (step->responses < CANARY_MIN_RESPONSES && has_candidate_failed(canary, &canary->all))) {
         canary->verdict = ROLLOUT_FAIL;

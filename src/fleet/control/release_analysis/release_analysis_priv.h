@@ -117,8 +117,8 @@ struct canary_new_log_error_search {
 
 /* Response counts of the candidate and the stable release over the same period. */
 struct canary_response_counts {
-    struct canary_counts candidate;
-    struct canary_counts stable;
+    struct canary_error_and_slow_counts candidate;
+    struct canary_error_and_slow_counts stable;
 };
 
 /* The canary analysis state of a service that has a candidate release. */
@@ -133,7 +133,7 @@ struct canary_analysis {
     struct canary_response_counts fresh[2];
     struct canary_response_counts step;
     struct canary_response_counts all;
-    struct canary_counts baseline;
+    struct canary_error_and_slow_counts baseline;
     uint8_t baseline_bytes[CANARY_COUNTS_BYTES];
     struct canary_new_log_error_search log_errors;
     struct release_analysis_periodic_query query;

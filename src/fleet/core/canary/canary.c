@@ -10,8 +10,8 @@
 #define SIGNIFICANCE_LEVEL 0.01   /* significance level for new errors in the logs */
 #define SLOW_SHARE         0.01   /* fraction of responses that a p99 limit allows to be slower */
 
-void canary_add_responses(struct canary_counts *counts, const struct response_counts *more,
-                          const struct manifest_fail *limit)
+void canary_add_responses(struct canary_error_and_slow_counts *counts,
+                          const struct response_counts *more, const struct manifest_fail *limit)
 {
     counts->responses += more->attempts;
     counts->errors += more->errors;
@@ -20,7 +20,8 @@ void canary_add_responses(struct canary_counts *counts, const struct response_co
     }
 }
 
-void canary_merge_counts(struct canary_counts *counts, const struct canary_counts *more)
+void canary_merge_counts(struct canary_error_and_slow_counts *counts,
+                         const struct canary_error_and_slow_counts *more)
 {
     counts->responses += more->responses;
     counts->errors += more->errors;
@@ -46,7 +47,8 @@ static bool is_significantly_above(uint64_t bad, uint64_t responses, double limi
            excess * excess > Z_SQUARED * expected * (1 - share);
 }
 
-bool canary_has_failed(const struct canary_counts *canary, const struct canary_counts *stable,
+bool canary_has_failed(const struct canary_error_and_slow_counts *canary,
+                       const struct canary_error_and_slow_counts *stable,
                        const struct manifest_fail *limit, struct buf *why)
 {
     const double errors = percent_of(stable->errors, stable->responses);
@@ -92,7 +94,7 @@ bool canary_is_new_log_error_significant(uint64_t count, uint64_t chances, uint6
            is_significantly_above(count, chances, limit->errors / 1e3, 0);
 }
 
-struct bytes canary_counts_encode(const struct canary_counts *counts,
+struct bytes canary_counts_encode(const struct canary_error_and_slow_counts *counts,
                                   uint8_t dest[CANARY_COUNTS_BYTES])
 {
     put_u64(dest, counts->responses);
@@ -101,11 +103,11 @@ struct bytes canary_counts_encode(const struct canary_counts *counts,
     return bytes_of(dest, CANARY_COUNTS_BYTES);
 }
 
-struct canary_counts canary_counts_decode(struct bytes baseline)
+struct canary_error_and_slow_counts canary_counts_decode(struct bytes baseline)
 {
     struct reader r = reader_of(baseline);
-    struct canary_counts counts = {.responses = read_u64(&r)};
+    struct canary_error_and_slow_counts counts = {.responses = read_u64(&r)};
     counts.errors = read_u64(&r);
     counts.slow = read_u64(&r);
-    return reader_ok(&r) ? counts : (struct canary_counts){0};
+    return reader_ok(&r) ? counts : (struct canary_error_and_slow_counts){0};
 }

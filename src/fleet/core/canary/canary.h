@@ -21,18 +21,20 @@ enum {
     CANARY_COUNTS_BYTES = 3 * 8
 };
 
-struct canary_counts {
+struct canary_error_and_slow_counts {
     uint64_t responses;
     uint64_t errors;
     uint64_t slow; /* responses that were certainly slower than the p99 limit */
 };
 
-void canary_add_responses(struct canary_counts *counts, const struct response_counts *more,
-                          const struct manifest_fail *limit);
-void canary_merge_counts(struct canary_counts *counts, const struct canary_counts *more);
+void canary_add_responses(struct canary_error_and_slow_counts *counts,
+                          const struct response_counts *more, const struct manifest_fail *limit);
+void canary_merge_counts(struct canary_error_and_slow_counts *counts,
+                         const struct canary_error_and_slow_counts *more);
 
 /* Returns whether the canary has failed. If so, appends the reason to `why`, as far as it fits. */
-bool canary_has_failed(const struct canary_counts *canary, const struct canary_counts *stable,
+bool canary_has_failed(const struct canary_error_and_slow_counts *canary,
+                       const struct canary_error_and_slow_counts *stable,
                        const struct manifest_fail *limit, struct buf *why);
 
 /* Returns whether an error that the stable release never logged is evidence against the canary.
@@ -44,8 +46,8 @@ bool canary_is_new_log_error_significant(uint64_t count, uint64_t chances, uint6
 
 /* Encodes the counts into `dest`, for a deployment's `baseline` field. canary_counts_decode returns
  * zero counts for input that is not such an encoding. */
-struct bytes canary_counts_encode(const struct canary_counts *counts,
+struct bytes canary_counts_encode(const struct canary_error_and_slow_counts *counts,
                                   uint8_t dest[CANARY_COUNTS_BYTES]);
-struct canary_counts canary_counts_decode(struct bytes baseline);
+struct canary_error_and_slow_counts canary_counts_decode(struct bytes baseline);
 
 #endif

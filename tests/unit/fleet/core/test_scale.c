@@ -184,7 +184,8 @@ static void idle_workers_are_removed(void **state)
     }
 }
 
-static bool canary_fails(struct canary_counts canary, struct canary_counts stable)
+static bool canary_fails(struct canary_error_and_slow_counts canary,
+                         struct canary_error_and_slow_counts stable)
 {
     struct buf why;
     buf_init(&why, 1024);
@@ -198,21 +199,21 @@ static bool canary_fails(struct canary_counts canary, struct canary_counts stabl
 static void a_canary_fails_by_counts(void **state)
 {
     (void)state;
-    const struct canary_counts none = {0};
-    assert_false(canary_fails((struct canary_counts){2, 2, 0}, none));
-    assert_true(canary_fails((struct canary_counts){3, 3, 0}, none));
-    assert_false(canary_fails((struct canary_counts){1000, 15, 15}, none));
-    assert_true(canary_fails((struct canary_counts){1000, 16, 0}, none));
-    assert_true(canary_fails((struct canary_counts){1000, 0, 16}, none));
-    assert_false(
-        canary_fails((struct canary_counts){100, 24, 0}, (struct canary_counts){1000, 100, 0}));
-    assert_true(
-        canary_fails((struct canary_counts){100, 27, 0}, (struct canary_counts){1000, 100, 0}));
-    assert_false(
-        canary_fails((struct canary_counts){100, 100, 0}, (struct canary_counts){10, 6, 0}));
+    const struct canary_error_and_slow_counts none = {0};
+    assert_false(canary_fails((struct canary_error_and_slow_counts){2, 2, 0}, none));
+    assert_true(canary_fails((struct canary_error_and_slow_counts){3, 3, 0}, none));
+    assert_false(canary_fails((struct canary_error_and_slow_counts){1000, 15, 15}, none));
+    assert_true(canary_fails((struct canary_error_and_slow_counts){1000, 16, 0}, none));
+    assert_true(canary_fails((struct canary_error_and_slow_counts){1000, 0, 16}, none));
+    assert_false(canary_fails((struct canary_error_and_slow_counts){100, 24, 0},
+                              (struct canary_error_and_slow_counts){1000, 100, 0}));
+    assert_true(canary_fails((struct canary_error_and_slow_counts){100, 27, 0},
+                             (struct canary_error_and_slow_counts){1000, 100, 0}));
+    assert_false(canary_fails((struct canary_error_and_slow_counts){100, 100, 0},
+                              (struct canary_error_and_slow_counts){10, 6, 0}));
 
     struct response_counts answers = {.attempts = 2};
-    struct canary_counts tally = {0};
+    struct canary_error_and_slow_counts tally = {0};
     uint8_t bytes[CANARY_COUNTS_BYTES];
     answers.latency[counts_latency_bucket(CLK_MS(499))]++;
     answers.latency[counts_latency_bucket(CLK_MS(570))]++;
