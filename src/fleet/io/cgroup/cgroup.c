@@ -144,7 +144,7 @@ void cgroup_lift_limits(const struct cgroup *group)
 
 /* True if controller `part` is available and no earlier controller has the same directory. Several
  * controllers may share a directory. */
-static bool is_first_with_directory(const struct cgroup *group, int part)
+static bool is_first_controller_in_directory(const struct cgroup *group, int part)
 {
     for (int before = 0; before < part && group->paths[part] != NULL; before++) {
         if (group->paths[before] != NULL && strcmp(group->paths[before], group->paths[part]) == 0) {
@@ -160,7 +160,7 @@ bool cgroup_join(const struct cgroup *group)
         /* Version 1 uses "tasks" because a thread that moves only itself need not wait for a
          * machine-wide lock. */
         const char *file = group->unified[part] ? "cgroup.procs" : "tasks";
-        if (is_first_with_directory(group, part) &&
+        if (is_first_controller_in_directory(group, part) &&
             !cgroup_write_file(group->paths[part], file, "0")) {
             return false;
         }
