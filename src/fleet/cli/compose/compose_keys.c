@@ -112,7 +112,7 @@ void compose_translate_image(struct compose_service *service)
     }
 }
 
-static void translate_direct_keys(struct compose_service *service)
+static void translate_one_to_one_keys(struct compose_service *service)
 {
     struct compose_project *project = service->project;
     for (size_t i = 0; i < COUNT_OF(DIRECT); i++) {
@@ -163,7 +163,7 @@ void compose_translate_process(struct compose_service *service)
     struct compose_project *project = service->project;
     const char *name;
     json_t *limit;
-    translate_direct_keys(service);
+    translate_one_to_one_keys(service);
     translate_signal(service);
     json_t *ulimits = compose_take_key(project, service->in, "ulimits", JSON_OBJECT);
     json_object_foreach(ulimits, name, limit)

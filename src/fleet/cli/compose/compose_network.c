@@ -111,7 +111,7 @@ static void translate_expose_entry(struct compose_service *service, const char *
 }
 
 /* Adds each port that a text below `value` mentions as "HOST:PORT". */
-static void add_ports_mentioned_for_host(struct compose_service *service, const char *host,
+static void add_ports_of_host_references(struct compose_service *service, const char *host,
                                          json_t *value)
 {
     const char *key;
@@ -119,11 +119,11 @@ static void add_ports_mentioned_for_host(struct compose_service *service, const 
     json_t *item;
     json_object_foreach(value, key, item)
     {
-        add_ports_mentioned_for_host(service, host, item);
+        add_ports_of_host_references(service, host, item);
     }
     json_array_foreach(value, index, item)
     {
-        add_ports_mentioned_for_host(service, host, item);
+        add_ports_of_host_references(service, host, item);
     }
     const char *text = json_string_value(value);
     for (const char *at = text; at != NULL && (at = strstr(at, host)) != NULL; at++) {
@@ -137,7 +137,7 @@ static void add_ports_mentioned_for_host(struct compose_service *service, const 
     }
 }
 
-static void add_mentioned_ports(struct compose_service *service)
+static void infer_ports_from_host_references(struct compose_service *service)
 {
     static const char *const HOSTS[] = {"container_name", "hostname"};
     static const char *const SETTINGS[] = {"environment", "command", "entrypoint"};
@@ -154,7 +154,7 @@ static void add_mentioned_ports(struct compose_service *service)
         json_object_foreach(json_object_get(project->whole, "services"), name, other)
         {
             for (size_t k = 0; k < COUNT_OF(SETTINGS); k++) {
-                add_ports_mentioned_for_host(service, mention, json_object_get(other, SETTINGS[k]));
+                add_ports_of_host_references(service, mention, json_object_get(other, SETTINGS[k]));
             }
         }
     }
@@ -242,7 +242,7 @@ void compose_translate_ports(struct compose_service *service)
                                    ? json_string_value(entry)
                                    : compose_sprintf(project, "%lld", json_integer_value(entry)));
     }
-    add_mentioned_ports(service);
+    infer_ports_from_host_references(service);
     if (json_object_get(service->out, "port") != NULL) {
         return;
     }
