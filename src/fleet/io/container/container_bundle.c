@@ -25,7 +25,7 @@ enum {
     RUN_PATH_MAX = 512
 };
 
-static void add_mount(struct container_bundle *bundle, struct container_mount mount)
+static void add_mount(struct container_oci_bundle *bundle, struct container_mount mount)
 {
     bundle->mounts = mem_resize(bundle->mounts, (bundle->mount_count + 1) * sizeof(mount));
     size_t at = bundle->mount_count++;
@@ -37,7 +37,7 @@ static void add_mount(struct container_bundle *bundle, struct container_mount mo
 
 /* Adds a bind mount of `path` in `dir`, or of `dir` itself if `path` is empty. `dir` must belong to
  * the current mount namespace. */
-static enum err add_bind_mount(struct container_bundle *bundle, int dir, const char *path,
+static enum err add_bind_mount(struct container_oci_bundle *bundle, int dir, const char *path,
                                struct bytes target, bool is_writable, struct err_note *note)
 {
     struct mount_attr attr = {.attr_set = MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV |
@@ -55,7 +55,7 @@ static enum err add_bind_mount(struct container_bundle *bundle, int dir, const c
 
 /* Adds an entry of container.mounts. The source must belong to the server's user, because root can
  * reach files that this user cannot. */
-static enum err mount_release_file(struct container_bundle *bundle, struct bytes entry,
+static enum err mount_release_file(struct container_oci_bundle *bundle, struct bytes entry,
                                    struct err_note *note)
 {
     const struct container *container = bundle->container;
@@ -76,7 +76,7 @@ static enum err mount_release_file(struct container_bundle *bundle, struct bytes
     return add_bind_mount(bundle, fd, "", pair.second, false, note);
 }
 
-static enum err add_configured_mounts(struct container_bundle *bundle, struct err_note *note)
+static enum err add_configured_mounts(struct container_oci_bundle *bundle, struct err_note *note)
 {
     const struct container_spec *spec = bundle->container->spec;
     char init[PATH_MAX];
@@ -171,7 +171,7 @@ static enum err write_resolv_conf(const struct container *container, struct buf 
 }
 
 /* Writes the generated files of /etc to the working directory, and adds their mounts. */
-static enum err add_etc_files(struct container_bundle *bundle, struct err_note *note)
+static enum err add_etc_files(struct container_oci_bundle *bundle, struct err_note *note)
 {
     static const struct {
         const char *path;
@@ -197,7 +197,7 @@ static enum err add_etc_files(struct container_bundle *bundle, struct err_note *
 }
 
 /* Every user of the container can read its secrets, since entrypoints often switch users. */
-static enum err add_secrets(struct container_bundle *bundle, struct err_note *note)
+static enum err add_secrets(struct container_oci_bundle *bundle, struct err_note *note)
 {
     const struct container *container = bundle->container;
     if (container->secret_count == 0) {
@@ -219,7 +219,7 @@ static enum err add_secrets(struct container_bundle *bundle, struct err_note *no
 /* ---- the bundle ------------------------------------------------------------------------------ */
 
 /* Replaces the files of the last run, and mounts the root file system. */
-static enum err make_rootfs(struct container_bundle *bundle, struct err_note *note)
+static enum err make_rootfs(struct container_oci_bundle *bundle, struct err_note *note)
 {
     const struct container *container = bundle->container;
     struct image_layer_fds layers;
@@ -259,7 +259,7 @@ static bool attach_detached_mount(int tree)
            move_mount(tree, "", AT_FDCWD, name, MOVE_MOUNT_F_EMPTY_PATH) == 0;
 }
 
-static enum err write_config(const struct container_bundle *bundle, struct err_note *note)
+static enum err write_config(const struct container_oci_bundle *bundle, struct err_note *note)
 {
     struct buf config;
     buf_init(&config, TEXT_BYTES_MAX);
@@ -271,7 +271,7 @@ static enum err write_config(const struct container_bundle *bundle, struct err_n
     return err;
 }
 
-static enum err fill_bundle(struct container_bundle *bundle, struct err_note *note)
+static enum err fill_bundle(struct container_oci_bundle *bundle, struct err_note *note)
 {
     TRY(add_configured_mounts(bundle, note));
     /* The runtime needs a /proc that shows the caller's PID namespace. */
@@ -298,7 +298,7 @@ static enum err fill_bundle(struct container_bundle *bundle, struct err_note *no
 enum err container_bundle_make(const struct container *container,
                                const struct container_start_options *run, struct err_note *note)
 {
-    struct container_bundle bundle = {.container = container, .run = run};
+    struct container_oci_bundle bundle = {.container = container, .run = run};
     const enum err err = fill_bundle(&bundle, note);
     mem_free(bundle.mounts);
     return err;

@@ -36,7 +36,7 @@ static void write_string_array(struct json_out *out, const char *key, struct byt
 
 /* ---- the process ----------------------------------------------------------------------------- */
 
-static void write_command(struct json_out *out, const struct container_bundle *bundle)
+static void write_command(struct json_out *out, const struct container_oci_bundle *bundle)
 {
     const struct container *container = bundle->container;
     char text[sizeof("HOME=") + PATH_MAX]; /* container_open limits the working directory */
@@ -60,7 +60,7 @@ static void write_command(struct json_out *out, const struct container_bundle *b
     json_out_field_str(out, "cwd", text + (text[1] == '/'));
 }
 
-static void write_privileges(struct json_out *out, const struct container_bundle *bundle)
+static void write_privileges(struct json_out *out, const struct container_oci_bundle *bundle)
 {
     static const char *const sets[] = {"bounding", "effective", "permitted"};
     json_out_field_object(out, "user");
@@ -123,7 +123,7 @@ static void write_mount(struct json_out *out, struct bytes target, const char *t
     json_out_object_end(out);
 }
 
-static void write_mounts(struct json_out *out, const struct container_bundle *bundle)
+static void write_mounts(struct json_out *out, const struct container_oci_bundle *bundle)
 {
     static const char *const standard[][3] = {
         {"/proc", "proc", CLOSED},
@@ -182,7 +182,7 @@ static void write_namespaces_and_id_mappings(struct json_out *out)
     container_seccomp_write(out);
 }
 
-enum err container_config_write(const struct container_bundle *bundle, struct buf *to,
+enum err container_config_write(const struct container_oci_bundle *bundle, struct buf *to,
                                 struct err_note *note)
 {
     const struct container *container = bundle->container;

@@ -37,7 +37,7 @@ struct container_mount {
     int tree;
 };
 
-struct container_bundle {
+struct container_oci_bundle {
     const struct container *container;
     const struct container_start_options *run;
     struct container_user user;
@@ -77,8 +77,8 @@ ERR_CHECKED enum err container_bundle_make(const struct container *container,
                                            struct err_note *note);
 
 /* container_config.c: appends the runtime's config.json to `to`. */
-ERR_CHECKED enum err container_config_write(const struct container_bundle *bundle, struct buf *to,
-                                            struct err_note *note);
+ERR_CHECKED enum err container_config_write(const struct container_oci_bundle *bundle,
+                                            struct buf *to, struct err_note *note);
 
 /* container_user.c: resolves "USER" or "USER:GROUP" in the files below `root`, as Docker does. */
 ERR_CHECKED enum err container_user_find(int root, struct bytes wanted,
