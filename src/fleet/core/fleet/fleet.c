@@ -66,7 +66,7 @@ enum err fleet_each_row(struct table_txn *txn, enum fleet_row_kind kind, struct 
     return table_each(txn, TABLE_FLEET, prefix, visit_fleet_row, &walk);
 }
 
-enum err fleet_totals_get(struct table_txn *txn, struct fleet_plan_and_service_counts *ret_totals)
+enum err fleet_totals_get(struct table_txn *txn, struct fleet_table_counters *ret_totals)
 {
     struct bytes value = {NULL, 0};
     enum err err = table_get(txn, TABLE_FLEET, FLEET_TOTALS_KEY, &value);
@@ -78,7 +78,7 @@ enum err fleet_totals_get(struct table_txn *txn, struct fleet_plan_and_service_c
 
 enum err fleet_count_plans(struct table_txn *txn, uint64_t *ret_plans)
 {
-    struct fleet_plan_and_service_counts totals;
+    struct fleet_table_counters totals;
     enum err err = fleet_totals_get(txn, &totals);
     *ret_plans = totals.plans;
     return err;
@@ -86,7 +86,7 @@ enum err fleet_count_plans(struct table_txn *txn, uint64_t *ret_plans)
 
 enum err fleet_count_services(struct table_txn *txn, uint32_t *ret_services)
 {
-    struct fleet_plan_and_service_counts totals;
+    struct fleet_table_counters totals;
     enum err err = fleet_totals_get(txn, &totals);
     *ret_services = totals.services;
     return err;
@@ -101,7 +101,7 @@ enum err fleet_last_change_index(struct table_txn *txn, uint64_t *ret_index)
 
 enum err fleet_totals_add(struct apply *a, uint64_t plans, int services)
 {
-    struct fleet_plan_and_service_counts totals;
+    struct fleet_table_counters totals;
     uint8_t value[sizeof(totals.plans) + sizeof(totals.services)];
     TRY(fleet_totals_get(a->txn, &totals));
     put_u64(value, totals.plans + plans);

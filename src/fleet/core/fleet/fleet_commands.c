@@ -111,14 +111,14 @@ enum err fleet_auto_deploy_encode(const struct fleet_release *release, uint64_t 
     return w.err;
 }
 
-struct release_hash_rollback_check {
+struct rolled_back_release_search {
     struct bytes hash;
     bool rolled_back; /* true if the latest outcome of a release with this hash was a rollback */
 };
 
 static enum err check_release_hash_rolled_back(void *context, const struct fleet_row *row)
 {
-    struct release_hash_rollback_check *verdict = context;
+    struct rolled_back_release_search *verdict = context;
     uint32_t phase = row->release.phase;
     if (bytes_eq(row->release.hash, verdict->hash) &&
         (phase == FLEET_ROLLED_BACK || phase == FLEET_STABLE || phase == FLEET_RETIRED)) {
@@ -130,7 +130,7 @@ static enum err check_release_hash_rolled_back(void *context, const struct fleet
 static enum err was_rolled_back(struct table_txn *txn, struct bytes name, struct bytes hash,
                                 bool *ret_was)
 {
-    struct release_hash_rollback_check verdict = {hash, false};
+    struct rolled_back_release_search verdict = {hash, false};
     enum err err =
         fleet_each_row(txn, FLEET_RELEASE, name, check_release_hash_rolled_back, &verdict);
     *ret_was = verdict.rolled_back;
@@ -145,7 +145,7 @@ static bool is_release_obsolete(const struct fleet_release *release)
 static enum err deploy_new_service(struct apply *a, struct loaded_service *w,
                                    struct fleet_release release)
 {
-    struct fleet_plan_and_service_counts totals;
+    struct fleet_table_counters totals;
     TRY(fleet_totals_get(a->txn, &totals));
     if (totals.services >= FLEET_SERVICES_MAX) {
         return apply_refuse(a, ERR_FULL, "a cluster runs at most 4096 services and jobs");
@@ -246,7 +246,7 @@ uint16_t fleet_job_run_command_kind(struct bytes arguments)
     return arguments.len > FLEET_TEXT_MAX ? FLEET_CMD_RUN_LARGE : FLEET_CMD_RUN;
 }
 
-struct rollback_search {
+struct rollback_target_search {
     struct table_txn *txn;
     const struct loaded_service *service;
     uint32_t release;
@@ -254,7 +254,7 @@ struct rollback_search {
 
 static enum err consider_rollback_target(void *context, const struct fleet_row *row)
 {
-    struct rollback_search *search = context;
+    struct rollback_target_search *search = context;
     bool bad = false;
     if (row->release.phase != FLEET_RETIRED ||
         bytes_eq(row->release.hash, search->service->stable.release.hash)) {
@@ -269,8 +269,8 @@ static enum err find_rollback_target(struct table_txn *txn, const struct loaded_
                                      uint32_t number, struct fleet_row *ret_release)
 {
     bool is_rolling_out = !fleet_phase_is_final(w->newest.release.phase);
-    struct rollback_search search = {txn, w,
-                                     number > 0 || !is_rolling_out ? number : w->stable.number};
+    struct rollback_target_search search = {
+        txn, w, number > 0 || !is_rolling_out ? number : w->stable.number};
     if (number == 0 && !is_rolling_out) {
         TRY(fleet_each_row(txn, FLEET_RELEASE, w->row.name, consider_rollback_target, &search));
     }

@@ -14,7 +14,7 @@ enum {
 #define FLEET_TOTALS_KEY BYTES_LITERAL("v")
 #define FLEET_MALFORMED  "malformed command"
 
-struct fleet_plan_and_service_counts {
+struct fleet_table_counters {
     uint64_t plans;
     uint32_t services;
 };
@@ -35,7 +35,7 @@ void fleet_row_read(struct reader *r, struct fleet_row *ret_row);
 bool fleet_release_fits_old_limits(const struct fleet_release *release);
 
 ERR_CHECKED enum err fleet_totals_get(struct table_txn *txn,
-                                      struct fleet_plan_and_service_counts *ret_totals);
+                                      struct fleet_table_counters *ret_totals);
 ERR_CHECKED enum err fleet_totals_add(struct apply *a, uint64_t plans, int services);
 /* Writes a row to the table. The row's slices may be borrowed from the transaction, except for its
  * name. */

@@ -7,7 +7,7 @@
 
 /* ---- the services that use a volume ---------------------------------------------------------- */
 
-struct volume_user_scan {
+struct volume_claim_scan {
     struct table_txn *txn;
     fleet_volume_user_fn *visit;
     void *context;
@@ -20,7 +20,7 @@ struct volume_user_scan {
 
 static enum err check_instance_running(void *context, const struct fleet_row *row)
 {
-    struct volume_user_scan *walk = context;
+    struct volume_claim_scan *walk = context;
     struct fleet_row node;
     struct fleet_row report;
     if (row->instance.release != walk->release ||
@@ -40,7 +40,7 @@ static enum err check_instance_running(void *context, const struct fleet_row *ro
 
 static enum err visit_release_volumes(void *context, const struct fleet_row *row)
 {
-    struct volume_user_scan *walk = context;
+    struct volume_claim_scan *walk = context;
     const char *reason = NULL;
     arena_reset(&walk->arena);
     if (manifest_load(row->release.manifest, &walk->arena, &walk->manifest, &reason) != ERR_OK ||
@@ -63,14 +63,14 @@ static enum err visit_release_volumes(void *context, const struct fleet_row *row
 
 static enum err visit_service_volumes(void *context, const struct fleet_row *row)
 {
-    struct volume_user_scan *walk = context;
+    struct volume_claim_scan *walk = context;
     walk->is_stopped = row->service.stopped;
     return fleet_each_row(walk->txn, FLEET_RELEASE, row->name, visit_release_volumes, walk);
 }
 
 enum err fleet_each_volume_user(struct table_txn *txn, fleet_volume_user_fn *visit, void *context)
 {
-    struct volume_user_scan walk = {.txn = txn, .visit = visit, .context = context};
+    struct volume_claim_scan walk = {.txn = txn, .visit = visit, .context = context};
     manifest_arena_init(&walk.arena);
     enum err err =
         fleet_each_row(txn, FLEET_SERVICE, BYTES_LITERAL(""), visit_service_volumes, &walk);
@@ -78,14 +78,15 @@ enum err fleet_each_volume_user(struct table_txn *txn, fleet_volume_user_fn *vis
     return err;
 }
 
-struct volume_user_search {
+struct volume_claimant_search {
     struct bytes volume;
     struct bytes found;
 };
 
-static enum err find_active_user(void *context, const struct fleet_service_volume_claim *user)
+static enum err find_service_using_volume(void *context,
+                                          const struct fleet_service_volume_claim *user)
 {
-    struct volume_user_search *search = context;
+    struct volume_claimant_search *search = context;
     if (bytes_eq(user->volume, search->volume) && (user->is_wanted || user->is_running)) {
         search->found = user->service;
         return ERR_IN_USE;
@@ -96,8 +97,8 @@ static enum err find_active_user(void *context, const struct fleet_service_volum
 /* Rejects the command, and sets `*ret_is_idle` to false, if a service uses the volume. */
 static enum err require_volume_unused(struct apply *a, struct bytes name, bool *ret_is_idle)
 {
-    struct volume_user_search search = {.volume = name};
-    enum err err = fleet_each_volume_user(a->txn, find_active_user, &search);
+    struct volume_claimant_search search = {.volume = name};
+    enum err err = fleet_each_volume_user(a->txn, find_service_using_volume, &search);
     *ret_is_idle = err == ERR_OK;
     return err != ERR_IN_USE
                ? err
@@ -119,7 +120,7 @@ enum err fleet_volume_encode(enum fleet_volume_operation operation, struct bytes
     return w.err;
 }
 
-static uint32_t discard_row_number(uint64_t id)
+static uint32_t directory_deletion_row_number(uint64_t id)
 {
     return (uint32_t)id | 1;
 }
@@ -135,7 +136,8 @@ static enum err request_directory_deletion(struct apply *a, struct bytes name,
     if (err != ERR_OK || old.id == 0 || old.id == kept.id) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
-    row = (struct fleet_row){FLEET_DISCARD, name, discard_row_number(old.id), .discard = old};
+    row = (struct fleet_row){FLEET_DISCARD, name, directory_deletion_row_number(old.id),
+                             .discard = old};
     return fleet_store_row(a, &row);
 }
 
@@ -265,7 +267,7 @@ static enum err change_volume(struct apply *a, enum fleet_volume_operation opera
     case FLEET_VOLUME_DELETED:
         break;
     }
-    return fleet_delete_row(a, FLEET_DISCARD, row->name, discard_row_number(given.id));
+    return fleet_delete_row(a, FLEET_DISCARD, row->name, directory_deletion_row_number(given.id));
 }
 
 enum err fleet_apply_volume(struct apply *a, struct reader *r)
@@ -338,7 +340,7 @@ static enum err keep_deletion_on_restore(void *context, const struct fleet_row *
 static enum err cancel_restored_deletion(void *context, const struct fleet_row *live)
 {
     struct apply *staging = context;
-    const uint32_t number = discard_row_number(live->volume.home.id);
+    const uint32_t number = directory_deletion_row_number(live->volume.home.id);
     table_turn(staging->txn, true);
     const enum err err = fleet_delete_row(staging, FLEET_DISCARD, live->name, number);
     table_turn(staging->txn, false);
