@@ -24,7 +24,7 @@ struct artifact_fetch_from_peers {
 };
 
 /* State of a request while its piece is read. Allocated by web_op_new. */
-struct archive_read {
+struct archive_chunk_request {
     struct api_look job; /* must be the first member */
     const struct artifact_sync *artifacts;
     struct artifact_store_op task;
@@ -34,7 +34,7 @@ struct archive_read {
 
 static enum err read_artifact_chunk(struct api_look *job, struct table_txn *txn)
 {
-    struct archive_read *self = CONTAINER_OF(job, struct archive_read, job);
+    struct archive_chunk_request *self = CONTAINER_OF(job, struct archive_chunk_request, job);
     (void)txn;
     self->task.store = artifact_sync_get_store(self->artifacts);
     return artifact_store_read(&self->task, self->offset, PIECE_BYTES, &self->piece);
@@ -42,12 +42,12 @@ static enum err read_artifact_chunk(struct api_look *job, struct table_txn *txn)
 
 static void free_artifact_chunk(struct api_look *job)
 {
-    buf_done(&CONTAINER_OF(job, struct archive_read, job)->piece);
+    buf_done(&CONTAINER_OF(job, struct archive_chunk_request, job)->piece);
 }
 
 static void respond_with_artifact_chunk(struct api_look *job)
 {
-    struct archive_read *self = CONTAINER_OF(job, struct archive_read, job);
+    struct archive_chunk_request *self = CONTAINER_OF(job, struct archive_chunk_request, job);
     char digits[TEXT_U64_MAX];
     if (job->err != ERR_OK) {
         free_artifact_chunk(job);
@@ -71,7 +71,8 @@ static void start_read(const struct web_ask *request, const struct artifact_hash
                        uint64_t offset)
 {
     const struct fleet_api *api = api_context(request);
-    struct archive_read *self = web_op_new(request->frontend, request->http, sizeof(*self));
+    struct archive_chunk_request *self =
+        web_op_new(request->frontend, request->http, sizeof(*self));
     if (self == NULL) {
         return;
     }

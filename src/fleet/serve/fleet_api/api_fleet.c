@@ -179,7 +179,7 @@ void api_fleet_handle_service(const struct web_ask *request)
     }
 }
 
-void api_fleet_create_and_locate_key(const struct web_ask *request)
+void api_fleet_prepare_local_key_file(const struct web_ask *request)
 {
     const struct node *node = request->frontend->web->node;
     char directory[PATH_MAX] = "";

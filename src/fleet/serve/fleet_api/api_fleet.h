@@ -35,7 +35,7 @@ void api_fleet_list_services(const struct web_ask *request);
 void api_fleet_handle_service(const struct web_ask *request);
 void api_fleet_list_nodes(const struct web_ask *request);
 void api_fleet_drain_node(const struct web_ask *request);
-void api_fleet_create_and_locate_key(const struct web_ask *request);
+void api_fleet_prepare_local_key_file(const struct web_ask *request);
 void api_archive_download(const struct web_ask *request);
 void api_artifact_upload(const struct web_ask *request);
 void api_artifact_get_patch_base_index(const struct web_ask *request);

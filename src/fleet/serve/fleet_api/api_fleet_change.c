@@ -391,7 +391,7 @@ static enum err find_rollback_files(void *context, struct table_txn *txn)
 }
 
 /* Starts searching the cluster for the next artifact. Returns false if no search has started. */
-static bool search_next_artifact(struct rollback_request *self)
+static bool start_search_for_next_artifact(struct rollback_request *self)
 {
     const struct fleet_api *api = api_context(&self->request);
     struct err_note note = {{0}};
@@ -414,7 +414,7 @@ static void on_rollback_file_searched(struct artifact_sync_replicated_put *put, 
 {
     (void)text;
     struct rollback_request *self = CONTAINER_OF(put, struct rollback_request, put);
-    if (err != ERR_NOT_FOUND && search_next_artifact(self)) {
+    if (err != ERR_NOT_FOUND && start_search_for_next_artifact(self)) {
         return;
     }
     loop_timer_cancel(self->op.frontend->web->loop, &self->timeout);
@@ -455,7 +455,7 @@ static void begin_fleet_rollback(const struct web_ask *request, const struct ser
     self->order = *order;
     self->put.done = on_rollback_file_searched;
     if (node_peek(web->edge, 0, find_rollback_files, self) != ERR_OK ||
-        !search_next_artifact(self)) {
+        !start_search_for_next_artifact(self)) {
         propose_service_action(request, order);
         return;
     }

@@ -29,7 +29,7 @@ struct secret_listing {
     struct bytes path; /* the secret whose JSON object is currently open */
 };
 
-static void end_listed_secret(const struct secret_listing *listing)
+static void close_secret_json_object(const struct secret_listing *listing)
 {
     if (listing->path.len > 0) {
         json_out_array_end(listing->out);
@@ -45,7 +45,7 @@ static enum err list_secret_version(void *context, const struct encrypted_secret
     char made[25];
     text_utc(clk_meta_date(sealed->created_ms), made);
     if (!bytes_eq(listing->path, sealed->name.path)) {
-        end_listed_secret(listing);
+        close_secret_json_object(listing);
         listing->path = sealed->name.path;
         json_out_object(out);
         json_out_field_bytes(out, "path", listing->path);
@@ -71,7 +71,7 @@ static enum err render_secrets(struct api_read *read, struct json_out *out,
     json_out_field_array(out, "secrets");
     enum err err = secret_store_each(snapshot->txn, (struct secret_reference){.version = 0},
                                      list_secret_version, &listing);
-    end_listed_secret(&listing);
+    close_secret_json_object(&listing);
     json_out_array_end(out);
     json_out_object_end(out);
     return err;

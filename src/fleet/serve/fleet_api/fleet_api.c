@@ -10,7 +10,7 @@ static const struct web_route ROUTES[] = {
      api_fleet_handle_service},
     {"/v1/fleet/nodes", WEB_GET, ACCESS_FLEET, WEB_READS, api_fleet_list_nodes},
     {"/v1/fleet/nodes/*", WEB_PUT | WEB_DELETE, ACCESS_FLEET, WEB_WRITES, api_fleet_drain_node},
-    {"/v1/fleet/key", WEB_GET, ACCESS_FLEET, WEB_OPEN, api_fleet_create_and_locate_key},
+    {"/v1/fleet/key", WEB_GET, ACCESS_FLEET, WEB_OPEN, api_fleet_prepare_local_key_file},
     {"/v1/fleet/artifacts/*", WEB_PUT | WEB_STREAMED | WEB_POST, ACCESS_FLEET, WEB_WRITES,
      api_artifact_upload},
     {"/v1/fleet/archives/*", WEB_GET, ACCESS_ACL, WEB_WRITES, api_archive_download},
