@@ -13,7 +13,7 @@ enum {
     DEPLOY_FILE_MAX = 16 * 1024 * 1024
 };
 
-struct deploy_service {
+struct deploy_service_definition {
     char name[CLI_FLEET_TEXT_MAX];
     /* The service as it is posted: the keys that the file sets, with `env_file` merged into
      * `env`. */
@@ -37,7 +37,7 @@ struct deploy_command {
     char path[PATH_MAX];
     struct buf text;
     struct arena arena;
-    struct deploy_service *services;
+    struct deploy_service_definition *services;
     size_t count;
     bool is_several; /* the file has the key `services` */
 };
@@ -53,8 +53,8 @@ void cli_deploy_free(struct deploy_command *d);
 bool cli_deploy_resolve_path(const struct deploy_command *d, struct bytes path,
                              char dest[PATH_MAX]);
 /* Appends the request body that describes the service to a node. */
-int cli_deploy_request_body(const struct deploy_command *d, const struct deploy_service *s,
-                            struct buf *to);
+int cli_deploy_request_body(const struct deploy_command *d,
+                            const struct deploy_service_definition *s, struct buf *to);
 /* Prints the chosen services with all defaults, as a service file. */
 int cli_deploy_print_resolved_file(const struct deploy_command *d);
 
@@ -62,22 +62,23 @@ int cli_deploy_print_resolved_file(const struct deploy_command *d);
 
 /* Fetches or builds the service's image and uploads it. Adds `image_blobs` and the image's
  * architecture to `s->json`. */
-int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_service *s);
+int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_service_definition *s);
 
 /* ---- cli_deploy_warn.c ----------------------------------------------------------------------- */
 
 /* Warns about settings that are valid but probably do not do what the user expects. */
-void cli_deploy_warn_of_settings(const struct deploy_command *d, const struct deploy_service *s);
+void cli_deploy_warn_of_settings(const struct deploy_command *d,
+                                 const struct deploy_service_definition *s);
 /* Warns if another route already matches the same host and path as the service, or if a host can
  * get no certificate. */
-void cli_deploy_warn_of_route_conflicts(const struct deploy_service *s);
+void cli_deploy_warn_of_route_conflicts(const struct deploy_service_definition *s);
 /* Warns about nodes that do not isolate instances, with one warning per distinct reason. */
 void cli_deploy_warn_if_not_isolated(const struct client *client);
 
 /* ---- cli_deploy_release.c -------------------------------------------------------------------- */
 
 /* Posts the service with the query parameters `query`. The caller owns `*ret_answer`. */
-int cli_deploy_post(const struct deploy_command *d, const struct deploy_service *s,
+int cli_deploy_post(const struct deploy_command *d, const struct deploy_service_definition *s,
                     const char *query, json_t **ret_answer);
 /* Creates a release of each chosen service, in the order that `after` gives, and shows the progress
  * of the rollouts. */

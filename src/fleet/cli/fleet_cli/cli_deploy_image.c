@@ -56,7 +56,7 @@ static void count_node_if_eligible(struct node_architectures *architectures,
     }
 }
 
-static int find_node_architectures(const struct deploy_service *s,
+static int find_node_architectures(const struct deploy_service_definition *s,
                                    struct node_architectures *architectures)
 {
     const struct shape_list *require = &s->manifest.place.require;
@@ -81,7 +81,7 @@ static int find_node_architectures(const struct deploy_service *s,
 }
 
 /* Adds to place.require the kind of machine that the image runs on. */
-static int require_image_architecture(struct deploy_service *s,
+static int require_image_architecture(struct deploy_service_definition *s,
                                       const struct node_architectures *architectures,
                                       const struct image *image)
 {
@@ -118,7 +118,7 @@ static int require_image_architecture(struct deploy_service *s,
     return CLIENT_OK;
 }
 
-static int upload_and_pin_image(struct deploy_service *s,
+static int upload_and_pin_image(struct deploy_service_definition *s,
                                 const struct node_architectures *architectures, struct image *image)
 {
     CLIENT_TRY(image_fetch(image));
@@ -139,7 +139,7 @@ static int upload_and_pin_image(struct deploy_service *s,
     return CLIENT_OK;
 }
 
-int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_service *s)
+int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_service_definition *s)
 {
     struct node_architectures architectures = {.count = 0};
     char base[PATH_MAX];

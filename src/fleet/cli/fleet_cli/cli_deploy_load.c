@@ -44,8 +44,8 @@ static enum err write_json_for_yaml(const json_t *json, struct buf *to)
     return err;
 }
 
-int cli_deploy_request_body(const struct deploy_command *d, const struct deploy_service *s,
-                            struct buf *to)
+int cli_deploy_request_body(const struct deploy_command *d,
+                            const struct deploy_service_definition *s, struct buf *to)
 {
     enum err err = ERR_OK;
     /* A request has a lower limit than a file, whose comments a node does not need. */
@@ -80,7 +80,7 @@ static json_t *json_of_fields(struct bytes fields)
 
 /* ---- env_file -------------------------------------------------------------------------------- */
 
-static int read_env_file(const struct deploy_command *d, const struct deploy_service *s,
+static int read_env_file(const struct deploy_command *d, const struct deploy_service_definition *s,
                          const struct doc *given, json_t *variables)
 {
     char path[PATH_MAX];
@@ -105,7 +105,7 @@ static int read_env_file(const struct deploy_command *d, const struct deploy_ser
 }
 
 /* Merges the variables of the files into `env`, and validates the service again. */
-static int merge_env_files(struct deploy_command *d, struct deploy_service *s,
+static int merge_env_files(struct deploy_command *d, struct deploy_service_definition *s,
                            const struct doc *files)
 {
     json_t *variables = json_object();
@@ -154,7 +154,7 @@ static int merge_env_files(struct deploy_command *d, struct deploy_service *s,
 /* ---- the file -------------------------------------------------------------------------------- */
 
 static void set_up_service(const struct deploy_command *d, const struct doc_service *read,
-                           struct deploy_service *s)
+                           struct deploy_service_definition *s)
 {
     (void)snprintf(s->name, sizeof(s->name), "%.*s", BYTES_PRINT(read->manifest.name));
     s->fields = read->fields;
@@ -192,7 +192,7 @@ static int select_services_by_only_flag(struct deploy_command *d, const char *on
 
 /* Rejects an unknown job.timezone for --check, which also works without a node. In a deployment the
  * node looks the zone up, because this machine may lack the time zone database. */
-static int check_time_zone(struct deploy_command *d, const struct deploy_service *s)
+static int check_time_zone(struct deploy_command *d, const struct deploy_service_definition *s)
 {
     struct manifest manifest = s->manifest;
     struct bytes fields = s->fields;
@@ -251,7 +251,7 @@ int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const
         CLIENT_TRY(select_services_by_only_flag(d, fleet_options(work)->only));
     }
     for (size_t i = 0; i < file.count; i++) {
-        struct deploy_service *s = &d->services[i];
+        struct deploy_service_definition *s = &d->services[i];
         s->json = json_of_fields(s->fields);
         if (s->json == NULL) {
             return client_fail(&s->work.client, CLIENT_FAILED, "the service is too large");
@@ -276,8 +276,8 @@ void cli_deploy_free(struct deploy_command *d)
 /* ---- --check --------------------------------------------------------------------------------- */
 
 /* Writes the list of the chosen services that `s` waits for. */
-static void write_dependency_list(const struct deploy_command *d, const struct deploy_service *s,
-                                  struct json_out *out)
+static void write_dependency_list(const struct deploy_command *d,
+                                  const struct deploy_service_definition *s, struct json_out *out)
 {
     json_out_array(out);
     for (size_t i = 0; i < d->count; i++) {
@@ -289,8 +289,8 @@ static void write_dependency_list(const struct deploy_command *d, const struct d
 }
 
 /* Appends one entry of `services`, as YAML or as a member of a JSON object. */
-static enum err write_service_entry(const struct deploy_command *d, const struct deploy_service *s,
-                                    struct json_out *out)
+static enum err write_service_entry(const struct deploy_command *d,
+                                    const struct deploy_service_definition *s, struct json_out *out)
 {
     struct buf own;
     buf_init(&own, DEPLOY_FILE_MAX);
@@ -347,7 +347,7 @@ static enum err write_all_services(const struct deploy_command *d, struct json_o
 int cli_deploy_print_resolved_file(const struct deploy_command *d)
 {
     const struct client *client = &d->work->client;
-    const struct deploy_service *s = d->services;
+    const struct deploy_service_definition *s = d->services;
     struct json_out out;
     struct buf text;
     buf_init(&text, DEPLOY_PRINTED_MAX);

@@ -47,7 +47,7 @@ struct multi_service_deploy_state {
     struct pollfd pipes[DOC_SERVICES_MAX]; /* from the children; fd is -1 without a child */
 };
 
-int cli_deploy_post(const struct deploy_command *d, const struct deploy_service *s,
+int cli_deploy_post(const struct deploy_command *d, const struct deploy_service_definition *s,
                     const char *query, json_t **ret_answer)
 {
     char target[2 * CLI_FLEET_PATH_MAX];
@@ -63,7 +63,7 @@ int cli_deploy_post(const struct deploy_command *d, const struct deploy_service 
     return code;
 }
 
-static int create_release(const struct deploy_command *d, const struct deploy_service *s,
+static int create_release(const struct deploy_command *d, const struct deploy_service_definition *s,
                           json_t **ret_answer)
 {
     CLIENT_TRY(cli_deploy_post(d, s, s->query, ret_answer));
@@ -74,7 +74,8 @@ static int create_release(const struct deploy_command *d, const struct deploy_se
     return CLIENT_OK;
 }
 
-static int release_single_service(const struct deploy_command *d, const struct deploy_service *s)
+static int release_single_service(const struct deploy_command *d,
+                                  const struct deploy_service_definition *s)
 {
     struct cli_api_resource_watch watch;
     json_t *answer = NULL;
@@ -105,7 +106,7 @@ static bool has_dependent_services(const struct deploy_command *d, size_t index)
 /* Waits for a ready instance. An unchanged release is stable at once, even if the service is
  * failing, or was stopped until this deployment. */
 static int wait_for_ready_instance(struct cli_api_resource_watch *watch,
-                                   const struct deploy_service *s)
+                                   const struct deploy_service_definition *s)
 {
     char path[CLI_FLEET_PATH_MAX];
     const clk_ns start = loop_clock();
@@ -133,7 +134,7 @@ static int wait_for_ready_instance(struct cli_api_resource_watch *watch,
 __attribute__((noreturn)) static void follow_rollout_in_child(struct multi_service_deploy_state *r,
                                                               size_t index, int pipe_fd)
 {
-    struct deploy_service *s = &r->d->services[index];
+    struct deploy_service_definition *s = &r->d->services[index];
     const struct service_rollout *rollout = &r->rollouts[index];
     const bool runs = s->manifest.job.given && has_dependent_services(r->d, index);
     (void)prctl(PR_SET_PDEATHSIG, SIGTERM);
@@ -202,7 +203,7 @@ static void finish_service_rollout(struct multi_service_deploy_state *r, size_t 
 /* Starts or skips a waiting service if the services before it allow that. Returns true if so. */
 static bool try_start_rollout(struct multi_service_deploy_state *r, size_t index)
 {
-    const struct deploy_service *s = &r->d->services[index];
+    const struct deploy_service_definition *s = &r->d->services[index];
     struct service_rollout *rollout = &r->rollouts[index];
     bool waits = false;
     for (size_t i = 0; i < r->d->count; i++) {

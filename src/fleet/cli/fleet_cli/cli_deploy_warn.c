@@ -70,7 +70,7 @@ static void warn_of_route_conflict(const struct client *client, const char *id, 
 
 /* Without this warning, the release would become stable but receive no requests, with no visible
  * reason. */
-void cli_deploy_warn_of_route_conflicts(const struct deploy_service *s)
+void cli_deploy_warn_of_route_conflicts(const struct deploy_service_definition *s)
 {
     const struct client *client = &s->work.client;
     const char *name = s->name;
@@ -102,7 +102,8 @@ void cli_deploy_warn_of_route_conflicts(const struct deploy_service *s)
 
 /* Warns if the `run` command refers to a local file. Without the `dir` key, that file is not
  * uploaded and the nodes will not find it. */
-static void warn_of_unuploaded_file(const struct deploy_command *d, const struct deploy_service *s)
+static void warn_of_unuploaded_file(const struct deploy_command *d,
+                                    const struct deploy_service_definition *s)
 {
     char path[PATH_MAX];
     struct stat found;
@@ -123,7 +124,8 @@ static void warn_of_unuploaded_file(const struct deploy_command *d, const struct
 
 /* True if the user probably expects $`name` to be expanded. Other names may be part of a password,
  * or placeholders that the application expands, as Spring does. */
-static bool resembles_expandable_variable(const struct deploy_service *s, struct bytes name)
+static bool resembles_expandable_variable(const struct deploy_service_definition *s,
+                                          struct bytes name)
 {
     static const char *const NAMES[] = {"PORT", "HOST", "HOME", "PATH", "PWD", "STATE_DIRECTORY"};
     const json_t *env = json_object_get(s->json, "env");
@@ -140,7 +142,7 @@ static bool resembles_expandable_variable(const struct deploy_service *s, struct
 
 /* Warns of a value in `env` that refers to another variable. Released versions pass values
  * unchanged, so expanding them would change what existing files mean. */
-static void warn_of_variable_reference(const struct deploy_service *s, const char *key,
+static void warn_of_variable_reference(const struct deploy_service_definition *s, const char *key,
                                        const char *value)
 {
     for (const char *at = strchr(value, '$'); at != NULL; at = strchr(at, '$')) {
@@ -185,7 +187,8 @@ static json_t *list_known_services(const struct deploy_command *d)
 }
 
 /* An unknown service is not an error, because two services may need each other. */
-static void warn_of_unknown_needs(const struct deploy_command *d, const struct deploy_service *s)
+static void warn_of_unknown_needs(const struct deploy_command *d,
+                                  const struct deploy_service_definition *s)
 {
     const json_t *needs = json_object_get(s->json, "needs");
     json_t *known = json_array_size(needs) > 0 ? list_known_services(d) : NULL;
@@ -204,7 +207,8 @@ static void warn_of_unknown_needs(const struct deploy_command *d, const struct d
     json_decref(known);
 }
 
-void cli_deploy_warn_of_settings(const struct deploy_command *d, const struct deploy_service *s)
+void cli_deploy_warn_of_settings(const struct deploy_command *d,
+                                 const struct deploy_service_definition *s)
 {
     json_t *env = json_object_get(s->json, "env");
     if (s->manifest.dir.len == 0 && !manifest_is_container(&s->manifest)) {

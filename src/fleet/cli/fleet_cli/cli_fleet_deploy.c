@@ -9,18 +9,18 @@
 
 #include <stdio.h>
 
-static int check_node_version(const struct deploy_service *s)
+static int check_node_version(const struct deploy_service_definition *s)
 {
     char key[MANIFEST_KEY_MAX];
     return manifest_find_key_above_level(s->fields, LEVEL_SECOND, key)
-               ? cli_fleet_require_version_3(&s->work.client, key)
+               ? cli_fleet_require_feature_version_3(&s->work.client, key)
                : CLIENT_OK;
 }
 
 /* Has a node validate the service for --check. An unreachable node is only a warning, so that files
  * can be checked where no node runs; `*is_reachable` is then cleared. */
-static int validate_service_on_node(const struct deploy_command *d, const struct deploy_service *s,
-                                    bool *is_reachable)
+static int validate_service_on_node(const struct deploy_command *d,
+                                    const struct deploy_service_definition *s, bool *is_reachable)
 {
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
@@ -57,7 +57,7 @@ static int check_services(const struct deploy_command *d)
     return CLIENT_OK;
 }
 
-static int try_dry_run(const struct deploy_command *d, const struct deploy_service *s)
+static int try_dry_run(const struct deploy_command *d, const struct deploy_service_definition *s)
 {
     json_t *answer = NULL;
     CLIENT_TRY(check_node_version(s));
@@ -88,7 +88,8 @@ static size_t list_mounted_paths(const struct manifest *m, struct bytes *paths)
     return count;
 }
 
-static void print_upload_summary(const struct deploy_service *s, const struct upload_result *upload)
+static void print_upload_summary(const struct deploy_service_definition *s,
+                                 const struct upload_result *upload)
 {
     char sent[CLI_FLEET_TEXT_MAX] = "";
     if (upload->sent_bytes < upload->packed.bytes) {
@@ -101,7 +102,8 @@ static void print_upload_summary(const struct deploy_service *s, const struct up
                     upload->sent_bytes == 0 ? "; already uploaded" : sent);
 }
 
-static int upload_service_directory(const struct deploy_command *d, struct deploy_service *s)
+static int upload_service_directory(const struct deploy_command *d,
+                                    struct deploy_service_definition *s)
 {
     const struct manifest *m = &s->manifest;
     struct upload_result upload;
@@ -131,7 +133,8 @@ static int upload_service_directory(const struct deploy_command *d, struct deplo
 }
 
 /* Uploads everything that the release refers to, and completes `s->json`. */
-static int upload_service_image_and_files(const struct deploy_command *d, struct deploy_service *s)
+static int upload_service_image_and_files(const struct deploy_command *d,
+                                          struct deploy_service_definition *s)
 {
     if (manifest_is_container(&s->manifest)) {
         CLIENT_TRY(cli_deploy_resolve_image(d, s));

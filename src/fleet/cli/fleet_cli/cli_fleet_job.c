@@ -115,7 +115,7 @@ static int run_job_with_args(const struct cli_work *work, char *const *args, int
 {
     struct buf body;
     struct json_out out;
-    CLIENT_TRY(cli_fleet_require_version_3(&work->client, "job run -- ARG..."));
+    CLIENT_TRY(cli_fleet_require_feature_version_3(&work->client, "job run -- ARG..."));
     buf_init(&body, RUN_BODY_MAX);
     json_out_init(&out, &body, false);
     json_out_object(&out);

@@ -77,9 +77,9 @@ static bool text_ends_with_line(struct bytes text, struct bytes line)
 
 /* Fetches and prints the next page of the instance's output. Returns true if more lines may be
  * available immediately. */
-static bool print_more_output(struct cli_instance_log_cursor *output,
-                              const struct cli_api_resource_watch *watch, const json_t *instance,
-                              uint64_t since_ms)
+static bool print_next_instance_log_page(struct cli_instance_log_cursor *output,
+                                         const struct cli_api_resource_watch *watch,
+                                         const json_t *instance, uint64_t since_ms)
 {
     char query[CLI_FLEET_PATH_MAX];
     char more[CLI_FLEET_PATH_MAX];
@@ -120,7 +120,8 @@ void cli_print_new_instance_output(struct cli_instance_log_cursor *output,
     const bool has_more = has_ended && text_trim(report).len > 0;
     for (int tries = 0; tries < (has_more ? OUTPUT_TRIES : 1) && !output->is_whole;) {
         cli_pause_ms(tries > 0 ? OUTPUT_PAUSE_MS : 0);
-        tries += print_more_output(output, watch, instance, since_ms) && has_ended ? 0 : 1;
+        tries +=
+            print_next_instance_log_page(output, watch, instance, since_ms) && has_ended ? 0 : 1;
     }
     if (has_more && !output->is_whole) {
         if (output->time > 0) {

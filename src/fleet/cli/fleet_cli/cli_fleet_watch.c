@@ -96,7 +96,7 @@ json_t *cli_fleet_try_get(const struct client *client, const char *target)
     return answer;
 }
 
-int cli_fleet_require_version_3(const struct client *client, const char *feature)
+int cli_fleet_require_feature_version_3(const struct client *client, const char *feature)
 {
     json_t *status = cli_fleet_try_get(client, "/v1/flotilla/status");
     const uint64_t newest = client_number(json_object_get(status, "level"), "newest");

@@ -101,7 +101,7 @@ json_t *cli_fleet_try_get(const struct client *client, const char *target);
 
 /* Fails with an explanation if the contacted node's version predates `feature`, which needs feature
  * level 3. Such a node would only report an unknown name. */
-int cli_fleet_require_version_3(const struct client *client, const char *feature);
+int cli_fleet_require_feature_version_3(const struct client *client, const char *feature);
 
 /* Watches an API resource for changes, and fails over to another node if the current node fails. */
 struct cli_api_resource_watch {
