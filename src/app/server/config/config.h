@@ -48,7 +48,7 @@ struct server_plan {
     struct discovery_resolved_config discovery;
     struct queue_resolved_config queue;
     struct logs_resolved_config logs;
-    struct fleet_validated_settings fleet;
+    struct fleet_resolved_config fleet;
 
     /* callbacks of the running command, or NULL; borrowed */
     struct server_command_callbacks *owner;

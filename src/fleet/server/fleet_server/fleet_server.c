@@ -98,7 +98,7 @@ static enum err parse_port_range(const char *ports, struct supervisor_cfg *cfg, 
 static enum err check_fleet_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct fleet_settings *given = settings;
-    struct fleet_validated_settings *plan = dest;
+    struct fleet_resolved_config *plan = dest;
     struct supervisor_cfg *cfg = &plan->cfg;
     bool is_on = true;
     if (text_read_flag(bytes_of_str(given->on), &is_on) != ERR_OK) {

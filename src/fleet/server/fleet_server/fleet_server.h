@@ -20,7 +20,7 @@ struct fleet_settings {
     const char *runtime; /* name or absolute path of the container runtime */
 };
 
-struct fleet_validated_settings {
+struct fleet_resolved_config {
     struct supervisor_cfg cfg;
     const char *run_as;  /* users that services may run as, or NULL */
     const char *runtime; /* the container runtime */
@@ -29,7 +29,7 @@ struct fleet_validated_settings {
 struct fleet_server {
     /* The application sets the following fields before the first component starts. */
     struct cluster_server *cluster;
-    const struct fleet_validated_settings *plan;
+    const struct fleet_resolved_config *plan;
     struct gateway_server *gateway;
     const struct logs_server *logs;
     struct supervisor_deps deps; /* only the spawner and the addresses of listeners */
