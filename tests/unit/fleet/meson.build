@@ -2,7 +2,7 @@
 
 # The test runs without a node: it replaces the clock, the load reports and the searches.
 analysis_link_args = []
-foreach name : ['node_edge_loop', 'loop_now', 'loop_wall_ms', 'load_report_listen', 'load_report_is_recent_for_node', 'search_start',
+foreach name : ['node_edge_loop', 'loop_now', 'loop_wall_ms', 'load_report_set_listener', 'load_report_is_recent_for_node', 'search_start',
   'search_cancel', 'backlog_send_request']
   analysis_link_args += '-Wl,--wrap=' + name
 endforeach

@@ -18,7 +18,7 @@ static void finish_close_if_idle(struct load_report *reporter)
 
 static void visit_current_thread(void *self);
 
-static void post_scan_to_thread(struct load_report_thread_scan *scan, uint32_t to)
+static void post_scan_to_thread(struct load_report_io_thread_scan *scan, uint32_t to)
 {
     scan->at = to;
     /* the queue of posted calls has no limit; the number of scans is limited instead */
@@ -28,7 +28,7 @@ static void post_scan_to_thread(struct load_report_thread_scan *scan, uint32_t t
 
 static void visit_current_thread(void *self)
 {
-    struct load_report_thread_scan *scan = self;
+    struct load_report_io_thread_scan *scan = self;
     struct load_report *reporter = scan->reporter;
     if (scan->at == node_edge_count(reporter->controller.node)) {
         reporter->scan_count--;
@@ -42,7 +42,7 @@ static void visit_current_thread(void *self)
     post_scan_to_thread(scan, scan->at + 1);
 }
 
-void load_report_scan_threads(struct load_report *reporter, struct load_report_thread_scan *scan)
+void load_report_scan_threads(struct load_report *reporter, struct load_report_io_thread_scan *scan)
 {
     reporter->scan_count++;
     scan->reporter = reporter;

@@ -44,7 +44,7 @@ struct load_report_listener {
 };
 
 /* Sets the single listener for load reports; NULL removes the listener. */
-void load_report_listen(struct load_report *reporter, struct load_report_listener *listener);
+void load_report_set_listener(struct load_report *reporter, struct load_report_listener *listener);
 /* True if a report from `node` has arrived in the last 2.5 s while this node was the leader.
  * Otherwise that node's traffic is unknown. */
 bool load_report_is_recent_for_node(const struct load_report *reporter, raft_node_id node);

@@ -126,7 +126,7 @@ static void add_thread_counts(void *context, struct bytes service, uint32_t rele
     counts_add_responses(&sum->responses, &counts->responses);
 }
 
-static void collect_from_thread(struct load_report_thread_scan *scan,
+static void collect_from_thread(struct load_report_io_thread_scan *scan,
                                 struct load_report_gateway_callbacks *source)
 {
     source->collect(source, add_thread_counts, scan->reporter);
@@ -163,7 +163,7 @@ static void on_extra_report_timer(struct loop_timer *timer)
     start_report_round(CONTAINER_OF(timer, struct load_report, repeat_timer));
 }
 
-static void finish_report_round(struct load_report_thread_scan *scan)
+static void finish_report_round(struct load_report_io_thread_scan *scan)
 {
     struct load_report *reporter = scan->reporter;
     struct loop *loop = reporter->controller.loop;
@@ -193,8 +193,8 @@ static void start_report_round(struct load_report *reporter)
     reporter->round_began = now;
     reporter->gathered = reporter->measured;
     reporter->measured = (struct map){0};
-    reporter->round = (struct load_report_thread_scan){.visit = collect_from_thread,
-                                                       .on_finished = finish_report_round};
+    reporter->round = (struct load_report_io_thread_scan){.visit = collect_from_thread,
+                                                          .on_finished = finish_report_round};
     load_report_scan_threads(reporter, &reporter->round);
 }
 
@@ -211,7 +211,7 @@ void load_report_send_now(struct load_report *reporter)
 
 /* ---- the one-second timer -------------------------------------------------------------------- */
 
-static enum err stop_at_deployment(void *context, const struct fleet_row *row)
+static enum err stop_scan_at_first_deployment(void *context, const struct fleet_row *row)
 {
     (void)context;
     (void)row;
@@ -220,8 +220,8 @@ static enum err stop_at_deployment(void *context, const struct fleet_row *row)
 
 static enum err check_no_deployments(void *context, struct table_txn *txn)
 {
-    return fleet_each_row(txn, FLEET_DEPLOYMENT, (struct bytes){NULL, 0}, stop_at_deployment,
-                          context);
+    return fleet_each_row(txn, FLEET_DEPLOYMENT, (struct bytes){NULL, 0},
+                          stop_scan_at_first_deployment, context);
 }
 
 static void on_report_tick(struct loop_timer *timer)
@@ -296,7 +296,7 @@ void load_report_receive_counts(struct load_report *reporter, raft_node_id from,
     listener->reported(listener, from, span);
 }
 
-void load_report_listen(struct load_report *reporter, struct load_report_listener *listener)
+void load_report_set_listener(struct load_report *reporter, struct load_report_listener *listener)
 {
     reporter->listener = listener;
 }

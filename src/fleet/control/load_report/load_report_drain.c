@@ -27,13 +27,13 @@ struct load_report_drain_wait {
 /* ---- responding to polls --------------------------------------------------------------------- */
 
 struct instances_in_use_query {
-    struct load_report_thread_scan scan;
+    struct load_report_io_thread_scan scan;
     raft_node_id from;
     /* the instances that no edge thread visited so far uses, encoded as in LOAD_REPORT_POLL */
     struct buf unused_ids;
 };
 
-static void drop_ids_in_use(struct load_report_thread_scan *scan,
+static void drop_ids_in_use(struct load_report_io_thread_scan *scan,
                             struct load_report_gateway_callbacks *source)
 {
     struct instances_in_use_query *query = CONTAINER_OF(scan, struct instances_in_use_query, scan);
@@ -52,7 +52,7 @@ static void drop_ids_in_use(struct load_report_thread_scan *scan,
     buf_done(&ids);
 }
 
-static void reply_to_drain_poll(struct load_report_thread_scan *scan)
+static void reply_to_drain_poll(struct load_report_io_thread_scan *scan)
 {
     struct instances_in_use_query *query = CONTAINER_OF(scan, struct instances_in_use_query, scan);
     struct reader r = reader_of(buf_bytes(&query->unused_ids));
@@ -78,8 +78,8 @@ void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, 
         return;
     }
     struct instances_in_use_query *query = mem_alloc(sizeof(*query));
-    query->scan = (struct load_report_thread_scan){.visit = drop_ids_in_use,
-                                                   .on_finished = reply_to_drain_poll};
+    query->scan = (struct load_report_io_thread_scan){.visit = drop_ids_in_use,
+                                                      .on_finished = reply_to_drain_poll};
     query->from = from;
     buf_init(&query->unused_ids, lanes_kind_info(LANES_GAUGES)->max);
     /* the data came from a message, and the buffer holds the largest message */

@@ -43,11 +43,11 @@ struct published_node_resource_usage {
 
 /* A thread scan: a task that visits each edge thread in turn and then returns to the controller
  * thread. The thread that it is currently on owns the task. */
-struct load_report_thread_scan {
-    void (*visit)(struct load_report_thread_scan *scan,
+struct load_report_io_thread_scan {
+    void (*visit)(struct load_report_io_thread_scan *scan,
                   struct load_report_gateway_callbacks *source);
     /* called on the controller thread after the last visit, even during shutdown */
-    void (*on_finished)(struct load_report_thread_scan *scan);
+    void (*on_finished)(struct load_report_io_thread_scan *scan);
     struct load_report *reporter;
     uint32_t at;
 };
@@ -62,7 +62,7 @@ struct load_report {
     uint32_t scan_count;
     bool closing;
     /* State for load reports. */
-    struct load_report_thread_scan round;
+    struct load_report_io_thread_scan round;
     struct map gathered; /* struct release_load_entry entries collected in the current round */
     struct map measured; /* CPU samples for the next round */
     clk_ns round_began;
@@ -90,7 +90,8 @@ struct load_report {
     uint64_t machine_measured_ms;
 };
 
-void load_report_scan_threads(struct load_report *reporter, struct load_report_thread_scan *scan);
+void load_report_scan_threads(struct load_report *reporter,
+                              struct load_report_io_thread_scan *scan);
 /* Sends a message to another node's controller thread. A message that cannot be sent is dropped,
  * because all messages are repeated periodically. */
 void load_report_send_message(struct load_report *reporter, raft_node_id to,

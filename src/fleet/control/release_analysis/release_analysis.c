@@ -125,7 +125,7 @@ struct release_analysis *release_analysis_new(const struct release_analysis_cfg 
         .counted = on_release_counts, .wanted = on_request_waiting, .reported = on_report_complete};
     list_init(&analysis->queries);
     process_random(&analysis->seed, sizeof(analysis->seed));
-    load_report_listen(cfg->reporter, &analysis->listener);
+    load_report_set_listener(cfg->reporter, &analysis->listener);
     return analysis;
 }
 
@@ -134,7 +134,7 @@ void release_analysis_free(struct release_analysis *analysis)
     if (analysis == NULL) {
         return;
     }
-    load_report_listen(analysis->cfg.reporter, NULL);
+    load_report_set_listener(analysis->cfg.reporter, NULL);
     struct map_node *node = map_next(&analysis->services, NULL);
     while (node != NULL) {
         struct map_node *next = map_next(&analysis->services, node);

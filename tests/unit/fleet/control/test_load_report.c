@@ -127,7 +127,7 @@ static void install_listener(void *self)
 {
     struct fake_node *node = self;
     node->listener = (struct load_report_listener){on_counted, on_wanted, on_reported};
-    load_report_listen(node->reporter, &node->listener);
+    load_report_set_listener(node->reporter, &node->listener);
     load_report_set_cpu_meter(node->reporter, measure_fake_cpu, node->reporter);
     signal_done(NULL);
 }

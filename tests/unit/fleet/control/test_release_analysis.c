@@ -31,7 +31,7 @@ static struct {
 __typeof__(node_edge_loop) __wrap_node_edge_loop;
 __typeof__(loop_now) __wrap_loop_now;
 __typeof__(loop_wall_ms) __wrap_loop_wall_ms;
-__typeof__(load_report_listen) __wrap_load_report_listen;
+__typeof__(load_report_set_listener) __wrap_load_report_listen;
 __typeof__(load_report_is_recent_for_node) __wrap_load_report_is_recent_for_node;
 __typeof__(search_start) __wrap_search_start;
 __typeof__(search_cancel) __wrap_search_cancel;
