@@ -12,7 +12,7 @@
 static int check_node_version(const struct deploy_service_definition *s)
 {
     char key[MANIFEST_KEY_MAX];
-    return manifest_find_key_above_level(s->fields, LEVEL_SECOND, key)
+    return manifest_find_unsupported_key(s->fields, LEVEL_SECOND, key)
                ? cli_fleet_require_feature_version_3(&s->work.client, key)
                : CLIENT_OK;
 }

@@ -364,7 +364,8 @@ static void add_image_variables(struct launch_context *launch)
     const struct image_config *image = supervised_image_config(launch->it);
     /* backwards, because the image's last value of a name counts */
     for (size_t i = image != NULL ? image->env.count : 0; i > 0; i--) {
-        const struct manifest_text_pair pair = manifest_split(image->env.items[i - 1], '=');
+        const struct manifest_text_pair pair =
+            manifest_split_at_separator(image->env.items[i - 1], '=');
         add_variable(launch, pair.first, pair.second, SHIM_PLAIN);
     }
 }

@@ -22,7 +22,7 @@ const char *const MANIFEST_ULIMIT_NAMES[MANIFEST_ULIMITS] = {
 
 /* clang-format on */
 
-struct manifest_text_pair manifest_split(struct bytes text, uint8_t separator)
+struct manifest_text_pair manifest_split_at_separator(struct bytes text, uint8_t separator)
 {
     const size_t at = bytes_find(text, separator);
     return (struct manifest_text_pair){{text.data, at},
@@ -99,7 +99,7 @@ static bool parse_ulimit_value(struct bytes text, uint64_t *ret_limit)
 
 bool manifest_parse_ulimit(struct bytes text, uint64_t *ret_cur_limit, uint64_t *ret_max_limit)
 {
-    const struct manifest_text_pair pair = manifest_split(text, ':');
+    const struct manifest_text_pair pair = manifest_split_at_separator(text, ':');
     return parse_ulimit_value(pair.first, ret_cur_limit) &&
            parse_ulimit_value(pair.first.len < text.len ? pair.second : text, ret_max_limit) &&
            *ret_cur_limit <= *ret_max_limit;
@@ -125,7 +125,7 @@ const char *manifest_validate_ulimit(struct bytes text)
 static bool is_contained_path(struct bytes path)
 {
     for (struct manifest_text_pair step = {.second = path}; step.second.len > 0;) {
-        step = manifest_split(step.second, '/');
+        step = manifest_split_at_separator(step.second, '/');
         if (bytes_eq_str(step.first, "..")) {
             return false;
         }
@@ -147,7 +147,7 @@ static bool is_tmpfs_option(struct bytes option)
 {
     static const char *const flags[] = {"rw", "exec", "noexec", "nosuid", "nodev"};
     static const char *const numbers[] = {"mode", "uid", "gid"};
-    const struct manifest_text_pair pair = manifest_split(option, '=');
+    const struct manifest_text_pair pair = manifest_split_at_separator(option, '=');
     return consists_of(pair.first, "abcdefghijklmnopqrstuvwxyz") &&
            (index_of_name(option, flags, COUNT_OF(flags)) < COUNT_OF(flags) ||
             (bytes_eq_str(pair.first, "size") && consists_of(pair.second, DIGITS "kKmMgG")) ||
@@ -157,10 +157,10 @@ static bool is_tmpfs_option(struct bytes option)
 
 const char *manifest_validate_tmpfs(struct bytes text)
 {
-    struct manifest_text_pair pair = manifest_split(text, ':');
+    struct manifest_text_pair pair = manifest_split_at_separator(text, ':');
     bool ok = is_valid_mount_target(pair.first);
     while (ok && pair.second.len > 0) {
-        pair = manifest_split(pair.second, ',');
+        pair = manifest_split_at_separator(pair.second, ',');
         ok = is_tmpfs_option(pair.first);
     }
     return ok ? NULL
@@ -170,7 +170,7 @@ const char *manifest_validate_tmpfs(struct bytes text)
 
 const char *manifest_validate_hosts(struct bytes text)
 {
-    const struct manifest_text_pair pair = manifest_split(text, ':');
+    const struct manifest_text_pair pair = manifest_split_at_separator(text, ':');
     return consists_of(pair.first, LETTERS DIGITS "-_.") &&
                    (bytes_eq_str(pair.second, MANIFEST_HOST_GATEWAY) ||
                     consists_of(pair.second, DIGITS "abcdefABCDEF.:"))
@@ -180,7 +180,7 @@ const char *manifest_validate_hosts(struct bytes text)
 
 const char *manifest_validate_mount(struct bytes text)
 {
-    const struct manifest_text_pair pair = manifest_split(text, ':');
+    const struct manifest_text_pair pair = manifest_split_at_separator(text, ':');
     return is_contained_path(pair.first) && pair.first.data[0] != '/' &&
                    is_valid_mount_target(pair.second) &&
                    bytes_find(pair.second, ':') == pair.second.len

@@ -27,7 +27,7 @@ struct manifest_text_pair {
 };
 
 /* Splits `text` at the first `separator`. */
-struct manifest_text_pair manifest_split(struct bytes text, uint8_t separator);
+struct manifest_text_pair manifest_split_at_separator(struct bytes text, uint8_t separator);
 /* Returns the container's capabilities: bit N is set for capability N. */
 uint64_t manifest_effective_capabilities(const struct manifest_container *container);
 /* Returns the number of a resource limit, or MANIFEST_ULIMITS if the name is unknown. */

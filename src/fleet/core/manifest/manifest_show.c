@@ -62,7 +62,7 @@ enum err manifest_show_yaml(const struct manifest *manifest, struct bytes fields
     return w.err;
 }
 
-bool manifest_find_key_above_level(struct bytes fields, uint32_t level, char dest[MANIFEST_KEY_MAX])
+bool manifest_find_unsupported_key(struct bytes fields, uint32_t level, char dest[MANIFEST_KEY_MAX])
 {
     const struct shape_field *newer = shape_newer(&MANIFEST_SHAPE, fields, level);
     const struct shape_field *field = NULL;

@@ -18,7 +18,7 @@ ERR_CHECKED enum err manifest_show_yaml(const struct manifest *manifest, struct 
                                         struct buf *to);
 /* Returns true if the row `fields` has a key that feature level `level` lacks, and then writes the
  * key's full name, such as "limit.files". */
-bool manifest_find_key_above_level(struct bytes fields, uint32_t level,
+bool manifest_find_unsupported_key(struct bytes fields, uint32_t level,
                                    char dest[MANIFEST_KEY_MAX]);
 
 #endif

@@ -75,7 +75,7 @@ const char *container_get_variable(const struct container *container, const char
 /* Writes the next place where `name` may be to `dest`, and removes its directory from `*path`. */
 static bool next_search_path(struct bytes *path, const char *name, char dest[PATH_MAX])
 {
-    const struct manifest_text_pair pair = manifest_split(*path, ':');
+    const struct manifest_text_pair pair = manifest_split_at_separator(*path, ':');
     const bool has_more = path->len > 0;
     *path = pair.second;
     (void)snprintf(dest, PATH_MAX, "%.*s/%s", BYTES_PRINT(pair.first), name);
@@ -167,7 +167,7 @@ enum err container_rlimits(const struct container *container,
     }
     for (struct bytes list = container->spec->ulimits, word;
          container_next_list_item(&list, &word);) {
-        const struct manifest_text_pair pair = manifest_split(word, '=');
+        const struct manifest_text_pair pair = manifest_split_at_separator(word, '=');
         const size_t which = manifest_find_ulimit(pair.first);
         uint64_t cur_limit = 0;
         uint64_t max_limit = 0;

@@ -59,7 +59,7 @@ static enum err mount_release_file(struct container_oci_bundle *bundle, struct b
                                    struct err_note *note)
 {
     const struct container *container = bundle->container;
-    const struct manifest_text_pair pair = manifest_split(entry, ':');
+    const struct manifest_text_pair pair = manifest_split_at_separator(entry, ':');
     const struct open_how how = {.flags = O_PATH | O_CLOEXEC,
                                  .resolve = RESOLVE_BENEATH | RESOLVE_NO_XDEV};
     struct stat status;
@@ -86,7 +86,7 @@ static enum err add_configured_mounts(struct container_oci_bundle *bundle, struc
     }
     TRY(add_bind_mount(bundle, AT_FDCWD, init, BYTES_LITERAL(CONTAINER_INIT_AT), false, note));
     for (struct bytes list = spec->tmpfs, word; container_next_list_item(&list, &word);) {
-        const struct manifest_text_pair pair = manifest_split(word, ':');
+        const struct manifest_text_pair pair = manifest_split_at_separator(word, ':');
         add_mount(bundle, (struct container_mount){pair.first, pair.second, -1});
     }
     for (struct bytes list = spec->mounts, word; container_next_list_item(&list, &word);) {
@@ -148,7 +148,7 @@ static enum err write_hosts(const struct container *container, struct buf *to)
     TRY(buf_printf(to, "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"));
     for (struct bytes list = container->spec->hosts, word;
          container_next_list_item(&list, &word);) {
-        struct manifest_text_pair pair = manifest_split(word, ':');
+        struct manifest_text_pair pair = manifest_split_at_separator(word, ':');
         if (bytes_eq_str(pair.second, MANIFEST_HOST_GATEWAY)) {
             pair.second = BYTES_LITERAL(VETH_GATEWAY_TEXT);
         } else if (pair.second.len == 0) {

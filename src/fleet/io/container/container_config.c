@@ -22,7 +22,7 @@ enum {
 static void write_split_strings(struct json_out *out, struct bytes items)
 {
     for (struct manifest_text_pair pair = {.second = items}; pair.second.len > 0;) {
-        pair = manifest_split(pair.second, ',');
+        pair = manifest_split_at_separator(pair.second, ',');
         json_out_bytes(out, pair.first);
     }
 }

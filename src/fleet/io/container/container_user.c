@@ -43,9 +43,9 @@ static void read_account_file(int root, const char *path, struct buf *ret_text)
 static struct bytes get_colon_field(struct bytes line, int index)
 {
     for (int i = 0; i < index; i++) {
-        line = manifest_split(line, ':').second;
+        line = manifest_split_at_separator(line, ':').second;
     }
-    return manifest_split(line, ':').first;
+    return manifest_split_at_separator(line, ':').first;
 }
 
 static bool parse_account_id(struct bytes text, uint32_t *ret_id)
@@ -65,7 +65,7 @@ static enum err find_account_entry(struct bytes database, struct bytes wanted, c
     *ret_line = bytes_of(NULL, 0);
     for (struct manifest_text_pair at = {.second = database};
          at.second.len > 0 && ret_line->len == 0;) {
-        at = manifest_split(at.second, '\n');
+        at = manifest_split_at_separator(at.second, '\n');
         *ret_line = bytes_eq(get_colon_field(at.first, key), wanted) ? at.first : *ret_line;
     }
     if (key == FIELD_NAME && ret_line->len == 0 && !bytes_eq_str(wanted, "root")) {
@@ -89,7 +89,7 @@ static enum err add_supplementary_groups(struct container_user *user, struct byt
                                          struct bytes groups, struct err_note *note)
 {
     for (struct manifest_text_pair at = {.second = groups}; at.second.len > 0 && name.len > 0;) {
-        at = manifest_split(at.second, '\n');
+        at = manifest_split_at_separator(at.second, '\n');
         uint32_t id = 0;
         struct bytes members = get_colon_field(at.first, FIELD_MEMBERS);
         for (struct bytes member; text_next_item(&members, &member);) {
@@ -144,7 +144,7 @@ enum err container_user_find(int root, struct bytes wanted, struct container_use
     read_account_file(root, "/etc/passwd", &users);
     read_account_file(root, "/etc/group", &groups);
     const enum err err = resolve_user(buf_bytes(&users), buf_bytes(&groups),
-                                      manifest_split(wanted, ':'), ret_user, note);
+                                      manifest_split_at_separator(wanted, ':'), ret_user, note);
     buf_done(&users);
     buf_done(&groups);
     return err;

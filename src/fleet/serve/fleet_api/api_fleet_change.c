@@ -246,7 +246,7 @@ static void propose_release(struct api_look *read_job)
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, "%s", read_job->note.text);
         return;
     }
-    if (manifest_find_key_above_level(self->release.manifest, level, key)) {
+    if (manifest_find_unsupported_key(self->release.manifest, level, key)) {
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, "\"%s\": " WEB_NOT_YET, key);
         return;
     }
