@@ -82,7 +82,7 @@ struct router_firewall {
 struct router {
     int epoll;
     clk_ns now;
-    struct netplan_node_tag_and_dns_ports node;
+    struct netplan_node_params node;
     struct router_fd_watch listener;
     struct router_fd_watch server;
     struct buf arriving; /* the part of the next plan that has been received */

@@ -92,7 +92,7 @@ uint32_t netplan_service_virtual_ip(struct bytes name, uint32_t attempt);
 size_t netplan_build_dns_response(struct bytes plan, struct bytes query, bool must_respond,
                                   uint8_t *dest);
 
-struct netplan_node_tag_and_dns_ports {
+struct netplan_node_params {
     uint32_t tag;     /* distinguishes the nodes of one machine */
     uint16_t dns_udp; /* the router's DNS ports on 127.0.0.1 */
     uint16_t dns_tcp;
@@ -100,9 +100,8 @@ struct netplan_node_tag_and_dns_ports {
 
 /* Appends an nft(8) script that replaces the node's table in one transaction. If the plan has no
  * container, the script only deletes the table. Errors: ERR_FULL. */
-ERR_CHECKED enum err netplan_write_nft_rules(struct bytes plan,
-                                             const struct netplan_node_tag_and_dns_ports *node,
-                                             struct buf *to);
+ERR_CHECKED enum err
+netplan_write_nft_rules(struct bytes plan, const struct netplan_node_params *node, struct buf *to);
 bool netplan_has_containers(struct bytes plan);
 /* Returns whether the plan's table translates a port of the node. */
 bool netplan_has_host_ports(struct bytes plan);

@@ -92,8 +92,8 @@ bool netplan_has_host_ports(struct bytes plan)
     return false;
 }
 
-enum err netplan_write_nft_rules(struct bytes plan,
-                                 const struct netplan_node_tag_and_dns_ports *node, struct buf *to)
+enum err netplan_write_nft_rules(struct bytes plan, const struct netplan_node_params *node,
+                                 struct buf *to)
 {
     /* Adding the table first lets the deletion succeed if there is no table yet. */
     TRY(buf_printf(to, "add table inet " NETPLAN_TABLE_FORMAT "\n", node->tag));

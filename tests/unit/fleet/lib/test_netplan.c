@@ -126,8 +126,7 @@ static void a_plan_cannot_divert_the_traffic_of_other_programs(void **state)
 
 static bool rules_contain(const char *text)
 {
-    const struct netplan_node_tag_and_dns_ports node = {
-        .tag = 0xab, .dns_udp = 4000, .dns_tcp = 4001};
+    const struct netplan_node_params node = {.tag = 0xab, .dns_udp = 4000, .dns_tcp = 4001};
     struct buf rules;
     buf_init(&rules, NETPLAN_BYTES_MAX);
     assert_true(netplan_is_valid(buf_bytes(&plan)));
