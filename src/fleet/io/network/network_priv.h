@@ -37,7 +37,7 @@ bool netlink_call(int protocol, struct netlink_request *request);
 /* ---- veth.c ---------------------------------------------------------------------------------- */
 
 /* Returns the tag of the node whose shims' directory is `home`. */
-uint32_t veth_node_tag(int home);
+uint32_t veth_hash_of_node_directory(int home);
 bool veth_has_nft_table(uint32_t tag);
 /* Deletes the node's links, except those of the containers in `plan`. */
 void veth_delete_stale_links(uint32_t tag, struct bytes plan);
@@ -121,7 +121,7 @@ void router_firewall_update(struct router *router);
 /* Schedules loading the table again if it is missing, as after `nft flush ruleset`. */
 void router_firewall_reload_if_missing(struct router *router);
 /* Returns whether the table is only kept for the next container. */
-bool router_firewall_is_lingering(const struct router *router);
+bool router_firewall_has_unneeded_rules(const struct router *router);
 
 /* Opens and closes sockets as `plan` requires, and stores the result in `router->plan`. */
 void router_relay_apply_plan(struct router *router, struct bytes plan);

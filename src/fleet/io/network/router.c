@@ -137,7 +137,7 @@ static bool has_shims(void)
 
 static bool is_router_needed(const struct router *router)
 {
-    return router->server.fd >= 0 || router_firewall_is_lingering(router) ||
+    return router->server.fd >= 0 || router_firewall_has_unneeded_rules(router) ||
            (router->plan.len > 0 && (router->connection_count > 0 || has_shims()));
 }
 
@@ -195,7 +195,7 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
 {
     struct router *router = mem_alloc(sizeof(*router));
     router->epoll = epoll_create1(EPOLL_CLOEXEC);
-    router->node.tag = veth_node_tag(home);
+    router->node.tag = veth_hash_of_node_directory(home);
     router->listener = (struct router_fd_watch){listener, on_server_connects};
     router->server.fd = -1;
     buf_init(&router->arriving, NETPLAN_BYTES_MAX);

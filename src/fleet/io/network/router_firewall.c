@@ -104,7 +104,7 @@ static bool start_nft_child(struct router *router, struct bytes script)
     return true;
 }
 
-bool router_firewall_is_lingering(const struct router *router)
+bool router_firewall_has_unneeded_rules(const struct router *router)
 {
     const struct router_firewall *firewall = &router->firewall;
     return firewall->may_linger && firewall->may_have_table && firewall->loaded.len > 0 &&
@@ -128,7 +128,8 @@ void router_firewall_update(struct router *router)
     }
     if (netplan_has_containers(plan)) {
         firewall->may_linger = !netplan_has_host_ports(plan);
-    } else if (router_firewall_is_lingering(router) && start_nft_child(router, bytes_of(NULL, 0))) {
+    } else if (router_firewall_has_unneeded_rules(router) &&
+               start_nft_child(router, bytes_of(NULL, 0))) {
         return;
     }
     struct buf script;
@@ -156,7 +157,7 @@ void router_firewall_reload_if_missing(struct router *router)
     if (!veth_has_nft_table(router->node.tag)) {
         buf_done(&firewall->loaded);
         firewall->is_due = true;
-    } else if (router_firewall_is_lingering(router)) {
+    } else if (router_firewall_has_unneeded_rules(router)) {
         firewall->may_linger = false;
         firewall->is_due = true;
     }

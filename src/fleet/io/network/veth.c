@@ -29,7 +29,7 @@ enum {
     RESOLV_CONF_MAX = 64 * 1024
 };
 
-uint32_t veth_node_tag(int home)
+uint32_t veth_hash_of_node_directory(int home)
 {
     struct stat status = {0};
     (void)fstat(home, &status);
@@ -170,7 +170,7 @@ static bool enable_forwarding(void)
 
 enum err veth_create_container_link(int home, uint32_t slot, pid_t pid, struct err_note *note)
 {
-    const uint32_t tag = veth_node_tag(home);
+    const uint32_t tag = veth_hash_of_node_directory(home);
     char name[IF_NAMESIZE];
     char path[64];
     if (slot < NETPLAN_SLOT_MIN || slot > UINT16_MAX) {
@@ -205,7 +205,7 @@ enum err veth_create_container_link(int home, uint32_t slot, pid_t pid, struct e
                              name, strerrordesc_np(cause));
 }
 
-static bool plan_has_slot(struct bytes plan, unsigned long slot)
+static bool plan_has_container_slot(struct bytes plan, unsigned long slot)
 {
     struct reader r = reader_of(plan);
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
@@ -226,7 +226,7 @@ void veth_delete_stale_links(uint32_t tag, struct bytes plan)
     }
     for (const struct if_nameindex *link = links; link->if_name != NULL; link++) {
         if (strncmp(link->if_name, prefix, len) == 0 &&
-            !plan_has_slot(plan, strtoul(link->if_name + len, NULL, 16))) {
+            !plan_has_container_slot(plan, strtoul(link->if_name + len, NULL, 16))) {
             delete_link(link->if_name);
         }
     }
