@@ -21,7 +21,7 @@ enum rejection_reason {
 };
 
 /* clang-format off */
-const struct place_container_label_and_hint PLACE_CONTAINERS[PLACE_CONTAINERS_STATES] = {
+const struct place_container_support_info PLACE_CONTAINERS[PLACE_CONTAINERS_STATES] = {
     [PLACE_CONTAINERS_READY] = {PLACE_CONTAINERS_LABEL "=ready", ""},
     [PLACE_CONTAINERS_NO_ROOT] = {PLACE_CONTAINERS_LABEL "=no-root", "containers need root: start the server as root"},
     [PLACE_CONTAINERS_OLD_SPAWNER] = {PLACE_CONTAINERS_LABEL "=old-spawner", "the spawner predates containers: restart the server once"},
@@ -38,12 +38,12 @@ static uint64_t remaining_capacity(uint64_t all, uint64_t used)
     return all > used ? all - used : 0;
 }
 
-struct place_usage place_resources_per_instance(const struct manifest *manifest)
+struct place_resource_usage place_resources_per_instance(const struct manifest *manifest)
 {
-    return (struct place_usage){manifest->limit.memory, manifest->limit.cpu, 1, 0};
+    return (struct place_resource_usage){manifest->limit.memory, manifest->limit.cpu, 1, 0};
 }
 
-void place_add_usage(struct place_usage *to, struct place_usage use)
+void place_add_usage(struct place_resource_usage *to, struct place_resource_usage use)
 {
     to->memory += use.memory;
     to->cpu += use.cpu;
@@ -51,7 +51,7 @@ void place_add_usage(struct place_usage *to, struct place_usage use)
     to->same += use.same;
 }
 
-void place_subtract_usage(struct place_usage *from, struct place_usage use)
+void place_subtract_usage(struct place_resource_usage *from, struct place_resource_usage use)
 {
     from->memory = remaining_capacity(from->memory, use.memory);
     from->cpu = remaining_capacity(from->cpu, use.cpu);
@@ -109,7 +109,7 @@ static enum rejection_reason find_rejection_reason(const struct place_node *node
                                                    const struct manifest *manifest,
                                                    enum place_counted_instances scope)
 {
-    const struct place_usage *used = &node->used[scope];
+    const struct place_resource_usage *used = &node->used[scope];
     if (node->closed.len > 0) {
         return REJECT_CLOSED;
     }
@@ -148,7 +148,7 @@ static void count_group_instances_per_zone(struct place_node *nodes, size_t coun
 /* Returns the used fraction of the node's memory plus the used fraction of its CPU. */
 static double node_utilization(const struct place_node *node)
 {
-    const struct place_usage *used = &node->used[PLACE_SOON];
+    const struct place_resource_usage *used = &node->used[PLACE_SOON];
     return (double)used->memory / ((double)node->offer->memory + 1) +
            (double)used->cpu / ((double)node->offer->cpu + 1);
 }
@@ -252,7 +252,7 @@ static enum err explain_missing_label(const struct place_node *node, struct buf 
 enum err place_explain_rejection(const struct place_node *node, const struct manifest *manifest,
                                  struct buf *to)
 {
-    const struct place_usage *used = &node->used[PLACE_NOW];
+    const struct place_resource_usage *used = &node->used[PLACE_NOW];
     enum rejection_reason reason = find_rejection_reason(node, manifest, PLACE_NOW);
     CHECK(reason != REJECT_NONE);
     TRY(buf_printf(to, "%.*s: ", BYTES_PRINT(node->name)));

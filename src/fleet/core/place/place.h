@@ -35,14 +35,14 @@ enum place_container_support {
 
 #define PLACE_CONTAINERS_LABEL "flotilla.containers"
 
-struct place_container_label_and_hint {
+struct place_container_support_info {
     const char *label;  /* the label of a node in this state */
     const char *advice; /* what the node lacks, and the fix; "" if it is ready */
 };
 
-extern const struct place_container_label_and_hint PLACE_CONTAINERS[PLACE_CONTAINERS_STATES];
+extern const struct place_container_support_info PLACE_CONTAINERS[PLACE_CONTAINERS_STATES];
 
-struct place_usage {
+struct place_resource_usage {
     uint64_t memory;
     uint64_t cpu;
     uint64_t instances;
@@ -55,7 +55,7 @@ struct place_node {
     const struct fleet_node_capacity *offer;
     /* human-readable reason why the node accepts no instances; empty if it accepts them */
     struct bytes closed;
-    struct place_usage used[PLACE_SCOPES];
+    struct place_resource_usage used[PLACE_SCOPES];
     uint32_t peers; /* number of instances on this node from the group that is being spread */
     bool has_failed;
     /* The following fields are set by place_compute_zones_and_labels: */
@@ -65,10 +65,10 @@ struct place_node {
 };
 
 /* Returns the resources that one instance of the manifest uses. `same` is 0 in the result. */
-struct place_usage place_resources_per_instance(const struct manifest *manifest);
-void place_add_usage(struct place_usage *to, struct place_usage use);
+struct place_resource_usage place_resources_per_instance(const struct manifest *manifest);
+void place_add_usage(struct place_resource_usage *to, struct place_resource_usage use);
 /* Subtracts `use` from `*from`. No field goes below 0. */
-void place_subtract_usage(struct place_usage *from, struct place_usage use);
+void place_subtract_usage(struct place_resource_usage *from, struct place_resource_usage use);
 
 /* Evaluates the nodes' labels for the manifest. Call this before any function below, and pass those
  * functions the same nodes and manifest. */

@@ -94,12 +94,12 @@ struct usage_counter {
     struct release_usage {
         struct release_usage *next;
         uint32_t number;
-        struct place_usage use;
+        struct place_resource_usage use;
     } * releases;
 };
 
 static enum err get_release_usage(struct usage_counter *c, uint32_t number,
-                                  struct place_usage *ret_use)
+                                  struct place_resource_usage *ret_use)
 {
     struct release_usage *known = c->releases;
     while (known != NULL && known->number != number) {
@@ -134,7 +134,7 @@ static enum err add_instance_usage(void *context, const struct fleet_row *row)
     enum err err = fleet_get_row(round->input->txn, FLEET_REPORT, c->name, row->number, &report);
     uint32_t scopes =
         rollout_scopes_counting_instance(&row->instance, report.report.state, c->stable);
-    struct place_usage use = {0};
+    struct place_resource_usage use = {0};
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
         err = get_release_usage(c, row->instance.release, &use);
     }
@@ -181,7 +181,7 @@ static void update_instance_usage(const struct rollout_evaluation *eval,
 {
     uint32_t scopes = rollout_scopes_counting_instance(&instance->row, instance->report.state,
                                                        eval->deployment.stable);
-    struct place_usage use = place_resources_per_instance(instance->release->manifest);
+    struct place_resource_usage use = place_resources_per_instance(instance->release->manifest);
     for (; instance->scopes < scopes; instance->scopes++) {
         place_add_usage(&instance->machine->used[instance->scopes], use);
     }
@@ -267,7 +267,7 @@ void rollout_prepare_placement(struct rollout_evaluation *eval,
 void rollout_subtract_usage(struct rollout_evaluation *eval, const struct rollout_release *release,
                             const struct rollout_instance *instance)
 {
-    struct place_usage use = place_resources_per_instance(instance->release->manifest);
+    struct place_resource_usage use = place_resources_per_instance(instance->release->manifest);
     use.same = instance->release == release;
     for (uint32_t scope = PLACE_SOON; instance->machine != NULL && scope < instance->scopes;
          scope++) {
@@ -326,7 +326,7 @@ enum rollout_placement_result rollout_place_instance(struct rollout_evaluation *
 {
     struct rollout_planning_round *round = eval->round;
     const struct manifest *manifest = release->manifest;
-    struct place_usage use = place_resources_per_instance(manifest);
+    struct place_resource_usage use = place_resources_per_instance(manifest);
     struct place_node *node = find_node_with_capacity(round, manifest, PLACE_NOW, only);
     bool fits_now = node != NULL;
     if (fits_now) {

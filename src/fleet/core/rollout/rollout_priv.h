@@ -37,7 +37,7 @@ struct rollout_node_capacity {
      * round's is_counted is set */
     uint32_t arrivals;
     /* resources in use; valid once the round's is_counted is set */
-    struct place_usage used[PLACE_SCOPES];
+    struct place_resource_usage used[PLACE_SCOPES];
     /* temporary list position, used while choosing instances to stop */
     struct rollout_instance *cursor;
 };
@@ -48,7 +48,7 @@ struct rollout_warm_standby {
     struct rollout_warm_standby *next;
     struct fleet_row row;
     const struct rollout_node_capacity *machine;
-    struct place_usage use;
+    struct place_resource_usage use;
     bool is_evicted;
 };
 
