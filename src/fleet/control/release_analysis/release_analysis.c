@@ -7,19 +7,19 @@
 
 static bool service_has_name(const struct map_node *node, const void *key)
 {
-    return bytes_eq(CONTAINER_OF_CONST(node, struct analyzed_service, node)->name,
+    return bytes_eq(CONTAINER_OF_CONST(node, struct service_analysis_state, node)->name,
                     *(const struct bytes *)key);
 }
 
-static struct analyzed_service *find_analyzed_service(const struct release_analysis *analysis,
-                                                      struct bytes name)
+static struct service_analysis_state *find_analyzed_service(const struct release_analysis *analysis,
+                                                            struct bytes name)
 {
     struct map_node *node =
         map_find(&analysis->services, hash_bytes(analysis->seed, name), service_has_name, &name);
-    return node != NULL ? CONTAINER_OF(node, struct analyzed_service, node) : NULL;
+    return node != NULL ? CONTAINER_OF(node, struct service_analysis_state, node) : NULL;
 }
 
-static void free_analyzed_service(struct analyzed_service *service)
+static void free_analyzed_service(struct service_analysis_state *service)
 {
     autoscale_end(service);
     canary_analysis_end(service);
@@ -27,7 +27,7 @@ static void free_analyzed_service(struct analyzed_service *service)
     mem_free(service);
 }
 
-void notify_advice_changed(struct analyzed_service *service)
+void notify_advice_changed(struct service_analysis_state *service)
 {
     const struct release_analysis_cfg *cfg = &service->analysis->cfg;
     cfg->changed(cfg->self, service->name);
@@ -37,7 +37,7 @@ void release_analysis_get_advice(struct release_analysis *analysis,
                                  const struct rollout_analysis_input *subject,
                                  struct rollout_scale_and_canary_verdict *ret_advice)
 {
-    struct analyzed_service *service = find_analyzed_service(analysis, subject->name);
+    struct service_analysis_state *service = find_analyzed_service(analysis, subject->name);
     if (service == NULL) {
         CHECK(subject->name.len <= MANIFEST_NAME_MAX);
         service = mem_alloc(sizeof(*service));
@@ -53,7 +53,7 @@ void release_analysis_get_advice(struct release_analysis *analysis,
 
 void release_analysis_drop_service(struct release_analysis *analysis, struct bytes name)
 {
-    struct analyzed_service *service = find_analyzed_service(analysis, name);
+    struct service_analysis_state *service = find_analyzed_service(analysis, name);
     if (service != NULL) {
         map_remove(&analysis->services, &service->node);
         free_analyzed_service(service);
@@ -64,8 +64,8 @@ void release_analysis_tick(struct release_analysis *analysis, bool all_nodes_up)
 {
     analysis->all_nodes_up = all_nodes_up;
     MAP_FOREACH (node, &analysis->services) {
-        autoscale_tick(CONTAINER_OF(node, struct analyzed_service, node));
-        canary_analysis_tick(CONTAINER_OF(node, struct analyzed_service, node));
+        autoscale_tick(CONTAINER_OF(node, struct service_analysis_state, node));
+        canary_analysis_tick(CONTAINER_OF(node, struct service_analysis_state, node));
     }
     for (size_t node = 0; node <= NODE_ID_MAX; node++) {
         analysis->spans[node] =
@@ -77,7 +77,7 @@ void release_analysis_tick(struct release_analysis *analysis, bool all_nodes_up)
 void release_analysis_set_backlog(struct release_analysis *analysis, struct bytes name,
                                   const struct backlog_counts *backlog)
 {
-    struct analyzed_service *service = find_analyzed_service(analysis, name);
+    struct service_analysis_state *service = find_analyzed_service(analysis, name);
     if (service != NULL) {
         autoscale_set_backlog(service, backlog);
     }
@@ -89,7 +89,7 @@ static void on_release_counts(struct load_report_listener *listener, raft_node_i
                               struct bytes service, uint32_t release,
                               const struct release_counts *counts)
 {
-    struct analyzed_service *analyzed =
+    struct service_analysis_state *analyzed =
         find_analyzed_service(CONTAINER_OF(listener, struct release_analysis, listener), service);
     if (analyzed != NULL && node <= NODE_ID_MAX) {
         autoscale_add_load(analyzed, node, &counts->load);
@@ -97,9 +97,10 @@ static void on_release_counts(struct load_report_listener *listener, raft_node_i
     }
 }
 
-static void on_request_waiting(struct load_report_listener *listener, struct bytes service)
+static void on_request_awaits_first_instance(struct load_report_listener *listener,
+                                             struct bytes service)
 {
-    struct analyzed_service *analyzed =
+    struct service_analysis_state *analyzed =
         find_analyzed_service(CONTAINER_OF(listener, struct release_analysis, listener), service);
     if (analyzed != NULL) {
         autoscale_scale_from_zero(analyzed);
@@ -121,8 +122,9 @@ struct release_analysis *release_analysis_new(const struct release_analysis_cfg 
 {
     struct release_analysis *analysis = mem_alloc(sizeof(*analysis));
     analysis->cfg = *cfg;
-    analysis->listener = (struct load_report_listener){
-        .counted = on_release_counts, .wanted = on_request_waiting, .reported = on_report_complete};
+    analysis->listener = (struct load_report_listener){.counted = on_release_counts,
+                                                       .wanted = on_request_awaits_first_instance,
+                                                       .reported = on_report_complete};
     list_init(&analysis->queries);
     process_random(&analysis->seed, sizeof(analysis->seed));
     load_report_set_listener(cfg->reporter, &analysis->listener);
@@ -138,7 +140,7 @@ void release_analysis_free(struct release_analysis *analysis)
     struct map_node *node = map_next(&analysis->services, NULL);
     while (node != NULL) {
         struct map_node *next = map_next(&analysis->services, node);
-        free_analyzed_service(CONTAINER_OF(node, struct analyzed_service, node));
+        free_analyzed_service(CONTAINER_OF(node, struct service_analysis_state, node));
         node = next;
     }
     map_done(&analysis->services);

@@ -7,7 +7,7 @@
 /* how long a query result stays valid; covers a slow query and the pause after it */
 #define QUERY_VALUE_TTL CLK_S(60)
 
-static void on_scaling_query_result(struct analyzed_service *service,
+static void on_scaling_query_result(struct service_analysis_state *service,
                                     const struct search_result *result)
 {
     struct autoscale_state *state = service->autoscale;
@@ -23,8 +23,8 @@ static void on_scaling_query_result(struct analyzed_service *service,
     state->value_until = is_known ? loop_now(analyzed_service_loop(service)) + QUERY_VALUE_TTL : 0;
 }
 
-static void start_autoscaling(struct analyzed_service *service, const struct manifest *manifest,
-                              const struct scale_cfg *cfg)
+static void start_autoscaling(struct service_analysis_state *service,
+                              const struct manifest *manifest, const struct scale_cfg *cfg)
 {
     struct autoscale_state *state = mem_alloc(sizeof(*state));
     state->scaler = autoscaler_new(cfg);
@@ -36,7 +36,7 @@ static void start_autoscaling(struct analyzed_service *service, const struct man
     service->autoscale = state;
 }
 
-void autoscale_end(struct analyzed_service *service)
+void autoscale_end(struct service_analysis_state *service)
 {
     struct autoscale_state *state = service->autoscale;
     if (state != NULL) {
@@ -50,7 +50,7 @@ void autoscale_end(struct analyzed_service *service)
     }
 }
 
-void autoscale_get_advice(struct analyzed_service *service,
+void autoscale_get_advice(struct service_analysis_state *service,
                           const struct rollout_analysis_input *subject,
                           struct rollout_scale_and_canary_verdict *ret_advice)
 {
@@ -82,7 +82,7 @@ void autoscale_get_advice(struct analyzed_service *service,
 
 /* ---- signals --------------------------------------------------------------------------------- */
 
-void autoscale_add_load(struct analyzed_service *service, raft_node_id node,
+void autoscale_add_load(struct service_analysis_state *service, raft_node_id node,
                         const struct request_load_counts *load)
 {
     struct autoscale_state *state = service->autoscale;
@@ -101,7 +101,7 @@ void autoscale_add_load(struct analyzed_service *service, raft_node_id node,
     state->sample.has_work |= load->requests > 0 || load->in_flight > 0 || load->busy_us > 0;
 }
 
-void autoscale_scale_from_zero(struct analyzed_service *service)
+void autoscale_scale_from_zero(struct service_analysis_state *service)
 {
     struct autoscale_state *state = service->autoscale;
     if (state != NULL && state->sample.count == 0 && state->reason.len == 0) {
@@ -112,7 +112,8 @@ void autoscale_scale_from_zero(struct analyzed_service *service)
     }
 }
 
-void autoscale_set_backlog(struct analyzed_service *service, const struct backlog_counts *backlog)
+void autoscale_set_backlog(struct service_analysis_state *service,
+                           const struct backlog_counts *backlog)
 {
     struct autoscale_state *state = service->autoscale;
     if (state == NULL || backlog == NULL) {
@@ -137,7 +138,7 @@ void autoscale_set_backlog(struct analyzed_service *service, const struct backlo
     state->backlog_at = now;
 }
 
-static void request_queue_backlog(struct analyzed_service *service)
+static void request_queue_backlog(struct service_analysis_state *service)
 {
     struct autoscale_state *state = service->autoscale;
     const struct bytes queue = buf_bytes(&state->queue);
@@ -162,7 +163,7 @@ static void compute_load_rates(struct node_load *load, clk_ns span)
 
 /* Sums the load of all nodes into the next sample. Reports are not synchronized with the ticks, so
  * each node's last rates are used until it has reported enough new data. */
-static void sum_node_loads(struct analyzed_service *service)
+static void sum_node_loads(struct service_analysis_state *service)
 {
     const struct release_analysis *analysis = service->analysis;
     struct autoscale_state *state = service->autoscale;
@@ -185,7 +186,7 @@ static void sum_node_loads(struct analyzed_service *service)
     sample->has_work |= sample->values[SCALE_IN_FLIGHT] > 0;
 }
 
-void autoscale_tick(struct analyzed_service *service)
+void autoscale_tick(struct service_analysis_state *service)
 {
     struct autoscale_state *state = service->autoscale;
     if (state == NULL) {

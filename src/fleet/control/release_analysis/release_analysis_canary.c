@@ -11,7 +11,8 @@ enum {
     BASELINE_PERIOD_S = 300 /* the baseline covers the last one or two periods of this length */
 };
 
-void canary_analysis_fail(struct analyzed_service *service, const char *why, struct bytes what)
+void canary_analysis_fail(struct service_analysis_state *service, const char *why,
+                          struct bytes what)
 {
     struct canary_analysis *canary = service->canary;
     if (canary->verdict != ROLLOUT_FAIL) {
@@ -24,7 +25,7 @@ void canary_analysis_fail(struct analyzed_service *service, const char *why, str
     }
 }
 
-static void on_fail_query_result(struct analyzed_service *service,
+static void on_fail_query_result(struct service_analysis_state *service,
                                  const struct search_result *result)
 {
     if (result != NULL && !result->series.is_scalar && result->series.count > 0) {
@@ -45,7 +46,7 @@ static void expand_release_variable(struct bytes text, uint32_t release, struct 
     CHECK(w.err == ERR_OK);
 }
 
-static void start_canary_analysis(struct analyzed_service *service,
+static void start_canary_analysis(struct service_analysis_state *service,
                                   const struct rollout_analysis_input *subject)
 {
     struct canary_analysis *canary = mem_alloc(sizeof(*canary));
@@ -69,7 +70,7 @@ static void start_canary_analysis(struct analyzed_service *service,
     }
 }
 
-void canary_analysis_end(struct analyzed_service *service)
+void canary_analysis_end(struct service_analysis_state *service)
 {
     struct canary_analysis *canary = service->canary;
     if (canary != NULL) {
@@ -86,7 +87,7 @@ void canary_analysis_end(struct analyzed_service *service)
  * once, such as a database outage, is not the candidate's fault. If the stable release has few
  * responses, the candidate must be worse than both those responses and the baseline. */
 static bool has_candidate_failed(struct canary_analysis *canary,
-                                 const struct canary_response_counts *answers)
+                                 const struct candidate_and_stable_counts *answers)
 {
     const struct canary_error_and_slow_counts *stable = &answers->stable;
     struct buf *why = &canary->reason;
@@ -100,7 +101,7 @@ static bool has_candidate_failed(struct canary_analysis *canary,
 }
 
 /* Recomputes the verdict on the candidate. Returns whether the verdict has changed. */
-static bool update_canary_verdict(struct analyzed_service *service)
+static bool update_canary_verdict(struct service_analysis_state *service)
 {
     struct canary_analysis *canary = service->canary;
     const enum rollout_canary_verdict was = canary->verdict;
@@ -124,7 +125,7 @@ static bool update_canary_verdict(struct analyzed_service *service)
     return canary->verdict != was;
 }
 
-void canary_analysis_get_verdict(struct analyzed_service *service,
+void canary_analysis_get_verdict(struct service_analysis_state *service,
                                  const struct rollout_analysis_input *subject,
                                  struct rollout_scale_and_canary_verdict *ret_advice)
 {
@@ -146,7 +147,7 @@ void canary_analysis_get_verdict(struct analyzed_service *service,
     struct canary_analysis *canary = service->canary;
     if (canary->step_ms != deployment->step_ms) {
         canary->step_ms = deployment->step_ms;
-        canary->step = (struct canary_response_counts){0};
+        canary->step = (struct candidate_and_stable_counts){0};
         canary->verdict = canary->verdict == ROLLOUT_FAIL ? ROLLOUT_FAIL : ROLLOUT_NO_DATA;
         (void)update_canary_verdict(service);
     }
@@ -155,7 +156,7 @@ void canary_analysis_get_verdict(struct analyzed_service *service,
     ret_advice->baseline = canary_counts_encode(&canary->baseline, canary->baseline_bytes);
 }
 
-void canary_analysis_add_responses(struct analyzed_service *service, uint32_t release,
+void canary_analysis_add_responses(struct service_analysis_state *service, uint32_t release,
                                    const struct response_counts *answers)
 {
     struct canary_analysis *canary = service->canary;
@@ -175,8 +176,8 @@ void canary_analysis_add_responses(struct analyzed_service *service, uint32_t re
     }
 }
 
-static void add_response_counts(struct canary_response_counts *to,
-                                const struct canary_response_counts *more)
+static void add_response_counts(struct candidate_and_stable_counts *to,
+                                const struct candidate_and_stable_counts *more)
 {
     canary_merge_counts(&to->candidate, &more->candidate);
     canary_merge_counts(&to->stable, &more->stable);
@@ -191,11 +192,11 @@ static void commit_recent_responses(struct canary_analysis *canary, bool all_nod
         add_response_counts(&canary->step, &canary->fresh[1]);
         add_response_counts(&canary->all, &canary->fresh[1]);
     }
-    canary->fresh[1] = all_nodes_up ? canary->fresh[0] : (struct canary_response_counts){0};
-    canary->fresh[0] = (struct canary_response_counts){0};
+    canary->fresh[1] = all_nodes_up ? canary->fresh[0] : (struct candidate_and_stable_counts){0};
+    canary->fresh[0] = (struct candidate_and_stable_counts){0};
 }
 
-void canary_analysis_tick(struct analyzed_service *service)
+void canary_analysis_tick(struct service_analysis_state *service)
 {
     struct canary_analysis *canary = service->canary;
     if (canary == NULL && service->recent != NULL && ++service->recent_s >= BASELINE_PERIOD_S) {

@@ -31,7 +31,7 @@ enum {
     STABLE_LINES_MAX = 10000
 };
 
-static int64_t wall_clock_ns(const struct analyzed_service *service)
+static int64_t wall_clock_ns(const struct service_analysis_state *service)
 {
     return (int64_t)CLK_MS(loop_wall_ms(analyzed_service_loop(service)));
 }
@@ -70,7 +70,8 @@ static bool differ_in_one_word(struct bytes a, struct bytes b)
 
 /* Removes the suspected new errors that `template`, a log template of the stable release, shows to
  * be known. */
-static void drop_errors_known_from_stable(struct analyzed_service *service, struct bytes template)
+static void drop_errors_known_from_stable(struct service_analysis_state *service,
+                                          struct bytes template)
 {
     struct canary_new_log_error_search *lines = &service->canary->log_errors;
     const uint64_t hash = hash_bytes(service->analysis->seed, template);
@@ -91,7 +92,7 @@ static void drop_errors_known_from_stable(struct analyzed_service *service, stru
 /* Returns the suspect that an error line belongs to, or NULL if the stable release logs that error
  * too. Templates that differ in one word count together. If there is no space for a new suspect, it
  * replaces the rarest suspect that was seen longest ago. */
-static struct suspect_error *find_or_add_new_error_template(struct analyzed_service *service,
+static struct suspect_error *find_or_add_new_error_template(struct service_analysis_state *service,
                                                             struct bytes text)
 {
     struct canary_new_log_error_search *lines = &service->canary->log_errors;
@@ -130,7 +131,7 @@ static const struct suspect_error *find_frequent_new_error(const struct canary_a
     const uint64_t seconds = (uint64_t)((double)lines->seconds * lines->covered);
     const uint64_t stable = canary->baseline.responses + canary->all.stable.responses;
     for (size_t i = 0; i < lines->suspect_count; i++) {
-        const struct error_frequency *all = &lines->suspects[i].all;
+        const struct log_error_frequency *all = &lines->suspects[i].all;
         if (canary_is_new_log_error_significant(all->lines, responses, stable, &canary->limit) ||
             (lines->responses < CANARY_MIN_RESPONSES &&
              canary_is_new_log_error_significant(all->seconds, seconds, 0, &canary->limit))) {
@@ -142,7 +143,7 @@ static const struct suspect_error *find_frequent_new_error(const struct canary_a
 
 /* Counts the errors from `since` on. The lines of the last LINES_LATE are searched and counted
  * again next time, because more of them may arrive. */
-static void count_candidate_errors(struct analyzed_service *service,
+static void count_candidate_errors(struct service_analysis_state *service,
                                    const struct search_result *result)
 {
     struct canary_new_log_error_search *lines = &service->canary->log_errors;
@@ -174,7 +175,7 @@ static void count_candidate_errors(struct analyzed_service *service,
     lines->is_comparing = find_frequent_new_error(service->canary) != NULL;
 }
 
-static void compare_with_stable_logs(struct analyzed_service *service,
+static void compare_with_stable_logs(struct service_analysis_state *service,
                                      const struct search_result *result)
 {
     struct canary_new_log_error_search *lines = &service->canary->log_errors;
@@ -200,7 +201,8 @@ static void compare_with_stable_logs(struct analyzed_service *service,
     }
 }
 
-static void on_log_search_done(struct analyzed_service *service, const struct search_result *result)
+static void on_log_search_done(struct service_analysis_state *service,
+                               const struct search_result *result)
 {
     struct canary_new_log_error_search *lines = &service->canary->log_errors;
     if (!lines->is_comparing) {
@@ -229,12 +231,12 @@ bool log_error_analysis_is_pending(const struct canary_analysis *canary)
            (!canary->log_errors.query.has_ended || canary->log_errors.is_comparing);
 }
 
-void log_error_analysis_init(struct analyzed_service *service)
+void log_error_analysis_init(struct service_analysis_state *service)
 {
     release_analysis_query_init(&service->canary->log_errors.query, service, on_log_search_done);
 }
 
-void log_error_analysis_tick(struct analyzed_service *service)
+void log_error_analysis_tick(struct service_analysis_state *service)
 {
     struct canary_analysis *canary = service->canary;
     struct canary_new_log_error_search *lines = &canary->log_errors;

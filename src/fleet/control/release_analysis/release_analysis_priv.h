@@ -15,7 +15,7 @@ enum {
     RELEASE_ANALYSIS_KNOWN_MAX = 256
 };
 
-struct analyzed_service;
+struct service_analysis_state;
 
 /* The leader's analysis of all services. It belongs to the controller thread. */
 struct release_analysis {
@@ -34,7 +34,7 @@ struct release_analysis {
  * fifth of the time. */
 struct release_analysis_periodic_query {
     struct search search;
-    struct analyzed_service *service;
+    struct service_analysis_state *service;
     struct list queue_link;
     struct buf text;
     struct bytes search_text; /* the query string passed to the search; points into `text` */
@@ -44,7 +44,7 @@ struct release_analysis_periodic_query {
     clk_ns began;
     clk_ns due;
     /* Called each time the query finishes. `result` is NULL if the query failed. */
-    void (*done)(struct analyzed_service *service, const struct search_result *result);
+    void (*done)(struct service_analysis_state *service, const struct search_result *result);
 };
 
 /* The autoscaling state of a service that is scaled by its load. */
@@ -75,7 +75,7 @@ struct autoscale_state {
 };
 
 /* How often an error was logged. */
-struct error_frequency {
+struct log_error_frequency {
     uint64_t lines;
     uint64_t seconds; /* seconds with at least one of these lines */
     int64_t last;     /* timestamp, in ns, of the first line in the last of these seconds */
@@ -102,8 +102,8 @@ struct canary_new_log_error_search {
         uint64_t hash;
         /* hash of a stable release's template that differs in one word; 0 if none was found */
         uint64_t alike;
-        struct error_frequency settled; /* before `since` */
-        struct error_frequency all;     /* including the lines that are searched again */
+        struct log_error_frequency settled; /* before `since` */
+        struct log_error_frequency all;     /* including the lines that are searched again */
         size_t len;
         uint8_t template[PART_TEMPLATE_BYTES_MAX];
         char line[256];
@@ -116,7 +116,7 @@ struct canary_new_log_error_search {
 };
 
 /* Response counts of the candidate and the stable release over the same period. */
-struct canary_response_counts {
+struct candidate_and_stable_counts {
     struct canary_error_and_slow_counts candidate;
     struct canary_error_and_slow_counts stable;
 };
@@ -130,9 +130,9 @@ struct canary_analysis {
     struct manifest_fail limit; /* the manifest's failure conditions, with `query` cleared */
     /* Responses of this second and of the previous second. They are counted only once it is clear
      * that no node was down. */
-    struct canary_response_counts fresh[2];
-    struct canary_response_counts step;
-    struct canary_response_counts all;
+    struct candidate_and_stable_counts fresh[2];
+    struct candidate_and_stable_counts step;
+    struct candidate_and_stable_counts all;
     struct canary_error_and_slow_counts baseline;
     uint8_t baseline_bytes[CANARY_COUNTS_BYTES];
     struct canary_new_log_error_search log_errors;
@@ -142,7 +142,7 @@ struct canary_analysis {
 };
 
 /* The analysis state of one service. */
-struct analyzed_service {
+struct service_analysis_state {
     struct map_node node;
     struct release_analysis *analysis;
     struct bytes name;
@@ -156,12 +156,12 @@ struct analyzed_service {
     uint32_t recent_s; /* seconds elapsed in the current period of `recent` */
 };
 
-static inline struct loop *analyzed_service_loop(const struct analyzed_service *service)
+static inline struct loop *analyzed_service_loop(const struct service_analysis_state *service)
 {
     return node_edge_loop(service->analysis->cfg.edge);
 }
 
-void notify_advice_changed(struct analyzed_service *service);
+void notify_advice_changed(struct service_analysis_state *service);
 
 /* True if `span` is long enough to compute a rate from. Reports that are sent early because of
  * queued requests cover too short a time. */
@@ -173,8 +173,8 @@ static inline bool is_span_long_enough_for_rate(clk_ns span)
 /* ---- release_analysis_query.c ---------------------------------------------------------------- */
 
 void release_analysis_query_init(struct release_analysis_periodic_query *query,
-                                 struct analyzed_service *service,
-                                 void (*done)(struct analyzed_service *service,
+                                 struct service_analysis_state *service,
+                                 void (*done)(struct service_analysis_state *service,
                                               const struct search_result *result));
 void release_analysis_query_end(struct release_analysis_periodic_query *query);
 bool release_analysis_query_is_due(const struct release_analysis_periodic_query *query);
@@ -189,31 +189,33 @@ void release_analysis_start_queued(struct release_analysis *analysis);
 
 /* ---- instance counts and verdicts: no-ops without autoscaling or a candidate ----------------- */
 
-void autoscale_get_advice(struct analyzed_service *service,
+void autoscale_get_advice(struct service_analysis_state *service,
                           const struct rollout_analysis_input *subject,
                           struct rollout_scale_and_canary_verdict *ret_advice);
-void autoscale_end(struct analyzed_service *service);
-void autoscale_add_load(struct analyzed_service *service, raft_node_id node,
+void autoscale_end(struct service_analysis_state *service);
+void autoscale_add_load(struct service_analysis_state *service, raft_node_id node,
                         const struct request_load_counts *load);
-void autoscale_scale_from_zero(struct analyzed_service *service);
-void autoscale_set_backlog(struct analyzed_service *service, const struct backlog_counts *backlog);
-void autoscale_tick(struct analyzed_service *service);
+void autoscale_scale_from_zero(struct service_analysis_state *service);
+void autoscale_set_backlog(struct service_analysis_state *service,
+                           const struct backlog_counts *backlog);
+void autoscale_tick(struct service_analysis_state *service);
 
-void canary_analysis_get_verdict(struct analyzed_service *service,
+void canary_analysis_get_verdict(struct service_analysis_state *service,
                                  const struct rollout_analysis_input *subject,
                                  struct rollout_scale_and_canary_verdict *ret_advice);
-void canary_analysis_end(struct analyzed_service *service);
-void canary_analysis_add_responses(struct analyzed_service *service, uint32_t release,
+void canary_analysis_end(struct service_analysis_state *service);
+void canary_analysis_add_responses(struct service_analysis_state *service, uint32_t release,
                                    const struct response_counts *answers);
-void canary_analysis_tick(struct analyzed_service *service);
+void canary_analysis_tick(struct service_analysis_state *service);
 /* Marks the candidate as failed, with the reason "why: what". Does nothing if the candidate has
  * already failed. */
-void canary_analysis_fail(struct analyzed_service *service, const char *why, struct bytes what);
+void canary_analysis_fail(struct service_analysis_state *service, const char *why,
+                          struct bytes what);
 
 /* ---- release_analysis_log_errors.c: only for a service with a candidate ---------------------- */
 
-void log_error_analysis_init(struct analyzed_service *service);
-void log_error_analysis_tick(struct analyzed_service *service);
+void log_error_analysis_init(struct service_analysis_state *service);
+void log_error_analysis_tick(struct service_analysis_state *service);
 /* True if the search for new errors in the candidate's logs has no conclusive result yet. */
 bool log_error_analysis_is_pending(const struct canary_analysis *canary);
 

@@ -16,8 +16,8 @@ enum {
 };
 
 void release_analysis_query_init(struct release_analysis_periodic_query *query,
-                                 struct analyzed_service *service,
-                                 void (*done)(struct analyzed_service *service,
+                                 struct service_analysis_state *service,
+                                 void (*done)(struct service_analysis_state *service,
                                               const struct search_result *result))
 {
     *query = (struct release_analysis_periodic_query){.service = service, .done = done};
