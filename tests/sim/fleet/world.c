@@ -243,12 +243,12 @@ clk_ms unreachable_ms(const struct fleet_simulation *w, const struct sim_node *h
 }
 
 static void get_advice(void *self, const struct rollout_analysis_input *subject,
-                       struct rollout_scale_and_canary_verdict *ret_advice)
+                       struct rollout_analysis_result *ret_advice)
 {
     const struct fleet_simulation *w = self;
     const struct sim_service *app = &w->apps[subject->name.data[0] - 'a'];
     const struct release_spec *spec = app->specs[subject->deployment->candidate];
-    *ret_advice = (struct rollout_scale_and_canary_verdict){
+    *ret_advice = (struct rollout_analysis_result){
         .has_count = true,
         .count = app->load,
         .count_reason = BYTES_LITERAL("the load"),

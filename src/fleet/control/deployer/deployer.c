@@ -180,7 +180,7 @@ static void set_service_timer(void *self, struct bytes name, clk_ms when_ms)
 }
 
 static void get_scaling_and_canary_advice(void *self, const struct rollout_analysis_input *subject,
-                                          struct rollout_scale_and_canary_verdict *ret_advice)
+                                          struct rollout_analysis_result *ret_advice)
 {
     const struct deployer *deployer = self;
     release_analysis_get_advice(deployer->analysis, subject, ret_advice);

@@ -35,7 +35,7 @@ void notify_advice_changed(struct service_analysis_state *service)
 
 void release_analysis_get_advice(struct release_analysis *analysis,
                                  const struct rollout_analysis_input *subject,
-                                 struct rollout_scale_and_canary_verdict *ret_advice)
+                                 struct rollout_analysis_result *ret_advice)
 {
     struct service_analysis_state *service = find_analyzed_service(analysis, subject->name);
     if (service == NULL) {
@@ -46,7 +46,7 @@ void release_analysis_get_advice(struct release_analysis *analysis,
                                  subject->name.len);
         map_insert(&analysis->services, &service->node, hash_bytes(analysis->seed, service->name));
     }
-    *ret_advice = (struct rollout_scale_and_canary_verdict){0};
+    *ret_advice = (struct rollout_analysis_result){0};
     autoscale_get_advice(service, subject, ret_advice);
     canary_analysis_get_verdict(service, subject, ret_advice);
 }

@@ -40,7 +40,7 @@ void release_analysis_free(struct release_analysis *analysis);
  * services. */
 void release_analysis_get_advice(struct release_analysis *analysis,
                                  const struct rollout_analysis_input *subject,
-                                 struct rollout_scale_and_canary_verdict *ret_advice);
+                                 struct rollout_analysis_result *ret_advice);
 void release_analysis_drop_service(struct release_analysis *analysis, struct bytes name);
 /* Updates the analysis of all services; call once per second. `all_nodes_up` is true if every node
  * that is not lost was reachable in the last second and is sending load reports. */

@@ -52,7 +52,7 @@ void autoscale_end(struct service_analysis_state *service)
 
 void autoscale_get_advice(struct service_analysis_state *service,
                           const struct rollout_analysis_input *subject,
-                          struct rollout_scale_and_canary_verdict *ret_advice)
+                          struct rollout_analysis_result *ret_advice)
 {
     const struct manifest *manifest = subject->leading;
     if (manifest->scale.min == manifest->scale.max || subject->service->pinned) {

@@ -127,7 +127,7 @@ static bool update_canary_verdict(struct service_analysis_state *service)
 
 void canary_analysis_get_verdict(struct service_analysis_state *service,
                                  const struct rollout_analysis_input *subject,
-                                 struct rollout_scale_and_canary_verdict *ret_advice)
+                                 struct rollout_analysis_result *ret_advice)
 {
     const struct fleet_rollout_state *deployment = subject->deployment;
     if (service->stable != deployment->stable) {

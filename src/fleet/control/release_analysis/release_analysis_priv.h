@@ -191,7 +191,7 @@ void release_analysis_start_queued(struct release_analysis *analysis);
 
 void autoscale_get_advice(struct service_analysis_state *service,
                           const struct rollout_analysis_input *subject,
-                          struct rollout_scale_and_canary_verdict *ret_advice);
+                          struct rollout_analysis_result *ret_advice);
 void autoscale_end(struct service_analysis_state *service);
 void autoscale_add_load(struct service_analysis_state *service, raft_node_id node,
                         const struct request_load_counts *load);
@@ -202,7 +202,7 @@ void autoscale_tick(struct service_analysis_state *service);
 
 void canary_analysis_get_verdict(struct service_analysis_state *service,
                                  const struct rollout_analysis_input *subject,
-                                 struct rollout_scale_and_canary_verdict *ret_advice);
+                                 struct rollout_analysis_result *ret_advice);
 void canary_analysis_end(struct service_analysis_state *service);
 void canary_analysis_add_responses(struct service_analysis_state *service, uint32_t release,
                                    const struct response_counts *answers);

@@ -17,7 +17,7 @@ struct planned_service_name {
 };
 
 /* The plan that is being written, with one section for each service that changes. */
-struct plan_builder {
+struct rollout_plan_builder {
     struct rollout_planning_round round;
     struct buf *to;
     size_t begin; /* offset in `to` where the plan starts */
@@ -30,7 +30,7 @@ struct plan_builder {
 
 static enum err load_release_into_evaluation(void *context, const struct fleet_row *row)
 {
-    struct rollout_evaluation *eval = context;
+    struct rollout_service_evaluation *eval = context;
     struct rollout_release *release = rollout_alloc(&eval->round->service_arena, sizeof(*release));
     release->next = eval->releases;
     release->number = row->number;
@@ -41,7 +41,7 @@ static enum err load_release_into_evaluation(void *context, const struct fleet_r
 
 static enum err load_job_run_into_evaluation(void *context, const struct fleet_row *row)
 {
-    struct rollout_evaluation *eval = context;
+    struct rollout_service_evaluation *eval = context;
     struct rollout_job_run *run = rollout_alloc(&eval->round->service_arena, sizeof(*run));
     run->next = eval->runs;
     run->number = row->number;
@@ -52,7 +52,7 @@ static enum err load_job_run_into_evaluation(void *context, const struct fleet_r
 
 static enum err load_instance_into_evaluation(void *context, const struct fleet_row *row)
 {
-    struct rollout_evaluation *eval = context;
+    struct rollout_service_evaluation *eval = context;
     struct fleet_row report = {.report = {.created_index = 0}};
     enum err err =
         fleet_get_row(eval->round->input->txn, FLEET_REPORT, eval->name, row->number, &report);
@@ -67,14 +67,14 @@ static enum err load_instance_into_evaluation(void *context, const struct fleet_
         .release = rollout_find_release(eval, row->instance.release),
         .machine = rollout_find_node_capacity(eval->round, row->instance.node),
         .old_desired = row->instance.desired,
-        .scopes = rollout_scopes_counting_instance(&row->instance, report.report.state,
+        .scopes = rollout_usage_scopes_of_instance(&row->instance, report.report.state,
                                                    eval->deployment.stable),
     };
     eval->instances = instance;
     return instance->release == NULL ? ERR_CORRUPT : ERR_OK;
 }
 
-static bool load_service_rows(struct rollout_evaluation *eval)
+static bool load_service_rows(struct rollout_service_evaluation *eval)
 {
     struct rollout_planning_round *round = eval->round;
     struct table_txn *txn = round->input->txn;
@@ -99,7 +99,7 @@ static bool load_service_rows(struct rollout_evaluation *eval)
 
 /* Appends the deployment row to the plan if it differs from `was`. The rows are compared in encoded
  * form, after long strings have been truncated. */
-static enum err append_deployment_change(const struct rollout_evaluation *eval,
+static enum err append_deployment_change(const struct rollout_service_evaluation *eval,
                                          const struct fleet_rollout_state *was, struct buf *to)
 {
     size_t begin = to->len;
@@ -114,7 +114,7 @@ static enum err append_deployment_change(const struct rollout_evaluation *eval,
     return ERR_OK;
 }
 
-static enum err append_changed_rows(const struct rollout_evaluation *eval, struct buf *to)
+static enum err append_changed_rows(const struct rollout_service_evaluation *eval, struct buf *to)
 {
     for (const struct rollout_instance *at = eval->instances; at != NULL; at = at->next) {
         struct fleet_row row = {FLEET_INSTANCE, eval->name, at->number, .instance = at->row};
@@ -151,7 +151,7 @@ static enum err append_changed_rows(const struct rollout_evaluation *eval, struc
     return ERR_OK;
 }
 
-static bool is_service_deletable(struct rollout_evaluation *eval)
+static bool is_service_deletable(struct rollout_service_evaluation *eval)
 {
     bool is_gone = eval->service.removed;
     for (const struct rollout_instance *instance = eval->instances; is_gone && instance != NULL;
@@ -163,7 +163,7 @@ static bool is_service_deletable(struct rollout_evaluation *eval)
 
 /* Finishes the section that starts at offset `begin`. A section that does not fit after earlier
  * sections is removed and left for the next plan. */
-static void end_section(struct plan_builder *p, size_t begin, enum err err)
+static void end_plan_section(struct rollout_plan_builder *p, size_t begin, enum err err)
 {
     if (err == ERR_FULL && begin > p->body) {
         p->to->len = begin;
@@ -174,7 +174,8 @@ static void end_section(struct plan_builder *p, size_t begin, enum err err)
     }
 }
 
-static void write_service_section(struct plan_builder *p, struct rollout_evaluation *eval,
+static void write_service_section(struct rollout_plan_builder *p,
+                                  struct rollout_service_evaluation *eval,
                                   const struct fleet_rollout_state *was)
 {
     size_t begin = p->to->len;
@@ -195,7 +196,7 @@ static void write_service_section(struct plan_builder *p, struct rollout_evaluat
     struct planned_service_name *section = rollout_alloc(&p->round.round_arena, sizeof(*section));
     *section = (struct planned_service_name){p->sections, eval->name};
     p->sections = section;
-    end_section(p, begin, err);
+    end_plan_section(p, begin, err);
     if (err != ERR_OK) {
         eval->due_ms = eval->now_ms;
     }
@@ -203,9 +204,9 @@ static void write_service_section(struct plan_builder *p, struct rollout_evaluat
 
 static enum err evaluate_service(void *context, const struct fleet_row *row)
 {
-    struct plan_builder *p = context;
+    struct rollout_plan_builder *p = context;
     const struct rollout_planner_input *input = p->round.input;
-    struct rollout_evaluation eval = {
+    struct rollout_service_evaluation eval = {
         .round = &p->round,
         .now_ms = input->now_ms,
         .due_ms = p->is_full ? input->now_ms : 0,
@@ -230,7 +231,7 @@ static enum err evaluate_service(void *context, const struct fleet_row *row)
     return p->round.err;
 }
 
-static void evaluate_named_services(struct plan_builder *p)
+static void evaluate_named_services(struct rollout_plan_builder *p)
 {
     const struct rollout_planner_input *input = p->round.input;
     for (size_t i = 0; i < input->name_count && p->round.err == ERR_OK; i++) {
@@ -249,7 +250,8 @@ static void evaluate_named_services(struct plan_builder *p)
 /* Adds a section that stops a warm standby to free its capacity. Does nothing if the standby's
  * service already has a section, because that service may have just rolled back to its standbys;
  * the service that needs the capacity retries later. */
-static void write_standby_eviction(struct plan_builder *p, struct rollout_warm_standby *warm)
+static void write_standby_eviction(struct rollout_plan_builder *p,
+                                   struct rollout_warm_standby *warm)
 {
     for (const struct planned_service_name *section = p->sections; section != NULL;
          section = section->next) {
@@ -268,24 +270,24 @@ static void write_standby_eviction(struct plan_builder *p, struct rollout_warm_s
     if (err == ERR_OK) {
         err = fleet_append_row(&warm->row, p->to);
     }
-    end_section(p, begin, err);
+    end_plan_section(p, begin, err);
 }
 
 static enum err delete_departed_node(void *context, const struct fleet_row *row)
 {
-    struct plan_builder *p = context;
+    struct rollout_plan_builder *p = context;
     if (!p->is_full && rollout_find_node_capacity(&p->round, row->number) == NULL) {
         size_t begin = p->to->len;
         enum err err = fleet_plan_begin_service_section(BYTES_LITERAL(""), 0, p->to);
         if (err == ERR_OK) {
             err = fleet_plan_delete_row(FLEET_NODE, row->number, p->to);
         }
-        end_section(p, begin, err);
+        end_plan_section(p, begin, err);
     }
     return p->round.err;
 }
 
-static void write_plan_sections(struct plan_builder *p)
+static void write_plan_sections(struct rollout_plan_builder *p)
 {
     struct rollout_planning_round *round = &p->round;
     struct table_txn *txn = round->input->txn;
@@ -314,7 +316,7 @@ static void write_plan_sections(struct plan_builder *p)
 
 enum err rollout_build_plan(const struct rollout_planner_input *input, struct buf *to)
 {
-    struct plan_builder p = {.round = {.input = input}, .to = to, .begin = to->len};
+    struct rollout_plan_builder p = {.round = {.input = input}, .to = to, .begin = to->len};
     arena_init(&p.round.round_arena, ROUND_CHUNK_BYTES, SIZE_MAX / 4);
     arena_init(&p.round.service_arena, ROUND_CHUNK_BYTES, SIZE_MAX / 4);
     buf_init(&p.round.text, ROUND_TEXT_MAX);

@@ -18,7 +18,7 @@ enum rollout_canary_verdict {
 
 /* The autoscaling recommendation and the canary verdict for a service. Slices are borrowed until
  * the next call of the `analyze` callback. */
-struct rollout_scale_and_canary_verdict {
+struct rollout_analysis_result {
     bool has_count;
     uint32_t count;
     struct bytes count_reason;
@@ -103,7 +103,7 @@ struct rollout_planner_input {
     size_t name_count;
     void *self;
     void (*analyze)(void *self, const struct rollout_analysis_input *subject,
-                    struct rollout_scale_and_canary_verdict *ret_analysis);
+                    struct rollout_analysis_result *ret_analysis);
     /* Called once for each evaluated service, with the time at which to evaluate it again; 0 if no
      * timer is needed. The caller must evaluate the service earlier if its rows, its analysis, the
      * set of nodes or their reachability change. */

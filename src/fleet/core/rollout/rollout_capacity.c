@@ -14,8 +14,8 @@ enum {
     AVOIDED_MS = 30 * 60000, /* how long a node is avoided after an instance has failed on it */
 };
 
-struct rollout_node_capacity *rollout_find_node_capacity(const struct rollout_planning_round *round,
-                                                         uint32_t id)
+struct rollout_node_state *rollout_find_node_capacity(const struct rollout_planning_round *round,
+                                                      uint32_t id)
 {
     for (size_t i = 0; i < round->machine_count; i++) {
         if (round->machines[i].id == id) {
@@ -42,7 +42,7 @@ void rollout_load_node_capacities(struct rollout_planning_round *round)
          * that has died. */
         bool was_never_reached =
             member->silent_ms > 0 && input->led_ms + member->silent_ms >= input->now_ms;
-        round->machines[i] = (struct rollout_node_capacity){
+        round->machines[i] = (struct rollout_node_state){
             .id = member->id,
             .name = member->name,
             .has_offer = err == ERR_OK,
@@ -55,11 +55,11 @@ void rollout_load_node_capacities(struct rollout_planning_round *round)
     }
 }
 
-bool rollout_awaits_node_offers(struct rollout_evaluation *eval,
+bool rollout_awaits_node_offers(struct rollout_service_evaluation *eval,
                                 const struct rollout_release *release)
 {
     for (size_t i = 0; i < eval->round->machine_count; i++) {
-        const struct rollout_node_capacity *machine = &eval->round->machines[i];
+        const struct rollout_node_state *machine = &eval->round->machines[i];
         if (!machine->has_offer && !machine->is_unreachable) {
             clk_ms since_ms = min_u64(release->row.created_ms, release->row.phase_ms);
             return !rollout_is_due(eval, since_ms + OFFERS_AWAITED_MS);
@@ -70,7 +70,7 @@ bool rollout_awaits_node_offers(struct rollout_evaluation *eval,
 
 /* ---- capacity in use ------------------------------------------------------------------------- */
 
-uint32_t rollout_scopes_counting_instance(const struct fleet_instance *instance, uint32_t state,
+uint32_t rollout_usage_scopes_of_instance(const struct fleet_instance *instance, uint32_t state,
                                           uint32_t stable)
 {
     if (fleet_state_is_final(state) || instance->role == FLEET_SMOKE) {
@@ -129,11 +129,11 @@ static enum err add_instance_usage(void *context, const struct fleet_row *row)
 {
     struct usage_counter *c = context;
     struct rollout_planning_round *round = c->round;
-    struct rollout_node_capacity *machine = rollout_find_node_capacity(round, row->instance.node);
+    struct rollout_node_state *machine = rollout_find_node_capacity(round, row->instance.node);
     struct fleet_row report = {.report = {.created_index = 0}};
     enum err err = fleet_get_row(round->input->txn, FLEET_REPORT, c->name, row->number, &report);
     uint32_t scopes =
-        rollout_scopes_counting_instance(&row->instance, report.report.state, c->stable);
+        rollout_usage_scopes_of_instance(&row->instance, report.report.state, c->stable);
     struct place_resource_usage use = {0};
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
         err = get_release_usage(c, row->instance.release, &use);
@@ -176,10 +176,10 @@ static void count_cluster_usage(struct rollout_planning_round *round)
 
 /* Updates the machine's usage totals with the changes that this evaluation has made to the
  * instance. */
-static void update_instance_usage(const struct rollout_evaluation *eval,
+static void update_instance_usage(const struct rollout_service_evaluation *eval,
                                   struct rollout_instance *instance)
 {
-    uint32_t scopes = rollout_scopes_counting_instance(&instance->row, instance->report.state,
+    uint32_t scopes = rollout_usage_scopes_of_instance(&instance->row, instance->report.state,
                                                        eval->deployment.stable);
     struct place_resource_usage use = place_resources_per_instance(instance->release->manifest);
     for (; instance->scopes < scopes; instance->scopes++) {
@@ -192,7 +192,7 @@ static void update_instance_usage(const struct rollout_evaluation *eval,
 
 /* ---- placing instances ----------------------------------------------------------------------- */
 
-struct bytes rollout_ineligibility_reason(const struct rollout_node_capacity *machine)
+struct bytes rollout_ineligibility_reason(const struct rollout_node_state *machine)
 {
     if (machine->is_unreachable) {
         return BYTES_LITERAL("unreachable");
@@ -204,13 +204,13 @@ struct bytes rollout_ineligibility_reason(const struct rollout_node_capacity *ma
                               : BYTES_LITERAL("has not reported its capacity yet");
 }
 
-static struct place_node *placement_node_of(const struct rollout_evaluation *eval,
+static struct place_node *placement_node_of(const struct rollout_service_evaluation *eval,
                                             const struct rollout_instance *instance)
 {
     return &eval->round->nodes[instance->machine - eval->round->machines];
 }
 
-static void count_placement_peer(struct rollout_evaluation *eval,
+static void count_placement_peer(struct rollout_service_evaluation *eval,
                                  const struct rollout_instance *instance)
 {
     struct place_node *node = placement_node_of(eval, instance);
@@ -229,7 +229,7 @@ static void count_placement_peer(struct rollout_evaluation *eval,
     }
 }
 
-void rollout_prepare_placement(struct rollout_evaluation *eval,
+void rollout_prepare_placement(struct rollout_service_evaluation *eval,
                                const struct rollout_release *release, enum fleet_instance_role role)
 {
     struct rollout_planning_round *round = eval->round;
@@ -243,7 +243,7 @@ void rollout_prepare_placement(struct rollout_evaluation *eval,
         }
     }
     for (size_t i = 0; i < round->machine_count; i++) {
-        const struct rollout_node_capacity *machine = &round->machines[i];
+        const struct rollout_node_state *machine = &round->machines[i];
         round->nodes[i] = (struct place_node){
             .name = machine->name,
             .offer = &machine->offer,
@@ -264,7 +264,8 @@ void rollout_prepare_placement(struct rollout_evaluation *eval,
     place_compute_zones_and_labels(round->nodes, round->machine_count, release->manifest);
 }
 
-void rollout_subtract_usage(struct rollout_evaluation *eval, const struct rollout_release *release,
+void rollout_subtract_usage(struct rollout_service_evaluation *eval,
+                            const struct rollout_release *release,
                             const struct rollout_instance *instance)
 {
     struct place_resource_usage use = place_resources_per_instance(instance->release->manifest);
@@ -275,7 +276,7 @@ void rollout_subtract_usage(struct rollout_evaluation *eval, const struct rollou
     }
 }
 
-void rollout_explain_rejections(struct rollout_evaluation *eval,
+void rollout_explain_rejections(struct rollout_service_evaluation *eval,
                                 const struct rollout_release *release)
 {
     struct rollout_planning_round *round = eval->round;
@@ -310,7 +311,7 @@ static void evict_warm_standbys(struct rollout_planning_round *round, struct pla
 static struct place_node *find_node_with_capacity(struct rollout_planning_round *round,
                                                   const struct manifest *manifest,
                                                   enum place_counted_instances scope,
-                                                  const struct rollout_node_capacity *only)
+                                                  const struct rollout_node_state *only)
 {
     if (only == NULL) {
         return place_choose_node(round->nodes, round->machine_count, manifest, scope);
@@ -319,10 +320,10 @@ static struct place_node *find_node_with_capacity(struct rollout_planning_round 
     return place_fits_on_node(node, manifest, scope) ? node : NULL;
 }
 
-enum rollout_placement_result rollout_place_instance(struct rollout_evaluation *eval,
+enum rollout_placement_result rollout_place_instance(struct rollout_service_evaluation *eval,
                                                      struct rollout_release *release,
                                                      const struct fleet_instance *prototype,
-                                                     const struct rollout_node_capacity *only)
+                                                     const struct rollout_node_state *only)
 {
     struct rollout_planning_round *round = eval->round;
     const struct manifest *manifest = release->manifest;
@@ -330,7 +331,7 @@ enum rollout_placement_result rollout_place_instance(struct rollout_evaluation *
     struct place_node *node = find_node_with_capacity(round, manifest, PLACE_NOW, only);
     bool fits_now = node != NULL;
     if (fits_now) {
-        struct rollout_node_capacity *machine = &round->machines[node - round->nodes];
+        struct rollout_node_state *machine = &round->machines[node - round->nodes];
         rollout_add_instance(eval, release, machine, prototype);
         if (rollout_has_volumes(eval->instances)) {
             rollout_pin_volumes(eval, eval->instances);

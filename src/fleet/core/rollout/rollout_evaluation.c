@@ -1,5 +1,5 @@
-/* Maintains the state of one service's evaluation (struct rollout_evaluation): its memory, its
- * first error, its next due time, its messages, and the manifests that are loaded on demand. */
+/* Maintains the state of one service's evaluation (struct rollout_service_evaluation): its memory,
+ * its first error, its next due time, its messages, and the manifests that are loaded on demand. */
 #include "rollout/rollout_priv.h"
 #include "text/text.h"
 
@@ -20,7 +20,7 @@ bool rollout_record_error(struct rollout_planning_round *round, enum err err)
     return round->err == ERR_OK;
 }
 
-bool rollout_is_due(struct rollout_evaluation *eval, clk_ms when_ms)
+bool rollout_is_due(struct rollout_service_evaluation *eval, clk_ms when_ms)
 {
     if (when_ms > eval->now_ms && (eval->due_ms == 0 || when_ms < eval->due_ms)) {
         eval->due_ms = when_ms;
@@ -28,7 +28,7 @@ bool rollout_is_due(struct rollout_evaluation *eval, clk_ms when_ms)
     return when_ms <= eval->now_ms;
 }
 
-struct bytes rollout_copy_formatted_text(struct rollout_evaluation *eval, enum err err)
+struct bytes rollout_copy_formatted_text(struct rollout_service_evaluation *eval, enum err err)
 {
     struct rollout_planning_round *round = eval->round;
     struct bytes text = err == ERR_OK ? buf_bytes(&round->text) : BYTES_LITERAL("(too long)");
@@ -37,21 +37,22 @@ struct bytes rollout_copy_formatted_text(struct rollout_evaluation *eval, enum e
     return text;
 }
 
-const char *rollout_duration_text(struct rollout_evaluation *eval, clk_ns span)
+const char *rollout_duration_text(struct rollout_service_evaluation *eval, clk_ns span)
 {
     char *text = rollout_alloc(&eval->round->service_arena, TEXT_DURATION_MAX);
-    text_duration(rollout_to_ms(span), text);
+    text_duration(rollout_ns_to_ms(span), text);
     return text;
 }
 
-void rollout_set_wait_reason(struct rollout_evaluation *eval, struct bytes what)
+void rollout_set_wait_reason(struct rollout_service_evaluation *eval, struct bytes what)
 {
     if (eval->waiting.len == 0) {
         eval->waiting = what;
     }
 }
 
-struct rollout_release *rollout_find_release(struct rollout_evaluation *eval, uint32_t number)
+struct rollout_release *rollout_find_release(struct rollout_service_evaluation *eval,
+                                             uint32_t number)
 {
     struct rollout_release *release = eval->releases;
     while (release != NULL && release->number != number) {

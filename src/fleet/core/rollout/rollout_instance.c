@@ -71,7 +71,7 @@ static bool holds_exclusive_lease(const struct rollout_instance *instance)
     return instance->release->manifest->exclusive && instance->row.role == FLEET_SERVER;
 }
 
-bool rollout_may_be_running(struct rollout_evaluation *eval,
+bool rollout_may_be_running(struct rollout_service_evaluation *eval,
                             const struct rollout_instance *instance)
 {
     if (rollout_has_ended(instance) || instance->row.desired != FLEET_GONE) {
@@ -87,14 +87,14 @@ bool rollout_may_be_running(struct rollout_evaluation *eval,
     /* The instance's last lease began before revoked_ms. If revoked_ms came from an earlier
      * leader's clock, the lease also began before led_ms, which is from this leader's clock. An
      * extra tenth of the lease allows for clock drift. */
-    clk_ms lease_ms = rollout_to_ms(instance->release->manifest->lease);
+    clk_ms lease_ms = rollout_ns_to_ms(instance->release->manifest->lease);
     clk_ms since_ms = max_u64(instance->row.revoked_ms, eval->round->input->led_ms);
     return instance->row.revoked_ms == 0 ||
            !rollout_is_due(eval, since_ms + lease_ms + lease_ms / 10);
 }
 
 /* Returns the instance's ID and node name, e.g. "shop-3 on n2". */
-static struct bytes format_instance_and_node(struct rollout_evaluation *eval,
+static struct bytes format_instance_and_node(struct rollout_service_evaluation *eval,
                                              const struct rollout_instance *instance)
 {
     char id[FLEET_ID_MAX];
@@ -104,7 +104,7 @@ static struct bytes format_instance_and_node(struct rollout_evaluation *eval,
     return ROLLOUT_FORMAT(eval, "%.*s on %.*s", BYTES_PRINT(name), BYTES_PRINT(node));
 }
 
-bool rollout_awaits_old_instance_exit(struct rollout_evaluation *eval,
+bool rollout_awaits_old_instance_exit(struct rollout_service_evaluation *eval,
                                       const struct rollout_release *release)
 {
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
@@ -127,7 +127,7 @@ bool rollout_awaits_old_instance_exit(struct rollout_evaluation *eval,
     return false;
 }
 
-static struct bytes describe_last_exit(struct rollout_evaluation *eval,
+static struct bytes describe_last_exit(struct rollout_service_evaluation *eval,
                                        const struct rollout_instance *instance)
 {
     switch (instance->report.cause) {
@@ -146,7 +146,7 @@ static struct bytes describe_last_exit(struct rollout_evaluation *eval,
     }
 }
 
-static struct bytes describe_condition(struct rollout_evaluation *eval,
+static struct bytes describe_condition(struct rollout_service_evaluation *eval,
                                        const struct rollout_instance *instance)
 {
     if (!rollout_has_ended(instance) && rollout_is_lost(instance)) {
@@ -162,7 +162,7 @@ static struct bytes describe_condition(struct rollout_evaluation *eval,
     return ROLLOUT_FORMAT(eval, "is %s", FLEET_STATE_NAMES[instance->report.state]);
 }
 
-struct bytes rollout_describe_instance(struct rollout_evaluation *eval,
+struct bytes rollout_describe_instance(struct rollout_service_evaluation *eval,
                                        const struct rollout_instance *instance)
 {
     struct bytes who = format_instance_and_node(eval, instance);
@@ -179,7 +179,7 @@ struct bytes rollout_describe_instance(struct rollout_evaluation *eval,
                           text.len > 0 ? ": " : "", BYTES_PRINT(text));
 }
 
-void rollout_set_desired(struct rollout_evaluation *eval, struct rollout_instance *instance,
+void rollout_set_desired(struct rollout_service_evaluation *eval, struct rollout_instance *instance,
                          enum fleet_desired_state desired)
 {
     if (instance->row.desired != desired) {
@@ -190,8 +190,8 @@ void rollout_set_desired(struct rollout_evaluation *eval, struct rollout_instanc
     }
 }
 
-void rollout_add_instance(struct rollout_evaluation *eval, struct rollout_release *release,
-                          struct rollout_node_capacity *machine,
+void rollout_add_instance(struct rollout_service_evaluation *eval, struct rollout_release *release,
+                          struct rollout_node_state *machine,
                           const struct fleet_instance *prototype)
 {
     struct rollout_instance *instance =
@@ -233,8 +233,8 @@ static bool has_notable_failure(const struct rollout_instance *instance)
 
 /* Stops a test that is no longer needed, and deletes a stopped instance's row once it is obsolete.
  * Job tasks are skipped: they are deleted with their run. */
-static void clean_up_instance(struct rollout_evaluation *eval, struct rollout_instance *instance,
-                              uint32_t *failures)
+static void clean_up_instance(struct rollout_service_evaluation *eval,
+                              struct rollout_instance *instance, uint32_t *failures)
 {
     bool is_test = instance->row.role == FLEET_GATE || instance->row.role == FLEET_SMOKE;
     bool is_awaited = is_test && instance->release == eval->candidate;
@@ -260,7 +260,7 @@ static void clean_up_instance(struct rollout_evaluation *eval, struct rollout_in
 
 /* Deletes unused, finished releases beyond the newest FLEET_RELEASES_KEPT. Always keeps the
  * previous stable release, which is the default target of a rollback. */
-static void delete_old_releases(struct rollout_evaluation *eval)
+static void delete_old_releases(struct rollout_service_evaluation *eval)
 {
     uint32_t count = 0;
     bool has_retired = false;
@@ -272,7 +272,7 @@ static void delete_old_releases(struct rollout_evaluation *eval)
     }
 }
 
-void rollout_clean_up_rows(struct rollout_evaluation *eval)
+void rollout_clean_up_rows(struct rollout_service_evaluation *eval)
 {
     uint32_t failures = 0;
     for (struct rollout_instance *instance = eval->instances; instance != NULL;

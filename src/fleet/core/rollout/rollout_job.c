@@ -25,7 +25,7 @@ struct job_task_attempts {
 
 /* The tasks of the job's current run, as one evaluation finds them. */
 struct job_run_progress {
-    struct rollout_evaluation *eval;
+    struct rollout_service_evaluation *eval;
     struct rollout_job_run *run;
     struct rollout_release *release;
     struct job_task_attempts *tasks;
@@ -41,7 +41,7 @@ static bool has_run_ended(const struct rollout_job_run *run)
     return run->row.state == FLEET_RUN_DONE || run->row.state == FLEET_RUN_FAILED;
 }
 
-static void set_run_state(struct rollout_evaluation *eval, struct rollout_job_run *run,
+static void set_run_state(struct rollout_service_evaluation *eval, struct rollout_job_run *run,
                           enum fleet_run_state state, struct bytes reason)
 {
     run->row.state = state;
@@ -51,7 +51,7 @@ static void set_run_state(struct rollout_evaluation *eval, struct rollout_job_ru
 }
 
 /* Returns the oldest run that has not finished, or NULL if all runs have finished. */
-static struct rollout_job_run *oldest_unfinished_run(const struct rollout_evaluation *eval)
+static struct rollout_job_run *oldest_unfinished_run(const struct rollout_service_evaluation *eval)
 {
     struct rollout_job_run *oldest = NULL;
     for (struct rollout_job_run *run = eval->runs; run != NULL; run = run->next) {
@@ -60,7 +60,7 @@ static struct rollout_job_run *oldest_unfinished_run(const struct rollout_evalua
     return oldest;
 }
 
-void rollout_schedule_job_run(struct rollout_evaluation *eval)
+void rollout_schedule_job_run(struct rollout_service_evaluation *eval)
 {
     struct fleet_rollout_state *deployment = &eval->deployment;
     if (eval->stable == NULL || eval->stable->manifest->job.schedule.len == 0 ||
@@ -105,7 +105,7 @@ void rollout_schedule_job_run(struct rollout_evaluation *eval)
 /* For a job with `each_node`: true if the machine should get a task, now or once it has capacity.
  * Call rollout_prepare_placement first. */
 static bool is_eligible_for_tasks(const struct rollout_planning_round *round,
-                                  const struct rollout_node_capacity *machine)
+                                  const struct rollout_node_state *machine)
 {
     return machine != NULL && machine->has_offer && !machine->is_lost && !machine->is_draining &&
            machine->offer.refusal.len == 0 &&
@@ -114,7 +114,7 @@ static bool is_eligible_for_tasks(const struct rollout_planning_round *round,
 
 static void collect_task_attempts(struct job_run_progress *r)
 {
-    struct rollout_evaluation *eval = r->eval;
+    struct rollout_service_evaluation *eval = r->eval;
     struct rollout_planning_round *round = eval->round;
     r->tasks = rollout_alloc(&round->service_arena, (r->run->row.tasks + 1) * sizeof(*r->tasks));
     r->has_task = rollout_alloc(&round->service_arena, round->machine_count + 1);
@@ -142,8 +142,8 @@ static void collect_task_attempts(struct job_run_progress *r)
 /* For a job with `each_node`: returns the machine of the task's last attempt or, for a first
  * attempt, a machine that has no task yet. Returns NULL if no eligible machine is left for the
  * task. */
-static const struct rollout_node_capacity *machine_for_task(struct job_run_progress *r,
-                                                            const struct job_task_attempts *task)
+static const struct rollout_node_state *machine_for_task(struct job_run_progress *r,
+                                                         const struct job_task_attempts *task)
 {
     const struct rollout_planning_round *round = r->eval->round;
     if (task->last != NULL) {
@@ -158,7 +158,8 @@ static const struct rollout_node_capacity *machine_for_task(struct job_run_progr
     return NULL;
 }
 
-static bool is_attempt_due(struct rollout_evaluation *eval, const struct job_task_attempts *task)
+static bool is_attempt_due(struct rollout_service_evaluation *eval,
+                           const struct job_task_attempts *task)
 {
     if (task->last == NULL) {
         return true;
@@ -182,7 +183,7 @@ static bool start_task_attempt(struct job_run_progress *r, uint32_t number)
         rollout_prepare_placement(r->eval, r->release, FLEET_TASK);
         r->is_prepared = true;
     }
-    const struct rollout_node_capacity *only = job->each_node ? machine_for_task(r, task) : NULL;
+    const struct rollout_node_state *only = job->each_node ? machine_for_task(r, task) : NULL;
     if (job->each_node && only == NULL) {
         return false;
     }
@@ -202,7 +203,7 @@ static bool start_task_attempt(struct job_run_progress *r, uint32_t number)
 static void fail_run(struct job_run_progress *r, const struct job_task_attempts *task,
                      uint32_t failed)
 {
-    struct rollout_evaluation *eval = r->eval;
+    struct rollout_service_evaluation *eval = r->eval;
     struct bytes what = task->last == NULL ? BYTES_LITERAL("the task's node was removed")
                                            : rollout_describe_instance(eval, task->last);
     set_run_state(eval, r->run, FLEET_RUN_FAILED,
@@ -215,13 +216,13 @@ static void fail_run(struct job_run_progress *r, const struct job_task_attempts 
  * never start; an attempt that runs too long is ended by its node. */
 static void fail_run_if_overdue(struct job_run_progress *r, const struct job_task_attempts *open)
 {
-    struct rollout_evaluation *eval = r->eval;
+    struct rollout_service_evaluation *eval = r->eval;
     const struct manifest *manifest = r->release->manifest;
     bool is_alive = open->last != NULL && rollout_is_alive(open->last);
-    clk_ms waits_ms = is_alive ? rollout_to_ms(manifest->job.timeout)
+    clk_ms waits_ms = is_alive ? rollout_ns_to_ms(manifest->job.timeout)
                                : (clk_ms)(open->last != NULL) * RETRY_LONGEST_MS;
     if (rollout_is_due(eval,
-                       r->progress_ms + waits_ms + rollout_to_ms(manifest->rollout.deadline))) {
+                       r->progress_ms + waits_ms + rollout_ns_to_ms(manifest->rollout.deadline))) {
         struct bytes what = is_alive ? rollout_describe_instance(eval, open->last) : eval->waiting;
         set_run_state(eval, r->run, FLEET_RUN_FAILED,
                       ROLLOUT_FORMAT(eval, "no progress for %s (rollout.deadline): %.*s",
@@ -264,7 +265,7 @@ static void advance_tasks(struct job_run_progress *r)
 
 /* Starts a waiting run. If a new release is still in its gate test, the run keeps waiting: a user
  * that deploys a job and then runs it expects the new release. */
-static void begin_run(struct rollout_evaluation *eval, struct rollout_job_run *run)
+static void begin_run(struct rollout_service_evaluation *eval, struct rollout_job_run *run)
 {
     const struct rollout_planning_round *round = eval->round;
     if (eval->candidate != NULL ||
@@ -297,7 +298,7 @@ static void begin_run(struct rollout_evaluation *eval, struct rollout_job_run *r
 }
 
 /* Cleans up the tasks of a finished run. Only the last attempt of each task is kept. */
-static void clean_up_tasks(struct rollout_evaluation *eval, struct rollout_job_run *run,
+static void clean_up_tasks(struct rollout_service_evaluation *eval, struct rollout_job_run *run,
                            struct rollout_instance *instance)
 {
     bool *is_seen = rollout_alloc(&eval->round->service_arena, run->row.tasks + 1);
@@ -319,7 +320,7 @@ static void clean_up_tasks(struct rollout_evaluation *eval, struct rollout_job_r
 
 /* Deletes old finished runs and their tasks. Runs execute one at a time, so each run's tasks are
  * adjacent in the instance list, in the same order as the runs. */
-static void delete_old_runs(struct rollout_evaluation *eval)
+static void delete_old_runs(struct rollout_service_evaluation *eval)
 {
     struct rollout_instance *instance = eval->instances;
     uint64_t ended = 0;
@@ -352,7 +353,7 @@ static void delete_old_runs(struct rollout_evaluation *eval)
     }
 }
 
-void rollout_advance_job_runs(struct rollout_evaluation *eval)
+void rollout_advance_job_runs(struct rollout_service_evaluation *eval)
 {
     struct rollout_job_run *run = oldest_unfinished_run(eval);
     for (; run != NULL && eval->service.stopped; run = oldest_unfinished_run(eval)) {

@@ -22,7 +22,7 @@
 #include "fleet/fleet_volume.h"
 #include "place/place.h"
 
-struct rollout_node_capacity {
+struct rollout_node_state {
     uint32_t id;
     struct bytes name;
     bool has_offer;
@@ -47,7 +47,7 @@ struct rollout_node_capacity {
 struct rollout_warm_standby {
     struct rollout_warm_standby *next;
     struct fleet_row row;
-    const struct rollout_node_capacity *machine;
+    const struct rollout_node_state *machine;
     struct place_resource_usage use;
     bool is_evicted;
 };
@@ -56,13 +56,13 @@ struct rollout_warm_standby {
 struct rollout_planning_round {
     const struct rollout_planner_input *input;
     enum err err; /* the first error; if set, no plan is written */
-    struct rollout_node_capacity *machines;
+    struct rollout_node_state *machines;
     /* result of the last rollout_prepare_placement; one element per machine */
     struct place_node *nodes;
     size_t machine_count;
     bool is_counted;
     struct rollout_warm_standby *warm;
-    struct rollout_volume_pin *pins;
+    struct rollout_planned_volume_location *pins;
     struct arena round_arena;
     struct arena service_arena; /* reset before each service is evaluated */
     struct buf text;
@@ -96,7 +96,7 @@ struct rollout_instance {
     struct fleet_instance_report report; /* all zero if the instance has no report yet */
     struct rollout_release *release;
     /* NULL if the instance's node is no longer a cluster member */
-    struct rollout_node_capacity *machine;
+    struct rollout_node_state *machine;
     /* row.desired before this evaluation; FLEET_DESIRED_STATES for a new instance */
     uint32_t old_desired;
     uint32_t scopes; /* how many leading elements of machine->used include this instance */
@@ -106,7 +106,7 @@ struct rollout_instance {
 };
 
 /* The state of one evaluation of one service. */
-struct rollout_evaluation {
+struct rollout_service_evaluation {
     struct rollout_planning_round *round;
     clk_ms now_ms;
     clk_ms due_ms;
@@ -120,7 +120,7 @@ struct rollout_evaluation {
      * this pointer and the next. */
     struct rollout_release *stable;
     struct rollout_release *candidate;
-    struct rollout_scale_and_canary_verdict analysis;
+    struct rollout_analysis_result analysis;
     struct bytes waiting; /* what blocks the service, as found by this evaluation */
 };
 
@@ -153,13 +153,13 @@ enum rollout_placement_result {
     ROLLOUT_FULL
 };
 
-static inline clk_ms rollout_to_ms(clk_ns span)
+static inline clk_ms rollout_ns_to_ms(clk_ns span)
 {
     return span / CLK_MS(1);
 }
 
 /* Returns count * thousandths / 1000, rounded up. */
-static inline uint32_t rollout_share_of_count(uint32_t count, uint32_t thousandths)
+static inline uint32_t rollout_permille_rounded_up(uint32_t count, uint32_t thousandths)
 {
     return (uint32_t)(((uint64_t)count * thousandths + 999) / 1000);
 }
@@ -172,19 +172,20 @@ void *rollout_alloc(struct arena *arena, size_t size);
 bool rollout_record_error(struct rollout_planning_round *round, enum err err);
 /* Returns whether `when_ms` has been reached. If not, schedules another evaluation of the service
  * for that time. */
-bool rollout_is_due(struct rollout_evaluation *eval, clk_ms when_ms);
+bool rollout_is_due(struct rollout_service_evaluation *eval, clk_ms when_ms);
 /* Formats text like printf. The result is valid until the evaluation of this service ends. */
 #define ROLLOUT_FORMAT(eval, ...)                                                                  \
     rollout_copy_formatted_text(eval, buf_printf(&(eval)->round->text, __VA_ARGS__))
-struct bytes rollout_copy_formatted_text(struct rollout_evaluation *eval, enum err err);
+struct bytes rollout_copy_formatted_text(struct rollout_service_evaluation *eval, enum err err);
 /* Formats a duration, such as "1m30s". The result is valid until the evaluation of this service
  * ends. */
-const char *rollout_duration_text(struct rollout_evaluation *eval, clk_ns span);
+const char *rollout_duration_text(struct rollout_service_evaluation *eval, clk_ns span);
 /* Records what blocks the service. Only the first reason in an evaluation is kept. */
-void rollout_set_wait_reason(struct rollout_evaluation *eval, struct bytes what);
+void rollout_set_wait_reason(struct rollout_service_evaluation *eval, struct bytes what);
 /* Returns the release with this number, with its manifest loaded, or NULL if there is no such
  * release. */
-struct rollout_release *rollout_find_release(struct rollout_evaluation *eval, uint32_t number);
+struct rollout_release *rollout_find_release(struct rollout_service_evaluation *eval,
+                                             uint32_t number);
 
 /* ---- rollout_instance.c ---------------------------------------------------------------------- */
 
@@ -204,62 +205,63 @@ bool rollout_exited_by_own_fault(const struct rollout_instance *instance);
 bool rollout_cannot_start(const struct rollout_instance *instance);
 /* Returns whether the instance may still be running. If false, a successor may start, even if
  * either instance is exclusive. */
-bool rollout_may_be_running(struct rollout_evaluation *eval,
+bool rollout_may_be_running(struct rollout_service_evaluation *eval,
                             const struct rollout_instance *instance);
 /* True if `exclusive` or a volume requires a new instance of this release to wait until another
  * instance has ended. Records that as the reason for waiting. */
-bool rollout_awaits_old_instance_exit(struct rollout_evaluation *eval,
+bool rollout_awaits_old_instance_exit(struct rollout_service_evaluation *eval,
                                       const struct rollout_release *release);
 /* Describes an instance's condition, e.g. "shop-3 on n2 ended with exit code 1: ", followed by the
  * tail of its report's text. */
-struct bytes rollout_describe_instance(struct rollout_evaluation *eval,
+struct bytes rollout_describe_instance(struct rollout_service_evaluation *eval,
                                        const struct rollout_instance *instance);
-void rollout_set_desired(struct rollout_evaluation *eval, struct rollout_instance *instance,
+void rollout_set_desired(struct rollout_service_evaluation *eval, struct rollout_instance *instance,
                          enum fleet_desired_state desired);
 /* Adds a new instance of `release` on `machine` to the plan. Its `role`, `run`, `task` and
  * `desired` are copied from `prototype`. */
-void rollout_add_instance(struct rollout_evaluation *eval, struct rollout_release *release,
-                          struct rollout_node_capacity *machine,
+void rollout_add_instance(struct rollout_service_evaluation *eval, struct rollout_release *release,
+                          struct rollout_node_state *machine,
                           const struct fleet_instance *prototype);
 /* Stops tests whose results are no longer needed, records when leases were revoked, and deletes
  * obsolete rows. */
-void rollout_clean_up_rows(struct rollout_evaluation *eval);
+void rollout_clean_up_rows(struct rollout_service_evaluation *eval);
 
 /* ---- rollout_capacity.c ---------------------------------------------------------------------- */
 
 void rollout_load_node_capacities(struct rollout_planning_round *round);
 /* Returns the machine with this node ID, or NULL if that node is not a cluster member. */
-struct rollout_node_capacity *rollout_find_node_capacity(const struct rollout_planning_round *round,
-                                                         uint32_t id);
+struct rollout_node_state *rollout_find_node_capacity(const struct rollout_planning_round *round,
+                                                      uint32_t id);
 /* Returns a human-readable reason why the machine accepts no instances, or an empty string if it
  * accepts them. */
-struct bytes rollout_ineligibility_reason(const struct rollout_node_capacity *machine);
+struct bytes rollout_ineligibility_reason(const struct rollout_node_state *machine);
 /* Returns how many of the usage totals in enum place_counted_instances include this instance,
  * counting from PLACE_NOW. */
-uint32_t rollout_scopes_counting_instance(const struct fleet_instance *instance, uint32_t state,
+uint32_t rollout_usage_scopes_of_instance(const struct fleet_instance *instance, uint32_t state,
                                           uint32_t stable);
 /* True if placement should wait briefly for reachable nodes that have not announced their capacity
  * yet. */
-bool rollout_awaits_node_offers(struct rollout_evaluation *eval,
+bool rollout_awaits_node_offers(struct rollout_service_evaluation *eval,
                                 const struct rollout_release *release);
 /* Fills round->nodes with each node's usage and eligibility, in order to place instances of this
  * release and role. */
-void rollout_prepare_placement(struct rollout_evaluation *eval,
+void rollout_prepare_placement(struct rollout_service_evaluation *eval,
                                const struct rollout_release *release,
                                enum fleet_instance_role role);
 /* Updates round->nodes as if `instance` were stopping, so that its resources count as soon to be
  * free. */
-void rollout_subtract_usage(struct rollout_evaluation *eval, const struct rollout_release *release,
+void rollout_subtract_usage(struct rollout_service_evaluation *eval,
+                            const struct rollout_release *release,
                             const struct rollout_instance *instance);
 /* Starts one instance on the best machine according to the last rollout_prepare_placement, or on
  * `only` if that is not NULL. If the instance does not fit now, records the reason for waiting. */
-enum rollout_placement_result rollout_place_instance(struct rollout_evaluation *eval,
+enum rollout_placement_result rollout_place_instance(struct rollout_service_evaluation *eval,
                                                      struct rollout_release *release,
                                                      const struct fleet_instance *prototype,
-                                                     const struct rollout_node_capacity *only);
+                                                     const struct rollout_node_state *only);
 /* Records, as the reason for waiting, why each node in the last rollout_prepare_placement that
  * cannot take an instance rejects it. */
-void rollout_explain_rejections(struct rollout_evaluation *eval,
+void rollout_explain_rejections(struct rollout_service_evaluation *eval,
                                 const struct rollout_release *release);
 
 /* ---- rollout_volume.c ------------------------------------------------------------------------ */
@@ -267,12 +269,13 @@ void rollout_explain_rejections(struct rollout_evaluation *eval,
 bool rollout_has_volumes(const struct rollout_instance *instance);
 /* Closes the nodes in round->nodes that do not have the manifest's volumes. If their node cannot be
  * used, records that as the reason for waiting. */
-void rollout_restrict_to_volume_node(struct rollout_evaluation *eval,
+void rollout_restrict_to_volume_node(struct rollout_service_evaluation *eval,
                                      const struct manifest *manifest);
 /* Ties the volumes of a new instance to its node for the rest of this plan. */
-void rollout_pin_volumes(struct rollout_evaluation *eval, const struct rollout_instance *instance);
+void rollout_pin_volumes(struct rollout_service_evaluation *eval,
+                         const struct rollout_instance *instance);
 /* Records, as the reason for waiting, that the instance's volumes are on a lost node. */
-void rollout_explain_lost_volumes(struct rollout_evaluation *eval,
+void rollout_explain_lost_volumes(struct rollout_service_evaluation *eval,
                                   const struct rollout_instance *instance);
 /* Appends the volumes of a new instance to the plan. */
 ERR_CHECKED enum err rollout_append_volumes(const struct rollout_instance *instance,
@@ -283,12 +286,12 @@ ERR_CHECKED enum err rollout_append_volumes(const struct rollout_instance *insta
 /* True if the instance runs the `release` command. */
 bool rollout_is_release_command(const struct rollout_instance *instance);
 /* True for a running release command, which is left to finish even if its release has ended. */
-bool rollout_should_let_command_finish(const struct rollout_evaluation *eval,
+bool rollout_should_let_command_finish(const struct rollout_service_evaluation *eval,
                                        const struct rollout_instance *instance);
 /* True for a release command that may have started, but whose result is unknown. */
 bool rollout_command_is_lost(const struct rollout_instance *instance);
 /* Starts the candidate's release command when needed. Returns true once it has succeeded. */
-bool rollout_run_release_command(struct rollout_evaluation *eval);
+bool rollout_run_release_command(struct rollout_service_evaluation *eval);
 
 /* ---- rollout_rebalance.c --------------------------------------------------------------------- */
 
@@ -298,23 +301,24 @@ bool rollout_is_starting_replacement(const struct fleet_instance *instance, uint
                                      clk_ms now_ms);
 /* True if the instance is a failed rebalancing replacement, whose row is kept to delay the next
  * move to its node. */
-bool rollout_is_failed_move(const struct rollout_evaluation *eval,
+bool rollout_is_failed_move(const struct rollout_service_evaluation *eval,
                             const struct rollout_instance *instance);
 /* Completes or cancels the move in progress when that is due. */
-void rollout_advance_move(struct rollout_evaluation *eval,
+void rollout_advance_move(struct rollout_service_evaluation *eval,
                           const struct rollout_instance_group *group);
 /* Starts moving an instance if the service has no other change in progress and is unevenly
  * spread. */
-void rollout_start_move(struct rollout_evaluation *eval,
+void rollout_start_move(struct rollout_service_evaluation *eval,
                         const struct rollout_instance_group *group);
 
 /* ---- rollout_reconcile.c, rollout_release.c, rollout_job.c ----------------------------------- */
 
 /* Starts and stops instances to bring `group` toward its desired count, as far as is safe now. */
-void rollout_reconcile_group(struct rollout_evaluation *eval, struct rollout_instance_group *group);
+void rollout_reconcile_group(struct rollout_service_evaluation *eval,
+                             struct rollout_instance_group *group);
 /* Advances the service's releases by one step, and adjusts its server instances to match. */
-void rollout_advance_releases(struct rollout_evaluation *eval);
-void rollout_schedule_job_run(struct rollout_evaluation *eval);
-void rollout_advance_job_runs(struct rollout_evaluation *eval);
+void rollout_advance_releases(struct rollout_service_evaluation *eval);
+void rollout_schedule_job_run(struct rollout_service_evaluation *eval);
+void rollout_advance_job_runs(struct rollout_service_evaluation *eval);
 
 #endif

@@ -58,7 +58,7 @@ bool rollout_is_starting_replacement(const struct fleet_instance *instance, uint
            state < FLEET_READY && now_ms < instance->desired_ms + ARRIVAL_MS;
 }
 
-bool rollout_is_failed_move(const struct rollout_evaluation *eval,
+bool rollout_is_failed_move(const struct rollout_service_evaluation *eval,
                             const struct rollout_instance *instance)
 {
     if (!rollout_is_rebalance_replacement(&instance->row) || instance->row.desired != FLEET_GONE ||
@@ -74,7 +74,7 @@ bool rollout_is_failed_move(const struct rollout_evaluation *eval,
     return true;
 }
 
-static bool may_rebalance(const struct rollout_evaluation *eval,
+static bool may_rebalance(const struct rollout_service_evaluation *eval,
                           const struct rollout_instance_group *group)
 {
     return eval->round->input->rebalances && eval->candidate == NULL && group->count > 1 &&
@@ -83,7 +83,7 @@ static bool may_rebalance(const struct rollout_evaluation *eval,
 
 /* True if the instance is a live instance of the stable release, and no drain or restart is about
  * to replace it. */
-static bool is_staying_in_place(const struct rollout_evaluation *eval,
+static bool is_staying_in_place(const struct rollout_service_evaluation *eval,
                                 const struct rollout_instance *instance)
 {
     return instance->release == eval->stable && rollout_is_alive(instance) &&
@@ -96,17 +96,17 @@ static bool is_server_not_marked_for_stop(const struct rollout_instance *instanc
     return instance->row.role == FLEET_SERVER && instance->row.desired != FLEET_GONE;
 }
 
-static bool has_stayed_healthy(struct rollout_evaluation *eval,
+static bool has_stayed_healthy(struct rollout_service_evaluation *eval,
                                const struct rollout_instance *instance)
 {
-    const clk_ms healthy_ms = rollout_to_ms(instance->release->manifest->rollout.healthy);
+    const clk_ms healthy_ms = rollout_ns_to_ms(instance->release->manifest->rollout.healthy);
     return rollout_is_serving(instance) &&
            rollout_is_due(eval, instance->report.state_ms + healthy_ms);
 }
 
 /* ---- a move in progress ---------------------------------------------------------------------- */
 
-static bool has_move_failed(struct rollout_evaluation *eval,
+static bool has_move_failed(struct rollout_service_evaluation *eval,
                             const struct rollout_instance *instance)
 {
     const struct manifest *manifest = instance->release->manifest;
@@ -114,7 +114,7 @@ static bool has_move_failed(struct rollout_evaluation *eval,
     return !rollout_is_serving(instance) &&
            (!rollout_is_alive(instance) || rollout_exited_by_own_fault(instance) ||
             instance->report.restarts > 0 ||
-            rollout_is_due(eval, since_ms + rollout_to_ms(manifest->rollout.deadline)));
+            rollout_is_due(eval, since_ms + rollout_ns_to_ms(manifest->rollout.deadline)));
 }
 
 /* Ends a move by turning the replacement into an ordinary instance. */
@@ -125,7 +125,7 @@ static void end_move(struct rollout_instance *replacement)
     replacement->is_changed = true;
 }
 
-static void advance_replacement(struct rollout_evaluation *eval,
+static void advance_replacement(struct rollout_service_evaluation *eval,
                                 const struct rollout_instance_group *group,
                                 struct rollout_instance *replacement)
 {
@@ -158,7 +158,7 @@ static void advance_replacement(struct rollout_evaluation *eval,
     }
 }
 
-void rollout_advance_move(struct rollout_evaluation *eval,
+void rollout_advance_move(struct rollout_service_evaluation *eval,
                           const struct rollout_instance_group *group)
 {
     for (struct rollout_instance *instance = eval->instances; instance != NULL;
@@ -174,8 +174,9 @@ void rollout_advance_move(struct rollout_evaluation *eval,
 
 /* Returns the failed replacement from the last move to this machine, or NULL if that move did not
  * fail. */
-static const struct rollout_instance *find_failed_move(const struct rollout_evaluation *eval,
-                                                       const struct rollout_node_capacity *machine)
+static const struct rollout_instance *
+find_failed_move(const struct rollout_service_evaluation *eval,
+                 const struct rollout_node_state *machine)
 {
     const struct rollout_instance *instance = eval->instances;
     while (instance != NULL &&
@@ -186,8 +187,8 @@ static const struct rollout_instance *find_failed_move(const struct rollout_eval
 }
 
 /* Returns the earliest time at which an instance of this service may be moved to the machine. */
-static clk_ms earliest_move_ms(const struct rollout_evaluation *eval,
-                               const struct rollout_node_capacity *machine)
+static clk_ms earliest_move_ms(const struct rollout_service_evaluation *eval,
+                               const struct rollout_node_state *machine)
 {
     const struct rollout_instance *failed = find_failed_move(eval, machine);
     if (failed == NULL) {
@@ -199,12 +200,13 @@ static clk_ms earliest_move_ms(const struct rollout_evaluation *eval,
 
 /* Returns whether a move would improve the spread if all nodes had capacity. This cheap check comes
  * before rollout_prepare_placement, which reads the instances of all services. */
-static bool is_spread_uneven(struct rollout_evaluation *eval, const struct manifest *manifest)
+static bool is_spread_uneven(struct rollout_service_evaluation *eval,
+                             const struct manifest *manifest)
 {
     struct rollout_planning_round *round = eval->round;
     struct place_move move;
     for (size_t i = 0; i < round->machine_count; i++) {
-        const struct rollout_node_capacity *machine = &round->machines[i];
+        const struct rollout_node_state *machine = &round->machines[i];
         round->nodes[i] = (struct place_node){.offer = &machine->offer,
                                               .closed = rollout_ineligibility_reason(machine)};
         /* poll, because no event signals that the node is reachable again */
@@ -231,11 +233,12 @@ static bool is_spread_uneven(struct rollout_evaluation *eval, const struct manif
     return place_choose_move(round->nodes, round->machine_count, manifest, &move);
 }
 
-static void start_replacement(struct rollout_evaluation *eval, const struct place_move *move)
+static void start_replacement(struct rollout_service_evaluation *eval,
+                              const struct place_move *move)
 {
     struct rollout_planning_round *round = eval->round;
-    const struct rollout_node_capacity *from = &round->machines[move->from - round->nodes];
-    struct rollout_node_capacity *to = &round->machines[move->to - round->nodes];
+    const struct rollout_node_state *from = &round->machines[move->from - round->nodes];
+    struct rollout_node_state *to = &round->machines[move->to - round->nodes];
     const struct rollout_instance *failed = find_failed_move(eval, to);
     struct fleet_instance prototype = {.role = FLEET_SERVER,
                                        .run = failed == NULL ? 1 : failed->row.run + 1,
@@ -253,13 +256,14 @@ static void start_replacement(struct rollout_evaluation *eval, const struct plac
 
 /* True if the instance is up. An instance that has crashed before must also have stayed up for a
  * while. */
-static bool is_healthy(struct rollout_evaluation *eval, const struct rollout_instance *instance)
+static bool is_healthy(struct rollout_service_evaluation *eval,
+                       const struct rollout_instance *instance)
 {
     return instance->report.restarts == 0 ? rollout_is_serving(instance)
                                           : has_stayed_healthy(eval, instance);
 }
 
-static bool is_service_steady(struct rollout_evaluation *eval,
+static bool is_service_steady(struct rollout_service_evaluation *eval,
                               const struct rollout_instance_group *group)
 {
     uint32_t count = 0;
@@ -274,7 +278,8 @@ static bool is_service_steady(struct rollout_evaluation *eval,
     return count == group->count;
 }
 
-void rollout_start_move(struct rollout_evaluation *eval, const struct rollout_instance_group *group)
+void rollout_start_move(struct rollout_service_evaluation *eval,
+                        const struct rollout_instance_group *group)
 {
     struct rollout_planning_round *round = eval->round;
     if (!may_rebalance(eval, group) || !is_service_steady(eval, group) ||

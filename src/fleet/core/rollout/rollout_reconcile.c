@@ -33,7 +33,7 @@ enum instance_reconcile_class {
 
 /* The state of one call of rollout_reconcile_group. */
 struct group_reconciliation {
-    struct rollout_evaluation *eval;
+    struct rollout_service_evaluation *eval;
     struct rollout_instance_group *group;
     uint32_t counts[SERVER_KINDS];
     uint32_t warm_max;
@@ -61,7 +61,7 @@ static void stop_instance(struct group_reconciliation *k, struct rollout_instanc
     set_instance_class(k, instance, SERVER_OTHER);
 }
 
-static bool predates_restart_command(const struct rollout_evaluation *eval,
+static bool predates_restart_command(const struct rollout_service_evaluation *eval,
                                      const struct rollout_instance *instance)
 {
     return instance->old_desired != FLEET_DESIRED_STATES &&
@@ -159,8 +159,8 @@ static void classify_instances(struct group_reconciliation *k)
             k->is_urgent = k->is_urgent || instance->release->row.phase > FLEET_STABLE;
             if (instance->release != group->release ||
                 predates_restart_command(k->eval, instance)) {
-                k->batch =
-                    rollout_share_of_count(group->count, group->release->manifest->rollout.batch);
+                k->batch = rollout_permille_rounded_up(group->count,
+                                                       group->release->manifest->rollout.batch);
             }
         }
     }
@@ -170,7 +170,8 @@ static void classify_instances(struct group_reconciliation *k)
 static uint32_t count_instances_ready_long_enough(const struct group_reconciliation *k)
 {
     const struct rollout_instance_group *group = k->group;
-    clk_ms settle_ms = k->is_urgent ? 0 : rollout_to_ms(group->release->manifest->rollout.healthy);
+    clk_ms settle_ms =
+        k->is_urgent ? 0 : rollout_ns_to_ms(group->release->manifest->rollout.healthy);
     if (k->counts[SERVER_STALE] == 0 && !group->is_canary) {
         settle_ms = min_u64(settle_ms, SETTLE_ALONE_MS);
     }
@@ -203,7 +204,7 @@ static bool reschedule_when_due(struct group_reconciliation *k, struct rollout_i
 {
     struct fleet_rollout_state *deployment = &k->eval->deployment;
     clk_ms reset_ms =
-        rollout_to_ms(instance->release->manifest->restart.within) + RESCHEDULE_MAX_MS;
+        rollout_ns_to_ms(instance->release->manifest->restart.within) + RESCHEDULE_MAX_MS;
     uint32_t moves = instance->report.state_ms > deployment->rescheduled_ms + reset_ms
                          ? 0
                          : deployment->reschedules;
@@ -247,7 +248,7 @@ static void reschedule_failed_instances(struct group_reconciliation *k)
     bool is_storm = spent > 1 && spent * 2 > k->counts[SERVER_FRESH];
     for (const struct rollout_instance *instance = k->eval->instances; is_storm && instance != NULL;
          instance = instance->next) {
-        clk_ms healthy_ms = rollout_to_ms(instance->release->manifest->rollout.healthy);
+        clk_ms healthy_ms = rollout_ns_to_ms(instance->release->manifest->rollout.healthy);
         if (instance->kind == SERVER_FRESH && rollout_is_ready(instance) &&
             rollout_is_due(k->eval, instance->report.state_ms + healthy_ms)) {
             ready_ms = max_u64(ready_ms, instance->report.state_ms);
@@ -298,7 +299,7 @@ static void remove_from_crowded_nodes(struct group_reconciliation *k,
     place_compute_zones_and_labels(round->nodes, round->machine_count, k->group->release->manifest);
     while (k->counts[kind] > left) {
         struct place_node *node = place_most_crowded_node(round->nodes, round->machine_count);
-        struct rollout_node_capacity *machine = &round->machines[node - round->nodes];
+        struct rollout_node_state *machine = &round->machines[node - round->nodes];
         while (machine->cursor->kind != kind || machine->cursor->machine != machine) {
             machine->cursor = machine->cursor->next;
         }
@@ -387,7 +388,7 @@ static void stop_one_to_free_capacity(struct group_reconciliation *k)
 
 static void add_instances(struct group_reconciliation *k, uint32_t missing)
 {
-    struct rollout_evaluation *eval = k->eval;
+    struct rollout_service_evaluation *eval = k->eval;
     struct rollout_instance_group *group = k->group;
     const struct fleet_instance prototype = {.role = FLEET_SERVER, .desired = group->desired};
     if (rollout_awaits_old_instance_exit(eval, group->release) ||
@@ -411,7 +412,7 @@ static void add_instances(struct group_reconciliation *k, uint32_t missing)
     }
 }
 
-static uint32_t desired_standby_count(const struct rollout_evaluation *eval,
+static uint32_t desired_standby_count(const struct rollout_service_evaluation *eval,
                                       const struct rollout_instance_group *group)
 {
     if (!group->keeps_warm) {
@@ -423,12 +424,12 @@ static uint32_t desired_standby_count(const struct rollout_evaluation *eval,
     const struct manifest *new = group->release->manifest;
     bool can = old->listen != MANIFEST_LISTEN_NONE && !manifest_is_single_instance(old) &&
                !manifest_is_single_instance(new);
-    return can ? rollout_share_of_count(group->count, new->rollout.warm) : 0;
+    return can ? rollout_permille_rounded_up(group->count, new->rollout.warm) : 0;
 }
 
 /* Returns how many canaries to keep. Surplus canaries are kept while the service's other instances
  * are too few. */
-static uint32_t canary_count_to_keep(const struct rollout_evaluation *eval,
+static uint32_t canary_count_to_keep(const struct rollout_service_evaluation *eval,
                                      const struct rollout_instance_group *group)
 {
     uint32_t others = 0;
@@ -439,7 +440,8 @@ static uint32_t canary_count_to_keep(const struct rollout_evaluation *eval,
     return (uint32_t)max_u64(group->count, missing_instance_count(group->service_count, others));
 }
 
-void rollout_reconcile_group(struct rollout_evaluation *eval, struct rollout_instance_group *group)
+void rollout_reconcile_group(struct rollout_service_evaluation *eval,
+                             struct rollout_instance_group *group)
 {
     struct group_reconciliation k = {
         .eval = eval,

@@ -23,7 +23,7 @@ enum {
     UNSTARTED_TRIES = 3
 };
 
-static void enter_phase(struct rollout_evaluation *eval, struct rollout_release *release,
+static void enter_phase(struct rollout_service_evaluation *eval, struct rollout_release *release,
                         enum fleet_release_phase phase, struct bytes reason)
 {
     release->row.phase = phase;
@@ -40,7 +40,7 @@ static bool is_rolled_back_by(const struct rollout_release *old,
     return newer->row.repeats != 0 && !bytes_eq(old->row.hash, newer->row.hash);
 }
 
-static struct bytes describe_rollback(struct rollout_evaluation *eval,
+static struct bytes describe_rollback(struct rollout_service_evaluation *eval,
                                       const struct rollout_release *newer)
 {
     struct bytes who = newer->row.who.len > 0 ? newer->row.who : BYTES_LITERAL("a user");
@@ -48,7 +48,7 @@ static struct bytes describe_rollback(struct rollout_evaluation *eval,
                           newer->row.repeats);
 }
 
-static void retire_stable(struct rollout_evaluation *eval)
+static void retire_stable(struct rollout_service_evaluation *eval)
 {
     const struct rollout_release *newer = eval->candidate;
     if (is_rolled_back_by(eval->stable, newer)) {
@@ -64,7 +64,7 @@ static void retire_stable(struct rollout_evaluation *eval)
     }
 }
 
-static void end_candidate(struct rollout_evaluation *eval, enum fleet_release_phase phase,
+static void end_candidate(struct rollout_service_evaluation *eval, enum fleet_release_phase phase,
                           struct bytes reason)
 {
     if (phase == FLEET_STABLE) {
@@ -83,21 +83,21 @@ static void end_candidate(struct rollout_evaluation *eval, enum fleet_release_ph
 
 /* True if the release is a rollback or is identical to the stable release. Such a release has run
  * before and needs no testing. */
-static bool has_run_before(const struct rollout_evaluation *eval,
+static bool has_run_before(const struct rollout_service_evaluation *eval,
                            const struct rollout_release *release)
 {
     return release->row.repeats != 0 ||
            (eval->stable != NULL && bytes_eq(eval->stable->row.hash, release->row.hash));
 }
 
-static bool needs_monitoring(const struct rollout_evaluation *eval)
+static bool needs_monitoring(const struct rollout_service_evaluation *eval)
 {
     return eval->stable != NULL && !has_run_before(eval, eval->candidate) &&
            eval->service.promoted_release != eval->candidate->number &&
            eval->candidate->manifest->rollout.watch > 0;
 }
 
-static void fail_candidate(struct rollout_evaluation *eval, struct bytes reason)
+static void fail_candidate(struct rollout_service_evaluation *eval, struct bytes reason)
 {
     bool has_served = eval->candidate->row.phase >= FLEET_CANARY && eval->stable != NULL &&
                       !has_run_before(eval, eval->candidate);
@@ -106,7 +106,7 @@ static void fail_candidate(struct rollout_evaluation *eval, struct bytes reason)
 
 /* ---- a new release --------------------------------------------------------------------------- */
 
-static void finish_testing(struct rollout_evaluation *eval, struct bytes reason)
+static void finish_testing(struct rollout_service_evaluation *eval, struct bytes reason)
 {
     if (eval->candidate->manifest->job.given) {
         end_candidate(eval, FLEET_STABLE, reason);
@@ -119,7 +119,7 @@ static void finish_testing(struct rollout_evaluation *eval, struct bytes reason)
 /* Ends the current candidate's rollout because `newer` has been submitted. A candidate in the
  * watching phase already serves all requests, so it becomes the stable release that `newer` can
  * fall back to. */
-static void supersede_candidate(struct rollout_evaluation *eval,
+static void supersede_candidate(struct rollout_service_evaluation *eval,
                                 const struct rollout_release *newer)
 {
     const struct rollout_release *old = eval->candidate;
@@ -137,7 +137,7 @@ static void supersede_candidate(struct rollout_evaluation *eval,
 }
 
 /* Returns the oldest release in phase FLEET_SUBMITTED, or NULL if there is none. */
-static struct rollout_release *next_submitted_release(struct rollout_evaluation *eval)
+static struct rollout_release *next_submitted_release(struct rollout_service_evaluation *eval)
 {
     uint32_t number = 0;
     for (const struct rollout_release *at = eval->releases; at != NULL; at = at->next) {
@@ -146,7 +146,7 @@ static struct rollout_release *next_submitted_release(struct rollout_evaluation 
     return rollout_find_release(eval, number);
 }
 
-static void begin_rollout(struct rollout_evaluation *eval, struct rollout_release *release)
+static void begin_rollout(struct rollout_service_evaluation *eval, struct rollout_release *release)
 {
     if (eval->candidate != NULL) {
         supersede_candidate(eval, release);
@@ -173,13 +173,13 @@ static void begin_rollout(struct rollout_evaluation *eval, struct rollout_releas
 
 /* ---- the instance count ---------------------------------------------------------------------- */
 
-static bool is_candidate_on_trial(const struct rollout_evaluation *eval)
+static bool is_candidate_on_trial(const struct rollout_service_evaluation *eval)
 {
     return eval->candidate != NULL && eval->candidate->row.phase >= FLEET_PLACING &&
            eval->candidate->row.phase <= FLEET_PROMOTING && !has_run_before(eval, eval->candidate);
 }
 
-static bool has_canaries(const struct rollout_evaluation *eval)
+static bool has_canaries(const struct rollout_service_evaluation *eval)
 {
     const struct rollout_release *candidate = eval->candidate;
     if (candidate == NULL || candidate->row.phase != FLEET_PLACING) {
@@ -201,7 +201,7 @@ static bool has_canaries(const struct rollout_evaluation *eval)
 
 /* Returns the release whose instances are kept at the service's desired count. Returns NULL if
  * there is no such release, as for a job. */
-static struct rollout_release *main_release(const struct rollout_evaluation *eval)
+static struct rollout_release *main_release(const struct rollout_service_evaluation *eval)
 {
     bool leads = eval->candidate != NULL && eval->candidate->row.phase >= FLEET_PLACING &&
                  !has_canaries(eval);
@@ -212,7 +212,7 @@ static struct rollout_release *main_release(const struct rollout_evaluation *eva
 /* Returns the numbers of all releases with the stable release's hash, e.g. "5|3|1". All are needed
  * because a process keeps the release number that it was started with, even after a later identical
  * release adopts the process. */
-static struct bytes list_releases_like_stable(struct rollout_evaluation *eval)
+static struct bytes list_releases_identical_to_stable(struct rollout_service_evaluation *eval)
 {
     struct bytes numbers = {NULL, 0};
     for (const struct rollout_release *it = eval->releases; it != NULL && eval->stable != NULL;
@@ -226,7 +226,7 @@ static struct bytes list_releases_like_stable(struct rollout_evaluation *eval)
     return numbers;
 }
 
-static void request_analysis(struct rollout_evaluation *eval)
+static void request_analysis(struct rollout_service_evaluation *eval)
 {
     const struct rollout_planner_input *input = eval->round->input;
     struct fleet_rollout_state *deployment = &eval->deployment;
@@ -235,7 +235,7 @@ static void request_analysis(struct rollout_evaluation *eval)
         .service = &eval->service,
         .deployment = deployment,
         .leading = main_release(eval)->manifest,
-        .stable_alike = list_releases_like_stable(eval),
+        .stable_alike = list_releases_identical_to_stable(eval),
         .candidate = eval->candidate == NULL ? NULL : eval->candidate->manifest,
     };
     deployment->stable = eval->stable == NULL ? 0 : eval->stable->number;
@@ -254,10 +254,11 @@ static void request_analysis(struct rollout_evaluation *eval)
     }
 }
 
-static void update_instance_count(struct rollout_evaluation *eval, const struct manifest *manifest)
+static void update_instance_count(struct rollout_service_evaluation *eval,
+                                  const struct manifest *manifest)
 {
     struct fleet_rollout_state *deployment = &eval->deployment;
-    const struct rollout_scale_and_canary_verdict *analysis = &eval->analysis;
+    const struct rollout_analysis_result *analysis = &eval->analysis;
     uint32_t count = deployment->count;
     struct bytes reason = BYTES_LITERAL("");
     const char *why = "limited by scale.min and scale.max";
@@ -294,7 +295,7 @@ static void update_instance_count(struct rollout_evaluation *eval, const struct 
 /* Each fault_of_ function returns the reason why the candidate has failed, or an empty string if it
  * has not failed. */
 
-static struct bytes find_test_failure(struct rollout_evaluation *eval)
+static struct bytes find_test_failure(struct rollout_service_evaluation *eval)
 {
     uint32_t unstarted = 0;
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
@@ -317,7 +318,7 @@ static struct bytes find_test_failure(struct rollout_evaluation *eval)
     return BYTES_LITERAL("");
 }
 
-static struct bytes find_instance_failure(struct rollout_evaluation *eval)
+static struct bytes find_instance_failure(struct rollout_service_evaluation *eval)
 {
     const struct rollout_instance *crashed = NULL;
     const struct rollout_instance *unstarted = NULL;
@@ -352,7 +353,7 @@ static struct bytes find_instance_failure(struct rollout_evaluation *eval)
 }
 
 /* Returns the duration of the current canary step or monitoring period, measured from step_ms. */
-static clk_ns step_duration(const struct rollout_evaluation *eval)
+static clk_ns step_duration(const struct rollout_service_evaluation *eval)
 {
     const struct manifest *manifest = eval->candidate->manifest;
     struct manifest_canary_step step = {0};
@@ -362,26 +363,26 @@ static clk_ns step_duration(const struct rollout_evaluation *eval)
     return manifest_canary_step_at(manifest, eval->deployment.step, &step) ? step.hold : 0;
 }
 
-static bool is_step_running(const struct rollout_evaluation *eval)
+static bool is_step_running(const struct rollout_service_evaluation *eval)
 {
     return eval->candidate->row.phase == FLEET_CANARY && eval->deployment.step_ms != 0;
 }
 
 /* True if the candidate has had too few requests for a verdict. Always false for a service without
  * a port, which receives no requests. */
-static bool has_low_traffic(const struct rollout_evaluation *eval)
+static bool has_low_traffic(const struct rollout_service_evaluation *eval)
 {
     return eval->analysis.verdict == ROLLOUT_TOO_FEW &&
            eval->candidate->manifest->listen != MANIFEST_LISTEN_NONE;
 }
 
-static bool has_reached_hold_max(struct rollout_evaluation *eval)
+static bool has_step_reached_max_duration(struct rollout_service_evaluation *eval)
 {
     clk_ns longest = max_u64(step_duration(eval), eval->candidate->manifest->rollout.hold_max);
-    return rollout_is_due(eval, eval->deployment.step_ms + rollout_to_ms(longest));
+    return rollout_is_due(eval, eval->deployment.step_ms + rollout_ns_to_ms(longest));
 }
 
-static struct bytes find_traffic_failure(struct rollout_evaluation *eval)
+static struct bytes find_traffic_failure(struct rollout_service_evaluation *eval)
 {
     const struct manifest_rollout *rollout = &eval->candidate->manifest->rollout;
     if (eval->deployment.step_ms != 0 && eval->analysis.verdict == ROLLOUT_FAIL) {
@@ -391,8 +392,8 @@ static struct bytes find_traffic_failure(struct rollout_evaluation *eval)
     }
     /* A new leader counts requests from zero, so also wait for hold_max after the election. */
     if (is_step_running(eval) && has_low_traffic(eval) &&
-        rollout->low_traffic == MANIFEST_ROLLBACK && has_reached_hold_max(eval) &&
-        rollout_is_due(eval, eval->round->input->led_ms + rollout_to_ms(rollout->hold_max))) {
+        rollout->low_traffic == MANIFEST_ROLLBACK && has_step_reached_max_duration(eval) &&
+        rollout_is_due(eval, eval->round->input->led_ms + rollout_ns_to_ms(rollout->hold_max))) {
         return BYTES_LITERAL("too few requests to evaluate the canary within rollout.hold_max, and "
                              "rollout.low_traffic is rollback");
     }
@@ -401,7 +402,7 @@ static struct bytes find_traffic_failure(struct rollout_evaluation *eval)
 
 /* True if the candidate has made no progress for rollout.deadline. Waits that the manifest requires
  * do not count, nor does the time before this leader's election. */
-static bool is_rollout_overdue(struct rollout_evaluation *eval)
+static bool is_rollout_overdue(struct rollout_service_evaluation *eval)
 {
     const struct manifest *manifest = eval->candidate->manifest;
     const struct fleet_rollout_state *deployment = &eval->deployment;
@@ -413,7 +414,7 @@ static bool is_rollout_overdue(struct rollout_evaluation *eval)
             manifest->rollout.low_traffic != MANIFEST_WAIT) {
             hold = max_u64(hold, manifest->rollout.hold_max);
         }
-        since_ms = max_u64(since_ms, deployment->step_ms + rollout_to_ms(hold));
+        since_ms = max_u64(since_ms, deployment->step_ms + rollout_ns_to_ms(hold));
     }
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
@@ -422,13 +423,13 @@ static bool is_rollout_overdue(struct rollout_evaluation *eval)
             clk_ns own = instance->row.role != FLEET_SERVER
                              ? instance->release->manifest->test.timeout
                              : manifest->rollout.healthy;
-            waits_ms = max_u64(waits_ms, rollout_to_ms(own));
+            waits_ms = max_u64(waits_ms, rollout_ns_to_ms(own));
         }
     }
-    return rollout_is_due(eval, since_ms + waits_ms + rollout_to_ms(manifest->rollout.deadline));
+    return rollout_is_due(eval, since_ms + waits_ms + rollout_ns_to_ms(manifest->rollout.deadline));
 }
 
-static struct bytes describe_stall(struct rollout_evaluation *eval)
+static struct bytes describe_stall(struct rollout_service_evaluation *eval)
 {
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
@@ -447,7 +448,7 @@ static struct bytes describe_stall(struct rollout_evaluation *eval)
                : BYTES_LITERAL("instances do not stay ready for rollout.healthy");
 }
 
-static struct bytes find_deadline_failure(struct rollout_evaluation *eval)
+static struct bytes find_deadline_failure(struct rollout_service_evaluation *eval)
 {
     if (eval->candidate->row.phase == FLEET_WATCHING || !is_rollout_overdue(eval)) {
         return BYTES_LITERAL("");
@@ -458,7 +459,7 @@ static struct bytes find_deadline_failure(struct rollout_evaluation *eval)
                           BYTES_PRINT(what));
 }
 
-static void check_candidate_failure(struct rollout_evaluation *eval)
+static void check_candidate_failure(struct rollout_service_evaluation *eval)
 {
     struct bytes failure = find_instance_failure(eval);
     failure = failure.len > 0 ? failure : find_test_failure(eval);
@@ -471,7 +472,7 @@ static void check_candidate_failure(struct rollout_evaluation *eval)
 
 /* ---- tests ----------------------------------------------------------------------------------- */
 
-static bool is_ready_by_number(const struct rollout_evaluation *eval, uint32_t number)
+static bool is_instance_number_ready(const struct rollout_service_evaluation *eval, uint32_t number)
 {
     const struct rollout_instance *instance = eval->instances;
     while (instance != NULL && instance->number != number) {
@@ -482,7 +483,7 @@ static bool is_ready_by_number(const struct rollout_evaluation *eval, uint32_t n
 
 /* Discards test attempts that prove nothing: the test's node was lost, or the instance that a smoke
  * test called is no longer ready. */
-static void discard_lost_tests(struct rollout_evaluation *eval)
+static void discard_lost_tests(struct rollout_service_evaluation *eval)
 {
     for (struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
@@ -493,15 +494,15 @@ static void discard_lost_tests(struct rollout_evaluation *eval)
         bool is_void = rollout_has_ended(instance) ? !rollout_exited_by_own_fault(instance)
                                                    : rollout_is_lost(instance);
         if (is_void || (instance->row.role == FLEET_SMOKE && rollout_has_ended(instance) &&
-                        !is_ready_by_number(eval, instance->row.task))) {
+                        !is_instance_number_ready(eval, instance->row.task))) {
             rollout_set_desired(eval, instance, FLEET_GONE);
         }
     }
 }
 
 /* Returns the candidate's test instance with this role, or NULL if the test has yet to start. */
-static const struct rollout_instance *find_test_instance(const struct rollout_evaluation *eval,
-                                                         enum fleet_instance_role role)
+static const struct rollout_instance *
+find_test_instance(const struct rollout_service_evaluation *eval, enum fleet_instance_role role)
 {
     const struct rollout_instance *instance = eval->instances;
     while (instance != NULL &&
@@ -512,7 +513,7 @@ static const struct rollout_instance *find_test_instance(const struct rollout_ev
     return instance;
 }
 
-static void advance_gate_test(struct rollout_evaluation *eval)
+static void advance_gate_test(struct rollout_service_evaluation *eval)
 {
     const struct rollout_instance *gate = find_test_instance(eval, FLEET_GATE);
     const struct manifest *manifest = eval->candidate->manifest;
@@ -535,7 +536,7 @@ static void advance_gate_test(struct rollout_evaluation *eval)
 
 /* Returns whether an instance of the candidate is ready and the smoke test, if there is one, has
  * passed. Starts the smoke test when needed. */
-static bool advance_smoke_test(struct rollout_evaluation *eval)
+static bool advance_smoke_test(struct rollout_service_evaluation *eval)
 {
     const struct rollout_instance *ready = NULL;
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
@@ -567,7 +568,7 @@ static bool is_group_ready(const struct rollout_instance_group *group)
            (group->is_full && group->settled > 0 && group->settled == group->fresh);
 }
 
-static void begin_promotion(struct rollout_evaluation *eval, struct bytes reason)
+static void begin_promotion(struct rollout_service_evaluation *eval, struct bytes reason)
 {
     enter_phase(eval, eval->candidate, FLEET_PROMOTING, reason);
     eval->deployment.step_ms = eval->stable == NULL ? 0 : eval->now_ms;
@@ -575,7 +576,8 @@ static void begin_promotion(struct rollout_evaluation *eval, struct bytes reason
 
 /* Starts the canary step at `index`, or the promotion if no steps are left. The step's timer
  * starts later, when its instances are ready. */
-static void begin_canary_step(struct rollout_evaluation *eval, uint32_t index, const char *before)
+static void begin_canary_step(struct rollout_service_evaluation *eval, uint32_t index,
+                              const char *before)
 {
     struct manifest_canary_step step;
     if (!manifest_canary_step_at(eval->candidate->manifest, index, &step)) {
@@ -589,7 +591,7 @@ static void begin_canary_step(struct rollout_evaluation *eval, uint32_t index, c
     eval->deployment.step_ms = 0;
 }
 
-static void advance_placing_phase(struct rollout_evaluation *eval,
+static void advance_placing_phase(struct rollout_service_evaluation *eval,
                                   const struct rollout_instance_group *group)
 {
     if (!advance_smoke_test(eval)) {
@@ -602,7 +604,7 @@ static void advance_placing_phase(struct rollout_evaluation *eval,
     }
 }
 
-static void advance_canary_step(struct rollout_evaluation *eval,
+static void advance_canary_step(struct rollout_service_evaluation *eval,
                                 const struct rollout_instance_group *group)
 {
     struct fleet_rollout_state *deployment = &eval->deployment;
@@ -617,18 +619,19 @@ static void advance_canary_step(struct rollout_evaluation *eval,
             deployment->step_ms = eval->now_ms;
             deployment->progress_ms = eval->now_ms;
         }
-    } else if (!rollout_is_due(eval, deployment->step_ms + rollout_to_ms(step.hold)) ||
+    } else if (!rollout_is_due(eval, deployment->step_ms + rollout_ns_to_ms(step.hold)) ||
                group->settled == 0 || eval->analysis.verdict == ROLLOUT_NO_DATA) {
         return;
     } else if (!has_low_traffic(eval)) {
         begin_canary_step(eval, deployment->step + 1, "the previous step passed");
-    } else if (manifest->rollout.low_traffic == MANIFEST_PROMOTE && has_reached_hold_max(eval)) {
+    } else if (manifest->rollout.low_traffic == MANIFEST_PROMOTE &&
+               has_step_reached_max_duration(eval)) {
         begin_canary_step(eval, deployment->step + 1,
                           "the previous step had too few requests, but no failures");
     }
 }
 
-static void advance_promotion(struct rollout_evaluation *eval,
+static void advance_promotion(struct rollout_service_evaluation *eval,
                               const struct rollout_instance_group *group)
 {
     if (group->replaced > 0) {
@@ -650,12 +653,12 @@ static void advance_promotion(struct rollout_evaluation *eval,
     }
 }
 
-static void advance_monitoring(struct rollout_evaluation *eval)
+static void advance_monitoring(struct rollout_service_evaluation *eval)
 {
     if (!needs_monitoring(eval)) {
         end_candidate(eval, FLEET_STABLE, BYTES_LITERAL("monitoring was ended manually"));
     } else if (!rollout_is_due(eval,
-                               eval->deployment.step_ms + rollout_to_ms(step_duration(eval)))) {
+                               eval->deployment.step_ms + rollout_ns_to_ms(step_duration(eval)))) {
         return;
     } else if (eval->analysis.verdict != ROLLOUT_NO_DATA) {
         end_candidate(eval, FLEET_STABLE,
@@ -668,7 +671,7 @@ static void advance_monitoring(struct rollout_evaluation *eval)
     }
 }
 
-static void advance_candidate(struct rollout_evaluation *eval,
+static void advance_candidate(struct rollout_service_evaluation *eval,
                               const struct rollout_instance_group *group)
 {
     switch (eval->candidate->row.phase) {
@@ -693,8 +696,8 @@ static void advance_candidate(struct rollout_evaluation *eval,
 
 /* Returns the desired canary instances for the current step. If the manifest has no steps, the
  * first batch acts as the canary. */
-static struct rollout_instance_group desired_canary_group(const struct rollout_evaluation *eval,
-                                                          uint32_t count)
+static struct rollout_instance_group
+desired_canary_group(const struct rollout_service_evaluation *eval, uint32_t count)
 {
     const struct manifest *manifest = eval->candidate->manifest;
     struct manifest_canary_step step;
@@ -702,14 +705,15 @@ static struct rollout_instance_group desired_canary_group(const struct rollout_e
     return (struct rollout_instance_group){
         .release = eval->candidate,
         .count = (uint32_t)max_u64(
-            rollout_share_of_count(count, has_step ? step.share : manifest->rollout.batch), 1),
+            rollout_permille_rounded_up(count, has_step ? step.share : manifest->rollout.batch), 1),
         .desired = eval->candidate->row.phase == FLEET_CANARY ? FLEET_SERVING : FLEET_HIDDEN,
         .is_canary = true,
         .service_count = count,
     };
 }
 
-static struct rollout_instance_group desired_main_group(const struct rollout_evaluation *eval)
+static struct rollout_instance_group
+desired_main_group(const struct rollout_service_evaluation *eval)
 {
     struct rollout_instance_group group = {.release = main_release(eval), .desired = FLEET_SERVING};
     if (group.release == NULL || eval->service.stopped) {
@@ -734,7 +738,7 @@ static struct rollout_instance_group desired_main_group(const struct rollout_eva
 
 /* Sets the traffic split and the request queueing limits that the gateways use. Instances of a
  * failed or rolled-back release receive requests only while no other instance is up. */
-static void update_traffic_split(struct rollout_evaluation *eval)
+static void update_traffic_split(struct rollout_service_evaluation *eval)
 {
     struct fleet_rollout_state *deployment = &eval->deployment;
     const struct rollout_release *leading = main_release(eval);
@@ -742,7 +746,8 @@ static void update_traffic_split(struct rollout_evaluation *eval)
                     !eval->service.stopped && !(eval->service.pinned && eval->service.count == 0);
     deployment->held = may_come ? leading->manifest->scale.held : 0;
     deployment->hold_ms =
-        may_come ? (uint32_t)min_u64(rollout_to_ms(leading->manifest->scale.hold), UINT32_MAX) : 0;
+        may_come ? (uint32_t)min_u64(rollout_ns_to_ms(leading->manifest->scale.hold), UINT32_MAX)
+                 : 0;
     if (eval->candidate != NULL && eval->candidate->row.phase == FLEET_CANARY) {
         deployment->weighted = eval->candidate->number;
         return;
@@ -764,7 +769,7 @@ static void update_traffic_split(struct rollout_evaluation *eval)
     }
 }
 
-void rollout_advance_releases(struct rollout_evaluation *eval)
+void rollout_advance_releases(struct rollout_service_evaluation *eval)
 {
     for (struct rollout_release *next = next_submitted_release(eval); next != NULL;
          next = next_submitted_release(eval)) {

@@ -13,7 +13,7 @@ bool rollout_is_release_command(const struct rollout_instance *instance)
     return fleet_is_release_command(instance->row.role, instance->row.task);
 }
 
-bool rollout_should_let_command_finish(const struct rollout_evaluation *eval,
+bool rollout_should_let_command_finish(const struct rollout_service_evaluation *eval,
                                        const struct rollout_instance *instance)
 {
     return rollout_is_release_command(instance) && rollout_is_alive(instance) &&
@@ -30,7 +30,7 @@ bool rollout_command_is_lost(const struct rollout_instance *instance)
                : rollout_is_lost(instance);
 }
 
-bool rollout_run_release_command(struct rollout_evaluation *eval)
+bool rollout_run_release_command(struct rollout_service_evaluation *eval)
 {
     const struct fleet_instance prototype = {
         .role = FLEET_GATE, .task = FLEET_GATE_RELEASE, .desired = FLEET_HIDDEN};

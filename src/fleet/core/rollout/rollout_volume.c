@@ -3,8 +3,8 @@
 #include "rollout/rollout_priv.h"
 
 /* A volume of an instance that this plan starts. Its row may not exist yet. */
-struct rollout_volume_pin {
-    struct rollout_volume_pin *next;
+struct rollout_planned_volume_location {
+    struct rollout_planned_volume_location *next;
     struct bytes name;
     uint32_t node;
 };
@@ -20,7 +20,8 @@ static uint32_t node_of_volume(struct rollout_planning_round *round,
                                const struct manifest *manifest, struct bytes name)
 {
     struct fleet_row row;
-    for (const struct rollout_volume_pin *pin = round->pins; pin != NULL; pin = pin->next) {
+    for (const struct rollout_planned_volume_location *pin = round->pins; pin != NULL;
+         pin = pin->next) {
         if (bytes_eq(pin->name, name)) {
             return pin->node;
         }
@@ -30,8 +31,8 @@ static uint32_t node_of_volume(struct rollout_planning_round *round,
     return fleet_volume_directory_for(manifest, name, &row.volume).node;
 }
 
-static void explain_volume_node_wait(struct rollout_evaluation *eval, struct bytes volume,
-                                     const struct rollout_node_capacity *machine)
+static void explain_volume_node_wait(struct rollout_service_evaluation *eval, struct bytes volume,
+                                     const struct rollout_node_state *machine)
 {
     if (machine == NULL) {
         rollout_set_wait_reason(
@@ -49,7 +50,7 @@ static void explain_volume_node_wait(struct rollout_evaluation *eval, struct byt
     }
 }
 
-void rollout_restrict_to_volume_node(struct rollout_evaluation *eval,
+void rollout_restrict_to_volume_node(struct rollout_service_evaluation *eval,
                                      const struct manifest *manifest)
 {
     struct rollout_planning_round *round = eval->round;
@@ -76,7 +77,7 @@ void rollout_restrict_to_volume_node(struct rollout_evaluation *eval,
     }
     explain_volume_node_wait(eval, first, rollout_find_node_capacity(round, home));
     for (size_t i = 0; i < round->machine_count; i++) {
-        struct rollout_node_capacity machine = round->machines[i];
+        struct rollout_node_state machine = round->machines[i];
         /* A draining node stays open, because the service can run nowhere else. */
         machine.is_draining = false;
         round->nodes[i].closed = machine.id == home && !is_split
@@ -85,22 +86,24 @@ void rollout_restrict_to_volume_node(struct rollout_evaluation *eval,
     }
 }
 
-void rollout_pin_volumes(struct rollout_evaluation *eval, const struct rollout_instance *instance)
+void rollout_pin_volumes(struct rollout_service_evaluation *eval,
+                         const struct rollout_instance *instance)
 {
     struct rollout_planning_round *round = eval->round;
     const struct manifest *manifest = instance->release->manifest;
     for (uint32_t i = 0; i < manifest->volumes.count; i++) {
         const struct bytes name = manifest_volume_at(manifest, i).name;
         if (!manifest_is_volume_staged(manifest, name)) {
-            struct rollout_volume_pin *pin = rollout_alloc(&round->round_arena, sizeof(*pin));
-            *pin = (struct rollout_volume_pin){round->pins, name, instance->row.node};
+            struct rollout_planned_volume_location *pin =
+                rollout_alloc(&round->round_arena, sizeof(*pin));
+            *pin = (struct rollout_planned_volume_location){round->pins, name, instance->row.node};
             round->pins = pin;
         }
     }
     rollout_restrict_to_volume_node(eval, manifest);
 }
 
-void rollout_explain_lost_volumes(struct rollout_evaluation *eval,
+void rollout_explain_lost_volumes(struct rollout_service_evaluation *eval,
                                   const struct rollout_instance *instance)
 {
     if (rollout_has_volumes(instance) && !rollout_has_ended(instance) &&

@@ -119,9 +119,9 @@ static int tear_down(void **state)
     return 0;
 }
 
-static struct rollout_scale_and_canary_verdict advice_of(struct bytes name)
+static struct rollout_analysis_result advice_of(struct bytes name)
 {
-    struct rollout_scale_and_canary_verdict advice;
+    struct rollout_analysis_result advice;
     const struct rollout_analysis_input subject = {.name = name,
                                                    .service =
                                                        &(struct fleet_service_desired_state){0},
@@ -140,7 +140,7 @@ static enum rollout_canary_verdict pass_seconds(uint32_t seconds)
     for (; seconds > 0; seconds--) {
         the.now += CLK_S(1);
         release_analysis_tick(the.advice, the.is_whole);
-        const struct rollout_scale_and_canary_verdict advice = advice_of(SHOP);
+        const struct rollout_analysis_result advice = advice_of(SHOP);
         the.deployment.count = advice.has_count ? advice.count : the.deployment.count;
     }
     return advice_of(SHOP).verdict;

@@ -33,7 +33,7 @@ static struct test_cluster {
     bool rebalances;
     clk_ms led_ms;
     clk_ms due_ms;
-    struct rollout_scale_and_canary_verdict advice;
+    struct rollout_analysis_result advice;
     char alike[256]; /* of the last subject */
     struct buf reports;
     struct arena arena;
@@ -209,7 +209,7 @@ static bool simulate_node_reports(void)
 }
 
 static void fake_analysis(void *self, const struct rollout_analysis_input *subject,
-                          struct rollout_scale_and_canary_verdict *ret_advice)
+                          struct rollout_analysis_result *ret_advice)
 {
     (void)self;
     assert_int_equal(bytes_to_cstr(subject->stable_alike, s.alike, sizeof(s.alike)), ERR_OK);
@@ -385,8 +385,8 @@ static void a_rollback_to_warm_standbys_takes_one_plan(void **state)
         deploy("scale.min=3;rollout.steps=100%", MINUTES);
         assert_int_equal(phase_of(release), FLEET_WATCHING);
         if (release == 2) {
-            s.advice = (struct rollout_scale_and_canary_verdict){
-                .verdict = ROLLOUT_FAIL, .verdict_reason = BYTES_LITERAL("errors")};
+            s.advice = (struct rollout_analysis_result){.verdict = ROLLOUT_FAIL,
+                                                        .verdict_reason = BYTES_LITERAL("errors")};
         } else {
             apply_operation(FLEET_ROLLBACK, 0);
         }
@@ -459,8 +459,8 @@ static void the_count_is_kept_and_does_not_fall_under_analysis(void **state)
     (void)state;
     deploy("scale.min=0;scale.max=9", 1000);
     assert_int_equal(read_deployment().held, 1000);
-    s.advice = (struct rollout_scale_and_canary_verdict){true, 0, BYTES_LITERAL("idle"),
-                                                         .verdict = ROLLOUT_PASS};
+    s.advice =
+        (struct rollout_analysis_result){true, 0, BYTES_LITERAL("idle"), .verdict = ROLLOUT_PASS};
     advance_time(0);
     assert_serving(0, 0, 0, 0);
     deploy("scale.min=0;scale.max=9;rollout.watch=0", 1000);
