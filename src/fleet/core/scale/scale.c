@@ -33,7 +33,7 @@ struct autoscaler {
 };
 
 /* One signal's mean value, and the instance count that it recommends. */
-struct signal_recommendation {
+struct per_metric_recommendation {
     double value;
     uint32_t count;
 };
@@ -165,13 +165,13 @@ static void record_sample(struct autoscaler *scaler, const struct scale_sample *
 
 /* ---- recommendations from the signals (rules 1 and 2) ---------------------------------------- */
 
-static struct signal_recommendation recommend_for_signal(const struct autoscaler *scaler,
-                                                         const struct scale_sample *sample,
-                                                         enum scale_load_metric signal,
-                                                         uint32_t span)
+static struct per_metric_recommendation recommend_for_signal(const struct autoscaler *scaler,
+                                                             const struct scale_sample *sample,
+                                                             enum scale_load_metric signal,
+                                                             uint32_t span)
 {
     const double target = scaler->cfg.targets[signal];
-    struct signal_recommendation result = {0};
+    struct per_metric_recommendation result = {0};
     for (uint32_t i = 0; i < span; i++) {
         result.value += history_entry_at(scaler, i)->values[signal];
     }
@@ -201,13 +201,13 @@ static struct signal_recommendation recommend_for_signal(const struct autoscaler
  * `span` seconds. Stores each signal's result in `results`. */
 static uint32_t recommend_instance_count(const struct autoscaler *scaler,
                                          const struct scale_sample *sample, uint32_t span,
-                                         struct signal_recommendation results[SCALE_SIGNALS])
+                                         struct per_metric_recommendation results[SCALE_SIGNALS])
 {
     uint32_t desired = 0;
     for (enum scale_load_metric signal = 0; signal < SCALE_SIGNALS; signal++) {
         results[signal] = scaler->cfg.targets[signal] > 0
                               ? recommend_for_signal(scaler, sample, signal, span)
-                              : (struct signal_recommendation){0};
+                              : (struct per_metric_recommendation){0};
         desired = larger_count(desired, results[signal].count);
     }
     return desired;
@@ -272,7 +272,7 @@ static uint32_t apply_scaling_limits(const struct autoscaler *scaler,
 /* ---- explaining a decision ------------------------------------------------------------------- */
 
 static enum err explain_signals(const struct autoscaler *scaler, const struct scale_sample *sample,
-                                const struct signal_recommendation results[SCALE_SIGNALS],
+                                const struct per_metric_recommendation results[SCALE_SIGNALS],
                                 struct buf *why)
 {
     static const char *const names[SCALE_SIGNALS] = {[SCALE_IN_FLIGHT] = "in-flight requests",
@@ -313,8 +313,8 @@ static enum err explain_scaling_limit(const struct autoscaler *scaler, uint32_t 
 uint32_t autoscaler_step(struct autoscaler *scaler, const struct scale_sample *sample,
                          struct buf *why)
 {
-    struct signal_recommendation stable[SCALE_SIGNALS];
-    struct signal_recommendation panic[SCALE_SIGNALS];
+    struct per_metric_recommendation stable[SCALE_SIGNALS];
+    struct per_metric_recommendation panic[SCALE_SIGNALS];
     record_sample(scaler, sample);
     uint32_t desired =
         recommend_instance_count(scaler, sample, samples_in_window(scaler, 1), stable);
