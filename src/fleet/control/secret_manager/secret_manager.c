@@ -328,7 +328,8 @@ static void start_reencryption_read(struct loop_timer *timer)
     }
 }
 
-void secret_manager_set_ring(struct secret_manager *secrets, const struct secret_ring *ring)
+void secret_manager_set_cluster_secrets(struct secret_manager *secrets,
+                                        const struct secret_ring *ring)
 {
     mutex_lock(&secrets->lock);
     secret_box_derive_keys(&secrets->keys, ring);

@@ -30,7 +30,8 @@ void secret_manager_stop(struct secret_manager *secrets, void (*on_stopped)(void
 /* ---- callable from any thread ---------------------------------------------------------------- */
 
 /* Replaces the cluster secrets, as one step of a key rotation. `ring` is copied. */
-void secret_manager_set_ring(struct secret_manager *secrets, const struct secret_ring *ring);
+void secret_manager_set_cluster_secrets(struct secret_manager *secrets,
+                                        const struct secret_ring *ring);
 
 /* Decrypts the secret that `text` refers to, and appends its value (at most SECRET_STORE_VALUE_MAX
  * bytes) to `to`. `text` comes from the release's manifest: "secret:shop/db" or "secret:shop/db#3".

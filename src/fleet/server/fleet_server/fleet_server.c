@@ -159,7 +159,7 @@ static enum err start_load_report(void *state, struct err_note *note)
 
 static void on_cluster_secret_changed(void *self, const struct secret_ring *ring)
 {
-    secret_manager_set_ring(((struct fleet_server *)self)->secret_manager, ring);
+    secret_manager_set_cluster_secrets(((struct fleet_server *)self)->secret_manager, ring);
 }
 
 static enum err decrypt_secret_for_gateway(void *self, struct table_txn *txn,
