@@ -12,7 +12,7 @@ static const char SHELL_BUILTINS[] =
     "false fi for getopts hash if kill local printf pwd read readonly return set shift source test "
     "then time times trap true type ulimit umask unalias unset until wait while { }";
 
-struct last_command_scan {
+struct shell_command_list_scan {
     size_t count;         /* number of commands in the list so far */
     struct bytes program; /* the first word that is not an assignment; empty if there is none */
     bool is_compound;     /* the command is a pipeline or has parentheses */
@@ -96,7 +96,7 @@ static size_t word_len(struct bytes text)
 
 /* Consumes the token at the start of `text` and returns its length. Returns 0 if the shell must
  * stay. */
-static size_t consume_token(struct last_command_scan *last, struct bytes text)
+static size_t consume_token(struct shell_command_list_scan *last, struct bytes text)
 {
     const uint8_t c = text.data[0];
     if (c == ' ' || c == '\t' || c == '#' || (c == '\n' && last->follows_pipe)) {
@@ -111,7 +111,7 @@ static size_t consume_token(struct last_command_scan *last, struct bytes text)
         return is_pair ? 2 : 1;
     }
     if (last->is_over) {
-        *last = (struct last_command_scan){.count = last->count + 1};
+        *last = (struct shell_command_list_scan){.count = last->count + 1};
     }
     last->follows_pipe = c == '|';
     if (is_one_of(c, "&|()")) {
@@ -128,7 +128,7 @@ static size_t consume_token(struct last_command_scan *last, struct bytes text)
 
 static enum shell_exec_mode find_last_program(struct bytes command, struct bytes *ret_program)
 {
-    struct last_command_scan last = {.is_over = true};
+    struct shell_command_list_scan last = {.is_over = true};
     for (size_t len = 0; command.len > 0; command = bytes_from(command, len)) {
         len = consume_token(&last, command);
         if (len == 0) {
