@@ -296,7 +296,7 @@ static void start_quorum_read(struct loop_timer *timer)
     const struct node_call call = {.principal = SUPERVISOR_PRINCIPAL,
                                    .deadline = loop_now(s->controller.loop) + READ_TIME};
     s->read_at = CLK_NEVER;
-    s->read_from = shim_boot_clock();
+    s->read_from = shim_time_since_boot();
     s->is_reading = true;
     s->reading.done = on_quorum_read_done;
     enum err err = node_read(s->controller.edge, &call, NODE_CONSISTENT, &s->reading);

@@ -268,7 +268,7 @@ static bool is_time_slot_complete(struct instance_log_forwarder *output, uint64_
         return false;
     }
     if (output->polled_at == 0) {
-        output->polled_at = shim_boot_clock();
+        output->polled_at = shim_time_since_boot();
         shim_request_status(output->shim);
     }
     return shim_status(output->shim)->answered >= output->polled_at;

@@ -253,7 +253,7 @@ struct supervisor {
     clk_ns opened_at;
     struct node_reading reading;
     bool is_reading;
-    clk_ns read_from; /* shim_boot_clock time at which the latest consistent read started */
+    clk_ns read_from; /* shim_time_since_boot time at which the latest consistent read started */
     clk_ns read_at;   /* time at which the next consistent read is due */
     struct loop_timer read_timer;
     uint64_t restored; /* Raft index of the last restore from a backup */

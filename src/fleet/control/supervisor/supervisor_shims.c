@@ -286,8 +286,9 @@ void supervisor_measure_usage(void *supervisor)
         }
         /* Discard an old sample as the baseline, because the next difference would include the
          * startup of the process. */
-        it->measured =
-            shim_boot_clock() - status->measured < 2 * LOAD_REPORT_EVERY ? status->measured : 0;
+        it->measured = shim_time_since_boot() - status->measured < 2 * LOAD_REPORT_EVERY
+                           ? status->measured
+                           : 0;
         it->cpu = status->cpu;
         shim_measure_usage(it->shim);
     }

@@ -108,7 +108,7 @@ static void on_volume_job_readable(struct loop_watch *watch, enum err ended)
     if (!job->is_stopping) {
         enum err err = ended;
         if (err == ERR_OK) {
-            err = shim_volume_result(job->fd, &note);
+            err = shim_read_volume_job_result(job->fd, &note);
         }
         if (err == ERR_INCOMPLETE) {
             return;

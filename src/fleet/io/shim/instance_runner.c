@@ -128,7 +128,7 @@ void runner_start_probe(struct instance_runner *runner, const struct wire_probe_
     cancel_probe(probe);
     buf_clear(&probe->text);
     probe->serial = wanted->serial;
-    probe->until = clk_add_saturating(shim_boot_clock(), wanted->timeout);
+    probe->until = clk_add_saturating(shim_time_since_boot(), wanted->timeout);
     bool has_pipe = open_output_pipe(runner, probe->pipe);
     const struct launch_options launch = {.command = wanted->text,
                                           .output = {probe->pipe[1], probe->pipe[1]},
@@ -174,7 +174,7 @@ static void feed_watchdog(struct instance_runner *runner)
     const struct shim_spec *spec = &runner->context.spec;
     bool watches = spec->watchdog > 0 && (!spec->notify || runner->status.ready);
     runner->watchdog_at =
-        watches ? clk_add_saturating(shim_boot_clock(), spec->watchdog) : CLK_NEVER;
+        watches ? clk_add_saturating(shim_time_since_boot(), spec->watchdog) : CLK_NEVER;
 }
 
 static void handle_sd_notify(struct instance_runner *runner, char *notice)
@@ -266,7 +266,7 @@ static void measure_usage(struct instance_runner *runner)
     status->memory =
         cgroup_has_controller(group, CGROUP_MEMORY) ? cgroup_memory_usage(group) : memory;
     status->disk = runner->disk.bytes;
-    status->measured = shim_boot_clock();
+    status->measured = shim_time_since_boot();
     runner->is_unreported = true;
 }
 
@@ -282,11 +282,11 @@ void runner_apply_server_request(struct instance_runner *runner,
         clk_ns old_end = lease_end(runner);
         own->lease_from = control->lease_from;
         runner_set_timer(runner->lease_timer, lease_end(runner));
-        runner->was_overdue = runner->was_overdue || shim_boot_clock() >= old_end;
+        runner->was_overdue = runner->was_overdue || shim_time_since_boot() >= old_end;
     }
     if (control->status_request > own->status_request) {
         own->status_request = control->status_request;
-        runner->status.answered = shim_boot_clock();
+        runner->status.answered = shim_time_since_boot();
         runner->is_unreported = true;
     }
     if (control->measure > own->measure) {
@@ -376,7 +376,7 @@ static void start_run(struct instance_runner *runner)
             ? container_monitor_start(&runner->context, &launch, &runner->main, &note)
             : launch_process(&runner->context, &launch, &runner->main, &note);
     if (err != ERR_OK) {
-        if (shim_boot_clock() < lease_end(runner)) {
+        if (shim_time_since_boot() < lease_end(runner)) {
             give_up_instance(runner, note.text);
         } else { /* the lease expired, so the warden process aborted the start */
             enter_state(runner, SHIM_UNLEASED);
@@ -388,7 +388,7 @@ static void start_run(struct instance_runner *runner)
     runner->is_killed = false;
     status->pid = (uint32_t)runner->main.pid;
     status->starts++;
-    status->started = shim_boot_clock();
+    status->started = shim_time_since_boot();
     feed_watchdog(runner);
     enter_state(runner, SHIM_RUNNING);
 }
@@ -454,7 +454,7 @@ static void on_main_process_exit(struct instance_runner *runner, const siginfo_t
     if (runner->cause != SHIM_NOT_ENDED) {
         status->cause = runner->cause;
     } else if ((is_container(runner) ? failed : !exited) &&
-               (runner->was_overdue || shim_boot_clock() >= lease_end(runner))) {
+               (runner->was_overdue || shim_time_since_boot() >= lease_end(runner))) {
         status->cause = SHIM_LEASE_OVER;
     } else if (failed && cgroup_oom_kills(&runner->context.cgroup) > runner->oom_kills) {
         status->cause = SHIM_OUT_OF_MEMORY;
@@ -496,7 +496,7 @@ static void on_run_finished(struct instance_runner *runner)
         return;
     }
     runner->until = backoff_next_restart(&runner->backoff, spec->budget, status->started,
-                                         shim_boot_clock(), &runner->rnd);
+                                         shim_time_since_boot(), &runner->rnd);
     if (runner->until == CLK_NEVER) {
         finish_instance(runner, SHIM_GIVEN_UP);
         return;
@@ -606,9 +606,9 @@ clk_ns runner_step(struct instance_runner *runner)
     do {
         state = runner->status.state;
         due = state >= SHIM_ENDED      ? CLK_NEVER
-              : state == SHIM_RUNNING  ? step_running(runner, shim_boot_clock())
-              : state == SHIM_STOPPING ? step_stopping(runner, shim_boot_clock())
-                                       : step_without_processes(runner, shim_boot_clock());
+              : state == SHIM_RUNNING  ? step_running(runner, shim_time_since_boot())
+              : state == SHIM_STOPPING ? step_stopping(runner, shim_time_since_boot())
+                                       : step_without_processes(runner, shim_time_since_boot());
     } while (state != runner->status.state);
     return due;
 }

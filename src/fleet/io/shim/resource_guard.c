@@ -42,7 +42,7 @@ enum measured_directory {
 
 static clk_ns next_check_time(uint64_t ms)
 {
-    return shim_boot_clock() + max_u64(CLK_MS(min_u64(ms, CHECK_MAX / CLK_MS(1))), CHECK_MIN);
+    return shim_time_since_boot() + max_u64(CLK_MS(min_u64(ms, CHECK_MAX / CLK_MS(1))), CHECK_MIN);
 }
 
 /* ---- the disk -------------------------------------------------------------------------------- */
@@ -75,7 +75,8 @@ static uint64_t min_ms_until_headroom_used(const struct eviction_free_disk_space
     return ms;
 }
 
-static void add_file_to_disk_usage(struct disk_guard *guard, const struct stat *status, size_t root)
+static void add_file_to_disk_usage(struct instance_disk_usage_monitor *guard,
+                                   const struct stat *status, size_t root)
 {
     const uint64_t links = S_ISDIR(status->st_mode) ? 1 : max_u64(status->st_nlink, 1);
     const uint64_t amounts[GUARD_UNITS] = {(uint64_t)status->st_blocks * S_BLKSIZE / links, 1};
@@ -98,7 +99,7 @@ static bool is_link_to_deleted_file(const struct file_tree_entry *link)
 }
 
 /* Counts the files that the instance has deleted but keeps open, such as a rotated log. */
-static void count_deleted_files(struct disk_guard *guard)
+static void count_deleted_files(struct instance_disk_usage_monitor *guard)
 {
     ino_t seen[DELETED_FILES_MAX];
     size_t count = 0;
@@ -130,7 +131,7 @@ static void count_deleted_files(struct disk_guard *guard)
     buf_done(&pids);
 }
 
-static void start_measuring_directory(struct disk_guard *guard,
+static void start_measuring_directory(struct instance_disk_usage_monitor *guard,
                                       const struct instance_context *context, size_t root)
 {
     char path[PATH_MAX] = "";
@@ -153,7 +154,7 @@ static void start_measuring_directory(struct disk_guard *guard,
 }
 
 /* Returns true when all files have been counted. */
-static bool measure_next_batch_of_files(struct disk_guard *guard,
+static bool measure_next_batch_of_files(struct instance_disk_usage_monitor *guard,
                                         const struct instance_context *context)
 {
     for (size_t i = 0; i < ENTRIES_AT_ONCE; i++) {
@@ -206,7 +207,8 @@ void disk_guard_free_spare_file_if_low(int shims)
     }
 }
 
-static void begin_measurement(struct disk_guard *guard, const struct instance_context *context,
+static void begin_measurement(struct instance_disk_usage_monitor *guard,
+                              const struct instance_context *context,
                               const struct eviction_free_disk_space space[GUARD_UNITS])
 {
     struct stat home = {0};
@@ -214,7 +216,7 @@ static void begin_measurement(struct disk_guard *guard, const struct instance_co
     create_spare_space_file(context, space[GUARD_BYTES]);
     file_tree_close(&guard->walk);
     guard->is_measuring = true;
-    guard->began = shim_boot_clock();
+    guard->began = shim_time_since_boot();
     guard->device = home.st_dev;
     guard->roots_entered = 0;
     guard->counted_bytes = 0;
@@ -226,8 +228,9 @@ static void begin_measurement(struct disk_guard *guard, const struct instance_co
     count_deleted_files(guard);
 }
 
-static bool is_eviction_due(struct disk_guard *guard, const struct instance_context *context,
-                            enum disk_usage_unit unit, struct eviction_free_disk_space space)
+static bool is_eviction_due(struct instance_disk_usage_monitor *guard,
+                            const struct instance_context *context, enum disk_usage_unit unit,
+                            struct eviction_free_disk_space space)
 {
     struct eviction_usage_baseline *history = &guard->history[unit];
     const struct eviction_instance_disk_usage usage = guard->counted[unit];
@@ -239,11 +242,11 @@ static bool is_eviction_due(struct disk_guard *guard, const struct instance_cont
     return eviction_is_due_with_siblings(history, space, usage, siblings);
 }
 
-static enum err finish_measurement(struct disk_guard *guard, const struct instance_context *context,
-                                   struct err_note *note)
+static enum err finish_measurement(struct instance_disk_usage_monitor *guard,
+                                   const struct instance_context *context, struct err_note *note)
 {
     const uint64_t limit = context->spec.disk_limit;
-    const clk_ns now = shim_boot_clock();
+    const clk_ns now = shim_time_since_boot();
     const clk_ns took = now - guard->began;
     struct eviction_free_disk_space space[GUARD_UNITS];
     read_free_space(context, space);
@@ -276,7 +279,7 @@ static enum err finish_measurement(struct disk_guard *guard, const struct instan
 }
 
 /* True if the disk is low, and has lost a noticeable amount since the last measurement. */
-static bool is_measurement_urgent(const struct disk_guard *guard,
+static bool is_measurement_urgent(const struct instance_disk_usage_monitor *guard,
                                   const struct eviction_free_disk_space space[GUARD_UNITS])
 {
     bool is_urgent = false;
@@ -287,10 +290,10 @@ static bool is_measurement_urgent(const struct disk_guard *guard,
     return is_urgent;
 }
 
-enum err disk_guard_step(struct disk_guard *guard, const struct instance_context *context,
-                         struct err_note *note)
+enum err disk_guard_step(struct instance_disk_usage_monitor *guard,
+                         const struct instance_context *context, struct err_note *note)
 {
-    const clk_ns now = shim_boot_clock();
+    const clk_ns now = shim_time_since_boot();
     if (now < guard->check_at) {
         return ERR_OK;
     }
@@ -309,7 +312,7 @@ enum err disk_guard_step(struct disk_guard *guard, const struct instance_context
                                                        : ERR_OK;
 }
 
-enum err disk_guard_check_before_start(struct disk_guard *guard,
+enum err disk_guard_check_before_start(struct instance_disk_usage_monitor *guard,
                                        const struct instance_context *context,
                                        struct err_note *note)
 {

@@ -18,7 +18,7 @@
 struct instance_context;
 
 /* Initialize with zeros. */
-struct disk_guard {
+struct instance_disk_usage_monitor {
     uint64_t bytes; /* the result of the last measurement, on all file systems */
     struct eviction_usage_baseline history[GUARD_UNITS];
     struct shared_growth shared;
@@ -38,10 +38,10 @@ struct disk_guard {
 
 /* Does the work that is due, and sets `check_at`. Returns ERR_NO_SPACE if the instance must be
  * evicted, with the reason in `note`. */
-ERR_CHECKED enum err disk_guard_step(struct disk_guard *guard,
+ERR_CHECKED enum err disk_guard_step(struct instance_disk_usage_monitor *guard,
                                      const struct instance_context *context, struct err_note *note);
 /* Like disk_guard_step, before a run starts. Measures at once if the result may forbid the run. */
-ERR_CHECKED enum err disk_guard_check_before_start(struct disk_guard *guard,
+ERR_CHECKED enum err disk_guard_check_before_start(struct instance_disk_usage_monitor *guard,
                                                    const struct instance_context *context,
                                                    struct err_note *note);
 /* Deletes the file GUARD_SPARE_FILE in the directory `shims` if the disk is nearly full. */

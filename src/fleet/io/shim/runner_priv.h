@@ -149,7 +149,7 @@ struct instance_runner {
     int sessions[2]; /* a pipe that is closed to end all exec sessions; -1 if there are none */
     struct backoff backoff;
     struct rnd rnd;
-    struct disk_guard disk;
+    struct instance_disk_usage_monitor disk;
     clk_ns memory_check_at;
     struct err_note eviction; /* why the instance is evicted; empty if it is not */
     /* State of the current run of the command: */
@@ -194,7 +194,7 @@ void runner_reap_children(struct instance_runner *runner);
 void runner_read_output(struct output_stream *stream);
 void runner_read_probe_output(struct running_probe *probe);
 void runner_read_notify(struct instance_runner *runner);
-/* Sets the timerfd `timer` to fire at the shim_boot_clock time `at`. CLK_NEVER disarms the
+/* Sets the timerfd `timer` to fire at the shim_time_since_boot time `at`. CLK_NEVER disarms the
  * timer. */
 void runner_set_timer(int timer, clk_ns at);
 

@@ -193,7 +193,7 @@ struct decoded_line {
     const uint32_t *origins;
 };
 
-static size_t original_offset(const struct decoded_line *form, size_t at)
+static size_t offset_before_decoding(const struct decoded_line *form, size_t at)
 {
     return form->origins != NULL ? form->origins[at] : at;
 }
@@ -243,8 +243,9 @@ static void flag_secret_bytes(struct secret_search *search, const struct decoded
         if (search->flags == NULL) {
             search->flags = mem_alloc_array(search->line_len, sizeof(bool));
         }
-        flagged = original_offset(form, at) > flagged ? original_offset(form, at) : flagged;
-        for (; flagged < original_offset(form, at + len); flagged++) {
+        flagged =
+            offset_before_decoding(form, at) > flagged ? offset_before_decoding(form, at) : flagged;
+        for (; flagged < offset_before_decoding(form, at + len); flagged++) {
             search->flags[flagged] = true;
         }
     }
@@ -269,7 +270,7 @@ static void search_all_decodings(struct secret_search *search, const struct deco
             const struct decoded_character c = decode_character(bytes_from(text, at), encoding);
             for (size_t i = 0; i < c.len; i++, len++) {
                 decoded[len] = c.bytes[i];
-                origins[len] = (uint32_t)original_offset(form, at);
+                origins[len] = (uint32_t)offset_before_decoding(form, at);
             }
             at += c.used;
         }

@@ -465,12 +465,12 @@ void shim_renew_lease(struct shim *shim, clk_ns from)
 
 void shim_request_status(struct shim *shim)
 {
-    mark_control_request_dirty(shim)->status_request = shim_boot_clock();
+    mark_control_request_dirty(shim)->status_request = shim_time_since_boot();
 }
 
 void shim_measure_usage(struct shim *shim)
 {
-    mark_control_request_dirty(shim)->measure = shim_boot_clock();
+    mark_control_request_dirty(shim)->measure = shim_time_since_boot();
 }
 
 void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk_ns timeout)

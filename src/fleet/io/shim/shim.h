@@ -163,16 +163,16 @@ struct shim_status {
     uint32_t pid;               /* PID of the main process; valid in RUNNING and STOPPING */
     uint32_t starts;            /* number of starts so far; also identifies the current run */
     uint32_t restarts;          /* number of restarts that the instance itself caused */
-    clk_ns started;             /* shim_boot_clock time at which the last run started */
+    clk_ns started;             /* shim_time_since_boot time at which the last run started */
     bool ready;                 /* true if the current run has sent READY=1 */
     enum shim_exit_cause cause; /* why the last run ended */
     uint32_t exit_code;         /* exit code of the last run, or the signal that ended it */
     uint64_t spooled;           /* spool offset just past the last output line */
     uint64_t acknowledged;      /* spool offset of the first line that is still kept */
     uint64_t dropped; /* number of lines dropped so far because the spool or the disk was full */
-    /* shim_boot_clock time at which the shim received the last shim_request_status */
+    /* shim_time_since_boot time at which the shim received the last shim_request_status */
     clk_ns answered;
-    /* shim_boot_clock time at which `cpu` and `memory` were measured; 0 if never */
+    /* shim_time_since_boot time at which `cpu` and `memory` were measured; 0 if never */
     clk_ns measured;
     clk_ns cpu;      /* total CPU time of all runs */
     uint64_t memory; /* memory use in bytes */
@@ -256,7 +256,7 @@ void *shim_user_data(const struct shim *shim);
 
 /* Returns CLOCK_BOOTTIME, which keeps running while the machine is suspended and is the same for
  * all processes on the machine. */
-clk_ns shim_boot_clock(void);
+clk_ns shim_time_since_boot(void);
 
 /* The following requests to a shim may be made in any state, and may be repeated. */
 
@@ -266,7 +266,7 @@ void shim_stop(struct shim *shim);
 /* Ends the run that the current status shows, with the same signals as shim_stop, and counts that
  * as a failure with `cause`. */
 void shim_stop_run_as_failed(struct shim *shim, enum shim_exit_cause cause);
-/* Renews the instance's lease, counting from the shim_boot_clock time `from`. An instance in
+/* Renews the instance's lease, counting from the shim_time_since_boot time `from`. An instance in
  * SHIM_UNLEASED starts. */
 void shim_renew_lease(struct shim *shim, clk_ns from);
 /* Requests a fresh status. on_change is then called with a status whose contents and `answered`
@@ -306,7 +306,7 @@ ERR_CHECKED enum err shims_start_volume_job(struct shim_manager *shims,
                                             const struct shim_volume_job *job, int archive,
                                             int *ret_fd, struct err_note *note);
 /* Reads the result of a job from that descriptor. Returns ERR_INCOMPLETE until it has ended. */
-ERR_CHECKED enum err shim_volume_result(int fd, struct err_note *note);
+ERR_CHECKED enum err shim_read_volume_job_result(int fd, struct err_note *note);
 
 enum shim_output_stream {
     SHIM_STDOUT,

@@ -50,7 +50,7 @@ enum err shims_start_volume_job(struct shim_manager *shims, const struct shim_vo
     return ERR_OK;
 }
 
-enum err shim_volume_result(int fd, struct err_note *note)
+enum err shim_read_volume_job_result(int fd, struct err_note *note)
 {
     char packet[1 + ERR_NOTE_MAX] = "";
     const ssize_t got = recv(fd, packet, sizeof(packet) - 1, MSG_DONTWAIT);

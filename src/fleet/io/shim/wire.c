@@ -356,7 +356,7 @@ bool wire_name_is_valid(struct bytes name)
     return name.len > 0 && name.len <= SHIM_NAME_MAX;
 }
 
-clk_ns shim_boot_clock(void)
+clk_ns shim_time_since_boot(void)
 {
     struct timespec now = {0};
     (void)clock_gettime(CLOCK_BOOTTIME, &now);

@@ -520,7 +520,7 @@ static void an_instance_has_a_state_directory_until_it_ends(void **state)
                                    "mkdir -p a/b; ln -s $DIR/kept a/link; chmod 500 a; exit 1",
                                    spec);
     put_file("kept/file", "text");
-    shim_renew_lease(shim, shim_boot_clock());
+    shim_renew_lease(shim, shim_time_since_boot());
     assert_int_equal(await_state(shim, SHIM_ENDED)->starts, 2);
     const char *path = output_of(shim);
     assert_true(bytes_has_prefix(
@@ -594,7 +594,7 @@ static void an_exclusive_instance_runs_only_within_its_lease(void **state)
     struct shim *shim = start_shim("sleep 600", (struct shim_spec){.lease = lease, .grace = 1});
     assert_int_equal(shim_status(shim)->state, SHIM_UNLEASED);
     assert_int_equal(shim_status(shim)->starts, 0);
-    shim_renew_lease(shim, shim_boot_clock());
+    shim_renew_lease(shim, shim_time_since_boot());
     (void)await_state(shim, SHIM_RUNNING);
     run_probe(shim, "test -d /proc/$$/fd", LONG);
     assert_true(rig.passed);
@@ -605,7 +605,8 @@ static void an_exclusive_instance_runs_only_within_its_lease(void **state)
     shim = start_shim("sleep 600", (struct shim_spec){.lease = CLK_MS(50), .budget = {0, LONG}});
     const struct shim_status *status = shim_status(shim);
     for (uint32_t starts = 0; starts < 2; starts = status->starts) {
-        LOOP_UNTIL(rig.loop, (shim_renew_lease(shim, shim_boot_clock()), status->starts > starts));
+        LOOP_UNTIL(rig.loop,
+                   (shim_renew_lease(shim, shim_time_since_boot()), status->starts > starts));
         (void)await_state(shim, SHIM_UNLEASED);
         assert_int_equal(status->cause, SHIM_LEASE_OVER);
     }
@@ -620,7 +621,7 @@ static void a_lease_that_ends_during_a_start_is_no_failure(void **state)
     struct shim *shim = start_shim("sleep 600", spec);
     const struct shim_status *status = shim_status(shim);
     for (int i = 0; i < 40; i++) {
-        clk_ns now = shim_boot_clock();
+        clk_ns now = shim_time_since_boot();
         shim_renew_lease(shim, now - CLK_US(40 * (unsigned)i));
         shim_request_status(shim);
         LOOP_UNTIL(rig.loop, status->answered >= now);
@@ -634,7 +635,7 @@ static void a_lease_ends_while_its_shim_hangs(void **state)
     struct shim *shim = start_shim("sleep 600", (struct shim_spec){.lease = CLK_MS(100)});
     const struct shim_status *status = shim_status(shim);
     LOOP_UNTIL(rig.loop,
-               (shim_renew_lease(shim, shim_boot_clock()), status->state == SHIM_RUNNING));
+               (shim_renew_lease(shim, shim_time_since_boot()), status->state == SHIM_RUNNING));
     assert_int_equal(kill((pid_t)status->shim_pid, SIGSTOP), 0);
     int process = pidfd_open((pid_t)status->pid, 0);
     if (process >= 0) { /* else the shim was quicker */
@@ -651,7 +652,7 @@ static void with_root_no_exclusive_process_outlives_its_shim(void **state)
     struct shim *shim =
         start_shim("setsid sh -c 'echo hidden >&2; exec sleep 600' >$DIR/held & wait",
                    (struct shim_spec){.lease = LONG});
-    shim_renew_lease(shim, shim_boot_clock());
+    shim_renew_lease(shim, shim_time_since_boot());
     (void)await_output(shim, "hidden");
     pid_t pid = (pid_t)shim_status(shim)->shim_pid;
     kill_server();
