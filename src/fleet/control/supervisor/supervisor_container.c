@@ -43,7 +43,8 @@ static struct bytes finish_string_list(struct string_list_builder *lists)
     return list;
 }
 
-static struct bytes list_from_manifest(struct string_list_builder *lists, struct shape_list items)
+static struct bytes string_list_from_manifest(struct string_list_builder *lists,
+                                              struct shape_list items)
 {
     for (uint32_t i = 0; i < items.count; i++) {
         if (items.at[i].text.len > 0) {
@@ -55,8 +56,8 @@ static struct bytes list_from_manifest(struct string_list_builder *lists, struct
     return finish_string_list(lists);
 }
 
-static struct bytes list_from_image(struct string_list_builder *lists,
-                                    struct image_string_list items)
+static struct bytes string_list_from_image(struct string_list_builder *lists,
+                                           struct image_string_list items)
 {
     for (size_t i = 0; i < items.count; i++) {
         append_list_string(lists, items.items[i]);
@@ -73,7 +74,7 @@ static struct bytes list_hosts_entries(const struct supervised_instance *it,
     for (uint32_t i = 0; it->memo.role == FLEET_SERVER && i <= m->aliases.count; i++) {
         append_list_string(lists, i == 0 ? m->name : m->aliases.at[i - 1].name);
     }
-    return list_from_manifest(lists, m->container.hosts);
+    return string_list_from_manifest(lists, m->container.hosts);
 }
 
 /* Chooses the command as Docker does: a new entrypoint discards the image's Cmd. Tests and the
@@ -87,14 +88,14 @@ static void choose_container_command(const struct supervised_instance *it,
         return;
     }
     const bool is_replaced = given->entrypoint.count > 0;
-    spec->entrypoint = is_replaced ? list_from_manifest(lists, given->entrypoint)
-                                   : list_from_image(lists, image->entrypoint);
+    spec->entrypoint = is_replaced ? string_list_from_manifest(lists, given->entrypoint)
+                                   : string_list_from_image(lists, image->entrypoint);
     if (spec->entrypoint.len == 1) { /* [""] */
         spec->entrypoint.len = 0;
     }
     spec->args = given->args.count > 0 || spec->entrypoint.len * is_replaced > 0
-                     ? list_from_manifest(lists, given->args)
-                     : list_from_image(lists, image->cmd);
+                     ? string_list_from_manifest(lists, given->args)
+                     : string_list_from_image(lists, image->cmd);
 }
 
 /* Returns the number of a signal such as "SIGQUIT", "QUIT" or "3", or 0 if it is not supported. */
@@ -142,12 +143,12 @@ enum err supervised_container_fill_spec(struct supervised_instance *it, struct a
                                 .capabilities = manifest_effective_capabilities(given),
                                 .shm_size = given->shm_size,
                                 .read_only = given->read_only};
-    spec->container.layers = list_from_manifest(
+    spec->container.layers = string_list_from_manifest(
         &lists, (struct shape_list){m->image_blobs.at + 1, m->image_blobs.count - 1});
     spec->container.hosts = list_hosts_entries(it, &lists);
-    spec->container.tmpfs = list_from_manifest(&lists, given->tmpfs);
-    spec->container.mounts = list_from_manifest(&lists, given->mounts);
-    spec->container.ulimits = list_from_manifest(&lists, given->ulimits);
+    spec->container.tmpfs = string_list_from_manifest(&lists, given->tmpfs);
+    spec->container.mounts = string_list_from_manifest(&lists, given->mounts);
+    spec->container.ulimits = string_list_from_manifest(&lists, given->ulimits);
     choose_container_command(it, image, &lists, &spec->container);
     if (!m->stop.has_signal && image->stop_signal.len > 0) {
         spec->stop_signal = parse_signal(image->stop_signal);
@@ -182,15 +183,15 @@ enum err supervised_container_set_probes(struct supervised_instance *it)
     struct string_list_builder lists;
     init_list_builder(&lists, &it->arena);
     if (is_probe_empty(live) && live->exec.count > 0) {
-        live->run = list_from_manifest(&lists, live->exec);
+        live->run = string_list_from_manifest(&lists, live->exec);
     }
     if (is_probe_empty(ready) && ready->exec.count > 0) {
-        ready->run = list_from_manifest(&lists, ready->exec);
+        ready->run = string_list_from_manifest(&lists, ready->exec);
     }
     if (!is_probe_empty(ready) || health->command.count == 0) {
         return lists.writer.err;
     }
-    const struct bytes command = list_from_image(&lists, health->command);
+    const struct bytes command = string_list_from_image(&lists, health->command);
     if (command.len > SHIM_PROBE_MAX) {
         return ERR_TOO_LARGE;
     }

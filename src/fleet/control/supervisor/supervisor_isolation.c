@@ -94,7 +94,7 @@ struct identical_release_search {
     bool is_found;
 };
 
-static enum err find_same_release(void *context, const struct fleet_row *row)
+static enum err find_identical_unisolated_release(void *context, const struct fleet_row *row)
 {
     struct identical_release_search *search = context;
     search->is_found =
@@ -116,7 +116,7 @@ bool supervised_gets_own_user(const struct supervised_instance *it, struct table
     enum err err = fleet_get_row(txn, FLEET_RELEASE, name, it->memo.release, &row);
     if (err == ERR_OK) {
         search.wanted = row.release;
-        err = fleet_each_row(txn, FLEET_RELEASE, name, find_same_release, &search);
+        err = fleet_each_row(txn, FLEET_RELEASE, name, find_identical_unisolated_release, &search);
     }
     /* Add this release to the list too, because the identical earlier release is not kept
      * forever. */

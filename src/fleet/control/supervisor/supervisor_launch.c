@@ -137,7 +137,7 @@ struct launch_context {
     struct volume_spec_buffers volumes;
 };
 
-static const struct shim_env_variable *launch_variables(const struct launch_context *launch)
+static const struct shim_env_variable *get_launch_env_variables(const struct launch_context *launch)
 {
     return (const void *)launch->variables.data;
 }
@@ -211,25 +211,26 @@ static void add_identity_variables(struct launch_context *launch)
                            it->memo.mapped_count > 0 ? "0.0.0.0" : net_ip_format(&s->host, host));
 }
 
-struct listener_for_needs_entry {
+struct builtin_dependency_listener {
     const char *flag;
     const struct net_addr *addr;
 };
 
-static struct listener_for_needs_entry frontend_for_dependency(const struct supervisor_deps *deps,
-                                                               struct bytes need)
+static struct builtin_dependency_listener
+frontend_for_dependency(const struct supervisor_deps *deps, struct bytes need)
 {
     if (bytes_has_prefix(need, MANIFEST_QUEUE)) {
-        return (struct listener_for_needs_entry){"nats", &deps->nats};
+        return (struct builtin_dependency_listener){"nats", &deps->nats};
     }
     if (!bytes_has_prefix(need, MANIFEST_REGISTRY)) {
-        return (struct listener_for_needs_entry){"gateway", &deps->gateway};
+        return (struct builtin_dependency_listener){"gateway", &deps->gateway};
     }
     const struct bytes protocol = bytes_from(need, MANIFEST_REGISTRY.len);
-    return bytes_eq_str(protocol, "consul") ? (struct listener_for_needs_entry){"http", &deps->http}
+    return bytes_eq_str(protocol, "consul")
+               ? (struct builtin_dependency_listener){"http", &deps->http}
            : bytes_eq_str(protocol, "eureka")
-               ? (struct listener_for_needs_entry){"eureka", &deps->eureka}
-               : (struct listener_for_needs_entry){"zookeeper", &deps->zookeeper};
+               ? (struct builtin_dependency_listener){"eureka", &deps->eureka}
+               : (struct builtin_dependency_listener){"zookeeper", &deps->zookeeper};
 }
 
 const struct net_addr *supervisor_dependency_listener(const struct supervisor *s, struct bytes need)
@@ -262,7 +263,7 @@ static void add_dependency_urls(struct launch_context *launch, uint32_t level)
     char addr[NET_ADDR_TEXT_MAX];
     for (uint32_t i = 0; i < needs.count; i++) {
         const struct bytes need = needs.at[i].name;
-        const struct listener_for_needs_entry frontend = frontend_for_dependency(deps, need);
+        const struct builtin_dependency_listener frontend = frontend_for_dependency(deps, need);
         const struct net_addr seen = supervised_reachable_listener_addr(launch->it, frontend.addr);
         if (frontend.addr->len == 0) {
             launch->err = err_note_set(launch->note, ERR_UNSUPPORTED,
@@ -373,7 +374,8 @@ static void add_image_variables(struct launch_context *launch)
 static void add_telemetry_variables(struct launch_context *launch)
 {
     struct telemetry_variables defaults;
-    supervised_otel_variables(launch->it, launch_variables(launch), launch->count, &defaults);
+    supervised_otel_variables(launch->it, get_launch_env_variables(launch), launch->count,
+                              &defaults);
     for (size_t i = 0; i < defaults.count; i++) {
         add_variable(launch, bytes_of_str(defaults.at[i].name), bytes_of_str(defaults.at[i].value),
                      SHIM_PLAIN);
@@ -470,7 +472,7 @@ static struct shim_spec build_shim_spec(struct launch_context *launch)
         .service = bytes_of_str(it->memo.has_own_user ? it->key.name : ""),
         .dir = bytes_of_str(it->dir != NULL ? it->dir : ""),
         .private_tmp = m->user.len > 0,
-        .variables = launch_variables(launch),
+        .variables = get_launch_env_variables(launch),
         .variable_count = launch->count,
         .sockets = launch->sockets,
         .socket_count = launch->socket_count,
@@ -503,7 +505,7 @@ static void free_launch_context(struct launch_context *launch)
         (void)close(launch->sockets[i].fd);
     }
     for (size_t i = 0; i < launch->count; i++) {
-        const struct shim_env_variable *variable = &launch_variables(launch)[i];
+        const struct shim_env_variable *variable = &get_launch_env_variables(launch)[i];
         if (variable->form != SHIM_PLAIN) {
             explicit_bzero((void *)(uintptr_t)variable->value.data, variable->value.len);
         }

@@ -16,7 +16,7 @@ struct service_backend {
     size_t port_count;
 };
 
-struct plan_builder {
+struct network_plan_builder {
     struct supervisor *supervisor;
     struct table_txn *txn; /* for the fleet table */
     struct table_txn *catalog;
@@ -43,7 +43,7 @@ uint32_t supervisor_ipv4_of(const struct net_addr *addr)
 
 /* ---- this node's instances ------------------------------------------------------------------- */
 
-static void write_single_target_entry(struct plan_builder *p, struct netplan_entry entry,
+static void write_single_target_entry(struct network_plan_builder *p, struct netplan_entry entry,
                                       struct netplan_endpoint target)
 {
     struct writer w = writer_of_cleared_buf(&p->targets);
@@ -66,7 +66,7 @@ static struct netplan_endpoint target_of_listener(const struct net_addr *listene
 
 /* Lets the container in `slot` reach a listener on the node's loopback address. A process has slot
  * 0 and needs no entry. */
-static void plan_container_loopback_access(struct plan_builder *p, uint16_t slot,
+static void plan_container_loopback_access(struct network_plan_builder *p, uint16_t slot,
                                            const struct net_addr *listener)
 {
     const struct netplan_endpoint target = target_of_listener(listener);
@@ -79,7 +79,8 @@ static void plan_container_loopback_access(struct plan_builder *p, uint16_t slot
     }
 }
 
-static void plan_instance_ports(struct plan_builder *p, const struct supervised_instance *it)
+static void plan_instance_ports(struct network_plan_builder *p,
+                                const struct supervised_instance *it)
 {
     const uint16_t slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].node_port : 0;
     for (uint32_t i = 0; i < it->memo.mapped_count; i++) {
@@ -153,7 +154,7 @@ static uint32_t resolve_host_ipv4(struct supervisor *s, struct bytes name)
     return host->address;
 }
 
-static void add_backend_port(struct plan_builder *p, struct service_backend *backend,
+static void add_backend_port(struct network_plan_builder *p, struct service_backend *backend,
                              struct manifest_port port)
 {
     CHECK_OK(buf_append(&p->ports, bytes_of(&port, sizeof(port))));
@@ -165,7 +166,7 @@ static void add_backend_port(struct plan_builder *p, struct service_backend *bac
 static enum err add_backend(void *context, const struct registry_instance *instance,
                             enum registry_status status)
 {
-    struct plan_builder *p = context;
+    struct network_plan_builder *p = context;
     struct registry_pair pair;
     struct bytes ports = {NULL, 0};
     if (instance->origin != REGISTRY_ORIGIN_FLEET || status == REGISTRY_CRITICAL) {
@@ -196,7 +197,7 @@ static enum err add_backend(void *context, const struct registry_instance *insta
     return buf_append(&p->backends, bytes_of(&backend, sizeof(backend)));
 }
 
-static struct manifest_port backend_port_at(const struct plan_builder *p, size_t index)
+static struct manifest_port backend_port_at(const struct network_plan_builder *p, size_t index)
 {
     return ((const struct manifest_port *)(const void *)p->ports.data)[index];
 }
@@ -204,7 +205,7 @@ static struct manifest_port backend_port_at(const struct plan_builder *p, size_t
 /* Writes an entry whose targets are the port `number` of all backends; 0 selects the registered
  * port. A packet is translated only once on a machine, so the target for a container of this
  * machine is the container itself. */
-static void write_entry_for_backends(struct plan_builder *p, struct netplan_entry entry,
+static void write_entry_for_backends(struct network_plan_builder *p, struct netplan_entry entry,
                                      uint16_t number)
 {
     struct writer w = writer_of_cleared_buf(&p->targets);
@@ -227,7 +228,7 @@ static void write_entry_for_backends(struct plan_builder *p, struct netplan_entr
     netplan_write_entry(&p->plan, &entry);
 }
 
-static enum err find_backends(struct plan_builder *p, struct bytes name)
+static enum err find_backends(struct network_plan_builder *p, struct bytes name)
 {
     buf_clear(&p->backends);
     buf_clear(&p->ports);
@@ -236,7 +237,7 @@ static enum err find_backends(struct plan_builder *p, struct bytes name)
 
 /* ---- services -------------------------------------------------------------------------------- */
 
-static uint32_t allocate_virtual_address(struct plan_builder *p, struct bytes name)
+static uint32_t allocate_virtual_address(struct network_plan_builder *p, struct bytes name)
 {
     for (uint32_t attempt = 0;; attempt++) {
         const uint32_t address = netplan_service_virtual_ip(name, attempt);
@@ -251,7 +252,7 @@ static uint32_t allocate_virtual_address(struct plan_builder *p, struct bytes na
     }
 }
 
-static void plan_virtual_ports(struct plan_builder *p, uint32_t address)
+static void plan_virtual_ports(struct network_plan_builder *p, uint32_t address)
 {
     const size_t count = p->ports.len / sizeof(struct manifest_port);
     for (size_t i = 0; i < count; i++) {
@@ -270,7 +271,7 @@ static void plan_virtual_ports(struct plan_builder *p, uint32_t address)
     }
 }
 
-static void plan_published_ports(struct plan_builder *p, struct bytes name)
+static void plan_published_ports(struct network_plan_builder *p, struct bytes name)
 {
     for (uint32_t i = 0; i < p->manifest.publish.count; i++) {
         struct manifest_port port;
@@ -287,7 +288,8 @@ static void plan_published_ports(struct plan_builder *p, struct bytes name)
 }
 
 /* Loads a release into p->manifest. Returns false if there is none, or if it is a job. */
-static bool load_release_manifest(struct plan_builder *p, struct bytes name, uint32_t number)
+static bool load_release_manifest(struct network_plan_builder *p, struct bytes name,
+                                  uint32_t number)
 {
     struct fleet_row row;
     const char *why = NULL;
@@ -297,7 +299,7 @@ static bool load_release_manifest(struct plan_builder *p, struct bytes name, uin
            !p->manifest.job.given;
 }
 
-static void plan_aliases(struct plan_builder *p, uint32_t address)
+static void plan_aliases(struct network_plan_builder *p, uint32_t address)
 {
     for (uint32_t i = 0; i < p->manifest.aliases.count; i++) {
         netplan_write_entry(&p->plan,
@@ -308,9 +310,9 @@ static void plan_aliases(struct plan_builder *p, uint32_t address)
 }
 
 /* The stable release decides about ports, or else the first candidate. Aliases of both count. */
-static enum err plan_service(void *context, const struct fleet_row *row)
+static enum err plan_service_ports_and_aliases(void *context, const struct fleet_row *row)
 {
-    struct plan_builder *p = context;
+    struct network_plan_builder *p = context;
     const struct fleet_rollout_state *d = &row->deployment;
     struct service_relay_port *link = supervisor_stable_port_find(p->supervisor, row->name);
     if (link != NULL) {
@@ -337,7 +339,7 @@ static enum err plan_service(void *context, const struct fleet_row *row)
     return ERR_OK;
 }
 
-static enum err plan_service_relay_port(struct plan_builder *p,
+static enum err plan_service_relay_port(struct network_plan_builder *p,
                                         const struct service_relay_port *link)
 {
     struct netplan_entry entry = {.kind = NETPLAN_RELAY,
@@ -354,9 +356,9 @@ static enum err plan_service_relay_port(struct plan_builder *p,
     return ERR_OK;
 }
 
-static enum err plan_from_tables(void *context, struct table_txn *txn)
+static enum err build_network_plan_in_txn(void *context, struct table_txn *txn)
 {
-    struct plan_builder *p = context;
+    struct network_plan_builder *p = context;
     struct supervisor *s = p->supervisor;
     struct service_relay_port *links = (void *)s->network->stable_ports.data;
     uint64_t index = 0;
@@ -374,7 +376,8 @@ static enum err plan_from_tables(void *context, struct table_txn *txn)
     }
     p->own_address = p->has_containers ? resolve_host_ipv4(s, bytes_of_str(s->advertised_host)) : 0;
     if (!s->removal.is_removed) {
-        TRY(fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), plan_service, p));
+        TRY(fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), plan_service_ports_and_aliases,
+                           p));
     }
     supervisor_stable_ports_prune(s);
     for (size_t i = 0; i < s->network->stable_ports.len / sizeof(*links); i++) {
@@ -383,11 +386,11 @@ static enum err plan_from_tables(void *context, struct table_txn *txn)
     return p->plan.err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }
 
-static enum err plan_with_catalog(void *context, struct table_txn *catalog)
+static enum err on_catalog_txn_for_network_plan(void *context, struct table_txn *catalog)
 {
-    struct plan_builder *p = context;
+    struct network_plan_builder *p = context;
     p->catalog = catalog;
-    return node_peek(p->supervisor->controller.edge, 0, plan_from_tables, p);
+    return node_peek(p->supervisor->controller.edge, 0, build_network_plan_in_txn, p);
 }
 
 enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to)
@@ -397,14 +400,15 @@ enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to)
         (s->rows.all || (s->trust == LIFECYCLE_UNCONFIRMED && !s->removal.is_removed))) {
         return ERR_INCOMPLETE;
     }
-    struct plan_builder *p = mem_alloc_sparse(sizeof(*p));
+    struct network_plan_builder *p = mem_alloc_sparse(sizeof(*p));
     p->supervisor = s;
     p->plan = writer_of(to);
     manifest_arena_init(&p->arena);
     buf_init(&p->backends, SIZE_MAX);
     buf_init(&p->ports, SIZE_MAX);
     buf_init(&p->targets, SIZE_MAX);
-    const enum err err = node_peek(s->controller.edge, CATALOG_GROUP, plan_with_catalog, p);
+    const enum err err =
+        node_peek(s->controller.edge, CATALOG_GROUP, on_catalog_txn_for_network_plan, p);
     buf_done(&p->backends);
     buf_done(&p->ports);
     buf_done(&p->targets);

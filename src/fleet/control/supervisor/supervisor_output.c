@@ -26,7 +26,7 @@ enum {
     BATCHES_AT_ONCE = 4
 };
 
-struct output_batch {
+struct instance_log_batch {
     struct list link;
     struct instance_log_forwarder *output;
     struct ingest_push push;
@@ -79,7 +79,7 @@ static void log_lost_lines(const struct instance_log_forwarder *output, const ch
 
 static void drop_output_batches(struct instance_log_forwarder *output)
 {
-    LIST_DRAIN (struct output_batch, batch, &output->batches, link) {
+    LIST_DRAIN (struct instance_log_batch, batch, &output->batches, link) {
         if (batch->push.run != NULL) {
             ingest_cancel(&batch->push);
         }
@@ -91,7 +91,7 @@ static void drop_output_batches(struct instance_log_forwarder *output)
 
 static void on_batch_stored(struct ingest_push *push, enum err err)
 {
-    struct output_batch *batch = CONTAINER_OF(push, struct output_batch, push);
+    struct instance_log_batch *batch = CONTAINER_OF(push, struct instance_log_batch, push);
     struct instance_log_forwarder *output = batch->output;
     if (err != ERR_OK) {
         drop_output_batches(output);
@@ -103,7 +103,7 @@ static void on_batch_stored(struct ingest_push *push, enum err err)
     }
     batch->is_stored = true;
     LIST_FOREACH_SAFE (link, after, &output->batches) {
-        batch = CONTAINER_OF(link, struct output_batch, link);
+        batch = CONTAINER_OF(link, struct instance_log_batch, link);
         if (!batch->is_stored) {
             break;
         }
@@ -118,7 +118,7 @@ static void on_batch_stored(struct ingest_push *push, enum err err)
 }
 
 /* Describes the lines that will form the next batch. */
-struct next_batch_extent {
+struct next_log_batch_size {
     uint64_t slot;
     size_t bytes;
     size_t lines;
@@ -129,7 +129,7 @@ struct next_batch_extent {
 
 static bool extend_batch_by_line(void *context, const struct shim_output_line *line)
 {
-    struct next_batch_extent *extent = context;
+    struct next_log_batch_size *extent = context;
     extent->slot = extent->lines == 0 ? line->unix_ns / SLOT : extent->slot;
     extent->is_closed = line->unix_ns / SLOT != extent->slot || extent->bytes >= OUTPUT_BATCH_BYTES;
     if (!extent->is_closed) {
@@ -141,7 +141,7 @@ static bool extend_batch_by_line(void *context, const struct shim_output_line *l
 }
 
 struct batch_write_context {
-    struct output_batch *batch;
+    struct instance_log_batch *batch;
     enum shim_output_stream stream;
     struct label metadata[3];
     size_t count;
@@ -165,7 +165,7 @@ static bool write_batch_line(void *context, const struct shim_output_line *line)
 
 /* Adds the lines of one output stream to the batch. Returns false if the spool cannot be read at
  * the moment. */
-static bool write_batch_stream(struct output_batch *batch, enum shim_output_stream stream)
+static bool write_batch_stream(struct instance_log_batch *batch, enum shim_output_stream stream)
 {
     const struct instance_log_forwarder *output = batch->output;
     const struct bytes service = bytes_of_str(output->key.name);
@@ -215,13 +215,13 @@ static int64_t clock_skew_of_slot(struct instance_log_forwarder *output, uint64_
 /* Sends the batch described by `extent` to the log store. Returns false if the caller must retry
  * later. */
 static bool push_output_batch(struct instance_log_forwarder *output,
-                              const struct next_batch_extent *extent, uint64_t end)
+                              const struct next_log_batch_size *extent, uint64_t end)
 {
     const struct supervisor *s = output->supervisor;
     char name[sizeof("service:") + MANIFEST_NAME_MAX];
     (void)snprintf(name, sizeof(name), "service:%s", output->key.name);
     const struct ingest_sender sender = {.name = bytes_of_str(name), .may_resend = true};
-    struct output_batch *batch = mem_alloc(sizeof(*batch));
+    struct instance_log_batch *batch = mem_alloc(sizeof(*batch));
     if (ingest_begin(s->deps.ingest, s->controller.edge, &sender, &batch->push) != ERR_OK) {
         mem_free(batch);
         return false;
@@ -292,7 +292,7 @@ static void forward_output(struct loop_timer *timer)
     struct shim *shim = output->shim;
     const bool is_over = shim_status(shim)->state >= SHIM_ENDED;
     const clk_ns now = loop_now(output->supervisor->controller.loop);
-    struct next_batch_extent extent = {0};
+    struct next_log_batch_size extent = {0};
     if (output->batch_count == BATCHES_AT_ONCE) {
         return;
     }

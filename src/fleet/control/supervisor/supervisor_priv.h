@@ -148,8 +148,9 @@ struct supervised_instance {
     /* directory of the unpacked release; NULL if it is not available yet or the release has no
      * files */
     char *dir;
-    struct supervised_image *image;   /* NULL until a container's image is needed */
-    struct earlier_release_set *site; /* NULL until a static site's earlier releases are needed */
+    struct supervised_image *image; /* NULL until a container's image is needed */
+    /* NULL until a static site's earlier releases are needed */
+    struct earlier_site_release_set *site;
     struct allocated_port ports[MANIFEST_PORTS_MAX];
     struct allocated_port *held; /* the host ports of `memo.mapped`; NULL if there are none */
     uint64_t awaited_plan; /* the network plan that must be in effect before the start; 0 if none */
@@ -201,7 +202,7 @@ struct changed_instance_keys {
     struct loop_timer timer;
 };
 
-struct supervisor_removal_check {
+struct supervisor_node_removal_watch {
     /* true if this node was removed from the cluster; no instance row then counts as assigned to
      * it */
     bool is_removed;
@@ -259,7 +260,7 @@ struct supervisor {
     uint64_t restored; /* Raft index of the last restore from a backup */
     clk_ns restored_at;
 
-    struct supervisor_removal_check removal;
+    struct supervisor_node_removal_watch removal;
     struct supervisor_network *network; /* NULL once the supervisor is closing */
     struct tunnel_handler exec;
     struct supervisor_volumes *volumes; /* NULL once the supervisor is closing */

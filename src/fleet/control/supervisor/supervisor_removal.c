@@ -69,7 +69,7 @@ static int spawn_removal_monitor_process(const struct node_cfg *cfg, int socket,
 
 static void start_monitor(struct supervisor *s)
 {
-    struct supervisor_removal_check *removal = &s->removal;
+    struct supervisor_node_removal_watch *removal = &s->removal;
     int pair[2];
     int cause = socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, pair) != 0 ? errno : 0;
     if (cause == 0) {
@@ -92,7 +92,7 @@ static void start_monitor(struct supervisor *s)
 }
 
 static enum membership_check_result
-receive_monitor_verdict(struct supervisor_removal_check *removal)
+receive_monitor_verdict(struct supervisor_node_removal_watch *removal)
 {
     uint8_t verdict = MONITOR_UNKNOWN;
     const ssize_t got =
@@ -146,7 +146,7 @@ static void set_node_removed(struct supervisor *s, bool is_removed)
 static void check_node_removal(struct loop_timer *timer)
 {
     struct supervisor *s = CONTAINER_OF(timer, struct supervisor, removal.timer);
-    struct supervisor_removal_check *removal = &s->removal;
+    struct supervisor_node_removal_watch *removal = &s->removal;
     const clk_ns now = loop_now(s->controller.loop);
     const enum membership_check_result verdict = receive_monitor_verdict(removal);
     if (removal->needs_monitor && removal->monitor == 0) {
@@ -172,7 +172,7 @@ static void check_node_removal(struct loop_timer *timer)
 
 void supervisor_removal_watch(struct supervisor *s)
 {
-    struct supervisor_removal_check *removal = &s->removal;
+    struct supervisor_node_removal_watch *removal = &s->removal;
     loop_timer_ensure(s->controller.loop, &removal->timer, CHECK_EVERY, check_node_removal);
 }
 

@@ -248,14 +248,14 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
     CHECK_OK(fleet_node_offer_encode(cfg->id, &offer, to));
 }
 
-struct resource_offer_check {
+struct node_capacity_update_check {
     struct supervisor *supervisor;
     struct buf body; /* the encoded offer; empty if nothing needs to be proposed */
 };
 
 static enum err encode_offer_if_changed(void *context, struct table_txn *txn)
 {
-    struct resource_offer_check *comparison = context;
+    struct node_capacity_update_check *comparison = context;
     const struct supervisor *s = comparison->supervisor;
     const uint32_t node = node_config(s->controller.node)->id;
     uint64_t index = 0;
@@ -299,7 +299,7 @@ static void propose_resource_offer(struct loop_timer *timer)
 {
     struct supervisor *s = CONTAINER_OF(timer, struct supervisor, offer_timer);
     const struct node_call call = {.principal = SUPERVISOR_PRINCIPAL};
-    struct resource_offer_check comparison = {.supervisor = s};
+    struct node_capacity_update_check comparison = {.supervisor = s};
     supervisor_detect_container_runtime(s);
     *s->deps.isolation_gap = supervisor_isolation_problem(s);
     buf_init(&comparison.body, ROW_BYTES_MAX);

@@ -13,7 +13,7 @@
 
 #define EARLIER_WAIT CLK_S(30)
 
-struct earlier_release {
+struct earlier_site_release {
     struct artifact_sync_unpacked_dir_request request;
     struct supervised_instance *it;
     uint8_t artifact[FLEET_HASH_BYTES];
@@ -21,8 +21,8 @@ struct earlier_release {
     char *dir; /* NULL unless the release is unpacked */
 };
 
-struct earlier_release_set {
-    struct earlier_release earlier[STATIC_SERVER_EARLIER_MAX]; /* newest first */
+struct earlier_site_release_set {
+    struct earlier_site_release earlier[STATIC_SERVER_EARLIER_MAX]; /* newest first */
     size_t count;
     clk_ns deadline;
 };
@@ -61,7 +61,7 @@ static bool should_serve_earlier_release(const struct supervised_instance *it,
 static enum err find_earlier_releases(void *context, struct table_txn *txn)
 {
     struct supervised_instance *it = context;
-    struct earlier_release_set *site = it->site;
+    struct earlier_site_release_set *site = it->site;
     for (uint32_t back = 1; back < it->memo.release && back <= FLEET_BACKLOG_MAX &&
                             site->count < STATIC_SERVER_EARLIER_MAX;
          back++) {
@@ -78,7 +78,8 @@ static enum err find_earlier_releases(void *context, struct table_txn *txn)
 static void on_earlier_release_status(struct artifact_sync_unpacked_dir_request *request,
                                       enum err err, const char *text)
 {
-    struct earlier_release *earlier = CONTAINER_OF(request, struct earlier_release, request);
+    struct earlier_site_release *earlier =
+        CONTAINER_OF(request, struct earlier_site_release, request);
     if (err != ERR_INCOMPLETE) {
         earlier->is_settled = true;
         earlier->dir = err == ERR_OK ? mem_strdup(text) : NULL;
@@ -94,7 +95,7 @@ static void request_earlier_releases(struct supervised_instance *it)
         it->site->count = 0;
     }
     for (size_t i = 0; i < it->site->count; i++) {
-        struct earlier_release *earlier = &it->site->earlier[i];
+        struct earlier_site_release *earlier = &it->site->earlier[i];
         earlier->it = it;
         earlier->request.on_status = on_earlier_release_status;
         artifact_sync_request_unpacked_dir(it->supervisor->deps.artifacts,
@@ -177,7 +178,7 @@ enum err supervised_static_fill_spec(const struct supervised_instance *it, struc
     TRY(add_own_binary_fd(it, sockets, spec, note));
     struct bytes artifacts[1 + STATIC_SERVER_EARLIER_MAX] = {it->artifact};
     for (size_t i = 0; i < it->site->count; i++) {
-        const struct earlier_release *earlier = &it->site->earlier[i];
+        const struct earlier_site_release *earlier = &it->site->earlier[i];
         if (earlier->dir != NULL && add_inherited_fd(sockets, spec, earlier->dir)) {
             artifacts[spec->socket_count - 1] = bytes_of(earlier->artifact, FLEET_HASH_BYTES);
         }
