@@ -81,7 +81,7 @@ static bool send_response(struct tunnel_controller *tunnels, struct tunnel_reply
 
 static void on_socket_data(struct tcp_conn *conn, enum err err, struct bytes data);
 
-static bool respond_input_lost(struct tunnel *tunnel, struct tunnel_reply_address *to)
+static bool respond_receiver_ended_early(struct tunnel *tunnel, struct tunnel_reply_address *to)
 {
     return send_response(
         tunnel->tunnels, to, ERR_CONFLICT,
@@ -102,7 +102,7 @@ static void serve_read(struct tunnel *tunnel, struct tunnel_reply_address *reade
         return;
     }
     if (tunnel->result == ERR_OK && tunnel->is_input_lost) {
-        (void)respond_input_lost(tunnel, reader);
+        (void)respond_receiver_ended_early(tunnel, reader);
     } else {
         (void)send_response(tunnel->tunnels, reader, tunnel->result,
                             bytes_of_str(tunnel->note.text));
@@ -118,7 +118,7 @@ static void serve_pending_requests(struct tunnel *tunnel)
     }
     if (writer->at.node != 0 && tunnel->input.len == 0) {
         (void)(tunnel->is_input_lost
-                   ? respond_input_lost(tunnel, writer)
+                   ? respond_receiver_ended_early(tunnel, writer)
                    : send_response(tunnel->tunnels, writer, ERR_OK, bytes_of(NULL, 0)));
     }
     if (tunnel->pending[TUNNEL_WATCH].at.node != 0 && tunnel->is_watch_due) {
