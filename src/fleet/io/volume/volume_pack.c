@@ -37,7 +37,7 @@ static enum err flush_chunk(struct volume_packer *p)
 }
 
 /* Returns the next block of the output, filled with zeros. */
-static enum err next_output_block(struct volume_packer *p, uint8_t **ret_block)
+static enum err append_zeroed_tar_block(struct volume_packer *p, uint8_t **ret_block)
 {
     if (p->len == sizeof(p->chunk)) {
         TRY(flush_chunk(p));
@@ -53,13 +53,13 @@ static enum err write_long_name(struct volume_packer *p, enum tar_type type, str
     if (text.len < TAR_NAME_BYTES) {
         return ERR_OK;
     }
-    TRY(next_output_block(p, &block));
+    TRY(append_zeroed_tar_block(p, &block));
     tar_header_encode(&(struct tar_header){.type = (uint8_t)type,
                                            .size = text.len + 1,
                                            .name = BYTES_LITERAL("././@LongLink")},
                       block);
     for (size_t at = 0; at <= text.len; at += TAR_BLOCK) {
-        TRY(next_output_block(p, &block));
+        TRY(append_zeroed_tar_block(p, &block));
         memcpy(block, text.data + at, min_u64(TAR_BLOCK, text.len - at));
     }
     return ERR_OK;
@@ -89,7 +89,7 @@ static enum err write_tar_header(struct volume_packer *p, const struct volume_tr
     }
     TRY(write_long_name(p, TAR_LONG_TARGET, head.target));
     TRY(write_long_name(p, TAR_LONG_NAME, head.name));
-    TRY(next_output_block(p, &block));
+    TRY(append_zeroed_tar_block(p, &block));
     tar_header_encode(&head, block);
     return ERR_OK;
 }
@@ -186,8 +186,8 @@ static enum err pack_all(struct volume_packer *p, int dir)
     }
     TRY(write_tar_header(p, &top, TAR_DIRECTORY, ""));
     TRY(volume_walk_tree(dir, &p->walk));
-    TRY(next_output_block(p, &block));
-    TRY(next_output_block(p, &block));
+    TRY(append_zeroed_tar_block(p, &block));
+    TRY(append_zeroed_tar_block(p, &block));
     return flush_chunk(p);
 }
 
