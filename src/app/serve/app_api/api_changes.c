@@ -72,7 +72,7 @@ void api_respond_changes(const struct web_ask *request, struct bytes service, ui
     http_respond(request->http, &answer);
 }
 
-void api_changes(const struct web_ask *request)
+void api_get_change_history(const struct web_ask *request)
 {
     api_respond_changes(request, bytes_of(NULL, 0), SINCE_DEFAULT_MS);
 }

@@ -89,7 +89,7 @@ const struct change_notify_sources API_FEED_TABLE = {FEED_SOURCES, COUNT_OF(FEED
                                                      TOPIC_BREAKERS, digest_breakers};
 
 /* State of one long-polling request. Allocated by web_op_new. */
-struct feed_poll {
+struct changed_topics_long_poll {
     struct web_op op; /* must be the first member */
     struct web_ask request;
     topic_set requested;
@@ -141,7 +141,7 @@ static topic_set parse_topics(const struct web_ask *request)
     return topics;
 }
 
-static void parse_cursor(struct feed_poll *poll, struct bytes text)
+static void parse_cursor(struct changed_topics_long_poll *poll, struct bytes text)
 {
     uint64_t numbers[TOPIC_COUNT + 1];
     for (int i = 0; i <= TOPIC_COUNT; i++) {
@@ -165,7 +165,7 @@ static uint64_t server_process_id(const struct web *web)
     return hash_bytes(seed, BYTES_LITERAL("feed"));
 }
 
-static topic_set allowed_topics(const struct feed_poll *poll)
+static topic_set allowed_topics(const struct changed_topics_long_poll *poll)
 {
     const struct bytes all = {NULL, 0};
     topic_set allowed = 0;
@@ -195,7 +195,7 @@ static void write_topics(struct json_out *out, const char *key, topic_set topics
     json_out_array_end(out);
 }
 
-static void respond_to_poll(const struct feed_poll *poll, topic_set changed)
+static void respond_to_poll(const struct changed_topics_long_poll *poll, topic_set changed)
 {
     char cursor[FEED_TEXT_MAX];
     int len = snprintf(cursor, sizeof(cursor), "%llu", (unsigned long long)poll->process);
@@ -211,7 +211,7 @@ static void respond_to_poll(const struct feed_poll *poll, topic_set changed)
     web_send_json_object(&poll->request, &out);
 }
 
-static void reject_too_many_pollers(const struct feed_poll *poll, enum err err)
+static void reject_too_many_pollers(const struct changed_topics_long_poll *poll, enum err err)
 {
     web_refuse(poll->request.frontend, poll->request.http, err,
                "too many clients are waiting for changes on this node: try again in a moment, or "
@@ -220,7 +220,7 @@ static void reject_too_many_pollers(const struct feed_poll *poll, enum err err)
 
 /* Responds if a topic has changed, an error occurred, or `in_any_case` is true. Returns false if no
  * response was sent and the request keeps waiting. */
-static bool respond_if_changed(struct feed_poll *poll, bool in_any_case)
+static bool respond_if_changed(struct changed_topics_long_poll *poll, bool in_any_case)
 {
     topic_set changed = 0;
     poll->wait.wanted = allowed_topics(poll);
@@ -238,7 +238,7 @@ static bool respond_if_changed(struct feed_poll *poll, bool in_any_case)
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
-static void release_poll_timer_and_slot(struct feed_poll *poll)
+static void release_poll_timer_and_slot(struct changed_topics_long_poll *poll)
 {
     loop_timer_cancel(poll->request.frontend->web->loop, &poll->timeout);
     web_waits_count(poll->request.frontend->web, -1);
@@ -246,7 +246,8 @@ static void release_poll_timer_and_slot(struct feed_poll *poll)
 
 static void finish_poll_and_respond(struct change_notify_wait *wait)
 {
-    struct feed_poll *poll = CONTAINER_OF(wait, struct feed_poll, wait);
+    struct changed_topics_long_poll *poll =
+        CONTAINER_OF(wait, struct changed_topics_long_poll, wait);
     release_poll_timer_and_slot(poll);
     web_op_end(&poll->op);
     if (!web_refuse_anew(&poll->request)) {
@@ -256,19 +257,20 @@ static void finish_poll_and_respond(struct change_notify_wait *wait)
 
 static void on_poll_timeout(struct loop_timer *timer)
 {
-    struct feed_poll *poll = CONTAINER_OF(timer, struct feed_poll, timeout);
+    struct changed_topics_long_poll *poll =
+        CONTAINER_OF(timer, struct changed_topics_long_poll, timeout);
     change_notify_cancel(poll->request.frontend->web->edge, &poll->wait);
     finish_poll_and_respond(&poll->wait);
 }
 
 static void cancel_poll(struct web_op *op)
 {
-    struct feed_poll *poll = CONTAINER_OF(op, struct feed_poll, op);
+    struct changed_topics_long_poll *poll = CONTAINER_OF(op, struct changed_topics_long_poll, op);
     change_notify_cancel(op->frontend->web->edge, &poll->wait);
     release_poll_timer_and_slot(poll);
 }
 
-static void begin_poll(struct feed_poll *poll, uint64_t wait_ms)
+static void begin_poll(struct changed_topics_long_poll *poll, uint64_t wait_ms)
 {
     struct web *web = poll->request.frontend->web;
     poll->wait.changed = finish_poll_and_respond;
@@ -291,9 +293,10 @@ void api_long_poll_changed_topics(const struct web_ask *request)
     struct bytes after;
     uint64_t wait_ms = 0;
     const topic_set requested = parse_topics(request);
-    struct feed_poll *poll = requested != 0 && api_read_wait(request, &wait_ms)
-                                 ? web_op_new(request->frontend, request->http, sizeof(*poll))
-                                 : NULL;
+    struct changed_topics_long_poll *poll =
+        requested != 0 && api_read_wait(request, &wait_ms)
+            ? web_op_new(request->frontend, request->http, sizeof(*poll))
+            : NULL;
     if (poll == NULL) {
         return;
     }

@@ -15,7 +15,7 @@ enum {
     FAILED_NAMES_MAX = 1024
 };
 
-struct problem_response {
+struct problem_list_response_builder {
     struct json_out *out;
     struct problem_list visible;
     uint64_t hidden[PROBLEM_CRITICAL + 1]; /* by severity */
@@ -69,7 +69,7 @@ static void hide_dead_letter_headers(const struct web_ask *request, struct probl
 
 /* Groups after filtering, so that a consequence does not vanish with a hidden cause. */
 static void select_problems_caller_may_read(const struct web_ask *request,
-                                            struct problem_response *response)
+                                            struct problem_list_response_builder *response)
 {
     struct problem_list all;
     problem_list_init(&all);
@@ -89,15 +89,16 @@ static void select_problems_caller_may_read(const struct web_ask *request,
     problem_list_clear(&all);
 }
 
-static void write_problem_text(struct problem_response *response, const struct problem *problem,
-                               const char *key, const char *pattern)
+static void write_problem_text(struct problem_list_response_builder *response,
+                               const struct problem *problem, const char *key, const char *pattern)
 {
     buf_clear(&response->text);
     CHECK_OK(problem_expand_text_template(problem, pattern, &response->text));
     json_out_field_bytes(response->out, key, text_trim(buf_bytes(&response->text)));
 }
 
-static void write_problem_fields(struct problem_response *response, const struct problem *problem)
+static void write_problem_fields(struct problem_list_response_builder *response,
+                                 const struct problem *problem)
 {
     const struct problem_code_definition *kind = problem_kind_of(problem);
     struct json_out *out = response->out;
@@ -127,7 +128,8 @@ static void write_problem_fields(struct problem_response *response, const struct
     json_out_object_end(out);
 }
 
-static void write_problems(struct problem_response *response, enum problem_severity severity)
+static void write_problems(struct problem_list_response_builder *response,
+                           enum problem_severity severity)
 {
     const struct problem_list *list = &response->visible;
     for (const struct problem *root = list->at; root < list->at + list->count; root++) {
@@ -163,7 +165,7 @@ static void write_skipped_check_reason(struct json_out *out, const char *reason,
 
 static enum err write_unchecked_member(void *context, const struct member *member)
 {
-    const struct problem_response *response = context;
+    const struct problem_list_response_builder *response = context;
     const struct node_peer_status *peer = node_status_peer(&response->status, member->node);
     if (member->node == response->status.self || member->state == MEMBER_LEFT) {
         return ERR_OK;
@@ -180,7 +182,7 @@ static enum err write_unchecked_member(void *context, const struct member *membe
     return ERR_OK;
 }
 
-static enum err write_why_list_is_incomplete(struct problem_response *response,
+static enum err write_why_list_is_incomplete(struct problem_list_response_builder *response,
                                              const struct node_snapshot *snapshot)
 {
     struct json_out *out = response->out;
@@ -213,7 +215,7 @@ static enum err write_why_list_is_incomplete(struct problem_response *response,
 static enum err render_problems(struct api_read *read, struct json_out *out,
                                 const struct node_snapshot *snapshot, uint64_t index)
 {
-    struct problem_response *response = mem_alloc(sizeof(*response));
+    struct problem_list_response_builder *response = mem_alloc(sizeof(*response));
     (void)index;
     response->out = out;
     problem_list_init(&response->visible);

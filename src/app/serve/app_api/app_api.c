@@ -29,7 +29,7 @@ static void serve_landing_page(const struct web_ask *request)
 static const struct web_route ROUTES[] = {
     {"/v1/flotilla/status", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, api_status},
     {"/v1/flotilla/problems", WEB_GET, ACCESS_OPERATOR, WEB_LISTS, api_problems},
-    {"/v1/flotilla/changes", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_changes},
+    {"/v1/flotilla/changes", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_get_change_history},
     {"/v1/flotilla/offsite", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_get_offsite_backup_status},
     {"/v1/flotilla/feed", WEB_GET, ACCESS_OPERATOR, WEB_LISTS, api_long_poll_changed_topics},
     {"/", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, serve_landing_page},

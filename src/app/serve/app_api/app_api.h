@@ -28,7 +28,7 @@ extern const struct change_notify_sources API_FEED_TABLE;
 /* The handlers of the routes. */
 void api_status(const struct web_ask *ask);
 void api_problems(const struct web_ask *request);
-void api_changes(const struct web_ask *request);
+void api_get_change_history(const struct web_ask *request);
 void api_get_offsite_backup_status(const struct web_ask *request);
 void api_long_poll_changed_topics(const struct web_ask *request);
 /* Implements `api.answer_changes`. */
