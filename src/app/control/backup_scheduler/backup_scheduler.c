@@ -52,7 +52,7 @@ struct backup_scheduler {
 };
 
 /* What one tick has read. The slices are borrowed from its transaction. */
-struct stored_backup_state {
+struct backup_tick_context {
     struct table_txn *txn;
     clk_ms configured_ms; /* 0 if no backups are scheduled */
     struct scheduled_backup_status record;
@@ -65,7 +65,7 @@ static uint32_t own_id(const struct backup_scheduler *s)
 }
 
 static enum err read_stored_backup_state(struct table_txn *txn,
-                                         struct stored_backup_state *ret_view)
+                                         struct backup_tick_context *ret_view)
 {
     const struct secret_reference name = {BYTES_LITERAL(SECRET_STORE_BACKUP_PATH), 0};
     struct encrypted_secret secret = {.created_ms = 0};
@@ -179,7 +179,7 @@ static void start_child(struct backup_scheduler *s, struct table_txn *txn)
 /* ---- the record ------------------------------------------------------------------------------ */
 
 static enum err encode_backup_record_update(struct backup_scheduler *s,
-                                            const struct stored_backup_state *view)
+                                            const struct backup_tick_context *view)
 {
     const struct bytes name = BYTES_LITERAL(BACKUP_RECORD_SETTING);
     struct buf value;
@@ -194,8 +194,8 @@ static enum err encode_backup_record_update(struct backup_scheduler *s,
     return err;
 }
 
-static enum err record_end(struct backup_scheduler *s, struct stored_backup_state *view,
-                           const char *error)
+static enum err record_backup_end(struct backup_scheduler *s, struct backup_tick_context *view,
+                                  const char *error)
 {
     json_t *schedule = NULL;
     struct err_note note = {{0}};
@@ -212,7 +212,7 @@ static enum err record_end(struct backup_scheduler *s, struct stored_backup_stat
     return encode_backup_record_update(s, view);
 }
 
-static enum err record_progress(struct backup_scheduler *s, struct stored_backup_state *view)
+static enum err record_backup_progress(struct backup_scheduler *s, struct backup_tick_context *view)
 {
     const clk_ns now = loop_now(s->controller.loop);
     const struct bytes line = last_child_output_lines(s, 1);
@@ -225,22 +225,23 @@ static enum err record_progress(struct backup_scheduler *s, struct stored_backup
 }
 
 /* Handles a record that says that this node is taking a backup. */
-static enum err continue_own_backup(struct backup_scheduler *s, struct stored_backup_state *view)
+static enum err continue_own_backup(struct backup_scheduler *s, struct backup_tick_context *view)
 {
     if (s->phase == BACKUP_IDLE || s->started_ms != view->record.started_ms) {
-        return record_end(s, view, "the backup was interrupted by a restart of its node");
+        return record_backup_end(s, view, "the backup was interrupted by a restart of its node");
     }
     if (s->phase == BACKUP_CLAIMING) {
         start_child(s, view->txn);
     }
-    return s->phase == BACKUP_RUNNING ? record_progress(s, view) : record_end(s, view, s->error);
+    return s->phase == BACKUP_RUNNING ? record_backup_progress(s, view)
+                                      : record_backup_end(s, view, s->error);
 }
 
 static enum err decide_next_step(void *context, struct table_txn *txn)
 {
     struct backup_scheduler *s = context;
     const struct node *node = s->controller.node;
-    struct stored_backup_state view;
+    struct backup_tick_context view;
     TRY(read_stored_backup_state(txn, &view));
     const raft_node_id runner = (raft_node_id)view.record.node;
     if (s->phase == BACKUP_RUNNING &&
@@ -255,7 +256,7 @@ static enum err decide_next_step(void *context, struct table_txn *txn)
         return ERR_OK;
     }
     if (runner != 0 && node_peer_silence_ms(node, runner) > RUNNER_LOST_MS) {
-        return record_end(s, &view, "the node that was taking the backup is unreachable");
+        return record_backup_end(s, &view, "the node that was taking the backup is unreachable");
     }
     if (!backup_record_is_due(&view.record, view.configured_ms, clk_wall_ms())) {
         return ERR_OK;
@@ -294,7 +295,7 @@ static void on_tick(struct loop_timer *timer)
 static enum err find_failed_or_overdue_backup(void *found, struct table_txn *txn)
 {
     const clk_ms now_ms = clk_wall_ms();
-    struct stored_backup_state view;
+    struct backup_tick_context view;
     char last[25] = "none";
     TRY(read_stored_backup_state(txn, &view));
     const struct scheduled_backup_status *record = &view.record;
