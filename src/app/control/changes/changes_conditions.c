@@ -9,7 +9,7 @@
 #include "node/node_ext.h"
 #include "text/text.h"
 
-struct active_alert_breaker_or_anomaly {
+struct tracked_alert_breaker_or_anomaly {
     struct map_node by_key;
     enum news_topic topic;
     bool is_reported; /* the current pass has found a fact for the condition */
@@ -24,8 +24,8 @@ struct condition_key {
 
 static bool condition_matches_key(const struct map_node *node, const void *key)
 {
-    const struct active_alert_breaker_or_anomaly *one =
-        CONTAINER_OF_CONST(node, struct active_alert_breaker_or_anomaly, by_key);
+    const struct tracked_alert_breaker_or_anomaly *one =
+        CONTAINER_OF_CONST(node, struct tracked_alert_breaker_or_anomaly, by_key);
     const struct condition_key *lookup = key;
     return one->topic == lookup->topic && bytes_eq(bytes_of(one->key, one->len), lookup->key);
 }
@@ -33,7 +33,7 @@ static bool condition_matches_key(const struct map_node *node, const void *key)
 /* Adds the entry for the start or the end of a condition. `since` is empty unless an anomaly
  * starts. */
 static void record_condition_start_or_end(struct changes *c,
-                                          const struct active_alert_breaker_or_anomaly *one,
+                                          const struct tracked_alert_breaker_or_anomaly *one,
                                           bool starts, struct bytes since)
 {
     static const enum log_id ANOMALY_EVENTS[ANOMALY_KINDS][2] = {
@@ -67,9 +67,9 @@ static void mark_condition_active(struct changes *c, enum news_topic topic, stru
     const uint64_t hash = hash_bytes(c->seed, key) + topic;
     struct map_node *node = map_find(&c->conditions, hash, condition_matches_key, &lookup);
     if (node != NULL) {
-        CONTAINER_OF(node, struct active_alert_breaker_or_anomaly, by_key)->is_reported = true;
+        CONTAINER_OF(node, struct tracked_alert_breaker_or_anomaly, by_key)->is_reported = true;
     } else if (key.len > 0) {
-        struct active_alert_breaker_or_anomaly *one = mem_alloc(sizeof(*one) + key.len);
+        struct tracked_alert_breaker_or_anomaly *one = mem_alloc(sizeof(*one) + key.len);
         one->topic = topic;
         one->is_reported = true;
         one->len = key.len;
@@ -109,8 +109,8 @@ static void remove_ended_conditions(struct changes *c, bool records)
 {
     struct map_node *next = map_next(&c->conditions, NULL);
     while (next != NULL) {
-        struct active_alert_breaker_or_anomaly *one =
-            CONTAINER_OF(next, struct active_alert_breaker_or_anomaly, by_key);
+        struct tracked_alert_breaker_or_anomaly *one =
+            CONTAINER_OF(next, struct tracked_alert_breaker_or_anomaly, by_key);
         next = map_next(&c->conditions, next);
         if (one->is_reported) {
             one->is_reported = false;

@@ -127,11 +127,11 @@ void changes_unwatch_keys(struct changes *changes, struct node_edge *edge)
 
 /* Returns the slot of the entry that `series` continues, or else a slot for a new entry. Updates
  * the slot's series. */
-static size_t extend_write_series(struct changes *c,
-                                  const struct changes_repeated_key_writes *series)
+static size_t coalesce_key_writes(struct changes *c,
+                                  const struct changes_coalesced_key_writes *series)
 {
     for (size_t slot = 0; slot < CHANGES_KEY_ENTRIES; slot++) {
-        struct changes_repeated_key_writes *known = &c->keys.series[slot];
+        struct changes_coalesced_key_writes *known = &c->keys.series[slot];
         if (known->id == series->id && series->first_ms - known->last_ms <= COALESCE_MS) {
             known->count += series->count;
             known->last_ms = series->last_ms;
@@ -145,8 +145,8 @@ static size_t extend_write_series(struct changes *c,
 
 static void record_key_write(struct changes *c, const struct changes_key_write *row)
 {
-    const size_t slot = extend_write_series(c, &row->series);
-    const struct changes_repeated_key_writes *series = &c->keys.series[slot];
+    const size_t slot = coalesce_key_writes(c, &row->series);
+    const struct changes_coalesced_key_writes *series = &c->keys.series[slot];
     char count[TEXT_U64_MAX];
     char first[CHANGES_TIME_LEN + 1];
     text_utc(series->first_ms, first);
@@ -156,9 +156,9 @@ static void record_key_write(struct changes *c, const struct changes_key_write *
         {"count", text_u64(series->count, count)},
         {"first", bytes_of_str(first)},
     };
-    const struct changes_event event = {series->last_ms,
-                                        row->deleted ? LOG_KEY_DELETED : LOG_KEY_WRITTEN, fields,
-                                        FIELD_COUNT(fields) - (series->count == 1 ? 2 : 0)};
+    const struct changes_event_to_record event = {
+        series->last_ms, row->deleted ? LOG_KEY_DELETED : LOG_KEY_WRITTEN, fields,
+        FIELD_COUNT(fields) - (series->count == 1 ? 2 : 0)};
     changes_store_put_key(&c->store, slot, &event);
 }
 

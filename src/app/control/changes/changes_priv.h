@@ -23,7 +23,7 @@
 
 /* ---- history entries (changes_store.c) ------------------------------------------------------- */
 
-struct changes_event {
+struct changes_event_to_record {
     clk_ms time_ms;
     enum log_id id;
     const struct log_field *fields;
@@ -36,7 +36,7 @@ enum {
     CHANGES_IO_ENTRIES = 16 /* entries per file read or write; must divide CHANGES_SLOTS */
 };
 
-struct changes_entry {
+struct changes_history_slot {
     char *text;      /* a JSON object; NULL if the slot is free */
     uint64_t number; /* sequence number, starting at 1; 0 if the slot is free */
     uint64_t serial; /* like `number`, but does not count key writes */
@@ -49,10 +49,10 @@ struct changes_entry {
  * CHANGES_ENTRY_BYTES: the JSON object, padding spaces and a line feed. A slot that was never used
  * is all zeros. */
 struct changes_store {
-    pthread_mutex_t lock;                   /* the controller thread writes; any thread may read */
-    struct changes_entry at[CHANGES_SLOTS]; /* the slots for key writes come last */
-    uint16_t owned[2 * CHANGES_OWNERS];     /* number of entries per owner; services come first */
-    uint64_t next;                          /* sequence number of the next entry */
+    pthread_mutex_t lock; /* the controller thread writes; any thread may read */
+    struct changes_history_slot at[CHANGES_SLOTS]; /* the slots for key writes come last */
+    uint16_t owned[2 * CHANGES_OWNERS]; /* number of entries per owner; services come first */
+    uint64_t next;                      /* sequence number of the next entry */
     uint64_t next_serial;
     /* No evicted entry is newer than this timestamp; zeros if none was evicted. The second
      * timestamp is for key writes. */
@@ -75,13 +75,13 @@ struct changes_store {
 void changes_store_open(struct changes_store *store, struct loop *loop, const char *path);
 void changes_store_close(struct changes_store *store, void (*closed)(void *self), void *self);
 /* Adds an event to the history. Values that are too long are truncated. */
-void changes_store_add(struct changes_store *store, const struct changes_event *event);
+void changes_store_add(struct changes_store *store, const struct changes_event_to_record *event);
 /* Returns the slot for a new key write, below CHANGES_KEY_ENTRIES, whose entry counts as
  * evicted. */
 size_t changes_store_allocate_key_slot(struct changes_store *store);
 /* Replaces the entry in a slot for key writes. The entry becomes the newest of the history. */
 void changes_store_put_key(struct changes_store *store, size_t slot,
-                           const struct changes_event *event);
+                           const struct changes_event_to_record *event);
 ERR_CHECKED enum err changes_store_read(struct changes_store *store,
                                         const struct changes_filter *filter, struct buf *to,
                                         bool *ret_has_evicted);
@@ -100,7 +100,7 @@ enum {
 };
 
 /* Writes, or deletions, of one key or prefix by one principal. */
-struct changes_repeated_key_writes {
+struct changes_coalesced_key_writes {
     uint64_t id; /* hash of the name, the principal and the operation */
     uint64_t count;
     clk_ms first_ms;
@@ -108,7 +108,7 @@ struct changes_repeated_key_writes {
 };
 
 struct changes_key_write {
-    struct changes_repeated_key_writes series;
+    struct changes_coalesced_key_writes series;
     uint64_t index;  /* log index of the last write */
     uint64_t folder; /* hash of the name's first path segment */
     bool deleted;
@@ -131,7 +131,7 @@ struct changes_key_write_collector {
     struct changes_key_write pending[CHANGES_PENDING_MAX + 2];
     /* Used by the controller thread. */
     struct changes_key_write collected[CHANGES_PENDING_MAX + 2];
-    struct changes_repeated_key_writes series[CHANGES_KEY_ENTRIES]; /* by slot */
+    struct changes_coalesced_key_writes series[CHANGES_KEY_ENTRIES]; /* by slot */
 };
 
 /* Returns the first path segment of a key with its slash, or an empty slice if it has no slash. */

@@ -9,8 +9,9 @@ void changes_record_node_start(struct changes *c)
     const struct log_field fields[] = {
         {"member", bytes_of_str(node_config(c->controller.node)->name)}};
     if (!c->has_start_entry) {
-        changes_store_add(&c->store, &(struct changes_event){clk_meta_date(c->opened_ms),
-                                                             LOG_NODE_STARTED, FIELDS(fields)});
+        changes_store_add(&c->store,
+                          &(struct changes_event_to_record){clk_meta_date(c->opened_ms),
+                                                            LOG_NODE_STARTED, FIELDS(fields)});
     }
     c->has_start_entry = true;
 }
@@ -26,7 +27,7 @@ void changes_record_event(struct changes *c, clk_ms time_ms, enum log_id event,
                           const struct log_field *fields, size_t count)
 {
     changes_record_node_start(c);
-    changes_store_add(&c->store, &(struct changes_event){time_ms, event, fields, count});
+    changes_store_add(&c->store, &(struct changes_event_to_record){time_ms, event, fields, count});
 }
 
 void changes_merge_author(const struct changes *c, struct changes_author *who, struct bytes name)

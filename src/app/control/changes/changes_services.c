@@ -253,7 +253,7 @@ static void record_instance_event(struct changes *c, const struct changes_tracke
     }
 }
 
-struct service_scan {
+struct service_change_scan {
     struct changes *changes;
     struct changes_tracked_service *service;
     struct table_txn *txn;
@@ -261,7 +261,7 @@ struct service_scan {
 
 /* Records that an instance was registered, became critical or became healthy, depending on
  * `event`. */
-static enum err record_instance_status(const struct service_scan *scan,
+static enum err record_instance_status(const struct service_change_scan *scan,
                                        const struct changes_tracked_instance *known,
                                        enum log_id event, const struct observed_instance *s)
 {
@@ -396,7 +396,7 @@ static void update_service_instance_counts(struct changes_tracked_instance *know
 static enum err scan_instance(void *context, const struct registry_instance *instance,
                               enum registry_status status)
 {
-    struct service_scan *scan = context;
+    struct service_change_scan *scan = context;
     struct changes *c = scan->changes;
     const struct tracked_instance_key key = {scan->service, catalog_apart(instance), instance->id};
     struct changes_tracked_instance *known = find_tracked_instance(c, &key);
@@ -455,7 +455,7 @@ static void record_instance_removal(struct changes *c, struct changes_tracked_in
 static enum err scan_instance_key(struct changes *c, struct table_txn *txn, struct bytes key)
 {
     const struct catalog_instance_key instance_key = catalog_instance_key_parse(key);
-    struct service_scan scan = {
+    struct service_change_scan scan = {
         .changes = c, .service = mark_service_visited(c, instance_key.service), .txn = txn};
     struct changes_tracked_instance *known = find_tracked_instance(
         c, &(struct tracked_instance_key){scan.service, instance_key.apart, instance_key.id});
@@ -524,7 +524,7 @@ static enum err rekey_external_instances(struct changes *c, struct table_txn *tx
 
 static enum err scan_service(void *context, const struct registry_service *service)
 {
-    struct service_scan *scan = context;
+    struct service_change_scan *scan = context;
     scan->service = mark_service_visited(scan->changes, service->key);
     TRY(rekey_external_instances(scan->changes, scan->txn, scan->service));
     return registry_service_instances(scan->txn, service->key, false, scan_instance, scan);
@@ -532,7 +532,7 @@ static enum err scan_service(void *context, const struct registry_service *servi
 
 static enum err scan_all_services(struct changes *c, struct table_txn *txn)
 {
-    struct service_scan scan = {.changes = c, .txn = txn};
+    struct service_change_scan scan = {.changes = c, .txn = txn};
     TRY(registry_services(txn, scan_service, &scan));
     MAP_FOREACH (node, &c->known_services) {
         struct changes_tracked_service *service =

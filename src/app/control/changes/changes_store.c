@@ -34,7 +34,7 @@ static uint16_t hash_entry_service_or_key_prefix(const char *text, bool is_key)
                       (is_key ? CHANGES_OWNERS : 0));
 }
 
-static void store_change_in_slot(struct changes_store *store, struct changes_entry *entry,
+static void store_change_in_slot(struct changes_store *store, struct changes_history_slot *entry,
                                  uint64_t number, struct bytes text)
 {
     if (entry->text != NULL) {
@@ -52,13 +52,13 @@ static void store_change_in_slot(struct changes_store *store, struct changes_ent
 /* Returns a free one of `count` slots, or else the slot of the entry to evict (see invariant 1 in
  * changes.h). The newest `spared` entries are not evicted. */
 static size_t find_free_or_evictable_slot(const struct changes_store *store,
-                                          const struct changes_entry *slots, size_t count,
+                                          const struct changes_history_slot *slots, size_t count,
                                           uint64_t spared)
 {
     size_t best = 0;
     uint16_t most = 0;
     for (size_t i = 0; i < count; i++) {
-        const struct changes_entry *entry = &slots[i];
+        const struct changes_history_slot *entry = &slots[i];
         uint16_t owned = store->owned[entry->owner];
         if (entry->text == NULL) {
             return i;
@@ -72,7 +72,8 @@ static size_t find_free_or_evictable_slot(const struct changes_store *store,
     return best;
 }
 
-static void note_eviction_time(struct changes_store *store, const struct changes_entry *entry)
+static void note_eviction_time(struct changes_store *store,
+                               const struct changes_history_slot *entry)
 {
     char *newest = store->evicted[entry >= &store->at[CHANGES_ENTRIES]];
     if (entry->text != NULL && memcmp(entry->text + TIME_AT, newest, TIME_LEN) > 0) {
@@ -84,8 +85,9 @@ static void note_eviction_time(struct changes_store *store, const struct changes
 
 /* The file does not say what an earlier process evicted. If all `count` slots are in use, assumes
  * that any entry but the newest `spared` may have been. */
-static void assume_earlier_evictions(struct changes_store *store, const struct changes_entry *slots,
-                                     size_t count, uint64_t spared)
+static void assume_earlier_evictions(struct changes_store *store,
+                                     const struct changes_history_slot *slots, size_t count,
+                                     uint64_t spared)
 {
     for (size_t i = 0; slots[count - 1].text != NULL && i < count; i++) {
         if (store->next_serial - slots[i].serial >= spared) {
@@ -255,8 +257,8 @@ static struct bytes shorten_name_with_hash(struct bytes name, char dest[NAME_WHO
 
 /* Formats an event as JSON with each value truncated to `most` bytes. Returns false if the result
  * does not fit into `to`. */
-static bool format_entry(struct buf *to, uint64_t number, const struct changes_event *event,
-                         size_t most)
+static bool format_entry(struct buf *to, uint64_t number,
+                         const struct changes_event_to_record *event, size_t most)
 {
     char time[TIME_LEN + 1];
     struct json_out out;
@@ -282,8 +284,8 @@ static bool format_entry(struct buf *to, uint64_t number, const struct changes_e
     return out.err == ERR_OK;
 }
 
-static void store_entry(struct changes_store *store, struct changes_entry *entry,
-                        const struct changes_event *event)
+static void store_entry(struct changes_store *store, struct changes_history_slot *entry,
+                        const struct changes_event_to_record *event)
 {
     struct buf text;
     buf_init(&text, CHANGES_ENTRY_BYTES - 1);
@@ -301,9 +303,9 @@ static void store_entry(struct changes_store *store, struct changes_entry *entry
     save_unsaved_entries(store);
 }
 
-void changes_store_add(struct changes_store *store, const struct changes_event *event)
+void changes_store_add(struct changes_store *store, const struct changes_event_to_record *event)
 {
-    struct changes_entry *entry = &store->at[find_free_or_evictable_slot(
+    struct changes_history_slot *entry = &store->at[find_free_or_evictable_slot(
         store, store->at, CHANGES_ENTRIES, CHANGES_ENTRIES / 2)];
     note_eviction_time(store, entry);
     entry->serial = store->next_serial++;
@@ -311,20 +313,20 @@ void changes_store_add(struct changes_store *store, const struct changes_event *
 }
 
 void changes_store_put_key(struct changes_store *store, size_t slot,
-                           const struct changes_event *event)
+                           const struct changes_event_to_record *event)
 {
     store_entry(store, &store->at[CHANGES_ENTRIES + slot], event);
 }
 
-struct matching_entry {
+struct matching_history_entry {
     uint64_t number;
     const char *text;
 };
 
 static int compare_entry_numbers(const void *a, const void *b)
 {
-    uint64_t one = ((const struct matching_entry *)a)->number;
-    uint64_t other = ((const struct matching_entry *)b)->number;
+    uint64_t one = ((const struct matching_history_entry *)a)->number;
+    uint64_t other = ((const struct matching_history_entry *)b)->number;
     return (one > other) - (one < other);
 }
 
@@ -336,7 +338,7 @@ static enum err append_matching_entries(const struct changes_store *store,
 {
     char since[TIME_LEN + 1];
     text_utc(filter->since_ms, since);
-    struct matching_entry *found = mem_alloc_array(CHANGES_SLOTS, sizeof(*found));
+    struct matching_history_entry *found = mem_alloc_array(CHANGES_SLOTS, sizeof(*found));
     size_t count = 0;
     enum err err = ERR_OK;
     for (size_t i = 0; i < CHANGES_SLOTS; i++) {
@@ -344,7 +346,7 @@ static enum err append_matching_entries(const struct changes_store *store,
         if (text != NULL && memcmp(text + TIME_AT, since, TIME_LEN) >= 0 &&
             (service.len == 0 || bytes_eq_nocase(changes_entry_field(text, "service"), service)) &&
             changes_filter_matches(filter, text)) {
-            found[count++] = (struct matching_entry){store->at[i].number, text};
+            found[count++] = (struct matching_history_entry){store->at[i].number, text};
         }
     }
     qsort(found, count, sizeof(*found), compare_entry_numbers);
