@@ -44,7 +44,7 @@ struct data_dir_info {
     uint64_t predecessor; /* storage ID from PREDECESSOR_FILE; 0 if there is none */
 };
 
-struct orphan_search {
+struct orphaned_shim_search {
     const struct node_cfg *cfg; /* if NULL, all shims in the directory `shims` are orphans */
     uid_t owner;
     char shims[PATH_MAX + 8]; /* DATA/shims without symbolic links */
@@ -136,7 +136,7 @@ static bool is_renamed_former_data_dir(const struct node_cfg *cfg, const struct 
 }
 
 /* Returns whether the shim `pid` runs in a former data directory of the node that is starting. */
-static bool is_shim_of_predecessor(struct orphan_search *search, pid_t pid)
+static bool is_shim_in_former_data_dir(struct orphaned_shim_search *search, pid_t pid)
 {
     const struct identity *own = &search->own.identity;
     const struct identity *other = &search->other.identity;
@@ -159,7 +159,8 @@ static bool is_shim_of_predecessor(struct orphan_search *search, pid_t pid)
     return is_this_node && is_same_file(path, "/proc/self/ns/net");
 }
 
-static bool is_orphan(struct orphan_search *search, pid_t pid, const char *name, const char *dir)
+static bool is_orphan(struct orphaned_shim_search *search, pid_t pid, const char *name,
+                      const char *dir)
 {
     char path[PROC_PATH_MAX];
     struct stat status;
@@ -180,7 +181,7 @@ static bool is_orphan(struct orphan_search *search, pid_t pid, const char *name,
         strstr(dir, "/shims" DELETED) != NULL) {
         return true;
     }
-    return is_shim_of_predecessor(search, pid);
+    return is_shim_in_former_data_dir(search, pid);
 }
 
 /* Returns whether the process name of `pid` is that of a shim. Reads comm because, unlike cmdline,
@@ -217,7 +218,7 @@ static bool read_shim_name_and_dir(pid_t pid, char ret_name[SHIM_NAME_MAX + 1],
     return len > 0;
 }
 
-static void stop_if_orphan(struct orphan_search *search, pid_t pid)
+static void stop_if_orphan(struct orphaned_shim_search *search, pid_t pid)
 {
     char name[SHIM_NAME_MAX + 1];
     char dir[PATH_MAX];
@@ -283,7 +284,7 @@ static bool resolve_shims_path(const char *data, char *dest, size_t size)
                     (int)len - name, data + name) < (int)size;
 }
 
-static void find_and_stop_orphans(struct orphan_search *search)
+static void find_and_stop_orphans(struct orphaned_shim_search *search)
 {
     DIR *proc = opendir("/proc");
     if (proc == NULL) {
@@ -300,7 +301,7 @@ static void find_and_stop_orphans(struct orphan_search *search)
 
 void orphans_stop_in_dir(int shims_dir)
 {
-    struct orphan_search *search = mem_alloc(sizeof(*search));
+    struct orphaned_shim_search *search = mem_alloc(sizeof(*search));
     (void)snprintf(search->shims, sizeof(search->shims), "/proc/self/fd/%d", shims_dir);
     buf_init(&search->found, ORPHANS_MAX * sizeof(int));
     find_and_stop_orphans(search);
@@ -313,7 +314,7 @@ void orphans_stop_in_dir(int shims_dir)
 
 void orphans_stop(const struct node_cfg *cfg)
 {
-    struct orphan_search *search = mem_alloc(sizeof(*search));
+    struct orphaned_shim_search *search = mem_alloc(sizeof(*search));
     struct stat data;
     search->cfg = cfg;
     search->owner = stat(cfg->data_dir, &data) == 0 ? data.st_uid : geteuid();
