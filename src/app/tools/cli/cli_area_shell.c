@@ -29,7 +29,7 @@ static const struct cli_command COMMANDS[] = {
      "The first output line has the kind of path to complete (none, files or folders), a tab, and\n"
      "the partial word. Each further line has a candidate, a tab, and its description.\n",
      "  flotilla completion next 'flotilla kv '\n",
-     NO_FLAGS, .run = cli_completion_next},
+     NO_FLAGS, .run = cli_print_completion_candidates},
 };
 
 static const char TEXT[] =

@@ -20,7 +20,7 @@ enum {
     LIST_MAX = 64 * 1024
 };
 
-struct group_download {
+struct group_snapshot_download {
     const struct client *client;
     bool stale;
     int fd;
@@ -49,7 +49,7 @@ static int report_write_failure(const struct client *client)
 
 /* Downloads the next chunk of the group's snapshot and appends it to the file. Sets `*ret_done` if
  * no data is left. */
-static int download_chunk(struct group_download *download, bool *ret_done)
+static int download_chunk(struct group_snapshot_download *download, bool *ret_done)
 {
     char target[CLIENT_TARGET_MAX];
     struct http_reply reply = {0};
@@ -97,7 +97,8 @@ static bool truncate_and_seek(int fd, uint64_t size)
 /* Downloads one group's snapshot to the file at offset `begin`, and restarts if the snapshot is
  * replaced meanwhile. Sets `*ret_known` to false if the node cannot serve group snapshots (see
  * serves_group_snapshots). */
-static int download_group_snapshot(struct group_download *download, uint64_t begin, bool *ret_known)
+static int download_group_snapshot(struct group_snapshot_download *download, uint64_t begin,
+                                   bool *ret_known)
 {
     int code = CLIENT_FAILED;
     for (int tries = 0; tries < TRIES_MAX && code != CLIENT_OK; tries++) {
@@ -146,7 +147,7 @@ int cli_backup_groups(const struct client *client, bool stale, int fd, uint64_t 
     snapshot_parts_add(&parts, size);
     for (size_t i = 0; code == CLIENT_OK && known && i < json_array_size(rows); i++) {
         const json_t *row = json_array_get(rows, i);
-        struct group_download download = {
+        struct group_snapshot_download download = {
             .client = client, .stale = stale, .fd = fd, .group = client_number(row, "id")};
         if (group_needs_backup(row, &lost)) {
             cli_progress_step(0, "downloading data group %zu of %zu", i + 1, json_array_size(rows));

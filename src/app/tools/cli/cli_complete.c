@@ -282,7 +282,7 @@ static void complete_command_line(struct shell_completion *c, int argc, char **a
     }
 }
 
-int cli_completion_next(const struct cli_call *call)
+int cli_print_completion_candidates(const struct cli_call *call)
 {
     struct flag_words args;
     struct cli_split line;

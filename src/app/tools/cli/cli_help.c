@@ -40,7 +40,7 @@ static void write_topic_summary(struct writer *w, const struct cli_topic *area)
     struct cli_command_list list;
     cli_list_commands(area, &list);
     for (size_t i = 0; i < list.count; i++) {
-        struct bytes word = cli_subcommand_word_in_family(list.at[i], "");
+        struct bytes word = cli_subcommand_after_prefix(list.at[i], "");
         size_t len = strlen(names);
         if (!bytes_eq(word, last)) {
             (void)snprintf(names + len, sizeof(names) - len, "%.*s ", BYTES_PRINT(word));
@@ -96,7 +96,7 @@ static void write_subcommand_list(struct writer *w, const char *family)
     const struct cli_command *command = NULL;
     CLI_WRITE(w, "Commands:\n");
     for (size_t i = 0; (command = cli_command_at(i)) != NULL; i++) {
-        if (cli_subcommand_word_in_family(command, family).len > 0) {
+        if (cli_subcommand_after_prefix(command, family).len > 0) {
             cli_write_help_row(w, command->name, COMMAND_COLUMN, command->about);
         }
     }

@@ -61,7 +61,7 @@ struct cli_split {
 
 /* Splits `line` into words. Returns false if the line is too long or has too many words. */
 bool cli_split_line(struct bytes line, struct cli_split *ret_split);
-int cli_completion_next(const struct cli_call *call);
+int cli_print_completion_candidates(const struct cli_call *call);
 int cli_completion_script(const struct cli_call *call);
 
 #endif

@@ -235,7 +235,7 @@ static const struct cli_command *next_command_on_page(struct bytes word, size_t 
     const struct cli_command *command = NULL;
     do {
         command = cli_command_at((*next)++);
-    } while (command != NULL && !bytes_eq(cli_subcommand_word_in_family(command, ""), word));
+    } while (command != NULL && !bytes_eq(cli_subcommand_after_prefix(command, ""), word));
     return command;
 }
 

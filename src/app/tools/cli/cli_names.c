@@ -13,7 +13,7 @@ static const struct cli_names *find_placeholder_row(const struct cli_table *tabl
         if (bytes_eq_str(placeholder, table->names[i].placeholder) &&
             (family == NULL ? is_own
                             : strcmp(command->name, family) == 0 ||
-                                  cli_subcommand_word_in_family(command, family).len > 0)) {
+                                  cli_subcommand_after_prefix(command, family).len > 0)) {
             return &table->names[i];
         }
     }

@@ -236,7 +236,7 @@ const struct cli_command *cli_find_command(int argc, char **argv, int *ret_name_
     return found;
 }
 
-struct bytes cli_subcommand_word_in_family(const struct cli_command *command, const char *family)
+struct bytes cli_subcommand_after_prefix(const struct cli_command *command, const char *family)
 {
     const char *rest = command->name;
     size_t len = strlen(family);
@@ -252,10 +252,10 @@ struct bytes cli_next_word(const char *family, size_t *next)
     struct cli_command_list all;
     cli_list_commands(NULL, &all);
     for (; *next < all.count; ++*next) {
-        struct bytes word = cli_subcommand_word_in_family(all.at[*next], family);
+        struct bytes word = cli_subcommand_after_prefix(all.at[*next], family);
         size_t first = 0;
         while (word.len > 0 &&
-               !bytes_eq(cli_subcommand_word_in_family(all.at[first], family), word)) {
+               !bytes_eq(cli_subcommand_after_prefix(all.at[first], family), word)) {
             first++;
         }
         if (word.len > 0 && first == *next) {

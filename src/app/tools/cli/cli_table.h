@@ -55,7 +55,7 @@ const struct cli_command *cli_find_command(int argc, char **argv, int *ret_name_
 int cli_find_family(int argc, char **argv, char ret_family[CLI_NAME_MAX]);
 /* Returns the word that follows the prefix `family` in the command's name. Returns empty bytes if
  * the name does not start with that prefix. */
-struct bytes cli_subcommand_word_in_family(const struct cli_command *command, const char *family);
+struct bytes cli_subcommand_after_prefix(const struct cli_command *command, const char *family);
 /* Iterates over the distinct words that follow the prefix `family` in command names. Set `*next` to
  * 0 before the first call. Returns empty bytes at the end. */
 struct bytes cli_next_word(const char *family, size_t *next);
