@@ -15,7 +15,7 @@ enum {
     ORDERS_LINE_MAX = 256
 };
 
-struct order_demo {
+struct order_queue_demo_state {
     struct dev *dev;
     const char *gateway;
     /* makes order names unique, since the data may be from an earlier tour */
@@ -59,8 +59,8 @@ static json_t *call_jetstream_api(const struct dev *dev, const char *verb, const
 }
 
 /* Returns the numeric field `key` of the stream's state, or UINT64_MAX if no node responds. */
-static uint64_t get_stream_state_field(const struct order_demo *orders, const char *stream,
-                                       const char *key)
+static uint64_t get_stream_state_field(const struct order_queue_demo_state *orders,
+                                       const char *stream, const char *key)
 {
     json_t *info = call_jetstream_api(orders->dev, "STREAM.INFO", stream, NULL);
     uint64_t number =
@@ -69,7 +69,7 @@ static uint64_t get_stream_state_field(const struct order_demo *orders, const ch
     return number;
 }
 
-static uint64_t count_unacked_orders(const struct order_demo *orders)
+static uint64_t count_unacked_orders(const struct order_queue_demo_state *orders)
 {
     json_t *info = call_jetstream_api(orders->dev, "CONSUMER.INFO", "ORDERS", "billing");
     uint64_t out = info == NULL ? UINT64_MAX : client_number(info, "num_ack_pending");
@@ -77,8 +77,8 @@ static uint64_t count_unacked_orders(const struct order_demo *orders)
     return out;
 }
 
-static bool wait_for_condition(struct order_demo *orders,
-                               bool (*condition)(struct order_demo *orders))
+static bool wait_for_condition(struct order_queue_demo_state *orders,
+                               bool (*condition)(struct order_queue_demo_state *orders))
 {
     clk_ns until = dev_now() + CLK_S(ORDERS_WAIT_S);
     while (!condition(orders)) {
@@ -89,7 +89,7 @@ static bool wait_for_condition(struct order_demo *orders,
     return true;
 }
 
-static bool gateways_accept_orders(struct order_demo *orders)
+static bool gateways_accept_orders(struct order_queue_demo_state *orders)
 {
     char answer[ORDERS_LINE_MAX];
     for (uint32_t i = 0; i < orders->dev->node_count; i++) {
@@ -104,7 +104,7 @@ static bool gateways_accept_orders(struct order_demo *orders)
 
 bool dev_queue_wait_ready(struct dev *dev)
 {
-    struct order_demo orders = {.dev = dev};
+    struct order_queue_demo_state orders = {.dev = dev};
     return wait_for_condition(&orders, gateways_accept_orders);
 }
 
@@ -112,7 +112,7 @@ bool dev_queue_wait_ready(struct dev *dev)
 
 /* Places `count` orders through the gateway, retrying each failed order as a customer would.
  * Returns false on timeout. */
-static bool place_orders(struct order_demo *orders, const char *kind, unsigned count)
+static bool place_orders(struct order_queue_demo_state *orders, const char *kind, unsigned count)
 {
     clk_ns until = dev_now() + CLK_S(ORDERS_WAIT_S);
     for (unsigned end = orders->placed + count; orders->placed < end;) {
@@ -129,12 +129,12 @@ static bool place_orders(struct order_demo *orders, const char *kind, unsigned c
     return true;
 }
 
-static bool orders_are_billed(struct order_demo *orders)
+static bool orders_are_billed(struct order_queue_demo_state *orders)
 {
     return get_stream_state_field(orders, "ORDERS", "messages") == 0;
 }
 
-static bool reset_counts_if_billed(struct order_demo *orders)
+static bool reset_counts_if_billed(struct order_queue_demo_state *orders)
 {
     orders->placed = 0;
     orders->bills_before = orders_are_billed(orders)
@@ -145,33 +145,34 @@ static bool reset_counts_if_billed(struct order_demo *orders)
 
 /* Waits until all orders are processed, and returns the number of bills written since
  * reset_counts_if_billed. Returns 0 on timeout. */
-static unsigned long long wait_and_count_bills(const struct order_demo *orders)
+static unsigned long long wait_and_count_bills(const struct order_queue_demo_state *orders)
 {
-    struct order_demo after = *orders;
+    struct order_queue_demo_state after = *orders;
     return wait_for_condition(&after, reset_counts_if_billed)
                ? after.bills_before - orders->bills_before
                : 0;
 }
 
-static bool is_order_in_progress(struct order_demo *orders)
+static bool is_order_in_progress(struct order_queue_demo_state *orders)
 {
     return count_unacked_orders(orders) == 1;
 }
 
-static bool all_orders_are_pending(struct order_demo *orders)
+static bool all_orders_are_pending(struct order_queue_demo_state *orders)
 {
     return get_stream_state_field(orders, "ORDERS", "messages") == orders->placed;
 }
 
-static struct order_demo make_order_demo(struct dev *dev, uint32_t node)
+static struct order_queue_demo_state make_order_demo(struct dev *dev, uint32_t node)
 {
-    return (struct order_demo){.dev = dev, .gateway = dev->places[node].gateway, .run = dev_now()};
+    return (struct order_queue_demo_state){
+        .dev = dev, .gateway = dev->places[node].gateway, .run = dev_now()};
 }
 
 bool dev_queue_kill_worker(struct dev *dev)
 {
     char text[ORDERS_LINE_MAX];
-    struct order_demo orders = make_order_demo(dev, 0);
+    struct order_queue_demo_state orders = make_order_demo(dev, 0);
     bool ok = wait_for_condition(&orders, reset_counts_if_billed) &&
               place_orders(&orders, "slow", 1) && wait_for_condition(&orders, is_order_in_progress);
     ok = ok && place_orders(&orders, "tour", ORDERS_OF_A_STEP) &&
@@ -204,13 +205,13 @@ static uint32_t find_stream_leader(const struct dev *dev)
     return node;
 }
 
-static bool stream_has_leader(struct order_demo *orders)
+static bool stream_has_leader(struct order_queue_demo_state *orders)
 {
     orders->leader = find_stream_leader(orders->dev);
     return orders->leader < orders->dev->node_count;
 }
 
-static bool killed_node_is_back(struct order_demo *orders)
+static bool killed_node_is_back(struct order_queue_demo_state *orders)
 {
     char answer[ORDERS_LINE_MAX];
     return dev_ask(orders->dev->places[orders->leader].http, false, "/v1/kv/tour?raw&consistent",
@@ -220,7 +221,7 @@ static bool killed_node_is_back(struct order_demo *orders)
 bool dev_queue_kill_node(struct dev *dev)
 {
     char text[ORDERS_LINE_MAX];
-    struct order_demo orders = make_order_demo(dev, 0);
+    struct order_queue_demo_state orders = make_order_demo(dev, 0);
     if (!wait_for_condition(&orders, reset_counts_if_billed) ||
         !place_orders(&orders, "tour", ORDERS_OF_A_STEP) ||
         !wait_for_condition(&orders, stream_has_leader)) {
