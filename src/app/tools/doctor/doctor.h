@@ -103,7 +103,7 @@ struct doctor_cluster {
     struct doctor_member members[DOCTOR_MEMBERS_MAX];
 };
 
-struct doctor_secret {
+struct doctor_secret_file_info {
     char path[256]; /* "" if the settings name no secret file */
     enum err stat_err;
     uint32_t mode;
@@ -164,7 +164,7 @@ struct doctor_measurements {
     struct doctor_port ports[DOCTOR_PORTS_MAX];
     struct doctor_os_limits_and_features limits;
     struct doctor_cluster cluster;
-    struct doctor_secret secret;
+    struct doctor_secret_file_info secret;
     size_t certificate_count;
     struct doctor_certificate certificates[DOCTOR_CERTIFICATES_MAX];
     /* why the server's user cannot load the TLS files; empty if they load */

@@ -18,7 +18,7 @@ enum {
     LISTINGS_MAX = 3
 };
 
-struct backup_search {
+struct newest_backup_search {
     const char *path;
     struct snapshot_dir *dir;
     uint64_t storage_id;
@@ -30,7 +30,7 @@ struct backup_search {
 static enum err match_own_storage_id(void *context, enum table_id table, struct bytes key,
                                      struct bytes value)
 {
-    const struct backup_search *search = context;
+    const struct newest_backup_search *search = context;
     struct member member;
     if (table == TABLE_MEMBERS && member_row(key, value, &member) == ERR_OK &&
         (search->storage_id == 0 || member.storage_id == search->storage_id)) {
@@ -41,7 +41,7 @@ static enum err match_own_storage_id(void *context, enum table_id table, struct 
 
 /* Returns ERR_EXISTS if the file `name` is a backup of this cluster. Reads only the beginning and
  * the end of the file. */
-static enum err check_backup_ownership(struct backup_search *search, const char *name)
+static enum err check_backup_ownership(struct newest_backup_search *search, const char *name)
 {
     const struct snapshot_rows rows = {.row = match_own_storage_id, .context = search};
     struct snapshot_parts parts = {0};
@@ -57,7 +57,7 @@ static enum err check_backup_ownership(struct backup_search *search, const char 
 
 static void on_backup_dir_entry(void *context, const char *name)
 {
-    struct backup_search *search = context;
+    struct newest_backup_search *search = context;
     struct doctor_newest_backup_info *backups = search->backups;
     const uint64_t now_s = loop_wall_clock() / 1000;
     const char *ending = strrchr(name, '.');
@@ -90,7 +90,8 @@ static void on_backup_dir_entry(void *context, const char *name)
 void doctor_measure_backups(const char *path, uint64_t storage_id,
                             struct doctor_newest_backup_info *backups)
 {
-    struct backup_search search = {.path = path, .storage_id = storage_id, .backups = backups};
+    struct newest_backup_search search = {
+        .path = path, .storage_id = storage_id, .backups = backups};
     struct err_note note = {{0}};
     (void)snprintf(backups->path, sizeof(backups->path), "%s", path);
     backups->err = ERR_NOT_FOUND;

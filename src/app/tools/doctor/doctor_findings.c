@@ -528,7 +528,7 @@ static void check_voters_and_fault_tolerance(struct findings_builder *j)
 
 static void check_secret(struct findings_builder *j)
 {
-    const struct doctor_secret *secret = &j->facts->secret;
+    const struct doctor_secret_file_info *secret = &j->facts->secret;
     if (secret->path[0] == '\0') {
         add_finding(j, DOCTOR_OK, "no_secret",
                     "no cluster secret; flotilla invite creates one when you add machines");

@@ -225,7 +225,7 @@ static void measure_members(struct measurement_context *e)
 
 static void measure_secret_file(struct measurement_context *e)
 {
-    struct doctor_secret *secret = &e->facts->secret;
+    struct doctor_secret_file_info *secret = &e->facts->secret;
     struct stat file = {0};
     if (e->node->config.cluster.secret_file != NULL) {
         COPY_TEXT(secret->path, e->node->secret_path);
