@@ -51,7 +51,7 @@ static const struct {
 
 /* Returns the more certain of two results. Data that was found takes precedence over UNREADABLE,
  * because only found data counts while a server is running. */
-static const char *more_certain_user_data(const char *a, const char *b)
+static const char *merge_user_data_findings(const char *a, const char *b)
 {
     return a == NULL || (b != NULL && strcmp(a, UNREADABLE) == 0) ? b : a;
 }
@@ -129,7 +129,7 @@ static void on_wal_corruption(void *context, const struct wal_damage *damage)
 {
     struct wal_user_data_scan *log = context;
     (void)damage;
-    log->use = more_certain_user_data(log->use, UNREADABLE);
+    log->use = merge_user_data_findings(log->use, UNREADABLE);
 }
 
 static void on_wal_torn_write(void *context, const struct wal_torn *torn)
@@ -156,7 +156,7 @@ static const char *scan_wal_for_user_data(struct disk *disk, bool ignores_member
     struct err_note note = {{0}};
     enum err err = wal_inspect(disk, 0, &inspector, &report, &note);
     if (err != ERR_OK) {
-        return more_certain_user_data(log.use, err == ERR_NOT_FOUND ? NULL : UNREADABLE);
+        return merge_user_data_findings(log.use, err == ERR_NOT_FOUND ? NULL : UNREADABLE);
     }
     bool is_whole = report.first_segment == 1 && (log.has_beginning || !log.has_groups);
     return log.use != NULL || is_whole ? log.use : "data";
@@ -209,7 +209,7 @@ static void check_log_file_for_user_data(void *context, const char *name)
     if (disk_open(lines->disk, name, &file.file, &note) != ERR_OK ||
         disk_size(file.file, &file.size, &note) != ERR_OK ||
         part_scan(lines->reader, &file, &lines->scan, &note) != ERR_OK) {
-        lines->use = more_certain_user_data(lines->use, UNREADABLE);
+        lines->use = merge_user_data_findings(lines->use, UNREADABLE);
     }
     disk_close(file.file);
 }
@@ -223,7 +223,7 @@ static const char *user_data_in_log_store(struct disk *disk)
     struct err_note note = {{0}};
     enum err err = disk_list(disk, check_log_file_for_user_data, &lines, &note);
     part_reader_free(lines.reader);
-    return more_certain_user_data(lines.use, err == ERR_OK ? NULL : UNREADABLE);
+    return merge_user_data_findings(lines.use, err == ERR_OK ? NULL : UNREADABLE);
 }
 
 /* ---- the complete check ---------------------------------------------------------------------- */
@@ -248,12 +248,12 @@ static const char *user_data_in_data_dir(const char *data, const char *(*of_log)
     const char *user_data = find_user_data_at(data, of_log);
     (void)snprintf(path, sizeof(path), "%s/" GOSSIP_FILE, data);
     if (stat(path, &ap_file) == 0 && ap_file.st_size > AP_FILE_HEADER_BYTES) {
-        user_data = more_certain_user_data(user_data, "services");
+        user_data = merge_user_data_findings(user_data, "services");
     }
     (void)snprintf(path, sizeof(path), "%s/logs", data);
     if (user_data == NULL || strcmp(user_data, UNREADABLE) == 0) {
         user_data =
-            more_certain_user_data(user_data, find_user_data_at(path, user_data_in_log_store));
+            merge_user_data_findings(user_data, find_user_data_at(path, user_data_in_log_store));
     }
     return user_data;
 }
