@@ -21,7 +21,7 @@ static int prepare_and_run(struct offsite_command_context *o,
 {
     (void)signal(SIGPIPE, SIG_IGN);
     check_allocated(setenv("FLOTILLA_ADDR", o->client->addr_text, 1) == 0 &&
-                    setenv("FLOTILLA_TOKEN", offsite_format(o, "%s", client_token()), 1) == 0);
+                    setenv("FLOTILLA_TOKEN", offsite_sprintf(o, "%s", client_token()), 1) == 0);
     CLIENT_TRY(offsite_make_temp_dir(o));
     if (body != offsite_init_repository) {
         CLIENT_TRY(offsite_load_repository_file(o, o->work->words.at[0]));
@@ -155,7 +155,7 @@ static int verify_backup(struct offsite_command_context *o)
     const char *id = NULL;
     CLIENT_TRY(offsite_choose_backup(o, NULL, &id));
     CLIENT_TRY(offsite_read_backup_index(o, id, &index));
-    CLIENT_TRY(offsite_fetch_state(o, index, &state));
+    CLIENT_TRY(offsite_download_cluster_state(o, index, &state));
     struct offsite_child_process_spec child =
         offsite_flotilla_child_spec(o, OFFSITE_ARGS("snapshot", "verify", state), false);
     size_t failures = offsite_run_child(o, &child) != CLIENT_OK;

@@ -57,7 +57,7 @@ static int add_cluster_secret(struct backup_run *run)
     if (!json_is_true(json_object_get(status, "has_secret"))) {
         return CLIENT_OK;
     }
-    o->secret_file = offsite_format(o, "%s/secret", run->stage);
+    o->secret_file = offsite_sprintf(o, "%s/secret", run->stage);
     buf_init(&text, SECRET_FILE_BYTES_MAX);
     const bool is_read = file_read(path, &text, &note) == ERR_OK &&
                          secret_ring_parse(buf_bytes(&text), &run->ring, &note) == ERR_OK;
@@ -126,7 +126,7 @@ static int run_service_backup_prepare_hook(struct offsite_command_context *o, co
     if (prepare[0] == '\0') {
         return CLIENT_OK;
     }
-    const char *label = offsite_format(o, "backup.prepare of %s", service);
+    const char *label = offsite_sprintf(o, "backup.prepare of %s", service);
     return run_producer(o, label, exec_in_service(o, service, prepare), NULL) == CLIENT_OK
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED, "%s has failed", label);
@@ -150,7 +150,7 @@ static int store_service_dump_output(struct offsite_command_context *o, const ch
 static int store_volume(struct offsite_command_context *o, const json_t *volume, json_t *part)
 {
     const char *name = client_text(volume, "name");
-    const char *label = offsite_format(o, "volume %s", name);
+    const char *label = offsite_sprintf(o, "volume %s", name);
     const json_t *services = json_object_get(volume, "services");
     bool is_consistent = true;
     /* The volume's contents are about to be replaced, so they must not displace older backups. */
@@ -230,9 +230,9 @@ static int add_volumes(struct backup_run *run, const json_t *known)
             o, json_pack("{s:s,s:s}", "node", client_text(volume, "node"), "made",
                          client_text(volume, "made")));
         if (store_volume(o, volume, part) == CLIENT_OK) {
-            print_part(o, offsite_format(o, "volume %s", name), part);
+            print_part(o, offsite_sprintf(o, "volume %s", name), part);
         } else {
-            run->failed = offsite_format(o, "%s, volume %s", run->failed, name);
+            run->failed = offsite_sprintf(o, "%s, volume %s", run->failed, name);
             part = volume_part_in_previous_backup(run, volume);
         }
         (void)json_object_set(json_object_get(run->index, "volumes"), name, part);
@@ -262,14 +262,14 @@ static int store_logs(struct backup_run *run, const char *label, uint32_t node, 
 static void add_logs(struct backup_run *run, const json_t *members)
 {
     JSON_IN_FOREACH (member, members) {
-        const char *label = offsite_format(run->o, "logs of %s", client_text(member, "name"));
+        const char *label = offsite_sprintf(run->o, "logs of %s", client_text(member, "name"));
         json_t *part = offsite_keep_json_until_exit(run->o, json_object());
         if (store_logs(run, label, (uint32_t)client_number(member, "id"), part) == CLIENT_OK) {
             print_part(run->o, label, part);
             (void)json_object_set(json_object_get(run->index, "logs"), client_text(member, "name"),
                                   part);
         } else {
-            run->failed = offsite_format(run->o, "%s, %s", run->failed, label);
+            run->failed = offsite_sprintf(run->o, "%s, %s", run->failed, label);
         }
     }
 }
@@ -279,8 +279,8 @@ static void add_logs(struct backup_run *run, const json_t *members)
 static const char *add_part_tags(struct offsite_command_context *o, const char *tags, json_t *parts)
 {
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
-        tags = offsite_format(o, "%s,part:%s", tags,
-                              client_text(json_object_iter_value(at), "snapshot"));
+        tags = offsite_sprintf(o, "%s,part:%s", tags,
+                               client_text(json_object_iter_value(at), "snapshot"));
     }
     return tags;
 }
@@ -288,18 +288,18 @@ static const char *add_part_tags(struct offsite_command_context *o, const char *
 static int store_main_snapshot(struct backup_run *run, const char **ret_id)
 {
     struct offsite_command_context *o = run->o;
-    const char *tags = offsite_format(o, OFFSITE_TAG ",cluster:%s%s", o->cluster_id,
-                                      run->failed[0] != '\0' ? ",incomplete" : "");
+    const char *tags = offsite_sprintf(o, OFFSITE_TAG ",cluster:%s%s", o->cluster_id,
+                                       run->failed[0] != '\0' ? ",incomplete" : "");
     tags = add_part_tags(o, tags, json_object_get(run->index, "volumes"));
     tags = add_part_tags(o, tags, json_object_get(run->index, "logs"));
     json_t *backups = NULL;
     CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
-    tags = offsite_format(o, "%s," OFFSITE_SEQUENCE_TAG "%llu", tags,
-                          (unsigned long long)offsite_sequence_of(json_array_get(backups, 0)) + 1);
+    tags = offsite_sprintf(o, "%s," OFFSITE_SEQUENCE_TAG "%llu", tags,
+                           (unsigned long long)offsite_sequence_of(json_array_get(backups, 0)) + 1);
     if (run->failed[0] != '\0') {
         (void)json_object_set_new(run->index, "failed", json_string(run->failed + 2));
     }
-    if (json_dump_file(run->index, offsite_format(o, "%s/index.json", run->stage), 0) != 0) {
+    if (json_dump_file(run->index, offsite_sprintf(o, "%s/index.json", run->stage), 0) != 0) {
         return cli_backup_unwritten(o->client, run->stage, strerrordesc_np(errno));
     }
     offsite_print("Uploading the state, streams, release archives and images");
@@ -332,7 +332,7 @@ static json_t *select_expired(struct backup_run *run, json_t *backups, const cha
 static bool is_part_referenced_by_backups(struct offsite_command_context *o, const json_t *part,
                                           const json_t *backups)
 {
-    const char *tag = offsite_format(o, "part:%.*s", OFFSITE_ID_LEN, client_text(part, "id"));
+    const char *tag = offsite_sprintf(o, "part:%.*s", OFFSITE_ID_LEN, client_text(part, "id"));
     JSON_IN_FOREACH (backup, backups) {
         if (offsite_has_tag(backup, tag)) {
             return true;
@@ -388,7 +388,7 @@ static int stage_cluster_state_snapshot(struct backup_run *run)
 {
     struct offsite_command_context *o = run->o;
     const struct offsite_child_process_spec child = offsite_flotilla_child_spec(
-        o, OFFSITE_ARGS("backup", offsite_format(o, "%s/state", run->stage), "--timeout", "24h"),
+        o, OFFSITE_ARGS("backup", offsite_sprintf(o, "%s/state", run->stage), "--timeout", "24h"),
         true);
     offsite_print("Saving the state, streams, release archives and images");
     const int code = offsite_run_child(o, &child);
@@ -443,7 +443,7 @@ static int take_backup(struct backup_run *run)
 
 int offsite_backup(struct offsite_command_context *o)
 {
-    struct backup_run run = {.o = o, .stage = offsite_format(o, "%s/main", o->dir), .failed = ""};
+    struct backup_run run = {.o = o, .stage = offsite_sprintf(o, "%s/main", o->dir), .failed = ""};
     if (mkdir(run.stage, 0700) != 0) {
         return cli_backup_unwritten(o->client, run.stage, strerrordesc_np(errno));
     }

@@ -94,7 +94,7 @@ json_t *offsite_keep_json_until_exit(struct offsite_command_context *o, json_t *
 /* These three return memory that lasts until the command ends. */
 void *offsite_alloc(struct offsite_command_context *o, size_t size);
 struct bytes offsite_json_text(struct offsite_command_context *o, const json_t *json);
-const char *offsite_format(struct offsite_command_context *o, const char *format, ...)
+const char *offsite_sprintf(struct offsite_command_context *o, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Prints a line of progress on standard output. */
 void offsite_print(const char *format, ...) __attribute__((format(printf, 1, 2)));
@@ -184,8 +184,8 @@ const char *offsite_find_state_snapshot_file(struct offsite_command_context *o);
 /* Returns the end of a line about a part: a warning if its files were in use, otherwise "". */
 const char *offsite_consistency_warning(const json_t *part);
 /* Downloads the main snapshot into the private directory, and returns the path of its state. */
-int offsite_fetch_state(struct offsite_command_context *o, const json_t *index,
-                        const char **ret_path);
+int offsite_download_cluster_state(struct offsite_command_context *o, const json_t *index,
+                                   const char **ret_path);
 
 /* ---- offsite_volume.c ------------------------------------------------------------------------ */
 

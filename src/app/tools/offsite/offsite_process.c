@@ -51,7 +51,7 @@ struct bytes offsite_json_text(struct offsite_command_context *o, const json_t *
     return bytes_of(text, len + 1);
 }
 
-const char *offsite_format(struct offsite_command_context *o, const char *format, ...)
+const char *offsite_sprintf(struct offsite_command_context *o, const char *format, ...)
 {
     va_list args;
     va_start(args, format);
@@ -86,8 +86,8 @@ const char *offsite_format_size(struct offsite_command_context *o, uint64_t byte
     for (; size >= 1024 && unit + 1 < COUNT_OF(UNITS); unit++) {
         size /= 1024;
     }
-    return bytes < 1024 ? offsite_format(o, "%u B", (unsigned)bytes)
-                        : offsite_format(o, "%.1f %s", size, UNITS[unit]);
+    return bytes < 1024 ? offsite_sprintf(o, "%u B", (unsigned)bytes)
+                        : offsite_sprintf(o, "%.1f %s", size, UNITS[unit]);
 }
 
 const char *offsite_format_age(struct offsite_command_context *o, const char *utc)
@@ -101,14 +101,14 @@ const char *offsite_format_age(struct offsite_command_context *o, const char *ut
     }
     text_utc(time_ms, date);
     text_duration(now_ms > time_ms ? (now_ms - time_ms) / 1000 * 1000 : 0, age);
-    return offsite_format(o, "%.10s %.8s UTC (%s old)", date, date + 11, age);
+    return offsite_sprintf(o, "%.10s %.8s UTC (%s old)", date, date + 11, age);
 }
 
 const char *offsite_format_current_time(struct offsite_command_context *o)
 {
     char now[25];
     text_utc(loop_wall_clock(), now);
-    return offsite_format(o, "%s", now);
+    return offsite_sprintf(o, "%s", now);
 }
 
 int offsite_api_get_json(struct offsite_command_context *o, const char *target, json_t **ret_json)

@@ -224,8 +224,8 @@ int offsite_write_ssh_files(struct offsite_command_context *o)
 {
     static const char *const FIELDS[] = {"ssh_key", "known_hosts"};
     for (size_t i = 0; i < COUNT_OF(FIELDS) && is_sftp(o); i++) {
-        const char *text = offsite_format(o, "%s\n", client_text(o->repository, FIELDS[i]));
-        CLIENT_TRY(offsite_write_file(o, offsite_format(o, "%s/%s", o->dir, FIELDS[i]),
+        const char *text = offsite_sprintf(o, "%s\n", client_text(o->repository, FIELDS[i]));
+        CLIENT_TRY(offsite_write_file(o, offsite_sprintf(o, "%s/%s", o->dir, FIELDS[i]),
                                       bytes_of_str(text)));
     }
     return CLIENT_OK;
@@ -236,7 +236,7 @@ static const char *restic_sftp_command_option(struct offsite_command_context *o)
     struct sftp_target target;
     const bool is_valid = parse_sftp(location_of(o), &target);
     CHECK(is_valid);
-    return offsite_format(
+    return offsite_sprintf(
         o,
         "--option=sftp.command=ssh -F /dev/null -i %s/ssh_key -o UserKnownHostsFile=%s/known_hosts "
         "-o StrictHostKeyChecking=yes -o BatchMode=yes -o IdentitiesOnly=yes -o ConnectTimeout=30 "
@@ -250,7 +250,7 @@ static const char *encode_credential(struct offsite_command_context *o, const ch
     struct buf encoded;
     buf_init(&encoded, SIZE_MAX);
     CHECK_OK(text_percent_encode(bytes_of_str(value), "", &encoded));
-    const char *text = offsite_format(o, "%.*s", BYTES_PRINT(buf_bytes(&encoded)));
+    const char *text = offsite_sprintf(o, "%.*s", BYTES_PRINT(buf_bytes(&encoded)));
     buf_done(&encoded);
     return text;
 }
@@ -263,8 +263,8 @@ static const char *restic_location(struct offsite_command_context *o)
     const char *user = encode_credential(o, "RESTIC_REST_USERNAME");
     return host == NULL || user[0] == '\0'
                ? location
-               : offsite_format(o, "%.*s%s:%s@%s", (int)(host - location), location, user,
-                                encode_credential(o, "RESTIC_REST_PASSWORD"), host);
+               : offsite_sprintf(o, "%.*s%s:%s@%s", (int)(host - location), location, user,
+                                 encode_credential(o, "RESTIC_REST_PASSWORD"), host);
 }
 
 static const char *const *restic_environment(struct offsite_command_context *o)
@@ -272,21 +272,22 @@ static const char *const *restic_environment(struct offsite_command_context *o)
     const json_t *credentials = json_object_get(o->repository, "credentials");
     const char **envp = offsite_alloc(o, ENVIRONMENT_MAX * sizeof(*envp));
     size_t count = 0;
-    envp[count++] = offsite_format(o, "RESTIC_REPOSITORY=%s", restic_location(o));
-    envp[count++] = offsite_format(o, "RESTIC_PASSWORD=%s", client_text(o->repository, "password"));
-    envp[count++] = offsite_format(o, "RESTIC_CACHE_DIR=%s/cache", o->dir);
-    envp[count++] = offsite_format(o, "TMPDIR=%s", o->dir);
+    envp[count++] = offsite_sprintf(o, "RESTIC_REPOSITORY=%s", restic_location(o));
+    envp[count++] =
+        offsite_sprintf(o, "RESTIC_PASSWORD=%s", client_text(o->repository, "password"));
+    envp[count++] = offsite_sprintf(o, "RESTIC_CACHE_DIR=%s/cache", o->dir);
+    envp[count++] = offsite_sprintf(o, "TMPDIR=%s", o->dir);
     envp[count++] = "TZ=UTC";
     for (size_t i = 0; i < COUNT_OF(CREDENTIALS); i++) {
         const char *value = client_text(credentials, CREDENTIALS[i]);
         if (value[0] != '\0') {
-            envp[count++] = offsite_format(o, "%s=%s", CREDENTIALS[i], value);
+            envp[count++] = offsite_sprintf(o, "%s=%s", CREDENTIALS[i], value);
         }
     }
     for (size_t i = 0; i < COUNT_OF(INHERITED); i++) {
         const char *value = getenv(INHERITED[i]);
         if (value != NULL) {
-            envp[count++] = offsite_format(o, "%s=%s", INHERITED[i], value);
+            envp[count++] = offsite_sprintf(o, "%s=%s", INHERITED[i], value);
         }
     }
     envp[count] = NULL;
@@ -336,7 +337,7 @@ static const char *new_password(struct offsite_command_context *o)
     for (int i = 0; i < PASSWORD_PARTS; i++) {
         uint64_t word = 0;
         process_random(&word, sizeof(word));
-        password = offsite_format(o, "%s%016llx", password, (unsigned long long)word);
+        password = offsite_sprintf(o, "%s%016llx", password, (unsigned long long)word);
     }
     return password;
 }

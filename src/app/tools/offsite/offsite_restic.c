@@ -29,16 +29,16 @@ static int make_pipe(const struct offsite_command_context *o, int ends[2])
 }
 
 /* Starts a child whose standard output is kept in memory. */
-static pid_t start_captured(const struct offsite_command_context *o,
-                            struct offsite_child_process_spec *child)
+static pid_t spawn_capturing_output(const struct offsite_command_context *o,
+                                    struct offsite_child_process_spec *child)
 {
     child->output = memfd_create("restic", MFD_CLOEXEC);
     return offsite_spawn_child(o, child);
 }
 
 /* Waits for that child, and returns the last line of its output as JSON; NULL on any failure. */
-static json_t *finish_captured(struct offsite_command_context *o,
-                               const struct offsite_child_process_spec *child, pid_t pid)
+static json_t *wait_for_child_json_output(struct offsite_command_context *o,
+                                          const struct offsite_child_process_spec *child, pid_t pid)
 {
     json_t *json = NULL;
     struct buf text;
@@ -58,14 +58,14 @@ static json_t *finish_captured(struct offsite_command_context *o,
     return json;
 }
 
-static json_t *run_captured(struct offsite_command_context *o,
-                            struct offsite_child_process_spec child)
+static json_t *run_child_for_json_output(struct offsite_command_context *o,
+                                         struct offsite_child_process_spec child)
 {
-    const pid_t pid = start_captured(o, &child);
-    return finish_captured(o, &child, pid);
+    const pid_t pid = spawn_capturing_output(o, &child);
+    return wait_for_child_json_output(o, &child, pid);
 }
 
-static uint64_t time_of(const json_t *snapshot)
+static uint64_t snapshot_time_ms(const json_t *snapshot)
 {
     uint64_t time_ms = 0;
     const enum err err = text_parse_utc(bytes_of_str(client_text(snapshot, "time")), &time_ms);
@@ -92,15 +92,15 @@ static bool is_newer_snapshot(const json_t *snapshot, const json_t *other)
     const uint64_t sequence = offsite_sequence_of(snapshot);
     const uint64_t other_sequence = offsite_sequence_of(other);
     return sequence != other_sequence ? sequence > other_sequence
-                                      : time_of(snapshot) > time_of(other);
+                                      : snapshot_time_ms(snapshot) > snapshot_time_ms(other);
 }
 
 int offsite_list_snapshots_by_tag(struct offsite_command_context *o, const char *tag,
                                   json_t **ret_list)
 {
-    json_t *found =
-        run_captured(o, offsite_restic_child_spec(
-                            o, OFFSITE_ARGS("snapshots", "--json", "--no-lock", "--tag", tag)));
+    json_t *found = run_child_for_json_output(
+        o, offsite_restic_child_spec(
+               o, OFFSITE_ARGS("snapshots", "--json", "--no-lock", "--tag", tag)));
     if (!json_is_array(found)) {
         return fail_restic(o, "list the backups");
     }
@@ -157,7 +157,7 @@ static int read_snapshot_id(struct offsite_command_context *o, const json_t *sum
     if (strlen(id) < OFFSITE_ID_LEN) {
         return fail_restic(o, "store the data");
     }
-    *ret_id = offsite_format(o, "%.*s", OFFSITE_ID_LEN, id);
+    *ret_id = offsite_sprintf(o, "%.*s", OFFSITE_ID_LEN, id);
     return CLIENT_OK;
 }
 
@@ -167,13 +167,13 @@ int offsite_run_restic_backup(struct offsite_command_context *o, const char *con
     struct offsite_child_process_spec restic = offsite_restic_child_spec(o, args);
     restic.cwd = cwd;
     restic.activity = "uploading the state";
-    return read_snapshot_id(o, run_captured(o, restic), ret_id);
+    return read_snapshot_id(o, run_child_for_json_output(o, restic), ret_id);
 }
 
 int offsite_store_stream(struct offsite_command_context *o, const char *label, int from,
                          json_t *part)
 {
-    const char *tags = offsite_format(o, OFFSITE_PART_TAG ",cluster:%s", o->cluster_id);
+    const char *tags = offsite_sprintf(o, OFFSITE_PART_TAG ",cluster:%s", o->cluster_id);
     struct offsite_child_process_spec restic = offsite_restic_child_spec(
         o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "--stdin", "--stdin-filename",
                         OFFSITE_PART_PATH));
@@ -183,11 +183,11 @@ int offsite_store_stream(struct offsite_command_context *o, const char *label, i
     CLIENT_TRY(make_pipe(o, ends));
     (void)json_object_set_new(part, "time", json_string(offsite_format_current_time(o)));
     restic.input = ends[0];
-    const pid_t pid = start_captured(o, &restic);
+    const pid_t pid = spawn_capturing_output(o, &restic);
     (void)close(ends[0]);
     const bool is_copied = offsite_copy_fd_with_progress(o, label, from, ends[1], &bytes);
     (void)close(ends[1]);
-    const json_t *summary = finish_captured(o, &restic, pid);
+    const json_t *summary = wait_for_child_json_output(o, &restic, pid);
     CLIENT_TRY(read_snapshot_id(o, is_copied ? summary : NULL, &id));
     (void)json_object_set_new(part, "snapshot", json_string(id));
     (void)json_object_set_new(part, "bytes", json_integer((json_int_t)bytes));
@@ -225,7 +225,7 @@ size_t offsite_verify_parts(struct offsite_command_context *o, const char *kind,
     size_t failures = 0;
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
         const json_t *part = json_object_iter_value(at);
-        const char *label = offsite_format(o, "%s %s", kind, json_object_iter_key(at));
+        const char *label = offsite_sprintf(o, "%s %s", kind, json_object_iter_key(at));
         if (offsite_fetch_part(o, label, part, null) != CLIENT_OK) {
             failures++;
             continue;
@@ -310,9 +310,9 @@ int offsite_choose_backup(struct offsite_command_context *o, const char *own_clu
 
 int offsite_read_backup_index(struct offsite_command_context *o, const char *id, json_t **ret_index)
 {
-    json_t *index =
-        run_captured(o, offsite_restic_child_spec(o, OFFSITE_ARGS("dump", "--quiet", "--no-lock",
-                                                                  "--", id, "/index.json")));
+    json_t *index = run_child_for_json_output(
+        o, offsite_restic_child_spec(
+               o, OFFSITE_ARGS("dump", "--quiet", "--no-lock", "--", id, "/index.json")));
     if (client_number(index, "version") != 1) {
         return client_next(
             client_fail(o->client, CLIENT_FAILED,
@@ -328,16 +328,16 @@ const char *offsite_find_state_snapshot_file(struct offsite_command_context *o)
 {
     glob_t found = {0};
     const bool is_there =
-        glob(offsite_format(o, "%s/main/state/*.snap", o->dir), 0, NULL, &found) == 0;
-    const char *path = is_there ? offsite_format(o, "%s", found.gl_pathv[0]) : NULL;
+        glob(offsite_sprintf(o, "%s/main/state/*.snap", o->dir), 0, NULL, &found) == 0;
+    const char *path = is_there ? offsite_sprintf(o, "%s", found.gl_pathv[0]) : NULL;
     globfree(&found);
     return path;
 }
 
-int offsite_fetch_state(struct offsite_command_context *o, const json_t *index,
-                        const char **ret_path)
+int offsite_download_cluster_state(struct offsite_command_context *o, const json_t *index,
+                                   const char **ret_path)
 {
-    const char *target = offsite_format(o, "%s/main", o->dir);
+    const char *target = offsite_sprintf(o, "%s/main", o->dir);
     struct offsite_child_process_spec restic =
         offsite_restic_child_spec(o, OFFSITE_ARGS("restore", "--quiet", "--no-lock", "--target",
                                                   target, "--", client_text(index, "id")));

@@ -31,7 +31,7 @@ struct cluster_restore {
 
 static int save_journal(const struct cluster_restore *r)
 {
-    const char *temporary = offsite_format(r->o, "%s.new", r->journal_path);
+    const char *temporary = offsite_sprintf(r->o, "%s.new", r->journal_path);
     (void)unlink(temporary);
     CLIENT_TRY(offsite_write_file(r->o, temporary, offsite_json_text(r->o, r->journal)));
     return rename(temporary, r->journal_path) == 0
@@ -80,7 +80,7 @@ static int check_machine_is_empty(const struct cluster_restore *r)
 
 static enum err install_cluster_secret(const struct cluster_restore *r, struct err_note *note)
 {
-    const char *path = offsite_format(r->o, "%s/main/secret", r->o->dir);
+    const char *path = offsite_sprintf(r->o, "%s/main/secret", r->o->dir);
     struct secret_ring ring = {0};
     struct buf text;
     buf_init(&text, SECRET_FILE_BYTES_MAX);
@@ -111,7 +111,7 @@ static int replace_local_node(const struct cluster_restore *r, const char *state
     if (kept[0] != '\0') {
         offsite_print("The previous node's files were moved to %s.", kept);
     }
-    const char *id = offsite_format(r->o, "%u", (unsigned)client_number(r->journal, "node"));
+    const char *id = offsite_sprintf(r->o, "%u", (unsigned)client_number(r->journal, "node"));
     const struct offsite_child_process_spec child = offsite_flotilla_child_spec(
         r->o, OFFSITE_ARGS("snapshot", "restore", state, "--data", data_dir(r), "--id", id), false);
     return offsite_run_child(r->o, &child);
@@ -120,7 +120,7 @@ static int replace_local_node(const struct cluster_restore *r, const char *state
 static int restore_state(const struct cluster_restore *r)
 {
     const char *state = NULL;
-    CLIENT_TRY(offsite_fetch_state(r->o, r->index, &state));
+    CLIENT_TRY(offsite_download_cluster_state(r->o, r->index, &state));
     const pid_t pid = fork();
     if (pid == 0) {
         _exit(replace_local_node(r, state));
@@ -139,7 +139,7 @@ static int restore_logs(const struct cluster_restore *r)
         .cwd = data_dir(r),
         .owner_of = data_dir(r)};
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
-        const char *label = offsite_format(r->o, "logs of %s", json_object_iter_key(at));
+        const char *label = offsite_sprintf(r->o, "logs of %s", json_object_iter_key(at));
         offsite_print("Restoring the %s", label);
         CLIENT_TRY(offsite_pipe_part_to_command(r->o, label, json_object_iter_value(at), tar));
     }
@@ -302,7 +302,7 @@ static int restore_volumes(const struct cluster_restore *r, bool dumps)
     json_t *list = NULL;
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
         const char *name = json_object_iter_key(at);
-        const char *step = offsite_format(o, "volume %s", name);
+        const char *step = offsite_sprintf(o, "volume %s", name);
         json_t *part = json_object_iter_value(at);
         if (cli_fleet_field_is_truthy(part, "service") != dumps || is_step_done(r, step)) {
             continue;
@@ -330,7 +330,7 @@ static int skip_services_missing_volumes(const struct cluster_restore *r, const 
         const char *name = client_text(volume, "name");
         const json_t *users = json_object_get(volume, "services");
         if (client_text(volume, "directory")[0] == '\0' ||
-            is_step_done(r, offsite_format(r->o, "volume %s", name))) {
+            is_step_done(r, offsite_sprintf(r->o, "volume %s", name))) {
             continue;
         }
         const bool is_saved = json_object_get(json_object_get(r->index, "volumes"), name) != NULL;
@@ -426,7 +426,7 @@ static int finish_restore(const struct cluster_restore *r)
 static int open_journal(struct cluster_restore *r)
 {
     struct offsite_command_context *o = r->o;
-    r->journal_path = offsite_format(o, "%s.restore", r->node->path);
+    r->journal_path = offsite_sprintf(o, "%s.restore", r->node->path);
     r->journal = offsite_keep_json_until_exit(o, json_load_file(r->journal_path, 0, NULL));
     if (r->journal != NULL) {
         const char *id = client_text(r->journal, "backup");

@@ -25,7 +25,7 @@
 
 static const char *service_api_path(struct offsite_command_context *o, const char *service)
 {
-    return offsite_format(o, CLI_FLEET_SERVICES "/%s", service);
+    return offsite_sprintf(o, CLI_FLEET_SERVICES "/%s", service);
 }
 
 int offsite_current_release(struct offsite_command_context *o, const char *service,
@@ -40,7 +40,7 @@ int offsite_current_release(struct offsite_command_context *o, const char *servi
     const unsigned number =
         has_failed && stable > 0 ? stable : cli_fleet_uint_field(newest, "number");
     return offsite_api_get_json(
-        o, offsite_format(o, "%s/releases/%u", service_api_path(o, service), number), ret_release);
+        o, offsite_sprintf(o, "%s/releases/%u", service_api_path(o, service), number), ret_release);
 }
 
 bool offsite_is_first_volume(const json_t *file, const char *volume)
@@ -54,7 +54,7 @@ int offsite_post_action_to_services(struct offsite_command_context *o, json_t *n
 {
     for (void *at = json_object_iter(names); at != NULL; at = json_object_iter_next(names, at)) {
         const char *target =
-            offsite_format(o, "%s/%s", service_api_path(o, json_object_iter_key(at)), action);
+            offsite_sprintf(o, "%s/%s", service_api_path(o, json_object_iter_key(at)), action);
         CLIENT_TRY(
             client_do(o->client, HTTP1_METHOD_POST, bytes_of_str(target), bytes_of(NULL, 0)));
     }
@@ -95,9 +95,9 @@ static bool has_member_left(const json_t *table, const void *id)
 
 int offsite_remove_member(struct offsite_command_context *o, uint64_t id)
 {
-    const char *target = offsite_format(o, OFFSITE_MEMBERS "/%u", (unsigned)id);
+    const char *target = offsite_sprintf(o, OFFSITE_MEMBERS "/%u", (unsigned)id);
     CLIENT_TRY(client_do(o->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));
-    return offsite_poll_api_until(o, offsite_format(o, "the removal of node %u", (unsigned)id),
+    return offsite_poll_api_until(o, offsite_sprintf(o, "the removal of node %u", (unsigned)id),
                                   OFFSITE_MEMBERS, has_member_left, &id);
 }
 
@@ -116,9 +116,9 @@ static bool is_service_absent(const json_t *list, const void *name)
 
 static const char *loader_name(struct offsite_command_context *o, const json_t *part)
 {
-    return offsite_format(o, OFFSITE_LOADER "%.*s",
-                          (int)(MANIFEST_NAME_MAX - strlen(OFFSITE_LOADER)),
-                          client_text(part, "service"));
+    return offsite_sprintf(o, OFFSITE_LOADER "%.*s",
+                           (int)(MANIFEST_NAME_MAX - strlen(OFFSITE_LOADER)),
+                           client_text(part, "service"));
 }
 
 static int remove_dump_loader_service(struct offsite_command_context *o, const char *loader)
@@ -130,7 +130,7 @@ static int remove_dump_loader_service(struct offsite_command_context *o, const c
     }
     CLIENT_TRY(client_do(o->client, HTTP1_METHOD_DELETE, bytes_of_str(service_api_path(o, loader)),
                          bytes_of(NULL, 0)));
-    return offsite_poll_api_until(o, offsite_format(o, "%s to stop", loader), CLI_FLEET_SERVICES,
+    return offsite_poll_api_until(o, offsite_sprintf(o, "%s to stop", loader), CLI_FLEET_SERVICES,
                                   is_service_absent, loader);
 }
 
@@ -158,11 +158,11 @@ static int deploy_dump_loader_service(struct offsite_command_context *o, const c
         (void)json_array_append_new(staged, json_string(json_object_iter_key(at)));
     }
     (void)json_object_set_new(file, "backup", json_pack("{s:o}", "staged", staged));
-    const char *target = offsite_format(o, "/v1/fleet/deploy?force%s%s",
-                                        artifact[0] != '\0' ? "&artifact=" : "", artifact);
+    const char *target = offsite_sprintf(o, "/v1/fleet/deploy?force%s%s",
+                                         artifact[0] != '\0' ? "&artifact=" : "", artifact);
     CLIENT_TRY(
         client_do(o->client, HTTP1_METHOD_POST, bytes_of_str(target), offsite_json_text(o, file)));
-    CLIENT_TRY(offsite_poll_api_until(o, offsite_format(o, "%s to become ready", loader),
+    CLIENT_TRY(offsite_poll_api_until(o, offsite_sprintf(o, "%s to become ready", loader),
                                       service_api_path(o, loader), is_ready_or_failed, NULL));
     CLIENT_TRY(offsite_api_get_json(o, service_api_path(o, loader), &state));
     return client_number(state, "ready") > 0
@@ -179,7 +179,7 @@ static int run_dump_loader(struct offsite_command_context *o, const char *volume
     const json_t *part = json_object_get(parts, volume);
     const char *service = client_text(part, "service");
     const char *loader = loader_name(o, part);
-    const char *label = offsite_format(o, "volume %s", volume);
+    const char *label = offsite_sprintf(o, "volume %s", volume);
     json_t *release = NULL;
     CLIENT_TRY(offsite_current_release(o, service, &release));
     const json_t *file = json_object_get(release, "file");
@@ -197,7 +197,7 @@ static int run_dump_loader(struct offsite_command_context *o, const char *volume
     struct offsite_child_process_spec child = offsite_flotilla_child_spec(
         o, OFFSITE_ARGS("exec", loader, "--", "/bin/sh", "-c", command), true);
     child.input = fd;
-    child.activity = offsite_format(o, "loading the dump of %s", label);
+    child.activity = offsite_sprintf(o, "loading the dump of %s", label);
     return lseek(fd, 0, SEEK_SET) == 0 && offsite_run_child(o, &child) == CLIENT_OK
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED, "backup.restore of %s has failed", service);
@@ -241,7 +241,7 @@ static int post_volume_action(struct offsite_command_context *o, const json_t *q
                               const char *volume, const char *action)
 {
     const char *target =
-        offsite_format(o, CLI_VOLUMES "/%s/%s?%s", volume, action, client_text(queries, volume));
+        offsite_sprintf(o, CLI_VOLUMES "/%s/%s?%s", volume, action, client_text(queries, volume));
     return client_do(o->client, HTTP1_METHOD_POST, bytes_of_str(target), bytes_of(NULL, 0));
 }
 
@@ -251,7 +251,7 @@ static int fill_directory(struct offsite_command_context *o, const char *label, 
 {
     struct tunnel_client *tunnel = NULL;
     CLIENT_TRY(tunnel_client_open(o->client, node, "volume",
-                                  bytes_of_str(offsite_format(o, "restore %s", directory)),
+                                  bytes_of_str(offsite_sprintf(o, "restore %s", directory)),
                                   &tunnel));
     const struct offsite_child_process_spec empty = {
         .argv = OFFSITE_ARGS("tar", "--create", "--no-recursion", "--owner=0", "--group=0",
@@ -267,7 +267,7 @@ static int fill_directory(struct offsite_command_context *o, const char *label, 
 static int stage_volume(struct offsite_command_context *o, const char *volume, const json_t *part,
                         const char *node, json_t *queries)
 {
-    const char *label = offsite_format(o, "volume %s", volume);
+    const char *label = offsite_sprintf(o, "volume %s", volume);
     char directory[VOLUME_DIRECTORY_MAX];
     struct cli_work work = *o->work;
     uint64_t node_id = 0;
@@ -277,13 +277,13 @@ static int stage_volume(struct offsite_command_context *o, const char *volume, c
                   offsite_format_size(o, client_number(part, "bytes")),
                   offsite_format_age(o, client_text(part, "time")), node);
     CLIENT_TRY(cli_member_id(&work, node, &node_id));
-    CLIENT_TRY(offsite_poll_api_until(o, offsite_format(o, "the services of %s to stop", label),
+    CLIENT_TRY(offsite_poll_api_until(o, offsite_sprintf(o, "the services of %s to stop", label),
                                       CLI_VOLUMES, have_services_stopped, volume));
     process_random(&id, sizeof(id));
     (void)volume_directory_name(bytes_of_str(volume), id | 1, directory);
     (void)json_object_set_new(
         queries, volume,
-        json_string(offsite_format(o, "node=%u&directory=%s", (unsigned)node_id, directory)));
+        json_string(offsite_sprintf(o, "node=%u&directory=%s", (unsigned)node_id, directory)));
     CLIENT_TRY(post_volume_action(o, queries, volume, "begin"));
     return fill_directory(o, label, part, (uint32_t)node_id, directory);
 }
