@@ -33,7 +33,7 @@ struct restart_history {
 };
 
 /* One service. Times are those of the replicated state. */
-struct service_scan {
+struct deployment_problem_scan {
     struct problem_scan *scan;
     clk_ms now_ms;
     struct bytes name;
@@ -53,18 +53,19 @@ struct service_scan {
     struct bytes start_status; /* the status text of an instance that is starting normally */
 };
 
-static enum err read_row_or_zero(const struct service_scan *of, enum fleet_row_kind kind,
+static enum err read_row_or_zero(const struct deployment_problem_scan *of, enum fleet_row_kind kind,
                                  uint32_t number, struct fleet_row *ret_row)
 {
     return err_ignore(fleet_get_row(of->scan->txn, kind, of->name, number, ret_row), ERR_NOT_FOUND);
 }
 
-static bool happened_recently(const struct service_scan *of, clk_ms time_ms, clk_ms span_ms)
+static bool happened_recently(const struct deployment_problem_scan *of, clk_ms time_ms,
+                              clk_ms span_ms)
 {
     return time_ms != 0 && time_ms + span_ms > of->now_ms;
 }
 
-static void add_service_problem(const struct service_scan *of, struct problem *problem)
+static void add_service_problem(const struct deployment_problem_scan *of, struct problem *problem)
 {
     problem->subject = of->name;
     problem->since_ms = problem->since_ms != 0 ? clk_meta_date(problem->since_ms) : 0;
@@ -79,7 +80,7 @@ static bool is_same_hash(const struct map_node *node, const void *key)
     return node->hash == *(const uint64_t *)key;
 }
 
-static const struct restart_history *record_restarts(const struct service_scan *of,
+static const struct restart_history *record_restarts(const struct deployment_problem_scan *of,
                                                      const struct fleet_row *row,
                                                      const struct fleet_instance_report *report)
 {
@@ -105,7 +106,7 @@ static const struct restart_history *record_restarts(const struct service_scan *
     return history;
 }
 
-static void count_restarts(struct service_scan *of, const struct fleet_row *row,
+static void count_restarts(struct deployment_problem_scan *of, const struct fleet_row *row,
                            const struct fleet_instance_report *report)
 {
     const bool is_down = report->state == FLEET_BACKING_OFF || report->state == FLEET_GIVEN_UP;
@@ -147,7 +148,7 @@ void problem_sources_forget_restarts(struct problem_sources *sources)
     map_done(&sources->restarts);
 }
 
-static void report_restart_problem(const struct service_scan *of)
+static void report_restart_problem(const struct deployment_problem_scan *of)
 {
     static const char *const EXITS[FLEET_CAUSES] = {[FLEET_EXITED] = "exit status",
                                                     [FLEET_SIGNALED] = "signal",
@@ -186,14 +187,15 @@ static bool is_starting_normally(const struct fleet_instance_report *report)
 }
 
 /* True if the problem `code` must be found now, to be listed START_LIMIT_MS after `since_ms`. */
-static bool is_late(const struct service_scan *of, clk_ms since_ms, enum problem_code code)
+static bool is_late(const struct deployment_problem_scan *of, clk_ms since_ms,
+                    enum problem_code code)
 {
     return !happened_recently(of, since_ms, START_LIMIT_MS - 1000 * PROBLEM_KINDS[code].delay_s);
 }
 
 static enum err examine_instance(void *context, const struct fleet_row *row)
 {
-    struct service_scan *of = context;
+    struct deployment_problem_scan *of = context;
     const struct fleet_instance *instance = &row->instance;
     struct member member = {.state = MEMBER_LEFT};
     struct fleet_row reported;
@@ -231,7 +233,7 @@ static enum err examine_instance(void *context, const struct fleet_row *row)
 }
 
 /* True if the service was listed as down or degraded in the last round. */
-static bool was_down_or_degraded(const struct service_scan *of)
+static bool was_down_or_degraded(const struct deployment_problem_scan *of)
 {
     const struct problem_list *listed = problems_current(of->scan->sources->controller.node);
     return problem_list_find(listed, &(struct problem){.code = PROBLEM_SERVICE_DOWN,
@@ -240,7 +242,8 @@ static bool was_down_or_degraded(const struct service_scan *of)
                                                        .subject = of->name}) != NULL;
 }
 
-static void report_service_down_or_degraded(const struct service_scan *of, uint32_t phase)
+static void report_service_down_or_degraded(const struct deployment_problem_scan *of,
+                                            uint32_t phase)
 {
     const uint32_t desired = of->service.pinned ? of->service.count : of->deployment.count;
     const bool has_served = of->deployment.stable != 0 || phase == FLEET_WATCHING;
@@ -269,7 +272,7 @@ static void report_service_down_or_degraded(const struct service_scan *of, uint3
 /* ---- releases and runs ----------------------------------------------------------------------- */
 
 /* Returns how long the manifest lets the current phase last without progress. */
-static clk_ms release_phase_time_limit_ms(const struct service_scan *of,
+static clk_ms release_phase_time_limit_ms(const struct deployment_problem_scan *of,
                                           const struct fleet_release *release)
 {
     struct arena arena;
@@ -289,7 +292,8 @@ static clk_ms release_phase_time_limit_ms(const struct service_scan *of,
     return wait / CLK_MS(1);
 }
 
-static void find_rollout_problems(const struct service_scan *of, const struct fleet_row *row)
+static void find_rollout_problems(const struct deployment_problem_scan *of,
+                                  const struct fleet_row *row)
 {
     const struct fleet_release *release = &row->release;
     const struct fleet_rollout_state *deployment = &of->deployment;
@@ -315,7 +319,7 @@ static void find_rollout_problems(const struct service_scan *of, const struct fl
 }
 
 /* A job's problem lasts until a later run has succeeded. */
-static enum err find_failed_job_run(const struct service_scan *of)
+static enum err find_failed_job_run(const struct deployment_problem_scan *of)
 {
     struct fleet_row row;
     for (uint32_t number = of->service.last_run; number > 0; number--) {
@@ -339,8 +343,8 @@ static enum err find_failed_job_run(const struct service_scan *of)
 
 static enum err examine_service(void *context, const struct fleet_row *row)
 {
-    const struct service_scan *all = context;
-    struct service_scan of = {
+    const struct deployment_problem_scan *all = context;
+    struct deployment_problem_scan of = {
         .scan = all->scan, .now_ms = all->now_ms, .name = row->name, .service = row->service};
     struct fleet_row other;
     if (row->service.stopped) {
@@ -368,7 +372,8 @@ static enum err examine_service(void *context, const struct fleet_row *row)
 enum err problem_scan_deployments(struct problem_scan *scan)
 {
     struct cluster_clock *clock = node_clock(scan->sources->controller.node);
-    struct service_scan all = {.scan = scan, .now_ms = cluster_clock_now_ms(clock, META_GROUP)};
+    struct deployment_problem_scan all = {.scan = scan,
+                                          .now_ms = cluster_clock_now_ms(clock, META_GROUP)};
     const enum err err =
         fleet_each_row(scan->txn, FLEET_SERVICE, bytes_of(NULL, 0), examine_service, &all);
     free_stale_restart_histories(scan->sources);

@@ -17,7 +17,7 @@ enum {
     SLOW_LINK_MS = 250    /* a round trip that delays every write noticeably */
 };
 
-struct member_scan {
+struct member_problem_scan {
     struct problem_scan *scan;
     struct member self;
     struct problem away; /* involves the members that the leader has declared unreachable */
@@ -88,7 +88,7 @@ static bool is_reachable_only_by_others(const struct problem_sources *sources, r
 }
 
 /* Both ends report the same problem, with the lower ID first. */
-static void add_link_problem(const struct member_scan *members, const struct member *other,
+static void add_link_problem(const struct member_problem_scan *members, const struct member *other,
                              struct problem *problem)
 {
     const struct member *first = members->self.node < other->node ? &members->self : other;
@@ -100,7 +100,8 @@ static void add_link_problem(const struct member_scan *members, const struct mem
     problem_add(members->scan->found, problem);
 }
 
-static void find_peer_link_problems(const struct member_scan *members, const struct member *other)
+static void find_peer_link_problems(const struct member_problem_scan *members,
+                                    const struct member *other)
 {
     const struct node_peer_status *peer =
         node_status_peer(&members->scan->sources->status, other->node);
@@ -188,7 +189,7 @@ static void find_flapping_node(const struct problem_scan *scan, const struct mem
 
 static enum err examine_member(void *context, const struct member *member)
 {
-    struct member_scan *members = context;
+    struct member_problem_scan *members = context;
     const struct problem_sources *sources = members->scan->sources;
     /* A member that a recovery has removed cannot return with its disk. */
     const bool is_out = member->role == RAFT_NOT_A_MEMBER && member->state != MEMBER_ALIVE;
@@ -216,14 +217,14 @@ static enum err examine_member(void *context, const struct member *member)
 
 static enum err count_group_by_availability(void *context, const struct group *group)
 {
-    struct member_scan *members = context;
+    struct member_problem_scan *members = context;
     if (group->state == GROUP_SERVING) {
         members->groups[group_fate(group, members->disks, members->disk_count)]++;
     }
     return ERR_OK;
 }
 
-static enum err find_unavailable_groups(struct member_scan *members)
+static enum err find_unavailable_groups(struct member_problem_scan *members)
 {
     TRY(group_each(members->scan->txn, count_group_by_availability, members));
     for (enum group_fate fate = GROUP_WAITS; fate <= GROUP_LOST; fate++) {
@@ -237,7 +238,7 @@ static enum err find_unavailable_groups(struct member_scan *members)
     return ERR_OK;
 }
 
-static void examine_own_node(const struct member_scan *members)
+static void examine_own_node(const struct member_problem_scan *members)
 {
     const struct problem_scan *scan = members->scan;
     const struct node_cfg *cfg = node_config(scan->sources->controller.node);
@@ -269,7 +270,7 @@ static void examine_own_node(const struct member_scan *members)
 enum err problem_scan_nodes(struct problem_scan *scan)
 {
     struct problem_sources *sources = scan->sources;
-    struct member_scan members = {.scan = scan};
+    struct member_problem_scan members = {.scan = scan};
     node_status_get(sources->controller.edge, &sources->status);
     node_soft_status_get(sources->controller.edge, &sources->gossip);
     TRY(err_ignore(member_get(scan->txn, sources->status.self, &members.self), ERR_NOT_FOUND));

@@ -15,7 +15,7 @@
 /* ---- health checks --------------------------------------------------------------------------- */
 
 /* Returns the name of a service as it was registered. `key` may differ from it in case. */
-static struct bytes registered_name(struct table_txn *txn, struct bytes key)
+static struct bytes service_name_as_registered(struct table_txn *txn, struct bytes key)
 {
     struct registry_service service;
     return registry_service_get(txn, key, &service) == ERR_OK ? service.name : key;
@@ -55,7 +55,7 @@ static enum err add_failing_service(const struct problem_scan *scan,
     service.problem =
         (struct problem){.code = row->state == SERVICE_SUMMARY_FAILING ? PROBLEM_SERVICE_FAILING
                                                                        : PROBLEM_SERVICE_UNHEALTHY,
-                         .subject = registered_name(scan->txn, key),
+                         .subject = service_name_as_registered(scan->txn, key),
                          .since_ms = row->since_ms != 0 ? clk_meta_date(row->since_ms) : 0,
                          .params = {PROBLEM_NUMBER("passing", row->counts.status[REGISTRY_PASSING]),
                                     PROBLEM_NUMBER("instances", row->counts.all)}};
@@ -167,7 +167,7 @@ static void add_open_breaker(void *context, const struct news_fact *fact)
     struct open_breaker_instance_lookup ejected = {
         .txn = scan->txn,
         .problem = {.code = address.len > 0 ? PROBLEM_INSTANCE_EJECTED : PROBLEM_BREAKER_OPEN,
-                    .subject = registered_name(scan->txn, service),
+                    .subject = service_name_as_registered(scan->txn, service),
                     .part = address,
                     .params = {PROBLEM_BYTES(address.len > 0 ? "instance" : NULL, address)}}};
     if (problem_list_find(scan->found, &ejected.problem) != NULL) {

@@ -10,7 +10,7 @@
 #include <sys/statvfs.h>
 
 /* Returns ERR_NO_SPACE if the group rejects publishes. `context` is the node. */
-static enum err check_publish_space(void *context, const struct group *group)
+static enum err check_group_accepts_publishes(void *context, const struct group *group)
 {
     raft_node_id voters[GROUP_MEMBERS_MAX];
     const uint32_t count = group_list_voters(group, voters);
@@ -28,7 +28,7 @@ static enum err find_rejected_writes(const struct problem_scan *scan)
 {
     const struct controller *controller = &scan->sources->controller;
     const bool rejects_data = node_refuses_data(controller->node) != NODE_LACKS_NOTHING;
-    const enum err err = group_each(scan->txn, check_publish_space, controller->node);
+    const enum err err = group_each(scan->txn, check_group_accepts_publishes, controller->node);
     if (rejects_data || err == ERR_NO_SPACE) {
         struct problem problem = {.code = PROBLEM_PUBLISHES_REJECTED};
         problem_involve_all_nodes(&problem);
