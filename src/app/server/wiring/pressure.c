@@ -15,8 +15,8 @@
 
 /* Returns how much the counter has grown since the last log event and records a new event, or
  * returns 0 if no event is due. */
-static unsigned long long count_due_for_logging(struct pressure_log_rate_limit *report,
-                                                uint64_t count, clk_ns now)
+static unsigned long long take_count_increase_if_log_due(struct pressure_log_rate_limit *report,
+                                                         uint64_t count, clk_ns now)
 {
     if (count == report->count || now < report->quiet_until) {
         return 0;
@@ -34,8 +34,8 @@ static void log_if_out_of_descriptors(struct pressure *pressure, uint64_t limit)
     int cause = errno;
     if (fd >= 0) {
         (void)close(fd);
-    } else if (count_due_for_logging(&pressure->exhausted, pressure->exhausted.count + 1,
-                                     loop_now(pressure->loop)) > 0) {
+    } else if (take_count_increase_if_log_due(&pressure->exhausted, pressure->exhausted.count + 1,
+                                              loop_now(pressure->loop)) > 0) {
         log_event(LOG_DESCRIPTORS_EXHAUSTED, "limit=%llu detail=%s", (unsigned long long)limit,
                   strerrordesc_np(cause));
     }
@@ -50,7 +50,7 @@ static void log_overload_counters(struct loop_timer *timer)
     size_t count = fd_shares_stats(shares);
     for (size_t i = 0; i < count; i++) {
         unsigned long long rejected =
-            count_due_for_logging(&pressure->rejected[i], shares[i].rejected, now);
+            take_count_increase_if_log_due(&pressure->rejected[i], shares[i].rejected, now);
         if (rejected > 0) {
             log_event(LOG_CONNECTIONS_REJECTED, "listener=%s count=%llu open=%llu limit=%llu",
                       shares[i].name, rejected, (unsigned long long)shares[i].open,
@@ -58,7 +58,7 @@ static void log_overload_counters(struct loop_timer *timer)
         }
     }
     unsigned long long evicted =
-        count_due_for_logging(&pressure->evicted, inflow_stats().evicted, now);
+        take_count_increase_if_log_due(&pressure->evicted, inflow_stats().evicted, now);
     if (evicted > 0) {
         log_event(LOG_REQUESTS_EVICTED, "count=%llu", evicted);
     }
