@@ -16,7 +16,7 @@ static struct {
     _Atomic clk_ms meta_lead_ms;
 } shared;
 
-void clk_publish_cluster_offsets(const struct clk_agreed_clock_bases *agreed)
+void clk_publish_cluster_offsets(const struct clk_cluster_clock_offsets *agreed)
 {
     atomic_store(&shared.wall_base, agreed->wall_base);
     atomic_store(&shared.cluster_base, agreed->cluster_base);

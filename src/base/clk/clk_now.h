@@ -16,14 +16,14 @@
 
 /* The clocks that the cluster has agreed on. Each base is that clock's value minus the machine's
  * uptime, in microseconds. */
-struct clk_agreed_clock_bases {
+struct clk_cluster_clock_offsets {
     int64_t wall_base;
     int64_t cluster_base;
     int64_t offset_ms;   /* wall time minus cluster time; a multiple of 1000 ms */
     clk_ms meta_lead_ms; /* time of Raft group 1 minus cluster time */
 };
 
-void clk_publish_cluster_offsets(const struct clk_agreed_clock_bases *agreed);
+void clk_publish_cluster_offsets(const struct clk_cluster_clock_offsets *agreed);
 
 /* Returns the microseconds since the machine booted, including time spent suspended. */
 int64_t clk_uptime_us(void);

@@ -167,7 +167,7 @@ static void load_clock_file(struct cluster_clock *self, struct clocks_uptime_and
 static void publish_clocks(struct cluster_clock *self)
 {
     const struct cluster_clock_sync *clocks = &self->clocks;
-    clk_publish_cluster_offsets(&(struct clk_agreed_clock_bases){
+    clk_publish_cluster_offsets(&(struct clk_cluster_clock_offsets){
         .wall_base = clocks->wall_base,
         .cluster_base = clocks->cluster_base,
         .offset_ms = clocks->offset_ms,
