@@ -72,7 +72,7 @@ static inline void list_remove(struct list *link)
 }
 
 /* Removes the link from the list that holds it, if any, and appends it to `head`. */
-static inline void list_move_back(struct list *head, struct list *link)
+static inline void list_move_to_tail(struct list *head, struct list *link)
 {
     list_remove(link);
     list_push_back(head, link);

@@ -503,7 +503,7 @@ static enum err rekey_external_instances(struct changes *c, struct table_txn *tx
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
         if (apart != known->node) {
             map_remove(&c->known_instances, &known->by_id);
-            list_move_back(&moving, link);
+            list_move_to_tail(&moving, link);
             known->node = apart;
         }
     }

@@ -96,7 +96,7 @@ static void wake_topic_waiters(struct loop_call *call)
     list_init(&woken);
     LIST_FOREACH_SAFE (link, after, &t->waits) {
         if ((CONTAINER_OF(link, struct change_notify_wait, link)->wanted & awaited) != 0) {
-            list_move_back(&woken, link);
+            list_move_to_tail(&woken, link);
         }
     }
     while (!list_empty(&woken)) {

@@ -112,7 +112,7 @@ static void evict_unused_bodies(struct loop_timer *timer)
 static void mark_body_used(struct web_cached_body *body)
 {
     body->is_used = true;
-    list_move_back(&body->web->kept, &body->link);
+    list_move_to_tail(&body->web->kept, &body->link);
 }
 
 void web_bodies_open(struct web *web)

@@ -155,7 +155,7 @@ static void move_checks_to_list(struct agent *agent, struct list *to)
 {
     list_init(to);
     while (!list_empty(&agent->checks)) {
-        list_move_back(to, agent->checks.next);
+        list_move_to_tail(to, agent->checks.next);
     }
 }
 

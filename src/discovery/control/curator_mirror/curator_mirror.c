@@ -77,7 +77,7 @@ static bool task_has_owner(const struct map_node *node, const void *key)
 
 static void queue_task(struct service_sync_task *task, struct list *queue)
 {
-    list_move_back(queue, &task->link);
+    list_move_to_tail(queue, &task->link);
     task->queue = queue;
 }
 

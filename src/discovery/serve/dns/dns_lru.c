@@ -54,7 +54,7 @@ struct dns_lru_item *dns_lru_find(struct dns_lru *lru, struct bytes key)
         return NULL;
     }
     struct dns_lru_item *item = CONTAINER_OF(node, struct dns_lru_item, by_key);
-    list_move_back(&lru->by_use, &item->by_use);
+    list_move_to_tail(&lru->by_use, &item->by_use);
     return item;
 }
 

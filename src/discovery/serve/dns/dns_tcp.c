@@ -95,7 +95,7 @@ static void on_dns_conn_idle(struct loop_timer *timer)
 static void reset_idle_timer(struct dns_conn *conn)
 {
     struct loop *loop = conn->edge->loop;
-    list_move_back(&conn->edge->conns, &conn->link);
+    list_move_to_tail(&conn->edge->conns, &conn->link);
     loop_timer_after(loop, &conn->idle, IDLE_TIME, on_dns_conn_idle);
 }
 

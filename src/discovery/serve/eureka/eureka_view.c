@@ -332,7 +332,7 @@ static void record_entry_change(const struct eureka_cache_update_scan *scan,
     entry->state.action_type = action_type;
     entry->state.updated_ms = scan->wall_ms;
     entry->changed_at = scan->now;
-    list_move_back(&scan->view->recent, &entry->recent);
+    list_move_to_tail(&scan->view->recent, &entry->recent);
     update_entry_counts(scan->view, entry, 1);
     scan->view->version = scan->index;
 }

@@ -150,7 +150,7 @@ static void forget_service(struct tracked_service *service)
 
 static void queue_service_for_evaluation(struct tracked_service *service)
 {
-    list_move_back(&service->deployer->stale, &service->stale);
+    list_move_to_tail(&service->deployer->stale, &service->stale);
 }
 
 static void schedule_service(void *self, struct bytes name)

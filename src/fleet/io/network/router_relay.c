@@ -338,7 +338,7 @@ static void handle_client_datagram(struct router *router, struct router_fd_watch
     struct udp_client_session *flow = len == 0 ? find_or_create_flow(router, port, &client) : NULL;
     if (flow != NULL) {
         flow->used_at = router->now;
-        list_move_back(&router->flows, &flow->link);
+        list_move_to_tail(&router->flows, &flow->link);
         (void)send(flow->watch.fd, datagram.data, datagram.len, 0);
         return;
     }

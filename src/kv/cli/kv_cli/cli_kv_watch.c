@@ -126,7 +126,7 @@ static enum err print_key_if_changed(void *context, const struct cli_kv_row *row
         map_insert(&self->keys, &seen->by_key, hash);
         list_init(&seen->link);
     }
-    list_move_back(&self->all, &seen->link);
+    list_move_to_tail(&self->all, &seen->link);
     bool changed = seen->index != row->index;
     seen->index = row->index;
     seen->poll_number = self->poll_number;

@@ -142,7 +142,7 @@ static void advance_waiting_sends(struct conn_tls_state *state, size_t count,
         if (req->left > 0) {
             break;
         }
-        list_move_back(&encrypted->completed, &req->link);
+        list_move_to_tail(&encrypted->completed, &req->link);
     }
     CHECK(count == 0);
 }

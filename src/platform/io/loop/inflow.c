@@ -93,7 +93,7 @@ static void grant_reservation(struct request_memory_budget *budget, struct inflo
                               size_t size)
 {
     heap_remove(&budget->waiting, &flow->waiting);
-    list_move_back(&budget->reserved, &flow->link);
+    list_move_to_tail(&budget->reserved, &flow->link);
     budget->unreserved_bytes -= flow->held + OVERHEAD_BYTES;
     budget->reserved_bytes += size;
     flow->reserved = size;
@@ -208,7 +208,7 @@ static void evict_matching_requests(struct list *flows,
     list_init(&victims);
     LIST_FOREACH_SAFE (link, next, flows) {
         if (is_victim(CONTAINER_OF(link, struct inflow, link))) {
-            list_move_back(&victims, link);
+            list_move_to_tail(&victims, link);
         }
     }
     while (!list_empty(&victims)) {

@@ -316,7 +316,7 @@ enum err stream_mark_subject_dirty(struct stream_opened_for_apply *handle,
 {
     if (!cached->dirty) {
         cached->dirty = true;
-        list_move_back(&handle->changed, &cached->link);
+        list_move_to_tail(&handle->changed, &cached->link);
         handle->ctx->budget -= STREAM_COST_ROW;
     }
     return cached->state.number == 0 ? assign_subject_number(handle, cached) : ERR_OK;

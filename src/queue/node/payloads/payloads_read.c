@@ -107,7 +107,7 @@ static void queue_read_job(struct payloads_read_state *state, void (*work)(struc
                            void (*done)(struct job *job))
 {
     state->job = (struct job){.work = work, .done = done, .rank = JOB_MESSAGES};
-    list_move_back(&state->at->waiting, &state->link);
+    list_move_to_tail(&state->at->waiting, &state->link);
     start_queued_reads(state->at);
 }
 

@@ -378,7 +378,7 @@ static bool repair_begin(struct payloads_repair *repair)
         if (check->due <= now && payloads_offload_period(payloads, check->group) == NULL) {
             repair->version = check->version;
             repair->key = (struct blocks_stream_key){.group = check->group};
-            list_move_back(&payloads->pending_checks, link);
+            list_move_to_tail(&payloads->pending_checks, link);
             break;
         }
     }

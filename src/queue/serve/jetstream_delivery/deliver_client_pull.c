@@ -239,7 +239,7 @@ static void client_pull_queue_resend(struct client_pull *pull)
         pull->remaining.flags |= PULL_RESENT;
         pull->no_home_since = loop_now(deliver->edge->loop);
     }
-    list_move_back(&deliver->unsent, &pull->link);
+    list_move_to_tail(&deliver->unsent, &pull->link);
     client_pulls_resend_soon(deliver);
 }
 
@@ -307,7 +307,7 @@ static void client_pull_park(struct client_pull *pull)
         client_pull_queue_resend(pull);
     }
     pull->is_parked = true;
-    list_move_back(&deliver->parked, &pull->link);
+    list_move_to_tail(&deliver->parked, &pull->link);
     loop_timer_set(loop, &pull->timer, min_u64(pull->expires_at, loop_now(loop) + PARKED_MAX),
                    client_pull_on_abandoned);
 }
@@ -319,7 +319,7 @@ static void client_pull_on_inbox_interest(struct broker_interest_watch *watch)
     bool has_interest = broker_has_interest(deliver->edge->broker, pull->reply, (struct bytes){0});
     if (has_interest && pull->is_parked) {
         pull->is_parked = false;
-        list_move_back(&deliver->unsent, &pull->link);
+        list_move_to_tail(&deliver->unsent, &pull->link);
         client_pull_set_expiry(pull);
         client_pull_send_or_end(pull);
         client_pulls_resend_soon(deliver);

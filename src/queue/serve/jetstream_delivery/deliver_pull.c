@@ -157,7 +157,7 @@ static void pull_validate_and_enqueue(struct consumer_dispatcher *dispatcher,
     } else if (settings->max_waiting != 0 && dispatcher->pull_count >= settings->max_waiting) {
         pull_finish(pull, PULL_MAX_WAITING, 0);
     } else {
-        list_move_back(&dispatcher->pulls, &pull->link);
+        list_move_to_tail(&dispatcher->pulls, &pull->link);
         dispatcher->pull_count++;
         pull->is_waiting = true;
         pull_reset_heartbeat(pull);

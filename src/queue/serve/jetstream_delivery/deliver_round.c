@@ -252,7 +252,7 @@ static struct round_recipient *round_add_recipient(struct delivery_round *round,
 {
     if (pull != NULL) {
         pull->in_round = true;
-        list_move_back(&round->dispatcher->pulls, &pull->link);
+        list_move_to_tail(&round->dispatcher->pulls, &pull->link);
     }
     round->recipients[round->recipient_count] = (struct round_recipient){.pull = pull};
     return &round->recipients[round->recipient_count++];

@@ -518,7 +518,7 @@ static void keep_or_start_relay(struct js_group_owner_state *home, const struct 
         map_insert(&home->relays.by_key, &relay->by_key, hash);
         wake_relay(relay);
     }
-    list_move_back(kept, &relay->link);
+    list_move_to_tail(kept, &relay->link);
 }
 
 static void keep_or_start_relays_to_target(struct js_group_owner_state *home,
@@ -551,7 +551,7 @@ static void sync_relays_with_directory(struct js_group_owner_state *home)
         free_relay(relay);
     }
     LIST_FOREACH_SAFE (link, after, &kept) {
-        list_move_back(&home->relays.all, link);
+        list_move_to_tail(&home->relays.all, link);
     }
 }
 

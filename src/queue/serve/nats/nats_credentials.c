@@ -125,7 +125,7 @@ static void deprioritize_failed_client(struct nats_bcrypt_verifier *verifier, bo
             CONTAINER_OF(link, struct nats_bcrypt_request, link);
         if (net_addr_eq(&each->from, &verifier->from) &&
             (!of_user || strcmp(each->attempt.hashed, verifier->attempt.hashed) == 0)) {
-            list_move_back(&last, link);
+            list_move_to_tail(&last, link);
         }
     }
     struct list *link = NULL;

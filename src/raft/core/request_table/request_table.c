@@ -78,7 +78,7 @@ void request_table_fail_peer(struct request_table *table, uint32_t peer,
     list_init(&lost);
     LIST_FOREACH_ENTRY_SAFE (struct pending_request, entry, &table->entries, link) {
         if (entry->peer == peer) {
-            list_move_back(&lost, &entry->link);
+            list_move_to_tail(&lost, &entry->link);
         }
     }
     LIST_DRAIN (struct pending_request, entry, &lost, link) {

@@ -22,7 +22,7 @@ static void searches_start_queued(struct search_service *searches)
         struct search_coordinator_state *run =
             CONTAINER_OF(link, struct search_coordinator_state, link);
         if (run->stage == RUN_QUEUED && (run->is_urgent || searches_have_capacity(searches))) {
-            list_move_back(&searches->running, link);
+            list_move_to_tail(&searches->running, link);
             search_run_begin(run);
         }
     }

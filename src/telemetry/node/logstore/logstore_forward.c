@@ -168,9 +168,9 @@ void forwarding_take_queued_puts(struct logstore *store)
     list_init(&rejected);
     LIST_FOREACH_ENTRY_SAFE (struct logstore_put_request, put, &store->open.queued, link) {
         if (to == 0 || put->done == on_forwarded_put_stored) {
-            list_move_back(&rejected, &put->link);
+            list_move_to_tail(&rejected, &put->link);
         } else if (is_idle && count < LOGSTORE_WRITE_PUTS && bytes < LOGSTORE_WRITE_BYTES) {
-            list_move_back(&state->puts, &put->link);
+            list_move_to_tail(&state->puts, &put->link);
             bytes += (uint32_t)put->record.len;
             count++;
         }

@@ -183,7 +183,7 @@ static void write_queued_puts(struct logstore *store)
         append_add(append, record.size, record.oldest, record.newest);
         put->end = offset + append->bytes;
         open->iov[count++] = (struct iovec){(void *)(uintptr_t)put->record.data, record.size};
-        list_move_back(&open->written, &put->link);
+        list_move_to_tail(&open->written, &put->link);
     } while (!list_empty(&open->queued) && count < LOGSTORE_WRITE_PUTS &&
              append->bytes < LOGSTORE_WRITE_BYTES &&
              offset + append->bytes < segment_size_limit(store));
@@ -222,7 +222,7 @@ static void finish_local_write(struct logstore *store)
     }
     for (struct logstore_put_request *put; (put = first_put(&open->written)) != NULL;) {
         put->synced_at = store->now;
-        list_move_back(&open->synced, &put->link);
+        list_move_to_tail(&open->synced, &put->link);
     }
 }
 

@@ -252,7 +252,7 @@ void log_file_queue_placement_check(struct logstore *store, struct stored_log_fi
 {
     /* Otherwise the unit is queued when its background job ends. */
     if (unit->task == UNIT_TASK_NONE) {
-        list_move_back(&store->to_evaluate, &unit->link);
+        list_move_to_tail(&store->to_evaluate, &unit->link);
     }
 }
 
