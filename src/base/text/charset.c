@@ -19,7 +19,7 @@ size_t text_letter_len(struct bytes text)
         return 0;
     }
     for (size_t i = 1; i < len; i++) {
-        if (!text_is_continuation(at[i])) {
+        if (!text_is_utf8_continuation(at[i])) {
             return 0;
         }
     }

@@ -147,7 +147,7 @@ unsigned text_distance(struct bytes a, struct bytes b);
 bool text_resembles(struct bytes word, struct bytes known);
 
 /* True if the byte continues a UTF-8 sequence, so that text must not be cut before it. */
-static inline bool text_is_continuation(uint8_t byte)
+static inline bool text_is_utf8_continuation(uint8_t byte)
 {
     return (byte & 0xc0) == 0x80;
 }
@@ -156,7 +156,7 @@ static inline bool text_is_continuation(uint8_t byte)
 static inline struct bytes text_truncate(struct bytes text, size_t max)
 {
     size_t len = text.len < max ? text.len : max;
-    while (len > 0 && len < text.len && text_is_continuation(text.data[len])) {
+    while (len > 0 && len < text.len && text_is_utf8_continuation(text.data[len])) {
         len--;
     }
     return bytes_of(text.data, len);

@@ -36,7 +36,7 @@ static enum err syntax_error(const struct filter_parser *p, const char *why)
     for (size_t i = 0; i < p->at; i++) {
         uint8_t c = p->text.data[i];
         line += c == '\n' ? 1 : 0;
-        column = c == '\n' ? 1 : column + (!text_is_continuation(c) ? 1 : 0);
+        column = c == '\n' ? 1 : column + (!text_is_utf8_continuation(c) ? 1 : 0);
     }
     (void)err_note_set(p->note, ERR_BAD_INPUT, "%zu:%zu (%zu): %s", line, column, p->at, why);
     return ERR_BAD_INPUT;

@@ -169,7 +169,7 @@ struct bytes rollout_describe_instance(struct rollout_service_evaluation *eval,
     struct bytes condition = describe_condition(eval, instance);
     struct bytes text = instance->report.text.len == 0 ? BYTES_LITERAL("") : instance->report.text;
     while (text.len > DESCRIBED_TEXT_BYTES ||
-           (text.len > 0 && text_is_continuation(text.data[0]))) {
+           (text.len > 0 && text_is_utf8_continuation(text.data[0]))) {
         text = bytes_from(text, 1);
     }
     while (text.len > 0 && text.data[text.len - 1] == '\n') {

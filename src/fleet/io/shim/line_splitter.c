@@ -62,7 +62,7 @@ static void emit_redacted(struct line_splitter *lines, struct bytes text, size_t
 static size_t emit_overlong_prefix(struct line_splitter *lines, struct bytes text)
 {
     size_t len = SHIM_LINE_MAX;
-    while (len > SHIM_LINE_MAX - 3 && text_is_continuation(text.data[len])) {
+    while (len > SHIM_LINE_MAX - 3 && text_is_utf8_continuation(text.data[len])) {
         len--;
     }
     emit_redacted(lines, text, len);
@@ -124,7 +124,7 @@ struct bytes output_tail_get(const struct buf *text)
 {
     struct bytes last = {text->data, text->len > 0 ? text->len - 1 : 0};
     last = bytes_from(last, last.len > SHIM_TEXT_MAX ? last.len - SHIM_TEXT_MAX : 0);
-    while (last.len > 0 && text_is_continuation(last.data[0])) {
+    while (last.len > 0 && text_is_utf8_continuation(last.data[0])) {
         last = bytes_from(last, 1);
     }
     return last;

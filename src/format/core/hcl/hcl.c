@@ -26,7 +26,7 @@ static void update_line_and_column(struct hcl_lexer *hcl)
         uint8_t c = hcl->text.data[hcl->counted];
         if (c == '\n') {
             hcl->place = (struct text_place){hcl->place.line + 1, 1};
-        } else if (!text_is_continuation(c)) {
+        } else if (!text_is_utf8_continuation(c)) {
             hcl->place.column++;
         }
     }

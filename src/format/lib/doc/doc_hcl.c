@@ -33,7 +33,7 @@ static enum err report_syntax_error(struct hcl_parser *parser, const struct doc 
     const struct doc here = {.line = parser->hcl.place.line, .column = parser->hcl.place.column};
     size_t len = 0;
     while (len < what.len && what.data[len] >= ' ' && what.data[len] != 0x7f &&
-           (len < SHOWN_MAX || text_is_continuation(what.data[len]))) {
+           (len < SHOWN_MAX || text_is_utf8_continuation(what.data[len]))) {
         len++;
     }
     (void)err_note_set(parser->note, ERR_BAD_INPUT, "%s%s%.*s%s", why, len > 0 ? " \"" : "",

@@ -120,7 +120,7 @@ static size_t fold_last_utf8_letter(uint8_t *text, size_t len)
         text[len - 3] = 'k';
         return len - 2;
     }
-    if (len < 2 || (text[len - 2] & 0xe0) != 0xc0 || !text_is_continuation(text[len - 1])) {
+    if (len < 2 || (text[len - 2] & 0xe0) != 0xc0 || !text_is_utf8_continuation(text[len - 1])) {
         return len;
     }
     const uint32_t letter =

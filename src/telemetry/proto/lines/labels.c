@@ -149,7 +149,7 @@ enum err label_name_sanitize(struct bytes name, struct buf *to)
     for (size_t i = 0; i < name.len; i++) {
         const uint8_t byte = name.data[i];
         /* true for a UTF-8 continuation byte */
-        const bool goes_on = i > 0 && text_is_continuation(byte) && name.data[i - 1] >= 0x80;
+        const bool goes_on = i > 0 && text_is_utf8_continuation(byte) && name.data[i - 1] >= 0x80;
         if (!goes_on) {
             write_u8(&writer, is_label_name_char(byte) ? byte : '_');
         }

@@ -149,7 +149,7 @@ void ql_fail(struct ql_parser *p, enum err err, size_t at)
     for (size_t i = 0; i < at; i++) {
         uint8_t c = p->text.data[i];
         place.line += c == '\n';
-        place.column = c == '\n' ? 1 : place.column + (!text_is_continuation(c));
+        place.column = c == '\n' ? 1 : place.column + (!text_is_utf8_continuation(c));
     }
     p->err = err_note_set(p->note, err, "parse error at line %u, col %u: %s", place.line,
                           place.column, p->message.text);

@@ -61,7 +61,7 @@ static struct bytes truncate_span_name(struct bytes name)
 {
     if (name.len > SPAN_NAME_MAX) {
         name.len = SPAN_NAME_MAX;
-        while (name.len > 0 && text_is_continuation(name.data[name.len])) {
+        while (name.len > 0 && text_is_utf8_continuation(name.data[name.len])) {
             name.len--;
         }
     }
