@@ -299,14 +299,14 @@ enum err access_each(struct table_txn *txn, enum access_object_kind kind, access
     return table_each(txn, TABLE_ACCESS, bytes_of(&prefix, 1), visit_object_row, &walk);
 }
 
-struct name_search {
+struct acl_object_search_by_name {
     struct bytes name;
     struct access_id id;
 };
 
 static enum err match_object_name(void *context, const struct access_object *object)
 {
-    struct name_search *search = context;
+    struct acl_object_search_by_name *search = context;
     if (!bytes_eq_nocase(object->name, search->name)) {
         return ERR_OK;
     }
@@ -317,7 +317,7 @@ static enum err match_object_name(void *context, const struct access_object *obj
 enum err access_find_by_name(struct table_txn *txn, enum access_object_kind kind, struct bytes name,
                              struct access_object *ret_object)
 {
-    struct name_search search = {.name = name};
+    struct acl_object_search_by_name search = {.name = name};
     enum err err = access_each(txn, kind, match_object_name, &search);
     if (err == ERR_EXISTS) {
         return access_get(txn, kind, &search.id, ret_object);

@@ -603,8 +603,9 @@ static bool level_suffices(const struct access_holder *who, enum access_resource
     return has != ACCESS_DENY && has >= need;
 }
 
-static enum access_level level_by_rules(const struct access_holder *who,
-                                        enum access_resource resource, struct bytes name)
+static enum access_level access_level_from_policies(const struct access_holder *who,
+                                                    enum access_resource resource,
+                                                    struct bytes name)
 {
     const struct access_rule about = {.resource = resource, .name = name};
     struct best_rule_match best = {0, ACCESS_NONE};
@@ -617,13 +618,13 @@ static enum access_level level_by_rules(const struct access_holder *who,
 bool access_may(const struct access_holder *who, enum access_resource resource,
                 enum access_level need, struct bytes name)
 {
-    return level_suffices(who, resource, need, level_by_rules(who, resource, name));
+    return level_suffices(who, resource, need, access_level_from_policies(who, resource, name));
 }
 
 bool access_has_explicit_deny_rule(const struct access_holder *who, enum access_resource resource,
                                    struct bytes name)
 {
-    return level_by_rules(who, resource, name) == ACCESS_DENY;
+    return access_level_from_policies(who, resource, name) == ACCESS_DENY;
 }
 
 /* True if every rule of `policy` for names under `prefix` gives the caller the access `need`. */
