@@ -44,7 +44,7 @@ void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
         const struct ap_version_vector_entry *line = &store->vector.lines[i];
         if (!ap_node_set_has(differing, line->owner)) {
             ap_node_set_add(&peer->agreed, line->owner);
-        } else if (ap_owner_covers(ap_vector_get_owner(&peer->vector, line->owner), line)) {
+        } else if (ap_vector_entry_covers(ap_vector_get_owner(&peer->vector, line->owner), line)) {
             ap_node_set_add(&mismatched, line->owner);
             again |= ap_node_set_has(&peer->mismatched, line->owner);
         }
@@ -91,7 +91,7 @@ bool ap_receive_audit(struct ap_store *store, struct ap_peer *peer, struct reade
     struct writer w = ap_message_begin(store, &store->message, AP_MSG_AUDIT_REPLY);
     while (read_audit_item(r, &dot, &key)) {
         const struct ap_stored_record *entry = ap_index_find(store, key);
-        if (ap_vector_has(&store->vector, dot) &&
+        if (ap_vector_has_write(&store->vector, dot) &&
             (entry == NULL || !ap_write_id_eq(entry->record.dot, dot))) {
             ap_write_id_encode(&w, dot);
             write_blob(&w, key);
@@ -120,7 +120,7 @@ bool ap_receive_audit_reply(struct ap_store *store, struct ap_peer *peer, struct
         /* If this node has not seen the write that the peer holds instead, the record is kept: a
          * pull will deliver that write. */
         if (entry != NULL && ap_write_id_eq(entry->record.dot, dot) &&
-            ap_vector_has(&store->vector, instead)) {
+            ap_vector_has_write(&store->vector, instead)) {
             store->counts.dropped++;
             ap_index_drop(store, entry);
         }

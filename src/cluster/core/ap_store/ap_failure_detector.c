@@ -337,7 +337,7 @@ static void apply_heartbeat(struct ap_store *store, struct ap_peer *peer,
     store->received_vector = before;
     peer->has_heartbeat = true;
     peer->digest = beat->digest;
-    ap_reincarnate_above_vector(store, &peer->vector);
+    ap_new_incarnation_if_vector_ahead(store, &peer->vector);
     store->vector_unsaved |= ap_vector_merge_out_of_order(&store->vector, &peer->vector);
     ap_pull_if_behind(store, peer, &before);
     ap_audit_if_digests_differ(store, peer, &beat->differing);
@@ -394,7 +394,7 @@ void ap_store_set_own_log_position(struct ap_store *store, uint64_t mark)
     store->mark = mark > store->mark ? mark : store->mark;
 }
 
-uint32_t ap_store_member_behind_position(const struct ap_store *store, uint64_t mark)
+uint32_t ap_store_find_lagging_member(const struct ap_store *store, uint64_t mark)
 {
     for (uint32_t i = 0; i < store->member_count; i++) {
         if (store->peers[store->members[i]]->mark_had < mark) {

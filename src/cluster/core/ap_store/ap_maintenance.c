@@ -161,7 +161,7 @@ static bool reachable_peer_has_write(const struct ap_store *store, struct ap_wri
         const struct ap_peer *peer = store->peers[store->members[i]];
         if (store->reachability[peer->node] == AP_REACHABLE &&
             ap_node_set_has(&peer->reachable, store->cfg.node) &&
-            ap_vector_has(&peer->vector, dot)) {
+            ap_vector_has_write(&peer->vector, dot)) {
             return true;
         }
     }
@@ -178,7 +178,7 @@ static void adopt_uncovered_records(struct maintenance_work_budget *step)
     uint64_t cursor = maintenance->strays;
     struct ap_stored_record *entry;
     while (step_has_budget(step) && (entry = ap_index_next(store, &cursor)) != NULL) {
-        if (!ap_vector_has(&store->vector, entry->record.dot)) {
+        if (!ap_vector_has_write(&store->vector, entry->record.dot)) {
             if (cursor > maintenance->stray_end) {
                 maintenance->stray_end = store->index.arrival;
                 maintenance->stray_since = store->now;
@@ -220,7 +220,7 @@ static bool has_all_earlier_writes(const struct ap_store *store, uint32_t owner,
         while (line.count > 0 && line.spans[line.count - 1].incarnation >= incarnation) {
             line.count--;
         }
-        if (!ap_owner_covers(ap_vector_get_owner(&store->vector, owner), &line)) {
+        if (!ap_vector_entry_covers(ap_vector_get_owner(&store->vector, owner), &line)) {
             return false;
         }
     }
@@ -259,7 +259,7 @@ static void mark_former_members_covered(struct ap_store *store)
         }
         store->vector_unsaved |=
             ap_vector_cover_older_incarnations(&store->vector, last.owner, last.incarnation) ||
-            !ap_vector_has(&store->vector, last);
+            !ap_vector_has_write(&store->vector, last);
         (void)ap_vector_add_write(&store->vector, last);
     }
 }

@@ -37,9 +37,9 @@ static bool is_mass_member_failure(const struct ap_store *store)
 static void count_leases(struct ap_store *store)
 {
     const struct heap *timers = &store->index.timers;
-    struct ap_mass_expiry_lease_counts *counts = &store->maintenance.lease_counts;
+    struct ap_active_and_suspect_lease_counts *counts = &store->maintenance.lease_counts;
     const uint32_t stride = (uint32_t)(timers->count / SAMPLE_MAX) + 1;
-    *counts = (struct ap_mass_expiry_lease_counts){.valid_until = store->now + AP_ROUND};
+    *counts = (struct ap_active_and_suspect_lease_counts){.valid_until = store->now + AP_ROUND};
     for (size_t i = 0; i < timers->count; i += stride) {
         const struct ap_stored_record *entry =
             CONTAINER_OF(timers->nodes[i], struct ap_stored_record, timer);
@@ -54,7 +54,7 @@ static void count_leases(struct ap_store *store)
 
 static bool is_mass_lease_expiry(struct ap_store *store, const struct ap_stored_record *entry)
 {
-    const struct ap_mass_expiry_lease_counts *counts = &store->maintenance.lease_counts;
+    const struct ap_active_and_suspect_lease_counts *counts = &store->maintenance.lease_counts;
     if (store->now >= counts->valid_until) {
         count_leases(store);
     }

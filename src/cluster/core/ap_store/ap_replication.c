@@ -97,10 +97,10 @@ static bool was_written_after_purged_tombstone(const struct ap_store *store,
                                                const struct ap_stored_record *old)
 {
     if (record->stamp < old->record.stamp) {
-        return ap_vector_has(&peer->vector, old->record.origin) &&
-               !ap_vector_has(&store->vector, record->origin);
+        return ap_vector_has_write(&peer->vector, old->record.origin) &&
+               !ap_vector_has_write(&store->vector, record->origin);
     }
-    return record->stamp == 0 && ap_vector_has(&peer->vector, old->record.dot);
+    return record->stamp == 0 && ap_vector_has_write(&peer->vector, old->record.dot);
 }
 
 /* True if this node has removed `record` and forgotten the removal: it has seen the write that set
@@ -111,7 +111,7 @@ static bool is_deleted_with_purged_tombstone(const struct ap_store *store,
                                              const struct ap_stored_record *old)
 {
     return (old == NULL || old->record.stamp < record->stamp) &&
-           ap_vector_has(&store->vector, record->origin);
+           ap_vector_has_write(&store->vector, record->origin);
 }
 
 /* True if `record` is retired on this node but only lapsed on the sender, and the `due` callback
@@ -128,8 +128,8 @@ static bool should_retire_again(const struct ap_store *store, const struct soft_
 static bool merge_record(struct ap_store *store, const struct ap_peer *peer,
                          const struct soft_record *record)
 {
-    ap_reincarnate_above_write(store, record->dot);
-    if (ap_vector_has(&store->vector, record->dot)) {
+    ap_new_incarnation_if_write_ahead(store, record->dot);
+    if (ap_vector_has_write(&store->vector, record->dot)) {
         return true;
     }
     struct ap_stored_record *old = ap_index_find(store, record->key);
@@ -210,7 +210,7 @@ bool ap_encode_page_of_missing_records(struct ap_store *store, struct writer *w,
     for (uint32_t examined = 0; examined < AP_PAGE_SCAN_MAX && w->to->len < full &&
                                 (entry = ap_index_next(store, cursor)) != NULL;
          examined++) {
-        if (!ap_vector_has(known, entry->record.dot)) {
+        if (!ap_vector_has_write(known, entry->record.dot)) {
             ap_record_write(w, &entry->record);
         }
     }
@@ -248,7 +248,7 @@ bool ap_page_read_trailer(struct ap_store *store, struct reader *r, uint64_t *re
 
 void ap_merge_received_vector(struct ap_store *store)
 {
-    ap_reincarnate_above_vector(store, &store->received_vector);
+    ap_new_incarnation_if_vector_ahead(store, &store->received_vector);
     store->vector_unsaved |= !ap_vector_covers(&store->vector, &store->received_vector);
     if (ap_vector_merge(&store->vector, &store->received_vector)) {
         ap_restart_takeover_scans(store);
@@ -304,7 +304,7 @@ void ap_pull_if_behind(struct ap_store *store, struct ap_peer *peer,
                                           line.owner, line.spans[line.count - 1].incarnation, 0})) {
             line.count--;
         }
-        if (!ap_owner_covers(ap_vector_get_owner(&store->vector, line.owner), &line)) {
+        if (!ap_vector_entry_covers(ap_vector_get_owner(&store->vector, line.owner), &line)) {
             begin_pull(store, peer);
             return;
         }
@@ -318,7 +318,7 @@ static bool receive_pull_request(struct ap_store *store, const struct ap_peer *p
     if (!ap_vector_read(r, &store->received_vector) || reader_left(r) > 0) {
         return false;
     }
-    ap_reincarnate_above_vector(store, &store->received_vector);
+    ap_new_incarnation_if_vector_ahead(store, &store->received_vector);
     send_outbox(store);
     struct writer w = ap_message_begin(store, &store->message, AP_MSG_PAGE);
     write_u64(&w, peer->incarnation);
@@ -400,7 +400,7 @@ static bool receive_push(struct ap_store *store, struct ap_peer *peer, struct re
                 ap_restart_takeover_scans(store);
             }
         }
-        has_gap |= !ap_vector_has(&store->vector, record.dot);
+        has_gap |= !ap_vector_has_write(&store->vector, record.dot);
     }
     if (has_gap) {
         begin_pull(store, peer);

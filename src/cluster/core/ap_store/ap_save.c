@@ -39,7 +39,7 @@ enum err ap_store_load_piece(struct ap_store *store, struct ap_clock_readings no
     store->load_refused |= after_gap;
     ap_advance_write_timestamp(store, read_varint(&r));
     while (ap_page_read_record(&r, &record)) {
-        ap_reincarnate_above_write(store, record.dot);
+        ap_new_incarnation_if_write_ahead(store, record.dot);
         /* The record that is later in the file wins, even if it compares lower, because a removal
          * between the two may have been forgotten. */
         struct ap_stored_record *old = ap_index_find(store, record.key);

@@ -246,7 +246,7 @@ enum err ap_store_renew_lease(struct ap_store *store, struct ap_clock_readings n
 
 /* ---- incarnations ---------------------------------------------------------------------------- */
 
-static uint64_t incarnation_above(struct ap_store *store, uint64_t known)
+static uint64_t random_incarnation_above(struct ap_store *store, uint64_t known)
 {
     uint64_t random = rnd_below(&store->rnd, UINT64_C(1) << RANDOM_BITS);
     return min_u64(known + 1 + random, NUMBER_MAX);
@@ -260,7 +260,7 @@ static void begin_incarnation(struct ap_store *store, uint64_t known)
     const struct ap_write_id was = store->last;
     const uint64_t end = was.counter > 0 ? store->index.arrival : 0;
     ap_flush_messages(store);
-    store->last = (struct ap_write_id){was.owner, incarnation_above(store, known), 0};
+    store->last = (struct ap_write_id){was.owner, random_incarnation_above(store, known), 0};
     store->beat_at = 0;
     uint64_t cursor = 0;
     struct ap_stored_record *entry;
@@ -275,7 +275,7 @@ static void begin_incarnation(struct ap_store *store, uint64_t known)
     }
 }
 
-void ap_reincarnate_above_write(struct ap_store *store, struct ap_write_id dot)
+void ap_new_incarnation_if_write_ahead(struct ap_store *store, struct ap_write_id dot)
 {
     const struct ap_write_id *last = &store->last;
     if (dot.owner == last->owner && last->incarnation < NUMBER_MAX &&
@@ -285,10 +285,11 @@ void ap_reincarnate_above_write(struct ap_store *store, struct ap_write_id dot)
     }
 }
 
-void ap_reincarnate_above_vector(struct ap_store *store, const struct ap_version_vector *vector)
+void ap_new_incarnation_if_vector_ahead(struct ap_store *store,
+                                        const struct ap_version_vector *vector)
 {
-    ap_reincarnate_above_write(store,
-                               ap_owner_newest_write(ap_vector_get_owner(vector, store->cfg.node)));
+    ap_new_incarnation_if_write_ahead(
+        store, ap_owner_newest_write(ap_vector_get_owner(vector, store->cfg.node)));
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
@@ -308,7 +309,7 @@ struct ap_store *ap_store_new(const struct ap_cfg *cfg, const struct ap_host_cal
     store->lag = now.lag;
     store->clock = min_u64(now.wall, WALL_MAX);
     store->last.owner = cfg->node;
-    store->last.incarnation = incarnation_above(store, store->clock << RANDOM_BITS);
+    store->last.incarnation = random_incarnation_above(store, store->clock << RANDOM_BITS);
     store->reachability[cfg->node] = AP_REACHABLE;
     list_init(&store->index.removals);
     heap_init(&store->index.timers);
@@ -373,7 +374,7 @@ struct ap_write_id ap_store_last_local_write_id(const struct ap_store *store)
 
 bool ap_store_has_write(const struct ap_store *store, struct ap_write_id dot)
 {
-    return dot.owner <= AP_NODE_MAX && ap_vector_has(&store->vector, dot);
+    return dot.owner <= AP_NODE_MAX && ap_vector_has_write(&store->vector, dot);
 }
 
 void ap_store_get_counts(const struct ap_store *store, struct ap_store_stats *ret_counts)

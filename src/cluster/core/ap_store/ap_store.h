@@ -202,7 +202,7 @@ enum ap_reachability ap_store_reachability(const struct ap_store *store, uint32_
 void ap_store_set_own_log_position(struct ap_store *store, uint64_t mark);
 /* Returns another member whose records, as of the time when that member reached `mark`, may not all
  * have arrived here. Returns 0 if there is no such member. */
-uint32_t ap_store_member_behind_position(const struct ap_store *store, uint64_t mark);
+uint32_t ap_store_find_lagging_member(const struct ap_store *store, uint64_t mark);
 /* Sets the busy flag. While it is set, records from other nodes are ignored; they are pulled
  * afterwards. */
 void ap_store_set_backpressure(struct ap_store *store, bool is_busy);

@@ -116,7 +116,7 @@ struct ap_peer {
 };
 
 /* The numbers of running leases and of suspects among them, by a hash of the lease's length. */
-struct ap_mass_expiry_lease_counts {
+struct ap_active_and_suspect_lease_counts {
     clk_ns valid_until;
     uint32_t leases[AP_LEASE_CLASSES];
     uint32_t suspects[AP_LEASE_CLASSES];
@@ -135,7 +135,7 @@ struct ap_maintenance {
     clk_ns stray_since;
     clk_ns step_at;
     clk_ns leases_held_until;
-    struct ap_mass_expiry_lease_counts lease_counts;
+    struct ap_active_and_suspect_lease_counts lease_counts;
 
     /* Removals up to this arrival number are the next to be forgotten (rule 7 in ap_store.h). */
     uint64_t forget_end;
@@ -211,8 +211,9 @@ clk_ms ap_current_write_timestamp(const struct ap_store *store);
 void ap_advance_write_timestamp(struct ap_store *store, clk_ms clock);
 /* Call before accepting a dot or vector from a peer or from the file. If it shows a write by this
  * node that is newer than this node's last write, the node starts a new incarnation above it. */
-void ap_reincarnate_above_write(struct ap_store *store, struct ap_write_id dot);
-void ap_reincarnate_above_vector(struct ap_store *store, const struct ap_version_vector *vector);
+void ap_new_incarnation_if_write_ahead(struct ap_store *store, struct ap_write_id dot);
+void ap_new_incarnation_if_vector_ahead(struct ap_store *store,
+                                        const struct ap_version_vector *vector);
 bool ap_owns_record(const struct ap_store *store, const struct soft_record *record);
 clk_ns ap_lease_ms_to_ns(uint64_t ms);
 

@@ -90,8 +90,8 @@ static bool is_incarnation_too_old(const struct ap_version_vector_entry *line, u
            incarnation < line->spans[choose_span_to_evict(line)].incarnation;
 }
 
-bool ap_owner_covers(const struct ap_version_vector_entry *line,
-                     const struct ap_version_vector_entry *other)
+bool ap_vector_entry_covers(const struct ap_version_vector_entry *line,
+                            const struct ap_version_vector_entry *other)
 {
     for (uint32_t i = 0; i < other->count; i++) {
         if (ap_owner_counter_of_incarnation(line, other->spans[i].incarnation) <
@@ -103,7 +103,7 @@ bool ap_owner_covers(const struct ap_version_vector_entry *line,
     return line->floor >= other->floor;
 }
 
-bool ap_vector_has(const struct ap_version_vector *vector, struct ap_write_id dot)
+bool ap_vector_has_write(const struct ap_version_vector *vector, struct ap_write_id dot)
 {
     return ap_owner_counter_of_incarnation(ap_vector_get_owner(vector, dot.owner),
                                            dot.incarnation) >= dot.counter;
@@ -112,8 +112,8 @@ bool ap_vector_has(const struct ap_version_vector *vector, struct ap_write_id do
 bool ap_vector_covers(const struct ap_version_vector *vector, const struct ap_version_vector *other)
 {
     for (uint32_t i = 0; i < other->count; i++) {
-        if (!ap_owner_covers(ap_vector_get_owner(vector, other->lines[i].owner),
-                             &other->lines[i])) {
+        if (!ap_vector_entry_covers(ap_vector_get_owner(vector, other->lines[i].owner),
+                                    &other->lines[i])) {
             return false;
         }
     }
@@ -145,7 +145,7 @@ bool ap_vector_cover_older_incarnations(struct ap_version_vector *vector, uint32
 
 bool ap_vector_add_write(struct ap_version_vector *vector, struct ap_write_id dot)
 {
-    if (ap_vector_has(vector, dot) ||
+    if (ap_vector_has_write(vector, dot) ||
         is_incarnation_too_old(ap_vector_get_owner(vector, dot.owner), dot.incarnation)) {
         return false;
     }
@@ -205,7 +205,7 @@ uint64_t ap_owner_hash(const struct ap_version_vector_entry *line)
 bool ap_vector_add_out_of_order(struct ap_version_vector *vector, struct ap_write_id dot)
 {
     const struct ap_incarnation_span span = {dot.incarnation, dot.counter};
-    if (ap_vector_has(vector, dot) ||
+    if (ap_vector_has_write(vector, dot) ||
         !is_later_span(span, ap_vector_get_owner(vector, dot.owner)->past_gap)) {
         return false;
     }

@@ -69,9 +69,9 @@ uint64_t ap_owner_counter_of_incarnation(const struct ap_version_vector_entry *l
                                          uint64_t incarnation);
 /* True if `line` covers every write that `other` covers, ignoring incarnations that do not fit in
  * `line`. */
-bool ap_owner_covers(const struct ap_version_vector_entry *line,
-                     const struct ap_version_vector_entry *other);
-bool ap_vector_has(const struct ap_version_vector *vector, struct ap_write_id dot);
+bool ap_vector_entry_covers(const struct ap_version_vector_entry *line,
+                            const struct ap_version_vector_entry *other);
+bool ap_vector_has_write(const struct ap_version_vector *vector, struct ap_write_id dot);
 bool ap_vector_covers(const struct ap_version_vector *vector,
                       const struct ap_version_vector *other);
 /* Extends the vector to cover `dot` and all earlier writes of the same incarnation. Returns true if

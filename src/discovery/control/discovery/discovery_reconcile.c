@@ -78,14 +78,14 @@ void discovery_tend_tick(struct discovery *d)
 static bool all_members_applied_modes(const struct discovery *d)
 {
     return d->modes_index != 0 &&
-           ap_store_member_behind_position(gossip_ap_store(d->gossip), d->modes_index) == 0;
+           ap_store_find_lagging_member(gossip_ap_store(d->gossip), d->modes_index) == 0;
 }
 
 static void check_members_applied_modes(struct loop_timer *timer)
 {
     struct discovery *d = CONTAINER_OF(timer, struct discovery, mode_wait_timer);
     const struct ap_store *map = gossip_ap_store(d->gossip);
-    const uint32_t member = ap_store_member_behind_position(map, d->modes_index);
+    const uint32_t member = ap_store_find_lagging_member(map, d->modes_index);
     if (member == 0 || !node_is_leader(d->node)) {
         d->has_logged_wait = false;
         request_reconcile_round(d);

@@ -380,17 +380,17 @@ static void a_mark_counts_when_all_that_was_written_before_it_has_come(void **st
     ap_store_set_own_log_position(store_at(2), 7);
     ap_store_set_own_log_position(store_at(3), 6);
     run_for_ms(300);
-    assert_int_equal(ap_store_member_behind_position(store_at(1), 6), 0);
-    assert_int_equal(ap_store_member_behind_position(store_at(1), 7), 3);
+    assert_int_equal(ap_store_find_lagging_member(store_at(1), 6), 0);
+    assert_int_equal(ap_store_find_lagging_member(store_at(1), 7), 3);
     ap_store_set_backpressure(store_at(1), true);
     put(3, "a", "1", 0);
     ap_store_set_own_log_position(store_at(3), 7);
     run_for_ms(1000);
-    assert_int_equal(ap_store_member_behind_position(store_at(1), 7), 3);
+    assert_int_equal(ap_store_find_lagging_member(store_at(1), 7), 3);
     ap_store_set_backpressure(store_at(1), false);
     run_for_ms(1600);
     assert_non_null(get(1, "a"));
-    assert_int_equal(ap_store_member_behind_position(store_at(1), 7), 0);
+    assert_int_equal(ap_store_find_lagging_member(store_at(1), 7), 0);
 }
 
 /* ---- leases ---------------------------------------------------------------------------------- */
@@ -1000,7 +1000,7 @@ static void short_heartbeats_carry_marks_and_stand_for_the_vector(void **state)
     ap_store_set_own_log_position(store_at(1), 7);
     ap_store_set_own_log_position(store_at(2), 7);
     run_for_ms(260);
-    assert_int_equal(ap_store_member_behind_position(store_at(3), 7), 0);
+    assert_int_equal(ap_store_find_lagging_member(store_at(3), 7), 0);
     assert_int_equal(ap_store_member_digest(store_at(3), 2), counts_at(2).digest);
 }
 
