@@ -82,7 +82,7 @@ void api_write_level(struct json_out *out, const struct node *node,
 }
 
 /* The state of the data groups, computed from the group table and the member table. */
-struct group_summary {
+struct data_group_availability_counts {
     struct json_out *out;
     size_t disk_count;
     struct group_disk disks[MEMBER_COUNT_MAX]; /* one for each member of the cluster */
@@ -95,7 +95,7 @@ struct group_summary {
 
 static enum err collect_member_disk(void *context, const struct member *member)
 {
-    struct group_summary *summary = context;
+    struct data_group_availability_counts *summary = context;
     /* Skip the members that a recovery has removed, because they cannot rejoin. */
     bool out = member->role == RAFT_NOT_A_MEMBER && member->state != MEMBER_ALIVE;
     if (!out && summary->disk_count < MEMBER_COUNT_MAX) {
@@ -107,7 +107,7 @@ static enum err collect_member_disk(void *context, const struct member *member)
     return ERR_OK;
 }
 
-static enum group_fate group_availability(const struct group_summary *summary,
+static enum group_fate group_availability(const struct data_group_availability_counts *summary,
                                           const struct group *group)
 {
     return group->state == GROUP_SERVING ? group_fate(group, summary->disks, summary->disk_count)
@@ -116,7 +116,7 @@ static enum group_fate group_availability(const struct group_summary *summary,
 
 static enum err write_group_json(void *context, const struct group *group)
 {
-    const struct group_summary *summary = context;
+    const struct data_group_availability_counts *summary = context;
     struct json_out *out = summary->out;
     enum group_fate availability = group_availability(summary, group);
     const char *state = availability == GROUP_LOST    ? "lost"
@@ -152,7 +152,7 @@ enum err api_render_groups(struct api_read *read, struct json_out *out,
 {
     (void)read;
     uint64_t wanted = 0;
-    struct group_summary summary = {.out = out};
+    struct data_group_availability_counts summary = {.out = out};
     enum err err = setting_u64(snapshot->txn, SETTING_GROUPS, &wanted);
     if (err == ERR_OK) {
         err = member_each(snapshot->txn, collect_member_disk, &summary);
@@ -170,7 +170,8 @@ enum err api_render_groups(struct api_read *read, struct json_out *out,
 }
 
 /* True if the group's last reported leader is alive. A successor reports itself once elected. */
-static bool has_live_leader(const struct group_summary *summary, const struct group *group)
+static bool has_live_leader(const struct data_group_availability_counts *summary,
+                            const struct group *group)
 {
     for (size_t i = 0; i < summary->disk_count; i++) {
         if (summary->disks[i].node == group->seen.leader) {
@@ -182,7 +183,7 @@ static bool has_live_leader(const struct group_summary *summary, const struct gr
 
 static enum err add_group_to_summary(void *context, const struct group *group)
 {
-    struct group_summary *summary = context;
+    struct data_group_availability_counts *summary = context;
     enum group_fate availability = group_availability(summary, group);
     bool serves = group->state == GROUP_SERVING && availability == GROUP_LIVES &&
                   has_live_leader(summary, group);
@@ -202,7 +203,7 @@ static enum err add_group_to_summary(void *context, const struct group *group)
 
 enum err api_write_group_summary(struct json_out *out, struct table_txn *txn)
 {
-    struct group_summary summary = {0};
+    struct data_group_availability_counts summary = {0};
     uint64_t wanted = 0;
     raft_group_id next = 0;
     uint32_t count = 0;
