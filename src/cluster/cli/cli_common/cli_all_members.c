@@ -15,7 +15,7 @@ enum {
     RELAYED_TIMEOUT_S = 3 /* must exceed the node's relay timeout, NODE_ASK_TIME */
 };
 
-struct member_queries {
+struct member_http_request_batch {
     const json_t *members;
     size_t count;
     struct http_call *calls; /* one per member; a call with timeout 0 is skipped */
@@ -24,7 +24,7 @@ struct member_queries {
 
 /* Runs all calls that have a non-zero timeout concurrently. `read` converts each result to the
  * member's element of `asking->answers`. */
-static void run_member_queries(struct member_queries *queries,
+static void run_member_queries(struct member_http_request_batch *queries,
                                json_t *(*read)(const json_t *member,
                                                const struct http_result *result))
 {
@@ -71,8 +71,8 @@ static json_t *read_relayed_response(const json_t *member, const struct http_res
     return answer;
 }
 
-static void query_members_by_relay(struct member_queries *queries, const struct client *client,
-                                   const char *target)
+static void query_members_by_relay(struct member_http_request_batch *queries,
+                                   const struct client *client, const char *target)
 {
     char(*targets)[CLIENT_TARGET_MAX] = mem_alloc_array(queries->count, sizeof(*targets));
     for (size_t i = 0; i < queries->count; i++) {
@@ -110,7 +110,7 @@ static json_t *read_direct_response(const json_t *member, const struct http_resu
     return answer;
 }
 
-static void query_members_directly(struct member_queries *queries, const char *target)
+static void query_members_directly(struct member_http_request_batch *queries, const char *target)
 {
     for (size_t i = 0; i < queries->count; i++) {
         const json_t *member = json_array_get(queries->members, i);
@@ -134,7 +134,7 @@ static void query_members_directly(struct member_queries *queries, const char *t
 
 json_t *cli_ask_members(const struct client *client, const json_t *members, const char *target)
 {
-    struct member_queries queries = {
+    struct member_http_request_batch queries = {
         .members = members, .count = json_array_size(members), .responses = json_array()};
     queries.calls = mem_alloc_array(queries.count, sizeof(*queries.calls));
     for (size_t i = 0; i < queries.count; i++) {
