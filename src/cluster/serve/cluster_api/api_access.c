@@ -31,7 +31,7 @@ static enum err render_acl_state(struct api_read *read, struct json_out *out,
 
 /* State of a request to set the default ACL policy, while the current state is read. Allocated by
  * web_op_new. */
-struct default_policy_read_phase {
+struct set_default_policy_request {
     struct web_read read; /* must be the first member */
     struct web_ask request;
     bool allow;
@@ -57,8 +57,8 @@ static void on_default_policy_set(struct web_write *write, const struct node_res
 static void on_acl_state_read(struct web_read *read, const struct node_snapshot *snapshot,
                               uint64_t index)
 {
-    struct default_policy_read_phase *policy_change =
-        CONTAINER_OF(read, struct default_policy_read_phase, read);
+    struct set_default_policy_request *policy_change =
+        CONTAINER_OF(read, struct set_default_policy_request, read);
     struct access_state state;
     struct buf body;
     (void)index;
@@ -102,7 +102,7 @@ static void set_default_policy(const struct web_ask *request)
         web_refuse(request->frontend, request->http, err, "%s", note.text);
         return;
     }
-    struct default_policy_read_phase *policy_change =
+    struct set_default_policy_request *policy_change =
         web_op_new(request->frontend, request->http, sizeof(*policy_change));
     if (policy_change != NULL) {
         policy_change->request = *request;

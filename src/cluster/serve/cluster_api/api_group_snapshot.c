@@ -13,7 +13,7 @@
 #include "text/text.h"
 
 /* State of one request for a piece of a snapshot file. Allocated by web_op_new. */
-struct snapshot_piece_request {
+struct snapshot_chunk_request {
     struct web_op op; /* must be the first member */
     struct node_reading reading;
     struct node_backup backup;
@@ -21,7 +21,7 @@ struct snapshot_piece_request {
     bool started;
 };
 
-static void cancel_node_calls(struct snapshot_piece_request *piece)
+static void cancel_node_calls(struct snapshot_chunk_request *piece)
 {
     struct node_edge *edge = piece->op.frontend->web->edge;
     if (piece->reads) {
@@ -34,10 +34,10 @@ static void cancel_node_calls(struct snapshot_piece_request *piece)
 
 static void cancel_piece_request(struct web_op *op)
 {
-    cancel_node_calls(CONTAINER_OF(op, struct snapshot_piece_request, op));
+    cancel_node_calls(CONTAINER_OF(op, struct snapshot_chunk_request, op));
 }
 
-static void reject_piece_request(struct snapshot_piece_request *piece, enum err err)
+static void reject_piece_request(struct snapshot_chunk_request *piece, enum err err)
 {
     cancel_node_calls(piece);
     web_op_end(&piece->op);
@@ -52,8 +52,8 @@ static void reject_piece_request(struct snapshot_piece_request *piece, enum err 
 
 static void on_snapshot_piece(struct node_backup *backup, enum err err, struct bytes bytes)
 {
-    struct snapshot_piece_request *piece =
-        CONTAINER_OF(backup, struct snapshot_piece_request, backup);
+    struct snapshot_chunk_request *piece =
+        CONTAINER_OF(backup, struct snapshot_chunk_request, backup);
     if (err != ERR_OK) {
         reject_piece_request(piece, err);
         return;
@@ -73,7 +73,7 @@ static void on_snapshot_piece(struct node_backup *backup, enum err err, struct b
                                        .body = bytes});
 }
 
-static void start_group_backup(struct snapshot_piece_request *piece, uint64_t at_least)
+static void start_group_backup(struct snapshot_chunk_request *piece, uint64_t at_least)
 {
     enum err err = node_backup_start(piece->op.frontend->web->edge, at_least, &piece->backup);
     piece->started = err == ERR_OK;
@@ -85,8 +85,8 @@ static void start_group_backup(struct snapshot_piece_request *piece, uint64_t at
 static void on_group_read(struct node_reading *reading, enum err err,
                           const struct node_snapshot *snapshot)
 {
-    struct snapshot_piece_request *piece =
-        CONTAINER_OF(reading, struct snapshot_piece_request, reading);
+    struct snapshot_chunk_request *piece =
+        CONTAINER_OF(reading, struct snapshot_chunk_request, reading);
     piece->reads = false;
     if (err != ERR_OK) {
         reject_piece_request(piece, err == ERR_NOT_FOUND ? ERR_NO_LEADER : err);
@@ -126,7 +126,7 @@ void api_group_snapshot(const struct web_ask *request, raft_group_id group)
         api_group_read_far(NULL, request, &place);
         return;
     }
-    struct snapshot_piece_request *piece =
+    struct snapshot_chunk_request *piece =
         web_op_new(request->frontend, request->http, sizeof(*piece));
     if (piece == NULL) {
         return;
