@@ -33,8 +33,8 @@ static enum err start_change_history_and_hub(void *state, struct err_note *note)
     struct app_server *self = state;
     (void)note;
     TRY(changes_start(self->cluster->node, &self->changes));
-    cluster_server_run_on_edge(self->cluster, node_duties(self->cluster->node), open_broadcast_hub,
-                               self->cluster);
+    cluster_server_run_on_io_thread(self->cluster, node_duties(self->cluster->node),
+                                    open_broadcast_hub, self->cluster);
     return ERR_OK;
 }
 

@@ -11,7 +11,7 @@ static void free_contexts(struct tls_context **contexts, uint32_t count)
     }
 }
 
-void certificates_free(struct certificates *certificates)
+void certificates_free(struct server_tls_contexts *certificates)
 {
     free_contexts(certificates->serving, NODE_EDGES_MAX);
     free_contexts(certificates->gateway, NODE_EDGES_MAX);
@@ -27,7 +27,7 @@ static enum err open_server_contexts(const struct tls_files *files, uint32_t cou
     return ERR_OK;
 }
 
-enum err certificates_open(struct certificates *certificates, struct err_note *note)
+enum err certificates_open(struct server_tls_contexts *certificates, struct err_note *note)
 {
     uint32_t count = node_edge_count(certificates->node);
     enum err err = ERR_OK;
@@ -72,10 +72,10 @@ static void post_tls_context_swap(struct node_edge *edge, struct tls_context *co
     NODE_EDGE_MUST_POST(edge, apply_renewed_context, renewal);
 }
 
-enum err certificates_reload(struct certificates *certificates, struct err_note *note)
+enum err certificates_reload(struct server_tls_contexts *certificates, struct err_note *note)
 {
     struct node *node = certificates->node;
-    struct certificates fresh = *certificates;
+    struct server_tls_contexts fresh = *certificates;
     memset(fresh.serving, 0, sizeof(fresh.serving));
     memset(fresh.gateway, 0, sizeof(fresh.gateway));
     memset(fresh.outgoing, 0, sizeof(fresh.outgoing));

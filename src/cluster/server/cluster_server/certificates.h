@@ -9,7 +9,7 @@
 #include "node/node.h"
 #include "tls/tls.h"
 
-struct certificates {
+struct server_tls_contexts {
     const struct tls_files *files; /* NULL if no listener uses TLS; borrowed */
     /* files for the gateway's TLS listener, or NULL; borrowed */
     const struct tls_files *gateway_files;
@@ -26,12 +26,14 @@ struct certificates {
 
 /* Creates the TLS contexts from the fields `files`, `trust` and `node`, which the caller must have
  * set. Fails like tls_context_open, and then leaves nothing allocated. */
-ERR_CHECKED enum err certificates_open(struct certificates *certificates, struct err_note *note);
+ERR_CHECKED enum err certificates_open(struct server_tls_contexts *certificates,
+                                       struct err_note *note);
 /* Reloads the certificate files while the edge threads are running. Only new connections are
  * affected. On failure nothing changes. */
-ERR_CHECKED enum err certificates_reload(struct certificates *certificates, struct err_note *note);
+ERR_CHECKED enum err certificates_reload(struct server_tls_contexts *certificates,
+                                         struct err_note *note);
 /* Frees the TLS contexts. Call it after the listeners have closed. Safe to call without
  * certificates_open. */
-void certificates_free(struct certificates *certificates);
+void certificates_free(struct server_tls_contexts *certificates);
 
 #endif

@@ -32,8 +32,8 @@ void cluster_server_await_async_step(struct cluster_server *server)
     }
 }
 
-void cluster_server_run_on_edge(struct cluster_server *server, struct node_edge *edge,
-                                void (*fn)(void *self), void *self)
+void cluster_server_run_on_io_thread(struct cluster_server *server, struct node_edge *edge,
+                                     void (*fn)(void *self), void *self)
 {
     NODE_EDGE_MUST_POST(edge, fn, self);
     cluster_server_await_async_step(server);
@@ -85,7 +85,7 @@ static enum err start_node(void *state, struct err_note *note)
     node_on_fatal(self->node, self->on_fatal, self->on_fatal_self);
     if (self->inherited > 0) {
         struct startup_catch_up_read wait = {.reading = {.done = on_caught_up}, .server = self};
-        cluster_server_run_on_edge(self, node_duties(self->node), start_catch_up_read, &wait);
+        cluster_server_run_on_io_thread(self, node_duties(self->node), start_catch_up_read, &wait);
     }
     return ERR_OK;
 }
@@ -133,7 +133,7 @@ static enum err open_certificates(void *state, struct err_note *note)
 {
     struct cluster_server *self = state;
     const struct validated_cluster_settings *plan = self->plan;
-    self->certificates = (struct certificates){
+    self->certificates = (struct server_tls_contexts){
         .files = plan->serves_tls ? &plan->tls : NULL,
         .gateway_files = plan->gateway_serves_tls ? &plan->gateway_files : NULL,
         .trust = {.authorities = plan->tls_servers},

@@ -33,7 +33,7 @@ struct cluster_server {
     uint32_t on_secret_count;
 
     struct node *node;
-    struct certificates certificates;
+    struct server_tls_contexts certificates;
     struct problem_monitor *problem_monitor;
     struct gossip *gossip;
     struct frontends *frontends;
@@ -51,8 +51,8 @@ void cluster_server_wake_main_thread(void *server);
 /* Blocks until cluster_server_wake_main_thread has been called once. */
 void cluster_server_await_async_step(struct cluster_server *server);
 /* Runs `fn` on the thread of `edge`, and waits until cluster_server_wake_main_thread is called. */
-void cluster_server_run_on_edge(struct cluster_server *server, struct node_edge *edge,
-                                void (*fn)(void *self), void *self);
+void cluster_server_run_on_io_thread(struct cluster_server *server, struct node_edge *edge,
+                                     void (*fn)(void *self), void *self);
 
 /* The following macros define the callbacks of a server_component. `self` is a `struct TYPE *`, its
  * field NAME holds the component, and its field `cluster` points to the struct cluster_server. */

@@ -122,7 +122,7 @@ enum err planner_check_listen_address(struct planner *p, const char *flag, const
                               : "");
 }
 
-enum err planner_need_certificate(struct planner *p, const char *flag)
+enum err planner_require_certificate(struct planner *p, const char *flag)
 {
     p->cluster->serves_tls = true;
     return p->given.tls_certificate != NULL && p->given.tls_key != NULL
@@ -136,7 +136,7 @@ enum err planner_check_tls_listener(struct planner *p, const char *flag, const c
     if (text == NULL) {
         return ERR_OK;
     }
-    TRY(planner_need_certificate(p, flag));
+    TRY(planner_require_certificate(p, flag));
     return planner_check_listen_address(
         p, flag, text, credentials != NULL ? PLANNER_CERTIFICATES : PLANNER_UNGUARDED, ret_addr);
 }

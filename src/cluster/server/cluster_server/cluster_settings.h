@@ -141,7 +141,7 @@ ERR_CHECKED enum err planner_check_tls_listener(struct planner *p, const char *f
 ERR_CHECKED enum err planner_check_tls_api_listener(struct planner *p, const char *flag,
                                                     const char *text, struct net_addr *ret_addr);
 /* Checks that there is a certificate for the TLS that `flag` enables, and has it loaded. */
-ERR_CHECKED enum err planner_need_certificate(struct planner *p, const char *flag);
+ERR_CHECKED enum err planner_require_certificate(struct planner *p, const char *flag);
 /* Validates the HOST:PORT to advertise to clients and copies it to `dest`. */
 ERR_CHECKED enum err planner_check_advertised_address(struct planner *p, const char *flag,
                                                       const char *text,

@@ -60,7 +60,7 @@ enum err frontends_open(void *state, struct err_note *note)
         edge->server = server;
         edge->edge = node_edge_at(server->node, i);
         server->frontends->edges[i] = edge;
-        cluster_server_run_on_edge(server, edge->edge, open_early_frontends_on_thread, edge);
+        cluster_server_run_on_io_thread(server, edge->edge, open_early_frontends_on_thread, edge);
     }
     return ERR_OK;
 }
@@ -91,8 +91,8 @@ enum err frontends_listen(void *state, struct err_note *note)
     struct cluster_server *server = state;
     struct frontends *all = server->frontends;
     for (uint32_t i = 0; i < node_edge_count(server->node); i++) {
-        cluster_server_run_on_edge(server, all->edges[i]->edge, start_listening_on_thread,
-                                   all->edges[i]);
+        cluster_server_run_on_io_thread(server, all->edges[i]->edge, start_listening_on_thread,
+                                        all->edges[i]);
         if (all->err != ERR_OK) {
             *note = all->note;
             return all->err;
@@ -138,7 +138,8 @@ void frontends_close(void *state)
     }
     /* Until now, a request on any edge thread could read the metrics of all edge threads. */
     for (uint32_t i = 0; i < count; i++) {
-        cluster_server_run_on_edge(server, edges[i]->edge, close_frontends_on_thread, edges[i]);
+        cluster_server_run_on_io_thread(server, edges[i]->edge, close_frontends_on_thread,
+                                        edges[i]);
     }
 }
 

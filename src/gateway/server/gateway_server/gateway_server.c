@@ -80,7 +80,7 @@ static enum err check_tls_settings(const void *settings, void *plan, struct plan
     p->cluster->gateway_files.clients = given->tls_clients;
     p->cluster->gateway_serves_tls = true;
     if (p->given.tls_certificate != NULL || p->given.tls_key != NULL) {
-        TRY(planner_need_certificate(p, "gateway-tls"));
+        TRY(planner_require_certificate(p, "gateway-tls"));
     }
     enum listener_auth_method guard = given->is_public             ? PLANNER_PUBLIC
                                       : given->tls_clients != NULL ? PLANNER_CERTIFICATES

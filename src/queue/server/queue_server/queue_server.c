@@ -79,8 +79,8 @@ static enum err plan_nats_tls(const struct queue_settings *given, struct nats_cf
     cfg->monitor_tls = given->monitor_tls;
     cfg->verifies = p->given.tls_clients != NULL && cfg->tls != NATS_TLS_OFF;
     if (cfg->tls != NATS_TLS_OFF || cfg->monitor_tls) {
-        TRY(planner_need_certificate(p,
-                                     cfg->tls != NATS_TLS_OFF ? "nats-tls" : "nats-monitor-tls"));
+        TRY(planner_require_certificate(p, cfg->tls != NATS_TLS_OFF ? "nats-tls"
+                                                                    : "nats-monitor-tls"));
     }
     if (cfg->verifies && cfg->tls == NATS_TLS_OPTIONAL) {
         return PLANNER_REJECT(p, "--nats-tls optional would let clients connect without the "
@@ -103,7 +103,7 @@ static enum err plan_nats_websocket(const struct queue_settings *given, struct n
         }
     }
     if (given->websocket_tls) {
-        TRY(planner_need_certificate(p, "nats-websocket-tls"));
+        TRY(planner_require_certificate(p, "nats-websocket-tls"));
     }
     if (cfg->verifies && !given->websocket_tls) {
         return PLANNER_REJECT(p, "--nats-websocket without --nats-websocket-tls would let clients "
