@@ -22,7 +22,7 @@ struct ap_store *gossip_ap_store(struct gossip *gossip)
     return gossip->store;
 }
 
-struct ap_clock_readings gossip_now(const struct gossip *gossip)
+struct ap_clock_readings gossip_read_clocks(const struct gossip *gossip)
 {
     const struct loop *loop = gossip->controller.loop;
     return (struct ap_clock_readings){loop_now(loop), clk_cluster_ms(), loop_suspicion_lag(loop)};
@@ -87,7 +87,7 @@ static void on_ap_message(struct lanes_handler *handler, struct lanes_node_threa
 {
     struct gossip *gossip = CONTAINER_OF(handler, struct gossip, messages);
     ap_store_set_backpressure(gossip->store, ap_queue_is_behind(gossip->queue));
-    if (ap_store_receive(gossip->store, gossip_now(gossip), from.node, body) != ERR_OK &&
+    if (ap_store_receive(gossip->store, gossip_read_clocks(gossip), from.node, body) != ERR_OK &&
         may_log_warning(gossip)) {
         log_event(LOG_SOFT_MESSAGE_REFUSED, "peer=%u bytes=%zu", from.node, body.len);
     }
@@ -107,7 +107,7 @@ static void run_due_work_at_loop_end(struct loop_hook *hook)
     uint64_t given = ap_queue_added_count(gossip->queue);
     /* runs first, because a completed wait's callback may write again */
     gossip_process_ack_waits(gossip, false);
-    clk_ns at = ap_store_run_due_work(gossip->store, gossip_now(gossip));
+    clk_ns at = ap_store_run_due_work(gossip->store, gossip_read_clocks(gossip));
     gossip_members_refresh(gossip);
     if (ap_queue_added_count(gossip->queue) != given) {
         /* run again: the catalog's end-of-iteration hook may have run already */
@@ -254,7 +254,7 @@ static void open_gossip(struct controller *controller)
                                .seed = {rnd_u64(rnd), rnd_u64(rnd)}};
     const struct ap_host_callbacks env = {gossip, send_by_lane, queue_changed_record_for_catalog,
                                           on_lease_expired, may_postpone_expiry};
-    gossip->store = ap_store_new(&cfg, &env, gossip_now(gossip));
+    gossip->store = ap_store_new(&cfg, &env, gossip_read_clocks(gossip));
     gossip->listener.event = resume_loading_after_catalog;
     node_listen(gossip->controller.edge, &gossip->listener);
     gossip->overload =
@@ -277,7 +277,7 @@ static void close_gossip(struct controller *controller)
     gossip->is_stopping = true;
     problem_source_remove(controller->node, &gossip->overload);
     gossip_ack_waits_stop(gossip);
-    (void)ap_store_run_due_work(gossip->store, gossip_now(gossip));
+    (void)ap_store_run_due_work(gossip->store, gossip_read_clocks(gossip));
     lanes_set_handler(node_lanes(gossip->controller.edge), LANES_AP, NULL);
     loop_hook_remove(&gossip->hook);
     loop_timer_cancel(gossip->controller.loop, &gossip->timer);

@@ -32,7 +32,7 @@ void gossip_stop(struct gossip *gossip, void (*on_stopped)(void *self), void *se
 /* Returns the AP store for reading and writing. Writes made during an event loop iteration are sent
  * to the other nodes at its end. */
 struct ap_store *gossip_ap_store(struct gossip *gossip);
-struct ap_clock_readings gossip_now(const struct gossip *gossip);
+struct ap_clock_readings gossip_read_clocks(const struct gossip *gossip);
 
 /* Callbacks of the module that interprets the AP store's records; they correspond to those of
  * struct ap_host_callbacks. If none are set, every lease that expires is extended by one second. */

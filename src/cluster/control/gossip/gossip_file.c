@@ -151,7 +151,8 @@ static bool load_next_piece(struct gossip *gossip)
         return false;
     }
     if (get_u32(frame + 4) != crc32c(0, piece.data, len) ||
-        ap_store_load_piece(gossip->store, gossip_now(gossip), piece, file->after_gap) != ERR_OK) {
+        ap_store_load_piece(gossip->store, gossip_read_clocks(gossip), piece, file->after_gap) !=
+            ERR_OK) {
         log_file_corruption(file, "the chunk that ends here is corrupt and is skipped");
         file->after_gap = true;
     }

@@ -58,7 +58,8 @@ static void refresh_member_list(struct gossip *gossip)
             gossip->members[gossip->member_count++] = node;
         }
     }
-    ap_store_set_members(gossip->store, gossip_now(gossip), gossip->members, gossip->member_count);
+    ap_store_set_members(gossip->store, gossip_read_clocks(gossip), gossip->members,
+                         gossip->member_count);
 }
 
 static void on_member_changed(struct controller *controller, const struct apply_change *change)

@@ -139,8 +139,9 @@ static enum err save_instance_to_ap_store(struct ap_command_scratch_registry *s,
         return err == ERR_FULL ? ERR_TOO_LARGE : err;
     }
     write.value = buf_bytes(&s->record);
-    err = ap_store_put(gossip_ap_store(gossip), gossip_now(gossip), &write);
-    return goes ? ap_store_remove(gossip_ap_store(gossip), gossip_now(gossip), write.key) : err;
+    err = ap_store_put(gossip_ap_store(gossip), gossip_read_clocks(gossip), &write);
+    return goes ? ap_store_remove(gossip_ap_store(gossip), gossip_read_clocks(gossip), write.key)
+                : err;
 }
 
 static enum err apply_in_temporary_registry(struct ap_command_scratch_registry *s)
@@ -255,7 +256,7 @@ void discovery_remove_system_check(struct node *node,
     uint8_t key[CATALOG_KEY_MAX];
     struct discovery *d = node_discovery(node);
     if (d != NULL) {
-        enum err err = ap_store_remove(gossip_ap_store(d->gossip), gossip_now(d->gossip),
+        enum err err = ap_store_remove(gossip_ap_store(d->gossip), gossip_read_clocks(d->gossip),
                                        system_check_key(system_check, key));
         CHECK(err != ERR_TOO_LARGE);
     }

@@ -58,8 +58,8 @@ enum err discovery_put_or_renew_record(struct discovery *d, const struct ap_writ
 {
     struct ap_store *map = gossip_ap_store(d->gossip);
     return record_matches_write(ap_store_get(map, write->key), write)
-               ? ap_store_renew_lease(map, gossip_now(d->gossip), write->key)
-               : ap_store_put(map, gossip_now(d->gossip), write);
+               ? ap_store_renew_lease(map, gossip_read_clocks(d->gossip), write->key)
+               : ap_store_put(map, gossip_read_clocks(d->gossip), write);
 }
 
 enum err discovery_judge(struct node *node, const struct registry_check *check)
@@ -78,8 +78,8 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
     if (check->status != REGISTRY_CRITICAL && check->instance_id.len > 0) {
         /* Renew the instance's record, so that the other side of a partition, which cannot reach
          * the instance, cannot remove it for this side too. */
-        enum err renewed =
-            ap_store_renew_lease(map, gossip_now(d->gossip), instance_key_of_check(check, key));
+        enum err renewed = ap_store_renew_lease(map, gossip_read_clocks(d->gossip),
+                                                instance_key_of_check(check, key));
         (void)renewed; /* fails for a CP instance, which has no record */
     }
     if (check->type == REGISTRY_CHECK_TTL || check->node == node_config(node)->id ||
@@ -90,7 +90,7 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
      * reachable again. */
     return record_matches_write(ap_store_get(map, record.write.key), &record.write)
                ? ERR_OK
-               : ap_store_put_keeping_stamp(map, gossip_now(d->gossip), &record.write);
+               : ap_store_put_keeping_stamp(map, gossip_read_clocks(d->gossip), &record.write);
 }
 
 enum err discovery_start_check_ttl(struct node *node, const struct registry_check *check)
@@ -109,7 +109,7 @@ enum err discovery_start_check_ttl(struct node *node, const struct registry_chec
         memcpy(record.value, old->value.data, old->value.len);
         record.write.value.len = old->value.len;
     }
-    return ap_store_put_keeping_stamp(gossip_ap_store(d->gossip), gossip_now(d->gossip),
+    return ap_store_put_keeping_stamp(gossip_ap_store(d->gossip), gossip_read_clocks(d->gossip),
                                       &record.write);
 }
 
@@ -119,7 +119,7 @@ void discovery_remove_check_result(struct node *node, const struct registry_chec
     struct discovery *d = node_discovery(node);
     const struct catalog_about record_key = catalog_health_record_id(check);
     if (d != NULL) {
-        ap_store_remove_keeping_stamp(gossip_ap_store(d->gossip), gossip_now(d->gossip),
+        ap_store_remove_keeping_stamp(gossip_ap_store(d->gossip), gossip_read_clocks(d->gossip),
                                       catalog_record_key(&record_key, key));
     }
 }
@@ -132,7 +132,7 @@ bool discovery_reap_ap_instance(struct node *node, const struct registry_check *
     if (d == NULL || ap_store_get(gossip_ap_store(d->gossip), key) == NULL) {
         return false;
     }
-    ap_store_remove_keeping_stamp(gossip_ap_store(d->gossip), gossip_now(d->gossip), key);
+    ap_store_remove_keeping_stamp(gossip_ap_store(d->gossip), gossip_read_clocks(d->gossip), key);
     return true;
 }
 

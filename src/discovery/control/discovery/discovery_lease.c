@@ -231,8 +231,9 @@ static void remove_expired_instances(struct loop_call *call)
         }
         if (removal.about.kind == CATALOG_RECORD_INSTANCE ||
             node_peek(d->edge, CATALOG_GROUP, propose_expired_removal, &removal) == ERR_NOT_FOUND) {
-            ap_store_remove_keeping_stamp(map, gossip_now(d->gossip), ended.key);
-        } else if (ap_store_put_keeping_stamp(map, gossip_now(d->gossip), &ended) != ERR_OK) {
+            ap_store_remove_keeping_stamp(map, gossip_read_clocks(d->gossip), ended.key);
+        } else if (ap_store_put_keeping_stamp(map, gossip_read_clocks(d->gossip), &ended) !=
+                   ERR_OK) {
             break; /* The AP store is full; the remaining leases become due again. */
         }
     }
@@ -341,8 +342,8 @@ static void on_eureka_lease_renewal(struct lanes_handler *handler,
     record_key.service = read_blob(&r, REGISTRY_NAME_MAX);
     record_key.id = read_raw(&r, reader_left(&r));
     if (from.node != node_config(d->node)->id ||
-        ap_store_renew_lease(map, gossip_now(d->gossip), catalog_record_key(&record_key, key)) ==
-            ERR_OK) {
+        ap_store_renew_lease(map, gossip_read_clocks(d->gossip),
+                             catalog_record_key(&record_key, key)) == ERR_OK) {
         return;
     }
     record_key.kind = CATALOG_RECORD_LEASE;

@@ -154,7 +154,7 @@ static enum err copy_instance_to_cp_store(struct reconcile_context *t)
         return ERR_NOT_FOUND;
     }
     if (catalog_doubles(t->txn, t->instance, find_newer_cp_registration, t) == ERR_EXISTS) {
-        return ap_store_remove(gossip_ap_store(d->gossip), gossip_now(d->gossip), t->key);
+        return ap_store_remove(gossip_ap_store(d->gossip), gossip_read_clocks(d->gossip), t->key);
     }
     if (!all_members_applied_modes(d)) {
         loop_timer_after(d->loop, &d->mode_wait_timer, HOLD_EVERY, check_members_applied_modes);
@@ -177,7 +177,7 @@ static enum err copy_instance_to_ap_store(void *context, struct table_txn *repli
     const struct catalog_ap_instance_value held = {MOVER, buf_bytes(&t->entry)};
     TRY(catalog_instance_record_encode(&held, &t->value));
     const struct ap_write_request write = {t->key, buf_bytes(&t->value), t->instance->lease_ms};
-    return ap_store_put_keeping_stamp(gossip_ap_store(gossip), gossip_now(gossip), &write);
+    return ap_store_put_keeping_stamp(gossip_ap_store(gossip), gossip_read_clocks(gossip), &write);
 }
 
 static enum err remove_from_cp_store(struct reconcile_context *t)
@@ -202,7 +202,8 @@ static enum err ensure_lease_record(struct reconcile_context *t)
     const struct ap_write_request lease = {.key = catalog_record_key(&record_key, key),
                                            .lease_ms = t->instance->lease_ms};
     return ap_store_get(gossip_ap_store(gossip), lease.key) == NULL
-               ? ap_store_put_keeping_stamp(gossip_ap_store(gossip), gossip_now(gossip), &lease)
+               ? ap_store_put_keeping_stamp(gossip_ap_store(gossip), gossip_read_clocks(gossip),
+                                            &lease)
                : ERR_OK;
 }
 
@@ -213,8 +214,9 @@ static enum err move_instance_between_stores(struct reconcile_context *t,
     if (where.source == CATALOG_SOFT) {
         return where.in_both ? remove_from_cp_store(t) : copy_instance_to_cp_store(t);
     }
-    return where.in_both ? ap_store_remove(gossip_ap_store(gossip), gossip_now(gossip), t->key)
-                         : node_peek(t->discovery->edge, 0, copy_instance_to_ap_store, t);
+    return where.in_both
+               ? ap_store_remove(gossip_ap_store(gossip), gossip_read_clocks(gossip), t->key)
+               : node_peek(t->discovery->edge, 0, copy_instance_to_ap_store, t);
 }
 
 /* Moves one instance towards the store that its mode requires, and ensures that it has a lease if
@@ -303,7 +305,7 @@ static enum err delete_orphaned_records(void *context, struct table_txn *txn)
         if (catalog_key_parse(record->key, &record_key) &&
             record_key.kind != CATALOG_RECORD_INSTANCE &&
             discovery_check_record_has_owner(&record_key, txn) == ERR_NOT_FOUND) {
-            ap_store_remove_keeping_stamp(map, gossip_now(d->gossip),
+            ap_store_remove_keeping_stamp(map, gossip_read_clocks(d->gossip),
                                           catalog_record_key(&record_key, key));
         }
     }

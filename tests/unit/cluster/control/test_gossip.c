@@ -66,7 +66,7 @@ static void do_write(struct controller_call *call)
         const struct ap_write_request write = {bytes_of_str(name), bytes_of(value, sizeof(value)),
                                                0};
         enum err err =
-            ap_store_put(gossip_ap_store(call->gossip), gossip_now(call->gossip), &write);
+            ap_store_put(gossip_ap_store(call->gossip), gossip_read_clocks(call->gossip), &write);
         CHECK(err == ERR_OK);
     }
     call->wait.done = on_waited;
