@@ -82,7 +82,7 @@ static const uint8_t FRAMES[LANES_KINDS] = {[LANES_BROADCAST] = PEERS_FRAME_NEWS
 
 /* Returns the destination edge of a frame. A response goes to the edge that sent the request, and
  * all other frames go to the controller thread. */
-static uint32_t destination_edge(uint8_t kind, struct bytes body)
+static uint32_t destination_io_thread(uint8_t kind, struct bytes body)
 {
     uint64_t edge = kind == PEERS_FRAME_ANSWER ? get_u64(body.data) >> TAG_EDGE_SHIFT : 0;
     return edge == 0 ? LANES_CONTROLLER_THREAD : (uint32_t)edge - 1;
@@ -93,15 +93,15 @@ enum err node_frame_send_by_lane(struct node_edge *edge, raft_node_id to, uint8_
 {
     for (uint32_t lane = LANES_INTERNAL + 1; lane < LANES_KINDS; lane++) {
         if (FRAMES[lane] == kind) {
-            const struct lanes_node_thread_address at = {to, destination_edge(kind, body)};
+            const struct lanes_node_thread_address at = {to, destination_io_thread(kind, body)};
             return lanes_send(edge->lanes, at, (enum lanes_message_kind)lane, body);
         }
     }
     return ERR_CLOSED;
 }
 
-static enum err send_frame_by_core(struct node_edge *edge, raft_node_id to, uint8_t kind,
-                                   struct bytes body)
+static enum err send_frame_via_core_thread(struct node_edge *edge, raft_node_id to, uint8_t kind,
+                                           struct bytes body)
 {
     struct core_msg *msg = node_core_msg_new(CORE_FRAME, body.len);
     msg->to = to;
@@ -119,7 +119,7 @@ enum err node_frame_send(struct node_edge *edge, raft_node_id to, uint8_t kind, 
 {
     enum err err = node_frame_send_by_lane(edge, to, kind, body);
     if (err == ERR_CLOSED) {
-        return send_frame_by_core(edge, to, kind, body);
+        return send_frame_via_core_thread(edge, to, kind, body);
     }
     return err;
 }

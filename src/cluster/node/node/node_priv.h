@@ -395,7 +395,7 @@ void node_proposal_end(struct node_edge *edge, uint64_t tag, enum err err,
                        const struct node_result *result);
 
 /* node_aside.c */
-struct node_pre_repair_state_cleanup {
+struct node_repair_leftover_cleanup {
     struct loop_timer timer;
     struct job job;
     bool wanted;  /* a log is being repaired, so the state that was set aside is still needed */
@@ -460,7 +460,7 @@ struct node {
     struct list snapshot_wants;
     struct list snapshot_asks;  /* list of struct snapshot_ask: peers that need a snapshot file */
     struct list snapshot_drops; /* list of struct drop_job: snapshot files that are being removed */
-    struct node_pre_repair_state_cleanup aside;
+    struct node_repair_leftover_cleanup aside;
     struct node_scrub *scrub;           /* NULL if scrubbing is disabled */
     _Atomic uint64_t scrub_added_bytes; /* these three are the sums of node_add_scrub_stats */
     _Atomic uint64_t scrub_added_found;
