@@ -45,7 +45,7 @@ static void make_problem_alert_series(const struct problem *problem,
                                       const struct builtin_rule_compat_override *override,
                                       struct problem_alert_series *ret_series)
 {
-    const enum problem_subject_kind subject = problem_kind_of(problem)->subject;
+    const enum problem_subject_kind subject = problem_definition_of(problem)->subject;
     const bool has_consumer = subject == PROBLEM_OF_STREAM;
     struct label labels[] = {
         {bytes_of_str(subject_label(subject)), problem->subject},
@@ -70,7 +70,8 @@ static void append_problems_caused_by(const struct problem_list *problems,
         const struct problem *problem = &problems->at[i];
         if (problem->root == cause && count++ < CONSEQUENCES_NAMED) {
             CHECK_OK(buf_printf(to, "%s", count > 1 ? "; " : ""));
-            CHECK_OK(problem_expand_text_template(problem, problem_kind_of(problem)->summary, to));
+            CHECK_OK(
+                problem_expand_text_template(problem, problem_definition_of(problem)->summary, to));
         }
     }
     if (count > CONSEQUENCES_NAMED) {
@@ -82,7 +83,7 @@ static void annotate_alert(const struct problem_list *problems, const struct pro
                            struct alert *alert)
 {
     static const char *const NAMES[] = {"summary", "description", "next_step", "consequences"};
-    const struct problem_code_definition *kind = problem_kind_of(problem);
+    const struct problem_code_definition *kind = problem_definition_of(problem);
     const char *const patterns[] = {kind->summary, kind->cause, kind->next_step};
     struct buf texts[COUNT_OF(NAMES)];
     struct label annotations[COUNT_OF(NAMES)];

@@ -26,7 +26,7 @@ struct problem_list_response_builder {
 
 static bool may_read_problem(const struct web_ask *request, const struct problem *problem)
 {
-    const struct problem_code_definition *kind = problem_kind_of(problem);
+    const struct problem_code_definition *kind = problem_definition_of(problem);
     const struct bytes none = bytes_of(NULL, 0);
     switch (kind->subject) {
     case PROBLEM_OF_SERVICE:
@@ -100,7 +100,7 @@ static void write_problem_text(struct problem_list_response_builder *response,
 static void write_problem_fields(struct problem_list_response_builder *response,
                                  const struct problem *problem)
 {
-    const struct problem_code_definition *kind = problem_kind_of(problem);
+    const struct problem_code_definition *kind = problem_definition_of(problem);
     struct json_out *out = response->out;
     char id[sizeof("0123456789abcdef")];
     char since[sizeof("2026-01-01T00:00:00.000Z")];

@@ -84,7 +84,7 @@ static void add_from_source(const struct problem_monitor *monitor,
     const struct node_cfg *cfg = node_config(monitor->controller.node);
     for (size_t i = 0; i < source->found.count; i++) {
         struct problem problem = source->found.at[i];
-        const struct problem_code_definition *kind = problem_kind_of(&problem);
+        const struct problem_code_definition *kind = problem_definition_of(&problem);
         if (kind->subject == PROBLEM_OF_NODE && problem.subject.len == 0) {
             problem.subject = bytes_of_str(cfg->name);
         }

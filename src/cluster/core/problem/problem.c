@@ -36,7 +36,7 @@ const struct problem_param *problem_param(const struct problem *problem, struct 
 uint64_t problem_id(const struct problem *problem)
 {
     struct hash_seed seed = {0, 0};
-    seed.k0 = hash_bytes(seed, bytes_of_str(problem_kind_of(problem)->name));
+    seed.k0 = hash_bytes(seed, bytes_of_str(problem_definition_of(problem)->name));
     seed.k1 = hash_bytes(seed, problem->subject);
     return hash_bytes(seed, problem->part);
 }

@@ -116,7 +116,8 @@ static inline void problem_add_involved_node(struct problem *problem, uint32_t n
     problem->nodes[node / 64] |= UINT64_C(1) << (node % 64);
 }
 
-static inline const struct problem_code_definition *problem_kind_of(const struct problem *problem)
+static inline const struct problem_code_definition *
+problem_definition_of(const struct problem *problem)
 {
     return &PROBLEM_KINDS[problem->code];
 }

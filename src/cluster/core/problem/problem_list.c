@@ -85,7 +85,7 @@ void problem_add(struct problem_list *list, const struct problem *problem)
 {
     struct problem copy = *problem;
     copy.root = NULL;
-    copy.severity = copy.severity != 0 ? copy.severity : problem_kind_of(&copy)->severity;
+    copy.severity = copy.severity != 0 ? copy.severity : problem_definition_of(&copy)->severity;
     const size_t at = find_problem_position(list, &copy);
     if (at < list->count && compare_keys(&list->at[at], &copy) == 0) {
         merge_problem(&list->at[at], &copy);
@@ -122,14 +122,14 @@ void problem_list_inherit_start_times(struct problem_list *list,
 
 static bool has_outlasted_report_delay(const struct problem *problem, clk_ns now)
 {
-    return now >= problem->found_at + CLK_S(problem_kind_of(problem)->delay_s);
+    return now >= problem->found_at + CLK_S(problem_definition_of(problem)->delay_s);
 }
 
 bool problem_is_ready_to_report(const struct problem *problem, clk_ns now)
 {
     const struct problem *root = problem->root;
     const bool waits_for_root = root != NULL && root->found_at <= problem->found_at &&
-                                (problem_kind_of(root)->traits & (IS_NODE | IS_QUORUM)) != 0;
+                                (problem_definition_of(root)->traits & (IS_NODE | IS_QUORUM)) != 0;
     return has_outlasted_report_delay(problem, now) &&
            (!waits_for_root || has_outlasted_report_delay(root, now));
 }
@@ -145,8 +145,8 @@ static bool shares_node(const struct problem *a, const struct problem *b)
 
 static bool is_cause_of_problem(const struct problem *cause, const struct problem *problem)
 {
-    const unsigned links = problem_kind_of(cause)->traits &
-                           (problem_kind_of(problem)->traits >> AFTER_SHIFT) & UINT8_MAX;
+    const unsigned links = problem_definition_of(cause)->traits &
+                           (problem_definition_of(problem)->traits >> AFTER_SHIFT) & UINT8_MAX;
     return (links & (IS_QUORUM | IS_GROUP)) != 0 ||
            ((links & (IS_NODE | IS_DISK)) != 0 && shares_node(cause, problem)) ||
            ((links & IS_SERVICE) != 0 && bytes_eq(cause->subject, problem->subject));

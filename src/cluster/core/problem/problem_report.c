@@ -11,7 +11,7 @@ enum {
 static void write_problem(struct writer *to, const struct problem *problem)
 {
     write_u8(to, RECORD_PROBLEM);
-    write_blob(to, bytes_of_str(problem_kind_of(problem)->name));
+    write_blob(to, bytes_of_str(problem_definition_of(problem)->name));
     write_blob(to, problem->subject);
     write_blob(to, problem->part);
     write_u8(to, (uint8_t)problem->severity);
@@ -44,7 +44,7 @@ void problem_report_write(const struct problem_list *found, clk_ns now, struct b
         if (to->len == 0) {
             write_u8(&writer, REPORT_VERSION);
         }
-        if ((problem_kind_of(problem)->traits & IS_LOCAL) != 0) {
+        if ((problem_definition_of(problem)->traits & IS_LOCAL) != 0) {
             write_problem(&writer, problem);
         } else {
             write_u8(&writer, RECORD_START);

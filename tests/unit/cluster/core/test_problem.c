@@ -54,7 +54,7 @@ static void assert_groups(const char *expected)
         const struct problem *one = &list.at[i];
         const struct bytes root = one->root != NULL ? one->root->subject : BYTES_LITERAL("");
         assert_int_equal(buf_printf(&text, "%s%s:%.*s%s%.*s", i > 0 ? " " : "",
-                                    problem_kind_of(one)->name, BYTES_PRINT(one->subject),
+                                    problem_definition_of(one)->name, BYTES_PRINT(one->subject),
                                     one->root != NULL ? "<" : "", BYTES_PRINT(root)),
                          ERR_OK);
     }
