@@ -217,7 +217,7 @@ COMPONENT_START_STOP(cluster_server, groups, &self->groups)
 COMPONENT_START_STOP(cluster_server, expiry, &self->expiry)
 
 /* clang-format off */
-static const struct listener LISTENERS[] = {
+static const struct listener_spec LISTENERS[] = {
     {20, "http", PLAN(http), LISTENER_API, PLAN(http_unnamed), .published = offsetof(struct node_cfg, http_addr)},
     {30, "http-tls", PLAN(http_tls), .traits = LISTENER_API | LISTENER_TLS},
     {50, "peer-listen", PLAN(peer), LISTENER_UNPROBED, .published = offsetof(struct node_cfg, peer_addr)},

@@ -14,7 +14,7 @@ static bool is_plan_flag_set(void *plan, size_t offset)
 
 struct configured_listener listeners_resolve_spec(struct subsystem_spec_ref row, void *plans)
 {
-    const struct listener *it = row.row;
+    const struct listener_spec *it = row.row;
     void *plan = subsystem_member(plans, row.of->plan);
     return (struct configured_listener){
         it, plan, subsystem_member(plan, it->addr), is_plan_flag_set(plan, it->unnamed),
@@ -49,7 +49,7 @@ static enum err probe_listener(const struct configured_listener *it, struct node
                                struct err_note *note)
 {
     char addr[NET_ADDR_TEXT_MAX];
-    const struct listener *row = it->row;
+    const struct listener_spec *row = it->row;
     if (it->addr->len == 0 || (row->traits & LISTENER_UNPROBED) != 0) {
         return ERR_OK;
     }

@@ -11,7 +11,7 @@
 /* A listener's definition, with the address and the TLS setting that the subsystem's validated
  * settings (its plan; see subsystem.h) give it. */
 struct configured_listener {
-    const struct listener *row;
+    const struct listener_spec *row;
     void *plan;            /* the plan of its subsystem */
     struct net_addr *addr; /* points into `plan` */
     bool unnamed;

@@ -38,7 +38,7 @@ enum listener_flag {
 
 /* An address that the server listens on. Ports are probed in the order of the tables; the rank only
  * decides between two listeners with the same port. The optional offsets are 0 if unused. */
-struct listener {
+struct listener_spec {
     uint32_t rank;
     const char *name; /* also the name of its flag */
     size_t addr;      /* offset in the plan of a struct net_addr, whose len is 0 if disabled */

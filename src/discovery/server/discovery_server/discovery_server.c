@@ -186,7 +186,7 @@ static const struct settings_section SECTIONS[] = {
     {550, resolve_dns_settings, FLAG_TABLE(DNS_FLAGS)},
 };
 
-static const struct listener LISTENERS[] = {
+static const struct listener_spec LISTENERS[] = {
     {120, "eureka", PLAN(eureka.addr), LISTENER_API | LISTENER_YIELDS, PLAN(eureka_unnamed),
      .published = offsetof(struct node_cfg, eureka_addr)},
     {110, "eureka-tls", PLAN(eureka.secure), .traits = LISTENER_API | LISTENER_TLS},

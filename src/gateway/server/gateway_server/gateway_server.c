@@ -229,7 +229,7 @@ static const struct settings_section SECTIONS[] = {
     {920, check_tcp_settings, FLAG_TABLE(LOG_FLAGS)},
 };
 
-static const struct listener LISTENERS[] = {
+static const struct listener_spec LISTENERS[] = {
     {10, "gateway-tls", PLAN(cfg.secure), .traits = LISTENER_TLS},
     {40, "gateway", PLAN(cfg.addr), LISTENER_PER_EDGE, PLAN(unnamed), .published = offsetof(struct node_cfg, gateway_addr)},
     {45, "public", PLAN(cfg.public_addr), .traits = LISTENER_PER_EDGE},

@@ -236,7 +236,7 @@ static const struct settings_section SECTIONS[] = {
     {700, validate_logs_settings, FLAG_TABLE(FLAGS)},
 };
 
-static const struct listener LISTENERS[] = {
+static const struct listener_spec LISTENERS[] = {
     {170, "loki", PLAN(loki), LISTENER_API | LISTENER_YIELDS, .unnamed = PLAN(loki_unnamed)},
     {90, "loki-tls", PLAN(loki_tls), .traits = LISTENER_API | LISTENER_TLS},
     {180, "syslog", PLAN(syslog), LISTENER_UDP | LISTENER_YIELDS, .unnamed = PLAN(syslog_unnamed)},

@@ -328,7 +328,7 @@ static const struct settings_section SECTIONS[] = {
     {910, .check = plan_advertised_address},
 };
 
-static const struct listener LISTENERS[] = {
+static const struct listener_spec LISTENERS[] = {
     {150, "nats", PLAN(nats.addr), LISTENER_API | LISTENER_YIELDS | LISTENER_PER_EDGE, PLAN(unnamed),
      offsetof(struct node_cfg, nats_addr), PLAN(has_tls), disable_monitor_if_nats_is_off},
     {140, "nats-websocket", PLAN(nats.websocket), LISTENER_API, .has_tls = PLAN(nats.websocket_tls)},

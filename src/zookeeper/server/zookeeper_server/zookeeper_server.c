@@ -120,7 +120,7 @@ static const struct settings_section SECTIONS[] = {
     {420, .check = plan_tls_listener},
 };
 
-static const struct listener LISTENERS[] = {
+static const struct listener_spec LISTENERS[] = {
     {60, "zookeeper", PLAN(cfg.addr), LISTENER_API | LISTENER_PER_EDGE, PLAN(unnamed),
      .published = offsetof(struct node_cfg, zookeeper_addr)},
     {70, "zookeeper-tls", PLAN(cfg.secure), .traits = LISTENER_API | LISTENER_TLS | LISTENER_UNPROBED},

@@ -57,7 +57,7 @@ static void flag_names_are_unique_and_every_listener_has_a_flag(void **state)
     subsystem_rank(CONFIG_SUBSYSTEMS, SUBSYSTEM_LISTENERS, &rows);
     assert_true(rows.count > 0);
     for (size_t i = 0; i < rows.count; i++) {
-        const struct listener *listener = rows.at[i].row;
+        const struct listener_spec *listener = rows.at[i].row;
         assert_non_null(flags_find(CONFIG_FLAGS, listener->name, NULL));
     }
 }
