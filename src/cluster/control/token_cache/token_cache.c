@@ -333,7 +333,7 @@ void token_cache_attach_agent_settings(struct node_edge *edge,
     c->local = local;
 }
 
-struct token_cache_consul_agent_settings *token_cache_local(struct node_edge *edge)
+struct token_cache_consul_agent_settings *token_cache_agent_settings(struct node_edge *edge)
 {
     const struct token_cache *c = node_callers(edge);
     return c == NULL ? NULL : c->local;

@@ -25,7 +25,7 @@ struct token_cache_consul_agent_settings {
 void token_cache_attach_agent_settings(struct node_edge *edge,
                                        struct token_cache_consul_agent_settings *local);
 /* Returns the local settings attached to the edge, or NULL if there are none. */
-struct token_cache_consul_agent_settings *token_cache_local(struct node_edge *edge);
+struct token_cache_consul_agent_settings *token_cache_agent_settings(struct node_edge *edge);
 
 /* Sets the default token for Consul clients that present no token. An empty secret makes those
  * clients anonymous. May be called from any thread. */

@@ -119,7 +119,7 @@ static const struct access_holder *find_caller_without_secret(const struct acces
     const struct access_holder *named =
         token_cache_by_certificate(table, http_request_tls(request), now_ms);
     uint8_t hash[ACCESS_HASH_BYTES];
-    struct token_cache_consul_agent_settings *local = token_cache_local(web->edge);
+    struct token_cache_consul_agent_settings *local = token_cache_agent_settings(web->edge);
     if (named == NULL && token_cache_get_default_token_hash(local, hash) &&
         default_token_applies(local, request)) {
         return access_by_secret(table, hash, now_ms);

@@ -61,7 +61,7 @@ static uint64_t consume_bootstrap_reset_file(const struct web_ask *request)
     uint64_t index = 0;
     struct err_note note = {{0}};
     const struct token_cache_consul_agent_settings *local =
-        token_cache_local(request->frontend->web->edge);
+        token_cache_agent_settings(request->frontend->web->edge);
     if (local == NULL) {
         return 0;
     }
