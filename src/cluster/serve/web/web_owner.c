@@ -6,7 +6,7 @@
 #include "token_cache/token_cache_offsite.h"
 #include "web/web_access.h"
 
-struct ever_deployed_read {
+struct has_ever_deployed_lookup {
     struct node_reading reading;
     const struct machine_table *machine;
     enum err err; /* ERR_EXISTS if a service was ever deployed; ERR_OK if not */
@@ -15,7 +15,8 @@ struct ever_deployed_read {
 static void on_ever_deployed_read(struct node_reading *reading, enum err err,
                                   const struct node_snapshot *snapshot)
 {
-    struct ever_deployed_read *use = CONTAINER_OF(reading, struct ever_deployed_read, reading);
+    struct has_ever_deployed_lookup *use =
+        CONTAINER_OF(reading, struct has_ever_deployed_lookup, reading);
     bool has_fleet = false;
     if (err == ERR_OK) {
         err = admit_has_ever_deployed(use->machine, snapshot->txn, &has_fleet);
@@ -28,9 +29,10 @@ static void on_ever_deployed_read(struct node_reading *reading, enum err err,
 static enum err check_ever_deployed(const struct web_ask *request)
 {
     const struct node_call call = web_call(request->http);
-    struct ever_deployed_read use = {.reading.done = on_ever_deployed_read,
-                                     .machine = node_config(request->frontend->web->node)->machine,
-                                     .err = ERR_UNKNOWN};
+    struct has_ever_deployed_lookup use = {.reading.done = on_ever_deployed_read,
+                                           .machine =
+                                               node_config(request->frontend->web->node)->machine,
+                                           .err = ERR_UNKNOWN};
     TRY(node_read(request->frontend->web->edge, &call, NODE_STALE, &use.reading));
     return use.err;
 }

@@ -29,7 +29,7 @@ struct sortable_body_item {
 };
 
 /* The state that is needed only while a body is being built. */
-struct body_builder {
+struct cached_body_builder {
     struct web_slice slice;
     struct web_cached_body *body;
     struct web_shared *source; /* the request whose write() builds the body; also in `waiters` */
@@ -47,7 +47,7 @@ struct web_cached_body {
     struct web *web;
     struct map_node node;
     struct list link; /* link in web->kept, most recently used last; unlinked if not in the cache */
-    struct body_builder *builder; /* NULL once the body is complete */
+    struct cached_body_builder *builder; /* NULL once the body is complete */
     struct buf text;
     struct http_field extra_header;
     size_t counted; /* bytes that this body contributes to the totals in struct web */
@@ -231,7 +231,7 @@ static int compare_ranks(const void *one, const void *other)
 
 /* Sorts the body's array items by rank, in place. The items and their commas take the same space in
  * any order. */
-static void sort_items_by_rank(struct body_builder *builder)
+static void sort_items_by_rank(struct cached_body_builder *builder)
 {
     struct buf *text = &builder->body->text;
     struct sortable_body_item *items = (void *)builder->ranks.data;
@@ -265,7 +265,7 @@ static void zlib_free(void *context, void *memory)
     mem_free(memory);
 }
 
-static enum err begin_deflating(struct body_builder *builder)
+static enum err begin_deflating(struct cached_body_builder *builder)
 {
     struct web_cached_body *body = builder->body;
     z_stream *zip = &builder->zip;
@@ -283,7 +283,7 @@ static enum err begin_deflating(struct body_builder *builder)
     return ERR_INCOMPLETE;
 }
 
-static enum err deflate_next_part(struct body_builder *builder)
+static enum err deflate_next_part(struct cached_body_builder *builder)
 {
     z_stream *zip = &builder->zip;
     size_t left = builder->plain.len - zip->total_in;
@@ -296,7 +296,7 @@ static enum err deflate_next_part(struct body_builder *builder)
 
 static enum err build_next_part(struct web_slice *slice, const struct node_snapshot *snapshot)
 {
-    struct body_builder *builder = CONTAINER_OF(slice, struct body_builder, slice);
+    struct cached_body_builder *builder = CONTAINER_OF(slice, struct cached_body_builder, slice);
     struct web_cached_body *body = builder->body;
     if (body->is_deflated) {
         return deflate_next_part(builder);
@@ -317,7 +317,7 @@ static enum err build_next_part(struct web_slice *slice, const struct node_snaps
 
 /* Finishes building a body, successfully or not, and evicts bodies as needed. The waiting requests
  * remain in `making`, which the caller must free. */
-static void finish_body(struct body_builder *builder, enum err err)
+static void finish_body(struct cached_body_builder *builder, enum err err)
 {
     struct web_cached_body *body = builder->body;
     struct web *web = body->web;
@@ -346,7 +346,7 @@ static void on_body_built(struct web_slice *slice, enum err err,
                           const struct node_snapshot *snapshot)
 {
     (void)snapshot;
-    struct body_builder *builder = CONTAINER_OF(slice, struct body_builder, slice);
+    struct cached_body_builder *builder = CONTAINER_OF(slice, struct cached_body_builder, slice);
     finish_body(builder, err);
     LIST_DRAIN (struct web_shared, shared, &builder->waiters, link) {
         web_op_end(&shared->op);
@@ -367,7 +367,7 @@ static void on_waiter_cancel(struct web_op *op)
 {
     struct web_shared *shared = CONTAINER_OF(op, struct web_shared, op);
     list_remove(&shared->link);
-    struct body_builder *builder = shared->body == NULL ? NULL : shared->body->builder;
+    struct cached_body_builder *builder = shared->body == NULL ? NULL : shared->body->builder;
     if (builder == NULL) {
         return;
     }
@@ -379,7 +379,7 @@ static void on_waiter_cancel(struct web_op *op)
     mem_free(builder);
 }
 
-static void wait_for_body(struct web_shared *shared, struct body_builder *builder)
+static void wait_for_body(struct web_shared *shared, struct cached_body_builder *builder)
 {
     shared->op.cancel = on_waiter_cancel;
     shared->op.for_client_only = shared != builder->source;
@@ -408,7 +408,7 @@ static struct web_cached_body *new_body(struct web *web, struct bytes key, uint6
 static void start_building_body(struct web_shared *shared, const struct web_ask *request,
                                 bool takes_gzip, const struct node_snapshot *snapshot)
 {
-    struct body_builder *builder = mem_alloc(sizeof(*builder));
+    struct cached_body_builder *builder = mem_alloc(sizeof(*builder));
     builder->slice = (struct web_slice){.part = build_next_part, .done = on_body_built};
     builder->body = shared->body;
     builder->body->builder = builder;
