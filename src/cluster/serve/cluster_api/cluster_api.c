@@ -15,7 +15,7 @@ static const struct web_route ROUTES[] = {
     {"/v1/flotilla/groups/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_OPERATOR, WEB_ASKS, api_group},
     {"/v1/flotilla/settings", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_settings},
     {"/v1/flotilla/settings/*", WEB_PUT | WEB_DELETE, ACCESS_OPERATOR, WEB_WRITES, api_setting},
-    {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_answer_metrics},
+    {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_serve_metrics},
 };
 
 void cluster_api_mount(struct web *web)

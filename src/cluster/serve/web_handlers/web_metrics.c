@@ -3,7 +3,7 @@
 
 #include "metrics_export/metrics_export.h"
 
-void web_answer_metrics(const struct web_ask *request)
+void web_serve_metrics(const struct web_ask *request)
 {
     enum err err = metrics_export_print(request->frontend->web->edge, request->http->out);
     if (err != ERR_OK) {

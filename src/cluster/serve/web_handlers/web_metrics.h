@@ -6,6 +6,6 @@
 
 /* Responds with the node's metrics, appended to whatever is already in the request's `out`
  * buffer. */
-void web_answer_metrics(const struct web_ask *request);
+void web_serve_metrics(const struct web_ask *request);
 
 #endif

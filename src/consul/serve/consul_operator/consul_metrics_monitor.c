@@ -202,7 +202,7 @@ void consul_agent_metrics(const struct web_ask *request)
         accepts_media_type(request, "application/openmetrics-text") ||
         accepts_media_type(request, "version=0.0.4")) {
         write_consul_gauges(request, NULL);
-        web_answer_metrics(request);
+        web_serve_metrics(request);
         return;
     }
     struct buf text;

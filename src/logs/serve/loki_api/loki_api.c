@@ -63,7 +63,7 @@ static const struct web_route LOKI_ROUTES[] = {
      loki_handle_delete},
     {"/loki/api/v1/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, respond_build_info},
     {"/ready", WEB_GET, ACCESS_LOGS, WEB_OPEN, respond_ready},
-    {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_answer_metrics},
+    {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_serve_metrics},
 };
 
 /* clang-format on */
