@@ -102,7 +102,7 @@ static void on_heartbeat_response(struct agent_rpc *rpc, enum err err)
     agent->is_disconnected =
         (err == ERR_REFUSED && !rpc->met_slow_server) || (agent->is_disconnected && !done);
     agent_checks_fetch(agent);
-    agent_store_run_next_op(agent);
+    agent_store_run_pending_work(agent);
     loop_timer_after(agent->loop, &agent->heartbeat_timer, pause, on_heartbeat_timer);
 }
 

@@ -176,7 +176,7 @@ void agent_reconcile_with_catalog(struct agent *agent, struct bytes listing)
     arena_done(&arena);
     json_decref(missing);
     json_decref(listed);
-    agent_store_run_next_op(agent);
+    agent_store_run_pending_work(agent);
 }
 
 /* ---- updating -------------------------------------------------------------------------------- */
@@ -241,7 +241,7 @@ static void on_catalog_update_response(struct agent_rpc *rpc, enum err err)
     }
     /* After a temporary failure, the next heartbeat resumes the updates. */
     if (status == 200 || is_refused || !list_empty(&store->writes)) {
-        agent_store_run_next_op(agent);
+        agent_store_run_pending_work(agent);
     }
     if (status == 200 && !agent_rpc_in_flight(rpc)) {
         agent_checks_fetch(agent);
@@ -337,7 +337,7 @@ static void catalog_send_status(struct agent *agent, const char *key, json_t *en
 /* Returns the rank of an entry's update; the highest rank goes first. Checks go before other
  * services, because maintenance and node checks keep traffic away. 0 means that the update must
  * wait. */
-static int update_priority(const struct agent *agent, const char *key, const json_t *entry)
+static int catalog_update_priority(const struct agent *agent, const char *key, const json_t *entry)
 {
     if (!entry_needs_update(entry) || agent_entry_get_ms(entry, "retry_ms") > agent_now_ms(agent)) {
         return 0;
@@ -355,7 +355,7 @@ void agent_send_next_catalog_update(struct agent *agent)
     const char *next = NULL;
     int highest = 0;
     AGENT_STORE_FOREACH (store, key, entry) {
-        int rank = update_priority(agent, key, entry);
+        int rank = catalog_update_priority(agent, key, entry);
         next = rank > highest ? key : next;
         highest = rank > highest ? rank : highest;
     }

@@ -32,7 +32,7 @@ struct dns_tcp_client {
     struct list link;
     struct agent *agent;
     struct net_addr peer;
-    struct dns_lookup *lookup; /* the query in progress, or NULL */
+    struct agent_dns_query *lookup; /* the query in progress, or NULL */
     struct buf in;
     struct buf out; /* non-empty while a response is being sent */
     struct iovec iov;
@@ -42,7 +42,7 @@ struct dns_tcp_client {
 };
 
 /* A DNS query in progress. It is freed when it has a response, even if its client is gone. */
-struct dns_lookup {
+struct agent_dns_query {
     struct agent_rpc rpc;
     struct agent *agent;
     bool by_tcp;
@@ -61,7 +61,7 @@ static void tcp_client_send_response(struct dns_tcp_client *client, struct bytes
 
 /* ---- queries --------------------------------------------------------------------------------- */
 
-static void finish_lookup(struct dns_lookup *lookup, struct bytes answer)
+static void finish_lookup(struct agent_dns_query *lookup, struct bytes answer)
 {
     struct udp_socket *udp = &lookup->agent->dns.udp;
     if (lookup->client != NULL) {
@@ -74,7 +74,7 @@ static void finish_lookup(struct dns_lookup *lookup, struct bytes answer)
     mem_free(lookup);
 }
 
-static void finish_lookup_with_code(struct dns_lookup *lookup, enum dnsmsg_rcode code,
+static void finish_lookup_with_code(struct agent_dns_query *lookup, enum dnsmsg_rcode code,
                                     uint16_t flags)
 {
     uint8_t message[DNSMSG_PLAIN_MAX];
@@ -83,12 +83,12 @@ static void finish_lookup_with_code(struct dns_lookup *lookup, enum dnsmsg_rcode
 
 static void on_recursor_response(struct dns_forward_request *forward, struct bytes response)
 {
-    finish_lookup(CONTAINER_OF(forward, struct dns_lookup, forward), response);
+    finish_lookup(CONTAINER_OF(forward, struct agent_dns_query, forward), response);
 }
 
 static void on_server_dns_response(struct agent_rpc *rpc, enum err err)
 {
-    struct dns_lookup *lookup = CONTAINER_OF(rpc, struct dns_lookup, rpc);
+    struct agent_dns_query *lookup = CONTAINER_OF(rpc, struct agent_dns_query, rpc);
     struct dns_forwarder *forwarder = lookup->agent->dns.forwarder;
     bool has_answer =
         err == ERR_OK && rpc->fetch.status == 200 && rpc->fetch.answer.len >= DNSMSG_HEADER;
@@ -109,7 +109,7 @@ static void on_server_dns_response(struct agent_rpc *rpc, enum err err)
 }
 
 /* Sends a valid query to the agent's recursors or to a server. */
-static void forward_lookup(struct dns_lookup *lookup, struct bytes message)
+static void forward_lookup(struct agent_dns_query *lookup, struct bytes message)
 {
     struct agent *agent = lookup->agent;
     lookup->forward = (struct dns_forward_request){
@@ -146,7 +146,7 @@ static bool handle_dns_query(struct agent *agent, struct bytes message,
                              struct dns_tcp_client *client, const struct udp_addresses *path)
 {
     size_t capacity = agent->conf->has_dns_settings ? DNS_OVERRIDE_QUERY_MAX : message.len;
-    struct dns_lookup *lookup = mem_alloc(sizeof(*lookup) + capacity);
+    struct agent_dns_query *lookup = mem_alloc(sizeof(*lookup) + capacity);
     struct net_addr peer = path->peer;
     enum dnsmsg_rcode code = DNSMSG_NOERROR;
     net_addr_unmap(&peer);

@@ -152,7 +152,7 @@ static bool respond_unless_denied(struct http_request *request, enum err err,
 
 /* ---- registrations --------------------------------------------------------------------------- */
 
-static bool local_is_registration(const struct http_request *request)
+static bool is_register_request(const struct http_request *request)
 {
     return bytes_eq_str(request->path, SERVICE_PATH "register") ||
            bytes_eq_str(request->path, CHECK_PATH "register");
@@ -160,10 +160,10 @@ static bool local_is_registration(const struct http_request *request)
 
 /* True if the request names another node, as the console's requests can. The same ID may exist on
  * both nodes. */
-static bool local_is_for_other_node(const struct agent *agent, struct http_request *request)
+static bool is_request_for_other_node(const struct agent *agent, struct http_request *request)
 {
     struct bytes node = query_param(request, "node");
-    return node.len > 0 && !local_is_registration(request) &&
+    return node.len > 0 && !is_register_request(request) &&
            !bytes_eq_str(request->path, "/v1/agent/maintenance") &&
            !bytes_eq_nocase(node, bytes_of_str(agent->conf->config.cluster.name));
 }
@@ -172,16 +172,16 @@ static bool is_registration_change_request(struct http_request *request)
 {
     struct bytes id = {NULL, 0};
     return request->method == HTTP1_METHOD_PUT &&
-           (local_is_registration(request) ||
-            bytes_eq_str(request->path, "/v1/agent/maintenance") ||
+           (is_register_request(request) || bytes_eq_str(request->path, "/v1/agent/maintenance") ||
             ((agent_match_path_prefix(request, SERVICE_PATH "deregister/", &id) ||
               agent_match_path_prefix(request, SERVICE_PATH "maintenance/", &id) ||
               agent_match_path_prefix(request, CHECK_PATH "deregister/", &id)) &&
              registry_id_ok(id, REGISTRY_CHECK_ID_MAX)));
 }
 
-static enum err local_parse_registration(struct http_request *request,
-                                         struct registration_change *change, struct err_note *note)
+static enum err parse_registration_request(struct http_request *request,
+                                           struct registration_change *change,
+                                           struct err_note *note)
 {
     bool is_check = bytes_has_prefix(request->path, BYTES_LITERAL(CHECK_PATH));
     json_t *body = NULL;
@@ -201,8 +201,8 @@ static enum err local_parse_registration(struct http_request *request,
     return err;
 }
 
-static enum err local_parse_maintenance(const struct agent *agent, struct http_request *request,
-                                        struct registration_change *change, struct err_note *note)
+static enum err parse_maintenance_request(const struct agent *agent, struct http_request *request,
+                                          struct registration_change *change, struct err_note *note)
 {
     struct bytes enable = query_param(request, "enable");
     struct bytes reason = query_param(request, "reason");
@@ -241,8 +241,8 @@ static enum err parse_local_change(const struct agent *agent, struct http_reques
         (void)agent_store_key(is_check, id, change->key);
         return ERR_OK;
     }
-    return local_is_registration(request) ? local_parse_registration(request, change, note)
-                                          : local_parse_maintenance(agent, request, change, note);
+    return is_register_request(request) ? parse_registration_request(request, change, note)
+                                        : parse_maintenance_request(agent, request, change, note);
 }
 
 static void apply_local_change(struct agent *agent, struct http_request *request,
@@ -298,7 +298,7 @@ static bool has_no_server(const struct agent *agent)
 
 void agent_local_write(struct agent *agent, struct http_request *request)
 {
-    if (local_is_registration(request) && !agent_store_has_capacity(agent, request->body.len)) {
+    if (is_register_request(request) && !agent_store_has_capacity(agent, request->body.len)) {
         agent_sync_respond_error(request, 429, err_name(ERR_FULL),
                                  "an agent stores at most 16,384 services and checks, and 16 MiB: "
                                  "deregister the services that no longer run");
@@ -369,7 +369,7 @@ static bool apply_ttl_update_locally(struct agent *agent, struct http_request *r
         agent_mark_for_reregistration(entry);
     }
     http_respond(request, &(struct http_answer){.status = 200});
-    agent_store_run_next_op(agent);
+    agent_store_run_pending_work(agent);
     return true;
 }
 
@@ -378,7 +378,7 @@ static bool apply_ttl_update_locally(struct agent *agent, struct http_request *r
 bool agent_try_serving_locally(struct agent *agent, struct http_request *request)
 {
     if (!bytes_has_prefix(request->path, BYTES_LITERAL("/v1/agent/")) ||
-        local_is_for_other_node(agent, request)) {
+        is_request_for_other_node(agent, request)) {
         return false;
     }
     if (is_registration_change_request(request)) {
@@ -389,7 +389,7 @@ bool agent_try_serving_locally(struct agent *agent, struct http_request *request
         }
         *write = (struct agent_queued_write){.request = request};
         list_push_back(&agent->store.writes, &write->link);
-        agent_store_run_next_op(agent);
+        agent_store_run_pending_work(agent);
         return true;
     }
     if (request->method == HTTP1_METHOD_PUT) {
@@ -409,10 +409,10 @@ bool agent_apply_forwarded_write(struct agent *agent, struct http_request *reque
         agent->store.writer = NULL;
         bool is_taken =
             (status == 200 || is_undecided) && commit_local_write(agent, request, status == 200);
-        agent_store_run_next_op(agent);
+        agent_store_run_pending_work(agent);
         return is_taken;
     }
-    if (local_is_for_other_node(agent, request)) {
+    if (is_request_for_other_node(agent, request)) {
         return false;
     }
     if (request->method != HTTP1_METHOD_PUT) {

@@ -222,7 +222,7 @@ void agent_store_open(struct agent *agent);
 /* Saves and frees the store. No request to a server may be in progress. */
 void agent_store_close(struct agent *agent);
 /* Starts the next client write, save or catalog update, unless one is in progress. */
-void agent_store_run_next_op(struct agent *agent);
+void agent_store_run_pending_work(struct agent *agent);
 /* Records the latest result of the check `id`, if the store has that check. */
 void agent_store_set_check_status(struct agent *agent, struct bytes id, enum registry_status status,
                                   struct bytes output);

@@ -192,7 +192,7 @@ static void store_on_written(struct job *job)
     } else if (request != NULL) {
         http_respond(request, &(struct http_answer){.status = 200});
     }
-    agent_store_run_next_op(agent);
+    agent_store_run_pending_work(agent);
 }
 
 void agent_store_save(struct agent *agent)
@@ -220,7 +220,7 @@ static bool store_is_busy(const struct agent_store *store)
     return store->is_saving || store->writer != NULL || agent_rpc_in_flight(&store->update.rpc);
 }
 
-void agent_store_run_next_op(struct agent *agent)
+void agent_store_run_pending_work(struct agent *agent)
 {
     struct agent_store *store = &agent->store;
     if (agent->stopping) {
