@@ -87,7 +87,7 @@ void cli_pid_file_remove(const char *path)
 }
 
 static int run_server_or_agent(const struct cli_call *call, struct agent_conf *conf,
-                               const struct agent_conf_derived_endpoints *plan,
+                               const struct agent_conf_addresses_and_keys *plan,
                                const struct server_plan *settings)
 {
     struct err_note note = {{0}};
@@ -118,7 +118,7 @@ static int run_server_or_agent(const struct cli_call *call, struct agent_conf *c
 int cli_consul_agent(const struct cli_call *call)
 {
     struct agent_conf conf;
-    struct agent_conf_derived_endpoints plan;
+    struct agent_conf_addresses_and_keys plan;
     struct server_plan *server = mem_alloc(sizeof(*server));
     struct err_note note = {{0}};
     char scratch[PATH_MAX] = "";
@@ -130,9 +130,9 @@ int cli_consul_agent(const struct cli_call *call)
         conf.is_scratch = true;
     }
     if (err == ERR_OK && !conf.help) {
-        err = agent_conf_plan(&conf, &plan, &note);
+        err = agent_conf_resolve(&conf, &plan, &note);
         if (err == ERR_OK) {
-            err = agent_conf_server_plan(&conf, server, &note);
+            err = agent_conf_to_server_settings(&conf, server, &note);
         }
     }
     int code = conf.help ? cli_help(call)
@@ -146,7 +146,7 @@ int cli_consul_agent(const struct cli_call *call)
 }
 
 static void print_validated_config(const struct agent_conf *conf,
-                                   const struct agent_conf_derived_endpoints *plan)
+                                   const struct agent_conf_addresses_and_keys *plan)
 {
     char addr[NET_ADDR_TEXT_MAX];
     (void)printf("%s %s of %s, at %s\n", conf->server ? "server" : "agent",
@@ -173,7 +173,7 @@ static void print_validated_config(const struct agent_conf *conf,
 int cli_consul_validate(const struct cli_call *call)
 {
     struct agent_conf conf;
-    struct agent_conf_derived_endpoints plan;
+    struct agent_conf_addresses_and_keys plan;
     struct server_plan *server = mem_alloc(sizeof(*server));
     struct err_note note = {{0}};
     agent_conf_init(&conf);
@@ -181,10 +181,10 @@ int cli_consul_validate(const struct cli_call *call)
     enum err err = agent_conf_read(&conf, call->argc, call->argv, &note);
     bool helps = conf.help || call->argc == 0;
     if (err == ERR_OK && !helps) {
-        err = agent_conf_plan(&conf, &plan, &note);
+        err = agent_conf_resolve(&conf, &plan, &note);
     }
     if (err == ERR_OK && !helps) {
-        err = agent_conf_server_plan(&conf, server, &note);
+        err = agent_conf_to_server_settings(&conf, server, &note);
     }
     if (err != ERR_OK) {
         (void)fprintf(stderr, "%s: %s\n", call->title,

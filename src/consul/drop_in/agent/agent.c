@@ -362,7 +362,7 @@ static void agent_init(struct agent *agent)
                                                bytes_of_str(token != NULL ? token : "")};
 }
 
-int agent_run(const struct agent_conf *conf, const struct agent_conf_derived_endpoints *plan,
+int agent_run(const struct agent_conf *conf, const struct agent_conf_addresses_and_keys *plan,
               const struct server_plan *settings, int argc, char **argv)
 {
     struct agent *agent = mem_alloc(sizeof(*agent));

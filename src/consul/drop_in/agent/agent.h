@@ -15,9 +15,9 @@
 
 /* Runs the agent and returns the exit code: 0 after SIGINT, SIGTERM or `consul leave`, or 1 if it
  * could not start (the reason is printed). `conf` must have been read from `argv` and passed
- * through agent_conf_derived_endpoints; `settings` is the result of agent_conf_server_plan. The
- * caller must have blocked signals. */
-int agent_run(const struct agent_conf *conf, const struct agent_conf_derived_endpoints *plan,
+ * through agent_conf_addresses_and_keys; `settings` is the result of agent_conf_to_server_settings.
+ * The caller must have blocked signals. */
+int agent_run(const struct agent_conf *conf, const struct agent_conf_addresses_and_keys *plan,
               const struct server_plan *settings, int argc, char **argv);
 
 #endif

@@ -128,7 +128,7 @@ struct agent_store {
 /* A running client agent. agent_run creates and frees it. */
 struct agent {
     const struct agent_conf *conf;
-    const struct agent_conf_derived_endpoints *plan;
+    const struct agent_conf_addresses_and_keys *plan;
     const struct server_plan *settings;
     struct loop *loop;
     struct process_signals signals;

@@ -99,7 +99,7 @@ struct agent_conf {
     const char *recovery_token;
     const char *files_token;
     json_t *meta; /* node metadata */
-    /* a server's node metadata in the member module's encoding; set by agent_conf_plan */
+    /* a server's node metadata in the member module's encoding; set by agent_conf_resolve */
     struct bytes member_meta;
     /* Services and checks defined in files. Maps "service/ID" or "check/ID" to {"body":
      * registration, "token": secret}. */
@@ -110,8 +110,8 @@ struct agent_conf {
     struct buf ignored; /* ignored settings, as "NAME, NAME (why)" */
 };
 
-/* The addresses and keys that agent_conf_plan derives in addition to the node's settings. */
-struct agent_conf_derived_endpoints {
+/* The addresses and keys that agent_conf_resolve derives in addition to the node's settings. */
+struct agent_conf_addresses_and_keys {
     struct net_addr own; /* address at which others reach this machine, with the agent port */
     /* where a server listens for agents and for discovery by other servers */
     struct net_addr frontend;
@@ -136,13 +136,14 @@ void agent_conf_log_warnings(const struct agent_conf *conf);
 /* Validates the settings, fills in `ret_plan`, and completes conf->config except for the list of
  * other servers. Inspects this machine's addresses, and reads the cluster secret if there is one.
  * Fails with ERR_BAD_INPUT and a note that says what to set. */
-ERR_CHECKED enum err agent_conf_plan(struct agent_conf *conf,
-                                     struct agent_conf_derived_endpoints *ret_plan,
-                                     struct err_note *note);
-/* Runs config_plan on a configuration that has passed agent_conf_plan. Listeners that Consul does
- * not have stay disabled by default. */
-ERR_CHECKED enum err agent_conf_server_plan(const struct agent_conf *conf,
-                                            struct server_plan *ret_plan, struct err_note *note);
+ERR_CHECKED enum err agent_conf_resolve(struct agent_conf *conf,
+                                        struct agent_conf_addresses_and_keys *ret_plan,
+                                        struct err_note *note);
+/* Runs config_plan on a configuration that has passed agent_conf_resolve. Listeners that Consul
+ * does not have stay disabled by default. */
+ERR_CHECKED enum err agent_conf_to_server_settings(const struct agent_conf *conf,
+                                                   struct server_plan *ret_plan,
+                                                   struct err_note *note);
 /* Derives the agent port's TLS key from `text`, a base64 key as in the `encrypt` setting. Fails
  * with ERR_BAD_INPUT and a note. */
 ERR_CHECKED enum err agent_conf_tls_key_from_gossip_key(struct bytes text, struct tls_key *ret_key,

@@ -250,7 +250,7 @@ static enum err fail_missing_secret(const struct agent_conf *conf, const char *f
 /* Resolves the join addresses, and sets `*ret_far` to the first address that is not on loopback.
  * Its len is 0 if no such address resolves yet. */
 static enum err agent_conf_resolve_join_addresses(const struct agent_conf *conf,
-                                                  struct agent_conf_derived_endpoints *plan,
+                                                  struct agent_conf_addresses_and_keys *plan,
                                                   struct net_addr *ret_far, struct err_note *note)
 {
     *ret_far = (struct net_addr){.len = 0};
@@ -318,7 +318,7 @@ static enum err detect_own_address(struct agent_conf *conf, const struct net_add
 }
 
 static enum err plan_bind_and_advertise(struct agent_conf *conf,
-                                        struct agent_conf_derived_endpoints *plan,
+                                        struct agent_conf_addresses_and_keys *plan,
                                         struct err_note *note)
 {
     struct net_addr far;
@@ -376,7 +376,7 @@ static enum err agent_conf_client_listen_addresses(struct agent_conf *conf, cons
 }
 
 static enum err agent_conf_plan_http(struct agent_conf *conf,
-                                     struct agent_conf_derived_endpoints *plan,
+                                     struct agent_conf_addresses_and_keys *plan,
                                      struct err_note *note)
 {
     const struct config *config = &conf->config;
@@ -523,10 +523,10 @@ static void warn_unused_role_settings(struct agent_conf *conf)
     }
 }
 
-enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_derived_endpoints *ret_plan,
-                         struct err_note *note)
+enum err agent_conf_resolve(struct agent_conf *conf, struct agent_conf_addresses_and_keys *ret_plan,
+                            struct err_note *note)
 {
-    struct agent_conf_derived_endpoints plan = {.http_count = 0};
+    struct agent_conf_addresses_and_keys plan = {.http_count = 0};
     struct config *config = &conf->config;
     enum err err = agent_conf_resolve_role_and_name(conf, note);
     config->cluster.data =
@@ -550,8 +550,8 @@ enum err agent_conf_plan(struct agent_conf *conf, struct agent_conf_derived_endp
     return ERR_OK;
 }
 
-enum err agent_conf_server_plan(const struct agent_conf *conf, struct server_plan *ret_plan,
-                                struct err_note *note)
+enum err agent_conf_to_server_settings(const struct agent_conf *conf, struct server_plan *ret_plan,
+                                       struct err_note *note)
 {
     struct config config = conf->config;
     /* A client agent needs no secret file for non-loopback listeners if it has an `encrypt` key, so

@@ -48,7 +48,7 @@ struct consul_server_mode_state {
     struct server_extension guest;
     struct health_files files;
     struct agent_conf *conf;
-    const struct agent_conf_derived_endpoints *plan;
+    const struct agent_conf_addresses_and_keys *plan;
     struct server_list servers;
     struct token_cache_consul_agent_settings local;
     struct keyring *keyring;
@@ -189,7 +189,7 @@ static void on_signals_stopped(struct process_signals *signals)
  * arrives. */
 static enum err wait_for_cluster(struct consul_server_mode_state *self, struct err_note *note)
 {
-    const struct agent_conf_derived_endpoints *plan = self->plan;
+    const struct agent_conf_addresses_and_keys *plan = self->plan;
     struct listener_tls_keys keys;
     http_server_init(&self->startup_http, self->loop, &HTTP_LIMITS_DEFAULT,
                      serve_request_before_cluster);
@@ -453,7 +453,7 @@ static enum err open_agent_listeners(struct server_extension *guest, struct web 
 {
     struct consul_server_mode_state *self =
         CONTAINER_OF(guest, struct consul_server_mode_state, guest);
-    const struct agent_conf_derived_endpoints *plan = self->plan;
+    const struct agent_conf_addresses_and_keys *plan = self->plan;
     struct agent_port_thread_state *edge = &self->edges[node_edge_number(web->edge)];
     bool rotates = self->conf->encrypt != NULL;
     *edge = (struct agent_port_thread_state){
@@ -521,7 +521,7 @@ static enum err run_node(struct consul_server_mode_state *self, bool moved, int 
                                                  note);
     }
     if (err == ERR_OK) {
-        err = agent_conf_server_plan(self->conf, plan, note);
+        err = agent_conf_to_server_settings(self->conf, plan, note);
     }
     config->discovery.dns.token_file = NULL;
     config->cluster.join = NULL;
@@ -597,7 +597,7 @@ static enum err find_cluster_and_run(struct consul_server_mode_state *self, int 
     return err;
 }
 
-int agent_server_run(struct agent_conf *conf, const struct agent_conf_derived_endpoints *plan,
+int agent_server_run(struct agent_conf *conf, const struct agent_conf_addresses_and_keys *plan,
                      int argc, char **argv)
 {
     struct consul_server_mode_state *server = mem_alloc(sizeof(*server));

@@ -7,9 +7,9 @@
 #include "agent_conf/agent_conf.h"
 
 /* Runs the server and returns the exit code, like server_run. `conf` must have been read from
- * `argv` and passed through agent_conf_derived_endpoints; this function completes conf->config.
+ * `argv` and passed through agent_conf_addresses_and_keys; this function completes conf->config.
  * Signals must be blocked, and no other thread may be running yet. */
-int agent_server_run(struct agent_conf *conf, const struct agent_conf_derived_endpoints *plan,
+int agent_server_run(struct agent_conf *conf, const struct agent_conf_addresses_and_keys *plan,
                      int argc, char **argv);
 
 #endif

@@ -16,8 +16,8 @@ struct http_request;
 
 /* Configuration of the syncer. All pointers are borrowed until agent_sync_stop. */
 struct agent_sync_cfg {
-    const struct agent_conf *conf; /* must have passed agent_conf_derived_endpoints */
-    const struct agent_conf_derived_endpoints *plan;
+    const struct agent_conf *conf; /* must have passed agent_conf_addresses_and_keys */
+    const struct agent_conf_addresses_and_keys *plan;
     struct loop *loop; /* a new loop, which only the syncer thread runs */
     struct server_list *servers;
     struct keyring *keyring;
@@ -86,7 +86,7 @@ bool agent_sync_is_self_request(const struct http_request *request);
 /* Responds to a request for /v1/agent/self or /v1/agent/members while no cluster is known, showing
  * this process as the only member. */
 void agent_sync_describe_self(const struct agent_conf *conf,
-                              const struct agent_conf_derived_endpoints *plan,
+                              const struct agent_conf_addresses_and_keys *plan,
                               struct http_request *request);
 
 enum {
@@ -96,10 +96,11 @@ enum {
 /* Appends the "DebugConfig" object of /v1/agent/self as JSON to `to`, whose size limit must be
  * AGENT_SYNC_SETTINGS_MAX. */
 void agent_sync_write_debug_config(const struct agent_conf *conf,
-                                   const struct agent_conf_derived_endpoints *plan, struct buf *to);
+                                   const struct agent_conf_addresses_and_keys *plan,
+                                   struct buf *to);
 /* Returns the "DebugConfig" object of /v1/agent/self as a JSON value that the caller owns. */
 json_t *agent_sync_debug_config_json(const struct agent_conf *conf,
-                                     const struct agent_conf_derived_endpoints *plan);
+                                     const struct agent_conf_addresses_and_keys *plan);
 /* Sends an error response on a port that has no running node behind it. `reason` is a reason code,
  * as for web_refuse_status. */
 void agent_sync_respond_error(struct http_request *request, uint16_t status, const char *reason,

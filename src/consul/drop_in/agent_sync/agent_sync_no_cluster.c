@@ -25,7 +25,7 @@ bool agent_sync_is_self_request(const struct http_request *request)
 }
 
 static json_t *build_member_json(const struct agent_conf *conf,
-                                 const struct agent_conf_derived_endpoints *plan)
+                                 const struct agent_conf_addresses_and_keys *plan)
 {
     char ip[NET_IP_TEXT_MAX];
     return json_pack("{ss ss si si si s{ss ss ss ss}}", "Name", conf->config.cluster.name, "Addr",
@@ -37,7 +37,7 @@ static json_t *build_member_json(const struct agent_conf *conf,
 
 /* Builds the response of /v1/agent/self. Takes over the reference to `member`. */
 static json_t *build_self_json(const struct agent_conf *conf,
-                               const struct agent_conf_derived_endpoints *plan, json_t *member)
+                               const struct agent_conf_addresses_and_keys *plan, json_t *member)
 {
     const struct config *config = &conf->config;
     return json_pack("{s{ss ss ss ss sb ss ss} so sn so s{s{ss ss}} so}", "Config", "Datacenter",
@@ -50,7 +50,7 @@ static json_t *build_self_json(const struct agent_conf *conf,
 }
 
 void agent_sync_describe_self(const struct agent_conf *conf,
-                              const struct agent_conf_derived_endpoints *plan,
+                              const struct agent_conf_addresses_and_keys *plan,
                               struct http_request *request)
 {
     if (!agent_sync_authorize_locally(conf, request)) {

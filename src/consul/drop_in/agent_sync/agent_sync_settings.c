@@ -33,7 +33,7 @@ static void write_port_field(struct json_out *out, const char *key, int32_t port
 }
 
 static void write_client_settings(struct json_out *out, const struct agent_conf *conf,
-                                  const struct agent_conf_derived_endpoints *plan)
+                                  const struct agent_conf_addresses_and_keys *plan)
 {
     const char *dns_text = conf->config.discovery.dns.addr;
     const char *https_text = conf->config.cluster.http_tls;
@@ -66,7 +66,7 @@ static void write_client_settings(struct json_out *out, const struct agent_conf 
 }
 
 static void write_cluster_settings(struct json_out *out, const struct agent_conf *conf,
-                                   const struct agent_conf_derived_endpoints *plan)
+                                   const struct agent_conf_addresses_and_keys *plan)
 {
     char ip[NET_IP_TEXT_MAX];
     json_out_field_str(out, "BindAddr", net_ip_format(&plan->frontend, ip));
@@ -87,7 +87,7 @@ static void write_cluster_settings(struct json_out *out, const struct agent_conf
 }
 
 void agent_sync_write_debug_config(const struct agent_conf *conf,
-                                   const struct agent_conf_derived_endpoints *plan, struct buf *to)
+                                   const struct agent_conf_addresses_and_keys *plan, struct buf *to)
 {
     const struct config *config = &conf->config;
     struct json_out out;
@@ -117,7 +117,7 @@ void agent_sync_write_debug_config(const struct agent_conf *conf,
 }
 
 json_t *agent_sync_debug_config_json(const struct agent_conf *conf,
-                                     const struct agent_conf_derived_endpoints *plan)
+                                     const struct agent_conf_addresses_and_keys *plan)
 {
     struct buf text;
     buf_init(&text, AGENT_SYNC_SETTINGS_MAX);

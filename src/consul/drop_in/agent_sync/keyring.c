@@ -141,8 +141,8 @@ static enum err keyring_read(struct keyring *keyring, struct err_note *note)
 }
 
 enum err keyring_open(const struct agent_conf *conf,
-                      const struct agent_conf_derived_endpoints *plan, struct keyring **ret_keyring,
-                      struct err_note *note)
+                      const struct agent_conf_addresses_and_keys *plan,
+                      struct keyring **ret_keyring, struct err_note *note)
 {
     struct keyring *keyring = mem_alloc(sizeof(*keyring));
     *keyring =

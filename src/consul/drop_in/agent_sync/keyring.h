@@ -33,7 +33,7 @@ struct http_request;
 /* Creates the keyring, loading it from its file if that exists. `conf` is borrowed. Fails with a
  * note if the file is not a valid keyring. */
 ERR_CHECKED enum err keyring_open(const struct agent_conf *conf,
-                                  const struct agent_conf_derived_endpoints *plan,
+                                  const struct agent_conf_addresses_and_keys *plan,
                                   struct keyring **ret_keyring, struct err_note *note);
 /* Frees the keyring. Accepts NULL. */
 void keyring_close(struct keyring *keyring);

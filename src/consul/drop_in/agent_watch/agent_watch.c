@@ -75,7 +75,7 @@ static void hand_specs_to_thread(struct agent_watch_thread_state *watches)
 }
 
 struct agent_watch_thread_state *agent_watches_new(const struct agent_conf *conf,
-                                                   const struct agent_conf_derived_endpoints *plan)
+                                                   const struct agent_conf_addresses_and_keys *plan)
 {
     struct agent_watch_thread_state *watches = mem_alloc(sizeof(*watches));
     const char *https = conf->config.cluster.http_tls;

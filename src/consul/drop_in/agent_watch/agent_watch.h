@@ -12,10 +12,10 @@
 
 struct agent_watch_thread_state;
 
-/* Prepares the watches of `conf`, which must have passed agent_conf_derived_endpoints. Nothing is
+/* Prepares the watches of `conf`, which must have passed agent_conf_addresses_and_keys. Nothing is
  * borrowed. */
-struct agent_watch_thread_state *agent_watches_new(const struct agent_conf *conf,
-                                                   const struct agent_conf_derived_endpoints *plan);
+struct agent_watch_thread_state *
+agent_watches_new(const struct agent_conf *conf, const struct agent_conf_addresses_and_keys *plan);
 /* Starts the watches. Call it once the process serves its API; further calls have no effect. */
 void agent_watches_start(struct agent_watch_thread_state *watches);
 /* Replaces all watches with those of `conf`. As in Consul, each of them then runs its handler. */

@@ -6,7 +6,7 @@
 #include <stdio.h>
 
 static struct agent_conf conf;
-static struct agent_conf_derived_endpoints plan;
+static struct agent_conf_addresses_and_keys plan;
 static struct err_note note;
 
 static int open_agent_conf(void **state)
@@ -38,7 +38,7 @@ static enum err plan_command_line(const char *line)
         argv[argc++] = strsep(&rest, "^");
     }
     TRY(agent_conf_read(&conf, argc, argv, &note));
-    return agent_conf_plan(&conf, &plan, &note);
+    return agent_conf_resolve(&conf, &plan, &note);
 }
 
 static void assert_note_contains(const char *wanted)
