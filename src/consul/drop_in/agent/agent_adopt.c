@@ -22,7 +22,7 @@ static void import_catalog_entries_to_store(struct agent *agent, json_t *entries
                                                    !agent_is_maintenance(agent_key_id(key))));
         if (is_orphan || agent_key_id(key).len == 0 ||
             json_object_get(agent->store.entries, key) != NULL ||
-            agent_sync_defined_at_start(agent->syncer, key)) {
+            agent_sync_was_defined_at_start(agent->syncer, key)) {
             (void)json_object_del(entries, key);
         }
     }

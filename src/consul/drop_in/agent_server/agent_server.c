@@ -57,7 +57,7 @@ struct consul_server_mode_state {
     clk_ns serves_since;
     struct agent_sync_thread_state *syncer;
     struct loop *syncer_loop;
-    struct cluster_peers_or_join_list cluster; /* owned by the syncer thread until `runs` is set */
+    struct cluster_seed_addresses cluster; /* owned by the syncer thread until `runs` is set */
     atomic_bool runs;
     /* contents of the file `doors` (known servers); owned by the syncer thread */
     struct buf saved_servers;

@@ -63,7 +63,8 @@ void agent_sync_handle_reload(struct agent_sync_thread_state *syncer, struct htt
 /* Returns whether the configuration files define `name`, which is "service/ID" or "check/ID". */
 bool agent_sync_has_definition(struct agent_sync_thread_state *syncer, struct bytes name);
 /* Returns whether the files defined `name` when this process started, or in its previous run. */
-bool agent_sync_defined_at_start(const struct agent_sync_thread_state *syncer, const char *name);
+bool agent_sync_was_defined_at_start(const struct agent_sync_thread_state *syncer,
+                                     const char *name);
 /* Returns a copy of the files' definitions (agent_conf.defined, with all tokens filled in), which
  * the caller owns, and updates `*version`. Returns NULL if `*version` is current; start with 0. */
 json_t *agent_sync_copy_definitions(struct agent_sync_thread_state *syncer, uint64_t *version);

@@ -101,7 +101,7 @@ void agent_sync_definitions_open(struct agent_sync_thread_state *syncer)
     syncer->defined_at_start = json_deep_copy(syncer->registered);
 }
 
-bool agent_sync_defined_at_start(const struct agent_sync_thread_state *syncer, const char *name)
+bool agent_sync_was_defined_at_start(const struct agent_sync_thread_state *syncer, const char *name)
 {
     return json_object_get(syncer->defined_at_start, name) != NULL;
 }
@@ -302,8 +302,8 @@ static enum err deregister_definition(struct agent_sync_thread_state *syncer, co
     return err;
 }
 
-static enum err definitions_register(struct agent_sync_thread_state *syncer, const char *key,
-                                     struct err_note *note)
+static enum err register_definition(struct agent_sync_thread_state *syncer, const char *key,
+                                    struct err_note *note)
 {
     const json_t *entry = json_object_get(syncer->wanted, key);
     struct http_reply reply = {.status = 0};
@@ -322,14 +322,14 @@ static enum err definitions_register(struct agent_sync_thread_state *syncer, con
 
 /* Registers the pending definitions whose keys start with `first` ('s' for services, 'c' for
  * checks). A rejected definition is logged once and does not stop the others. */
-static enum err definitions_register_all(struct agent_sync_thread_state *syncer, char first,
+static enum err register_all_definitions(struct agent_sync_thread_state *syncer, char first,
                                          struct err_note *note)
 {
     enum err err = ERR_OK;
     for (void *at = json_object_iter(syncer->pending); at != NULL && err == ERR_OK;) {
         void *next = json_object_iter_next(syncer->pending, at);
         const char *key = json_object_iter_key(at);
-        err = key[0] == first ? definitions_register(syncer, key, note) : ERR_NOT_FOUND;
+        err = key[0] == first ? register_definition(syncer, key, note) : ERR_NOT_FOUND;
         if (err == ERR_OK) {
             (void)json_object_del(syncer->pending, key);
         } else if (err == ERR_DENIED) {
@@ -383,10 +383,10 @@ bool agent_sync_apply_definitions(struct agent_sync_thread_state *syncer, struct
     }
     enum err err = syncer->first_token_due ? bootstrap_initial_token(syncer) : ERR_OK;
     if (err == ERR_OK) {
-        err = definitions_register_all(syncer, 's', note);
+        err = register_all_definitions(syncer, 's', note);
     }
     if (err == ERR_OK) {
-        err = definitions_register_all(syncer, 'c', note);
+        err = register_all_definitions(syncer, 'c', note);
     }
     if (err == ERR_OK) {
         err = deregister_obsolete(syncer, note);

@@ -313,7 +313,7 @@ static void append_peer_address(char list[SERVER_LIST_TEXT_MAX], size_t id,
  * the running servers. Returns false if no cluster is known. */
 static bool plan_joining_cluster(struct server_list *servers)
 {
-    struct cluster_peers_or_join_list *cluster = &servers->cluster;
+    struct cluster_seed_addresses *cluster = &servers->cluster;
     size_t count = 0;
     if (server_list_initial_member_id(bytes_of_str(cluster->founders), &servers->self.peer) != 0) {
         return true;
@@ -360,7 +360,7 @@ static bool try_bootstrap_cluster(struct server_list *servers, clk_ns now)
 }
 
 bool server_list_join_or_bootstrap(struct server_list *servers, clk_ns now,
-                                   struct cluster_peers_or_join_list *ret_cluster)
+                                   struct cluster_seed_addresses *ret_cluster)
 {
     (void)pthread_mutex_lock(&servers->lock);
     bool decided = !servers->self.runs &&
@@ -372,7 +372,7 @@ bool server_list_join_or_bootstrap(struct server_list *servers, clk_ns now,
 }
 
 void server_list_restore_cluster(struct server_list *servers,
-                                 const struct cluster_peers_or_join_list *cluster)
+                                 const struct cluster_seed_addresses *cluster)
 {
     (void)pthread_mutex_lock(&servers->lock);
     servers->cluster = *cluster;

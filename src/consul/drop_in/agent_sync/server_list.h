@@ -51,7 +51,7 @@ struct known_server {
 };
 
 /* How a node finds its cluster, in the formats of --peers and --join. */
-struct cluster_peers_or_join_list {
+struct cluster_seed_addresses {
     char founders[SERVER_LIST_TEXT_MAX]; /* the initial members; "" if not known */
     /* members to join; "" if this server is an initial member */
     char joins[SERVER_LIST_TEXT_MAX];
@@ -64,7 +64,7 @@ struct server_list {
     const char *datacenter;
     struct known_server servers[SERVER_LIST_MAX];
     size_t count;
-    struct cluster_peers_or_join_list cluster;
+    struct cluster_seed_addresses cluster;
 };
 
 /* Initializes an empty server list. In `self`, set `frontend`, `peer`, `expects` and `never_votes`.
@@ -114,9 +114,9 @@ uint32_t server_list_initial_member_id(struct bytes founders, const struct net_a
 /* Decides, after a round of contacting the servers, whether this server can start its node. If so,
  * returns true and describes the cluster in `ret_cluster`. */
 bool server_list_join_or_bootstrap(struct server_list *servers, clk_ns now,
-                                   struct cluster_peers_or_join_list *ret_cluster);
+                                   struct cluster_seed_addresses *ret_cluster);
 /* Restores the cluster that a previous run decided on, and marks this server as running. */
 void server_list_restore_cluster(struct server_list *servers,
-                                 const struct cluster_peers_or_join_list *cluster);
+                                 const struct cluster_seed_addresses *cluster);
 
 #endif
