@@ -162,7 +162,7 @@ void consul_acl_bootstrap(const struct web_ask *request)
     } else if (!reject_wrong_initial_token(request, given) &&
                (initial.len > 0 ||
                 consul_acl_parse_or_generate_id(request, "BootstrapSecret", given, &secret))) {
-        write = consul_acl_write_new(request, "", "begun", &token.id);
+        write = consul_acl_pending_write_new(request, "", "begun", &token.id);
     }
     if (write != NULL) {
         struct buf command;

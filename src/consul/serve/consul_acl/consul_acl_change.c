@@ -83,8 +83,9 @@ static void respond_removed(struct web_write *web_write, const struct node_resul
     web_answer_text(&request, 200, "application/json", "true");
 }
 
-struct pending_acl_write *consul_acl_write_new(const struct web_ask *request, const char *of,
-                                               const char *what, const struct access_id *id)
+struct pending_acl_write *consul_acl_pending_write_new(const struct web_ask *request,
+                                                       const char *of, const char *what,
+                                                       const struct access_id *id)
 {
     struct pending_acl_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
     if (write != NULL) {
@@ -476,9 +477,9 @@ static void create_acl_object(const struct web_ask *request, enum access_object_
                     !consul_acl_reject_bad_cert_name(request, body.certificate) &&
                     (kind != ACCESS_TOKEN || set_token_expiry(request, &body));
     struct pending_acl_write *write =
-        is_sound
-            ? consul_acl_write_new(request, consul_acl_kind_name(kind), "created", &body.object.id)
-            : NULL;
+        is_sound ? consul_acl_pending_write_new(request, consul_acl_kind_name(kind), "created",
+                                                &body.object.id)
+                 : NULL;
     if (write != NULL) {
         if (kind == ACCESS_TOKEN) {
             if (body.certificate.len > 0) {
@@ -497,8 +498,8 @@ void consul_acl_propose_put(const struct web_ask *request, enum access_put_mode 
                             const struct access_object *object)
 {
     struct pending_acl_write *write =
-        consul_acl_write_new(request, consul_acl_kind_name(object->kind),
-                             mode == ACCESS_CREATE ? "created" : "updated", &object->id);
+        consul_acl_pending_write_new(request, consul_acl_kind_name(object->kind),
+                                     mode == ACCESS_CREATE ? "created" : "updated", &object->id);
     if (write != NULL) {
         propose_acl_put(write, mode, object);
     }
@@ -532,7 +533,7 @@ void consul_acl_remove(const struct web_ask *request, enum access_object_kind ki
                        const struct access_id *id)
 {
     struct pending_acl_write *write =
-        consul_acl_write_new(request, consul_acl_kind_name(kind), "removed", id);
+        consul_acl_pending_write_new(request, consul_acl_kind_name(kind), "removed", id);
     struct buf command;
     buf_init(&command, CONSUL_ACL_COMMAND_MAX);
     if (write != NULL) {
@@ -550,7 +551,8 @@ void consul_acl_create_login_token(const struct web_ask *request, struct access_
                                    uint64_t method_index)
 {
     token->id = consul_acl_random_id();
-    struct pending_acl_write *write = consul_acl_write_new(request, "", "login", &token->id);
+    struct pending_acl_write *write =
+        consul_acl_pending_write_new(request, "", "login", &token->id);
     struct buf command;
     buf_init(&command, CONSUL_ACL_COMMAND_MAX);
     if (write != NULL) {
@@ -593,7 +595,7 @@ static void create_clone_of_read_token(struct node_reading *reading, enum err er
     token.id = consul_acl_random_id();
     keep_accessor_id_case(&token, BYTES_LITERAL(""));
     struct pending_acl_write *write =
-        consul_acl_write_new(cloning->request, "token", "created", &token.id);
+        consul_acl_pending_write_new(cloning->request, "token", "created", &token.id);
     if (write != NULL) {
         consul_acl_set_or_generate_secret(write, bytes_of(NULL, 0), &token);
         propose_acl_put(write, ACCESS_CREATE, &token);

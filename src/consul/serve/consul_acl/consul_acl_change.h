@@ -19,8 +19,9 @@ struct pending_acl_write {
 
 /* Allocates the state of an ACL change. `of` is the object kind for the log, such as "token", or
  * "". Returns NULL if the request was rejected. */
-struct pending_acl_write *consul_acl_write_new(const struct web_ask *request, const char *of,
-                                               const char *what, const struct access_id *id);
+struct pending_acl_write *consul_acl_pending_write_new(const struct web_ask *request,
+                                                       const char *of, const char *what,
+                                                       const struct access_id *id);
 
 /* Parses the UUID in `given`, or generates a random UUID if `given` is empty. Returns false if the
  * request was rejected. */

@@ -252,7 +252,7 @@ static bool are_claim_mappings_valid(const json_t *mappings)
     return ok;
 }
 
-static const char *jwt_config_fault(const struct consul_auth_method *method)
+static const char *jwt_config_error_text(const struct consul_auth_method *method)
 {
     if (json_array_size(method->keys) > JWT_KEYS_MAX ||
         !all_items_satisfy(method->keys, jwt_is_supported_key)) {
@@ -277,7 +277,7 @@ static const char *jwt_config_fault(const struct consul_auth_method *method)
                : "claim mappings must map at most 64 claims, each to a unique name";
 }
 
-static const char *kubernetes_config_fault(const struct consul_auth_method *method)
+static const char *kubernetes_config_error_text(const struct consul_auth_method *method)
 {
     struct err_note unused;
     struct jwt account;
@@ -326,7 +326,8 @@ static enum err validate_auth_method(struct consul_auth_method *method, struct e
                !bytes_eq_str(method->locality, "global")) {
         fault = "TokenLocality should be one of 'local' or 'global'";
     } else {
-        fault = method->is_jwt ? jwt_config_fault(method) : kubernetes_config_fault(method);
+        fault =
+            method->is_jwt ? jwt_config_error_text(method) : kubernetes_config_error_text(method);
     }
     if (fault == NULL && method->authorities.len > 0 &&
         !jwt_is_pem_certificate(method->authorities)) {
