@@ -27,13 +27,13 @@ struct consul_sums *consul_sums_of(struct consul_read *read, struct consul_view 
 
 /* Returns the hash table slot that holds `text`, or the free slot where it belongs. */
 static uint32_t *find_string_slot(const struct consul_sums *sums,
-                                  const struct consul_collected_service_string *text)
+                                  const struct consul_service_string_set_entry *text)
 {
     const struct consul *consul = CONTAINER_OF(sums->read->ask.frontend, struct consul, frontend);
     struct bytes wanted = bytes_of(text->data, text->len);
     for (uint64_t at = hash_bytes(consul->seed, wanted);; at++) {
         uint32_t *slot = &sums->slots[at & (sums->in_use - 1)];
-        const struct consul_collected_service_string *there =
+        const struct consul_service_string_set_entry *there =
             *slot == 0 ? NULL : &sums->texts[*slot - 1];
         if (there == NULL ||
             (there->list == text->list && bytes_eq(bytes_of(there->data, there->len), wanted))) {
@@ -49,7 +49,7 @@ static enum err grow_string_set(struct consul_sums *sums)
     uint32_t wanted = sums->count == 0 ? TEXTS_AT_FIRST : 2 * sums->count;
     if (wanted > sums->capacity) {
         struct arena *arena = sums->view->arena;
-        struct consul_collected_service_string *texts =
+        struct consul_service_string_set_entry *texts =
             wanted > CONSUL_SUM_TEXTS_MAX ? NULL : arena_alloc(arena, wanted * sizeof(*texts));
         uint32_t *slots = texts == NULL ? NULL : arena_alloc(arena, sizeof(*slots) * 2 * wanted);
         if (slots == NULL) {
@@ -72,7 +72,7 @@ static enum err grow_string_set(struct consul_sums *sums)
 
 enum err consul_sums_keep(struct consul_sums *sums, uint32_t list, struct bytes text)
 {
-    const struct consul_collected_service_string one = {text.data, (uint32_t)text.len, list};
+    const struct consul_service_string_set_entry one = {text.data, (uint32_t)text.len, list};
     if (sums->in_use > 0 && *find_string_slot(sums, &one) != 0) {
         return ERR_OK;
     }

@@ -14,7 +14,7 @@ enum {
 };
 
 /* A string collected for a service. `data` is borrowed from the snapshot. */
-struct consul_collected_service_string {
+struct consul_service_string_set_entry {
     const uint8_t *data;
     uint32_t len;
     uint32_t list; /* caller-defined number of the list that has the string */
@@ -31,7 +31,7 @@ struct consul_sums {
     struct consul_view *view;
     struct bytes name; /* name of the current service */
     /* distinct strings in insertion order; write() may reorder them */
-    struct consul_collected_service_string *texts;
+    struct consul_service_string_set_entry *texts;
     uint32_t count;
 
     /* The remaining fields are private. */

@@ -166,7 +166,7 @@ enum summary_string_list_kind {
     SUMMARY_SOURCES
 };
 
-struct service_summary {
+struct ui_service_summary {
     struct consul_sums sums;
     struct bytes kind;
     uint64_t instances;
@@ -175,8 +175,8 @@ struct service_summary {
 
 static int compare_texts(const void *left, const void *right)
 {
-    const struct consul_collected_service_string *a = left;
-    const struct consul_collected_service_string *b = right;
+    const struct consul_service_string_set_entry *a = left;
+    const struct consul_service_string_set_entry *b = right;
     return bytes_cmp(bytes_of(a->data, a->len), bytes_of(b->data, b->len));
 }
 
@@ -195,7 +195,7 @@ static void write_summary_list(const struct consul_sums *sums, const char *key,
 
 static enum err count_check_status(void *context, const struct registry_check *check)
 {
-    struct service_summary *sum = context;
+    struct ui_service_summary *sum = context;
     sum->checks[check->status]++;
     return ERR_OK;
 }
@@ -203,7 +203,7 @@ static enum err count_check_status(void *context, const struct registry_check *c
 static enum err summarize_instance(struct consul_sums *sums,
                                    const struct registry_instance *instance)
 {
-    struct service_summary *sum = CONTAINER_OF(sums, struct service_summary, sums);
+    struct ui_service_summary *sum = CONTAINER_OF(sums, struct ui_service_summary, sums);
     struct registry_list tags = instance->tags;
     struct registry_list meta = instance->meta;
     struct registry_pair pair;
@@ -236,7 +236,7 @@ static enum err summarize_instance(struct consul_sums *sums,
 
 static void write_service_summary(struct consul_sums *sums)
 {
-    struct service_summary *sum = CONTAINER_OF(sums, struct service_summary, sums);
+    struct ui_service_summary *sum = CONTAINER_OF(sums, struct ui_service_summary, sums);
     struct json_out *out = sums->view->out;
     if (sum->instances == 0) {
         return;
@@ -256,12 +256,12 @@ static void write_service_summary(struct consul_sums *sums)
     json_out_field_u64(out, "ChecksWarning", sum->checks[REGISTRY_WARNING]);
     json_out_field_u64(out, "ChecksCritical", sum->checks[REGISTRY_CRITICAL]);
     json_out_object_end(out);
-    *sum = (struct service_summary){.sums = *sums};
+    *sum = (struct ui_service_summary){.sums = *sums};
 }
 
 static enum err render_ui_services(struct consul_read *read, struct consul_view *view)
 {
-    struct consul_sums *sums = consul_sums_of(read, view, sizeof(struct service_summary));
+    struct consul_sums *sums = consul_sums_of(read, view, sizeof(struct ui_service_summary));
     if (sums == NULL) {
         return ERR_FULL;
     }
