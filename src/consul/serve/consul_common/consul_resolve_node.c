@@ -58,7 +58,7 @@ static bool has_moved_to_other_node(const struct web_ask *request,
            (consul_is_one_machine(request) || !text_is_this_machine(instance->address));
 }
 
-struct id_owner_node_search {
+struct node_search_by_registration_id {
     const struct web_ask *request;
     struct table_txn *txn;
     struct bytes id;
@@ -72,7 +72,7 @@ struct id_owner_node_search {
 
 /* Finds the instance with the requested ID on `node`, or the instance of the check with that ID.
  * Returns ERR_NOT_FOUND if the node does not have the ID. */
-static enum err find_id_on_node(const struct id_owner_node_search *search, uint32_t node,
+static enum err find_id_on_node(const struct node_search_by_registration_id *search, uint32_t node,
                                 struct registry_instance *ret_found)
 {
     struct registry_check check;
@@ -92,7 +92,7 @@ static enum err find_id_on_node(const struct id_owner_node_search *search, uint3
 
 static enum err match_candidate_node(void *context, const struct member *member)
 {
-    struct id_owner_node_search *search = context;
+    struct node_search_by_registration_id *search = context;
     struct registry_instance found;
     struct bytes address = {NULL, 0};
     enum err err = find_id_on_node(search, member->node, &found);
@@ -115,7 +115,8 @@ static enum err match_candidate_node(void *context, const struct member *member)
 
 /* Sets `search->caller` to the caller's address. A caller on loopback is on this node's machine, so
  * it gets this node's address. */
-static enum err set_caller_address(struct id_owner_node_search *search, char text[NET_IP_TEXT_MAX])
+static enum err set_caller_address(struct node_search_by_registration_id *search,
+                                   char text[NET_IP_TEXT_MAX])
 {
     struct member self;
     struct net_addr peer = http_request_peer(search->request->http);
@@ -131,17 +132,18 @@ static enum err set_caller_address(struct id_owner_node_search *search, char tex
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-struct id_owner_node_read {
+struct node_search_snapshot_read {
     struct node_reading reading;
-    struct id_owner_node_search search;
+    struct node_search_by_registration_id search;
     enum err err;
 };
 
 static void on_node_search_read(struct node_reading *reading, enum err err,
                                 const struct node_snapshot *snapshot)
 {
-    struct id_owner_node_read *read = CONTAINER_OF(reading, struct id_owner_node_read, reading);
-    struct id_owner_node_search *search = &read->search;
+    struct node_search_snapshot_read *read =
+        CONTAINER_OF(reading, struct node_search_snapshot_read, reading);
+    struct node_search_by_registration_id *search = &read->search;
     char caller[NET_IP_TEXT_MAX];
     read->err = err;
     if (err != ERR_OK) {
@@ -173,7 +175,7 @@ static void on_node_search_read(struct node_reading *reading, enum err err,
     }
 }
 
-struct instance_lookup_by_names {
+struct instance_node_number_lookup {
     struct bytes service;
     struct bytes node;
     struct bytes id;
@@ -182,7 +184,7 @@ struct instance_lookup_by_names {
 
 static enum err find_named_instance(void *context, struct table_txn *txn)
 {
-    struct instance_lookup_by_names *named = context;
+    struct instance_node_number_lookup *named = context;
     struct registry_instance instance;
     struct member member;
     enum err err = external_node_any_find(txn, named->node, &member);
@@ -200,7 +202,7 @@ static enum err find_named_instance(void *context, struct table_txn *txn)
  * rejected. */
 static uint32_t resolve_node_of_named_instance(const struct web_ask *request, struct bytes id)
 {
-    struct instance_lookup_by_names named = {.id = id};
+    struct instance_node_number_lookup named = {.id = id};
     if (!web_params_parse_text(request, "service", SIZE_MAX, &named.service) ||
         !web_params_parse_text(request, "node", SIZE_MAX, &named.node) ||
         web_refuse_access(request, ACCESS_SERVICE, ACCESS_READ, named.service)) {
@@ -220,7 +222,7 @@ static uint32_t resolve_node_of_named_instance(const struct web_ask *request, st
 
 static enum err find_named_node(void *context, struct table_txn *txn)
 {
-    struct instance_lookup_by_names *named = context;
+    struct instance_node_number_lookup *named = context;
     struct member member;
     enum err err = external_node_any_find(txn, named->node, &member);
     named->number = err == ERR_OK ? member.node : CONSUL_NO_NODE;
@@ -230,7 +232,7 @@ static enum err find_named_node(void *context, struct table_txn *txn)
 /* Returns the number of the node selected by ?node, or 0 if the request was rejected. */
 static uint32_t resolve_node_param(const struct web_ask *request)
 {
-    struct instance_lookup_by_names named = {.number = 0};
+    struct instance_node_number_lookup named = {.number = 0};
     if (!web_params_parse_text(request, "node", SIZE_MAX, &named.node)) {
         return 0;
     }
@@ -258,7 +260,7 @@ uint32_t consul_node_of(const struct web_ask *request, struct bytes id, bool of_
     if (frontend_of_request(request)->is_agent) {
         return consul_self(request);
     }
-    struct id_owner_node_read read = {
+    struct node_search_snapshot_read read = {
         .reading = {.done = on_node_search_read},
         .search = {.request = request, .id = id, .of_check = of_check},
     };
@@ -282,7 +284,7 @@ uint32_t consul_node_of(const struct web_ask *request, struct bytes id, bool of_
 
 /* ---- authorization --------------------------------------------------------------------------- */
 
-struct acl_resource_of_id_lookup {
+struct registration_acl_owner_lookup {
     struct node_reading reading;
     const struct web_ask *request;
     uint32_t node;
@@ -294,7 +296,7 @@ struct acl_resource_of_id_lookup {
 };
 
 /* Copies `name` into the request's arena, so that it outlives the read transaction. */
-static void copy_owner_name(struct acl_resource_of_id_lookup *read, struct bytes name)
+static void copy_owner_name(struct registration_acl_owner_lookup *read, struct bytes name)
 {
     const uint8_t *copy = arena_dup(read->request->http->arena, name);
     read->name = bytes_of(copy, copy == NULL ? 0 : name.len);
@@ -302,8 +304,8 @@ static void copy_owner_name(struct acl_resource_of_id_lookup *read, struct bytes
 }
 
 /* Records the service or node whose ACL rules apply to the check. */
-static enum err record_check_owner(struct acl_resource_of_id_lookup *read, struct table_txn *txn,
-                                   const struct registry_check *check)
+static enum err record_check_owner(struct registration_acl_owner_lookup *read,
+                                   struct table_txn *txn, const struct registry_check *check)
 {
     struct member member;
     if (check->instance_id.len > 0) {
@@ -318,12 +320,12 @@ static enum err record_check_owner(struct acl_resource_of_id_lookup *read, struc
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static bool request_covers_node(const struct acl_resource_of_id_lookup *read, uint32_t node)
+static bool request_covers_node(const struct registration_acl_owner_lookup *read, uint32_t node)
 {
     return node == read->node || consul_id_is_portable(read->request, read->id, read->of_check);
 }
 
-static enum err find_acl_owner_of_check(struct acl_resource_of_id_lookup *read,
+static enum err find_acl_owner_of_check(struct registration_acl_owner_lookup *read,
                                         struct table_txn *txn)
 {
     struct registry_check check;
@@ -338,8 +340,8 @@ static enum err find_acl_owner_of_check(struct acl_resource_of_id_lookup *read,
 static void find_acl_owner_in_snapshot(struct node_reading *reading, enum err err,
                                        const struct node_snapshot *snapshot)
 {
-    struct acl_resource_of_id_lookup *read =
-        CONTAINER_OF(reading, struct acl_resource_of_id_lookup, reading);
+    struct registration_acl_owner_lookup *read =
+        CONTAINER_OF(reading, struct registration_acl_owner_lookup, reading);
     struct registry_instance instance;
     if (err == ERR_OK && read->of_check) {
         err = find_acl_owner_of_check(read, snapshot->txn);
@@ -360,8 +362,8 @@ static void find_acl_owner_in_snapshot(struct node_reading *reading, enum err er
 static void find_owner_of_replaced_instance(struct node_reading *reading, enum err err,
                                             const struct node_snapshot *snapshot)
 {
-    struct acl_resource_of_id_lookup *read =
-        CONTAINER_OF(reading, struct acl_resource_of_id_lookup, reading);
+    struct registration_acl_owner_lookup *read =
+        CONTAINER_OF(reading, struct registration_acl_owner_lookup, reading);
     struct registry_instance instance;
     if (err == ERR_OK) {
         err = registry_instance_find(snapshot->txn, read->node, read->id, &instance);
@@ -375,12 +377,12 @@ static void find_owner_of_replaced_instance(struct node_reading *reading, enum e
 bool consul_refuse_id(const struct web_ask *request, uint32_t node, struct bytes id, bool of_check,
                       enum access_level need)
 {
-    struct acl_resource_of_id_lookup read = {.reading = {.done = find_acl_owner_in_snapshot},
-                                             .request = request,
-                                             .node = node,
-                                             .id = id,
-                                             .of_check = of_check,
-                                             .resource = ACCESS_SERVICE};
+    struct registration_acl_owner_lookup read = {.reading = {.done = find_acl_owner_in_snapshot},
+                                                 .request = request,
+                                                 .node = node,
+                                                 .id = id,
+                                                 .of_check = of_check,
+                                                 .resource = ACCESS_SERVICE};
     struct node_call call = make_catalog_read_options(request);
     if (!web_asks(request)) {
         return false;
@@ -408,10 +410,11 @@ bool consul_refuse_id(const struct web_ask *request, uint32_t node, struct bytes
 bool consul_refuse_registration(const struct web_ask *request,
                                 const struct registry_instance *instance)
 {
-    struct acl_resource_of_id_lookup read = {.reading = {.done = find_owner_of_replaced_instance},
-                                             .request = request,
-                                             .node = instance->node,
-                                             .id = instance->id};
+    struct registration_acl_owner_lookup read = {
+        .reading = {.done = find_owner_of_replaced_instance},
+        .request = request,
+        .node = instance->node,
+        .id = instance->id};
     struct node_call call = make_catalog_read_options(request);
     if (!web_asks(request)) {
         return false;
@@ -432,8 +435,8 @@ bool consul_refuse_registration(const struct web_ask *request,
 static void find_owner_of_replaced_check(struct node_reading *reading, enum err err,
                                          const struct node_snapshot *snapshot)
 {
-    struct acl_resource_of_id_lookup *read =
-        CONTAINER_OF(reading, struct acl_resource_of_id_lookup, reading);
+    struct registration_acl_owner_lookup *read =
+        CONTAINER_OF(reading, struct registration_acl_owner_lookup, reading);
     struct registry_check check;
     if (err == ERR_OK) {
         err = registry_check_get(snapshot->txn, read->node, read->id, &check);
@@ -452,11 +455,12 @@ bool consul_refuse_checks(const struct web_ask *request, uint32_t node, struct b
     struct node_call call = make_catalog_read_options(request);
     for (uint32_t i = 0; i < count && web_asks(request); i++) {
         uint8_t text[REGISTRY_CHECK_ID_MAX];
-        struct acl_resource_of_id_lookup read = {.reading = {.done = find_owner_of_replaced_check},
-                                                 .request = request,
-                                                 .node = node,
-                                                 .id = checks[i].id,
-                                                 .resource = ACCESS_SERVICE};
+        struct registration_acl_owner_lookup read = {
+            .reading = {.done = find_owner_of_replaced_check},
+            .request = request,
+            .node = node,
+            .id = checks[i].id,
+            .resource = ACCESS_SERVICE};
         if (read.id.len == 0) {
             read.id = registry_generated_id(instance_id, i + 1, count, text);
         }
