@@ -100,8 +100,8 @@ static enum err import_data_category(struct consul_import *self, enum migration_
     if (err == ERR_OK && !self->import.work.options.follow) {
         err = migration_verify(&here, area, &self->copied, &self->report, note);
     }
-    self->import.round.found += migration_count(wanted, area) - self->area_counts[area];
-    self->area_counts[area] = migration_count(wanted, area);
+    self->import.round.found += migration_count_objects(wanted, area) - self->area_counts[area];
+    self->area_counts[area] = migration_count_objects(wanted, area);
     self->import.round.copied = self->report.copied;
     self->import.round.removed = self->report.removed;
     if (err != ERR_OK) {

@@ -50,8 +50,8 @@ void migration_done(struct migration_object_set *migration)
     }
 }
 
-size_t migration_count(const struct migration_object_set *migration,
-                       enum migration_data_category area)
+size_t migration_count_objects(const struct migration_object_set *migration,
+                               enum migration_data_category area)
 {
     size_t count = 0;
     for (size_t i = MIGRATION_FIRST[area]; i < MIGRATION_FIRST[area + 1]; i++) {
@@ -220,13 +220,13 @@ void migration_mark_if_for_other_dc(json_t *policy, const char *datacenter)
 
 /* Returns ERR_DENIED for any rule that grants less than write. Even "read" restricts, because it
  * takes precedence over a "write" with a shorter prefix and over default_policy. */
-static enum err fail_if_rule_restricts(void *context, const struct access_rule *rule)
+static enum err fail_if_rule_is_below_write(void *context, const struct access_rule *rule)
 {
     (void)context;
     return rule->level == ACCESS_WRITE ? ERR_OK : ERR_DENIED;
 }
 
-bool migration_policy_restricts(const json_t *policy)
+bool migration_policy_has_nonwrite_rule(const json_t *policy)
 {
     struct arena arena;
     struct err_note note = {{0}};
@@ -235,7 +235,7 @@ bool migration_policy_restricts(const json_t *policy)
     }
     arena_init(&arena, RULES_ARENA_CHUNK, RULES_ARENA_MAX);
     enum err err = access_rules_parse(json_in_text(json_object_get(policy, "Rules")), &arena,
-                                      fail_if_rule_restricts, NULL, &note);
+                                      fail_if_rule_is_below_write, NULL, &note);
     arena_done(&arena);
     return err != ERR_OK;
 }

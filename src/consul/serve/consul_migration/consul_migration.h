@@ -62,8 +62,8 @@ struct migration_report {
 
 void migration_init(struct migration_object_set *migration);
 void migration_done(struct migration_object_set *migration);
-size_t migration_count(const struct migration_object_set *migration,
-                       enum migration_data_category area);
+size_t migration_count_objects(const struct migration_object_set *migration,
+                               enum migration_data_category area);
 /* Describes the problem in `*gap` if entries of the area were merged because they had the same
  * name. Keeps an existing message. */
 void migration_flag_duplicate_names(const struct migration_object_set *migration,

@@ -168,8 +168,9 @@ static enum err add_acl_dependency_item(struct migration_items *self,
     struct access_id id;
     uint8_t body[1 + ACCESS_ID_BYTES] = {record->kind == MIGRATION_ROLE ? ACCESS_ROLE
                                                                         : ACCESS_POLICY};
-    bool is_needed = record->kind == MIGRATION_ROLE || (record->kind == MIGRATION_POLICY &&
-                                                        migration_policy_restricts(record->object));
+    bool is_needed =
+        record->kind == MIGRATION_ROLE ||
+        (record->kind == MIGRATION_POLICY && migration_policy_has_nonwrite_rule(record->object));
     if (!is_needed || !access_id_parse(json_in_text(json_object_get(record->object, "ID")), &id)) {
         return ERR_OK;
     }

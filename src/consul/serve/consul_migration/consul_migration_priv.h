@@ -35,7 +35,7 @@ bool migration_applies_in_dc(const json_t *object, const char *datacenter);
  * Pass "" if that data center is unknown. */
 void migration_mark_if_for_other_dc(json_t *policy, const char *datacenter);
 /* Returns whether removing this policy from a token could give the token more permissions. */
-bool migration_policy_restricts(const json_t *policy);
+bool migration_policy_has_nonwrite_rule(const json_t *policy);
 /* Returns the name that a Consul policy or role gets in Flotilla. The caller owns the result. */
 json_t *migration_convert_acl_name(const char *name);
 /* Returns a copy of a policy, role or token, adapted for Flotilla; the caller owns the copy. Sets

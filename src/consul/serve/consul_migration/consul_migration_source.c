@@ -280,9 +280,9 @@ static const struct {
 } COUNTS[MIGRATION_AREAS] = {[MIGRATION_KEYS] = {"/v1/kv/?keys", "keys"},
                              [MIGRATION_CATALOG] = {"/v1/catalog/services", "services"}};
 
-static enum err fetch_independent_count(struct migration_source *source,
-                                        enum migration_data_category area, size_t *ret_count,
-                                        struct err_note *note)
+static enum err fetch_count_for_cross_check(struct migration_source *source,
+                                            enum migration_data_category area, size_t *ret_count,
+                                            struct err_note *note)
 {
     json_t *names = NULL;
     enum err err = COUNTS[area].target != NULL
@@ -307,13 +307,14 @@ static json_t *service_names(const struct migration_object_set *migration)
     return names;
 }
 
-/* Counts the keys or service names that were read, for comparison with fetch_independent_count. */
+/* Counts the keys or service names that were read, for comparison with
+ * fetch_count_for_cross_check. */
 static size_t count_entries_read(const struct migration_object_set *migration,
                                  enum migration_data_category area)
 {
     json_t *names = service_names(migration);
-    size_t count =
-        area == MIGRATION_CATALOG ? json_object_size(names) : migration_count(migration, area);
+    size_t count = area == MIGRATION_CATALOG ? json_object_size(names)
+                                             : migration_count_objects(migration, area);
     json_decref(names);
     return count;
 }
@@ -326,7 +327,7 @@ static enum err read_and_verify_count(struct migration_source *source,
 {
     size_t count = 0;
     size_t found = 0;
-    enum err err = fetch_independent_count(source, area, &count, note);
+    enum err err = fetch_count_for_cross_check(source, area, &count, note);
     for (int attempt = 0; attempt < READ_ATTEMPTS && err == ERR_OK; attempt++) {
         migration_done(migration);
         migration_init(migration);
@@ -334,7 +335,7 @@ static enum err read_and_verify_count(struct migration_source *source,
         migration_flag_duplicate_names(migration, area, &source->gap);
         found = count_entries_read(migration, area);
         if (err == ERR_OK && found < count) {
-            err = fetch_independent_count(source, area, &count, note);
+            err = fetch_count_for_cross_check(source, area, &count, note);
         }
         if (found >= count || source->gap.text[0] != '\0') {
             return err;
@@ -426,7 +427,8 @@ static enum err read_and_cross_check(struct migration_source *source,
         find_unlisted_objects(source, &shown, migration, &unlisted);
         migration_done(&unlisted);
         unlisted = shown;
-        if (err != ERR_OK || migration_count(&unlisted, area) == 0 || source->gap.text[0] != '\0') {
+        if (err != ERR_OK || migration_count_objects(&unlisted, area) == 0 ||
+            source->gap.text[0] != '\0') {
             break;
         }
     }
@@ -542,7 +544,7 @@ enum err migration_verify(const struct http_call *api, enum migration_data_categ
                           const struct migration_object_set *copied,
                           struct migration_report *report, struct err_note *note)
 {
-    if (area > MIGRATION_CATALOG || migration_count(copied, area) == 0) {
+    if (area > MIGRATION_CATALOG || migration_count_objects(copied, area) == 0) {
         return ERR_OK;
     }
     struct migration_source here;

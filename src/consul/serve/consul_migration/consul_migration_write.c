@@ -213,7 +213,7 @@ static bool lacks_restricting_policy_or_role(const struct category_import_state 
                        json_object_iter_value(at),
                        json_object_get(self->move->copied->of[kind], json_object_iter_key(at)))) {
             is_missing = is_missing || kind == MIGRATION_ROLE ||
-                         migration_policy_restricts(json_object_iter_value(at));
+                         migration_policy_has_nonwrite_rule(json_object_iter_value(at));
         }
     }
     return is_missing;
