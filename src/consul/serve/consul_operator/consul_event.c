@@ -285,7 +285,7 @@ struct event_list_writer {
     uint64_t forgotten;   /* upper bound for the indexes of discarded events; 0 if not known yet */
 };
 
-static enum err list_event(void *context, const struct user_event *event)
+static enum err list_event_if_visible(void *context, const struct user_event *event)
 {
     struct event_list_writer *list = context;
     const struct consul_read *read = list->read;
@@ -309,7 +309,7 @@ static enum err events_blocking_index(struct web_read *read, struct table_txn *t
                                       uint64_t *ret_index)
 {
     struct event_list_writer list = {.read = CONTAINER_OF(read, struct consul_read, read)};
-    enum err err = event_each(txn, list_event, &list);
+    enum err err = event_each(txn, list_event_if_visible, &list);
     uint64_t of_none = list.forgotten > 0 ? list.forgotten : 1;
     of_none = read->min_index > 0 && read->min_index < of_none ? read->min_index : of_none;
     *ret_index = list.index > 0 ? list.index : of_none;
@@ -322,7 +322,7 @@ static enum err render_events(struct consul_read *read, struct consul_view *view
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
-    TRY(event_each(view->txn, list_event, &list));
+    TRY(event_each(view->txn, list_event_if_visible, &list));
     json_out_array_end(view->out);
     return ERR_OK;
 }
