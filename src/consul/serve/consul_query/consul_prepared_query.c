@@ -237,7 +237,7 @@ struct query_result_instance {
  * phase may take several calls of render():
  *
  *   select (`rows` is a max-heap by rank) --> sort (the heap shrinks) --> write */
-struct query_execution {
+struct prepared_query_execution {
     struct prepared_query query;
     struct node_snapshot state; /* the snapshot's metadata only, without its tables */
     const struct web_ask *request;
@@ -254,7 +254,7 @@ struct query_execution {
 };
 
 /* Replaces the top of the heap with `row` and sifts the row down. */
-static void heap_sift_down(struct query_execution *run, struct query_result_instance row)
+static void heap_sift_down(struct prepared_query_execution *run, struct query_result_instance row)
 {
     size_t at = 0;
     for (size_t below = 1; below < run->heaped; below = 2 * at + 1) {
@@ -270,7 +270,7 @@ static void heap_sift_down(struct query_execution *run, struct query_result_inst
     run->rows[at] = row;
 }
 
-static enum err heap_add_row(struct query_execution *run, struct query_result_instance row)
+static enum err heap_add_row(struct prepared_query_execution *run, struct query_result_instance row)
 {
     if (run->count == run->capacity) {
         if (run->count == run->limit && row.rank < run->rows[0].rank) {
@@ -289,7 +289,7 @@ static enum err heap_add_row(struct query_execution *run, struct query_result_in
 
 static enum err add_result_row(void *context, const struct catalog_healthy_instance *healthy)
 {
-    struct query_execution *run = context;
+    struct prepared_query_execution *run = context;
     const struct registry_instance *instance = healthy->instance;
     if (run->who != NULL &&
         (!access_may(run->who, ACCESS_SERVICE, ACCESS_READ, instance->service) ||
@@ -306,7 +306,7 @@ static enum err add_result_row(void *context, const struct catalog_healthy_insta
 
 /* Selects the token for the execution: the query's own token if it has any, otherwise the caller's.
  * Returns false if that token is not valid. */
-static bool select_query_token(struct query_execution *run)
+static bool select_query_token(struct prepared_query_execution *run)
 {
     const struct web *web = run->request->frontend->web;
     const struct access_table *table = token_cache_table_unconfirmed(web->edge);
@@ -317,7 +317,8 @@ static bool select_query_token(struct query_execution *run)
 }
 
 /* Selects and sorts the result rows. Returns ERR_INCOMPLETE if it must be called again. */
-static enum err select_and_sort_rows(struct query_execution *run, struct table_txn *catalog)
+static enum err select_and_sort_rows(struct prepared_query_execution *run,
+                                     struct table_txn *catalog)
 {
     if (!run->is_chosen) {
         if (!select_query_token(run)) {
@@ -345,7 +346,7 @@ static struct bytes ip_of_caller(const struct web_ask *request, char dest[NET_IP
                                                          : bytes_of_str(net_ip_format(&peer, dest));
 }
 
-static enum err begin_execution(struct query_execution *run, struct table_txn *catalog)
+static enum err begin_execution(struct prepared_query_execution *run, struct table_txn *catalog)
 {
     const struct web_ask *request = run->request;
     struct bytes near = {NULL, 0};
@@ -364,7 +365,8 @@ static enum err begin_execution(struct query_execution *run, struct table_txn *c
     return run->rows == NULL ? ERR_FULL : ERR_OK;
 }
 
-static enum err write_result_row(struct consul_view *view, const struct query_execution *run,
+static enum err write_result_row(struct consul_view *view,
+                                 const struct prepared_query_execution *run,
                                  const struct query_result_instance *row)
 {
     struct member member;
@@ -383,7 +385,7 @@ static enum err write_result_row(struct consul_view *view, const struct query_ex
 
 static enum err render_query_results(struct consul_read *read, struct consul_view *view)
 {
-    struct query_execution *run = read->progress;
+    struct prepared_query_execution *run = read->progress;
     struct json_out *out = view->out;
     TRY(select_and_sort_rows(run, view->txn));
     if (consul_begins(read)) {
@@ -419,12 +421,13 @@ static void respond_to_execute(struct web_read *web_read, const struct node_snap
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "Bad limit: expected a number");
         return;
     }
-    struct query_execution *run = arena_alloc(request->http->arena, sizeof(*run));
+    struct prepared_query_execution *run = arena_alloc(request->http->arena, sizeof(*run));
     if (run == NULL) {
         (void)reject_if_query_read_failed(request, ERR_FULL, NULL);
         return;
     }
-    *run = (struct query_execution){.request = request, .state = *snapshot, .limit = limit};
+    *run =
+        (struct prepared_query_execution){.request = request, .state = *snapshot, .limit = limit};
     if (!resolve_requested_query(request, &run->query)) {
         return;
     }

@@ -6,7 +6,7 @@
 #include "token_cache/token_cache.h"
 
 /* A change of a prepared query, in progress. Allocated by web_op_new. */
-struct query_change {
+struct prepared_query_write_request {
     struct web_read read; /* must be first: it starts with the web_op */
     struct web_write write;
     struct web_ask request;
@@ -178,7 +178,7 @@ static enum err check_query_template(const struct query_request_body *input, str
                                 : err;
 }
 
-static enum err validate_query_input(const struct query_change *change,
+static enum err validate_query_input(const struct prepared_query_write_request *change,
                                      struct query_request_body *input, struct err_note *note)
 {
     struct prepared_query *query = &input->query;
@@ -234,7 +234,8 @@ static enum err set_query_token(const struct web_ask *request, struct query_requ
 static void on_query_changed(struct web_write *write, const struct node_result *result)
 {
     (void)result;
-    struct query_change *change = CONTAINER_OF(write, struct query_change, write);
+    struct prepared_query_write_request *change =
+        CONTAINER_OF(write, struct prepared_query_write_request, write);
     char id[ACCESS_ID_TEXT];
     struct json_out out;
     if (change->kind != PREPARED_QUERY_CMD_CREATE) {
@@ -256,8 +257,8 @@ static bool reject_if_query_write_denied(const struct web_ask *request,
 
 /* Decodes and validates the request body, and encodes the command into `body`. Returns false if the
  * request was rejected. */
-static bool encode_query_command(struct query_change *change, const struct prepared_query *old,
-                                 struct buf *body)
+static bool encode_query_command(struct prepared_query_write_request *change,
+                                 const struct prepared_query *old, struct buf *body)
 {
     const struct web_ask *request = &change->request;
     struct query_request_body input = {.query = {.id = change->id}};
@@ -302,7 +303,8 @@ static void propose_query_change(struct web_read *read, const struct node_snapsh
                                  uint64_t index)
 {
     (void)index;
-    struct query_change *change = CONTAINER_OF(read, struct query_change, read);
+    struct prepared_query_write_request *change =
+        CONTAINER_OF(read, struct prepared_query_write_request, read);
     struct prepared_query old = {.has_token = false};
     struct buf body;
     enum err err = prepared_query_get(snapshot->txn, &change->id, &old);
@@ -327,7 +329,8 @@ void consul_query_change(const struct web_ask *request, const struct access_id *
     if (consul_refuse_scope(request) || (!removes && web_refuse_data(request))) {
         return;
     }
-    struct query_change *change = web_op_new(request->frontend, request->http, sizeof(*change));
+    struct prepared_query_write_request *change =
+        web_op_new(request->frontend, request->http, sizeof(*change));
     if (change == NULL) {
         return;
     }
