@@ -252,7 +252,7 @@ static void start_next_scan(struct session_expiry_controller *locks)
     table_mark_begin(&locks->mark, TABLE_LOCKS);
 }
 
-static enum err scan_next_selection(struct session_expiry_controller *locks)
+static enum err scan_next_queued_session_range(struct session_expiry_controller *locks)
 {
     struct reader due = reader_of(bytes_from(buf_bytes(&locks->due), locks->due_at));
     locks->replicated->mark = &locks->mark;
@@ -279,7 +279,7 @@ static enum err scan_queued_sessions(void *context, struct table_txn *catalog)
         if (locks->due_at == locks->due.len) {
             start_next_scan(locks);
         }
-        err = scan_next_selection(locks);
+        err = scan_next_queued_session_range(locks);
         has_time = loop_clock() < until;
     }
     return err;
