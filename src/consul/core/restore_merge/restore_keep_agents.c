@@ -19,7 +19,7 @@ enum {
 
 /* State for copying one node's services and checks. They are collected as commands first, because
  * nothing may be written while the state is being read. */
-struct registration_copy {
+struct agent_registration_copier {
     struct member node;
     struct buf commands; /* commands: {kind u16, body blob} ... */
     struct buf body;
@@ -46,7 +46,7 @@ enum err restore_next_external_node(struct table_txn *txn, uint32_t node, uint32
 
 /* Appends the command in `body` to the collected commands, unless `err` says that encoding it
  * failed. */
-static enum err collect_command(struct registration_copy *self, enum err err, uint16_t kind,
+static enum err collect_command(struct agent_registration_copier *self, enum err err, uint16_t kind,
                                 struct buf *body)
 {
     size_t before = self->commands.len;
@@ -61,8 +61,8 @@ static enum err collect_command(struct registration_copy *self, enum err err, ui
 /* Collects a transaction that sets `key` to self->value, unless `err` says that encoding the value
  * failed. For a check, the transaction first deletes the backup's check, because registering over
  * it would keep its old status. */
-static enum err collect_set_txn(struct registration_copy *self, enum err err,
-                                enum txn_object_kind what, struct bytes key)
+static enum err append_set_registration_txn(struct agent_registration_copier *self, enum err err,
+                                            enum txn_object_kind what, struct bytes key)
 {
     struct txn_op op = {.what = what, .verb = TXN_DELETE, .node = self->node.name, .key = key};
     if (err == ERR_OK) {
@@ -84,7 +84,7 @@ static enum err preserve_instance(void *context, const struct registry_instance 
                                   enum registry_status status)
 {
     (void)status;
-    struct registration_copy *self = context;
+    struct agent_registration_copier *self = context;
     /* The command gets version 4 only if the instance was accepted at that level. */
     const struct registry_register reg = {.level = LEVEL_FOURTH, .instance = instance};
     if (instance->origin != REGISTRY_ORIGIN_CONSUL) {
@@ -94,23 +94,24 @@ static enum err preserve_instance(void *context, const struct registry_instance 
     /* A member's instance is registered directly: the member has the same number in both states,
      * and a transaction would reject a service that is AP in the restored state. */
     return registry_is_outside(instance->node)
-               ? collect_set_txn(self, err, TXN_SERVICE, instance->id)
+               ? append_set_registration_txn(self, err, TXN_SERVICE, instance->id)
                : collect_command(self, err, REGISTRY_CMD_SERVICE_REGISTER, &self->value);
 }
 
 static enum err preserve_check(void *context, const struct registry_check *check)
 {
-    struct registration_copy *self = context;
+    struct agent_registration_copier *self = context;
     buf_clear(&self->plain);
     enum err err = registry_check_register_encode(check, &self->plain);
     if (err == ERR_OK) {
         err = registry_aim_encode(REGISTRY_CMD_CHECK_REGISTER, buf_bytes(&self->plain), check->node,
                                   &self->value);
     }
-    return collect_set_txn(self, err, TXN_CHECK, check->id);
+    return append_set_registration_txn(self, err, TXN_CHECK, check->id);
 }
 
-static enum err preserve_node(struct apply *a, struct registration_copy *self, uint32_t node)
+static enum err preserve_node(struct apply *a, struct agent_registration_copier *self,
+                              uint32_t node)
 {
     struct external_node_node outside;
     struct apply_result verdict;
@@ -118,8 +119,8 @@ static enum err preserve_node(struct apply *a, struct registration_copy *self, u
     buf_clear(&self->commands);
     enum err err = external_node_or_member_get(a->txn, node, &self->node);
     if (err == ERR_OK && external_node_of_member(&self->node, &outside)) {
-        err = collect_set_txn(self, external_node_encode(&outside, &self->value), TXN_NODE,
-                              outside.id);
+        err = append_set_registration_txn(self, external_node_encode(&outside, &self->value),
+                                          TXN_NODE, outside.id);
     }
     if (err == ERR_OK) {
         err = registry_node_instances(a->txn, node, preserve_instance, self);
@@ -150,7 +151,7 @@ static enum err collect_member_number(void *numbers, const struct member *member
     return w.err;
 }
 
-static enum err preserve_members(struct apply *a, struct registration_copy *self)
+static enum err preserve_members(struct apply *a, struct agent_registration_copier *self)
 {
     struct buf numbers;
     buf_init(&numbers, REGISTRY_OUTSIDE_FIRST * sizeof(uint32_t));
@@ -164,7 +165,7 @@ static enum err preserve_members(struct apply *a, struct registration_copy *self
 
 enum err restore_preserve_agents(struct apply *a, bool members_too)
 {
-    struct registration_copy self;
+    struct agent_registration_copier self;
     buf_init(&self.commands, PRESERVED_BYTES_MAX);
     buf_init(&self.body, TABLE_VALUE_MAX);
     buf_init(&self.value, TABLE_VALUE_MAX);

@@ -143,7 +143,7 @@ static enum err apply_item_command(struct restore_merge_state *self,
 
 /* Deletes all keys one at a time. This is the fallback for keys shared with ZooKeeper, since the
  * znode tree may reject the deletion of some of them. */
-static enum err merge_delete_each_key(struct restore_merge_state *self)
+static enum err delete_keys_individually(struct restore_merge_state *self)
 {
     uint8_t key[KV_KEY_MAX];
     struct table_scan scan;
@@ -166,14 +166,14 @@ static enum err merge_delete_each_key(struct restore_merge_state *self)
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err merge_remove_keys(struct restore_merge_state *self)
+static enum err clear_kv_store(struct restore_merge_state *self)
 {
     do {
         TRY(apply_nested_command(self,
                                  kv_remove_tree_encode(bytes_of(NULL, 0), KV_AT_ONCE, &self->body),
                                  shared_config_kv_apply, KV_CMD_REMOVE_TREE));
     } while (self->verdict.err == ERR_OK && self->verdict.value == SHARED_CONFIG_UNFINISHED);
-    return self->verdict.err != ERR_OK ? merge_delete_each_key(self) : ERR_OK;
+    return self->verdict.err != ERR_OK ? delete_keys_individually(self) : ERR_OK;
 }
 
 /* These three visitors store the id of the first object and stop the iteration. */
@@ -200,7 +200,7 @@ static enum err find_first_acl_object(void *id, const struct access_object *obje
 
 /* Ends all Consul sessions completely. No session is left half ended, because the snapshot may
  * contain a session with the same id. */
-static enum err merge_end_sessions(struct restore_merge_state *self)
+static enum err end_all_sessions(struct restore_merge_state *self)
 {
     struct table_allowance all = {UINT32_MAX, UINT64_MAX};
     struct access_id id;
@@ -219,7 +219,7 @@ static enum err merge_end_sessions(struct restore_merge_state *self)
     return err;
 }
 
-static enum err merge_remove_queries(struct restore_merge_state *self)
+static enum err remove_all_prepared_queries(struct restore_merge_state *self)
 {
     struct access_id id;
     enum err err = ERR_OK;
@@ -237,7 +237,7 @@ static enum err merge_remove_queries(struct restore_merge_state *self)
     return err;
 }
 
-static enum err merge_remove_node(struct restore_merge_state *self, uint32_t number)
+static enum err remove_external_node(struct restore_merge_state *self, uint32_t number)
 {
     struct external_node_node node;
     enum err err = ERR_OK;
@@ -257,7 +257,7 @@ static enum err merge_remove_node(struct restore_merge_state *self, uint32_t num
     return err;
 }
 
-static enum err merge_remove_nodes(struct restore_merge_state *self)
+static enum err remove_non_agent_external_nodes(struct restore_merge_state *self)
 {
     enum err err = ERR_OK;
     for (uint32_t node = 0; err == ERR_OK;) {
@@ -267,14 +267,14 @@ static enum err merge_remove_nodes(struct restore_merge_state *self)
             err = external_node_is_agent(self->a.txn, node, &is_agent);
         }
         if (err == ERR_OK && !is_agent) {
-            err = merge_remove_node(self, node);
+            err = remove_external_node(self, node);
         }
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err merge_remove_acl_objects(struct restore_merge_state *self,
-                                         enum access_object_kind kind)
+static enum err remove_all_acl_objects_of_kind(struct restore_merge_state *self,
+                                               enum access_object_kind kind)
 {
     struct access_id id;
     enum err err = ERR_OK;
@@ -318,11 +318,11 @@ static enum err clear_acl_data(struct restore_merge_state *self)
         err = access_put_encode(mode, &token, &self->callers_token);
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
-    TRY(merge_remove_acl_objects(self, ACCESS_TOKEN));
-    TRY(merge_remove_acl_objects(self, ACCESS_BINDING));
-    TRY(merge_remove_acl_objects(self, ACCESS_METHOD));
-    TRY(merge_remove_acl_objects(self, ACCESS_ROLE));
-    return merge_remove_acl_objects(self, ACCESS_POLICY);
+    TRY(remove_all_acl_objects_of_kind(self, ACCESS_TOKEN));
+    TRY(remove_all_acl_objects_of_kind(self, ACCESS_BINDING));
+    TRY(remove_all_acl_objects_of_kind(self, ACCESS_METHOD));
+    TRY(remove_all_acl_objects_of_kind(self, ACCESS_ROLE));
+    return remove_all_acl_objects_of_kind(self, ACCESS_POLICY);
 }
 
 /* Reserves the last token slot for the caller's token. If `item` has just filled that slot, removes
@@ -539,15 +539,15 @@ static enum err apply_item_list_chunk(struct restore_merge_state *self, uint64_t
 static enum err replace_state_with_items(struct restore_merge_state *self, uint64_t pieces)
 {
     struct buf list;
-    enum err err = merge_remove_keys(self);
+    enum err err = clear_kv_store(self);
     if (err == ERR_OK) {
-        err = merge_end_sessions(self);
+        err = end_all_sessions(self);
     }
     if (err == ERR_OK) {
-        err = merge_remove_queries(self);
+        err = remove_all_prepared_queries(self);
     }
     if (err == ERR_OK) {
-        err = merge_remove_nodes(self);
+        err = remove_non_agent_external_nodes(self);
     }
     buf_init(&list, RESTORE_ITEM_MAX + RESTORE_PIECE_MAX);
     for (uint64_t number = 0; number < pieces && err == ERR_OK; number++) {
