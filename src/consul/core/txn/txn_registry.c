@@ -83,12 +83,12 @@ static enum err set_node(struct txn_execution *run, const struct txn_op *op,
 
 /* The ID of the first instance or check found on a node. The callbacks return ERR_CANCELED to stop
  * the iteration. */
-struct first_registration_id {
+struct first_instance_or_check_id {
     size_t len;
     uint8_t data[REGISTRY_CHECK_ID_MAX];
 };
 
-static enum err keep_first_id(struct first_registration_id *first, struct bytes id)
+static enum err keep_first_id(struct first_instance_or_check_id *first, struct bytes id)
 {
     first->len = id.len;
     memcpy(first->data, id.data, id.len);
@@ -112,7 +112,7 @@ static enum err on_first_check(void *context, const struct registry_check *check
  * ERR_NOT_FOUND if nothing is left on the node. */
 static enum err remove_one_registration(struct apply *a, uint32_t node)
 {
-    struct first_registration_id id;
+    struct first_instance_or_check_id id;
     enum err err = registry_node_instances(a->txn, node, on_first_instance, &id);
     if (err == ERR_CANCELED) {
         return registry_entry_remove(a, node, bytes_of(id.data, id.len));
