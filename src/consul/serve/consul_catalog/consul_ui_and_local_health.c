@@ -493,7 +493,7 @@ static enum err count_nodes_and_services(struct node_and_service_counts *so_far,
 static enum err render_operator_usage_counts(struct consul_read *read, struct consul_view *view)
 {
     struct json_out *out = view->out;
-    struct catalog_mode_counts count = {0, 0};
+    struct catalog_ap_cp_instance_counts count = {0, 0};
     uint64_t servers = 0;
     struct node_and_service_counts *so_far = read->progress;
     if (so_far == NULL) {

@@ -351,7 +351,7 @@ static enum err begin_execution(struct prepared_query_execution *run, struct tab
     const struct web_ask *request = run->request;
     struct bytes near = {NULL, 0};
     char ip[NET_IP_TEXT_MAX];
-    struct catalog_mode_counts count;
+    struct catalog_ap_cp_instance_counts count;
     near = web_param(request, "near", &near) && near.len > 0 ? near : run->query.near;
     run->origin = coordinate_controller_find_origin(request->frontend->web->edge, catalog, near,
                                                     ip_of_caller(request, ip));

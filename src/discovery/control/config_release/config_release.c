@@ -363,7 +363,7 @@ static void on_reader_scan_timer(struct loop_timer *timer)
     }
     /* Poll, because no event signals when a newly elected leader may start to act. */
     if (!node_is_leader(releases->controller.node) ||
-        catalog_read_with_state(releases->controller.edge, scan_open_releases, releases) !=
+        catalog_read_with_raft_state(releases->controller.edge, scan_open_releases, releases) !=
             ERR_OK) {
         schedule_reader_scan(releases, RETRY);
     }

@@ -275,7 +275,7 @@ static void on_sync_timer(struct loop_timer *timer)
         free_all_tasks(mirror);
         return;
     }
-    enum err err = catalog_read_with_state(mirror->controller.edge, run_due_tasks, mirror);
+    enum err err = catalog_read_with_raft_state(mirror->controller.edge, run_due_tasks, mirror);
     buf_recycle(&mirror->command, 0);
     if (err == ERR_OK && has_runnable_tasks(mirror)) {
         clk_ns took = loop_clock() - began;

@@ -5,8 +5,8 @@
 
 /* Formats the header value into `dest`. `age_ms` is the age of the CP data in the response. */
 static struct bytes format_consistency_header(struct node_edge *edge,
-                                              struct catalog_mode_counts count, uint64_t age_ms,
-                                              char dest[DISCOVERY_CONSISTENCY_MAX])
+                                              struct catalog_ap_cp_instance_counts count,
+                                              uint64_t age_ms, char dest[DISCOVERY_CONSISTENCY_MAX])
 {
     const struct node *node = node_edge_node(edge);
     const struct node_side side = node_side(node);
@@ -38,15 +38,16 @@ static struct bytes format_consistency_header(struct node_edge *edge,
     return buf_bytes(&text);
 }
 
-static struct catalog_mode_counts mode_counts_for_one_instance(enum registry_mode mode)
+static struct catalog_ap_cp_instance_counts mode_counts_for_one_instance(enum registry_mode mode)
 {
-    return (struct catalog_mode_counts){mode == REGISTRY_AP ? 1 : 0, mode == REGISTRY_CP ? 1 : 0};
+    return (struct catalog_ap_cp_instance_counts){mode == REGISTRY_AP ? 1 : 0,
+                                                  mode == REGISTRY_CP ? 1 : 0};
 }
 
 struct bytes discovery_consistency(struct node_edge *edge, const struct node_snapshot *snapshot,
                                    struct bytes service, char dest[DISCOVERY_CONSISTENCY_MAX])
 {
-    struct catalog_mode_counts count = {0, 0};
+    struct catalog_ap_cp_instance_counts count = {0, 0};
     enum registry_mode mode = REGISTRY_MODE_NONE;
     if (catalog_count_instances(snapshot->txn, service, &count) == ERR_OK &&
         count.available + count.consistent == 0 &&

@@ -44,7 +44,7 @@ enum {
 
 /* Rounds `node` down to a multiple of CATALOG_EUREKA_BLOCK. All Eureka instances of a service have
  * pseudo node numbers in one range of that size. */
-static inline uint32_t catalog_eureka_block_start(uint32_t node)
+static inline uint32_t catalog_eureka_node_range_start(uint32_t node)
 {
     return node - node % CATALOG_EUREKA_BLOCK;
 }
@@ -132,13 +132,13 @@ ERR_CHECKED enum err catalog_effective_mode(struct table_txn *txn, struct bytes 
 
 /* The number of instances in each mode. catalog_count_instances counts one service, or all services
  * if the name is empty. */
-struct catalog_mode_counts {
+struct catalog_ap_cp_instance_counts {
     uint64_t available;  /* AP instances */
     uint64_t consistent; /* CP instances: those in the replicated state, including znodes */
 };
 
 ERR_CHECKED enum err catalog_count_instances(struct table_txn *txn, struct bytes service,
-                                             struct catalog_mode_counts *ret_count);
+                                             struct catalog_ap_cp_instance_counts *ret_count);
 
 /* Names of system checks. A system check is a check "<name>:<id>" that the cluster itself adds to
  * an instance. */

@@ -26,15 +26,14 @@ static struct bytes location_row_key(uint32_t node, struct bytes id, uint8_t des
     return bytes_of(dest, 1 + sizeof(node) + id.len);
 }
 
-struct instance_store_and_address_row {
+struct instance_location_row {
     struct catalog_where where;
     struct bytes service;
     struct bytes shared; /* the instance's 's' key; empty if it has none */
     struct bytes place;  /* the instance's 'p' key; empty if it has none */
 };
 
-static enum err parse_location_row(struct bytes value,
-                                   struct instance_store_and_address_row *ret_row)
+static enum err parse_location_row(struct bytes value, struct instance_location_row *ret_row)
 {
     struct reader r = reader_of(value);
     ret_row->where.source = (enum catalog_backing_store)read_u8(&r);
@@ -47,7 +46,7 @@ static enum err parse_location_row(struct bytes value,
 }
 
 static enum err get_location_row(struct table_txn *txn, uint32_t node, struct bytes id,
-                                 struct instance_store_and_address_row *ret_row)
+                                 struct instance_location_row *ret_row)
 {
     uint8_t key[WHERE_KEY_MAX];
     struct bytes value;
@@ -61,7 +60,7 @@ static enum err get_location_row(struct table_txn *txn, uint32_t node, struct by
 enum err catalog_where_get(struct table_txn *txn, uint32_t node, struct bytes id,
                            struct catalog_where *ret_where)
 {
-    struct instance_store_and_address_row row;
+    struct instance_location_row row;
     TRY(get_location_row(txn, node, id, &row));
     *ret_where = row.where;
     return ERR_OK;
@@ -78,7 +77,7 @@ static struct bytes instance_count_key(struct bytes service, struct buf *to)
 }
 
 enum err catalog_count_instances(struct table_txn *txn, struct bytes service,
-                                 struct catalog_mode_counts *ret_count)
+                                 struct catalog_ap_cp_instance_counts *ret_count)
 {
     uint8_t buffer[1 + REGISTRY_NAME_MAX];
     struct buf key = CATALOG_FIXED_BUF(buffer);
@@ -98,7 +97,7 @@ static enum err adjust_instance_count(struct table_txn *txn, struct bytes servic
     uint8_t buffer[1 + REGISTRY_NAME_MAX];
     uint8_t value[2 * sizeof(uint64_t)];
     struct buf key = CATALOG_FIXED_BUF(buffer);
-    struct catalog_mode_counts count;
+    struct catalog_ap_cp_instance_counts count;
     TRY(catalog_count_instances(txn, service, &count));
     uint64_t *which = source == CATALOG_SOFT ? &count.available : &count.consistent;
     *which = more ? *which + 1 : *which - 1;
@@ -114,8 +113,7 @@ static enum err adjust_instance_count(struct table_txn *txn, struct bytes servic
 
 /* Returns the row's 'p' key up to the port, without the suffix that distinguishes instances at the
  * same address. */
-static struct bytes address_key_prefix(const struct instance_store_and_address_row *row,
-                                       struct bytes id)
+static struct bytes address_key_prefix(const struct instance_location_row *row, struct bytes id)
 {
     size_t tail = PLACE_TAIL + id.len;
     return bytes_of(row->place.data, row->place.len > tail ? row->place.len - tail : 0);
@@ -136,7 +134,7 @@ static enum err update_counts_and_address_index(struct catalog *c, struct bytes 
 {
     static const struct bytes nothing = {NULL, 0};
     struct table_txn *txn = c->a.txn;
-    struct instance_store_and_address_row row;
+    struct instance_location_row row;
     TRY(parse_location_row(value, &row));
     TRY(adjust_instance_count(txn, row.service, row.where.source, more));
     TRY(adjust_instance_count(txn, nothing, row.where.source, more));
@@ -324,7 +322,7 @@ enum err catalog_each_at_same_address(struct table_txn *txn,
                                       const struct registry_instance *instance,
                                       catalog_address_entry_fn *visit, void *context)
 {
-    struct instance_store_and_address_row row;
+    struct instance_location_row row;
     enum err err = get_location_row(txn, instance->node, instance->id, &row);
     TRY(err_ignore(err, ERR_NOT_FOUND));
     if (err == ERR_NOT_FOUND || address_key_prefix(&row, instance->id).len == 0) {

@@ -29,7 +29,7 @@ static enum err next_used_node_in_block(struct table_txn *txn, uint32_t block, s
                                         uint32_t *node)
 {
     enum err err = registry_id_node_after(txn, id, *node != 0 ? *node : block - 1, node);
-    return err == ERR_OK && catalog_eureka_block_start(*node) != block ? ERR_NOT_FOUND : err;
+    return err == ERR_OK && catalog_eureka_node_range_start(*node) != block ? ERR_NOT_FOUND : err;
 }
 
 enum err catalog_eureka_find_instance(struct table_txn *txn, struct bytes service, struct bytes id,
@@ -39,7 +39,7 @@ enum err catalog_eureka_find_instance(struct table_txn *txn, struct bytes servic
     uint32_t node = 0;
     enum err err = registry_instance_get(txn, service, own, id, ret_instance);
     while (err == ERR_NOT_FOUND &&
-           (err = next_used_node_in_block(txn, catalog_eureka_block_start(own), id, &node)) ==
+           (err = next_used_node_in_block(txn, catalog_eureka_node_range_start(own), id, &node)) ==
                ERR_OK) {
         err = registry_instance_get(txn, service, node, id, ret_instance);
     }
@@ -52,7 +52,8 @@ enum err catalog_eureka_find_unused_node(struct table_txn *txn, struct bytes ser
     const uint32_t own = catalog_eureka_pseudo_node(service);
     for (uint32_t step = 0; step < CATALOG_EUREKA_BLOCK; step++) {
         struct registry_instance other;
-        const uint32_t node = catalog_eureka_block_start(own) + (own + step) % CATALOG_EUREKA_BLOCK;
+        const uint32_t node =
+            catalog_eureka_node_range_start(own) + (own + step) % CATALOG_EUREKA_BLOCK;
         enum err err = registry_instance_on(txn, node, id, &other);
         if (err != ERR_OK) {
             *ret_node = node;
@@ -65,14 +66,14 @@ enum err catalog_eureka_find_unused_node(struct table_txn *txn, struct bytes ser
 /* ---- assigning numbers ----------------------------------------------------------------------- */
 
 struct pseudo_node_assignment {
-    struct catalog_eureka_node_block *block;
+    struct catalog_eureka_pseudo_node_range *block;
     bool takes_any; /* true in step 3, where a record takes any free number */
     bool has_rest;  /* some records found their number taken, so step 3 is needed */
 };
 
 /* Returns the slot of the block that is assigned to `service`, or NULL if there is none. */
-static struct catalog_eureka_node_slot *find_service_slot(struct catalog_eureka_node_block *block,
-                                                          struct bytes service)
+static struct catalog_eureka_node_slot *
+find_service_slot(struct catalog_eureka_pseudo_node_range *block, struct bytes service)
 {
     for (uint32_t i = block->low; i < block->high; i++) {
         if (bytes_eq_nocase(block->at[i].service, service)) {
@@ -82,7 +83,7 @@ static struct catalog_eureka_node_slot *find_service_slot(struct catalog_eureka_
     return NULL;
 }
 
-static void assign_node_slot(struct catalog_eureka_node_block *block, uint32_t at,
+static void assign_node_slot(struct catalog_eureka_pseudo_node_range *block, uint32_t at,
                              struct catalog_eureka_node_slot to)
 {
     block->at[at] = to;
@@ -95,7 +96,7 @@ static void assign_node_slot(struct catalog_eureka_node_block *block, uint32_t a
 static enum err assign_node_to_ap_record(void *context, struct bytes key, struct bytes row)
 {
     struct pseudo_node_assignment *n = context;
-    struct catalog_eureka_node_block *block = n->block;
+    struct catalog_eureka_pseudo_node_range *block = n->block;
     struct catalog_about record_id;
     struct registry_instance_with_checks entry;
     if (row.len == 0 || !catalog_key_parse(key, &record_id) ||
@@ -123,7 +124,7 @@ static enum err assign_node_to_ap_record(void *context, struct bytes key, struct
 }
 
 enum err catalog_assign_eureka_nodes(struct catalog *c, uint32_t first, struct bytes id,
-                                     struct catalog_eureka_node_block *block)
+                                     struct catalog_eureka_pseudo_node_range *block)
 {
     uint8_t buffer[CATALOG_KEY_MAX];
     const struct catalog_about all = {.kind = CATALOG_RECORD_INSTANCE, .node = first, .id = id};
@@ -132,7 +133,7 @@ enum err catalog_assign_eureka_nodes(struct catalog *c, uint32_t first, struct b
     struct registry_instance replicated;
     uint32_t node = 0;
     enum err err;
-    *block = (struct catalog_eureka_node_block){.low = CATALOG_EUREKA_BLOCK};
+    *block = (struct catalog_eureka_pseudo_node_range){.low = CATALOG_EUREKA_BLOCK};
     while ((err = next_used_node_in_block(c->replicated, first, id, &node)) == ERR_OK &&
            (err = registry_instance_on(c->replicated, node, id, &replicated)) == ERR_OK) {
         assign_node_slot(block, node - first,
@@ -151,7 +152,7 @@ enum err catalog_assign_eureka_nodes(struct catalog *c, uint32_t first, struct b
 }
 
 enum err catalog_find_renumbered_node(struct catalog *c, uint32_t first, struct bytes id,
-                                      const struct catalog_eureka_node_block *block,
+                                      const struct catalog_eureka_pseudo_node_range *block,
                                       uint32_t *ret_node)
 {
     struct registry_instance shown;

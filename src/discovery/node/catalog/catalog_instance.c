@@ -336,9 +336,10 @@ static enum err open_cp_entry(struct catalog *c, struct catalog_about record_id,
 /* Opens the instance's entry in whichever source has it. While a service's mode is changing, both
  * the replicated state and the AP store may have the instance; the copy that matches the mode is
  * used. */
-static enum err open_source_entry(struct catalog *c, uint32_t node, struct bytes id,
-                                  struct bytes row, struct registry_instance_with_checks *ret_entry,
-                                  struct catalog_where *ret_where)
+static enum err load_instance_from_source_store(struct catalog *c, uint32_t node, struct bytes id,
+                                                struct bytes row,
+                                                struct registry_instance_with_checks *ret_entry,
+                                                struct catalog_where *ret_where)
 {
     const struct catalog_about record_id = {
         .kind = CATALOG_RECORD_INSTANCE, .node = node, .id = id};
@@ -411,7 +412,7 @@ static enum err rebuild_from_sources(struct catalog *c, uint32_t node, struct by
 {
     struct registry_instance_with_checks source;
     struct catalog_where where;
-    enum err err = open_source_entry(c, node, id, row, &source, &where);
+    enum err err = load_instance_from_source_store(c, node, id, row, &source, &where);
     if (err == ERR_NOT_FOUND) {
         return remove_instance(c, node, id);
     }
@@ -432,7 +433,7 @@ static enum err rebuild_from_sources(struct catalog *c, uint32_t node, struct by
  * twice and come back under a different instance key. */
 static enum err rebuild_eureka_block(struct catalog *c, uint32_t first, struct bytes id)
 {
-    struct catalog_eureka_node_block block;
+    struct catalog_eureka_pseudo_node_range block;
     uint32_t stale = 0;
     enum err err = catalog_assign_eureka_nodes(c, first, id, &block);
     while (err == ERR_OK &&
@@ -466,7 +467,7 @@ enum err catalog_rebuild_instance(struct catalog *c, uint32_t node, struct bytes
         return ERR_OK;
     }
     if (node >= CATALOG_EUREKA_NODES) {
-        return rebuild_eureka_block(c, catalog_eureka_block_start(node), id);
+        return rebuild_eureka_block(c, catalog_eureka_node_range_start(node), id);
     }
     enum err err = table_get(c->a.txn, TABLE_SOURCES, catalog_record_key(&record_id, key), &row);
     TRY(err_ignore(err, ERR_NOT_FOUND));

@@ -134,7 +134,7 @@ ERR_CHECKED enum err catalog_rebuild_check(struct catalog *c, uint32_t node, str
 /* For one Eureka instance id, records which service uses each pseudo node number of a block
  * (catalog_eureka.c). `at[i]` describes the block's first number plus i. Slices are valid until the
  * next write. */
-struct catalog_eureka_node_block {
+struct catalog_eureka_pseudo_node_range {
     uint32_t low; /* all numbers below `low`, and from `high` on, are free */
     uint32_t high;
 
@@ -148,13 +148,13 @@ struct catalog_eureka_node_block {
 /* Fills `block` from the current sources, for the block that starts at `first` and the instance id
  * `id`. */
 ERR_CHECKED enum err catalog_assign_eureka_nodes(struct catalog *c, uint32_t first, struct bytes id,
-                                                 struct catalog_eureka_node_block *block);
+                                                 struct catalog_eureka_pseudo_node_range *block);
 /* Finds a number in the block under which the catalog still has an instance of a different service
  * than `block` assigns to it. Returns ERR_NOT_FOUND if there is none. */
-ERR_CHECKED enum err catalog_find_renumbered_node(struct catalog *c, uint32_t first,
-                                                  struct bytes id,
-                                                  const struct catalog_eureka_node_block *block,
-                                                  uint32_t *ret_node);
+ERR_CHECKED enum err
+catalog_find_renumbered_node(struct catalog *c, uint32_t first, struct bytes id,
+                             const struct catalog_eureka_pseudo_node_range *block,
+                             uint32_t *ret_node);
 
 /* Updates the catalog after the znode with this key has changed or may have changed. Defined in
  * catalog_znode.c. */

@@ -53,7 +53,7 @@ enum err catalog_effective_mode(struct table_txn *txn, struct bytes service,
 
 /* ---- duplicate registrations ----------------------------------------------------------------- */
 
-struct duplicate_filter {
+struct duplicate_instance_filter {
     struct table_txn *txn;
     const struct catalog_ask *query;
     enum registry_origin by;
@@ -67,7 +67,7 @@ struct duplicate_filter {
 static enum err stop_if_preferred_duplicate(void *context,
                                             const struct catalog_instance_at_address *placed)
 {
-    struct duplicate_filter *filter = context;
+    struct duplicate_instance_filter *filter = context;
     bool is_itself =
         placed->node == filter->instance->node && bytes_eq(placed->id, filter->instance->id);
     bool hides = !is_itself && (filter->is_first || placed->origin == filter->by);
@@ -76,7 +76,7 @@ static enum err stop_if_preferred_duplicate(void *context,
 }
 
 /* Returns ERR_EXISTS if a duplicate registration hides the instance. */
-static enum err find_preferred_duplicate(struct duplicate_filter *filter,
+static enum err find_preferred_duplicate(struct duplicate_instance_filter *filter,
                                          const struct registry_instance *instance)
 {
     filter->instance = instance;
@@ -90,7 +90,7 @@ static enum err find_preferred_duplicate(struct duplicate_filter *filter,
 static enum err visit_unless_hidden(void *context, const struct registry_instance *instance,
                                     enum registry_status status)
 {
-    struct duplicate_filter *filter = context;
+    struct duplicate_instance_filter *filter = context;
     enum err err = find_preferred_duplicate(filter, instance);
     if (err != ERR_OK) {
         return err == ERR_EXISTS ? ERR_OK : err;
@@ -102,28 +102,28 @@ static enum err visit_unless_hidden(void *context, const struct registry_instanc
 enum err catalog_is_visible_to_consul(struct table_txn *txn,
                                       const struct registry_instance *instance, bool *ret_shown)
 {
-    struct duplicate_filter filter = {.txn = txn, .by = REGISTRY_ORIGIN_CONSUL};
+    struct duplicate_instance_filter filter = {.txn = txn, .by = REGISTRY_ORIGIN_CONSUL};
     enum err err = find_preferred_duplicate(&filter, instance);
     *ret_shown = err == ERR_OK;
     return err == ERR_EXISTS ? ERR_OK : err;
 }
 
-static struct duplicate_filter make_duplicate_filter(struct table_txn *txn,
-                                                     const struct catalog_ask *query)
+static struct duplicate_instance_filter make_duplicate_filter(struct table_txn *txn,
+                                                              const struct catalog_ask *query)
 {
-    return (struct duplicate_filter){
+    return (struct duplicate_instance_filter){
         .txn = txn, .query = query, .by = query->by != 0 ? query->by : REGISTRY_ORIGIN_CONSUL};
 }
 
 enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *query)
 {
-    struct duplicate_filter filter = make_duplicate_filter(txn, query);
+    struct duplicate_instance_filter filter = make_duplicate_filter(txn, query);
     return registry_service_instances(txn, query->service, false, visit_unless_hidden, &filter);
 }
 
 enum err catalog_all_instances(struct table_txn *txn, const struct catalog_ask *query)
 {
-    struct duplicate_filter filter = make_duplicate_filter(txn, query);
+    struct duplicate_instance_filter filter = make_duplicate_filter(txn, query);
     return registry_instances(txn, visit_unless_hidden, &filter);
 }
 
@@ -131,12 +131,12 @@ enum err catalog_instance_key_shown(struct table_txn *txn,
                                     const struct catalog_instance_key *instance_key,
                                     const struct catalog_ask *query)
 {
-    struct duplicate_filter filter = make_duplicate_filter(txn, query);
+    struct duplicate_instance_filter filter = make_duplicate_filter(txn, query);
     enum err err = catalog_visit_instance_by_key(txn, instance_key, visit_unless_hidden, &filter);
     return err == ERR_OK && !filter.has_visited ? ERR_NOT_FOUND : err;
 }
 
-struct duplicate_visitor {
+struct duplicate_instance_visitor {
     struct table_txn *txn;
     registry_instance_fn *visit;
     void *context;
@@ -144,7 +144,7 @@ struct duplicate_visitor {
 
 static enum err visit_duplicate(void *context, const struct catalog_instance_at_address *placed)
 {
-    const struct duplicate_visitor *doubles = context;
+    const struct duplicate_instance_visitor *doubles = context;
     struct registry_instance instance;
     enum registry_status status = REGISTRY_CRITICAL;
     TRY(registry_instance_on(doubles->txn, placed->node, placed->id, &instance));
@@ -155,7 +155,7 @@ static enum err visit_duplicate(void *context, const struct catalog_instance_at_
 enum err catalog_doubles(struct table_txn *txn, const struct registry_instance *instance,
                          registry_instance_fn *visit, void *context)
 {
-    struct duplicate_visitor doubles = {txn, visit, context};
+    struct duplicate_instance_visitor doubles = {txn, visit, context};
     return catalog_each_at_same_address(txn, instance, visit_duplicate, &doubles);
 }
 

@@ -25,8 +25,9 @@ struct bytes catalog_record_key(const struct catalog_about *record_id,
 {
     struct buf key = {.data = dest, .cap = CATALOG_KEY_MAX, .max = CATALOG_KEY_MAX};
     struct writer w = writer_of(&key);
-    const uint32_t node =
-        key_has_service(record_id) ? catalog_eureka_block_start(record_id->node) : record_id->node;
+    const uint32_t node = key_has_service(record_id)
+                              ? catalog_eureka_node_range_start(record_id->node)
+                              : record_id->node;
     write_u8(&w, (uint8_t)record_id->kind);
     write_u32(&w, __builtin_bswap32(node));
     if (key_has_generation(record_id->kind)) {
@@ -80,7 +81,7 @@ bool catalog_key_parse(struct bytes key, struct catalog_about *ret_about)
         record_id.service = pop_last_key_component(&record_id.id);
         record_id.node = catalog_eureka_pseudo_node(record_id.service);
         is_sound = registry_id_ok(record_id.service, REGISTRY_NAME_MAX) &&
-                   catalog_eureka_block_start(record_id.node) == block;
+                   catalog_eureka_node_range_start(record_id.node) == block;
     }
     size_t most = kind == CATALOG_RECORD_HEALTH ? REGISTRY_CHECK_ID_MAX : REGISTRY_ID_MAX;
     *ret_about = record_id;

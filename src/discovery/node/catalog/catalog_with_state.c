@@ -44,7 +44,8 @@ static void on_state_snapshot(struct node_reading *reading, enum err err,
     }
 }
 
-enum err catalog_read_with_state(struct node_edge *edge, catalog_with_state_fn *fn, void *context)
+enum err catalog_read_with_raft_state(struct node_edge *edge, catalog_with_state_fn *fn,
+                                      void *context)
 {
     struct catalog_and_raft_state_read both = {.from_replicated = {.done = on_state_snapshot},
                                                .of_catalog = {.done = on_catalog_snapshot},

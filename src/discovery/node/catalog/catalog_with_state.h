@@ -13,7 +13,7 @@ typedef enum err catalog_with_state_fn(void *context, const struct node_snapshot
                                        const struct node_snapshot *catalog);
 /* Calls `fn` synchronously with this node's current snapshots of the replicated state and the
  * catalog. Returns the result of `fn`, or the node_read error that prevented the call. */
-ERR_CHECKED enum err catalog_read_with_state(struct node_edge *edge, catalog_with_state_fn *fn,
-                                             void *context);
+ERR_CHECKED enum err catalog_read_with_raft_state(struct node_edge *edge, catalog_with_state_fn *fn,
+                                                  void *context);
 
 #endif

@@ -175,7 +175,7 @@ static enum err check_removed_key_access(void *context, struct bytes key,
 
 /* Narrows `*prefix` to the keys that also begin with `other`. Returns false if no key can have both
  * prefixes. */
-static bool narrow_prefix(struct bytes *prefix, struct bytes other)
+static bool intersect_prefixes(struct bytes *prefix, struct bytes other)
 {
     if (bytes_has_prefix(other, *prefix)) {
         *prefix = other;
@@ -195,8 +195,8 @@ enum err instance_access_check_keys_below(struct table_txn *txn, const struct ac
     for (struct reader r = reader_of(list); shared_config_next_name(&r, &shared);) {
         for (size_t i = 0; i < 2; i++) {
             struct bytes both = prefix;
-            if (roots[i].len > 0 && narrow_prefix(&both, shared) &&
-                narrow_prefix(&both, bytes_from(roots[i], 1))) {
+            if (roots[i].len > 0 && intersect_prefixes(&both, shared) &&
+                intersect_prefixes(&both, bytes_from(roots[i], 1))) {
                 TRY(kv_scan(txn, both, check_removed_key_access, &check));
             }
         }

@@ -239,7 +239,7 @@ static void read_service_size(struct target_set_builder *builder, struct bytes n
     struct registry_service service;
     builder->has_service =
         registry_service_get(builder->zone->snapshot->txn, name, &service) == ERR_OK;
-    struct catalog_mode_counts count;
+    struct catalog_ap_cp_instance_counts count;
     if (builder->has_service &&
         catalog_count_instances(builder->zone->snapshot->txn, name, &count) == ERR_OK) {
         builder->instances = count.available + count.consistent;

@@ -475,9 +475,9 @@ static enum err dump_instance(void *context, const struct registry_instance *ins
 static void dump_catalog(struct table_txn *txn, struct buf *to)
 {
     const uint32_t own = catalog_eureka_pseudo_node(bytes_of_str(SERVICES[0]));
-    const uint32_t nodes[] = {1, 2, 3, own, own ^ 1, catalog_eureka_block_start(own)};
+    const uint32_t nodes[] = {1, 2, 3, own, own ^ 1, catalog_eureka_node_range_start(own)};
     struct catalog_dump dump = {txn, to};
-    struct catalog_mode_counts count;
+    struct catalog_ap_cp_instance_counts count;
     buf_init(to, TEXT_MAX);
     for (size_t i = 0; i < sizeof(nodes) / sizeof(nodes[0]); i++) {
         assert_int_equal(registry_node_instances(txn, nodes[i], dump_instance, &dump), ERR_OK);
