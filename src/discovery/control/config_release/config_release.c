@@ -138,7 +138,7 @@ static void evict_unused_hosts(struct config_release_controller *releases, clk_n
 
 /* ---- the readers of one release -------------------------------------------------------------- */
 
-struct release_reader_address_search {
+struct canary_config_reader_search {
     struct config_release_controller *releases;
     struct table_txn *catalog;
     struct table_txn *replicated;
@@ -151,7 +151,7 @@ struct release_reader_address_search {
     struct bytes host;      /* the host that add_member_if_on_host searches for */
 };
 
-static void report_reader_limit(struct release_reader_address_search *search, const char *unit,
+static void report_reader_limit(struct canary_config_reader_search *search, const char *unit,
                                 int limit)
 {
     if (!search->omits_readers && !search->releases->omits_readers) {
@@ -161,7 +161,7 @@ static void report_reader_limit(struct release_reader_address_search *search, co
     search->omits_readers = true;
 }
 
-static void add_reader_address(struct release_reader_address_search *search, struct bytes address)
+static void add_reader_address(struct canary_config_reader_search *search, struct bytes address)
 {
     struct writer w = writer_of(&search->addresses);
     if (shared_config_list_has(buf_bytes(&search->addresses), address)) {
@@ -179,7 +179,7 @@ static void add_reader_address(struct release_reader_address_search *search, str
  * machine may connect to the node over loopback. */
 static enum err add_member_if_on_host(void *context, const struct member *member)
 {
-    struct release_reader_address_search *search = context;
+    struct canary_config_reader_search *search = context;
     char buffer[CONFIG_RELEASE_NODE_MAX];
     if (bytes_eq_nocase(search->host, member_host(member)) ||
         bytes_eq(search->host, text_host_of(member->peer_address))) {
@@ -188,13 +188,13 @@ static enum err add_member_if_on_host(void *context, const struct member *member
     return ERR_OK;
 }
 
-static enum err add_members_on_host(struct release_reader_address_search *search, struct bytes host)
+static enum err add_members_on_host(struct canary_config_reader_search *search, struct bytes host)
 {
     search->host = host;
     return member_each(search->replicated, add_member_if_on_host, search);
 }
 
-static enum err add_reader_ip(struct release_reader_address_search *search, struct bytes ip)
+static enum err add_reader_ip(struct canary_config_reader_search *search, struct bytes ip)
 {
     if (!config_release_is_loopback(ip)) {
         add_reader_address(search, ip);
@@ -202,8 +202,7 @@ static enum err add_reader_ip(struct release_reader_address_search *search, stru
     return add_members_on_host(search, ip);
 }
 
-static enum err add_reader_host_name(struct release_reader_address_search *search,
-                                     struct bytes name)
+static enum err add_reader_host_name(struct canary_config_reader_search *search, struct bytes name)
 {
     const struct resolved_host *host = get_or_resolve_host(search->releases, name);
     struct bytes ip;
@@ -247,7 +246,7 @@ static bool instance_has_label(const struct registry_instance *instance, struct 
 static enum err add_instance_if_labeled(void *context, const struct registry_instance *instance,
                                         enum registry_status status)
 {
-    struct release_reader_address_search *search = context;
+    struct canary_config_reader_search *search = context;
     char text[NET_IP_TEXT_MAX];
     struct net_addr addr;
     struct bytes host;
@@ -267,7 +266,7 @@ static enum err add_instance_if_labeled(void *context, const struct registry_ins
 }
 
 /* True if the addresses that were found differ from the release's stored readers. */
-static bool have_readers_changed(struct release_reader_address_search *search)
+static bool have_readers_changed(struct canary_config_reader_search *search)
 {
     struct shared_config_canary_reader reader;
     struct reader r = reader_of(search->release->readers);
@@ -293,7 +292,7 @@ static void on_reader_update_applied(struct controller *controller, enum err err
     schedule_reader_scan(releases, err == ERR_OK ? 0 : RETRY);
 }
 
-static enum err propose_readers(struct release_reader_address_search *search)
+static enum err propose_readers(struct canary_config_reader_search *search)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:releases")};
     struct config_release_controller *releases = search->releases;
@@ -312,7 +311,7 @@ static enum err propose_readers(struct release_reader_address_search *search)
 static enum err update_release_readers(void *context,
                                        const struct shared_config_canary_release *release)
 {
-    struct release_reader_address_search *search = context;
+    struct canary_config_reader_search *search = context;
     struct config_release_controller *releases = search->releases;
     releases->any_open = releases->any_open || release->items.len > 0;
     if (release->items.len == 0 || releases->controller.is_proposing) {
@@ -342,7 +341,7 @@ static enum err scan_open_releases(void *context, const struct node_snapshot *re
                                    const struct node_snapshot *catalog)
 {
     struct config_release_controller *releases = context;
-    struct release_reader_address_search search = {
+    struct canary_config_reader_search search = {
         .releases = releases, .catalog = catalog->txn, .replicated = replicated->txn};
     releases->any_open = false;
     buf_init(&search.addresses, ADDRESSES_BYTES);
