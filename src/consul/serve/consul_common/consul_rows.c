@@ -18,7 +18,7 @@ struct consul_row_filter_and_sort {
     uint64_t steps;        /* remaining evaluation budget of the filter */
     struct bytes near;     /* name of the node to sort by distance from; empty for any order */
     /* position of the `near` node; its `edge` is NULL until the first row */
-    struct rtt_origin_node origin;
+    struct rtt_sort_reference_node origin;
     size_t meta_count;
     struct registry_pair metas[];
 };

@@ -243,7 +243,7 @@ struct prepared_query_execution {
     const struct web_ask *request;
     /* the token in effect for the current step; NULL if ACLs are disabled */
     const struct access_holder *who;
-    struct rtt_origin_node origin;
+    struct rtt_sort_reference_node origin;
     struct query_result_instance *rows;
     size_t capacity;
     size_t limit; /* 0 for no limit */

@@ -184,11 +184,11 @@ static enum err match_member_ip(void *context, const struct member *member)
     return wanted->node == 0 ? ERR_OK : ERR_EXISTS;
 }
 
-struct rtt_origin_node coordinate_controller_find_origin(struct node_edge *edge,
-                                                         struct table_txn *catalog,
-                                                         struct bytes name, struct bytes ip)
+struct rtt_sort_reference_node coordinate_controller_find_origin(struct node_edge *edge,
+                                                                 struct table_txn *catalog,
+                                                                 struct bytes name, struct bytes ip)
 {
-    struct rtt_origin_node origin = {.edge = edge};
+    struct rtt_sort_reference_node origin = {.edge = edge};
     struct member_ip_search wanted = {.ip = ip};
     struct member member;
     if (bytes_eq_str(name, "_agent")) {
@@ -205,7 +205,7 @@ struct rtt_origin_node coordinate_controller_find_origin(struct node_edge *edge,
     return origin;
 }
 
-uint32_t coordinate_controller_rtt_rank(const struct rtt_origin_node *origin, uint32_t node)
+uint32_t coordinate_controller_rtt_rank(const struct rtt_sort_reference_node *origin, uint32_t node)
 {
     struct coordinate there;
     if (node == origin->node) {

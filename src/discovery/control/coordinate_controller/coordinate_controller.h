@@ -27,7 +27,7 @@ bool coordinate_controller_get(struct node_edge *edge, uint32_t node,
                                struct coordinate *ret_coordinate);
 
 /* The node from which distances are measured. */
-struct rtt_origin_node {
+struct rtt_sort_reference_node {
     struct node_edge *edge;
     uint32_t node; /* 0 if there is no origin */
     bool has_coordinate;
@@ -36,11 +36,13 @@ struct rtt_origin_node {
 
 /* Returns the origin for the node called `name`. "_agent" means this node, and "_ip" means the
  * member whose address is `ip`. */
-struct rtt_origin_node coordinate_controller_find_origin(struct node_edge *edge,
-                                                         struct table_txn *catalog,
-                                                         struct bytes name, struct bytes ip);
+struct rtt_sort_reference_node coordinate_controller_find_origin(struct node_edge *edge,
+                                                                 struct table_txn *catalog,
+                                                                 struct bytes name,
+                                                                 struct bytes ip);
 /* Returns a sort key for ordering nodes by distance: 0 for the origin itself, otherwise the
  * estimated round-trip time in microseconds, or UINT32_MAX if it is unknown. */
-uint32_t coordinate_controller_rtt_rank(const struct rtt_origin_node *origin, uint32_t node);
+uint32_t coordinate_controller_rtt_rank(const struct rtt_sort_reference_node *origin,
+                                        uint32_t node);
 
 #endif

@@ -21,8 +21,8 @@ struct answer_builder {
     struct dns_target_set *set;
     const struct dns_record_name_and_section *owner;
     struct bytes domain;
-    const struct access_holder *who; /* token for ACL checks; NULL if no checks are made */
-    struct rtt_origin_node origin;   /* targets nearest to this origin come first */
+    const struct access_holder *who;       /* token for ACL checks; NULL if no checks are made */
+    struct rtt_sort_reference_node origin; /* targets nearest to this origin come first */
     bool has_tag;
     bool hides_nodes; /* true if the token may not read all nodes */
     uint64_t tag;
