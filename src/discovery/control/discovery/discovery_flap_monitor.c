@@ -158,10 +158,10 @@ static bool is_responsible_for_service(const struct discovery_flap_monitor *w, s
 
 /* Sets the instance's system check for flapping (if `held`) or for ejection to `text`. Removes the
  * check if `text` is NULL. */
-static void set_system_check(const struct discovery_flap_monitor *w,
-                             const struct monitored_service *service,
-                             struct flapping_or_ejected_instance *unstable, bool held,
-                             const char *text)
+static void set_flapping_or_ejection_check(const struct discovery_flap_monitor *w,
+                                           const struct monitored_service *service,
+                                           struct flapping_or_ejected_instance *unstable, bool held,
+                                           const char *text)
 {
     bool *is_set = held ? &unstable->has_flapping_check : &unstable->has_ejection_check;
     const struct discovery_system_check system_check = {
@@ -321,10 +321,10 @@ static void update_system_checks(const struct service_flap_scan *s)
         bool ejects =
             unstable->was_scanned && unstable->ejected != DISCOVERY_NOT_EJECTED && s->serving > 0;
         held += holds ? 1 : 0;
-        set_system_check(w, s->service, unstable, true,
-                         holds ? format_flapping_reason(w, unstable, text) : NULL);
-        set_system_check(w, s->service, unstable, false,
-                         ejects ? ejection_reason_text(unstable) : NULL);
+        set_flapping_or_ejection_check(w, s->service, unstable, true,
+                                       holds ? format_flapping_reason(w, unstable, text) : NULL);
+        set_flapping_or_ejection_check(w, s->service, unstable, false,
+                                       ejects ? ejection_reason_text(unstable) : NULL);
         if (unstable->was_scanned) {
             unstable->was_scanned = false;
         } else {

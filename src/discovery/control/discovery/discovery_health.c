@@ -4,13 +4,14 @@
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
 
-struct health_record {
+struct check_result_ap_write {
     uint8_t key[CATALOG_KEY_MAX];
     uint8_t value[CATALOG_CHECK_RESULT_MAX];
     struct ap_write_request write;
 };
 
-static void make_health_record(const struct registry_check *check, struct health_record *record)
+static void make_health_record(const struct registry_check *check,
+                               struct check_result_ap_write *record)
 {
     const struct catalog_about record_key = catalog_health_record_id(check);
     const struct catalog_check_result verdict = {check->status, check->output};
@@ -48,7 +49,7 @@ static bool is_unchanged_record_write(const struct ap_store *store,
 
 bool discovery_is_renewal(struct node *node, const struct registry_check *check)
 {
-    struct health_record record;
+    struct check_result_ap_write record;
     struct discovery *d = node_discovery(node);
     make_health_record(check, &record);
     return d != NULL && is_unchanged_record_write(gossip_ap_store(d->gossip), &record.write);
@@ -65,7 +66,7 @@ enum err discovery_put_or_renew_record(struct discovery *d, const struct ap_writ
 enum err discovery_judge(struct node *node, const struct registry_check *check)
 {
     uint8_t key[CATALOG_KEY_MAX];
-    struct health_record record;
+    struct check_result_ap_write record;
     struct discovery *d = node_discovery(node);
     if (d == NULL) {
         return ERR_STOPPING;
@@ -95,7 +96,7 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
 
 enum err discovery_start_check_ttl(struct node *node, const struct registry_check *check)
 {
-    struct health_record record;
+    struct check_result_ap_write record;
     struct discovery *d = node_discovery(node);
     if (d == NULL) {
         return ERR_STOPPING;

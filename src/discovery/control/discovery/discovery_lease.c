@@ -29,7 +29,7 @@ enum {
 #define SETTLING CLK_S(5)
 
 /* The lease counts of one service, for self-preservation. */
-struct service_lease_counts {
+struct self_preservation_lease_counts {
     struct map_node by_node;
     uint32_t node;
     uint32_t running;
@@ -47,19 +47,20 @@ struct service_lease_counts {
 
 static bool lease_counts_have_node(const struct map_node *node, const void *key)
 {
-    return CONTAINER_OF_CONST(node, struct service_lease_counts, by_node)->node ==
+    return CONTAINER_OF_CONST(node, struct self_preservation_lease_counts, by_node)->node ==
            *(const uint32_t *)key;
 }
 
-static struct service_lease_counts *get_or_create_lease_counts(struct discovery *d, uint32_t node)
+static struct self_preservation_lease_counts *get_or_create_lease_counts(struct discovery *d,
+                                                                         uint32_t node)
 {
     uint64_t hash = hash_u64(d->seed.k0 + node);
     struct map_node *found = map_find(&d->lease_counts, hash, lease_counts_have_node, &node);
     if (found != NULL) {
-        return CONTAINER_OF(found, struct service_lease_counts, by_node);
+        return CONTAINER_OF(found, struct self_preservation_lease_counts, by_node);
     }
     /* bounded: at most one per record */
-    struct service_lease_counts *counts = mem_alloc(sizeof(*counts));
+    struct self_preservation_lease_counts *counts = mem_alloc(sizeof(*counts));
     counts->node = node;
     map_insert(&d->lease_counts, &counts->by_node, hash);
     return counts;
@@ -80,7 +81,7 @@ void discovery_lease_changed(struct discovery *d, const struct catalog_about *re
         is_lease_active(record_key, is) == is_lease_active(record_key, was)) {
         return;
     }
-    struct service_lease_counts *counts = get_or_create_lease_counts(d, record_key->node);
+    struct self_preservation_lease_counts *counts = get_or_create_lease_counts(d, record_key->node);
     if (is_lease_active(record_key, is)) {
         counts->running++;
         /* An expired instance is back, or was replaced. */
@@ -101,8 +102,8 @@ static void free_unused_lease_counts(struct discovery *d, bool all)
 {
     struct map_node *next = map_next(&d->lease_counts, NULL);
     while (next != NULL) {
-        struct service_lease_counts *counts =
-            CONTAINER_OF(next, struct service_lease_counts, by_node);
+        struct self_preservation_lease_counts *counts =
+            CONTAINER_OF(next, struct self_preservation_lease_counts, by_node);
         next = map_next(&d->lease_counts, next);
         if (all ||
             (counts->running == 0 && counts->size == 0 && counts->until <= loop_now(d->loop))) {
@@ -114,9 +115,9 @@ static void free_unused_lease_counts(struct discovery *d, bool all)
 
 /* ---- self-preservation ----------------------------------------------------------------------- */
 
-struct keep_expired_instance_check {
+struct self_preservation_check {
     const struct catalog_about *about;
-    struct service_lease_counts *counts;
+    struct self_preservation_lease_counts *counts;
     clk_ns now;
     struct registry_instance instance;
     bool is_dead;
@@ -125,7 +126,7 @@ struct keep_expired_instance_check {
 static enum err count_non_eureka_instance(void *context, const struct registry_instance *instance,
                                           enum registry_status status)
 {
-    struct keep_expired_instance_check *check = context;
+    struct self_preservation_check *check = context;
     bool counts = instance->origin != REGISTRY_ORIGIN_EUREKA && status != REGISTRY_CRITICAL;
     check->counts->others += counts ? 1 : 0;
     return ERR_OK;
@@ -133,10 +134,11 @@ static enum err count_non_eureka_instance(void *context, const struct registry_i
 
 /* Visitor for the instances at the same address. Sets `is_dead` if a newer Eureka instance now has
  * the port, or if a registration through another protocol has a critical check. */
-static enum err check_duplicate_proves_dead(void *context, const struct registry_instance *instance,
-                                            enum registry_status status)
+static enum err mark_dead_if_replaced_or_critical(void *context,
+                                                  const struct registry_instance *instance,
+                                                  enum registry_status status)
 {
-    struct keep_expired_instance_check *check = context;
+    struct self_preservation_check *check = context;
     bool proves_death = instance->origin == REGISTRY_ORIGIN_EUREKA
                             ? instance->create_index > check->instance.create_index
                             : status == REGISTRY_CRITICAL;
@@ -147,14 +149,14 @@ static enum err check_duplicate_proves_dead(void *context, const struct registry
 static enum err read_self_preservation_inputs(void *context, struct table_txn *txn)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
-    struct keep_expired_instance_check *check = context;
+    struct self_preservation_check *check = context;
     const struct catalog_about *record_key = check->about;
     struct registry_check ejected;
     TRY(discovery_get_record_instance(txn, record_key, &check->instance));
     check->is_dead = registry_check_get(txn, check->instance.node,
                                         registry_named_id(CATALOG_EJECTED, record_key->id, id),
                                         &ejected) == ERR_OK;
-    enum err err = catalog_doubles(txn, &check->instance, check_duplicate_proves_dead, check);
+    enum err err = catalog_doubles(txn, &check->instance, mark_dead_if_replaced_or_critical, check);
     if (err != ERR_OK || check->counts->others_until > check->now) {
         return err;
     }
@@ -168,8 +170,8 @@ static enum err read_self_preservation_inputs(void *context, struct table_txn *t
 static bool should_keep_expired_instance(struct discovery *d,
                                          const struct catalog_about *record_key)
 {
-    struct service_lease_counts *counts = get_or_create_lease_counts(d, record_key->node);
-    struct keep_expired_instance_check check = {
+    struct self_preservation_lease_counts *counts = get_or_create_lease_counts(d, record_key->node);
+    struct self_preservation_check check = {
         .about = record_key, .counts = counts, .now = loop_now(d->loop)};
     uint64_t lapsed = counts->until > loop_now(d->loop) ? counts->lapsed : 0;
     uint64_t remain = counts->running > 0 ? counts->running - 1 : 0;
@@ -299,8 +301,8 @@ static void recheck_self_preservation(struct discovery *d)
 {
     for (struct map_node *node = map_next(&d->lease_counts, NULL); node != NULL;
          node = map_next(&d->lease_counts, node)) {
-        struct service_lease_counts *counts =
-            CONTAINER_OF(node, struct service_lease_counts, by_node);
+        struct self_preservation_lease_counts *counts =
+            CONTAINER_OF(node, struct self_preservation_lease_counts, by_node);
         struct kept_instance_expiry_scan release = {.discovery = d, .node = counts->node};
         counts->size = counts->kept_until > loop_now(d->loop) ? counts->size : 0;
         if (counts->size != 0 && 2 * ((uint64_t)counts->running + counts->others) >= counts->size) {

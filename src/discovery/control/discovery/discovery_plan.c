@@ -232,8 +232,9 @@ static enum err plan_registration(struct write_plan_builder *p)
     return add_client_command_steps(p, &fresh);
 }
 
-static enum err add_override_for_duplicate(void *context, const struct registry_instance *instance,
-                                           enum registry_status status)
+static enum err add_override_step_for_duplicate(void *context,
+                                                const struct registry_instance *instance,
+                                                enum registry_status status)
 {
     (void)status;
     struct write_plan_builder *p = context;
@@ -308,7 +309,7 @@ static enum err build_write_plan(void *context, struct table_txn *txn)
     record_service_mode_in_plan(p, instance.service, instance.origin, placement.mode);
     TRY(add_client_command_steps(p, &placement));
     return p->command.kind == REGISTRY_CMD_MAINTENANCE
-               ? catalog_doubles(txn, &instance, add_override_for_duplicate, p)
+               ? catalog_doubles(txn, &instance, add_override_step_for_duplicate, p)
                : ERR_OK;
 }
 
