@@ -13,12 +13,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     uint8_t dest[DNS_OVERRIDE_QUERY_MAX];
     struct dnsmsg_query query;
     enum dnsmsg_rcode code = DNSMSG_NOERROR;
-    if (!dns_override_read(bytes_of(data, size), &base, &first) ||
+    if (!dns_read_agent_settings(bytes_of(data, size), &base, &first) ||
         !dnsmsg_read_query(bytes_of(data, size), &query, &code) || code != DNSMSG_NOERROR) {
         return 0;
     }
-    CHECK(dns_override_read(dns_encode_query_with_settings(&first.cfg, &query, dest), &base,
-                            &second));
+    CHECK(dns_read_agent_settings(dns_encode_query_with_settings(&first.cfg, &query, dest), &base,
+                                  &second));
     CHECK(first.cfg.only_passing == second.cfg.only_passing &&
           first.cfg.never_truncates == second.cfg.never_truncates &&
           first.cfg.node_ttl_s == second.cfg.node_ttl_s &&

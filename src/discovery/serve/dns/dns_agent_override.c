@@ -84,7 +84,7 @@ struct bytes dns_encode_query_with_settings(const struct dns_cfg *own,
     return bytes_of(dest, len);
 }
 
-static bool override_apply(struct bytes data, struct dns_agent_settings *override)
+static bool decode_agent_dns_settings(struct bytes data, struct dns_agent_settings *override)
 {
     struct dns_cfg *cfg = &override->cfg;
     struct reader r = reader_of(data);
@@ -106,8 +106,8 @@ static bool override_apply(struct bytes data, struct dns_agent_settings *overrid
                                                  &ttl_s, NULL) == ERR_OK);
 }
 
-bool dns_override_read(struct bytes message, const struct dns_cfg *base,
-                       struct dns_agent_settings *ret_override)
+bool dns_read_agent_settings(struct bytes message, const struct dns_cfg *base,
+                             struct dns_agent_settings *ret_override)
 {
     struct dnsmsg_reader reader;
     struct dnsmsg_question question;
@@ -118,5 +118,5 @@ bool dns_override_read(struct bytes message, const struct dns_cfg *base,
         return false;
     }
     ret_override->cfg = *base;
-    return override_apply(record.before, ret_override);
+    return decode_agent_dns_settings(record.before, ret_override);
 }

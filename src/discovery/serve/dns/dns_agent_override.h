@@ -26,7 +26,7 @@ struct bytes dns_encode_query_with_settings(const struct dns_cfg *own,
                                             uint8_t dest[DNS_OVERRIDE_QUERY_MAX]);
 /* Applies the settings in the query `message` to a copy of `base`. Returns false if the query has
  * no valid settings; `*ret_override` is then undefined. */
-bool dns_override_read(struct bytes message, const struct dns_cfg *base,
-                       struct dns_agent_settings *ret_override);
+bool dns_read_agent_settings(struct bytes message, const struct dns_cfg *base,
+                             struct dns_agent_settings *ret_override);
 
 #endif

@@ -16,7 +16,7 @@ enum {
 };
 
 /* Describes which targets of a set one response may include, and in what order. */
-struct answer_builder {
+struct dns_answer_section_builder {
     struct dns_response_builder *reply;
     struct dns_target_set *set;
     const struct dns_record_name_and_section *owner;
@@ -30,8 +30,8 @@ struct answer_builder {
     uint32_t left; /* number of records that may still be added */
 };
 
-static bool token_may_read(const struct answer_builder *answer, enum access_resource resource,
-                           struct bytes name)
+static bool token_may_read(const struct dns_answer_section_builder *answer,
+                           enum access_resource resource, struct bytes name)
 {
     return answer->who == NULL || access_may(answer->who, resource, ACCESS_READ, name);
 }
@@ -39,7 +39,7 @@ static bool token_may_read(const struct answer_builder *answer, enum access_reso
 static bool target_passes_filters(void *context, const struct dns_target_set *set,
                                   const struct dns_target *target)
 {
-    const struct answer_builder *answer = context;
+    const struct dns_answer_section_builder *answer = context;
     struct bytes tags = dns_target_set_text_at(set, target->tags);
     bool fits = !answer->has_tag;
     for (size_t i = 0; i < tags.len && !fits; i += sizeof(answer->tag)) {
@@ -52,7 +52,7 @@ static bool target_passes_filters(void *context, const struct dns_target_set *se
 
 /* Returns the targets of kind `choice` that pass the tag and ACL filters. The list is valid until
  * the next call. */
-static struct dns_target_index_list filtered_targets(struct answer_builder *answer,
+static struct dns_target_index_list filtered_targets(struct dns_answer_section_builder *answer,
                                                      enum dns_target_address_kind choice)
 {
     struct dns_target_index_list list = answer->set->lists[choice];
@@ -76,7 +76,7 @@ static int compare_target_ranks(const void *left, const void *right, void *conte
 
 /* Returns the filtered targets, ready for pop_next_target. If the query has an origin node, they
  * are sorted by distance from that node. */
-static struct dns_target_index_list ordered_targets(struct answer_builder *answer,
+static struct dns_target_index_list ordered_targets(struct dns_answer_section_builder *answer,
                                                     enum dns_target_address_kind choice)
 {
     struct dns_target_index_list list = filtered_targets(answer, choice);
@@ -94,7 +94,7 @@ static struct dns_target_index_list ordered_targets(struct answer_builder *answe
 
 /* Removes and returns one target from the list: the nearest if the query has an origin, otherwise a
  * random target (one step of a Fisher-Yates shuffle). */
-static uint32_t pop_next_target(const struct answer_builder *answer,
+static uint32_t pop_next_target(const struct dns_answer_section_builder *answer,
                                 struct dns_target_index_list *list)
 {
     uint32_t *one = list->at;
@@ -111,7 +111,7 @@ static uint32_t pop_next_target(const struct answer_builder *answer,
 
 /* Handles records that did not fit: sets the TC flag of a UDP response, unless `never_truncates` is
  * configured and the response has at least one answer record. */
-static void mark_response_truncated(const struct answer_builder *answer)
+static void mark_response_truncated(const struct dns_answer_section_builder *answer)
 {
     struct dns_response_builder *reply = answer->reply;
     bool is_empty = reply->w.counts[DNSMSG_ANSWER] == 0;
@@ -149,14 +149,14 @@ static bool write_name_record(struct dns_response_builder *reply,
 
 /* Builds the target's fully qualified name. Returns false if the name is too long once the domain
  * is appended. */
-static bool build_target_name(const struct answer_builder *answer, const struct dns_target *target,
-                              struct dnsmsg_name *ret_name)
+static bool build_target_name(const struct dns_answer_section_builder *answer,
+                              const struct dns_target *target, struct dnsmsg_name *ret_name)
 {
     struct bytes domain = target->ip.len > 0 ? answer->domain : bytes_of("", 1);
     return dnsmsg_name_join(dns_target_set_text_at(answer->set, target->name), domain, ret_name);
 }
 
-static void write_address_records(struct answer_builder *answer,
+static void write_address_records(struct dns_answer_section_builder *answer,
                                   enum dns_target_address_kind choice)
 {
     struct dns_target_index_list list = ordered_targets(answer, choice);
@@ -173,7 +173,7 @@ static void write_address_records(struct answer_builder *answer,
 }
 
 /* Writes the node's metadata as TXT records. Returns false if not all records fit. */
-static bool write_metadata_txt_records(struct answer_builder *answer,
+static bool write_metadata_txt_records(struct dns_answer_section_builder *answer,
                                        const struct dns_record_name_and_section *owner,
                                        const struct dns_target *target)
 {
@@ -195,7 +195,8 @@ static bool write_metadata_txt_records(struct answer_builder *answer,
 
 /* Writes an SRV target's addresses to the additional section (RFC 2782), if the target belongs to
  * this zone. */
-static void write_glue_records(struct answer_builder *answer, const struct dns_srv_target *picked)
+static void write_glue_records(struct dns_answer_section_builder *answer,
+                               const struct dns_srv_target *picked)
 {
     const struct dns_target *target = &answer->set->targets[picked->target];
     struct dnsmsg_name name;
@@ -215,13 +216,13 @@ static void write_glue_records(struct answer_builder *answer, const struct dns_s
     }
 }
 
-static void write_additional_section(struct answer_builder *answer, struct dns_srv_target *picked,
-                                     size_t count)
+static void write_additional_section(struct dns_answer_section_builder *answer,
+                                     struct dns_srv_target *picked, size_t count)
 {
     size_t hosts = 0;
     answer->set->marks++;
     for (size_t i = 0; i < count; i++) {
-        if (dns_mark_new_target(answer->set, picked[i].target, DNS_SAME_HOST)) {
+        if (dns_mark_target_if_new(answer->set, picked[i].target, DNS_SAME_HOST)) {
             picked[hosts++] = picked[i];
         }
     }
@@ -239,8 +240,8 @@ static void write_additional_section(struct answer_builder *answer, struct dns_s
     }
 }
 
-static bool write_srv_record(struct answer_builder *answer, const struct dns_target *target,
-                             struct bytes name)
+static bool write_srv_record(struct dns_answer_section_builder *answer,
+                             const struct dns_target *target, struct bytes name)
 {
     uint8_t head[SRV_HEAD];
     dnsmsg_put_u16(head, SRV_PRIORITY);
@@ -258,7 +259,7 @@ static bool write_srv_record(struct answer_builder *answer, const struct dns_tar
 
 /* Writes SRV records and the address records of their targets. In a UDP response each SRV record
  * reserves space for its address, because some clients make no follow-up query. */
-static void write_srv_records(struct answer_builder *answer)
+static void write_srv_records(struct dns_answer_section_builder *answer)
 {
     struct dnsmsg_writer *w = &answer->reply->w;
     struct dns_srv_target *picked = answer->reply->request->edge->picked;
@@ -304,7 +305,7 @@ static struct bytes format_client_ip(const struct dns_request *request, char des
 }
 
 /* Applies a prepared query's own ACL token and sort order, if it defines them. */
-static enum err apply_prepared_query_options(struct answer_builder *answer)
+static enum err apply_prepared_query_options(struct dns_answer_section_builder *answer)
 {
     const struct dns_request *request = answer->reply->request;
     struct dns_thread_state *edge = request->edge;
@@ -331,8 +332,8 @@ static enum err apply_prepared_query_options(struct answer_builder *answer)
 
 /* Returns the TTL of the offer's records. The set's TTL follows the node's settings, so it is
  * computed again for a client agent that sent its own. */
-static uint32_t answer_ttl_s(const struct answer_builder *answer, enum dns_name_kind kind,
-                             struct bytes name)
+static uint32_t answer_ttl_s(const struct dns_answer_section_builder *answer,
+                             enum dns_name_kind kind, struct bytes name)
 {
     const struct dns_cfg *cfg = answer->reply->cfg;
     const struct dns_target_set *set = answer->set;
@@ -346,8 +347,8 @@ static uint32_t answer_ttl_s(const struct answer_builder *answer, enum dns_name_
                                             : name);
 }
 
-static enum err open_answer_builder(struct answer_builder *answer, enum dns_name_kind kind,
-                                    struct bytes name)
+static enum err open_answer_builder(struct dns_answer_section_builder *answer,
+                                    enum dns_name_kind kind, struct bytes name)
 {
     const struct dns_request *request = answer->reply->request;
     answer->who = answer->reply->who;
@@ -372,7 +373,7 @@ static enum err open_answer_builder(struct answer_builder *answer, enum dns_name
 
 /* Writes the records of the requested type, or returns ERR_INCOMPLETE with a CNAME target in
  * `*ret_alias`. A name either has addresses or is an alias, never both (RFC 1034 section 3.6.2). */
-static enum err write_answer_records(struct answer_builder *answer, uint16_t type,
+static enum err write_answer_records(struct dns_answer_section_builder *answer, uint16_t type,
                                      struct dns_cname *ret_alias)
 {
     size_t len = answer->reply->w.len;
@@ -404,7 +405,7 @@ static enum err write_answer_records(struct answer_builder *answer, uint16_t typ
 
 /* Writes the records of a node. The node's metadata is the answer to a TXT query, and goes in the
  * additional section of an address response. */
-static enum err write_node_records(struct answer_builder *answer, uint16_t type,
+static enum err write_node_records(struct dns_answer_section_builder *answer, uint16_t type,
                                    struct dns_cname *ret_alias)
 {
     struct dns_record_name_and_section owner = *answer->owner;
@@ -425,7 +426,7 @@ static enum err write_node_records(struct answer_builder *answer, uint16_t type,
 
 /* Writes the PTR record for an IP address: the name of a node with that address if there is such a
  * node, otherwise the name of a service. */
-static enum err write_ptr_record(struct answer_builder *answer, const struct dns_ip *ip,
+static enum err write_ptr_record(struct dns_answer_section_builder *answer, const struct dns_ip *ip,
                                  uint16_t type)
 {
     const struct dns_target_set *set = answer->set;
@@ -459,7 +460,8 @@ enum err dns_records_write(struct dns_response_builder *reply,
                            struct dns_cname *ret_alias)
 {
     struct dns_thread_state *edge = reply->request->edge;
-    struct answer_builder answer = {.reply = reply, .owner = owner, .domain = subject->domain};
+    struct dns_answer_section_builder answer = {
+        .reply = reply, .owner = owner, .domain = subject->domain};
     if (subject->kind == DNS_ADDRESS) {
         if ((type == DNSMSG_ANY || type == (subject->ip.len == 4 ? DNSMSG_A : DNSMSG_AAAA)) &&
             !write_address_record(reply, owner, &subject->ip, reply->cfg->node_ttl_s)) {
@@ -511,7 +513,7 @@ void dns_records_write_ns(struct dns_response_builder *reply, enum dnsmsg_sectio
                           struct bytes domain)
 {
     const struct dns_record_name_and_section owner = {section, domain, 0};
-    struct answer_builder answer = {.reply = reply, .owner = &owner, .domain = domain};
+    struct dns_answer_section_builder answer = {.reply = reply, .owner = &owner, .domain = domain};
     struct dns_srv_target picked[SERVERS_MAX];
     size_t count = 0;
     if (open_answer_builder(&answer, DNS_SERVICE, BYTES_LITERAL("consul")) != ERR_OK) {

@@ -77,7 +77,7 @@ static void end_attempt(struct recursor_lookup *lookup)
     lookup->transport = LOOKUP_CLOSED;
 }
 
-static void answer_waiters(struct recursor_lookup *lookup, struct bytes message)
+static void respond_to_waiting_queries(struct recursor_lookup *lookup, struct bytes message)
 {
     list_remove(&lookup->link);
     LIST_DRAIN (struct query_awaiting_recursor, waiter, &lookup->waiters, link) {
@@ -137,7 +137,7 @@ static bool handle_recursor_response(struct recursor_lookup *lookup, struct byte
         attempt_failed(lookup, "bad_input");
     } else {
         lookup->edge->recursor = lookup->recursor;
-        answer_waiters(lookup, message);
+        respond_to_waiting_queries(lookup, message);
         end_attempt(lookup);
     }
     return true;
@@ -234,7 +234,7 @@ static void continue_lookup(struct recursor_lookup *lookup)
         }
         attempt_failed(lookup, err_name(err));
     }
-    answer_waiters(lookup, bytes_of(NULL, 0));
+    respond_to_waiting_queries(lookup, bytes_of(NULL, 0));
     buf_done(&lookup->in);
     mem_free(lookup);
     edge->lookup_count--;
@@ -307,7 +307,7 @@ void dns_lookups_abort(struct dns_thread_state *edge)
     while (!list_empty(&edge->lookups)) {
         struct recursor_lookup *lookup =
             CONTAINER_OF(edge->lookups.next, struct recursor_lookup, link);
-        answer_waiters(lookup, bytes_of(NULL, 0));
+        respond_to_waiting_queries(lookup, bytes_of(NULL, 0));
         end_attempt(lookup);
     }
 }

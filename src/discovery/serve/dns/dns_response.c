@@ -274,7 +274,7 @@ void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_
         return;
     }
     struct dns_agent_settings override;
-    bool is_relayed = !request->is_remote && dns_override_read(message, edge->cfg, &override);
+    bool is_relayed = !request->is_remote && dns_read_agent_settings(message, edge->cfg, &override);
     reply.cfg = is_relayed ? &override.cfg : edge->cfg;
     request->agent_recurses = is_relayed && override.agent_recurses;
     uint64_t made = edge->zone.sets_built;

@@ -357,7 +357,7 @@ void dns_set_filter_targets(struct dns_target_set *set, enum dns_target_address_
         bool is_kind =
             choice == DNS_SRV_TARGETS ? !target->is_second : target->ip.len == ip_lens[choice];
         if (is_kind && (fits == NULL || fits(context, set, target)) &&
-            dns_mark_new_target(
+            dns_mark_target_if_new(
                 set, i, choice == DNS_SRV_TARGETS ? DNS_SAME_HOST_PORT : DNS_SAME_ADDRESS)) {
             list->at[list->count++] = i;
         }

@@ -58,7 +58,7 @@ struct dns_target {
     /* For each enum dns_duplicate_criterion, the index of the first target in the set that equals
      * this target. */
     uint32_t first[DNS_SAMES];
-    uint64_t mark; /* for duplicate detection; see dns_mark_new_target */
+    uint64_t mark; /* for duplicate detection; see dns_mark_target_if_new */
     uint64_t rank; /* sort key for the response being built */
 };
 
@@ -150,8 +150,8 @@ static inline struct bytes dns_target_set_text_at(const struct dns_target_set *s
 
 /* Marks the target as seen. Returns false if an equal target (by the criterion `same`) was already
  * marked since `set->marks` was last incremented. */
-static inline bool dns_mark_new_target(struct dns_target_set *set, uint32_t target,
-                                       enum dns_duplicate_criterion same)
+static inline bool dns_mark_target_if_new(struct dns_target_set *set, uint32_t target,
+                                          enum dns_duplicate_criterion same)
 {
     struct dns_target *first = &set->targets[set->targets[target].first[same]];
     bool is_new = first->mark != set->marks;
