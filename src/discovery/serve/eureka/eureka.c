@@ -76,7 +76,7 @@ static void open_listeners(void *self)
     web_open(&eureka->web, eureka->edge, &config);
     eureka_frontend_mount(&eureka->frontend, &eureka->web);
     eureka->frontend.peer_names = eureka->peer_names;
-    eureka->frontend.lists = eureka_read_server_new(&eureka->frontend);
+    eureka->frontend.lists = eureka_fetch_server_new(&eureka->frontend);
     enum err err = cfg->peers != NULL ? open_peers(eureka) : ERR_OK;
     if (err == ERR_OK && cfg->addr.len > 0) {
         err = http_server_listen(server, &cfg->addr, NULL, false, &eureka->note);
@@ -137,7 +137,7 @@ void eureka_mount_import_route(struct eureka_server *eureka, struct web *web)
 static void on_listeners_closed(struct web *web)
 {
     struct eureka_server *eureka = CONTAINER_OF(web, struct eureka_server, web);
-    eureka_read_server_free(eureka->frontend.lists);
+    eureka_fetch_server_free(eureka->frontend.lists);
     if (eureka->frontend.peers != NULL) {
         eureka_peers_close(eureka->frontend.peers, eureka->on_stopped, eureka->stopped_self);
     } else {

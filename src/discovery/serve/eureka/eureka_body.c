@@ -83,8 +83,8 @@ struct eureka_response_body_builder *eureka_body_new(struct eureka_registry_cach
     return body;
 }
 
-void eureka_body_append_piece(struct eureka_response_body_builder *body,
-                              struct eureka_rendered_fragment *piece)
+void eureka_body_append_fragment(struct eureka_response_body_builder *body,
+                                 struct eureka_rendered_fragment *piece)
 {
     end_text_segment(body);
     if (body->gzip) {

@@ -36,8 +36,8 @@ struct eureka_response_body_builder *eureka_body_new(struct eureka_registry_cach
 void eureka_body_free(struct eureka_response_body_builder *body);
 /* Appends a piece to the body, which takes over the caller's reference to the piece. A failure is
  * recorded in `body->text`. */
-void eureka_body_append_piece(struct eureka_response_body_builder *body,
-                              struct eureka_rendered_fragment *piece);
+void eureka_body_append_fragment(struct eureka_response_body_builder *body,
+                                 struct eureka_rendered_fragment *piece);
 /* Completes the body and fills in `body->loan`. `front`, which must be shorter than 64 KiB, is
  * placed before all other content. Returns ERR_FULL if the body is too large. */
 ERR_CHECKED enum err eureka_body_finish(struct eureka_response_body_builder *body,

@@ -53,7 +53,7 @@ struct registry_fetch_request {
 
 /* The state that serves read requests, owned by the frontend's edge thread. At most one round runs
  * at a time: it expires old changes, updates the view, and then responds to `readers`. */
-struct eureka_registry_fetch_state {
+struct eureka_registry_fetch_server {
     struct eureka_frontend *frontend;
     struct web *web;
     struct eureka_registry_cache view;
@@ -84,16 +84,16 @@ struct eureka_registry_fetch_state {
     size_t lent_bytes;
 };
 
-static void begin_read_round(struct eureka_registry_fetch_state *lists);
+static void begin_read_round(struct eureka_registry_fetch_server *lists);
 
 /* ---- tracking changes ------------------------------------------------------------------------ */
 
 static void on_round_timer(struct loop_timer *timer)
 {
-    begin_read_round(CONTAINER_OF(timer, struct eureka_registry_fetch_state, timer));
+    begin_read_round(CONTAINER_OF(timer, struct eureka_registry_fetch_server, timer));
 }
 
-static void schedule_round(struct eureka_registry_fetch_state *lists, clk_ns time)
+static void schedule_round(struct eureka_registry_fetch_server *lists, clk_ns time)
 {
     clk_ns at = loop_now(lists->web->loop) + time;
     if (!loop_timer_is_set(&lists->timer) || at < lists->timer_at) {
@@ -104,11 +104,11 @@ static void schedule_round(struct eureka_registry_fetch_state *lists, clk_ns tim
 
 static void schedule_view_update(struct catalog_watch *catalog_watch)
 {
-    schedule_round(CONTAINER_OF(catalog_watch, struct eureka_registry_fetch_state, catalog_watch),
+    schedule_round(CONTAINER_OF(catalog_watch, struct eureka_registry_fetch_server, catalog_watch),
                    FOLLOW_TIME);
 }
 
-static void collect_changed_keys(struct eureka_registry_fetch_state *lists)
+static void collect_changed_keys(struct eureka_registry_fetch_server *lists)
 {
     lists->gathers = catalog_watch_take(&lists->catalog_watch, &lists->due);
     if (lists->gathers) {
@@ -123,7 +123,7 @@ static void collect_changed_keys(struct eureka_registry_fetch_state *lists)
 
 static enum err queue_new_service(void *context, const struct registry_service *service)
 {
-    struct eureka_registry_fetch_state *lists = context;
+    struct eureka_registry_fetch_server *lists = context;
     size_t at = eureka_view_app_lower_bound(&lists->view, service->key);
     if (at == lists->view.app_count || !bytes_eq(lists->view.apps[at]->key, service->key)) {
         catalog_watch_queue_service(service->key, &lists->due);
@@ -131,14 +131,14 @@ static enum err queue_new_service(void *context, const struct registry_service *
     return ERR_OK;
 }
 
-struct view_update_context {
-    struct eureka_registry_fetch_state *lists;
+struct registry_cache_update_context {
+    struct eureka_registry_fetch_server *lists;
     struct table_txn *txn;
 };
 
 /* Adds an instance of another protocol to the view. Skips an instance without a known node or
  * address, because clients could not connect to it. */
-static enum err add_non_eureka_instance(const struct view_update_context *update,
+static enum err add_non_eureka_instance(const struct registry_cache_update_context *update,
                                         const struct registry_instance *instance,
                                         const struct eureka_instance_status *now)
 {
@@ -162,7 +162,7 @@ static enum err add_non_eureka_instance(const struct view_update_context *update
 static enum err add_instance_to_view(void *context, const struct registry_instance *instance,
                                      enum registry_status status)
 {
-    const struct view_update_context *update = context;
+    const struct registry_cache_update_context *update = context;
     struct catalog_state state;
     (void)status;
     TRY(catalog_state_of(update->txn, instance, &state));
@@ -177,7 +177,7 @@ static enum err add_instance_to_view(void *context, const struct registry_instan
     return shown ? ERR_OK : add_non_eureka_instance(update, instance, &now);
 }
 
-static enum err scan_next_changed_key(struct eureka_registry_fetch_state *lists,
+static enum err scan_next_changed_key(struct eureka_registry_fetch_server *lists,
                                       const struct node_snapshot *snapshot)
 {
     struct catalog_watch_due *due = CONTAINER_OF(lists->due.next, struct catalog_watch_due, link);
@@ -192,7 +192,7 @@ static enum err scan_next_changed_key(struct eureka_registry_fetch_state *lists,
         table_mark_begin(&lists->mark, TABLE_INSTANCES);
         eureka_scan_begin(&lists->scan);
     }
-    struct view_update_context update = {lists, snapshot->txn};
+    struct registry_cache_update_context update = {lists, snapshot->txn};
     const struct catalog_ask query = {instance_key->service, REGISTRY_ORIGIN_EUREKA,
                                       add_instance_to_view, &update};
     enum err err = instance_key->id.len > 0
@@ -214,7 +214,7 @@ static enum err scan_next_changed_key(struct eureka_registry_fetch_state *lists,
     return ERR_INCOMPLETE;
 }
 
-static enum err update_view_step(struct eureka_registry_fetch_state *lists,
+static enum err update_view_step(struct eureka_registry_fetch_server *lists,
                                  const struct node_snapshot *snapshot)
 {
     snapshot->txn->mark = &lists->mark;
@@ -231,8 +231,8 @@ static void on_body_sent(struct http_loan *loan)
 {
     struct eureka_response_body_builder *body =
         CONTAINER_OF(loan, struct eureka_response_body_builder, loan);
-    struct eureka_registry_fetch_state *lists =
-        CONTAINER_OF(body->view, struct eureka_registry_fetch_state, view);
+    struct eureka_registry_fetch_server *lists =
+        CONTAINER_OF(body->view, struct eureka_registry_fetch_server, view);
     lists->lent_bytes -= body->own_bytes;
     list_remove(&body->link);
     eureka_body_free(body);
@@ -241,7 +241,7 @@ static void on_body_sent(struct http_loan *loan)
 /* Limits the memory held by responses in transit. Above LENT_MAX, disconnects the older half of the
  * slow clients: responses share pieces, so the memory that one disconnect would free is unknown.
  * Returns false if no new response may be started now. */
-static bool enforce_response_memory_limit(struct eureka_registry_fetch_state *lists)
+static bool enforce_response_memory_limit(struct eureka_registry_fetch_server *lists)
 {
     size_t held = lists->lent_bytes + lists->view.orphan_bytes;
     size_t slow = 0;
@@ -289,7 +289,7 @@ static bool may_read_app(void *self, struct bytes app)
  * instance. */
 static const struct eureka_response NOT_FOUND_RESPONSE = {.status = 404, .reason = "not_found"};
 
-static void respond_with_instance(struct eureka_registry_fetch_state *lists,
+static void respond_with_instance(struct eureka_registry_fetch_server *lists,
                                   struct registry_fetch_request *reader,
                                   const struct node_snapshot *snapshot)
 {
@@ -314,7 +314,7 @@ static void respond_with_instance(struct eureka_registry_fetch_state *lists,
     }
 }
 
-static void begin_body(struct eureka_registry_fetch_state *lists,
+static void begin_body(struct eureka_registry_fetch_server *lists,
                        struct registry_fetch_request *reader)
 {
     const struct http_request *request = reader->request.http;
@@ -365,7 +365,7 @@ static void end_app_in_response(struct registry_fetch_request *reader, struct eu
     reader->app_index++;
 }
 
-static enum err add_page_to_response(struct eureka_registry_fetch_state *lists,
+static enum err add_page_to_response(struct eureka_registry_fetch_server *lists,
                                      struct registry_fetch_request *reader,
                                      struct eureka_cached_instance_page *page)
 {
@@ -387,13 +387,13 @@ static enum err add_page_to_response(struct eureka_registry_fetch_state *lists,
     }
     reader->has_apps = reader->app_is_open = true;
     TRY(eureka_page_get_or_render(&lists->view, page, choice, &piece));
-    eureka_body_append_piece(reader->body, piece);
+    eureka_body_append_fragment(reader->body, piece);
     return ERR_OK;
 }
 
 /* Adds pages to the response, and yields after STEPS_AT_ONCE steps or after rendering one page.
  * Returns ERR_INCOMPLETE if more pages remain. */
-static enum err add_next_pages(struct eureka_registry_fetch_state *lists,
+static enum err add_next_pages(struct eureka_registry_fetch_server *lists,
                                struct registry_fetch_request *reader)
 {
     const struct eureka_registry_cache *view = &lists->view;
@@ -421,7 +421,7 @@ static enum err add_next_pages(struct eureka_registry_fetch_state *lists,
     return err;
 }
 
-static enum err finish_body(struct eureka_registry_fetch_state *lists,
+static enum err finish_body(struct eureka_registry_fetch_server *lists,
                             struct registry_fetch_request *reader, struct bytes consistency)
 {
     enum eureka_format form = reader->choice.form;
@@ -445,7 +445,7 @@ static enum err finish_body(struct eureka_registry_fetch_state *lists,
     return eureka_body_finish(reader->body, buf_bytes(&lists->front));
 }
 
-static void send_body(struct eureka_registry_fetch_state *lists,
+static void send_body(struct eureka_registry_fetch_server *lists,
                       struct registry_fetch_request *reader, struct bytes consistency)
 {
     struct eureka_response_body_builder *body = reader->body;
@@ -475,7 +475,7 @@ static void send_body(struct eureka_registry_fetch_state *lists,
     http_respond_lent(end_read_request(reader).http, &answer, &body->loan);
 }
 
-static void continue_list_response(struct eureka_registry_fetch_state *lists,
+static void continue_list_response(struct eureka_registry_fetch_server *lists,
                                    struct registry_fetch_request *reader,
                                    const struct node_snapshot *snapshot)
 {
@@ -509,8 +509,8 @@ static void continue_list_response(struct eureka_registry_fetch_state *lists,
 
 static enum err run_round_step(struct web_slice *slice, const struct node_snapshot *snapshot)
 {
-    struct eureka_registry_fetch_state *lists =
-        CONTAINER_OF(slice, struct eureka_registry_fetch_state, slice);
+    struct eureka_registry_fetch_server *lists =
+        CONTAINER_OF(slice, struct eureka_registry_fetch_server, slice);
     if (lists->ages) {
         lists->ages = eureka_view_expire_delta_entries(&lists->view, loop_now(lists->web->loop));
         if (lists->ages) {
@@ -532,7 +532,7 @@ static enum err run_round_step(struct web_slice *slice, const struct node_snapsh
     return list_empty(&lists->readers) ? ERR_OK : ERR_INCOMPLETE;
 }
 
-static void evict_unused_rendered_fragments(struct eureka_registry_fetch_state *lists)
+static void evict_unused_rendered_fragments(struct eureka_registry_fetch_server *lists)
 {
     for (enum eureka_format form = 0; form < EUREKA_FORMS; form++) {
         for (size_t deflated = 0; deflated < 2; deflated++) {
@@ -545,7 +545,7 @@ static void evict_unused_rendered_fragments(struct eureka_registry_fetch_state *
     }
 }
 
-static void end_read_round(struct eureka_registry_fetch_state *lists, enum err err)
+static void end_read_round(struct eureka_registry_fetch_server *lists, enum err err)
 {
     while (!list_empty(&lists->readers)) {
         struct web_ask request = end_read_request(
@@ -571,14 +571,14 @@ static void on_round_done(struct web_slice *slice, enum err err,
                           const struct node_snapshot *snapshot)
 {
     (void)snapshot;
-    end_read_round(CONTAINER_OF(slice, struct eureka_registry_fetch_state, slice), err);
+    end_read_round(CONTAINER_OF(slice, struct eureka_registry_fetch_server, slice), err);
 }
 
 static void on_round_snapshot(struct node_reading *reading, enum err err,
                               const struct node_snapshot *snapshot)
 {
-    struct eureka_registry_fetch_state *lists =
-        CONTAINER_OF(reading, struct eureka_registry_fetch_state, reading);
+    struct eureka_registry_fetch_server *lists =
+        CONTAINER_OF(reading, struct eureka_registry_fetch_server, reading);
     if (err == ERR_OK) {
         collect_changed_keys(lists);
         err = web_slice_start(lists->web, &lists->slice, snapshot);
@@ -588,7 +588,7 @@ static void on_round_snapshot(struct node_reading *reading, enum err err,
     }
 }
 
-static void begin_read_round(struct eureka_registry_fetch_state *lists)
+static void begin_read_round(struct eureka_registry_fetch_server *lists)
 {
     if (lists->in_round) {
         return;
@@ -609,7 +609,7 @@ static void begin_read_round(struct eureka_registry_fetch_state *lists)
 void eureka_handle_read(const struct web_ask *request, enum eureka_fetch_endpoint read_kind,
                         struct bytes app, struct bytes name)
 {
-    struct eureka_registry_fetch_state *lists = eureka_frontend_of(request)->lists;
+    struct eureka_registry_fetch_server *lists = eureka_frontend_of(request)->lists;
     bool may_all = web_allows_whole_prefix(request, ACCESS_SERVICE, ACCESS_READ, bytes_of(NULL, 0));
     /* Request a password rather than send a filtered list: a client that authenticates only after a
      * challenge would take the partial list for the complete list. */
@@ -635,9 +635,9 @@ void eureka_handle_read(const struct web_ask *request, enum eureka_fetch_endpoin
 
 /* ---- creation and destruction ---------------------------------------------------------------- */
 
-struct eureka_registry_fetch_state *eureka_read_server_new(struct eureka_frontend *frontend)
+struct eureka_registry_fetch_server *eureka_fetch_server_new(struct eureka_frontend *frontend)
 {
-    struct eureka_registry_fetch_state *lists = mem_alloc(sizeof(*lists));
+    struct eureka_registry_fetch_server *lists = mem_alloc(sizeof(*lists));
     struct web *web = frontend->frontend.web;
     lists->frontend = frontend;
     lists->web = web;
@@ -657,7 +657,7 @@ struct eureka_registry_fetch_state *eureka_read_server_new(struct eureka_fronten
     return lists;
 }
 
-void eureka_read_server_free(struct eureka_registry_fetch_state *lists)
+void eureka_fetch_server_free(struct eureka_registry_fetch_server *lists)
 {
     web_slice_cancel(&lists->slice);
     loop_timer_cancel(lists->web->loop, &lists->timer);

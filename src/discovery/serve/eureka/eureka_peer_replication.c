@@ -257,7 +257,7 @@ static bool handle_batch_response(struct replication_peer *peer, struct bytes an
 
 static void close_client_if_idle(struct eureka_peers *peers);
 
-static void on_batch_answered(struct http_fetch *fetch, enum err err)
+static void on_batch_response(struct http_fetch *fetch, enum err err)
 {
     struct replication_peer *peer = CONTAINER_OF(fetch, struct replication_peer, fetch);
     char trouble[TLS_REASON_MAX + 64];
@@ -298,7 +298,7 @@ static void send_batch(struct replication_peer *peer, size_t addr_count)
                                       .fresh = true,
                                       .tls = server->tls ? peer->all->trust : NULL,
                                       .server_name = bytes_of_str(server->host),
-                                      .on_done = on_batch_answered};
+                                      .on_done = on_batch_response};
     peer->fetches = true;
     http_fetch_start(&peer->all->client, &peer->fetch);
 }

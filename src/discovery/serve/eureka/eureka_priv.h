@@ -10,7 +10,7 @@
 #include "eureka/eureka_view.h"
 #include "web/web_route.h"
 
-struct eureka_registry_fetch_state;
+struct eureka_registry_fetch_server;
 struct eureka_peers;
 
 struct eureka_stats {
@@ -31,10 +31,10 @@ struct eureka_stats {
 /* State of the Eureka frontend on its own port, or of its single import route on the API port. */
 struct eureka_frontend {
     struct web_frontend frontend;
-    struct eureka_stats stats;                 /* exported as metrics only for the Eureka port */
-    struct eureka_registry_fetch_state *lists; /* NULL on the API's port */
-    struct eureka_peers *peers;                /* NULL if no peers are configured */
-    const char *peer_names;                    /* the peers' URLs, for display */
+    struct eureka_stats stats;                  /* exported as metrics only for the Eureka port */
+    struct eureka_registry_fetch_server *lists; /* NULL on the API's port */
+    struct eureka_peers *peers;                 /* NULL if no peers are configured */
+    const char *peer_names;                     /* the peers' URLs, for display */
 };
 
 static inline struct eureka_frontend *eureka_frontend_of(const struct web_ask *request)
@@ -96,9 +96,9 @@ enum eureka_fetch_endpoint {
 };
 
 /* Allocates the state that serves read requests. The caller owns it. */
-struct eureka_registry_fetch_state *eureka_read_server_new(struct eureka_frontend *frontend);
+struct eureka_registry_fetch_server *eureka_fetch_server_new(struct eureka_frontend *frontend);
 /* Frees the state that serves read requests. Call it after the frontend's web server has closed. */
-void eureka_read_server_free(struct eureka_registry_fetch_state *lists);
+void eureka_fetch_server_free(struct eureka_registry_fetch_server *lists);
 /* Responds to a read request, now or later. `app` is the app's key, or empty for all apps. `name`
  * is a virtual address or an instance ID. Both must be stored in the request's memory. */
 void eureka_handle_read(const struct web_ask *request, enum eureka_fetch_endpoint read_kind,

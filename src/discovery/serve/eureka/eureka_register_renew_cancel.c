@@ -42,7 +42,7 @@ enum err eureka_get_native_instance(struct table_txn *txn, struct bytes app, str
     return ERR_OK;
 }
 
-struct derived_id_search {
+struct instance_search_by_derived_id {
     struct table_txn *txn;
     struct bytes id;
     struct registry_instance *found;
@@ -51,7 +51,7 @@ struct derived_id_search {
 static enum err match_derived_id(void *context, const struct registry_instance *instance,
                                  enum registry_status status)
 {
-    const struct derived_id_search *search = context;
+    const struct instance_search_by_derived_id *search = context;
     struct member member;
     (void)status;
     if (instance->origin == REGISTRY_ORIGIN_EUREKA || instance->id.len > search->id.len ||
@@ -69,7 +69,7 @@ static enum err find_instance_of_any_protocol(struct table_txn *txn, struct byte
                                               struct bytes id,
                                               struct registry_instance *ret_instance)
 {
-    struct derived_id_search search = {txn, id, ret_instance};
+    struct instance_search_by_derived_id search = {txn, id, ret_instance};
     enum err err = catalog_eureka_find_instance(txn, app, id, ret_instance);
     if (err != ERR_NOT_FOUND || bytes_find(id, ':') == id.len) {
         return err;

@@ -25,7 +25,7 @@ struct path_params {
 };
 
 /* A client's change request in progress, allocated in the request's arena. */
-struct change_request {
+struct instance_operation_request {
     struct web_op op;
     struct web_ask request;
     struct node_call call;
@@ -72,7 +72,8 @@ static void respond_to_change(const struct web_ask *request,
 
 static void on_change_request_done(struct eureka_instance_operation *change)
 {
-    struct change_request *pending = CONTAINER_OF(change, struct change_request, change);
+    struct instance_operation_request *pending =
+        CONTAINER_OF(change, struct instance_operation_request, change);
     struct web_ask request = pending->request;
     web_op_end(&pending->op);
     respond_to_change(&request, change);
@@ -80,7 +81,7 @@ static void on_change_request_done(struct eureka_instance_operation *change)
 
 static void cancel_change_request(struct web_op *op)
 {
-    eureka_change_cancel(&CONTAINER_OF(op, struct change_request, op)->change);
+    eureka_change_cancel(&CONTAINER_OF(op, struct instance_operation_request, op)->change);
 }
 
 static struct eureka_instance_operation change_from_request(const struct web_ask *request,
@@ -100,7 +101,8 @@ static struct eureka_instance_operation change_from_request(const struct web_ask
 static void run_change(const struct web_ask *request,
                        const struct eureka_instance_operation *change)
 {
-    struct change_request *pending = web_op_new(request->frontend, request->http, sizeof(*pending));
+    struct instance_operation_request *pending =
+        web_op_new(request->frontend, request->http, sizeof(*pending));
     if (pending == NULL) {
         return;
     }
@@ -285,8 +287,8 @@ struct path_segments {
 
 /* True if `segment` is a further part of the instance ID in /apps/APP/ID, because the client did
  * not escape a slash in the ID. `rest` is the path after the segment. */
-static bool continues_instance_id(const struct path_segments *before, struct bytes segment,
-                                  struct bytes rest)
+static bool is_segment_part_of_instance_id(const struct path_segments *before, struct bytes segment,
+                                           struct bytes rest)
 {
     if (before->count != 3 || !bytes_eq_str(before->at[0], "apps")) {
         return false;
@@ -313,7 +315,7 @@ static bool split_path(struct bytes path, struct path_segments *ret_segments)
         }
         if (segments.count == 0 && part < 2) {
             passed = part + 1;
-        } else if (segment.len > 0 && continues_instance_id(&segments, segment, path)) {
+        } else if (segment.len > 0 && is_segment_part_of_instance_id(&segments, segment, path)) {
             segments.at[2].len = (size_t)(segment.data - segments.at[2].data) + segment.len;
         } else if (segment.len > 0) {
             segments.at[segments.count++] = segment;

@@ -337,7 +337,7 @@ static void record_entry_change(const struct eureka_cache_update_scan *scan,
     scan->view->version = scan->index;
 }
 
-struct entry_lookup {
+struct cached_instance_lookup {
     struct bytes id;
     bool also_gone;
     bool (*fits)(void *self, struct bytes app);
@@ -348,14 +348,14 @@ static bool entry_matches_lookup(const struct map_node *node, const void *key)
 {
     const struct eureka_cached_instance *entry =
         CONTAINER_OF_CONST(node, struct eureka_cached_instance, by_id);
-    const struct entry_lookup *wanted = key;
+    const struct cached_instance_lookup *wanted = key;
     return bytes_eq(entry->id, wanted->id) &&
            (wanted->also_gone || is_in_subset(entry, EUREKA_ALL)) &&
            wanted->fits(wanted->self, entry->page->app->key);
 }
 
 static struct eureka_cached_instance *find_entry(const struct eureka_registry_cache *view,
-                                                 const struct entry_lookup *wanted)
+                                                 const struct cached_instance_lookup *wanted)
 {
     struct map_node *node =
         map_find(&view->entries, hash_bytes(view->seed, wanted->id), entry_matches_lookup, wanted);
@@ -367,7 +367,7 @@ const struct eureka_cached_instance *eureka_view_find(const struct eureka_regist
                                                       bool (*fits)(void *self, struct bytes app),
                                                       void *self)
 {
-    const struct entry_lookup wanted = {.id = id, .fits = fits, .self = self};
+    const struct cached_instance_lookup wanted = {.id = id, .fits = fits, .self = self};
     return find_entry(view, &wanted);
 }
 
@@ -450,7 +450,8 @@ bool eureka_scan_upsert_instance(const struct eureka_cache_update_scan *scan,
     if (!eureka_document_decode(document, &shown)) {
         return false;
     }
-    const struct entry_lookup wanted = {shown.texts[EUREKA_ID], true, app_key_equals, &key};
+    const struct cached_instance_lookup wanted = {shown.texts[EUREKA_ID], true, app_key_equals,
+                                                  &key};
     struct eureka_cached_instance *entry = find_entry(view, &wanted);
     bool is_there = entry != NULL && is_in_subset(entry, EUREKA_ALL);
     bool is_its = is_there && entry_has_instance_key(entry, instance->id, catalog_apart(instance));
@@ -516,7 +517,7 @@ static void delete_missed_entries(const struct eureka_cache_update_scan *scan,
     free_page_if_empty(scan->view, page);
 }
 
-static bool is_missed_at_instance_key(const struct map_node *node, const void *key)
+static bool is_missed_and_has_instance_key(const struct map_node *node, const void *key)
 {
     const struct eureka_cached_instance *entry =
         CONTAINER_OF_CONST(node, struct eureka_cached_instance, by_instance_key);
@@ -532,7 +533,7 @@ static void delete_missed_instance(const struct eureka_cache_update_scan *scan,
     struct eureka_registry_cache *view = scan->view;
     struct map_node *node =
         map_find(&view->by_instance_key, hash_instance_key(view, app, scan->at.id),
-                 is_missed_at_instance_key, scan);
+                 is_missed_and_has_instance_key, scan);
     if (node != NULL) {
         struct eureka_cached_instance *entry =
             CONTAINER_OF(node, struct eureka_cached_instance, by_instance_key);

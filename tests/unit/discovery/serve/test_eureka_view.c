@@ -86,7 +86,7 @@ static struct eureka_response_body_builder *body_of(const struct eureka_render_o
         struct eureka_rendered_fragment *piece = NULL;
         if (eureka_page_select_entries(page, choice) != 0) {
             assert_int_equal(eureka_page_get_or_render(&view, page, choice, &piece), ERR_OK);
-            eureka_body_append_piece(body, piece);
+            eureka_body_append_fragment(body, piece);
             write_raw(&body->text, bytes_of("--", page->count % 3));
         }
     }
