@@ -138,7 +138,7 @@ static void on_lease_check(struct sim *sim, struct sim_event *event)
 {
     struct sim_node *node = &sim->nodes[event->node];
     struct raft_view view;
-    struct lock_session_expiry_node known;
+    struct lock_session_lease_manager known;
     uint64_t count = 0;
     heap_set(&sim->events, &event->due, sim->now + LEASE_CHECK_EVERY);
     if (!is_node_serving(node)) {
@@ -180,7 +180,7 @@ static void extend_believed_lease(struct sim *sim, struct lock_contender *c)
 
 static void deliver_renewal(struct sim *sim, struct lock_contender *c)
 {
-    struct lock_session_expiry_node known;
+    struct lock_session_lease_manager known;
     struct table_txn txn = sim_state_txn(c->node, 0, true);
     CHECK(lock_session_expiry_node_get(&txn, &known) == ERR_OK);
     struct sim_node *node = &sim->nodes[known.node];
@@ -206,7 +206,7 @@ static void confirm_renewal(struct sim *sim, struct lock_contender *c)
 {
     struct table_txn txn = sim_state_txn(c->node, 0, true);
     struct lock_session session;
-    struct lock_session_expiry_node known;
+    struct lock_session_lease_manager known;
     CHECK(lock_session_expiry_node_get(&txn, &known) == ERR_OK);
     bool is_kept = c->epoch != 0 && c->epoch == known.epoch;
     c->step = IDLE;

@@ -288,7 +288,7 @@ static enum err scan_queued_sessions(void *context, struct table_txn *catalog)
 static enum err scan_as_leader(void *context, struct table_txn *strong)
 {
     struct session_expiry_controller *locks = context;
-    struct lock_session_expiry_node manager;
+    struct lock_session_lease_manager manager;
     uint64_t count = 0;
     locks->replicated = strong;
     TRY(require_applied_index(strong, locks->notified_index));

@@ -683,7 +683,7 @@ static void renew_session(struct web_read *read, const struct node_snapshot *sna
     (void)index;
     struct pending_session_request *op = CONTAINER_OF(read, struct pending_session_request, read);
     struct lock_session session;
-    struct lock_session_expiry_node manager;
+    struct lock_session_lease_manager manager;
     struct bytes node_name;
     enum err err = lock_session_expiry_node_get(snapshot->txn, &manager);
     if (err != ERR_OK) {

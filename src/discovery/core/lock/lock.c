@@ -214,7 +214,7 @@ static enum err add_session(struct apply *a, struct reader *r, uint8_t version, 
 static enum err apply_session_end(struct apply *a, struct reader *r)
 {
     struct table_allowance left = {LOCK_RELEASE_BATCH, LOCK_RELEASE_BATCH_BYTES};
-    struct lock_session_expiry_node holder;
+    struct lock_session_lease_manager holder;
     uint64_t number = read_u64(r);
     uint64_t epoch = read_u64(r);
     if (!apply_body_whole(r)) {

@@ -201,13 +201,13 @@ ERR_CHECKED enum err lock_session_count(struct table_txn *txn, uint64_t *ret_cou
  * session. */
 ERR_CHECKED enum err lock_sessions_modify_index(struct table_txn *txn, uint64_t *ret_index);
 
-struct lock_session_expiry_node {
+struct lock_session_lease_manager {
     uint32_t node; /* 0 if there has been no lease holder yet */
     uint64_t epoch;
 };
 
 ERR_CHECKED enum err lock_session_expiry_node_get(struct table_txn *txn,
-                                                  struct lock_session_expiry_node *ret_holder);
+                                                  struct lock_session_lease_manager *ret_holder);
 
 /* Reasons why a session is invalid, in order of increasing severity. */
 enum lock_invalid_session_cause {

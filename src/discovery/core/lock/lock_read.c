@@ -176,7 +176,7 @@ enum err lock_sessions_modify_index(struct table_txn *txn, uint64_t *ret_index)
 }
 
 enum err lock_session_expiry_node_get(struct table_txn *txn,
-                                      struct lock_session_expiry_node *ret_holder)
+                                      struct lock_session_lease_manager *ret_holder)
 {
     struct bytes row = {NULL, 0};
     enum err err = table_get(txn, TABLE_LOCKS, LOCK_OF_LEASE_HOLDER, &row);
