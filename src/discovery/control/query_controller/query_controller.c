@@ -37,7 +37,7 @@ enum err query_controller_expand_template(struct prepared_query *query, struct b
     return prepared_query_expand_template(query, &variables, arena, note);
 }
 
-struct query_lookup {
+struct prepared_query_lookup {
     struct bytes requested_name;
     struct arena *arena;
     struct prepared_query *query;
@@ -45,7 +45,7 @@ struct query_lookup {
 
 static enum err find_and_copy_query(void *context, struct table_txn *txn)
 {
-    const struct query_lookup *finding = context;
+    const struct prepared_query_lookup *finding = context;
     struct prepared_query *query = finding->query;
     struct bytes *texts[5 + PREPARED_QUERY_LISTS] = {&query->name, &query->expression,
                                                      &query->service, &query->near, &query->ttl};
@@ -64,7 +64,7 @@ enum err query_controller_resolve(struct node_edge *edge, struct bytes requested
                                   struct arena *arena, struct prepared_query *ret_query,
                                   struct err_note *note)
 {
-    struct query_lookup finding = {requested_name, arena, ret_query};
+    struct prepared_query_lookup finding = {requested_name, arena, ret_query};
     enum err err = node_peek(edge, 0, find_and_copy_query, &finding);
     if (err == ERR_BAD_INPUT) {
         return err_note_set(note, err,
