@@ -185,7 +185,7 @@ struct changes_tracked_instance {
     uint8_t origin;         /* enum registry_origin */
     uint8_t flags;
     bool is_ap; /* the instance is in the AP store */
-    struct service_summary_instance_class counted;
+    struct service_summary_instance_traits counted;
     size_t len;
     uint8_t id[];
 };

@@ -386,7 +386,7 @@ static void update_service_instance_counts(struct changes_tracked_instance *know
     if (!is_new) {
         service_summary_uncount_instance(&known->service->counts, &known->counted);
     }
-    known->counted = (struct service_summary_instance_class){
+    known->counted = (struct service_summary_instance_traits){
         .status = s->is_shown ? (uint8_t)s->status : 0,
         .origin = (uint8_t)s->instance->origin,
         .mode = s->where.source == CATALOG_SOFT ? REGISTRY_AP : REGISTRY_CP};

@@ -37,7 +37,7 @@ void service_summary_free(struct service_summary_table *service_summary)
 /* ---- writing --------------------------------------------------------------------------------- */
 
 static void add_to_counts(struct service_summary_counts *counts,
-                          const struct service_summary_instance_class *instance, int by)
+                          const struct service_summary_instance_traits *instance, int by)
 {
     CHECK(instance->status <= REGISTRY_CRITICAL && instance->origin <= REGISTRY_ORIGIN_FLEET);
     counts->status[instance->status] += (uint32_t)by;
@@ -47,13 +47,13 @@ static void add_to_counts(struct service_summary_counts *counts,
 }
 
 void service_summary_count_instance(struct service_summary_counts *counts,
-                                    const struct service_summary_instance_class *instance)
+                                    const struct service_summary_instance_traits *instance)
 {
     add_to_counts(counts, instance, 1);
 }
 
 void service_summary_uncount_instance(struct service_summary_counts *counts,
-                                      const struct service_summary_instance_class *instance)
+                                      const struct service_summary_instance_traits *instance)
 {
     add_to_counts(counts, instance, -1);
 }

@@ -18,14 +18,14 @@ enum service_summary_health {
     SERVICE_SUMMARY_STATES
 };
 
-struct service_summary_instance_class {
+struct service_summary_instance_traits {
     /* enum registry_status; 0 for a duplicate registration that another instance hides */
     uint8_t status;
     uint8_t origin; /* enum registry_origin */
     uint8_t mode;   /* enum registry_mode */
 };
 
-/* Instance counts, broken down by each field of struct service_summary_instance_class. */
+/* Instance counts, broken down by each field of struct service_summary_instance_traits. */
 struct service_summary_counts {
     uint32_t status[REGISTRY_CRITICAL + 1];
     uint32_t origin[REGISTRY_ORIGIN_FLEET + 1];
@@ -34,9 +34,9 @@ struct service_summary_counts {
 };
 
 void service_summary_count_instance(struct service_summary_counts *counts,
-                                    const struct service_summary_instance_class *instance);
+                                    const struct service_summary_instance_traits *instance);
 void service_summary_uncount_instance(struct service_summary_counts *counts,
-                                      const struct service_summary_instance_class *instance);
+                                      const struct service_summary_instance_traits *instance);
 
 struct service_summary_table;
 
