@@ -65,14 +65,14 @@ fail_order(struct acme_order *order, const char *reason, const char *format, ...
 
 /* A CA's replica may not know a new certificate yet, and a proxy may respond in the CA's place.
  * Such a response may also be final, so an order that was already resumed ends with it. */
-static bool may_resume_once(const struct acme_order *order)
+static bool is_resumable_and_not_yet_resumed(const struct acme_order *order)
 {
     return order->may_be_issued && order->cfg.resume_url == NULL;
 }
 
 static void fail_bad_response(struct acme_order *order, const char *fault)
 {
-    order->is_resumable = may_resume_once(order);
+    order->is_resumable = is_resumable_and_not_yet_resumed(order);
     fail_order(order, "acme_bad_response",
                "the CA's %s response %s; check that certificates.directory is an ACME directory",
                STEP_NAMES[order->step], fault);
@@ -120,9 +120,10 @@ static void fail_with_problem(struct acme_order *order, uint16_t status, const j
 {
     bool is_limited = status == STATUS_TOO_MANY_REQUESTS ||
                       json_member_equals(problem, "type", PROBLEM_PREFIX "rateLimited");
-    order->is_resumable = is_limited || status / 100 == 5
-                              ? order->may_be_issued
-                              : order->step != ACME_FINALIZE && may_resume_once(order);
+    order->is_resumable =
+        is_limited || status / 100 == 5
+            ? order->may_be_issued
+            : order->step != ACME_FINALIZE && is_resumable_and_not_yet_resumed(order);
     fail_order(order,
                is_limited          ? "acme_rate_limited"
                : status / 100 == 5 ? "acme_server_error"
@@ -358,7 +359,7 @@ static void on_certificate_response(struct acme_order *order, const struct acme_
                              &order->validity, &note) != ERR_OK) {
         const bool is_complete = ends_like_pem(response->body);
         if (is_complete || !retry_step(order)) {
-            order->is_resumable = !is_complete && may_resume_once(order);
+            order->is_resumable = !is_complete && is_resumable_and_not_yet_resumed(order);
             fail_order(order, "acme_bad_certificate", "%s", note.text);
         }
     } else if (valid->not_after_ms <= max_u64(response->wall_ms, valid->not_before_ms) ||
