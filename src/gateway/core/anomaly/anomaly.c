@@ -15,7 +15,7 @@ enum {
 /* The share of affected requests, in percent, at which an anomaly begins. */
 static const uint64_t BEGIN_PERCENT[ANOMALY_KINDS] = {[ANOMALY_ERRORS] = 5, [ANOMALY_LATENCY] = 25};
 
-static uint64_t count_requests_at_or_above_bucket(const struct anomaly_sample *sample,
+static uint64_t count_requests_at_or_above_bucket(const struct anomaly_one_second_counts *sample,
                                                   size_t first_bucket)
 {
     uint64_t count = 0;
@@ -51,7 +51,8 @@ static size_t first_slow_bucket(const struct anomaly_detector *detector)
 
 /* Adds a sample that leaves the window to the baseline. Failed requests often end early, so they
  * say nothing about the usual latency. */
-static void add_to_baseline(struct anomaly_detector *detector, const struct anomaly_sample *sample)
+static void add_to_baseline(struct anomaly_detector *detector,
+                            const struct anomaly_one_second_counts *sample)
 {
     if (detector->is_active[ANOMALY_ERRORS] || detector->is_active[ANOMALY_LATENCY]) {
         return;
@@ -76,7 +77,7 @@ static struct window_totals sum_window(const struct anomaly_detector *detector,
 {
     struct window_totals totals = {0};
     for (uint32_t age = 0; age < ANOMALY_WINDOW_S && age < detector->seconds; age++) {
-        const struct anomaly_sample *sample =
+        const struct anomaly_one_second_counts *sample =
             &detector->window[(detector->seconds - 1 - age) % ANOMALY_WINDOW_S];
         const uint64_t requests = count_requests_at_or_above_bucket(sample, 0);
         const uint64_t affected = kind == ANOMALY_ERRORS
@@ -115,9 +116,11 @@ static void update_anomaly_state(struct anomaly_detector *detector, enum anomaly
     }
 }
 
-void anomaly_add_sample(struct anomaly_detector *detector, const struct anomaly_sample *sample)
+void anomaly_add_sample(struct anomaly_detector *detector,
+                        const struct anomaly_one_second_counts *sample)
 {
-    struct anomaly_sample *slot = &detector->window[detector->seconds++ % ANOMALY_WINDOW_S];
+    struct anomaly_one_second_counts *slot =
+        &detector->window[detector->seconds++ % ANOMALY_WINDOW_S];
     add_to_baseline(detector, slot);
     *slot = *sample;
     detector->idle_s = count_requests_at_or_above_bucket(sample, 0) > 0 ? 0 : detector->idle_s + 1;

@@ -30,7 +30,7 @@ enum {
 };
 
 /* The requests that ended in one second. */
-struct anomaly_sample {
+struct anomaly_one_second_counts {
     uint32_t errors;
     uint32_t latencies[ANOMALY_BUCKETS]; /* their sum is the number of requests */
 };
@@ -48,13 +48,14 @@ struct anomaly_detector {
     bool is_active[ANOMALY_KINDS];
     struct anomaly_report reports[ANOMALY_KINDS]; /* valid while `is_active` */
     /* private: */
-    struct anomaly_sample window[ANOMALY_WINDOW_S];
+    struct anomaly_one_second_counts window[ANOMALY_WINDOW_S];
     uint64_t baseline[ANOMALY_BUCKETS];
     uint64_t seconds; /* number of samples added */
     uint32_t idle_s;
 };
 
-void anomaly_add_sample(struct anomaly_detector *detector, const struct anomaly_sample *sample);
+void anomaly_add_sample(struct anomaly_detector *detector,
+                        const struct anomaly_one_second_counts *sample);
 
 /* Reports are broadcast as facts (news.h):
  *   key:    enum anomaly_kind u8 | service name

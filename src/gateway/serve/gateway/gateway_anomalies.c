@@ -22,7 +22,7 @@ struct monitored_service {
     struct map_node by_name;
     bool is_current; /* the service still has a series */
     uint64_t requests;
-    struct anomaly_sample totals; /* the counters at the last sample, modulo 2^32 */
+    struct anomaly_one_second_counts totals; /* the counters at the last sample, modulo 2^32 */
     struct anomaly_detector detector;
     size_t len;
     uint8_t name[];
@@ -51,18 +51,19 @@ static struct monitored_service *find_or_add_service(struct gateway_anomalies *a
 }
 
 /* Returns the requests that have ended since the last call for this service. */
-static struct anomaly_sample sample_requests_since_last(struct monitored_service *one,
-                                                        const struct gw_series *series)
+static struct anomaly_one_second_counts sample_requests_since_last(struct monitored_service *one,
+                                                                   const struct gw_series *series)
 {
     uint64_t requests = 0;
     for (unsigned i = 0; i < GW_RESULTS; i++) {
         requests += gw_series_result(series, i);
     }
-    struct anomaly_sample sample = {0};
+    struct anomaly_one_second_counts sample = {0};
     if (requests == one->requests) {
         return sample;
     }
-    struct anomaly_sample totals = {.errors = (uint32_t)gw_series_result(series, CLASS_5XX)};
+    struct anomaly_one_second_counts totals = {.errors =
+                                                   (uint32_t)gw_series_result(series, CLASS_5XX)};
     struct metric_hist time = {0};
     gw_series_time(series, &time);
     for (size_t i = 0; i < METRICS_HIST_BUCKETS; i++) {
@@ -120,7 +121,8 @@ static void sample_services(struct loop_timer *timer)
     for (size_t i = 0; i < view.count; i++) {
         if (gw_series_has_results(view.list[i])) {
             struct monitored_service *one = find_or_add_service(all, gw_series_group(view.list[i]));
-            const struct anomaly_sample sample = sample_requests_since_last(one, view.list[i]);
+            const struct anomaly_one_second_counts sample =
+                sample_requests_since_last(one, view.list[i]);
             anomaly_add_sample(&one->detector, &sample);
             one->is_current = true;
         }

@@ -9,21 +9,21 @@ enum {
 };
 
 static void add_samples(struct anomaly_detector *detector, uint32_t seconds,
-                        struct anomaly_sample sample)
+                        struct anomaly_one_second_counts sample)
 {
     for (uint32_t i = 0; i < seconds; i++) {
         anomaly_add_sample(detector, &sample);
     }
 }
 
-static struct anomaly_sample sample_with_errors(uint32_t errors, uint32_t requests)
+static struct anomaly_one_second_counts sample_with_errors(uint32_t errors, uint32_t requests)
 {
-    return (struct anomaly_sample){.errors = errors, .latencies = {[FAST] = requests}};
+    return (struct anomaly_one_second_counts){.errors = errors, .latencies = {[FAST] = requests}};
 }
 
-static struct anomaly_sample sample_with_latency(size_t bucket)
+static struct anomaly_one_second_counts sample_with_latency(size_t bucket)
 {
-    struct anomaly_sample sample = {0};
+    struct anomaly_one_second_counts sample = {0};
     sample.latencies[bucket] = 5;
     return sample;
 }
