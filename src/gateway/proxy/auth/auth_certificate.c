@@ -126,8 +126,8 @@ static void reject_host_without_client_certs(const struct gw_auth_request *reque
 
 /* Rejects the request with `reason`, or with 421 if a new connection could succeed. Browsers reuse
  * a connection for all hosts of a server certificate, and repeat the request after a 421. */
-static void reject_or_misdirect(const struct gw_auth_request *request, enum gateway_reason reason,
-                                const char *detail)
+static void reject_with_reason_or_421(const struct gw_auth_request *request,
+                                      enum gateway_reason reason, const char *detail)
 {
     const struct tls *session = request->ex->downstream->peer->session;
     const struct bytes name = without_final_dot(tls_peer_server_name(session));
@@ -180,7 +180,7 @@ static struct gw_identity *verify_chain(const struct gw_auth_request *request,
     } else {
         (void)err_note_wrap(&note, ERR_DENIED,
                             "the client certificate is not valid for this route");
-        reject_or_misdirect(request, GATEWAY_REASON_CERTIFICATE_INVALID, note.text);
+        reject_with_reason_or_421(request, GATEWAY_REASON_CERTIFICATE_INVALID, note.text);
     }
     return identity;
 }
@@ -201,7 +201,7 @@ struct gw_identity *gw_client_certificate_verify(const struct gw_auth_request *r
         return NULL;
     }
     if (!tls_peer_chain_digest(session, digest)) {
-        reject_or_misdirect(request, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
+        reject_with_reason_or_421(request, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
         return NULL;
     }
     struct gw_auth_request with_chain = *request;

@@ -25,7 +25,7 @@ enum {
 
 /* The public keys of one issuer. Either a fetch is running or `timer` is set for the next fetch.
  * The end of a fetch resumes all waiting requests, whether or not it has succeeded. */
-struct gw_token_issuer {
+struct gw_issuer_key_cache {
     struct list link;
     struct map_node by_source;
     struct gw_auth_thread_state *auth;
@@ -45,7 +45,7 @@ struct gw_token_issuer {
     uint8_t text[];
 };
 
-static void resume_waiting_requests(struct gw_token_issuer *issuer)
+static void resume_waiting_requests(struct gw_issuer_key_cache *issuer)
 {
     struct list due;
     list_init(&due);
@@ -62,7 +62,7 @@ static void resume_waiting_requests(struct gw_token_issuer *issuer)
 static void on_refresh_timer(struct loop_timer *timer);
 
 /* `fault` is NULL after a success. */
-static void end_fetch(struct gw_token_issuer *issuer, const char *fault)
+static void end_fetch(struct gw_issuer_key_cache *issuer, const char *fault)
 {
     struct loop *loop = issuer->auth->edge->loop;
     if (fault != NULL && !issuer->failed) {
@@ -79,7 +79,7 @@ static void end_fetch(struct gw_token_issuer *issuer, const char *fault)
     resume_waiting_requests(issuer);
 }
 
-static void start_fetch(struct gw_token_issuer *issuer, struct bytes url)
+static void start_fetch(struct gw_issuer_key_cache *issuer, struct bytes url)
 {
     url_fetch_start(issuer->auth->fetcher, &issuer->fetch,
                     &(struct url_fetch_request){.url = url,
@@ -90,8 +90,8 @@ static void start_fetch(struct gw_token_issuer *issuer, struct bytes url)
 }
 
 /* Returns the fetched JSON document, or NULL after ending the fetch. */
-static json_t *parse_fetched_json(struct gw_token_issuer *issuer, enum err err, struct bytes answer,
-                                  const struct err_note *note)
+static json_t *parse_fetched_json(struct gw_issuer_key_cache *issuer, enum err err,
+                                  struct bytes answer, const struct err_note *note)
 {
     struct err_note unused;
     json_t *document = NULL;
@@ -111,7 +111,7 @@ static json_t *parse_fetched_json(struct gw_token_issuer *issuer, enum err err, 
 static void on_key_set_fetched(struct url_fetch *fetch, enum err err, struct bytes answer,
                                struct err_note *note)
 {
-    struct gw_token_issuer *issuer = CONTAINER_OF(fetch, struct gw_token_issuer, fetch);
+    struct gw_issuer_key_cache *issuer = CONTAINER_OF(fetch, struct gw_issuer_key_cache, fetch);
     json_t *document = parse_fetched_json(issuer, err, answer, note);
     json_t *keys = json_object_get(document, "keys");
     if (json_array_size(keys) > 0) {
@@ -131,7 +131,7 @@ static void on_discovery_fetched(struct url_fetch *fetch, enum err err, struct b
                                  struct err_note *note)
 {
     const struct bytes https = BYTES_LITERAL("https://");
-    struct gw_token_issuer *issuer = CONTAINER_OF(fetch, struct gw_token_issuer, fetch);
+    struct gw_issuer_key_cache *issuer = CONTAINER_OF(fetch, struct gw_issuer_key_cache, fetch);
     json_t *document = parse_fetched_json(issuer, err, answer, note);
     const struct bytes url = json_in_text(json_object_get(document, "jwks_uri"));
     if (document == NULL) {
@@ -152,7 +152,7 @@ static void on_discovery_fetched(struct url_fetch *fetch, enum err err, struct b
 
 static void on_refresh_timer(struct loop_timer *timer)
 {
-    struct gw_token_issuer *issuer = CONTAINER_OF(timer, struct gw_token_issuer, timer);
+    struct gw_issuer_key_cache *issuer = CONTAINER_OF(timer, struct gw_issuer_key_cache, timer);
     struct loop *loop = issuer->auth->edge->loop;
     if (issuer->auth->fetches >= FETCHES_MAX) {
         loop_timer_set(loop, timer, loop_now(loop) + QUEUE_PAUSE, on_refresh_timer);
@@ -185,27 +185,27 @@ static uint64_t hash_issuer(const struct gw_auth_thread_state *auth,
 
 static bool issuer_matches(const struct map_node *node, const void *key)
 {
-    const struct gw_token_issuer *issuer =
-        CONTAINER_OF_CONST(node, struct gw_token_issuer, by_source);
+    const struct gw_issuer_key_cache *issuer =
+        CONTAINER_OF_CONST(node, struct gw_issuer_key_cache, by_source);
     const struct auth_issuer *source = key;
     return bytes_eq(issuer->name, source->name) && bytes_eq(issuer->jwks, source->jwks) &&
            bytes_eq(issuer->authorities, source->authorities);
 }
 
-static struct gw_token_issuer *find_issuer(struct gw_auth_thread_state *auth,
-                                           const struct auth_issuer *source)
+static struct gw_issuer_key_cache *find_issuer(struct gw_auth_thread_state *auth,
+                                               const struct auth_issuer *source)
 {
     struct map_node *node =
         map_find(&auth->issuers_by_source, hash_issuer(auth, source), issuer_matches, source);
-    return node != NULL ? CONTAINER_OF(node, struct gw_token_issuer, by_source) : NULL;
+    return node != NULL ? CONTAINER_OF(node, struct gw_issuer_key_cache, by_source) : NULL;
 }
 
-static struct gw_token_issuer *add_issuer(struct gw_auth_thread_state *auth,
-                                          const struct auth_policy *policy,
-                                          const struct auth_issuer *source)
+static struct gw_issuer_key_cache *add_issuer(struct gw_auth_thread_state *auth,
+                                              const struct auth_policy *policy,
+                                              const struct auth_issuer *source)
 {
     size_t len = policy->name.len + source->name.len + source->jwks.len + source->authorities.len;
-    struct gw_token_issuer *issuer = mem_alloc(sizeof(*issuer) + len);
+    struct gw_issuer_key_cache *issuer = mem_alloc(sizeof(*issuer) + len);
     struct pen pen = {issuer->text, issuer->text + len};
     issuer->auth = auth;
     issuer->policy = pen_keep(&pen, policy->name);
@@ -219,7 +219,7 @@ static struct gw_token_issuer *add_issuer(struct gw_auth_thread_state *auth,
     return issuer;
 }
 
-static void remove_issuer(struct gw_token_issuer *issuer)
+static void remove_issuer(struct gw_issuer_key_cache *issuer)
 {
     list_remove(&issuer->link);
     map_remove(&issuer->auth->issuers_by_source, &issuer->by_source);
@@ -244,11 +244,11 @@ void gw_issuers_reload(struct gw_auth_thread_state *auth)
         const struct auth_policy *policy = &set->policies[i];
         for (uint32_t k = 0; k < policy->jwt.accepted_count && policy->jwt.secret.len == 0; k++) {
             const struct auth_issuer *source = &policy->jwt.accepted[k];
-            struct gw_token_issuer *issuer = find_issuer(auth, source);
+            struct gw_issuer_key_cache *issuer = find_issuer(auth, source);
             (issuer != NULL ? issuer : add_issuer(auth, policy, source))->used = true;
         }
     }
-    LIST_FOREACH_ENTRY_SAFE (struct gw_token_issuer, issuer, &auth->issuers, link) {
+    LIST_FOREACH_ENTRY_SAFE (struct gw_issuer_key_cache, issuer, &auth->issuers, link) {
         if (issuer->used) {
             issuer->used = false;
         } else {
@@ -260,10 +260,10 @@ void gw_issuers_reload(struct gw_auth_thread_state *auth)
 /* ---- requests -------------------------------------------------------------------------------- */
 
 /* A request is authenticated in the newest table, so its issuer exists. */
-static struct gw_token_issuer *find_request_issuer(const struct gw_auth_request *request,
-                                                   const struct auth_issuer *source)
+static struct gw_issuer_key_cache *find_request_issuer(const struct gw_auth_request *request,
+                                                       const struct auth_issuer *source)
 {
-    struct gw_token_issuer *issuer = find_issuer(request->ex->edge->auth, source);
+    struct gw_issuer_key_cache *issuer = find_issuer(request->ex->edge->auth, source);
     CHECK(issuer != NULL);
     return issuer;
 }
@@ -278,7 +278,7 @@ void gw_issuer_on_unknown_key(const struct gw_auth_request *request,
                               const struct auth_issuer *source)
 {
     struct gw_exchange *ex = request->ex;
-    struct gw_token_issuer *issuer = find_request_issuer(request, source);
+    struct gw_issuer_key_cache *issuer = find_request_issuer(request, source);
     struct loop *loop = ex->edge->loop;
     const clk_ns earliest = issuer->ended > 0 ? issuer->ended + PAUSE_LEAST : 0;
     if (issuer->keys != NULL && !issuer->failed && ex->awaited_keys) {
