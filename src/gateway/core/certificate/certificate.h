@@ -99,7 +99,7 @@ enum certificate_state certificate_state(const struct certificate *row, clk_ms n
 clk_ms certificate_expiry_warning_time_ms(const struct certificate *row);
 
 /* Returns the number of failures to report. `failures` also counts an order that is in progress. */
-static inline uint32_t certificate_failures(const struct certificate *row)
+static inline uint32_t certificate_failed_order_count(const struct certificate *row)
 {
     return row->reason.len > 0 || row->failures == 0 ? row->failures : row->failures - 1;
 }

@@ -70,7 +70,7 @@ static enum err add_certificate(void *context, const struct certificate *row)
     const struct gateway_tls_host *old = gateway_hosts_find(build->before, row->name);
     struct gateway_tls_host *host = gateway_hosts_add(build->hosts, row->name);
     struct err_note note = {{0}};
-    host->failures = certificate_failures(row);
+    host->failures = certificate_failed_order_count(row);
     host->is_ordered = row->failures > 0 && row->name.data[0] != '*' && build->has_account;
     if (row->chain.len == 0) {
         return ERR_OK;

@@ -49,7 +49,7 @@ static enum err list_certificate(void *context, const struct certificate *row)
     write_date(out, "not_before", row->not_before_ms);
     write_date(out, "not_after", row->not_after_ms);
     write_date(out, "next_try", clk_shift(row->next_try_ms, clk_cluster_offset_ms()));
-    json_out_field_u64(out, "failures", certificate_failures(row));
+    json_out_field_u64(out, "failures", certificate_failed_order_count(row));
     if (row->directory.len > 0) {
         json_out_field_bytes(out, "directory", row->directory);
     }
