@@ -249,7 +249,7 @@ static void close_orders_controller(struct controller *controller)
 
 enum err certificate_orders_start(struct node *node, struct certificate_key_encryptor *keys,
                                   const struct secret_source *secrets,
-                                  const struct certificate_dns_cfg *dns,
+                                  const struct certificate_dns_challenge_cfg *dns,
                                   struct certificate_order_controller **ret_orders)
 {
     static const struct controller_kind kind = {open_orders_controller, on_resync,

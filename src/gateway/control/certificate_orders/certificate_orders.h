@@ -19,7 +19,7 @@
 struct certificate_order_controller;
 
 /* How this node publishes the records of DNS-01 challenges. */
-struct certificate_dns_cfg {
+struct certificate_dns_challenge_cfg {
     const char *command; /* absolute path of a program; NULL if the node has none */
     uint64_t timeout_s;  /* of one run */
     uint64_t wait_s;     /* between publishing a record and its validation */
@@ -29,7 +29,7 @@ struct certificate_dns_cfg {
 ERR_CHECKED enum err certificate_orders_start(struct node *node,
                                               struct certificate_key_encryptor *keys,
                                               const struct secret_source *secrets,
-                                              const struct certificate_dns_cfg *dns,
+                                              const struct certificate_dns_challenge_cfg *dns,
                                               struct certificate_order_controller **ret_orders);
 /* Stops and frees the controller, then calls `on_stopped` on the controller thread. */
 void certificate_orders_stop(struct certificate_order_controller *orders,

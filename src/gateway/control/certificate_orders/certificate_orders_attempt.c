@@ -31,7 +31,7 @@ struct unfinished_order {
 };
 
 /* One attempt for one host. It owns slot `slot` of its controller, and frees itself at its end. */
-struct orders_attempt {
+struct certificate_order_attempt {
     struct certificate_order_controller *orders;
     size_t slot;
     char host[CERTIFICATE_NAME_MAX + 1];
@@ -66,7 +66,7 @@ struct orders_attempt {
     uint32_t commit_tries;
 };
 
-static void free_attempt(struct orders_attempt *attempt)
+static void free_attempt(struct certificate_order_attempt *attempt)
 {
     struct controller *controller = &attempt->orders->controller;
     attempt->orders->attempts[attempt->slot] = NULL;
@@ -91,7 +91,7 @@ static void free_attempt(struct orders_attempt *attempt)
 void orders_attempts_cancel(struct certificate_order_controller *orders, bool all)
 {
     for (size_t i = 0; i < ORDERS_AT_ONCE; i++) {
-        struct orders_attempt *attempt = orders->attempts[i];
+        struct certificate_order_attempt *attempt = orders->attempts[i];
         if (attempt != NULL && (all || (attempt->result_kind == 0 && !attempt->by_dns))) {
             free_attempt(attempt);
         } else if (attempt != NULL) {
@@ -106,7 +106,7 @@ void orders_attempts_cancel(struct certificate_order_controller *orders, bool al
 
 /* ---- unfinished orders ----------------------------------------------------------------------- */
 
-static void save_unfinished_order(struct orders_attempt *attempt)
+static void save_unfinished_order(struct certificate_order_attempt *attempt)
 {
     struct unfinished_order *unfinished = mem_alloc(sizeof(*unfinished));
     memcpy(unfinished->host, attempt->host, sizeof(unfinished->host));
@@ -117,7 +117,7 @@ static void save_unfinished_order(struct orders_attempt *attempt)
 }
 
 /* Gives the attempt the key of its host's unfinished order, or else a new key. */
-static enum err reuse_or_generate_certificate_key(struct orders_attempt *attempt)
+static enum err reuse_or_generate_certificate_key(struct certificate_order_attempt *attempt)
 {
     LIST_FOREACH_ENTRY (struct unfinished_order, unfinished, &attempt->orders->unfinished, link) {
         if (strcmp(unfinished->host, attempt->host) == 0) {
@@ -132,7 +132,7 @@ static enum err reuse_or_generate_certificate_key(struct orders_attempt *attempt
 }
 
 /* Proposes the attempt's command. `done` may be called before this function returns. */
-static void propose_attempt_command(struct orders_attempt *attempt, uint16_t kind,
+static void propose_attempt_command(struct certificate_order_attempt *attempt, uint16_t kind,
                                     void (*done)(struct node_proposal *, enum err,
                                                  const struct node_result *))
 {
@@ -152,7 +152,8 @@ static void commit_result(struct loop_timer *timer);
 static void on_result_committed(struct node_proposal *proposal, enum err err,
                                 const struct node_result *result)
 {
-    struct orders_attempt *attempt = CONTAINER_OF(proposal, struct orders_attempt, proposal);
+    struct certificate_order_attempt *attempt =
+        CONTAINER_OF(proposal, struct certificate_order_attempt, proposal);
     attempt->is_proposing = false;
     if (err != ERR_OK && ++attempt->commit_tries < COMMIT_TRIES_MAX) {
         loop_timer_after(attempt->orders->controller.loop, &attempt->timer, COMMIT_PAUSE,
@@ -174,11 +175,13 @@ static void on_result_committed(struct node_proposal *proposal, enum err err,
 
 static void commit_result(struct loop_timer *timer)
 {
-    struct orders_attempt *attempt = CONTAINER_OF(timer, struct orders_attempt, timer);
+    struct certificate_order_attempt *attempt =
+        CONTAINER_OF(timer, struct certificate_order_attempt, timer);
     propose_attempt_command(attempt, attempt->result_kind, on_result_committed);
 }
 
-static void commit_failure(struct orders_attempt *attempt, const char *reason, struct bytes error)
+static void commit_failure(struct certificate_order_attempt *attempt, const char *reason,
+                           struct bytes error)
 {
     char delay[TEXT_DURATION_MAX];
     clk_ms delay_ms = max_u64(renewal_backoff_ms(attempt->failures), attempt->order.delay_ms);
@@ -198,7 +201,7 @@ static void commit_failure(struct orders_attempt *attempt, const char *reason, s
     commit_result(&attempt->timer);
 }
 
-static void commit_certificate(struct orders_attempt *attempt)
+static void commit_certificate(struct certificate_order_attempt *attempt)
 {
     struct certificate row = {.name = bytes_of_str(attempt->host),
                               .origin = CERTIFICATE_ACME,
@@ -221,7 +224,7 @@ static void advance_order(struct loop_timer *timer);
 
 static void on_dns_txt_record_published(void *self, struct bytes error)
 {
-    struct orders_attempt *attempt = self;
+    struct certificate_order_attempt *attempt = self;
     const struct certificate_order_controller *orders = attempt->orders;
     if (error.len > 0) {
         acme_order_fail(&attempt->order, "acme_dns_command_failed", error);
@@ -233,12 +236,12 @@ static void on_dns_txt_record_published(void *self, struct bytes error)
 /* A record that stays behind does not affect the order. */
 static void on_dns_txt_record_removed(void *self, struct bytes error)
 {
-    struct orders_attempt *attempt = self;
+    struct certificate_order_attempt *attempt = self;
     (void)error;
     loop_timer_after(attempt->orders->controller.loop, &attempt->timer, 0, advance_order);
 }
 
-static void end_order(struct orders_attempt *attempt)
+static void end_order(struct certificate_order_attempt *attempt)
 {
     if (attempt->order.step == ACME_ISSUED) {
         commit_certificate(attempt);
@@ -252,7 +255,7 @@ static void end_order(struct orders_attempt *attempt)
     commit_failure(attempt, attempt->order.reason, buf_bytes(&attempt->order.error));
 }
 
-static void send_acme_request(struct orders_attempt *attempt)
+static void send_acme_request(struct certificate_order_attempt *attempt)
 {
     struct certificate_order_controller *orders = attempt->orders;
     struct buf body;
@@ -281,7 +284,8 @@ static void send_acme_request(struct orders_attempt *attempt)
  * use the same name. */
 static void advance_order(struct loop_timer *timer)
 {
-    struct orders_attempt *attempt = CONTAINER_OF(timer, struct orders_attempt, timer);
+    struct certificate_order_attempt *attempt =
+        CONTAINER_OF(timer, struct certificate_order_attempt, timer);
     struct dns_challenge_state *dns = &attempt->orders->dns;
     const enum acme_step step = attempt->order.step;
     if (attempt->by_dns && step == ACME_CHALLENGE && !attempt->has_presented) {
@@ -300,7 +304,8 @@ static void advance_order(struct loop_timer *timer)
 static void on_acme_response(struct url_fetch *fetch, enum err err, struct bytes answer,
                              struct err_note *note)
 {
-    struct orders_attempt *attempt = CONTAINER_OF(fetch, struct orders_attempt, fetch);
+    struct certificate_order_attempt *attempt =
+        CONTAINER_OF(fetch, struct certificate_order_attempt, fetch);
     struct certificate_order_controller *orders = attempt->orders;
     struct acme_order *order = &attempt->order;
     const struct http_fetch *http = fetch->response;
@@ -347,7 +352,7 @@ enum err orders_encrypt_key(struct certificate_key_encryptor *keys, struct bytes
 
 /* The CA may contact any node, so all nodes need time to load the route and the account. Both were
  * committed before the try. The duration of that commit shows how slow the nodes are at present. */
-static clk_ns earliest_challenge_time(const struct orders_attempt *attempt)
+static clk_ns earliest_challenge_time(const struct certificate_order_attempt *attempt)
 {
     const clk_ns now = loop_now(attempt->orders->controller.loop);
     const clk_ns spread = SPREAD_COMMITS * (now - attempt->began_at);
@@ -358,7 +363,8 @@ static clk_ns earliest_challenge_time(const struct orders_attempt *attempt)
 static void on_claim_committed(struct node_proposal *proposal, enum err err,
                                const struct node_result *result)
 {
-    struct orders_attempt *attempt = CONTAINER_OF(proposal, struct orders_attempt, proposal);
+    struct certificate_order_attempt *attempt =
+        CONTAINER_OF(proposal, struct certificate_order_attempt, proposal);
     struct certificate_order_controller *orders = attempt->orders;
     attempt->is_proposing = false;
     if (err != ERR_OK || result->duplicate || result->verdict.err != ERR_OK) {
@@ -405,7 +411,7 @@ static size_t find_attempt_slot(const struct certificate_order_controller *order
 {
     size_t slot = ORDERS_AT_ONCE;
     for (size_t i = 0; i < ORDERS_AT_ONCE; i++) {
-        const struct orders_attempt *other = orders->attempts[i];
+        const struct certificate_order_attempt *other = orders->attempts[i];
         if (other == NULL) {
             slot = i;
         } else if (bytes_eq_str(host, other->host) || (by_dns && other->by_dns) ||
@@ -422,7 +428,7 @@ static size_t find_attempt_slot(const struct certificate_order_controller *order
 static struct certificate make_claim_row(const struct certificate_order_controller *orders,
                                          const struct certificate *row, bool by_dns)
 {
-    const struct certificate_dns_cfg *dns = orders->dns.cfg;
+    const struct certificate_dns_challenge_cfg *dns = orders->dns.cfg;
     struct certificate claim = *row;
     claim.failures = (uint32_t)min_u64((uint64_t)row->failures + 1, UINT32_MAX);
     claim.next_try_ms = clk_cluster_ms() + renewal_backoff_ms(claim.failures);
@@ -449,7 +455,7 @@ void orders_attempt_begin(struct certificate_order_controller *orders,
         return;
     }
     const struct certificate claim = make_claim_row(orders, row, by_dns);
-    struct orders_attempt *attempt = mem_alloc(sizeof(*attempt));
+    struct certificate_order_attempt *attempt = mem_alloc(sizeof(*attempt));
     attempt->orders = orders;
     attempt->slot = slot;
     attempt->by_dns = by_dns;

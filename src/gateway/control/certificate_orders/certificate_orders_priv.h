@@ -57,7 +57,7 @@ struct due_certificate_scan {
 
 /* The TXT record of this node's DNS-01 order, and the command that publishes and removes it. */
 struct dns_challenge_state {
-    const struct certificate_dns_cfg *cfg;
+    const struct certificate_dns_challenge_cfg *cfg;
     struct controller *controller;
     /* the command may have published the record, and has not been run to remove it */
     bool has_record;
@@ -71,14 +71,14 @@ struct dns_challenge_state {
     struct captured_process capture;
 };
 
-struct orders_attempt;
+struct certificate_order_attempt;
 
 /* The controller. It belongs to the controller thread, except for `scan` while a scan runs. */
 struct certificate_order_controller {
     struct controller controller;
     struct url_fetcher *fetcher; /* NULL until the first attempt */
     struct acme_account_urls session;
-    struct orders_attempt *attempts[ORDERS_AT_ONCE]; /* NULL for a free slot */
+    struct certificate_order_attempt *attempts[ORDERS_AT_ONCE]; /* NULL for a free slot */
     struct list unfinished; /* the resumable orders of failed attempts, at most one per host */
     struct dns_challenge_state dns;
     struct loop_timer timer;

@@ -16,7 +16,7 @@ enum {
 };
 
 /* A host that uses HTTPS, and for which a CA can issue a certificate. */
-struct routed_host {
+struct host_needing_certificate {
     struct bytes name;
     enum renewal_challenge_type method;
 };
@@ -25,7 +25,7 @@ struct routed_host {
 struct host_scan_state {
     struct due_certificate_scan *scan;
     struct table_txn *txn;
-    struct routed_host *hosts; /* sorted by name */
+    struct host_needing_certificate *hosts; /* sorted by name */
     size_t count;
     size_t rows;
     bool is_dns_busy; /* a node is running a DNS-01 order */
@@ -149,12 +149,14 @@ static enum err read_settings(struct due_certificate_scan *scan, struct table_tx
 
 static int compare_hosts(const void *a, const void *b)
 {
-    return bytes_cmp(((const struct routed_host *)a)->name, ((const struct routed_host *)b)->name);
+    return bytes_cmp(((const struct host_needing_certificate *)a)->name,
+                     ((const struct host_needing_certificate *)b)->name);
 }
 
-static const struct routed_host *find_host(const struct host_scan_state *pass, struct bytes name)
+static const struct host_needing_certificate *find_host(const struct host_scan_state *pass,
+                                                        struct bytes name)
 {
-    const struct routed_host key = {.name = name};
+    const struct host_needing_certificate key = {.name = name};
     return pass->count > 0 ? bsearch(&key, pass->hosts, pass->count, sizeof(key), compare_hosts)
                            : NULL;
 }
@@ -166,7 +168,7 @@ static void collect_hosts(struct host_scan_state *pass, const struct traffic_tab
     for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
         count += traffic_table_rule(table, i)->route.match.count;
     }
-    struct routed_host *hosts = mem_alloc_array(count + 1, sizeof(*hosts));
+    struct host_needing_certificate *hosts = mem_alloc_array(count + 1, sizeof(*hosts));
     count = 0;
     for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
         const struct traffic_rule *rule = traffic_table_rule(table, i);
@@ -195,7 +197,8 @@ static enum err read_wildcard_certificate_row(const struct host_scan_state *pass
                : ERR_OK;
 }
 
-static enum err choose_challenge_method(struct host_scan_state *pass, struct routed_host *routed)
+static enum err choose_challenge_method(struct host_scan_state *pass,
+                                        struct host_needing_certificate *routed)
 {
     struct due_certificate_scan *scan = pass->scan;
     struct renewal_host_and_wildcard_rows host = {.row.name = routed->name};
@@ -224,7 +227,7 @@ static enum err check_row_obsolete(void *context, const struct certificate *row)
     struct host_scan_state *pass = context;
     struct due_certificate_scan *scan = pass->scan;
     const struct renewal_clocks now = scan->rules.now;
-    const struct routed_host *host = find_host(pass, row->name);
+    const struct host_needing_certificate *host = find_host(pass, row->name);
     pass->rows++;
     if (certificate_state(row, now.wall_ms) == CERTIFICATE_VALID) { /* it covers hosts until then */
         scan->next_ms = min_u64(
@@ -257,7 +260,8 @@ static void insert_due_host(struct due_certificate_scan *scan, const struct cert
     }
 }
 
-static enum err check_host_due(struct host_scan_state *pass, const struct routed_host *host)
+static enum err check_host_due(struct host_scan_state *pass,
+                               const struct host_needing_certificate *host)
 {
     struct due_certificate_scan *scan = pass->scan;
     const clk_ms now_ms = scan->rules.now.cluster_ms;

@@ -39,7 +39,8 @@ struct gateway_cfg {
     const struct gateway_limits *limits; /* copied; NULL for the default limits */
     struct gateway_trusted_peers peers;
     struct deployment_source deployments; /* used until gateway_let_go or `on_stopped` */
-    struct certificate_dns_cfg acme_dns;  /* for the controller that orders certificates */
+    /* for the controller that orders certificates */
+    struct certificate_dns_challenge_cfg acme_dns;
     struct secret_source secrets; /* for authentication policies; used as long as `deployments` */
     /* Path prefix for addressing services by name; see gateway_edge_cfg. Borrowed until
      * gateway_free. */

@@ -97,7 +97,8 @@ static enum err check_tcp_settings(const void *settings, void *plan, struct plan
 
 static enum err check_acme_settings(const void *settings, void *plan, struct planner *p)
 {
-    const struct certificate_dns_cfg *dns = &((const struct gateway_settings *)settings)->acme_dns;
+    const struct certificate_dns_challenge_cfg *dns =
+        &((const struct gateway_settings *)settings)->acme_dns;
     if (dns->command != NULL && dns->command[0] != '/') {
         return err_note_set(p->note, ERR_BAD_INPUT,
                             "acme-dns-command: expected the absolute path of a program, without "

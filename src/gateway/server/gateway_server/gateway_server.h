@@ -20,7 +20,7 @@ struct gateway_settings {
     const char *callers;    /* networks, besides loopback, that may address services by name */
     const char *tcp;        /* address and ports that may be routed to services */
     const char *access_log; /* "off" or a path */
-    struct certificate_dns_cfg acme_dns;
+    struct certificate_dns_challenge_cfg acme_dns;
 };
 
 struct gateway_plan {
