@@ -32,7 +32,7 @@ struct load_report_listener {
     /* Delivers a release's activity on `node` since that node's previous report. Called once per
      * release; the arguments are borrowed. */
     void (*counted)(struct load_report_listener *listener, raft_node_id node, struct bytes service,
-                    uint32_t release, const struct release_counts *counts);
+                    uint32_t release, const struct release_load_and_response_counts *counts);
     /* Called right after `counted` if requests are waiting for the service's first instance. This
      * happens immediately for the first such request, then every 100 ms until no request is
      * waiting, also across leader changes. */

@@ -14,7 +14,7 @@
 
 struct release_load_entry {
     struct map_node by_key;
-    struct release_counts counts;
+    struct release_load_and_response_counts counts;
     uint32_t release;
     size_t len;
     uint8_t service[];
@@ -36,9 +36,9 @@ static bool sample_has_key(const struct map_node *node, const void *key)
            bytes_eq(bytes_of(sample->service, sample->len), wanted->service);
 }
 
-static struct release_counts *find_or_add_counts(const struct load_report *reporter,
-                                                 struct map *samples, struct bytes service,
-                                                 uint32_t release)
+static struct release_load_and_response_counts *
+find_or_add_counts(const struct load_report *reporter, struct map *samples, struct bytes service,
+                   uint32_t release)
 {
     const struct service_and_release_key key = {service, release};
     uint64_t hash = hash_bytes(reporter->seed, service) ^ hash_u64(release);
@@ -64,7 +64,7 @@ static void samples_free(struct map *samples)
     map_done(samples);
 }
 
-static void counts_write(struct writer *w, const struct release_counts *counts)
+static void counts_write(struct writer *w, const struct release_load_and_response_counts *counts)
 {
     const struct request_load_counts *load = &counts->load;
     const uint64_t *latency = counts->responses.latency;
@@ -91,9 +91,9 @@ static void counts_write(struct writer *w, const struct release_counts *counts)
 }
 
 /* Decodes counts from a report. Returns false if the data is malformed. */
-static bool counts_read(struct reader *r, struct release_counts *counts)
+static bool counts_read(struct reader *r, struct release_load_and_response_counts *counts)
 {
-    *counts = (struct release_counts){.load = {.requests = read_varint(r)}};
+    *counts = (struct release_load_and_response_counts){.load = {.requests = read_varint(r)}};
     counts->load.busy_us = read_varint(r);
     counts->load.in_flight = read_varint(r);
     counts->load.held = read_varint(r);
@@ -117,10 +117,10 @@ static bool counts_read(struct reader *r, struct release_counts *counts)
 static void start_report_round(struct load_report *reporter);
 
 static void add_thread_counts(void *context, struct bytes service, uint32_t release,
-                              const struct release_counts *counts)
+                              const struct release_load_and_response_counts *counts)
 {
     struct load_report *reporter = context;
-    struct release_counts *sum =
+    struct release_load_and_response_counts *sum =
         find_or_add_counts(reporter, &reporter->gathered, service, release);
     counts_add_load(&sum->load, &counts->load);
     counts_add_responses(&sum->responses, &counts->responses);
@@ -281,7 +281,7 @@ void load_report_receive_counts(struct load_report *reporter, raft_node_id from,
         return;
     }
     while (reader_left(r) > 0) {
-        struct release_counts counts;
+        struct release_load_and_response_counts counts;
         struct bytes service = read_blob(r, MANIFEST_NAME_MAX);
         uint32_t release = (uint32_t)read_varint(r);
         if (!counts_read(r, &counts)) {

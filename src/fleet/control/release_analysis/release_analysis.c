@@ -87,7 +87,7 @@ void release_analysis_set_backlog(struct release_analysis *analysis, struct byte
 
 static void on_release_counts(struct load_report_listener *listener, raft_node_id node,
                               struct bytes service, uint32_t release,
-                              const struct release_counts *counts)
+                              const struct release_load_and_response_counts *counts)
 {
     struct service_analysis_state *analyzed =
         find_analyzed_service(CONTAINER_OF(listener, struct release_analysis, listener), service);

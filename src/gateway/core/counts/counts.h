@@ -44,7 +44,7 @@ struct request_load_counts {
     uint64_t instances;   /* number of instances that were measured */
 };
 
-struct release_counts {
+struct release_load_and_response_counts {
     struct request_load_counts load;
     struct response_counts responses;
 };
@@ -52,7 +52,7 @@ struct release_counts {
 /* Callback that receives the statistics of one release. All arguments are valid only during the
  * call. */
 typedef void counts_visit_fn(void *context, struct bytes service, uint32_t release,
-                             const struct release_counts *counts);
+                             const struct release_load_and_response_counts *counts);
 
 static inline uint32_t counts_latency_bucket(clk_ns latency)
 {

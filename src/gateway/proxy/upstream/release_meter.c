@@ -15,7 +15,7 @@ struct gw_release_request_meter {
     uint32_t release;
     clk_ns settled; /* time up to which `busy` integrates the requests in flight */
     clk_ns busy;
-    struct release_counts counts;
+    struct release_load_and_response_counts counts;
 };
 
 static struct gw_release_request_meter *find_or_add_meter(struct gw_service *service,
@@ -116,7 +116,7 @@ static void collect_service_counts(struct gw_service *service, counts_visit_fn *
         load->held = meter->release == 0 && service->up == 0 ? service->deployed.held_count : 0;
         visit(context, service->name, meter->release, &meter->counts);
         meter->busy = 0;
-        meter->counts = (struct release_counts){.load = {.in_flight = in_flight}};
+        meter->counts = (struct release_load_and_response_counts){.load = {.in_flight = in_flight}};
         if (in_flight == 0) {
             meter_free(meter, &service->deployed);
         }

@@ -67,13 +67,14 @@ static void collect_fake_counts(struct load_report_gateway_callbacks *source,
     struct fake_gateway *edge = CONTAINER_OF(source, struct fake_gateway, source);
     uint32_t failures = atomic_exchange(&edge->failures, 0);
     if (failures > 0) {
-        const struct release_counts counts = {.responses = {.attempts = failures,
-                                                            .errors = failures,
-                                                            .latency = {[SLOW] = failures}}};
+        const struct release_load_and_response_counts counts = {
+            .responses = {
+                .attempts = failures, .errors = failures, .latency = {[SLOW] = failures}}};
         visit(context, SHOP, 2, &counts);
     }
     if (edge->held > 0) {
-        visit(context, SHOP, 0, &(struct release_counts){.load = {.held = edge->held}});
+        visit(context, SHOP, 0,
+              &(struct release_load_and_response_counts){.load = {.held = edge->held}});
     }
 }
 
@@ -90,7 +91,8 @@ static struct fake_node *node_of(struct load_report_listener *listener)
 }
 
 static void on_counted(struct load_report_listener *listener, raft_node_id from,
-                       struct bytes service, uint32_t release, const struct release_counts *counts)
+                       struct bytes service, uint32_t release,
+                       const struct release_load_and_response_counts *counts)
 {
     const struct response_counts *answers = &counts->responses;
     (void)from;

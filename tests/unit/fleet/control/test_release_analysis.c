@@ -159,7 +159,7 @@ static void early_reports_give_the_same_rates(void **state)
         (void)advice_of(SHOP);
         for (uint32_t tenth = 0; tenth < 200; tenth++) {
             const uint64_t cpu = tenth % 10 == 3;
-            const struct release_counts counts = {
+            const struct release_load_and_response_counts counts = {
                 .load = {.requests = 30,
                          .busy_us = 6000000,
                          .cpu_us = cpu * 3000000,
@@ -216,7 +216,7 @@ static enum rollout_canary_verdict begin_canary_step(void)
 
 static void report_responses(uint32_t release, uint64_t attempts, uint64_t errors)
 {
-    const struct release_counts counts = {.responses = {attempts, errors}};
+    const struct release_load_and_response_counts counts = {.responses = {attempts, errors}};
     the.listener->counted(the.listener, 1, SHOP, release, &counts);
 }
 

@@ -17,7 +17,7 @@ enum {
 static const char *const IDS[RIG_ORIGINS] = {"web-0", "web-1", "web-2"};
 static size_t wakes;
 /* since the rig was opened; gauges: the last ones */
-static struct release_counts counted[RELEASES];
+static struct release_load_and_response_counts counted[RELEASES];
 
 static void on_wake(void *self)
 {
@@ -103,7 +103,7 @@ static size_t count_canary_requests(struct peer *client, const char *request, si
 }
 
 static void add_counts(void *context, struct bytes service, uint32_t release,
-                       const struct release_counts *counts)
+                       const struct release_load_and_response_counts *counts)
 {
     assert_true(bytes_eq(service, WEB) && release < RELEASES);
     counts_add_responses(&counted[release].responses, &counts->responses);
