@@ -18,7 +18,7 @@ enum {
 static_assert(ANOMALY_BUCKETS * METRICS_HIST_PER_POWER == METRICS_HIST_BUCKETS,
               "a detector's bucket is one power of two of a histogram");
 
-struct monitored_service {
+struct service_anomaly_state {
     struct map_node by_name;
     bool is_current; /* the service still has a series */
     uint64_t requests;
@@ -30,20 +30,20 @@ struct monitored_service {
 
 static bool has_name(const struct map_node *node, const void *key)
 {
-    const struct monitored_service *one =
-        CONTAINER_OF_CONST(node, struct monitored_service, by_name);
+    const struct service_anomaly_state *one =
+        CONTAINER_OF_CONST(node, struct service_anomaly_state, by_name);
     return bytes_eq(bytes_of(one->name, one->len), *(const struct bytes *)key);
 }
 
-static struct monitored_service *find_or_add_service(struct gateway_anomalies *all,
-                                                     struct bytes name)
+static struct service_anomaly_state *find_or_add_service(struct gateway_anomalies *all,
+                                                         struct bytes name)
 {
     const uint64_t hash = hash_bytes(all->seed, name);
     struct map_node *node = map_find(&all->services, hash, has_name, &name);
     if (node != NULL) {
-        return CONTAINER_OF(node, struct monitored_service, by_name);
+        return CONTAINER_OF(node, struct service_anomaly_state, by_name);
     }
-    struct monitored_service *one = mem_alloc(sizeof(*one) + name.len);
+    struct service_anomaly_state *one = mem_alloc(sizeof(*one) + name.len);
     one->len = name.len;
     memcpy(one->name, name.data, name.len);
     map_insert(&all->services, &one->by_name, hash);
@@ -51,8 +51,8 @@ static struct monitored_service *find_or_add_service(struct gateway_anomalies *a
 }
 
 /* Returns the requests that have ended since the last call for this service. */
-static struct anomaly_one_second_counts sample_requests_since_last(struct monitored_service *one,
-                                                                   const struct gw_series *series)
+static struct anomaly_one_second_counts
+sample_requests_since_last(struct service_anomaly_state *one, const struct gw_series *series)
 {
     uint64_t requests = 0;
     for (unsigned i = 0; i < GW_RESULTS; i++) {
@@ -83,7 +83,8 @@ static struct anomaly_one_second_counts sample_requests_since_last(struct monito
     return is_same_series ? sample : totals;
 }
 
-static void broadcast_anomalies(struct gateway_anomalies *all, const struct monitored_service *one)
+static void broadcast_anomalies(struct gateway_anomalies *all,
+                                const struct service_anomaly_state *one)
 {
     for (enum anomaly_kind kind = 0; kind < ANOMALY_KINDS; kind++) {
         uint8_t key_bytes[ANOMALY_NAME_MAX + 1];
@@ -102,7 +103,8 @@ static void broadcast_and_prune(struct gateway_anomalies *all)
 {
     struct map_node *next = map_next(&all->services, NULL);
     while (next != NULL) {
-        struct monitored_service *one = CONTAINER_OF(next, struct monitored_service, by_name);
+        struct service_anomaly_state *one =
+            CONTAINER_OF(next, struct service_anomaly_state, by_name);
         next = map_next(&all->services, next);
         broadcast_anomalies(all, one);
         if (one->is_current) {
@@ -120,7 +122,8 @@ static void sample_services(struct loop_timer *timer)
     struct gw_view view = gw_view_open(all->series, GW_SERIES_SERVICE, false);
     for (size_t i = 0; i < view.count; i++) {
         if (gw_series_has_results(view.list[i])) {
-            struct monitored_service *one = find_or_add_service(all, gw_series_group(view.list[i]));
+            struct service_anomaly_state *one =
+                find_or_add_service(all, gw_series_group(view.list[i]));
             const struct anomaly_one_second_counts sample =
                 sample_requests_since_last(one, view.list[i]);
             anomaly_add_sample(&one->detector, &sample);
