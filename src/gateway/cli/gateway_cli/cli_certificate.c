@@ -289,7 +289,8 @@ static int append_pem_file(const struct cli_work *work, const char *path, struct
                                        note.text[0] != '\0' ? note.text : err_text(err));
 }
 
-static int upload_for_name(const struct cli_work *work, struct bytes given, struct bytes pem)
+static int upload_certificate_for_host(const struct cli_work *work, struct bytes given,
+                                       struct bytes pem)
 {
     char name[CERTIFICATE_NAME_MAX + 1];
     char target[CLIENT_TARGET_MAX];
@@ -301,7 +302,7 @@ static int upload_for_name(const struct cli_work *work, struct bytes given, stru
     return CLIENT_OK;
 }
 
-static int upload_for_all_names(const struct cli_work *work, struct bytes pem)
+static int upload_certificate_for_all_hosts(const struct cli_work *work, struct bytes pem)
 {
     struct tls_identity *identity = NULL;
     struct err_note note = {{0}};
@@ -314,7 +315,7 @@ static int upload_for_all_names(const struct cli_work *work, struct bytes pem)
                                  "the certificate has no DNS name among its subject alternative "
                                  "names: issue it again with the host's name");
     for (size_t i = 0; code == CLIENT_OK && tls_identity_dns_name(identity, i).len > 0; i++) {
-        code = upload_for_name(work, tls_identity_dns_name(identity, i), pem);
+        code = upload_certificate_for_host(work, tls_identity_dns_name(identity, i), pem);
     }
     tls_identity_free(identity);
     return code;
@@ -333,9 +334,9 @@ int cli_certificate_set(const struct cli_work *work)
         code = append_pem_file(work, options->key, &pem);
     }
     if (code == CLIENT_OK) {
-        code = work->words.count > 0
-                   ? upload_for_name(work, bytes_of_str(work->words.at[0]), buf_bytes(&pem))
-                   : upload_for_all_names(work, buf_bytes(&pem));
+        code = work->words.count > 0 ? upload_certificate_for_host(
+                                           work, bytes_of_str(work->words.at[0]), buf_bytes(&pem))
+                                     : upload_certificate_for_all_hosts(work, buf_bytes(&pem));
     }
     secret_box_wipe_plaintext(&pem);
     return code;
