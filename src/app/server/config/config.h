@@ -43,7 +43,7 @@ struct server_command_callbacks {
  * config. */
 struct server_plan {
     struct validated_cluster_settings cluster;
-    struct gateway_plan gateway;
+    struct gateway_resolved_config gateway;
     struct zookeeper_resolved_config zookeeper;
     struct discovery_resolved_config discovery;
     struct queue_resolved_config queue;

@@ -11,7 +11,7 @@
 #define PUBLIC_HTTP     ":80"
 #define PUBLIC_HTTPS    ":443"
 #define AT(field)       offsetof(struct gateway_settings, field)
-#define PLAN(field)     offsetof(struct gateway_plan, field)
+#define PLAN(field)     offsetof(struct gateway_resolved_config, field)
 
 enum {
     /* Limit (seconds): The values of `acme-dns-timeout` and `acme-dns-wait`. */
@@ -29,7 +29,7 @@ static void set_defaults(void *settings)
 /* With --public there are two plain listeners: one for local callers and one for everybody. An
  * explicit --gateway replaces the first if it is a loopback address, and the second otherwise. On
  * the default port, one listener serves both. */
-static enum err plan_public_listeners(struct gateway_plan *plan, struct planner *p)
+static enum err plan_public_listeners(struct gateway_resolved_config *plan, struct planner *p)
 {
     struct gateway_cfg *cfg = &plan->cfg;
     struct net_addr local;
@@ -50,7 +50,7 @@ static enum err plan_public_listeners(struct gateway_plan *plan, struct planner 
 static enum err check_gateway_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct gateway_settings *given = settings;
-    struct gateway_plan *plan = dest;
+    struct gateway_resolved_config *plan = dest;
     plan->unnamed = given->addr == NULL;
     plan->access_log = text_is_off(bytes_of_str(given->access_log)) ? NULL : given->access_log;
     TRY(planner_check_cidr_list(p, "gateway-proxies", given->proxies));
@@ -86,13 +86,13 @@ static enum err check_tls_settings(const void *settings, void *plan, struct plan
                                       : given->tls_clients != NULL ? PLANNER_CERTIFICATES
                                                                    : PLANNER_UNGUARDED;
     return planner_check_listen_address(p, "gateway-tls", addr, guard,
-                                        &((struct gateway_plan *)plan)->cfg.secure);
+                                        &((struct gateway_resolved_config *)plan)->cfg.secure);
 }
 
 static enum err check_tcp_settings(const void *settings, void *plan, struct planner *p)
 {
     return gateway_plan_tcp(p, ((const struct gateway_settings *)settings)->tcp,
-                            &((struct gateway_plan *)plan)->cfg.tcp);
+                            &((struct gateway_resolved_config *)plan)->cfg.tcp);
 }
 
 static enum err check_acme_settings(const void *settings, void *plan, struct planner *p)
@@ -111,7 +111,7 @@ static enum err check_acme_settings(const void *settings, void *plan, struct pla
             "acme-dns-timeout must be from 1 to %d seconds, and acme-dns-wait from 0 to %d",
             ACME_DNS_TIME_MAX, ACME_DNS_TIME_MAX);
     }
-    ((struct gateway_plan *)plan)->cfg.acme_dns = *dns;
+    ((struct gateway_resolved_config *)plan)->cfg.acme_dns = *dns;
     return ERR_OK;
 }
 

@@ -23,7 +23,7 @@ struct gateway_settings {
     struct certificate_dns_challenge_cfg acme_dns;
 };
 
-struct gateway_plan {
+struct gateway_resolved_config {
     struct gateway_cfg cfg; /* only the addresses, networks and `acme_dns` are set */
     bool unnamed;           /* see struct listener */
     const char *access_log; /* path, or NULL if disabled */
