@@ -37,7 +37,7 @@ struct rewritten_value {
 
 /* Returns the route's rewrite that must be reversed in responses, or NULL if responses are
  * forwarded unchanged. */
-static const struct route_rewrite *rewrite_to_reverse(const struct gw_exchange *ex)
+static const struct route_rewrite *get_reversible_route_rewrite(const struct gw_exchange *ex)
 {
     const struct traffic_rule *rule = ex->match.rule;
     return rule != NULL && !rule->route.rewrite.one_way ? &rule->route.rewrite : NULL;
@@ -87,7 +87,7 @@ static bool is_instance_address(const struct gw_exchange *ex, struct host_port a
     return (net_addr_make(address.host, address.port, &addr) == ERR_OK &&
             gw_endpoint_has_address(ex->endpoint, &addr)) ||
            gw_service_has_host(ex->service, address.host, address.port) ||
-           matches_authority(address, rewrite_to_reverse(ex)->host, port);
+           matches_authority(address, get_reversible_route_rewrite(ex)->host, port);
 }
 
 /* Removes the scheme and host from `*reference`, and stores in `ret_host` the scheme and host that
@@ -133,7 +133,7 @@ static bool rewrite_url(const struct gw_exchange *ex, struct bytes reference,
         len++;
     }
     struct bytes path = len > 0 ? bytes_of(rest.data, len) : BYTES_LITERAL("/");
-    edit->path = route_old_path(&rewrite_to_reverse(ex)->path, ex->match.place, path);
+    edit->path = route_old_path(&get_reversible_route_rewrite(ex)->path, ex->match.place, path);
     edit->after = bytes_from(rest, len);
     struct bytes begin = edit->path.head.len > 0 ? edit->path.head : edit->path.rest;
     if (edit->host.len == 0 && bytes_has_prefix(begin, BYTES_LITERAL("//"))) {
@@ -188,11 +188,11 @@ static bool rewrite_cookie_path(const struct gw_exchange *ex, struct bytes value
     }
     bool all = bytes_eq_str(path, "/");
     if (!bytes_has_prefix(path, BYTES_LITERAL("/")) ||
-        (all && !rewrite_to_reverse(ex)->own_cookies)) {
+        (all && !get_reversible_route_rewrite(ex)->own_cookies)) {
         return false;
     }
     edit->before = bytes_of(value.data, (size_t)(path.data - value.data));
-    edit->path = route_old_path(&rewrite_to_reverse(ex)->path, ex->match.place, path);
+    edit->path = route_old_path(&get_reversible_route_rewrite(ex)->path, ex->match.place, path);
     if (all && edit->path.head.len > 1) {
         edit->path.rest.len = 0; /* a cookie for "/old/" would not match "/old" */
     }
@@ -222,7 +222,7 @@ static bool rewrite_header(const struct gw_exchange *ex, const struct http1_fiel
  * Location, and most routes rewrite nothing. */
 static bool may_need_rewrite(const struct gw_exchange *ex, const struct http1_head *head)
 {
-    const struct route_rewrite *rewrite = rewrite_to_reverse(ex);
+    const struct route_rewrite *rewrite = get_reversible_route_rewrite(ex);
     return rewrite != NULL &&
            (http1_head_has(head, HTTP1_HEADER_LOCATION) || rewrite->host.len > 0 ||
             rewrite->path.strip.len > 0 || rewrite->path.prefix.len > 0);
