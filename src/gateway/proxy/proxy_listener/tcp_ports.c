@@ -76,7 +76,7 @@ static void port_on_accept(struct tcp_listener *listener, int fd)
 static bool port_open(struct gw_tcp_port *port)
 {
     struct gateway_edge *edge = port->edge;
-    const struct gateway_port_ranges *allowed = &edge->node_ports->allowed;
+    const struct gateway_allowed_tcp_ports *allowed = &edge->node_ports->allowed;
     const bool is_allowed = gateway_port_is_allowed(allowed, port->number);
     struct err_note note = {{0}};
     enum err err;

@@ -21,7 +21,7 @@ enum {
 };
 
 /* The address and the ports that the node's operator allows for TCP routing. */
-struct gateway_port_ranges {
+struct gateway_allowed_tcp_ports {
     struct net_addr addr; /* its port is not used */
     size_t count;
 
@@ -33,7 +33,7 @@ struct gateway_port_ranges {
 
 /* The ports of all edge threads of a node. */
 struct gateway_ports {
-    struct gateway_port_ranges allowed;
+    struct gateway_allowed_tcp_ports allowed;
     pthread_mutex_t lock;
     struct list all; /* struct gw_tcp_port */
 };
@@ -65,7 +65,8 @@ struct gw_tcp_port {
     struct err_note failure; /* why the port is not open; empty before the first attempt */
 };
 
-static inline bool gateway_port_is_allowed(const struct gateway_port_ranges *ranges, uint32_t port)
+static inline bool gateway_port_is_allowed(const struct gateway_allowed_tcp_ports *ranges,
+                                           uint32_t port)
 {
     for (size_t i = 0; i < ranges->count; i++) {
         if (port >= ranges->at[i].first && port <= ranges->at[i].last) {

@@ -33,7 +33,7 @@ struct gateway_cfg {
     /* TLS contexts for connections to services, indexed and borrowed like `tls`; NULL if no service
      * uses TLS. */
     struct tls_context *const *trust;
-    struct gateway_port_ranges tcp; /* the ports that may be routed to services */
+    struct gateway_allowed_tcp_ports tcp; /* the ports that may be routed to services */
     int log_fd; /* access log file, borrowed until gateway_free; -1 for no log */
     struct gateway_log_reader log_reader;
     const struct gateway_limits *limits; /* copied; NULL for the default limits */

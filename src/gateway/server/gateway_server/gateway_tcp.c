@@ -7,7 +7,7 @@
 
 #include <string.h>
 
-static bool parse_port_range(struct bytes text, struct gateway_port_ranges *ranges)
+static bool parse_port_range(struct bytes text, struct gateway_allowed_tcp_ports *ranges)
 {
     const size_t dash = bytes_find(text, '-');
     uint64_t first = 0;
@@ -23,7 +23,7 @@ static bool parse_port_range(struct bytes text, struct gateway_port_ranges *rang
     return true;
 }
 
-static bool parse_port_ranges(const char *text, struct gateway_port_ranges *ranges)
+static bool parse_port_ranges(const char *text, struct gateway_allowed_tcp_ports *ranges)
 {
     const char *colon = strrchr(text, ':');
     if (colon == NULL) {
@@ -43,7 +43,8 @@ static bool parse_port_ranges(const char *text, struct gateway_port_ranges *rang
     return ranges->count > 0;
 }
 
-static enum err check_listener_conflict(struct planner *p, const struct gateway_port_ranges *ranges,
+static enum err check_listener_conflict(struct planner *p,
+                                        const struct gateway_allowed_tcp_ports *ranges,
                                         const char *flag, const struct net_addr *addr)
 {
     if (addr->len == 0 || !gateway_port_is_allowed(ranges, net_addr_port(addr))) {
@@ -54,9 +55,9 @@ static enum err check_listener_conflict(struct planner *p, const struct gateway_
 }
 
 enum err gateway_plan_tcp(struct planner *p, const char *text,
-                          struct gateway_port_ranges *ret_ranges)
+                          struct gateway_allowed_tcp_ports *ret_ranges)
 {
-    struct gateway_port_ranges ranges = {.count = 0};
+    struct gateway_allowed_tcp_ports ranges = {.count = 0};
     if (text != NULL && !text_is_off(bytes_of_str(text)) && !parse_port_ranges(text, &ranges)) {
         return PLANNER_REJECT(
             p,

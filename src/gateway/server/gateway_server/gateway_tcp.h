@@ -9,6 +9,6 @@
  * port. Call after the addresses of all listeners are planned. Fails with ERR_BAD_INPUT if the text
  * is malformed or includes the port of another listener. */
 ERR_CHECKED enum err gateway_plan_tcp(struct planner *p, const char *text,
-                                      struct gateway_port_ranges *ret_ranges);
+                                      struct gateway_allowed_tcp_ports *ret_ranges);
 
 #endif
