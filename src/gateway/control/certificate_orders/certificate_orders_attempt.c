@@ -210,8 +210,8 @@ static void commit_certificate(struct certificate_order_attempt *attempt)
                               .directory = bytes_of_str(attempt->directory),
                               .not_before_ms = attempt->order.validity.not_before_ms,
                               .not_after_ms = attempt->order.validity.not_after_ms};
-    row.next_try_ms =
-        renewal_time_ms(&row, (struct renewal_clocks){clk_cluster_ms(), clk_wall_ms()});
+    row.next_try_ms = renewal_time_ms(
+        &row, (struct renewal_cluster_and_wall_time){clk_cluster_ms(), clk_wall_ms()});
     buf_clear(&attempt->command);
     CHECK_OK(certificate_put_encode(&row, bytes_of(NULL, 0), attempt->level, &attempt->command));
     attempt->result_kind = CERTIFICATE_CMD_PUT;

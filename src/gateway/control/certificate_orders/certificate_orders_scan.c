@@ -189,7 +189,7 @@ static void collect_hosts(struct host_scan_state *pass, const struct traffic_tab
 }
 
 static enum err read_wildcard_certificate_row(const struct host_scan_state *pass, struct bytes name,
-                                              struct renewal_covering_wildcard *dest)
+                                              struct renewal_wildcard_certificate *dest)
 {
     dest->is_routed = find_host(pass, name) != NULL;
     return certificate_name_is_valid(name)
@@ -201,7 +201,7 @@ static enum err choose_challenge_method(struct host_scan_state *pass,
                                         struct host_needing_certificate *routed)
 {
     struct due_certificate_scan *scan = pass->scan;
-    struct renewal_host_and_wildcard_rows host = {.row.name = routed->name};
+    struct renewal_host_and_wildcard_certs host = {.row.name = routed->name};
     uint8_t covering[CERTIFICATE_NAME_MAX];
     uint8_t below[2 + CERTIFICATE_NAME_MAX] = "*.";
     bytes_copy(below + 2, routed->name);
@@ -226,7 +226,7 @@ static enum err check_row_obsolete(void *context, const struct certificate *row)
 {
     struct host_scan_state *pass = context;
     struct due_certificate_scan *scan = pass->scan;
-    const struct renewal_clocks now = scan->rules.now;
+    const struct renewal_cluster_and_wall_time now = scan->rules.now;
     const struct host_needing_certificate *host = find_host(pass, row->name);
     pass->rows++;
     if (certificate_state(row, now.wall_ms) == CERTIFICATE_VALID) { /* it covers hosts until then */
@@ -236,7 +236,7 @@ static enum err check_row_obsolete(void *context, const struct certificate *row)
     if (row->origin == CERTIFICATE_MANUAL || (host != NULL && host->method != RENEWAL_NONE)) {
         return ERR_OK;
     }
-    clk_ms removal_ms = renewal_removal_ms(row, now);
+    clk_ms removal_ms = renewal_certificate_removal_time_ms(row, now);
     if (removal_ms > now.cluster_ms) {
         scan->next_ms = min_u64(scan->next_ms, removal_ms);
     } else if (scan->obsolete.len == 0) {
@@ -331,7 +331,7 @@ void orders_scan_run(struct node_look *read_job, struct table_txn *txn)
     secret_box_wipe_plaintext(&scan->eab_mac_key);
     buf_init(&scan->eab_mac_key, SECRET_SOURCE_VALUE_MAX);
     scan->rules.is_all_by_dns = false;
-    scan->rules.now = (struct renewal_clocks){clk_cluster_ms(), clk_wall_ms()};
+    scan->rules.now = (struct renewal_cluster_and_wall_time){clk_cluster_ms(), clk_wall_ms()};
     scan->settings = (struct acme_account_settings){0};
     scan->settings_changed = false;
     scan->due_count = 0;

@@ -79,7 +79,7 @@ static bool has_manual_certificate(const struct renewal_decision_inputs *rules,
 
 /* True if DNS validation has given the wildcard a certificate, or is about to for all we know. */
 static bool dns_validation_works(const struct renewal_decision_inputs *rules,
-                                 const struct renewal_covering_wildcard *wildcard)
+                                 const struct renewal_wildcard_certificate *wildcard)
 {
     const struct certificate *row = &wildcard->row;
     if (!wildcard->is_routed || rules->level < LEVEL_FOURTH) {
@@ -95,7 +95,7 @@ static bool dns_validation_works(const struct renewal_decision_inputs *rules,
 
 enum renewal_challenge_type
 renewal_choose_challenge_type(const struct renewal_decision_inputs *rules,
-                              const struct renewal_host_and_wildcard_rows *host)
+                              const struct renewal_host_and_wildcard_certs *host)
 {
     if (has_manual_certificate(rules, &host->row) ||
         has_manual_certificate(rules, &host->covering.row)) {
@@ -130,7 +130,7 @@ static clk_ms time_until(clk_ms end_ms, clk_ms now_ms)
 /* Let's Encrypt advises renewing when a third of the lifetime is left, or half of a short lifetime.
  * The bounds keep a wrong wall clock, or a CA that backdates, from causing a loop of orders or a
  * renewal after the expiry. */
-clk_ms renewal_time_ms(const struct certificate *row, struct renewal_clocks now)
+clk_ms renewal_time_ms(const struct certificate *row, struct renewal_cluster_and_wall_time now)
 {
     clk_ms lifetime_ms = time_until(row->not_after_ms, row->not_before_ms);
     clk_ms used_ms = lifetime_ms < SHORT_LIFETIME_MS ? lifetime_ms / 2 : lifetime_ms / 3 * 2;
@@ -150,7 +150,8 @@ clk_ms renewal_next_attempt_time_ms(const struct certificate *row, bool is_usabl
     return failed_ms < settings_ms ? 0 : row->next_try_ms;
 }
 
-clk_ms renewal_removal_ms(const struct certificate *row, struct renewal_clocks now)
+clk_ms renewal_certificate_removal_time_ms(const struct certificate *row,
+                                           struct renewal_cluster_and_wall_time now)
 {
     if (row->chain.len == 0) {
         return 0;

@@ -14,7 +14,7 @@
 
 struct route;
 
-struct renewal_clocks {
+struct renewal_cluster_and_wall_time {
     clk_ms cluster_ms;
     clk_ms wall_ms;
 };
@@ -36,29 +36,29 @@ enum renewal_challenge_type {
 };
 
 struct renewal_decision_inputs {
-    struct renewal_clocks now;
+    struct renewal_cluster_and_wall_time now;
     uint32_t level;       /* the cluster's feature level */
     bool is_all_by_dns;   /* `certificates.challenge` is "dns" */
     bool has_dns_command; /* this node has one */
 };
 
 /* A name and its row, which is zeroed if there is none. */
-struct renewal_covering_wildcard {
+struct renewal_wildcard_certificate {
     bool is_routed;
     struct certificate row;
 };
 
 /* What decides how the routed host H, such as a.example, gets its certificate. */
-struct renewal_host_and_wildcard_rows {
+struct renewal_host_and_wildcard_certs {
     struct certificate row; /* with the name H, and otherwise zeroed if there is none */
-    struct renewal_covering_wildcard covering; /* *.example */
+    struct renewal_wildcard_certificate covering; /* *.example */
     /* *.a.example, which has the same DNS challenge record as H */
-    struct renewal_covering_wildcard below;
+    struct renewal_wildcard_certificate below;
 };
 
 enum renewal_challenge_type
 renewal_choose_challenge_type(const struct renewal_decision_inputs *rules,
-                              const struct renewal_host_and_wildcard_rows *host);
+                              const struct renewal_host_and_wildcard_certs *host);
 /* True while a node holds the row for an order. The claim of a DNS order clears the row's
  * reason. */
 bool renewal_is_in_progress(const struct certificate *row, clk_ms cluster_ms);
@@ -66,7 +66,7 @@ bool renewal_is_in_progress(const struct certificate *row, clk_ms cluster_ms);
 /* Returns the delay after the given number of consecutive failures, which must not be 0. */
 clk_ms renewal_backoff_ms(uint32_t failures);
 /* Returns the cluster time at which to renew the certificate in `row`, which was just issued. */
-clk_ms renewal_time_ms(const struct certificate *row, struct renewal_clocks now);
+clk_ms renewal_time_ms(const struct certificate *row, struct renewal_cluster_and_wall_time now);
 
 /* Returns the cluster time at which to order a certificate for the row's host. `is_usable` is false
  * if the row's certificate is from another CA or its key cannot be decrypted. A failure from before
@@ -74,6 +74,7 @@ clk_ms renewal_time_ms(const struct certificate *row, struct renewal_clocks now)
 clk_ms renewal_next_attempt_time_ms(const struct certificate *row, bool is_usable,
                                     clk_ms settings_ms);
 /* Returns the cluster time at which to remove a row whose host no longer needs a certificate. */
-clk_ms renewal_removal_ms(const struct certificate *row, struct renewal_clocks now);
+clk_ms renewal_certificate_removal_time_ms(const struct certificate *row,
+                                           struct renewal_cluster_and_wall_time now);
 
 #endif

@@ -11,7 +11,7 @@ static struct certificate make_issued_row(clk_ms lifetime_ms, clk_ms wall_ms)
 {
     struct certificate row = {
         .chain = BYTES_LITERAL("pem"), .not_before_ms = START, .not_after_ms = START + lifetime_ms};
-    row.next_try_ms = renewal_time_ms(&row, (struct renewal_clocks){START, wall_ms});
+    row.next_try_ms = renewal_time_ms(&row, (struct renewal_cluster_and_wall_time){START, wall_ms});
     return row;
 }
 
@@ -85,16 +85,19 @@ static void one_wrong_clock_removes_no_valid_certificate(void **state)
     (void)state;
     const struct certificate row = make_issued_row(90 * DAY, START);
     const clk_ms late = START + 1000 * DAY;
-    assert_true(renewal_removal_ms(&row, (struct renewal_clocks){START, late}) >= row.not_after_ms);
-    assert_true(renewal_removal_ms(&row, (struct renewal_clocks){late, START}) > late);
-    assert_true(renewal_removal_ms(&row, (struct renewal_clocks){late, late}) <= late);
+    assert_true(renewal_certificate_removal_time_ms(
+                    &row, (struct renewal_cluster_and_wall_time){START, late}) >= row.not_after_ms);
+    assert_true(renewal_certificate_removal_time_ms(
+                    &row, (struct renewal_cluster_and_wall_time){late, START}) > late);
+    assert_true(renewal_certificate_removal_time_ms(
+                    &row, (struct renewal_cluster_and_wall_time){late, late}) <= late);
 }
 
 static void a_supplied_certificate_prevents_orders_until_it_is_expiring(void **state)
 {
     (void)state;
     struct renewal_decision_inputs rules = {{START, START + 67 * DAY}, .level = LEVEL_FOURTH};
-    struct renewal_host_and_wildcard_rows hosts[] = {
+    struct renewal_host_and_wildcard_certs hosts[] = {
         {.row = make_issued_row(90 * DAY, START)},
         {.covering.row = make_issued_row(90 * DAY, START)}};
     hosts[0].row.origin = hosts[1].covering.row.origin = CERTIFICATE_MANUAL;
@@ -113,7 +116,7 @@ static void hosts_rely_on_a_wildcard_only_while_its_validation_works(void **stat
     (void)state;
 
     const struct {
-        struct renewal_covering_wildcard wildcard;
+        struct renewal_wildcard_certificate wildcard;
         bool works;
     } cases[] = {{{true, make_issued_row(90 * DAY, START)}, true},
                  {{false, make_issued_row(90 * DAY, START)}, false},
@@ -124,8 +127,8 @@ static void hosts_rely_on_a_wildcard_only_while_its_validation_works(void **stat
                  {{true, {.failures = 2, .next_try_ms = START + 1}}, false}};
     const struct renewal_decision_inputs rules = {{START, START + DAY}, .level = LEVEL_FOURTH};
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
-        struct renewal_host_and_wildcard_rows covered = {.covering = cases[i].wildcard};
-        const struct renewal_host_and_wildcard_rows apex = {.below = cases[i].wildcard};
+        struct renewal_host_and_wildcard_certs covered = {.covering = cases[i].wildcard};
+        const struct renewal_host_and_wildcard_certs apex = {.below = cases[i].wildcard};
         assert_int_equal(renewal_choose_challenge_type(&rules, &apex),
                          cases[i].works ? RENEWAL_DNS : RENEWAL_HTTP);
         assert_int_equal(renewal_choose_challenge_type(&rules, &covered),
