@@ -34,7 +34,7 @@ static unsigned path_variants_for_dot(struct bytes path, size_t dot)
 }
 
 /* Returns the byte that "%25" and two digits at `at` give when they are decoded twice, or -1. */
-static int double_escape_at(struct bytes path, size_t at)
+static int decode_double_percent_escape(struct bytes path, size_t at)
 {
     if (path.len - at < 5 || text_escape_at(path, at) != '%') {
         return -1;
@@ -71,7 +71,7 @@ unsigned route_path_applicable_variants(struct bytes path)
         } else if (c == '.') {
             variants |= path_variants_for_dot(path, i);
         } else if (c == '%') {
-            const int twice = double_escape_at(path, i);
+            const int twice = decode_double_percent_escape(path, i);
             variants |= twice >= 0 ? ROUTE_VARIANT_TWICE | path_variants_for_escape(twice)
                                    : path_variants_for_escape(text_escape_at(path, i));
         }
@@ -145,8 +145,9 @@ static size_t normalize_path_bytes(struct bytes path, unsigned variant, uint8_t 
             i += bytes_find(bytes_from(path, i), '/') - 1;
             continue;
         }
-        const int twice =
-            c == '%' && (variant & ROUTE_VARIANT_TWICE) != 0 ? double_escape_at(path, i) : -1;
+        const int twice = c == '%' && (variant & ROUTE_VARIANT_TWICE) != 0
+                              ? decode_double_percent_escape(path, i)
+                              : -1;
         const int value = c == '%' && twice < 0 ? text_escape_at(path, i) : twice;
         if (value > 0 && (value != '/' || (variant & ROUTE_VARIANT_SLASH) != 0)) {
             c = value == '\\' && (variant & ROUTE_VARIANT_BACKSLASH) != 0 ? '/' : (uint8_t)value;
