@@ -30,7 +30,7 @@ static void check_shortcut(const struct traffic_guard_index *index, struct bytes
 {
     const struct traffic_guards *full = &verdict->guards;
     struct traffic_guards quick;
-    if (traffic_guards_find_quickly(index, &verdict->match, path, &quick)) {
+    if (traffic_guards_try_fast_path(index, &verdict->match, path, &quick)) {
         CHECK(quick.count == full->count && quick.verifier == full->verifier);
         CHECK(full->blocker == NULL && !full->needs_https && !full->is_ambiguous);
     }

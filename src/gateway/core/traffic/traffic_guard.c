@@ -210,8 +210,8 @@ static bool routes_subhost_to_other_backend(const struct traffic_guard_index *in
            !shares_backend(index, match->rule, guard->rule);
 }
 
-static void inherit_for_same_paths(const struct guard_search *search,
-                                   const struct traffic_match *guard)
+static void inherit_guard_with_same_paths(const struct guard_search *search,
+                                          const struct traffic_match *guard)
 {
     const struct traffic_match *winner = search->winner;
     if (routes_subhost_to_other_backend(search->index, winner, guard) ||
@@ -229,7 +229,8 @@ static void inherit_for_same_paths(const struct guard_search *search,
  * which /a.CSS;.css is no style sheet. */
 static bool matches_case_sensitively(const struct guard_search *search)
 {
-    const struct pattern_path_sets *path_sets = guard_path_sets_of(search->index, search->winner);
+    const struct route_pattern_path_bounds *path_sets =
+        guard_path_sets_of(search->index, search->winner);
     uint8_t *text = mem_alloc(search->written.len);
     const struct route_path_set path = {
         .segments = route_path_write_variant(search->written,
@@ -271,7 +272,7 @@ static void inherit_from_guarded_paths(const struct guard_search *search,
             continue;
         }
         if (is_within) {
-            inherit_for_same_paths(search, &at->match);
+            inherit_guard_with_same_paths(search, &at->match);
         } else {
             inherit_guard(search, at->match.rule);
         }
@@ -282,7 +283,8 @@ static void search_guarded_paths(const struct guard_search *search,
                                  const struct guarded_paths *entry)
 {
     const struct traffic_rule *rule = search->winner->rule;
-    const struct pattern_path_sets *path_sets = guard_path_sets_of(search->index, search->winner);
+    const struct route_pattern_path_bounds *path_sets =
+        guard_path_sets_of(search->index, search->winner);
     const struct route_path_set *own = search->is_inner ? &path_sets->inner : &path_sets->outer;
     const bool is_within = is_route_within_guard(search, own, &entry->paths);
     const bool is_exception =
@@ -512,9 +514,9 @@ static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_
     return NULL;
 }
 
-bool traffic_guards_find_auth_exception(const struct traffic_guard_index *index,
-                                        const struct traffic_rule *rule,
-                                        struct traffic_open_route_under_guard *ret_exposure)
+bool traffic_guards_find_exposed_by_route(const struct traffic_guard_index *index,
+                                          const struct traffic_rule *rule,
+                                          struct traffic_open_route_under_guard *ret_exposure)
 {
     if (rule->route.to.count == 0 || rule->route.is_public || guard_restricts_clients(rule)) {
         return false;

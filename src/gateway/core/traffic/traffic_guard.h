@@ -67,9 +67,9 @@ void traffic_guards_find(const struct traffic_guard_index *index,
 
 /* Gives the result of traffic_guards_find if the normalized path alone shows that the request
  * inherits nothing, as it does for most requests. Otherwise returns false. */
-bool traffic_guards_find_quickly(const struct traffic_guard_index *index,
-                                 const struct traffic_match *match, struct bytes path,
-                                 struct traffic_guards *ret_guards);
+bool traffic_guards_try_fast_path(const struct traffic_guard_index *index,
+                                  const struct traffic_match *match, struct bytes path,
+                                  struct traffic_guards *ret_guards);
 
 /* An open route that is an exception to a guard of the same service. */
 struct traffic_open_route_under_guard {
@@ -79,8 +79,8 @@ struct traffic_open_route_under_guard {
 
 /* True if `rule` lets requests without credentials reach paths that a guard protects at the same
  * service, and is not marked as `public`. */
-bool traffic_guards_find_auth_exception(const struct traffic_guard_index *index,
-                                        const struct traffic_rule *rule,
-                                        struct traffic_open_route_under_guard *ret_exposure);
+bool traffic_guards_find_exposed_by_route(const struct traffic_guard_index *index,
+                                          const struct traffic_rule *rule,
+                                          struct traffic_open_route_under_guard *ret_exposure);
 
 #endif

@@ -82,7 +82,7 @@ static void check_tree_for_fast_path(void *context, const struct guard_tree_node
 struct guard_fast_path guard_build_fast_path(const struct traffic_guard_index *index,
                                              const struct traffic_match *match)
 {
-    const struct pattern_path_sets *path_sets = guard_path_sets_of(index, match);
+    const struct route_pattern_path_bounds *path_sets = guard_path_sets_of(index, match);
     const struct bytes host = match->place->host;
     struct guard_fast_path_builder builder = {
         .index = index, .rule = match->rule, .own = &path_sets->outer};
@@ -119,9 +119,9 @@ static bool may_reach_deeper_guard(struct bytes rest, uint64_t children)
     return memchr(rest.data, '%', rest.len) != NULL; /* an escape can hide a ".." segment */
 }
 
-bool traffic_guards_find_quickly(const struct traffic_guard_index *index,
-                                 const struct traffic_match *match, struct bytes path,
-                                 struct traffic_guards *ret_guards)
+bool traffic_guards_try_fast_path(const struct traffic_guard_index *index,
+                                  const struct traffic_match *match, struct bytes path,
+                                  struct traffic_guards *ret_guards)
 {
     const struct guard_fast_path *shortcut = &guard_path_sets_of(index, match)->shortcut;
     if (!shortcut->is_usable ||

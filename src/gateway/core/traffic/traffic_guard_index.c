@@ -164,7 +164,7 @@ static void add_guarded_paths(struct traffic_guard_index *index, struct guarded_
 static void index_guard_pattern(struct traffic_guard_index *index, struct guard_tree_node *root,
                                 const struct traffic_match *match, bool is_inner)
 {
-    const struct pattern_path_sets *path_sets = guard_path_sets_of(index, match);
+    const struct route_pattern_path_bounds *path_sets = guard_path_sets_of(index, match);
     const struct route_path_set *paths = is_inner ? &path_sets->inner : &path_sets->outer;
     const struct route_path_set pages[] = {
         {.suffix = BYTES_LITERAL(".html"), .tail = ROUTE_TAIL_SUFFIX},
@@ -212,14 +212,14 @@ static void index_guard(struct traffic_guard_index *index, const struct traffic_
     }
 }
 
-static bool is_guard_or_blocker(const struct traffic_rule *rule)
+static bool restricts_or_rejects_requests(const struct traffic_rule *rule)
 {
     return route_has_auth_or_ip_rules(&rule->route) || guard_rejects_all(rule);
 }
 
 static void index_rule(struct traffic_guard_index *index, const struct traffic_rule *rule)
 {
-    struct pattern_path_sets *path_sets =
+    struct route_pattern_path_bounds *path_sets =
         alloc_in_index(index, rule->route.match.count * sizeof(*path_sets));
     index->path_sets[rule->number] = path_sets;
     for (uint32_t i = 0; i < rule->route.match.count; i++) {
@@ -232,7 +232,7 @@ static void index_rule(struct traffic_guard_index *index, const struct traffic_r
             path_sets[i].inner_with_case =
                 make_path_set(index, &match, true, ROUTE_VARIANT_KEEP_CASE);
         }
-        if (is_guard_or_blocker(rule)) {
+        if (restricts_or_rejects_requests(rule)) {
             index_guard(index, &match);
         }
     }
@@ -242,7 +242,7 @@ struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *
 {
     const uint32_t count = traffic_table_rules(table);
     uint32_t first = 0;
-    while (first < count && !is_guard_or_blocker(traffic_table_rule(table, first))) {
+    while (first < count && !restricts_or_rejects_requests(traffic_table_rule(table, first))) {
         first++;
     }
     if (first == count) {
@@ -252,7 +252,7 @@ struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *
     arena_init(&index->arena, CHUNK_BYTES, SIZE_MAX / 2);
     index->named_hosts.by_name.hash = hash_u64(UINT64_MAX);
     group_services_by_shared_upstream(index, table);
-    index->path_sets = alloc_in_index(index, count * sizeof(struct pattern_path_sets *));
+    index->path_sets = alloc_in_index(index, count * sizeof(struct route_pattern_path_bounds *));
     for (uint32_t i = 0; i < count; i++) {
         index_rule(index, traffic_table_rule(table, i));
     }

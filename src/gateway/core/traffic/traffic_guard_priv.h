@@ -49,7 +49,7 @@ struct guard_fast_path {
 };
 
 /* The paths of one pattern of any route. */
-struct pattern_path_sets {
+struct route_pattern_path_bounds {
     struct route_path_set outer;
     struct route_path_set inner;
     /* The same with ROUTE_VARIANT_KEEP_CASE. Only set if route_place_has_pattern is true. */
@@ -70,7 +70,7 @@ struct traffic_guard_index {
     /* By service number: the root of the service's back end. Services that share a fixed upstream
      * address are one back end. The root's name is empty until a guard leads to it. */
     struct guard_tree_node **backends;
-    struct pattern_path_sets **path_sets; /* by rule number, and then by pattern */
+    struct route_pattern_path_bounds **path_sets; /* by rule number, and then by pattern */
 };
 
 /* Returns the child of `parent` with this name, or NULL. */
@@ -136,7 +136,7 @@ static inline void guard_list_init_from_own_route(const struct traffic_rule *rul
     ret_guards->is_ambiguous = false;
 }
 
-static inline const struct pattern_path_sets *
+static inline const struct route_pattern_path_bounds *
 guard_path_sets_of(const struct traffic_guard_index *index, const struct traffic_match *match)
 {
     return &index->path_sets[match->rule->number][match->place - match->rule->places];

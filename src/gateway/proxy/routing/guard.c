@@ -33,7 +33,7 @@ static bool has_header(const void *context, struct bytes name, struct bytes valu
 void gw_guards_find(const struct gw_table *table, const struct gw_asked *match_input,
                     const struct traffic_match *match, struct traffic_guards *ret_guards)
 {
-    if (traffic_guards_find_quickly(table->guards, match, match_input->path, ret_guards)) {
+    if (traffic_guards_try_fast_path(table->guards, match, match_input->path, ret_guards)) {
         return;
     }
     struct traffic_guard_request request = {.match_request = gw_traffic_ask(match_input),

@@ -32,7 +32,7 @@ static void write_auth_warning(const struct traffic_table *table, const struct t
         json_out_field_bytes(out, "route", rule->route.id);
         json_out_field_bytes(out, "undefined_policy", rule->route.auth);
         json_out_object_end(out);
-    } else if (traffic_guards_find_auth_exception(traffic_table_guards(table), rule, &exposure) &&
+    } else if (traffic_guards_find_exposed_by_route(traffic_table_guards(table), rule, &exposure) &&
                !is_replaced_by_public_route(table, rule)) {
         json_out_object(out);
         json_out_field_bytes(out, "route", rule->route.id);

@@ -252,7 +252,7 @@ static void only_open_exceptions_at_the_same_service_get_a_warning(void **state)
         const struct traffic_rule *rule = traffic_table_rule(table, i);
         struct traffic_open_route_under_guard exposure;
         const bool is_expected = bytes_has_prefix(rule->route.id, BYTES_LITERAL("warn-"));
-        if (traffic_guards_find_auth_exception(traffic_table_guards(table), rule, &exposure) !=
+        if (traffic_guards_find_exposed_by_route(traffic_table_guards(table), rule, &exposure) !=
             is_expected) {
             fail_msg("route %.*s", BYTES_PRINT(rule->route.id));
         }
