@@ -78,7 +78,7 @@ static void resolve_host(struct gw_resolved_host *name);
 
 /* --- endpoints -------------------------------------------------------------------------------- */
 
-static void update_counted_flag(size_t *count, bool *counts, bool is)
+static void set_flag_and_adjust_count(size_t *count, bool *counts, bool is)
 {
     *count -= *counts ? 1 : 0;
     *count += is ? 1 : 0;
@@ -99,7 +99,8 @@ static void set_resolved_endpoints(struct gw_instance *instance)
             .weight = instance->weight,
             .release = instance->release};
     }
-    update_counted_flag(&instance->service->unresolved, &instance->unresolved, name->count == 0);
+    set_flag_and_adjust_count(&instance->service->unresolved, &instance->unresolved,
+                              name->count == 0);
     gw_service_place(instance->service, &instance->endpoints, defs, name->count);
     mem_free(defs);
 }
@@ -263,7 +264,7 @@ static void set_instance_host(struct gw_instance *instance, struct gw_resolved_h
     if (name != NULL) {
         list_push_back(&name->users, &instance->in_host);
     } else {
-        update_counted_flag(&instance->service->unresolved, &instance->unresolved, false);
+        set_flag_and_adjust_count(&instance->service->unresolved, &instance->unresolved, false);
     }
     if (before != NULL && list_empty(&before->users)) {
         loop_timer_cancel(before->edge->loop, &before->refresh_timer);
@@ -319,8 +320,8 @@ static struct gw_instance *upsert_instance(struct gw_service *service,
     instance->release = def->release;
     set_instance_host(instance,
                       def->host.len > 0 ? find_or_add_host(service->edge, def->host) : NULL);
-    update_counted_flag(&service->unusable, &instance->unusable,
-                        instance->name == NULL && def->addr.len == 0);
+    set_flag_and_adjust_count(&service->unusable, &instance->unusable,
+                              instance->name == NULL && def->addr.len == 0);
     if (instance->name != NULL) {
         set_resolved_endpoints(instance);
     } else {
@@ -334,7 +335,7 @@ static void remove_instance(struct gw_instance *instance)
     struct gw_service *service = instance->service;
     gw_service_place(service, &instance->endpoints, NULL, 0);
     set_instance_host(instance, NULL);
-    update_counted_flag(&service->unusable, &instance->unusable, false);
+    set_flag_and_adjust_count(&service->unusable, &instance->unusable, false);
     map_remove(&service->given, &instance->by_id);
     mem_free(instance);
 }
