@@ -125,7 +125,7 @@ struct kv_removed {
 ERR_CHECKED enum err kv_removed_get(struct table_txn *txn, struct kv_removed *ret_removed);
 /* Decodes the list of removed subtrees from a row of TABLE_META, for code that reads whole snapshot
  * files. Returns false if the row is not that list. */
-bool kv_removed_from_meta_row(struct bytes key, struct bytes value, struct kv_removed *ret_removed);
+bool kv_decode_tombstones_row(struct bytes key, struct bytes value, struct kv_removed *ret_removed);
 /* Sets `*ret_gone` if a row of TABLE_KV belongs to a removed subtree, in which case the key does
  * not exist. Can fail with ERR_CORRUPT. */
 ERR_CHECKED enum err kv_row_is_gone(const struct kv_removed *removed, struct bytes key,

@@ -30,7 +30,7 @@ struct subtree_tombstone {
     struct bytes prefix;
 };
 
-static bool read_next_marker(struct reader *r, struct subtree_tombstone *ret_marker)
+static bool read_next_tombstone(struct reader *r, struct subtree_tombstone *ret_marker)
 {
     if (reader_left(r) == 0) {
         return false;
@@ -41,7 +41,7 @@ static bool read_next_marker(struct reader *r, struct subtree_tombstone *ret_mar
     return reader_ok(r);
 }
 
-static void write_marker(struct writer *w, const struct subtree_tombstone *marker)
+static void write_tombstone(struct writer *w, const struct subtree_tombstone *marker)
 {
     write_u64(w, marker->index);
     write_u8(w, marker->written ? 1 : 0);
@@ -50,13 +50,13 @@ static void write_marker(struct writer *w, const struct subtree_tombstone *marke
 
 /* Decodes the row of removal markers. Returns ERR_CORRUPT unless every marker in it can be
  * parsed. */
-static enum err decode_markers(struct bytes row, struct kv_removed *ret_removed)
+static enum err decode_tombstones(struct bytes row, struct kv_removed *ret_removed)
 {
     struct reader r = reader_of(row);
     uint8_t version = read_u8(&r);
     struct kv_removed removed = {.markers = bytes_from(row, row.len > 0 ? 1 : 0)};
     struct subtree_tombstone marker;
-    while (read_next_marker(&r, &marker)) {
+    while (read_next_tombstone(&r, &marker)) {
     }
     if (!reader_ok(&r) || version != MARKERS_VERSION) {
         return ERR_CORRUPT;
@@ -74,12 +74,12 @@ enum err kv_removed_get(struct table_txn *txn, struct kv_removed *ret_removed)
         return ERR_OK;
     }
     TRY(err);
-    return decode_markers(row, ret_removed);
+    return decode_tombstones(row, ret_removed);
 }
 
-bool kv_removed_from_meta_row(struct bytes key, struct bytes value, struct kv_removed *ret_removed)
+bool kv_decode_tombstones_row(struct bytes key, struct bytes value, struct kv_removed *ret_removed)
 {
-    return bytes_eq(key, META_REMOVED) && decode_markers(value, ret_removed) == ERR_OK;
+    return bytes_eq(key, META_REMOVED) && decode_tombstones(value, ret_removed) == ERR_OK;
 }
 
 uint64_t kv_removed_at(const struct kv_removed *removed, struct bytes key)
@@ -88,7 +88,7 @@ uint64_t kv_removed_at(const struct kv_removed *removed, struct bytes key)
     struct subtree_tombstone marker;
     struct reader r = reader_of(removed->markers);
     /* later markers have higher indexes, so the last match wins */
-    while (read_next_marker(&r, &marker)) {
+    while (read_next_tombstone(&r, &marker)) {
         index = bytes_has_prefix(key, marker.prefix) ? marker.index : index;
     }
     return index;
@@ -99,7 +99,7 @@ uint64_t kv_removed_under(const struct kv_removed *removed, struct bytes prefix)
     uint64_t index = 0;
     struct subtree_tombstone marker;
     struct reader r = reader_of(removed->markers);
-    while (read_next_marker(&r, &marker)) {
+    while (read_next_tombstone(&r, &marker)) {
         bool touches =
             bytes_has_prefix(prefix, marker.prefix) || bytes_has_prefix(marker.prefix, prefix);
         index = touches ? marker.index : index;
@@ -125,7 +125,7 @@ bool kv_removed_whole(const struct kv_removed *removed, struct bytes key, struct
 {
     struct subtree_tombstone marker;
     struct reader r = reader_of(removed->markers);
-    while (read_next_marker(&r, &marker)) {
+    while (read_next_tombstone(&r, &marker)) {
         if (!marker.written && marker.prefix.len <= TABLE_KEY_ORDERED &&
             bytes_has_prefix(key, marker.prefix)) {
             *ret_prefix = marker.prefix;
@@ -148,11 +148,11 @@ enum err kv_note_written(struct apply *a, struct bytes key)
     struct reader r = reader_of(removed.markers);
     struct writer w = writer_of(a->record);
     write_u8(&w, MARKERS_VERSION);
-    while (read_next_marker(&r, &marker)) {
+    while (read_next_tombstone(&r, &marker)) {
         bool below = bytes_has_prefix(key, marker.prefix);
         changed = changed || (below && !marker.written);
         marker.written = marker.written || below;
-        write_marker(&w, &marker);
+        write_tombstone(&w, &marker);
     }
     TRY(w.err);
     return changed ? table_put(a->txn, TABLE_META, META_REMOVED, buf_bytes(a->record)) : ERR_OK;
@@ -180,8 +180,8 @@ static enum err has_more_rows_than(struct apply *a, struct bytes prefix, uint32_
 /* Encodes into `a->record` the removal markers that `added` does not cover, followed by `added`.
  * Sets `*ret_count` to the resulting number of markers, and `*ret_first` to whether the old first
  * marker was kept. */
-static enum err encode_markers_with(struct apply *a, const struct subtree_tombstone *added,
-                                    uint32_t *ret_count, bool *ret_first)
+static enum err encode_tombstones_adding(struct apply *a, const struct subtree_tombstone *added,
+                                         uint32_t *ret_count, bool *ret_first)
 {
     struct kv_removed removed;
     struct subtree_tombstone marker;
@@ -192,15 +192,15 @@ static enum err encode_markers_with(struct apply *a, const struct subtree_tombst
     write_u8(&w, MARKERS_VERSION);
     *ret_count = 1;
     *ret_first = true;
-    for (bool first = true; read_next_marker(&r, &marker); first = false) {
+    for (bool first = true; read_next_tombstone(&r, &marker); first = false) {
         if (!bytes_has_prefix(marker.prefix, added->prefix)) {
-            write_marker(&w, &marker);
+            write_tombstone(&w, &marker);
             ++*ret_count;
         } else if (first) {
             *ret_first = false;
         }
     }
-    write_marker(&w, added);
+    write_tombstone(&w, added);
     return w.err;
 }
 
@@ -219,8 +219,8 @@ enum err kv_apply_remove_tree(struct apply *a, struct bytes prefix, uint32_t at_
     }
     uint32_t count = 0;
     bool first_stays = true;
-    TRY(encode_markers_with(a, &(struct subtree_tombstone){.index = a->index, .prefix = prefix},
-                            &count, &first_stays));
+    TRY(encode_tombstones_adding(
+        a, &(struct subtree_tombstone){.index = a->index, .prefix = prefix}, &count, &first_stays));
     if (count > KV_REMOVED_MAX) {
         return apply_refuse(
             a, ERR_FULL, "too many large subtrees are still being deleted: try again in a moment");
@@ -310,13 +310,13 @@ static enum err delete_removed_rows(struct apply *a, struct gc_cursor *cursor,
     return err;
 }
 
-static enum err drop_first_marker(struct apply *a)
+static enum err drop_first_tombstone(struct apply *a)
 {
     struct kv_removed removed;
     struct subtree_tombstone first;
     TRY(kv_removed_get(a->txn, &removed));
     struct reader r = reader_of(removed.markers);
-    CHECK(read_next_marker(&r, &first));
+    CHECK(read_next_tombstone(&r, &first));
     bool last = reader_left(&r) == 0;
     struct writer w = writer_of_cleared_buf(a->record);
     write_u8(&w, MARKERS_VERSION);
@@ -344,7 +344,7 @@ enum err kv_gc_step(struct apply *a, struct table_allowance *left)
     TRY(kv_removed_get(a->txn, &removed));
     while (removed.markers.len > 0 && !table_is_spent(left)) {
         struct reader r = reader_of(removed.markers);
-        CHECK(read_next_marker(&r, &first));
+        CHECK(read_next_tombstone(&r, &first));
         enum err err = read_gc_cursor(a, &first, &cursor);
         if (err == ERR_OK) {
             err = delete_removed_rows(a, &cursor, left);
@@ -356,7 +356,7 @@ enum err kv_gc_step(struct apply *a, struct table_allowance *left)
         if (err != ERR_NOT_FOUND) {
             return err;
         }
-        TRY(drop_first_marker(a));
+        TRY(drop_first_tombstone(a));
         TRY(kv_removed_get(a->txn, &removed));
     }
     return ERR_OK;

@@ -58,7 +58,7 @@ static enum err encode_restored_row(struct restore_rows *rows, enum table_id tab
     bool is_gone = false;
     switch ((int)table) {
     case TABLE_META: /* A backup lists the removed subtrees before all keys. */
-        return kv_removed_from_meta_row(key, value, &removed)
+        return kv_decode_tombstones_row(key, value, &removed)
                    ? buf_append(&rows->removed, removed.markers)
                    : ERR_OK;
     case TABLE_KV:
