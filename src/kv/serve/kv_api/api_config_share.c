@@ -52,7 +52,7 @@ static enum err list_differences(struct api_look *base, struct table_txn *txn)
     return err;
 }
 
-static void write_joining_field(struct json_out *out, const struct node_result *result)
+static void write_merge_in_progress_field(struct json_out *out, const struct node_result *result)
 {
     json_out_field_bool(out, "joining", result->verdict.value != 0);
 }
@@ -78,7 +78,7 @@ static enum err plan_share(struct api_look *base, struct table_txn *txn)
     }
     json_out_field_u64(&task->out, "count", listing.count);
     task->kind = SHARED_CONFIG_CMD_BEGIN;
-    task->write_result = write_joining_field;
+    task->write_result = write_merge_in_progress_field;
     return shared_config_begin_encode(base->ask.rest, keep, &task->command);
 }
 
