@@ -13,7 +13,7 @@ enum {
     COMMAND_MAX = 64
 };
 
-struct zxid_check {
+struct zxid_already_raised_query {
     struct node_reading reading;
     bool raised; /* the zxids are already raised, or the read failed */
 };
@@ -21,7 +21,8 @@ struct zxid_check {
 static void on_zxid_snapshot(struct node_reading *reading, enum err err,
                              const struct node_snapshot *snapshot)
 {
-    struct zxid_check *check = CONTAINER_OF(reading, struct zxid_check, reading);
+    struct zxid_already_raised_query *check =
+        CONTAINER_OF(reading, struct zxid_already_raised_query, reading);
     uint64_t zxid = 0;
     if (err == ERR_OK && tree_zxid(snapshot->txn, snapshot->index, &zxid) == ERR_OK) {
         check->raised = zxid > snapshot->index;
@@ -39,7 +40,8 @@ static void on_zxid_raised(struct node_proposal *proposal, enum err err,
 void sessions_zxid_tick(struct sessions_zxid_raiser *zxid)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:sessions")};
-    struct zxid_check check = {.reading = {.done = on_zxid_snapshot}, .raised = true};
+    struct zxid_already_raised_query check = {.reading = {.done = on_zxid_snapshot},
+                                              .raised = true};
     if (zxid->busy || zxid->done) {
         return;
     }
