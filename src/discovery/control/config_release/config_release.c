@@ -268,7 +268,7 @@ static enum err add_instance_if_labeled(void *context, const struct registry_ins
 /* True if the addresses that were found differ from the release's stored readers. */
 static bool have_readers_changed(struct canary_config_reader_search *search)
 {
-    struct shared_config_canary_reader reader;
+    struct shared_config_canary_client reader;
     struct reader r = reader_of(search->release->readers);
     uint32_t staying = 0;
     uint32_t had = 0;

@@ -240,14 +240,14 @@ struct shared_config_canary_release {
     struct bytes readers; /* see shared_config_reader_next */
 };
 
-struct shared_config_canary_reader {
+struct shared_config_canary_client {
     struct bytes address;
     bool reads;     /* false for a former reader */
     uint64_t since; /* index from which this reader sees the release */
     uint64_t index; /* index of the last change of this reader's view */
 };
 
-bool shared_config_reader_next(struct reader *list, struct shared_config_canary_reader *ret_reader);
+bool shared_config_reader_next(struct reader *list, struct shared_config_canary_client *ret_reader);
 
 /* Encodes a command that opens a release, or replaces the values of the open release with this
  * prefix. It can be rejected with ERR_BAD_INPUT, ERR_TOO_LARGE, ERR_NOT_FOUND (a key is not shared

@@ -116,10 +116,10 @@ struct shared_config_key_revision {
     uint64_t index;
 };
 
-bool shared_config_revision_mark_next(struct reader *list,
-                                      struct shared_config_key_revision *ret_mark);
+bool shared_config_key_revision_next(struct reader *list,
+                                     struct shared_config_key_revision *ret_mark);
 bool shared_config_reader_find(struct bytes readers, struct bytes address,
-                               struct shared_config_canary_reader *ret_reader);
+                               struct shared_config_canary_client *ret_reader);
 ERR_CHECKED enum err shared_config_release_apply(struct apply *a, uint16_t kind, struct reader *r);
 
 /* Each of these functions restores one row from a backup, or rejects the command. */

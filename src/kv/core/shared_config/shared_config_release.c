@@ -47,7 +47,7 @@ enum err shared_config_readers_encode(struct bytes prefix, uint32_t revision,
 
 /* ---- editing one release row ----------------------------------------------------------------- */
 
-struct release_edit {
+struct canary_release_update {
     struct apply *a;
     /* the new state of the release; borrows from `old` */
     struct shared_config_canary_release release;
@@ -60,10 +60,11 @@ struct release_edit {
 
 /* Starts editing the release row of `prefix`. Always call release_edit_end afterwards, even after
  * an error. */
-static enum err release_edit_begin(struct release_edit *edit, struct apply *a, struct bytes prefix)
+static enum err release_edit_begin(struct canary_release_update *edit, struct apply *a,
+                                   struct bytes prefix)
 {
     struct bytes row;
-    *edit = (struct release_edit){.a = a, .release = {.prefix = prefix}};
+    *edit = (struct canary_release_update){.a = a, .release = {.prefix = prefix}};
     buf_init(&edit->old, TABLE_VALUE_MAX);
     buf_init(&edit->readers, READERS_BYTES);
     buf_init(&edit->marks, MARKS_BYTES);
@@ -77,7 +78,7 @@ static enum err release_edit_begin(struct release_edit *edit, struct apply *a, s
     return shared_config_release_decode(prefix, buf_bytes(&edit->old), &edit->release);
 }
 
-static enum err release_edit_end(struct release_edit *edit, enum err err)
+static enum err release_edit_end(struct canary_release_update *edit, enum err err)
 {
     buf_done(&edit->old);
     buf_done(&edit->readers);
@@ -89,8 +90,8 @@ static enum err release_edit_end(struct release_edit *edit, enum err err)
 
 /* Appends a reader to the new list of readers. `view_changes` means that this log entry changes the
  * reader's view. */
-static void append_reader(struct release_edit *edit,
-                          const struct shared_config_canary_reader *reader, bool view_changes)
+static void append_reader(struct canary_release_update *edit,
+                          const struct shared_config_canary_client *reader, bool view_changes)
 {
     struct writer readers = writer_of(&edit->readers);
     struct writer addresses = writer_of(&edit->addresses);
@@ -107,9 +108,10 @@ static void append_reader(struct release_edit *edit,
 
 /* Appends the existing readers that are not in `addresses` as former readers. If `notifies` is
  * true, readers that leave now are notified of the change. */
-static void append_former_readers(struct release_edit *edit, struct bytes addresses, bool notifies)
+static void append_former_readers(struct canary_release_update *edit, struct bytes addresses,
+                                  bool notifies)
 {
-    struct shared_config_canary_reader reader;
+    struct shared_config_canary_client reader;
     struct reader r = reader_of(edit->release.readers);
     for (uint32_t count = 0; count < FORMER_MAX && shared_config_reader_next(&r, &reader);) {
         if (!shared_config_list_has(addresses, reader.address)) {
@@ -123,7 +125,7 @@ static void append_former_readers(struct release_edit *edit, struct bytes addres
 
 /* Adds the keys of `items` that exist in the KV store to `edit->keys`. Skips keys that `unless`
  * contains with the same value or, if `any` is true, with any value. */
-static enum err collect_changed_keys(struct release_edit *edit, struct bytes items,
+static enum err collect_changed_keys(struct canary_release_update *edit, struct bytes items,
                                      struct bytes unless, bool any)
 {
     struct shared_config_key_write item;
@@ -145,8 +147,8 @@ static enum err collect_changed_keys(struct release_edit *edit, struct bytes ite
     return w.err;
 }
 
-static void append_revision_mark(struct release_edit *edit,
-                                 const struct shared_config_key_revision *mark)
+static void append_key_revision(struct canary_release_update *edit,
+                                const struct shared_config_key_revision *mark)
 {
     struct writer w = writer_of(&edit->marks);
     write_blob(&w, mark->key);
@@ -158,8 +160,8 @@ static void append_revision_mark(struct release_edit *edit,
 /* Builds the new list of marks: new marks for `edit->keys`, followed by the old marks. The first
  * old mark that exceeds FORMER_KEYS_MAX and all marks after it are merged into one mark with an
  * empty key. */
-static struct bytes build_revision_marks(struct release_edit *edit,
-                                         const struct shared_config_canary_release *release)
+static struct bytes build_key_revisions(struct canary_release_update *edit,
+                                        const struct shared_config_canary_release *release)
 {
     struct shared_config_key_revision mark = {.revision = release->revision,
                                               .index = edit->a->index};
@@ -168,17 +170,17 @@ static struct bytes build_revision_marks(struct release_edit *edit,
     for (struct reader r = reader_of(buf_bytes(&edit->keys));
          shared_config_next_name(&r, &mark.key);) {
         former += shared_config_key_write_find(release->items, mark.key, &item) ? 0 : 1;
-        append_revision_mark(edit, &mark);
+        append_key_revision(edit, &mark);
     }
     for (struct reader r = reader_of(edit->release.marks);
-         shared_config_revision_mark_next(&r, &mark);) {
+         shared_config_key_revision_next(&r, &mark);) {
         if (shared_config_list_has(buf_bytes(&edit->keys), mark.key)) {
             continue;
         }
         bool stays = shared_config_key_write_find(release->items, mark.key, &item) ||
                      former++ < FORMER_KEYS_MAX;
         mark.key.len = stays ? mark.key.len : 0;
-        append_revision_mark(edit, &mark);
+        append_key_revision(edit, &mark);
         if (mark.key.len == 0) {
             break;
         }
@@ -186,7 +188,7 @@ static struct bytes build_revision_marks(struct release_edit *edit,
     return buf_bytes(&edit->marks);
 }
 
-static enum err store_release(struct release_edit *edit)
+static enum err store_release(struct canary_release_update *edit)
 {
     struct apply *a = edit->a;
     const struct shared_config_canary_release *release = &edit->release;
@@ -217,7 +219,7 @@ static enum err store_release(struct release_edit *edit)
 
 /* ---- scanning all releases ------------------------------------------------------------------- */
 
-struct release_overlap_and_slot_scan {
+struct existing_releases_summary {
     struct bytes prefix;
     bool others;
     bool overlaps;
@@ -229,7 +231,7 @@ struct release_overlap_and_slot_scan {
 static enum err tally_release_overlap_and_age(void *context,
                                               const struct shared_config_canary_release *release)
 {
-    struct release_overlap_and_slot_scan *scan = context;
+    struct existing_releases_summary *scan = context;
     bool counts = !scan->others || !bytes_eq(release->prefix, scan->prefix);
     scan->count++;
     if (release->items.len > 0) {
@@ -243,7 +245,7 @@ static enum err tally_release_overlap_and_age(void *context,
 enum err shared_config_release_overlaps(struct table_txn *txn, struct bytes prefix, bool others,
                                         bool *ret_overlaps)
 {
-    struct release_overlap_and_slot_scan scan = {.prefix = prefix, .others = others};
+    struct existing_releases_summary scan = {.prefix = prefix, .others = others};
     enum err err = shared_config_each_release(txn, tally_release_overlap_and_age, &scan);
     *ret_overlaps = scan.overlaps;
     return err;
@@ -253,7 +255,7 @@ enum err shared_config_release_overlaps(struct table_txn *txn, struct bytes pref
  * command if all releases are open. */
 static enum err free_release_slot(struct apply *a)
 {
-    struct release_overlap_and_slot_scan scan = {.count = 0};
+    struct existing_releases_summary scan = {.count = 0};
     struct shared_config_key_and_znode_path oldest;
     enum err err = shared_config_each_release(a->txn, tally_release_overlap_and_age, &scan);
     if (err != ERR_OK || scan.count < SHARED_CONFIG_RELEASES_MAX) {
@@ -314,7 +316,7 @@ static enum err check_released_keys(struct apply *a,
     return ERR_OK;
 }
 
-static enum err validate_release(struct release_edit *edit,
+static enum err validate_release(struct canary_release_update *edit,
                                  const struct shared_config_canary_release *release)
 {
     struct apply *a = edit->a;
@@ -337,10 +339,10 @@ static enum err validate_release(struct release_edit *edit,
     return ERR_OK;
 }
 
-static enum err open_release(struct release_edit *edit,
-                             struct shared_config_canary_release *release)
+static enum err start_or_update_release(struct canary_release_update *edit,
+                                        struct shared_config_canary_release *release)
 {
-    struct shared_config_canary_reader reader;
+    struct shared_config_canary_client reader;
     const struct shared_config_canary_release *old = &edit->release;
     TRY(collect_changed_keys(edit, release->items, old->items, false));
     TRY(collect_changed_keys(edit, old->items, release->items, true));
@@ -354,12 +356,12 @@ static enum err open_release(struct release_edit *edit,
     release->has_readers = old->items.len > 0 && old->has_readers;
     release->time_ms = edit->a->time_ms;
     release->who = edit->a->principal;
-    release->marks = build_revision_marks(edit, release);
+    release->marks = build_key_revisions(edit, release);
     edit->release = *release;
     return store_release(edit);
 }
 
-static enum err apply_open_release(struct release_edit *edit, struct reader *r)
+static enum err apply_open_release(struct canary_release_update *edit, struct reader *r)
 {
     struct shared_config_canary_release release = {.prefix = edit->release.prefix};
     release.label = read_blob(r, SHARED_CONFIG_LABEL_MAX);
@@ -373,7 +375,7 @@ static enum err apply_open_release(struct release_edit *edit, struct reader *r)
     }
     TRY(validate_release(edit, &release));
     if (edit->a->result->err == ERR_OK) {
-        return open_release(edit, &release);
+        return start_or_update_release(edit, &release);
     }
     return ERR_OK;
 }
@@ -391,7 +393,7 @@ static bool addresses_are_valid(struct bytes addresses)
     return reader_ok(&r);
 }
 
-static enum err apply_set_readers(struct release_edit *edit, struct reader *r)
+static enum err apply_set_readers(struct canary_release_update *edit, struct reader *r)
 {
     struct bytes address;
     uint32_t revision = read_u32(r);
@@ -403,11 +405,11 @@ static enum err apply_set_readers(struct release_edit *edit, struct reader *r)
         return apply_refuse(edit->a, ERR_NOT_FOUND, "the release was changed concurrently");
     }
     for (struct reader list = reader_of(addresses); shared_config_next_name(&list, &address);) {
-        struct shared_config_canary_reader reader;
+        struct shared_config_canary_client reader;
         bool did =
             shared_config_reader_find(edit->release.readers, address, &reader) && reader.reads;
         reader =
-            did ? reader : (struct shared_config_canary_reader){address, true, edit->a->index, 0};
+            did ? reader : (struct shared_config_canary_client){address, true, edit->a->index, 0};
         append_reader(edit, &reader, !did);
     }
     append_former_readers(edit, addresses, true);
@@ -418,7 +420,7 @@ static enum err apply_set_readers(struct release_edit *edit, struct reader *r)
 
 /* ---- ending a release ------------------------------------------------------------------------ */
 
-static enum err end_release(struct release_edit *edit, bool notifies)
+static enum err end_release(struct canary_release_update *edit, bool notifies)
 {
     const struct bytes none = {NULL, 0};
     append_former_readers(edit, none, notifies);
@@ -431,7 +433,7 @@ static enum err end_release(struct release_edit *edit, bool notifies)
 
 /* Writes a release's values to the real keys and ends the release. Its readers need no separate
  * notification, because the key changes notify all clients. */
-static enum err promote_release(struct release_edit *edit)
+static enum err promote_release(struct canary_release_update *edit)
 {
     struct shared_config_apply_ctx w;
     shared_config_update_begin(&w, edit->a, SHARED_CONFIG_BY_PROMOTE);
@@ -443,7 +445,8 @@ static enum err promote_release(struct release_edit *edit)
     return shared_config_update_end(&w, err);
 }
 
-static enum err dispatch_release_command(struct release_edit *edit, uint16_t kind, struct reader *r)
+static enum err dispatch_release_command(struct canary_release_update *edit, uint16_t kind,
+                                         struct reader *r)
 {
     if (kind == SHARED_CONFIG_CMD_RELEASE) {
         return apply_open_release(edit, r);
@@ -463,7 +466,7 @@ static enum err dispatch_release_command(struct release_edit *edit, uint16_t kin
 
 enum err shared_config_release_apply(struct apply *a, uint16_t kind, struct reader *r)
 {
-    struct release_edit edit;
+    struct canary_release_update edit;
     if (kind < SHARED_CONFIG_CMD_RELEASE || kind > SHARED_CONFIG_CMD_WITHDRAW) {
         return ERR_UNSUPPORTED;
     }
@@ -482,16 +485,16 @@ enum err shared_config_release_apply(struct apply *a, uint16_t kind, struct read
 
 /* Stores a release from a backup. Its indexes refer to another Raft log, so they are all replaced
  * with the current index, as if every reader's view changed with the restore. */
-static enum err store_restored_release(struct release_edit *edit)
+static enum err store_restored_release(struct canary_release_update *edit)
 {
-    struct shared_config_canary_reader reader;
+    struct shared_config_canary_client reader;
     struct shared_config_key_revision mark = {.revision = edit->release.revision,
                                               .index = edit->a->index};
     struct shared_config_key_write item;
     for (struct reader r = reader_of(edit->release.items);
          shared_config_key_write_next(&r, &item);) {
         mark.key = item.key;
-        append_revision_mark(edit, &mark);
+        append_key_revision(edit, &mark);
     }
     edit->release.marks = buf_bytes(&edit->marks);
     struct reader r = reader_of(edit->release.readers);
@@ -512,7 +515,7 @@ static enum err store_restored_release(struct release_edit *edit)
 enum err shared_config_release_restore(struct apply *a, struct bytes prefix, struct bytes row)
 {
     struct shared_config_canary_release release;
-    struct release_edit edit;
+    struct canary_release_update edit;
     if (shared_config_release_decode(prefix, row, &release) != ERR_OK ||
         !release_values_are_valid(release.items, prefix)) {
         return shared_config_reject_malformed(a);

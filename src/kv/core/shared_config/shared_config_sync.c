@@ -244,7 +244,8 @@ static enum err write_key_and_znode(struct shared_config_apply_ctx *w,
     return ERR_OK;
 }
 
-static enum err write_item(struct shared_config_apply_ctx *w, struct shared_config_key_write *item)
+static enum err apply_key_write(struct shared_config_apply_ctx *w,
+                                struct shared_config_key_write *item)
 {
     struct shared_config_key_and_znode_path name;
     struct shared_config_value now;
@@ -275,7 +276,7 @@ enum err shared_config_write_items(struct shared_config_apply_ctx *w, struct byt
     enum err err = ERR_OK;
     while (err == ERR_OK && w->a->result->err == ERR_OK &&
            shared_config_key_write_next(&r, &item)) {
-        err = write_item(w, &item);
+        err = apply_key_write(w, &item);
     }
     if (err == ERR_OK && w->a->result->err == ERR_OK) {
         err = shared_config_history_get(w->a->txn, &history);

@@ -53,7 +53,7 @@ enum err shared_config_each_release(struct table_txn *txn, shared_config_release
                : ERR_OK;
 }
 
-bool shared_config_reader_next(struct reader *list, struct shared_config_canary_reader *ret_reader)
+bool shared_config_reader_next(struct reader *list, struct shared_config_canary_client *ret_reader)
 {
     if (reader_left(list) == 0) {
         return false;
@@ -65,8 +65,8 @@ bool shared_config_reader_next(struct reader *list, struct shared_config_canary_
     return reader_ok(list);
 }
 
-bool shared_config_revision_mark_next(struct reader *list,
-                                      struct shared_config_key_revision *ret_mark)
+bool shared_config_key_revision_next(struct reader *list,
+                                     struct shared_config_key_revision *ret_mark)
 {
     if (reader_left(list) == 0) {
         return false;
@@ -78,7 +78,7 @@ bool shared_config_revision_mark_next(struct reader *list,
 }
 
 bool shared_config_reader_find(struct bytes readers, struct bytes address,
-                               struct shared_config_canary_reader *ret_reader)
+                               struct shared_config_canary_client *ret_reader)
 {
     for (struct reader r = reader_of(readers); shared_config_reader_next(&r, ret_reader);) {
         if (bytes_eq(ret_reader->address, address)) {
@@ -115,17 +115,17 @@ bool shared_config_concerns(const struct shared_config_ask *query, struct bytes 
                             : bytes_has_prefix(query->name, prefix);
 }
 
-struct view_builder {
+struct client_config_view_builder {
     const struct shared_config_ask *query;
     struct shared_config_view *view;
 };
 
 /* Finds the newest mark that applies to the key or prefix in `query`. Returns false if there is
  * none. */
-static bool find_revision_mark(const struct shared_config_ask *query, struct bytes marks,
-                               struct shared_config_key_revision *ret_mark)
+static bool find_key_revision(const struct shared_config_ask *query, struct bytes marks,
+                              struct shared_config_key_revision *ret_mark)
 {
-    for (struct reader r = reader_of(marks); shared_config_revision_mark_next(&r, ret_mark);) {
+    for (struct reader r = reader_of(marks); shared_config_key_revision_next(&r, ret_mark);) {
         if (ret_mark->key.len == 0 ||
             (query->is_prefix ? bytes_has_prefix(ret_mark->key, query->name)
                               : bytes_eq(ret_mark->key, query->name))) {
@@ -138,13 +138,13 @@ static bool find_revision_mark(const struct shared_config_ask *query, struct byt
 static enum err add_release_to_view(void *context,
                                     const struct shared_config_canary_release *release)
 {
-    const struct view_builder *builder = context;
+    const struct client_config_view_builder *builder = context;
     const struct shared_config_ask *query = builder->query;
     struct shared_config_view *view = builder->view;
-    struct shared_config_canary_reader reader;
+    struct shared_config_canary_client reader;
     struct shared_config_key_revision mark;
     if (release->readers.len == 0 || !shared_config_concerns(query, release->prefix) ||
-        !find_revision_mark(query, release->marks, &mark) ||
+        !find_key_revision(query, release->marks, &mark) ||
         !shared_config_reader_find(release->readers, query->address(query->context), &reader)) {
         return ERR_OK;
     }
@@ -168,7 +168,7 @@ enum err shared_config_view_get(struct table_txn *txn, const struct shared_confi
     ret_view->index = 0;
     ret_view->count = 0;
     return shared_config_each_release(txn, add_release_to_view,
-                                      &(struct view_builder){query, ret_view});
+                                      &(struct client_config_view_builder){query, ret_view});
 }
 
 /* Returns the release in `view` that overrides `key`, and sets `*ret_data` to its value. Returns

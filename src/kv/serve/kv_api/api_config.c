@@ -137,7 +137,7 @@ static void write_values_and_readers(const struct web_ask *request,
                                      struct json_out *out)
 {
     struct shared_config_key_write item;
-    struct shared_config_canary_reader reader;
+    struct shared_config_canary_client reader;
     json_out_field_array(out, "values");
     for (struct reader r = reader_of(release->items); shared_config_key_write_next(&r, &item);) {
         if (web_may(request, ACCESS_KEY, ACCESS_READ, item.key)) {
