@@ -5,7 +5,7 @@
 #include "web/web.h"
 #include "web/web_access.h"
 
-struct instance_access_query {
+struct instance_acl_check_context {
     const struct web_ask *request;
     const struct web_change *change;
     struct err_note *note;
@@ -26,14 +26,14 @@ enum err web_check_instance_acls_in(struct table_txn *txn, const struct web_ask 
 
 static enum err check_instance_acls_in_txn(void *context, struct table_txn *txn)
 {
-    const struct instance_access_query *check = context;
+    const struct instance_acl_check_context *check = context;
     return web_check_instance_acls_in(txn, check->request, check->change, check->note);
 }
 
 enum err web_check_instance_acls(const struct web_ask *request, const struct web_change *change,
                                  struct err_note *note)
 {
-    struct instance_access_query check = {request, change, note};
+    struct instance_acl_check_context check = {request, change, note};
     return web_asks(request)
                ? node_peek(request->frontend->web->edge, 0, check_instance_acls_in_txn, &check)
                : ERR_OK;
