@@ -44,9 +44,9 @@ static size_t respond_with_dnsmsg(void)
     dnsmsg_write_begin(&w, wire, sizeof(wire), &query);
     for (uint32_t i = 0; i < ADDRESSES; i++) {
         (void)dnsmsg_write_record(
-            &w, &(struct dnsmsg_output_record){.type = DNSMSG_A,
-                                               .owner = dnsmsg_name_bytes(&query.question.name),
-                                               .before = bytes_of(&i, sizeof(i))});
+            &w, &(struct dnsmsg_record_to_write){.type = DNSMSG_A,
+                                                 .owner = dnsmsg_name_bytes(&query.question.name),
+                                                 .before = bytes_of(&i, sizeof(i))});
     }
     return dnsmsg_write_end(&w, &(struct dnsmsg_response_rcode_and_flags){.flags = DNSMSG_QR});
 }

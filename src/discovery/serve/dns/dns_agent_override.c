@@ -70,10 +70,10 @@ struct bytes dns_encode_query_with_settings(const struct dns_cfg *own,
     struct dnsmsg_writer message;
     dnsmsg_write_begin(&message, dest, DNS_OVERRIDE_QUERY_MAX, query);
     bool fits =
-        dnsmsg_write_record(&message, &(struct dnsmsg_output_record){.section = DNSMSG_ADDITIONAL,
-                                                                     .type = OVERRIDE_TYPE,
-                                                                     .owner = bytes_of("", 1),
-                                                                     .before = buf_bytes(&data)});
+        dnsmsg_write_record(&message, &(struct dnsmsg_record_to_write){.section = DNSMSG_ADDITIONAL,
+                                                                       .type = OVERRIDE_TYPE,
+                                                                       .owner = bytes_of("", 1),
+                                                                       .before = buf_bytes(&data)});
     CHECK(fits && w.err == ERR_OK);
     size_t opt_at = message.len;
     size_t len = dnsmsg_write_end(

@@ -126,12 +126,12 @@ static bool write_address_record(struct dns_response_builder *reply,
                                  const struct dns_ip *ip, uint32_t ttl_s)
 {
     return dnsmsg_write_record(
-        &reply->w, &(struct dnsmsg_output_record){.section = owner->section,
-                                                  .type = ip->len == 4 ? DNSMSG_A : DNSMSG_AAAA,
-                                                  .ttl_s = ttl_s,
-                                                  .owner = owner->name,
-                                                  .owner_at = owner->at,
-                                                  .before = bytes_of(ip->bytes, ip->len)});
+        &reply->w, &(struct dnsmsg_record_to_write){.section = owner->section,
+                                                    .type = ip->len == 4 ? DNSMSG_A : DNSMSG_AAAA,
+                                                    .ttl_s = ttl_s,
+                                                    .owner = owner->name,
+                                                    .owner_at = owner->at,
+                                                    .before = bytes_of(ip->bytes, ip->len)});
 }
 
 static bool write_name_record(struct dns_response_builder *reply,
@@ -139,12 +139,12 @@ static bool write_name_record(struct dns_response_builder *reply,
                               const struct dns_cname *to)
 {
     return dnsmsg_write_record(
-        &reply->w, &(struct dnsmsg_output_record){.section = owner->section,
-                                                  .type = type,
-                                                  .ttl_s = to->ttl_s,
-                                                  .owner = owner->name,
-                                                  .owner_at = owner->at,
-                                                  .names = {dnsmsg_name_bytes(&to->name)}});
+        &reply->w, &(struct dnsmsg_record_to_write){.section = owner->section,
+                                                    .type = type,
+                                                    .ttl_s = to->ttl_s,
+                                                    .owner = owner->name,
+                                                    .owner_at = owner->at,
+                                                    .names = {dnsmsg_name_bytes(&to->name)}});
 }
 
 /* Builds the target's fully qualified name. Returns false if the name is too long once the domain
@@ -177,11 +177,11 @@ static bool write_metadata_txt_records(struct dns_answer_section_builder *answer
                                        const struct dns_record_name_and_section *owner,
                                        const struct dns_target *target)
 {
-    struct dnsmsg_output_record text = {.section = owner->section,
-                                        .type = DNSMSG_TXT,
-                                        .ttl_s = answer->ttl_s,
-                                        .owner = owner->name,
-                                        .owner_at = owner->at};
+    struct dnsmsg_record_to_write text = {.section = owner->section,
+                                          .type = DNSMSG_TXT,
+                                          .ttl_s = answer->ttl_s,
+                                          .owner = owner->name,
+                                          .owner_at = owner->at};
     bool fits = true;
     for (struct reader r = reader_of(dns_target_set_text_at(answer->set, target->metas));
          fits && reader_left(&r) > 0;) {
@@ -248,13 +248,13 @@ static bool write_srv_record(struct dns_answer_section_builder *answer,
     dnsmsg_put_u16(head + 2, target->weight);
     dnsmsg_put_u16(head + 4, target->port);
     return dnsmsg_write_record(
-        &answer->reply->w, &(struct dnsmsg_output_record){.section = DNSMSG_ANSWER,
-                                                          .type = DNSMSG_SRV,
-                                                          .ttl_s = answer->ttl_s,
-                                                          .owner = answer->owner->name,
-                                                          .owner_at = answer->owner->at,
-                                                          .before = bytes_of(head, sizeof(head)),
-                                                          .names = {name}});
+        &answer->reply->w, &(struct dnsmsg_record_to_write){.section = DNSMSG_ANSWER,
+                                                            .type = DNSMSG_SRV,
+                                                            .ttl_s = answer->ttl_s,
+                                                            .owner = answer->owner->name,
+                                                            .owner_at = answer->owner->at,
+                                                            .before = bytes_of(head, sizeof(head)),
+                                                            .names = {name}});
 }
 
 /* Writes SRV records and the address records of their targets. In a UDP response each SRV record
@@ -498,7 +498,7 @@ void dns_records_write_soa(struct dns_response_builder *reply, enum dnsmsg_secti
     put_u32_be(numbers + 4, SOA_REFRESH_S);
     put_u32_be(numbers + 8, SOA_RETRY_S);
     put_u32_be(numbers + 12, SOA_EXPIRE_S);
-    const struct dnsmsg_output_record soa = {
+    const struct dnsmsg_record_to_write soa = {
         .section = section,
         .type = DNSMSG_SOA,
         .owner = domain,

@@ -89,7 +89,7 @@ static void write_cname_record(struct dns_response_builder *reply, uint32_t numb
     const struct dns_request *request = reply->request;
     const struct dnsmsg_name *owner =
         number == 0 ? &request->query.question.name : &request->aliases[number - 1].name;
-    const struct dnsmsg_output_record alias = {
+    const struct dnsmsg_record_to_write alias = {
         .section = DNSMSG_ANSWER,
         .type = DNSMSG_CNAME,
         .ttl_s = request->aliases[number].ttl_s,

@@ -137,7 +137,7 @@ size_t netplan_build_dns_response(struct bytes plan, struct bytes query, bool mu
     if (address != 0 &&
         (parsed_query.question.type == DNSMSG_A || parsed_query.question.type == DNSMSG_ANY)) {
         put_u32_be(data, address);
-        (void)dnsmsg_write_record(&w, &(struct dnsmsg_output_record){
+        (void)dnsmsg_write_record(&w, &(struct dnsmsg_record_to_write){
                                           .type = DNSMSG_A,
                                           .ttl_s = NAME_TTL_S,
                                           .owner_at = DNSMSG_HEADER,

@@ -195,7 +195,7 @@ struct dnsmsg_writer {
 
 /* A record to write. Its data is split into `before`, `names` and `after`, as in struct
  * dnsmsg_record. */
-struct dnsmsg_output_record {
+struct dnsmsg_record_to_write {
     enum dnsmsg_section section;
     uint16_t type;
     uint16_t class; /* 0 means class IN */
@@ -214,7 +214,7 @@ void dnsmsg_write_begin(struct dnsmsg_writer *w, uint8_t *dest, size_t max,
                         const struct dnsmsg_query *query);
 /* Appends a record. Records must be written in section order. Returns false if the record does not
  * fit. */
-bool dnsmsg_write_record(struct dnsmsg_writer *w, const struct dnsmsg_output_record *record);
+bool dnsmsg_write_record(struct dnsmsg_writer *w, const struct dnsmsg_record_to_write *record);
 /* Like dnsmsg_write_record, but for a record that was read from another message. */
 bool dnsmsg_copy_record(struct dnsmsg_writer *w, const struct dnsmsg_record *record);
 

@@ -108,7 +108,8 @@ void dnsmsg_write_begin(struct dnsmsg_writer *w, uint8_t *dest, size_t max,
     }
 }
 
-static bool append_record_fields(struct dnsmsg_writer *w, const struct dnsmsg_output_record *record)
+static bool append_record_fields(struct dnsmsg_writer *w,
+                                 const struct dnsmsg_record_to_write *record)
 {
     bool is_known = record->owner_at != 0 && record->owner_at <= DNSMSG_POINTER_MAX;
     if (!(is_known ? append_name_pointer(w, record->owner_at)
@@ -132,7 +133,7 @@ static bool append_record_fields(struct dnsmsg_writer *w, const struct dnsmsg_ou
     return fits;
 }
 
-bool dnsmsg_write_record(struct dnsmsg_writer *w, const struct dnsmsg_output_record *record)
+bool dnsmsg_write_record(struct dnsmsg_writer *w, const struct dnsmsg_record_to_write *record)
 {
     size_t len = w->len;
     uint8_t known_count = w->known_count;
@@ -147,13 +148,13 @@ bool dnsmsg_write_record(struct dnsmsg_writer *w, const struct dnsmsg_output_rec
 
 bool dnsmsg_copy_record(struct dnsmsg_writer *w, const struct dnsmsg_record *record)
 {
-    struct dnsmsg_output_record out = {.section = record->section,
-                                       .type = record->type,
-                                       .class = record->class,
-                                       .ttl_s = record->ttl_s,
-                                       .owner = dnsmsg_name_bytes(&record->owner),
-                                       .before = record->before,
-                                       .after = record->after};
+    struct dnsmsg_record_to_write out = {.section = record->section,
+                                         .type = record->type,
+                                         .class = record->class,
+                                         .ttl_s = record->ttl_s,
+                                         .owner = dnsmsg_name_bytes(&record->owner),
+                                         .before = record->before,
+                                         .after = record->after};
     for (size_t i = 0; i < record->name_count; i++) {
         out.names[i] = dnsmsg_name_bytes(&record->names[i]);
     }

@@ -61,10 +61,10 @@ static void an_answer_has_pointers_but_in_srv_and_stays_whole_when_it_is_full(vo
     uint8_t dest[DNSMSG_PLAIN_MAX];
     enum dnsmsg_rcode code = DNSMSG_REFUSED;
     assert_true(dnsmsg_read_query(BYTES_LITERAL(HEAD "\1x\2in\0\0\1\0\1"), &query, &code));
-    struct dnsmsg_output_record out = {.type = DNSMSG_CNAME,
-                                       .ttl_s = 7,
-                                       .owner = bytes_of("\1x\2in", 6),
-                                       .names = {bytes_of("\1y\2in", 6)}};
+    struct dnsmsg_record_to_write out = {.type = DNSMSG_CNAME,
+                                         .ttl_s = 7,
+                                         .owner = bytes_of("\1x\2in", 6),
+                                         .names = {bytes_of("\1y\2in", 6)}};
     dnsmsg_write_begin(&w, dest, sizeof(dest), &query);
     assert_true(dnsmsg_write_record(&w, &out));
     out.type = DNSMSG_SRV;
