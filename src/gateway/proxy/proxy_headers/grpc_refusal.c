@@ -26,7 +26,7 @@ static enum grpc_status grpc_status_of_refusal(const struct gw_refusal *refusal)
     if (refusal->status == 0 || refusal_has_reason(refusal, GATEWAY_REASON_CONNECT_TIMEOUT)) {
         return GRPC_UNAVAILABLE;
     }
-    return grpc_status_of_http(refusal->status);
+    return grpc_status_from_http(refusal->status);
 }
 
 void gw_grpc_refusal_fields(struct gw_exchange *ex, const struct gw_refusal *refusal,

@@ -130,7 +130,7 @@ void http_grpc_respond(struct http_exchange *exchange, const struct http_answer 
     /* Clients retry after UNAVAILABLE, but not after the RESOURCE_EXHAUSTED that 429 maps to. */
     const enum grpc_status status = answer->status == 200   ? GRPC_OK
                                     : answer->status == 429 ? GRPC_UNAVAILABLE
-                                                            : grpc_status_of_http(answer->status);
+                                                            : grpc_status_from_http(answer->status);
     finish_call(exchange->call, status, answer->body);
 }
 

@@ -35,7 +35,7 @@ uint16_t grpc_status_to_http(enum grpc_status status)
     return statuses[status];
 }
 
-enum grpc_status grpc_status_of_http(uint16_t status)
+enum grpc_status grpc_status_from_http(uint16_t status)
 {
     switch (status) {
     case 400:

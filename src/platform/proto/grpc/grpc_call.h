@@ -41,7 +41,7 @@ enum grpc_status grpc_status_read(struct bytes text);
 /* Returns the HTTP status that means the same as `status`. */
 uint16_t grpc_status_to_http(enum grpc_status status);
 /* Returns the gRPC status for a request that a proxy rejects with this HTTP status. */
-enum grpc_status grpc_status_of_http(uint16_t status);
+enum grpc_status grpc_status_from_http(uint16_t status);
 
 /* Parses the value of grpc-timeout, such as "250m", into microseconds, rounded up. Returns false if
  * the value is malformed. */
