@@ -73,7 +73,7 @@ static void release_received_data(struct http_grpc_call *call)
 }
 
 /* Frees the exchange of a call that has its result. */
-static void release_exchange(struct http_grpc_call *call)
+static void free_call_http_exchange(struct http_grpc_call *call)
 {
     struct http_conn *conn = call->grpc->conn;
     call->exchange->call = NULL;
@@ -122,7 +122,7 @@ static void finish_call(struct http_grpc_call *call, enum grpc_status status, st
     check_allocated(nghttp2_submit_response(call->grpc->session, call->id, fields,
                                             status == GRPC_OK ? 2 : COUNT_OF(fields),
                                             status == GRPC_OK ? &body : NULL) == 0);
-    release_exchange(call);
+    free_call_http_exchange(call);
 }
 
 void http_grpc_respond(struct http_exchange *exchange, const struct http_answer *answer)
@@ -143,7 +143,7 @@ static void free_call(struct http_grpc_call *call)
 {
     struct http_exchange *exchange = call->exchange;
     if (exchange != NULL && !exchange->handed_out) {
-        release_exchange(call);
+        free_call_http_exchange(call);
     } else if (exchange != NULL) {
         exchange->call = NULL;
         exchange->conn = NULL;
