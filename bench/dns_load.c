@@ -19,7 +19,7 @@ enum {
 static struct {
     struct loop *loop;
     struct udp_socket udps[WINDOW];
-    struct udp_addresses path;
+    struct udp_peer_and_local_address path;
     uint64_t services;
     uint16_t type;
     uint64_t good;

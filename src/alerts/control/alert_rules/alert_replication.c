@@ -115,8 +115,8 @@ static void propose_alert_command(struct loop_timer *timer);
 static void retry_rekey(struct alert_rules_controller *rules)
 {
     if (rules->must_rekey) {
-        loop_timer_ensure(rules->controller.loop, &rules->save_timer, REKEY_RETRY_DELAY,
-                          propose_alert_command);
+        loop_timer_after_if_unset(rules->controller.loop, &rules->save_timer, REKEY_RETRY_DELAY,
+                                  propose_alert_command);
     }
 }
 
@@ -169,5 +169,5 @@ void alert_rules_rekey_soon(struct alert_rules_controller *rules)
 
 void alert_rules_save_soon(struct alert_rules_controller *rules)
 {
-    loop_timer_ensure(rules->controller.loop, &rules->save_timer, 0, propose_alert_command);
+    loop_timer_after_if_unset(rules->controller.loop, &rules->save_timer, 0, propose_alert_command);
 }

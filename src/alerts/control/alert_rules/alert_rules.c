@@ -321,7 +321,8 @@ static void reload_rules(struct loop_timer *timer);
 
 static void schedule_rules_reload(struct alert_rules_controller *rules)
 {
-    loop_timer_ensure(rules->controller.loop, &rules->read_timer, RELOAD_DELAY, reload_rules);
+    loop_timer_after_if_unset(rules->controller.loop, &rules->read_timer, RELOAD_DELAY,
+                              reload_rules);
 }
 
 static void on_rules_snapshot(struct node_reading *reading, enum err err,

@@ -220,7 +220,7 @@ enum err change_notify_poll(struct node_edge *edge, topic_set wanted,
                             struct change_notify_cursor *cursor, topic_set *ret_changed)
 {
     struct topics *t = node_topics(edge);
-    loop_timer_ensure(t->loop, &t->idle_timer, WATCH_IDLE_TIME, unwatch_idle_topics);
+    loop_timer_after_if_unset(t->loop, &t->idle_timer, WATCH_IDLE_TIME, unwatch_idle_topics);
     for (int i = 0; i < TOPIC_COUNT; i++) {
         if ((wanted & ~t->watched & TOPIC_BIT(i)) != 0) {
             TRY(watch_topic(t, (enum change_topic)i));

@@ -192,7 +192,7 @@ static void on_gossip_round(struct loop_timer *timer)
 static enum err collect_overload_problem(struct problem_source *source, struct problem_list *found)
 {
     const struct loop *loop = CONTAINER_OF(source, struct gossip, overload)->controller.loop;
-    if (suspicion_self_is_overloaded(loop_suspicion_clock(loop), loop_now(loop))) {
+    if (suspicion_self_is_overloaded(loop_local_stall_clock(loop), loop_now(loop))) {
         problem_add(found, &(struct problem){.code = PROBLEM_NODE_OVERLOADED});
     }
     return ERR_OK;

@@ -401,7 +401,7 @@ static struct web_cached_body *new_body(struct web *web, struct bytes key, uint6
     list_init(&body->link);
     mark_body_used(body);
     map_insert(&web->bodies, &body->node, hash);
-    loop_timer_ensure(web->loop, &web->sweep, SWEEP_PAUSE, evict_unused_bodies);
+    loop_timer_after_if_unset(web->loop, &web->sweep, SWEEP_PAUSE, evict_unused_bodies);
     return body;
 }
 

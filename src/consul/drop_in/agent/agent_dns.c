@@ -48,7 +48,7 @@ struct agent_dns_query {
     bool by_tcp;
     /* the TCP connection; NULL if it has closed or the query came over UDP */
     struct dns_tcp_client *client;
-    struct udp_addresses path;
+    struct udp_peer_and_local_address path;
     size_t max; /* maximum size of the response, in bytes */
     struct dnsmsg_query query;
     struct dns_forward_request forward;
@@ -143,7 +143,8 @@ static void forward_lookup(struct agent_dns_query *lookup, struct bytes message)
 /* Parses a DNS query and forwards or rejects it. Returns false, without responding, if `message` is
  * not a query. */
 static bool handle_dns_query(struct agent *agent, struct bytes message,
-                             struct dns_tcp_client *client, const struct udp_addresses *path)
+                             struct dns_tcp_client *client,
+                             const struct udp_peer_and_local_address *path)
 {
     size_t capacity = agent->conf->has_dns_settings ? DNS_OVERRIDE_QUERY_MAX : message.len;
     struct agent_dns_query *lookup = mem_alloc(sizeof(*lookup) + capacity);
@@ -225,7 +226,7 @@ static void tcp_client_on_idle(struct loop_timer *timer)
  * message is preceded by its length (RFC 1035 section 4.2.2). */
 static void tcp_client_next_query(struct dns_tcp_client *client)
 {
-    const struct udp_addresses path = {.peer = client->peer};
+    const struct udp_peer_and_local_address path = {.peer = client->peer};
     size_t len = client->in.len >= 2 ? dnsmsg_get_u16(client->in.data) : 0;
     if (client->lookup != NULL || client->out.len > 0) {
         return;

@@ -64,7 +64,7 @@ static void on_sync_timer(struct loop_timer *timer);
 
 static void schedule_sync(struct curator_mirror *mirror, clk_ns time)
 {
-    loop_timer_ensure(mirror->controller.loop, &mirror->sync_timer, time, on_sync_timer);
+    loop_timer_after_if_unset(mirror->controller.loop, &mirror->sync_timer, time, on_sync_timer);
 }
 
 /* ---- tasks ----------------------------------------------------------------------------------- */

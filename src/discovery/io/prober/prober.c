@@ -163,7 +163,7 @@ static void rearm_loop_stall_timer(struct loop_timer *timer);
 static void arm_loop_stall_timer(struct prober *prober)
 {
     if (prober->network_slots.free < PROBER_ATTEMPTS_MAX) {
-        loop_timer_ensure(prober->loop, &prober->tick, TICK, rearm_loop_stall_timer);
+        loop_timer_after_if_unset(prober->loop, &prober->tick, TICK, rearm_loop_stall_timer);
     }
 }
 

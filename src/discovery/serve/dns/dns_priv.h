@@ -112,7 +112,7 @@ struct dns_request {
     struct dns_conn *conn; /* NULL if the query arrived by UDP; the response then goes to `path` */
     /* if not NULL, gets the response instead of `conn` or `path` */
     struct dns_forward_request *forward;
-    struct udp_addresses path;
+    struct udp_peer_and_local_address path;
     size_t max;     /* maximum response size in bytes */
     bool is_remote; /* true if the query came from another machine */
     bool may_recurse;

@@ -30,7 +30,7 @@ struct dns_conn {
     struct dns_thread_state *edge;
     struct list link;
     struct tcp_conn tcp;
-    struct udp_addresses path;
+    struct udp_peer_and_local_address path;
     struct loop_timer idle;
     struct loop_call work;
     struct buf in;
@@ -244,7 +244,7 @@ void dns_conn_end_pending_query(struct dns_conn *conn)
 void dns_on_accept(struct tcp_listener *listener, int fd)
 {
     struct dns_thread_state *edge = CONTAINER_OF(listener, struct dns_thread_state, listener);
-    struct udp_addresses path;
+    struct udp_peer_and_local_address path;
     if (net_peer_addr(fd, &path.peer) != ERR_OK || net_local_addr(fd, &path.local) != ERR_OK) {
         (void)close(fd);
         return;

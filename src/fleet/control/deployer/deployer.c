@@ -133,8 +133,8 @@ static struct tracked_service *find_or_add_service(struct deployer *deployer, st
     service->name = bytes_of(memcpy(service->name_data, name.data, name.len), name.len);
     list_init(&service->stale);
     map_insert(&deployer->services, &service->node, hash);
-    loop_timer_ensure(deployer->controller.loop, &deployer->tick_timer, DEPLOYER_TICK,
-                      on_deployer_tick);
+    loop_timer_after_if_unset(deployer->controller.loop, &deployer->tick_timer, DEPLOYER_TICK,
+                              on_deployer_tick);
     return service;
 }
 

@@ -91,8 +91,8 @@ static void cache_registry_entry(struct supervised_instance *it,
     if (check->status != REGISTRY_PASSING && it->lifecycle.is_ready) {
         send_instance_heartbeat(it);
     }
-    loop_timer_ensure(s->controller.loop, &s->heartbeat_timer, HEARTBEAT_INTERVAL,
-                      on_heartbeat_due);
+    loop_timer_after_if_unset(s->controller.loop, &s->heartbeat_timer, HEARTBEAT_INTERVAL,
+                              on_heartbeat_due);
 }
 
 static enum err read_registration(void *context, struct table_txn *txn)

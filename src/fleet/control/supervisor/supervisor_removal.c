@@ -173,7 +173,7 @@ static void check_node_removal(struct loop_timer *timer)
 void supervisor_removal_watch(struct supervisor *s)
 {
     struct supervisor_node_removal_watch *removal = &s->removal;
-    loop_timer_ensure(s->controller.loop, &removal->timer, CHECK_EVERY, check_node_removal);
+    loop_timer_after_if_unset(s->controller.loop, &removal->timer, CHECK_EVERY, check_node_removal);
 }
 
 void supervisor_removal_start_monitor(struct supervisor *s)

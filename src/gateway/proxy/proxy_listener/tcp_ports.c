@@ -154,7 +154,7 @@ static void reconcile_ports(struct gateway_edge *edge)
         }
     }
     if (!is_complete) {
-        loop_timer_ensure(edge->loop, &edge->ports_retry, RETRY_EVERY, on_port_retry_timer);
+        loop_timer_after_if_unset(edge->loop, &edge->ports_retry, RETRY_EVERY, on_port_retry_timer);
     }
 }
 

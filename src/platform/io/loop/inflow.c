@@ -34,7 +34,7 @@ static _Atomic uint64_t held_bytes;
 static _Atomic uint64_t evicted;
 
 /* Returns the size of each half (reserved and unreserved) of one loop's budget. */
-static size_t budget_half_bytes(void)
+static size_t half_loop_budget_bytes(void)
 {
     size_t bytes = INFLOW_BYTES / budget_count;
     return bytes > LOOP_BYTES_MIN ? bytes : LOOP_BYTES_MIN;
@@ -80,7 +80,7 @@ static void schedule_eviction_check(struct request_memory_budget *budget, clk_ns
  * allowed if no other request has a reservation. */
 static bool can_reserve_memory(const struct request_memory_budget *budget, size_t size)
 {
-    return budget->reserved_bytes == 0 || budget->reserved_bytes + size <= budget_half_bytes();
+    return budget->reserved_bytes == 0 || budget->reserved_bytes + size <= half_loop_budget_bytes();
 }
 
 static void restart_stall_window(struct inflow *flow)
@@ -157,7 +157,7 @@ void inflow_update(struct inflow *flow, size_t held, size_t size)
         }
     }
     schedule_eviction_check(
-        budget, budget->unreserved_bytes > budget_half_bytes() ? 0 : REVIEW_UNCONTENDED);
+        budget, budget->unreserved_bytes > half_loop_budget_bytes() ? 0 : REVIEW_UNCONTENDED);
 }
 
 void inflow_release(struct inflow *flow)
@@ -240,7 +240,7 @@ static void on_eviction_check_timer(struct loop_timer *timer)
         evict_matching_requests(&budget->reserved, is_below_min_rate);
         resume_waiting_requests(budget);
     }
-    while (budget->unreserved_bytes > budget_half_bytes()) {
+    while (budget->unreserved_bytes > half_loop_budget_bytes()) {
         evict_request(CONTAINER_OF(budget->unreserved.next, struct inflow, link));
     }
     if (budget->unreserved_bytes + budget->reserved_bytes > 0) {

@@ -143,8 +143,9 @@ static inline bool loop_timer_is_set(const struct loop_timer *timer)
 }
 
 /* Like loop_timer_after, but leaves a timer that is already set unchanged. */
-static inline void loop_timer_ensure(struct loop *loop, struct loop_timer *timer, clk_ns delay,
-                                     void (*on_fire)(struct loop_timer *timer))
+static inline void loop_timer_after_if_unset(struct loop *loop, struct loop_timer *timer,
+                                             clk_ns delay,
+                                             void (*on_fire)(struct loop_timer *timer))
 {
     if (!loop_timer_is_set(timer)) {
         loop_timer_after(loop, timer, delay, on_fire);

@@ -35,7 +35,7 @@ void loop_share_delays(struct loop *loop, struct loop *other)
     mutex_unlock(&loop->delays.monitor->lock);
 }
 
-const struct suspicion_local_stall_clock *loop_suspicion_clock(const struct loop *loop)
+const struct suspicion_local_stall_clock *loop_local_stall_clock(const struct loop *loop)
 {
     return &loop->delays.copy;
 }

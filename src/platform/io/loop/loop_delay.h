@@ -13,12 +13,12 @@
 /* Makes `loop` share the monitor of `other`. Call it before the first turn of `loop`. */
 void loop_share_delays(struct loop *loop, struct loop *other);
 /* Returns the delays that were known when this turn started. Borrowed until the next turn. */
-const struct suspicion_local_stall_clock *loop_suspicion_clock(const struct loop *loop);
+const struct suspicion_local_stall_clock *loop_local_stall_clock(const struct loop *loop);
 
 /* Returns how far the suspicion clock is behind loop_now(). */
 static inline clk_ns loop_suspicion_lag(const struct loop *loop)
 {
-    return suspicion_clock_lag(loop_suspicion_clock(loop), loop_now(loop));
+    return suspicion_clock_lag(loop_local_stall_clock(loop), loop_now(loop));
 }
 
 /* Returns the time on the suspicion clock. It steps back when another thread reports a delay. */

@@ -20,7 +20,7 @@ enum {
 
 struct udp_message_slot {
     struct iovec iov;
-    struct udp_addresses path; /* addresses of an outgoing datagram */
+    struct udp_peer_and_local_address path; /* addresses of an outgoing datagram */
     _Alignas(struct cmsghdr)
         uint8_t control[CMSG_SPACE(sizeof(struct in6_pktinfo)) + CMSG_SPACE(sizeof(uint16_t))];
 };
@@ -211,13 +211,13 @@ uint8_t *udp_reserve_send(struct udp_socket *socket, size_t max)
     return next_send_buffer(b);
 }
 
-void udp_send(struct udp_socket *socket, const struct udp_addresses *path, size_t len)
+void udp_send(struct udp_socket *socket, const struct udp_peer_and_local_address *path, size_t len)
 {
     struct udp_batch_buffers *b = socket->batches;
     CHECK(b->out_count < b->size && len <= b->out_max - b->out_len);
     struct udp_message_slot *slot = &b->slots[b->size + b->out_count++];
     slot->iov = (struct iovec){next_send_buffer(b), len};
-    slot->path = path != NULL ? *path : (struct udp_addresses){.peer = {.len = 0}};
+    slot->path = path != NULL ? *path : (struct udp_peer_and_local_address){.peer = {.len = 0}};
     b->out_len += len;
     loop_defer(socket->loop, &socket->flush, on_udp_flush);
 }

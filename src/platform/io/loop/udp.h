@@ -26,13 +26,13 @@ enum {
 
 /* The remote and local addresses of a datagram, as the socket reports them. They may be
  * IPv4-mapped; see net_addr_unmap. */
-struct udp_addresses {
+struct udp_peer_and_local_address {
     struct net_addr peer;
     struct net_addr local; /* set only if the socket listens on all addresses */
 };
 
 struct udp_datagram {
-    struct udp_addresses path;
+    struct udp_peer_and_local_address path;
     struct bytes data;
 };
 
@@ -81,7 +81,7 @@ void udp_recv_start(struct udp_socket *socket, udp_recv_fn *on_recv);
 uint8_t *udp_reserve_send(struct udp_socket *socket, size_t max);
 /* Sends the first `len` bytes of the buffer from udp_reserve_send, within the current loop
  * iteration. Pass NULL as `path` for a connected socket. */
-void udp_send(struct udp_socket *socket, const struct udp_addresses *path, size_t len);
+void udp_send(struct udp_socket *socket, const struct udp_peer_and_local_address *path, size_t len);
 /* Closes the socket. Datagrams already passed to udp_send are still sent, and on_recv is not called
  * again. Call this only once. */
 void udp_close(struct udp_socket *socket, void (*on_closed)(struct udp_socket *socket));

@@ -44,7 +44,7 @@ static void searches_on_tick(struct loop_timer *timer)
 void searches_start_ticking(struct search_service *searches)
 {
     struct loop *loop = searches->controller.loop;
-    loop_timer_ensure(loop, &searches->tick, WIRE_TICK, searches_on_tick);
+    loop_timer_after_if_unset(loop, &searches->tick, WIRE_TICK, searches_on_tick);
 }
 
 static void searches_on_message(struct lanes_handler *handler,
