@@ -310,9 +310,9 @@ static uint64_t next_pause_ms(struct probe *probe)
 static bool should_ignore_timeout(struct probe *probe, enum registry_status status)
 {
     const struct loop *loop = probe->prober->loop;
-    return suspicion_excuses_timeout(&probe->attempts, status == REGISTRY_CRITICAL,
-                                     CLK_MS(probe->def.timeout_ms), loop_now(loop),
-                                     loop_suspicion_lag(loop));
+    return suspicion_is_timeout_from_own_lag(&probe->attempts, status == REGISTRY_CRITICAL,
+                                             CLK_MS(probe->def.timeout_ms), loop_now(loop),
+                                             loop_suspicion_lag(loop));
 }
 
 void probe_finish_attempt(struct probe *probe, enum registry_status status, struct bytes output)

@@ -52,8 +52,8 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
     const struct manifest_probe *given =
         probe == LIFECYCLE_READY ? &it->manifest.health.ready : &it->manifest.health.live;
     it->probes[probe].is_pending = false;
-    if (suspicion_excuses_timeout(&it->probes[probe].attempts, !passes, given->timeout,
-                                  loop_now(loop), loop_suspicion_lag(loop))) {
+    if (suspicion_is_timeout_from_own_lag(&it->probes[probe].attempts, !passes, given->timeout,
+                                          loop_now(loop), loop_suspicion_lag(loop))) {
         supervised_probes_schedule(it);
         return;
     }

@@ -57,8 +57,8 @@ void suspicion_start_attempt(struct suspicion_probe_attempts *attempts, clk_ns n
     attempts->lag_at_start = lag;
 }
 
-bool suspicion_excuses_timeout(struct suspicion_probe_attempts *attempts, bool has_failed,
-                               clk_ns timeout, clk_ns now, clk_ns lag)
+bool suspicion_is_timeout_from_own_lag(struct suspicion_probe_attempts *attempts, bool has_failed,
+                                       clk_ns timeout, clk_ns now, clk_ns lag)
 {
     const clk_ns took = now - attempts->started_at;
     const clk_ns lost = lag > attempts->lag_at_start ? lag - attempts->lag_at_start : 0;

@@ -59,8 +59,8 @@ void suspicion_start_attempt(struct suspicion_probe_attempts *attempts, clk_ns n
 /* Ends an attempt. Returns true if its failure must not count, because the attempt timed out and
  * the target has not had half of `timeout` on the suspicion clock yet. Fewer than
  * SUSPICION_SLOWDOWN / 2 attempts in a row are excused. */
-bool suspicion_excuses_timeout(struct suspicion_probe_attempts *attempts, bool has_failed,
-                               clk_ns timeout, clk_ns now, clk_ns lag);
+bool suspicion_is_timeout_from_own_lag(struct suspicion_probe_attempts *attempts, bool has_failed,
+                                       clk_ns timeout, clk_ns now, clk_ns lag);
 
 /* True if `suspects` of `total` are at least `least`, and at least a quarter. */
 bool suspicion_is_mass_failure(uint64_t suspects, uint64_t total, uint64_t least);

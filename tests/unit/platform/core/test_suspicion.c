@@ -68,11 +68,14 @@ static void timeouts_are_excused_only_while_slow_and_not_for_ever(void **state)
     struct suspicion_probe_attempts attempts = {0};
     const clk_ns timeout = CLK_S(1);
     suspicion_start_attempt(&attempts, START, 0);
-    assert_false(suspicion_excuses_timeout(&attempts, true, timeout, START + timeout, 0));
-    assert_false(suspicion_excuses_timeout(&attempts, true, timeout, START + timeout - 1, timeout));
-    assert_false(suspicion_excuses_timeout(&attempts, false, timeout, START + timeout, timeout));
+    assert_false(suspicion_is_timeout_from_own_lag(&attempts, true, timeout, START + timeout, 0));
+    assert_false(
+        suspicion_is_timeout_from_own_lag(&attempts, true, timeout, START + timeout - 1, timeout));
+    assert_false(
+        suspicion_is_timeout_from_own_lag(&attempts, false, timeout, START + timeout, timeout));
     int excused = 0;
-    while (suspicion_excuses_timeout(&attempts, true, timeout, START + CLK_S(9), CLK_S(9))) {
+    while (
+        suspicion_is_timeout_from_own_lag(&attempts, true, timeout, START + CLK_S(9), CLK_S(9))) {
         assert_true(++excused < SUSPICION_SLOWDOWN / 2);
     }
     assert_int_equal(excused, SUSPICION_SLOWDOWN / 2 - 1);
