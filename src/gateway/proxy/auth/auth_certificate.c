@@ -133,8 +133,8 @@ static void reject_with_reason_or_421(const struct gw_auth_request *request,
     const struct bytes name = without_final_dot(tls_peer_server_name(session));
     const struct bytes host =
         without_final_dot(http1_span_bytes(request->head->host_name, request->data));
-    const bool is_misdirected =
-        !tls_peer_was_requested(session) || (name.len > 0 && !bytes_eq_nocase(name, host));
+    const bool is_misdirected = !tls_peer_certificate_was_requested(session) ||
+                                (name.len > 0 && !bytes_eq_nocase(name, host));
     if (is_misdirected && !needs_client_certificate(request->ex->edge->auth, host)) {
         reject_host_without_client_certs(request);
         return;

@@ -128,7 +128,7 @@ void tls_peer_request_certificate(struct tls *tls, const struct tls_ca_list *aut
 
 /* ---- the established session ----------------------------------------------------------------- */
 
-bool tls_peer_was_requested(const struct tls *tls)
+bool tls_peer_certificate_was_requested(const struct tls *tls)
 {
     return tls->peer_requested;
 }

@@ -34,7 +34,7 @@ void tls_context_on_hello(struct tls_context *context, tls_hello_fn *on_hello, v
 void tls_peer_request_certificate(struct tls *tls, const struct tls_ca_list *authorities);
 
 /* True if the session's handshake has called tls_peer_request_certificate. */
-bool tls_peer_was_requested(const struct tls *tls);
+bool tls_peer_certificate_was_requested(const struct tls *tls);
 /* True if the handshake has accepted any certificate, so that only tls_peer_verify can judge it. */
 bool tls_peer_is_unverified(const struct tls *tls);
 /* Returns the server name that the client requested, or an empty slice. The session owns it. */
