@@ -142,7 +142,7 @@ static enum err end_failed_sessions(struct txn_execution *run)
 
 static enum err run_all_or_none(struct txn_execution *run)
 {
-    struct apply_undo undo;
+    struct apply_undo_log undo;
     undo_begin(&undo, &run->a);
     enum err err = run_ops(run);
     bool stays = err == ERR_OK && !run->failed;

@@ -64,7 +64,7 @@ struct shared_config_apply_ctx {
     enum shared_config_change_source origin;
     enum tree_refusal refused; /* why the tree rejected the last write, or TREE_OK */
     bool undoes;               /* `undo` is active */
-    struct apply_undo undo;
+    struct apply_undo_log undo;
     struct buf before; /* with `after`: copies of values, since a write invalidates borrowed data */
     struct buf after;
     struct buf body;

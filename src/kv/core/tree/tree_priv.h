@@ -179,7 +179,7 @@ struct tree_work {
     bool totals_changed;
     enum tree_refusal refused; /* TREE_OK unless the command has been rejected */
     bool many;                 /* the command has several operations, which must be atomic */
-    struct apply_undo undo;
+    struct apply_undo_log undo;
     bool counted; /* this command has already counted a subtree for a quota */
     /* count only the first znodes of a quota now, and the rest in background steps */
     bool counts_later;

@@ -75,17 +75,17 @@ struct apply_result {
     char reason[APPLY_REASON_MAX]; /* human-readable reason for a rejection; otherwise "" */
 };
 
-struct apply_undo;
+struct apply_undo_log;
 struct machine_table;
 struct tree_twin;
 
 struct apply {
     struct table_txn *txn;
-    uint64_t index;             /* index of the log entry, > 0 */
-    clk_ms time_ms;             /* timestamp of the log entry */
-    struct bytes principal;     /* the identity that requested the command */
-    struct apply_sink *changes; /* receives change notifications; may be NULL */
-    struct apply_undo *undo;    /* NULL if writes are final; see undo.h */
+    uint64_t index;              /* index of the log entry, > 0 */
+    clk_ms time_ms;              /* timestamp of the log entry */
+    struct bytes principal;      /* the identity that requested the command */
+    struct apply_sink *changes;  /* receives change notifications; may be NULL */
+    struct apply_undo_log *undo; /* NULL if writes are final; see undo.h */
     /* NULL unless znodes are also exposed elsewhere, such as in the KV store */
     struct tree_twin *twin;
     struct buf *record; /* scratch buffer for one encoded record, up to TABLE_VALUE_MAX */

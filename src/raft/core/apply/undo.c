@@ -9,10 +9,10 @@ enum {
     BELOW = 2
 };
 
-void undo_begin(struct apply_undo *undo, struct apply *a)
+void undo_begin(struct apply_undo_log *undo, struct apply *a)
 {
     CHECK(a->undo == NULL);
-    *undo = (struct apply_undo){.err = ERR_OK};
+    *undo = (struct apply_undo_log){.err = ERR_OK};
     buf_init(&undo->replaced, UNDO_REPLACED_MAX);
     buf_init(&undo->tables, UNDO_CHANGES_MAX);
     buf_init(&undo->changes, UNDO_CHANGES_MAX);
@@ -20,7 +20,7 @@ void undo_begin(struct apply_undo *undo, struct apply *a)
     table_set_undo_log(a->txn, &undo->replaced);
 }
 
-void undo_hold(struct apply_undo *undo, const struct apply_change *change)
+void undo_hold(struct apply_undo_log *undo, const struct apply_change *change)
 {
     struct writer tables = writer_of(&undo->tables);
     struct writer w = writer_of(&undo->changes);
@@ -34,12 +34,12 @@ void undo_hold(struct apply_undo *undo, const struct apply_change *change)
     }
 }
 
-size_t undo_change_count(const struct apply_undo *undo)
+size_t undo_change_count(const struct apply_undo_log *undo)
 {
     return undo->tables.len / 2;
 }
 
-static void send_deferred_change_notices(struct apply_undo *undo, struct apply *a)
+static void send_deferred_change_notices(struct apply_undo_log *undo, struct apply *a)
 {
     struct reader tables = reader_of(buf_bytes(&undo->tables));
     struct reader r = reader_of(buf_bytes(&undo->changes));
@@ -55,7 +55,7 @@ static void send_deferred_change_notices(struct apply_undo *undo, struct apply *
     }
 }
 
-enum err undo_end(struct apply_undo *undo, struct apply *a, bool keep)
+enum err undo_end(struct apply_undo_log *undo, struct apply *a, bool keep)
 {
     enum err err = ERR_OK;
     CHECK(a->undo == undo);

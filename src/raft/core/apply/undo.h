@@ -22,22 +22,22 @@ enum {
     UNDO_CHANGES_MAX = 32 * 1024 * 1024
 };
 
-struct apply_undo {
+struct apply_undo_log {
     struct buf replaced;
     struct buf tables;  /* per change: table u8 | flags u8 (1 deleted, 2 below) */
     struct buf changes; /* per change: what u8 | key blob | more blob */
     enum err err;       /* ERR_FULL if a change notification did not fit */
 };
 
-void undo_begin(struct apply_undo *undo, struct apply *a);
+void undo_begin(struct apply_undo_log *undo, struct apply *a);
 /* If `keep` is true, keeps the writes and sends the held-back change notifications. Otherwise rolls
  * back all writes. Errors: ERR_NO_SPACE, ERR_IO. */
-ERR_CHECKED enum err undo_end(struct apply_undo *undo, struct apply *a, bool keep);
+ERR_CHECKED enum err undo_end(struct apply_undo_log *undo, struct apply *a, bool keep);
 
 /* Returns the number of held-back change notifications. */
-size_t undo_change_count(const struct apply_undo *undo);
+size_t undo_change_count(const struct apply_undo_log *undo);
 
 /* Holds back a change notification until undo_end. Called by apply_report. */
-void undo_hold(struct apply_undo *undo, const struct apply_change *change);
+void undo_hold(struct apply_undo_log *undo, const struct apply_change *change);
 
 #endif
