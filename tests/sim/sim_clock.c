@@ -37,7 +37,7 @@ clk_ms sim_clock_lead_ms(void *self, raft_group_id group, clk_ms last_ms)
 {
     const struct sim_node *node = self;
     const int64_t ahead_ms = (int64_t)(last_ms - sim_clock_cluster_ms(node));
-    const clk_ms lead_ms = clocks_group_ahead_ms_needed(node->clock.clocks, group, ahead_ms);
+    const clk_ms lead_ms = clocks_next_group_time_ahead_ms(node->clock.clocks, group, ahead_ms);
     clocks_set_group_time_ahead(node->clock.clocks, group, lead_ms);
     return lead_ms;
 }

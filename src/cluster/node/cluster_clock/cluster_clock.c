@@ -389,7 +389,7 @@ clk_ms cluster_clock_update_group_offset(struct cluster_clock *self, raft_group_
 {
     const clk_ms now_ms = clocks_cluster_ms(&self->clocks, clk_uptime_us());
     const clk_ms lead_ms =
-        clocks_group_ahead_ms_needed(&self->clocks, group, (int64_t)(last_ms - now_ms));
+        clocks_next_group_time_ahead_ms(&self->clocks, group, (int64_t)(last_ms - now_ms));
     if (lead_ms != clocks_group_time_ahead_ms(&self->clocks, group)) {
         log_event(LOG_CLOCK_GROUP_AHEAD, "group=%u lead_ms=%llu", group,
                   (unsigned long long)lead_ms);

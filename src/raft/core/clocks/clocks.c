@@ -341,8 +341,8 @@ clk_ms clocks_group_time_ahead_ms(const struct cluster_clock_sync *clocks, uint3
     return at < clocks->lead_count ? clocks->leads[at].lead_ms : 0;
 }
 
-clk_ms clocks_group_ahead_ms_needed(const struct cluster_clock_sync *clocks, uint32_t group,
-                                    int64_t ahead_ms)
+clk_ms clocks_next_group_time_ahead_ms(const struct cluster_clock_sync *clocks, uint32_t group,
+                                       int64_t ahead_ms)
 {
     const clk_ms lead_ms = clocks_group_time_ahead_ms(clocks, group);
     const bool grows =

@@ -117,8 +117,8 @@ bool clocks_skew_ms(const struct cluster_clock_sync *clocks, uint32_t node, int6
 clk_ms clocks_group_time_ahead_ms(const struct cluster_clock_sync *clocks, uint32_t group);
 /* Returns the lead (offset from cluster time) that a group needs if its log has an entry ahead_ms
  * later than cluster time. The result is never below the group's current lead. */
-clk_ms clocks_group_ahead_ms_needed(const struct cluster_clock_sync *clocks, uint32_t group,
-                                    int64_t ahead_ms);
+clk_ms clocks_next_group_time_ahead_ms(const struct cluster_clock_sync *clocks, uint32_t group,
+                                       int64_t ahead_ms);
 /* Sets how far the group's time is ahead of cluster time. 0 removes the lead. */
 void clocks_set_group_time_ahead(struct cluster_clock_sync *clocks, uint32_t group, clk_ms lead_ms);
 

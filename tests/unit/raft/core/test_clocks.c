@@ -304,7 +304,7 @@ static void a_paused_machine_catches_up_and_loses_its_false_leads(void **state)
     world->at[3].booted_us += HOUR / 2;
     world->now_us += HOUR;
     clocks_set_group_time_ahead(clocks_of(3), 7,
-                                clocks_group_ahead_ms_needed(clocks_of(3), 7, HOUR / 2 / 1000));
+                                clocks_next_group_time_ahead_ms(clocks_of(3), 7, HOUR / 2 / 1000));
     assert_int_equal(clocks_group_time_ahead_ms(clocks_of(3), 7), HOUR / 2 / 1000);
     run_for(5 * SECOND);
     assert_times(0, 0);
@@ -314,17 +314,17 @@ static void a_paused_machine_catches_up_and_loses_its_false_leads(void **state)
 static void a_lead_grows_only_by_more_than_clocks_differ_and_is_saved(void **state)
 {
     (void)state;
-    assert_int_equal(clocks_group_ahead_ms_needed(clocks_of(1), 7, CLOCKS_STEP_THRESHOLD_MS), 0);
+    assert_int_equal(clocks_next_group_time_ahead_ms(clocks_of(1), 7, CLOCKS_STEP_THRESHOLD_MS), 0);
     clocks_set_group_time_ahead(clocks_of(1), 7, 60000);
-    assert_int_equal(clocks_group_ahead_ms_needed(clocks_of(1), 7, -1), 60000);
-    assert_int_equal(clocks_group_ahead_ms_needed(clocks_of(1), 7, 61000), 60000);
-    assert_int_equal(clocks_group_ahead_ms_needed(clocks_of(1), 7, 70000), 70000);
+    assert_int_equal(clocks_next_group_time_ahead_ms(clocks_of(1), 7, -1), 60000);
+    assert_int_equal(clocks_next_group_time_ahead_ms(clocks_of(1), 7, 61000), 60000);
+    assert_int_equal(clocks_next_group_time_ahead_ms(clocks_of(1), 7, 70000), 70000);
     run_for(SECOND);
     power_off(1);
     start(1);
     assert_int_equal(clocks_group_time_ahead_ms(clocks_of(1), 7), 60000);
     /* an estimate makes none */
-    assert_int_equal(clocks_group_ahead_ms_needed(clocks_of(1), 8, 70000), 0);
+    assert_int_equal(clocks_next_group_time_ahead_ms(clocks_of(1), 8, 70000), 0);
 }
 
 static void peers_of_a_released_version_leave_a_node_to_its_own_clock(void **state)
