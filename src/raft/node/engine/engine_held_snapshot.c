@@ -48,7 +48,8 @@ static void feed_committed_position_to_raft(struct engine *engine, raft_group_id
 }
 
 /* Returns the index of the last entry that is both in the local log and covered by the snapshot. */
-static raft_index last_common_index(struct engine *engine, const struct engine_group *group)
+static raft_index last_log_index_in_snapshot(struct engine *engine,
+                                             const struct engine_group *group)
 {
     const struct held_snapshot *held = group->held_snapshot;
     const struct raft_snapshot_meta *meta = &held->meta;
@@ -73,7 +74,7 @@ static bool must_wait_for_stream_payload_sync(struct engine *engine, struct engi
     if (held->ticket != 0) {
         return true;
     }
-    raft_index common = last_common_index(engine, group);
+    raft_index common = last_log_index_in_snapshot(engine, group);
     if (common <= held->synced) {
         return false;
     }
