@@ -51,7 +51,7 @@ enum {
 #define SILENCE_TIMEOUT    CLK_S(5)
 
 /* A queued message that is sent in slices, or that waits behind such a message. */
-struct sliced_message {
+struct fragmented_outgoing_message {
     struct list link;
     uint8_t to;
     size_t len;
@@ -108,7 +108,7 @@ static bool free_conn(struct lanes_conn *conn)
     for (int i = 0; i < LANES_KINDS; i++) {
         struct list *link = NULL;
         while ((link = list_pop_front(&conn->flows[i].sliced)) != NULL) {
-            mem_free(CONTAINER_OF(link, struct sliced_message, link));
+            mem_free(CONTAINER_OF(link, struct fragmented_outgoing_message, link));
         }
         buf_done(&conn->flows[i].parts);
     }
@@ -228,8 +228,8 @@ enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_messag
                        body);
         return ERR_OK;
     }
-    struct sliced_message *message = mem_resize(NULL, sizeof(*message) + body.len);
-    *message = (struct sliced_message){.to = (uint8_t)to, .len = body.len};
+    struct fragmented_outgoing_message *message = mem_resize(NULL, sizeof(*message) + body.len);
+    *message = (struct fragmented_outgoing_message){.to = (uint8_t)to, .len = body.len};
     bytes_copy(message->data, body);
     list_push_back(&flow->sliced, &message->link);
     return ERR_OK;
@@ -240,7 +240,8 @@ enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_messag
 static size_t append_next_slice(struct lanes_conn *conn, uint8_t kind, size_t budget)
 {
     struct list *queue = &conn->flows[kind].sliced;
-    struct sliced_message *message = CONTAINER_OF(queue->next, struct sliced_message, link);
+    struct fragmented_outgoing_message *message =
+        CONTAINER_OF(queue->next, struct fragmented_outgoing_message, link);
     size_t left = message->len - message->sent;
     struct bytes part = bytes_of(message->data + message->sent, left < budget ? left : budget);
     bool more = part.len < left;
