@@ -67,7 +67,7 @@ void peers_listen_on_new_address(struct peers *peers, const struct net_addr *add
               net_addr_format(addr, text));
 }
 
-void peers_listen_on_routed_address(struct peers *peers)
+void peers_listen_on_outbound_address(struct peers *peers)
 {
     const struct net_addr first = peers_listen_addr(peers);
     if (peers->tls == NULL || reach_is_local_addr(&first)) {

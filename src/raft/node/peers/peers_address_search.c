@@ -213,7 +213,7 @@ static void on_search_timer(struct loop_timer *timer)
         resolve_and_probe_seed(seed);
     }
     if (!has_name) {
-        peers_listen_on_routed_address(peers);
+        peers_listen_on_outbound_address(peers);
     }
     /* Also probe the former addresses of this node and of connected peers, because two nodes may
      * have swapped addresses. */

@@ -296,7 +296,7 @@ void peers_join_lost(struct peers_conn *conn, const char *reason);
 void peers_listen_on_new_address(struct peers *peers, const struct net_addr *addr);
 /* Like peers_listen_on_new_address, for a node without a host name: uses the machine's address on
  * the route to a peer. */
-void peers_listen_on_routed_address(struct peers *peers);
+void peers_listen_on_outbound_address(struct peers *peers);
 void peers_move_end(struct peers *peers);
 
 /* peers_relay_choice.c: when to use a relay */
