@@ -88,7 +88,7 @@ struct diff_size_estimate {
     uint64_t waste_max;
 };
 
-static enum err add_pair_to_estimate(void *context, const struct snapshot_pair *pair)
+static enum err add_row_pair_to_size_estimate(void *context, const struct snapshot_pair *pair)
 {
     struct diff_size_estimate *weight = context;
     if (pair->now != NULL) {
@@ -117,7 +117,7 @@ static bool is_incremental_worthwhile(struct snapshot_diff diff, struct snapshot
     struct diff_size_estimate weight = {.whole = snapshot_empty_size(&header->meta),
                                         .waste = on_disk > size ? on_disk - size : 0,
                                         .waste_max = size / part};
-    diff.each = add_pair_to_estimate;
+    diff.each = add_row_pair_to_size_estimate;
     diff.context = &weight;
     /* A file smaller than one chunk is as cheap to write in full as incrementally. */
     if (size < SNAPSHOT_CHUNK_BYTES || chain->count == SNAPSHOT_CHAIN_MAX ||
