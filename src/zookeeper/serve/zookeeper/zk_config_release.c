@@ -3,21 +3,21 @@
 #include "config_release/config_release.h"
 #include "zookeeper/zk_priv.h"
 
-struct config_release_client {
+struct client_address_lookup_context {
     const struct zk_conn *conn;
     char scratch[CONFIG_RELEASE_NODE_MAX];
 };
 
 static struct bytes address_of_client(void *context)
 {
-    struct config_release_client *who = context;
+    struct client_address_lookup_context *who = context;
     return config_release_reader(node_edge_node(who->conn->edge->node), who->conn->ip,
                                  who->scratch);
 }
 
 enum err zk_node_get(const struct zk_read *read, struct bytes path, struct tree_node *ret_node)
 {
-    struct config_release_client who = {.conn = read->conn};
+    struct client_address_lookup_context who = {.conn = read->conn};
     const struct shared_config_ask query = {
         .name = path, .address = address_of_client, .context = &who};
     TRY(tree_get(read->txn, path, ret_node));
@@ -29,8 +29,8 @@ enum err zk_node_get(const struct zk_read *read, struct bytes path, struct tree_
 static bool is_affected_watcher(void *context, const struct watcher *watcher)
 {
     const struct shared_config_canary_change *notification = context;
-    struct config_release_client who = {.conn =
-                                            CONTAINER_OF_CONST(watcher, struct zk_conn, watcher)};
+    struct client_address_lookup_context who = {
+        .conn = CONTAINER_OF_CONST(watcher, struct zk_conn, watcher)};
     return shared_config_list_has(notification->addresses, address_of_client(&who));
 }
 

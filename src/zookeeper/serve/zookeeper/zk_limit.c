@@ -44,7 +44,7 @@ void zk_log_limit(struct zk_conn *conn, enum zk_limit_kind limit)
 }
 
 /* True for /zookeeper/quota/PATH/zookeeper_limits if PATH is too deep to have a quota. */
-static bool is_too_deep_quota(struct bytes path)
+static bool is_quota_path_too_deep(struct bytes path)
 {
     const size_t own_components = 3;
     size_t components = 0;
@@ -69,7 +69,7 @@ void zk_log_write_limits(struct zk_conn *conn, const struct jute_request *reques
         zk_log_limit(conn, ZK_LIMIT_ACL_IDENTITY);
     } else if (tree_acl_is_too_large(acl, &client)) {
         zk_log_limit(conn, ZK_LIMIT_ACL_BYTES);
-    } else if (is_too_deep_quota(request->path)) {
+    } else if (is_quota_path_too_deep(request->path)) {
         zk_log_limit(conn, ZK_LIMIT_QUOTA_DEPTH);
     }
 }
