@@ -31,11 +31,11 @@ static struct {
 __typeof__(node_edge_loop) __wrap_node_edge_loop;
 __typeof__(loop_now) __wrap_loop_now;
 __typeof__(loop_wall_ms) __wrap_loop_wall_ms;
-__typeof__(load_report_set_listener) __wrap_load_report_listen;
+__typeof__(load_report_set_listener) __wrap_load_report_set_listener;
 __typeof__(load_report_is_recent_for_node) __wrap_load_report_is_recent_for_node;
 __typeof__(search_start) __wrap_search_start;
 __typeof__(search_cancel) __wrap_search_cancel;
-__typeof__(backlog_send_request) __wrap_backlog_request;
+__typeof__(backlog_send_request) __wrap_backlog_send_request;
 
 struct loop *__wrap_node_edge_loop(struct node_edge *edge)
 {
@@ -55,7 +55,7 @@ clk_ms __wrap_loop_wall_ms(struct loop *loop)
     return the.now / CLK_MS(1);
 }
 
-void __wrap_load_report_listen(struct load_report *reporter, struct load_report_listener *listener)
+void __wrap_load_report_set_listener(struct load_report *reporter, struct load_report_listener *listener)
 {
     (void)reporter;
     the.listener = listener;
@@ -82,7 +82,7 @@ void __wrap_search_cancel(struct search *search)
     (void)search;
 }
 
-enum err __wrap_backlog_request(struct backlog_service *backlogs, struct bytes service,
+enum err __wrap_backlog_send_request(struct backlog_service *backlogs, struct bytes service,
                                 struct bytes queue)
 {
     (void)backlogs;
