@@ -1,6 +1,7 @@
 core_sources += files(
   'rollout.c',
   'rollout_release_command.c',
+  'rollout_failure.c',
   'rollout_instance.c',
   'rollout_job.c',
   'rollout_mass_failure.c',

@@ -5,6 +5,7 @@
  * plan.
  *   rollout.c                  loads the rows and writes the plan
  *   rollout_release.c          advances the phases of a release, and sets the instance count
+ *   rollout_failure.c          decides whether a candidate release has failed
  *   rollout_release_command.c  runs the `release` command
  *   rollout_reconcile.c          starts and stops server instances to match the phase and the count
  *   rollout_rebalance.c        moves instances to even out their spread
@@ -280,6 +281,25 @@ void rollout_explain_lost_volumes(struct rollout_service_evaluation *eval,
 /* Appends the volumes of a new instance to the plan. */
 ERR_CHECKED enum err rollout_append_volumes(const struct rollout_instance *instance,
                                             struct buf *to);
+
+/* ---- rollout_failure.c ----------------------------------------------------------------------- */
+
+/* True if the release is a rollback or is identical to the stable release. Such a release has run
+ * before and needs no testing. */
+bool rollout_has_run_before(const struct rollout_service_evaluation *eval,
+                            const struct rollout_release *release);
+/* Returns the duration of the current canary step or monitoring period, measured from step_ms. */
+clk_ns rollout_step_duration(const struct rollout_service_evaluation *eval);
+/* True if the candidate has had too few requests for a verdict. Always false for a service without
+ * a port, which receives no requests. */
+bool rollout_has_low_traffic(const struct rollout_service_evaluation *eval);
+/* True if the canary step has lasted for its own duration and for rollout.hold_max. */
+bool rollout_has_step_reached_max_duration(struct rollout_service_evaluation *eval);
+/* True if the candidate has made no progress for rollout.deadline. Waits that the manifest requires
+ * do not count, nor does the time before this leader's election. */
+bool rollout_is_overdue(struct rollout_service_evaluation *eval);
+/* Returns why the candidate has failed, or an empty string. */
+struct bytes rollout_find_candidate_failure(struct rollout_service_evaluation *eval);
 
 /* ---- rollout_release_command.c --------------------------------------------------------------- */
 

@@ -17,12 +17,6 @@
 
 #define RUNNING_COMMAND BYTES_LITERAL("running the release command")
 
-enum {
-    /* a release fails after this many attempts in which a node reported that it cannot start the
-     * instance */
-    UNSTARTED_TRIES = 3
-};
-
 static void enter_phase(struct rollout_service_evaluation *eval, struct rollout_release *release,
                         enum fleet_release_phase phase, struct bytes reason)
 {
@@ -81,26 +75,21 @@ static void end_candidate(struct rollout_service_evaluation *eval, enum fleet_re
     eval->deployment.baseline = BYTES_LITERAL("");
 }
 
-/* True if the release is a rollback or is identical to the stable release. Such a release has run
- * before and needs no testing. */
-static bool has_run_before(const struct rollout_service_evaluation *eval,
-                           const struct rollout_release *release)
-{
-    return release->row.repeats != 0 ||
-           (eval->stable != NULL && bytes_eq(eval->stable->row.hash, release->row.hash));
-}
-
 static bool needs_monitoring(const struct rollout_service_evaluation *eval)
 {
-    return eval->stable != NULL && !has_run_before(eval, eval->candidate) &&
+    return eval->stable != NULL && !rollout_has_run_before(eval, eval->candidate) &&
            eval->service.promoted_release != eval->candidate->number &&
            eval->candidate->manifest->rollout.watch > 0;
 }
 
-static void fail_candidate(struct rollout_service_evaluation *eval, struct bytes reason)
+static void end_candidate_if_failed(struct rollout_service_evaluation *eval)
 {
+    const struct bytes reason = rollout_find_candidate_failure(eval);
+    if (reason.len == 0) {
+        return;
+    }
     bool has_served = eval->candidate->row.phase >= FLEET_CANARY && eval->stable != NULL &&
-                      !has_run_before(eval, eval->candidate);
+                      !rollout_has_run_before(eval, eval->candidate);
     end_candidate(eval, has_served ? FLEET_ROLLED_BACK : FLEET_FAILED, reason);
 }
 
@@ -111,7 +100,7 @@ static void finish_testing(struct rollout_service_evaluation *eval, struct bytes
     if (eval->candidate->manifest->job.given) {
         end_candidate(eval, FLEET_STABLE, reason);
     } else {
-        bool is_known = has_run_before(eval, eval->candidate);
+        bool is_known = rollout_has_run_before(eval, eval->candidate);
         enter_phase(eval, eval->candidate, is_known ? FLEET_PROMOTING : FLEET_PLACING, reason);
     }
 }
@@ -123,7 +112,7 @@ static void supersede_candidate(struct rollout_service_evaluation *eval,
                                 const struct rollout_release *newer)
 {
     const struct rollout_release *old = eval->candidate;
-    if (is_rolled_back_by(old, newer) && !has_run_before(eval, old)) {
+    if (is_rolled_back_by(old, newer) && !rollout_has_run_before(eval, old)) {
         end_candidate(eval, FLEET_ROLLED_BACK, describe_rollback(eval, newer));
     } else if (old->row.phase == FLEET_WATCHING) {
         end_candidate(
@@ -157,7 +146,7 @@ static void begin_rollout(struct rollout_service_evaluation *eval, struct rollou
         eval->deployment.count = (uint32_t)max_u64(release->manifest->scale.min, 1);
         eval->deployment.count_ms = eval->now_ms;
     }
-    if (has_run_before(eval, release)) {
+    if (rollout_has_run_before(eval, release)) {
         uint32_t again = release->row.repeats != 0 ? release->row.repeats : eval->deployment.stable;
         finish_testing(eval, ROLLOUT_FORMAT(eval, "same as release %u", again));
     } else if (release->manifest->test.gate.len > 0) {
@@ -176,7 +165,8 @@ static void begin_rollout(struct rollout_service_evaluation *eval, struct rollou
 static bool is_candidate_on_trial(const struct rollout_service_evaluation *eval)
 {
     return eval->candidate != NULL && eval->candidate->row.phase >= FLEET_PLACING &&
-           eval->candidate->row.phase <= FLEET_PROMOTING && !has_run_before(eval, eval->candidate);
+           eval->candidate->row.phase <= FLEET_PROMOTING &&
+           !rollout_has_run_before(eval, eval->candidate);
 }
 
 static bool has_canaries(const struct rollout_service_evaluation *eval)
@@ -287,186 +277,6 @@ static void update_instance_count(struct rollout_service_evaluation *eval,
                                                         deployment->count, count, why);
         deployment->count = count;
         deployment->count_ms = eval->now_ms;
-    }
-}
-
-/* ---- detecting a failed candidate ------------------------------------------------------------ */
-
-/* Each fault_of_ function returns the reason why the candidate has failed, or an empty string if it
- * has not failed. */
-
-static struct bytes find_test_failure(struct rollout_service_evaluation *eval)
-{
-    uint32_t unstarted = 0;
-    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
-         instance = instance->next) {
-        if (instance->release != eval->candidate || instance->row.role == FLEET_SERVER) {
-            continue;
-        }
-        unstarted += rollout_cannot_start(instance);
-        if (unstarted == UNSTARTED_TRIES || rollout_command_is_lost(instance) ||
-            (instance->row.desired != FLEET_GONE && rollout_has_ended(instance) &&
-             rollout_exited_by_own_fault(instance) && !rollout_exited_successfully(instance))) {
-            struct bytes what = rollout_describe_instance(eval, instance);
-            const char *which = instance->row.role == FLEET_GATE ? "test.gate" : "test.smoke";
-            return ROLLOUT_FORMAT(eval, "%s failed: %.*s",
-                                  rollout_is_release_command(instance) ? "the release command"
-                                                                       : which,
-                                  BYTES_PRINT(what));
-        }
-    }
-    return BYTES_LITERAL("");
-}
-
-static struct bytes find_instance_failure(struct rollout_service_evaluation *eval)
-{
-    const struct rollout_instance *crashed = NULL;
-    const struct rollout_instance *unstarted = NULL;
-    uint64_t crashes = 0;
-    bool is_any_ready = false;
-    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
-         instance = instance->next) {
-        if (instance->release != eval->candidate || instance->row.role != FLEET_SERVER ||
-            instance->row.desired == FLEET_GONE) {
-            continue;
-        }
-        if (rollout_has_ended(instance) && rollout_exited_by_own_fault(instance)) {
-            return rollout_describe_instance(eval, instance);
-        }
-        uint64_t own = max_u64(instance->report.restarts, rollout_exited_by_own_fault(instance));
-        crashes += own;
-        crashed = own > 0 ? instance : crashed;
-        unstarted = rollout_cannot_start(instance) ? instance : unstarted;
-        is_any_ready = is_any_ready || rollout_is_ready(instance);
-    }
-    /* Ignore restarts for a release that has run before: its adopted instances carry their earlier
-     * restart counts. */
-    if (crashed != NULL && crashes > eval->candidate->manifest->rollout.fail.restarts &&
-        !has_run_before(eval, eval->candidate)) {
-        return rollout_describe_instance(eval, crashed);
-    }
-    if (unstarted != NULL && !is_any_ready && eval->deployment.reschedules + 1 >= UNSTARTED_TRIES &&
-        eval->candidate->row.phase == FLEET_PLACING) {
-        return rollout_describe_instance(eval, unstarted);
-    }
-    return BYTES_LITERAL("");
-}
-
-/* Returns the duration of the current canary step or monitoring period, measured from step_ms. */
-static clk_ns step_duration(const struct rollout_service_evaluation *eval)
-{
-    const struct manifest *manifest = eval->candidate->manifest;
-    struct manifest_canary_step step = {0};
-    if (eval->candidate->row.phase == FLEET_WATCHING) {
-        return manifest->rollout.watch;
-    }
-    return manifest_canary_step_at(manifest, eval->deployment.step, &step) ? step.hold : 0;
-}
-
-static bool is_step_running(const struct rollout_service_evaluation *eval)
-{
-    return eval->candidate->row.phase == FLEET_CANARY && eval->deployment.step_ms != 0;
-}
-
-/* True if the candidate has had too few requests for a verdict. Always false for a service without
- * a port, which receives no requests. */
-static bool has_low_traffic(const struct rollout_service_evaluation *eval)
-{
-    return eval->analysis.verdict == ROLLOUT_TOO_FEW &&
-           eval->candidate->manifest->listen != MANIFEST_LISTEN_NONE;
-}
-
-static bool has_step_reached_max_duration(struct rollout_service_evaluation *eval)
-{
-    clk_ns longest = max_u64(step_duration(eval), eval->candidate->manifest->rollout.hold_max);
-    return rollout_is_due(eval, eval->deployment.step_ms + rollout_ns_to_ms(longest));
-}
-
-static struct bytes find_traffic_failure(struct rollout_service_evaluation *eval)
-{
-    const struct manifest_rollout *rollout = &eval->candidate->manifest->rollout;
-    if (eval->deployment.step_ms != 0 && eval->analysis.verdict == ROLLOUT_FAIL) {
-        return eval->analysis.verdict_reason.len > 0
-                   ? eval->analysis.verdict_reason
-                   : BYTES_LITERAL("requests to the release are failing");
-    }
-    /* A new leader counts requests from zero, so also wait for hold_max after the election. */
-    if (is_step_running(eval) && has_low_traffic(eval) &&
-        rollout->low_traffic == MANIFEST_ROLLBACK && has_step_reached_max_duration(eval) &&
-        rollout_is_due(eval, eval->round->input->led_ms + rollout_ns_to_ms(rollout->hold_max))) {
-        return BYTES_LITERAL("too few requests to evaluate the canary within rollout.hold_max, and "
-                             "rollout.low_traffic is rollback");
-    }
-    return BYTES_LITERAL("");
-}
-
-/* True if the candidate has made no progress for rollout.deadline. Waits that the manifest requires
- * do not count, nor does the time before this leader's election. */
-static bool is_rollout_overdue(struct rollout_service_evaluation *eval)
-{
-    const struct manifest *manifest = eval->candidate->manifest;
-    const struct fleet_rollout_state *deployment = &eval->deployment;
-    clk_ms since_ms = max_u64(deployment->progress_ms, eval->round->input->led_ms);
-    clk_ms waits_ms = 0;
-    if (is_step_running(eval) || eval->candidate->row.phase == FLEET_WATCHING) {
-        clk_ns hold = step_duration(eval);
-        if (is_step_running(eval) && has_low_traffic(eval) &&
-            manifest->rollout.low_traffic != MANIFEST_WAIT) {
-            hold = max_u64(hold, manifest->rollout.hold_max);
-        }
-        since_ms = max_u64(since_ms, deployment->step_ms + rollout_ns_to_ms(hold));
-    }
-    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
-         instance = instance->next) {
-        if ((instance->release == eval->candidate || rollout_is_release_command(instance)) &&
-            rollout_is_alive(instance)) {
-            clk_ns own = instance->row.role != FLEET_SERVER
-                             ? instance->release->manifest->test.timeout
-                             : manifest->rollout.healthy;
-            waits_ms = max_u64(waits_ms, rollout_ns_to_ms(own));
-        }
-    }
-    return rollout_is_due(eval, since_ms + waits_ms + rollout_ns_to_ms(manifest->rollout.deadline));
-}
-
-static struct bytes describe_stall(struct rollout_service_evaluation *eval)
-{
-    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
-         instance = instance->next) {
-        if (instance->release == eval->candidate && instance->row.desired != FLEET_GONE &&
-            !rollout_is_ready(instance) && !rollout_exited_successfully(instance)) {
-            return rollout_describe_instance(eval, instance);
-        }
-    }
-    if (is_step_running(eval) && eval->analysis.verdict != ROLLOUT_PASS) {
-        return has_low_traffic(eval)
-                   ? BYTES_LITERAL("too few requests to evaluate the canary")
-                   : BYTES_LITERAL("no request metrics are available for the canary");
-    }
-    return eval->deployment.waiting.len > 0
-               ? eval->deployment.waiting
-               : BYTES_LITERAL("instances do not stay ready for rollout.healthy");
-}
-
-static struct bytes find_deadline_failure(struct rollout_service_evaluation *eval)
-{
-    if (eval->candidate->row.phase == FLEET_WATCHING || !is_rollout_overdue(eval)) {
-        return BYTES_LITERAL("");
-    }
-    struct bytes what = describe_stall(eval);
-    return ROLLOUT_FORMAT(eval, "no progress for %s (rollout.deadline): %.*s",
-                          rollout_duration_text(eval, eval->candidate->manifest->rollout.deadline),
-                          BYTES_PRINT(what));
-}
-
-static void check_candidate_failure(struct rollout_service_evaluation *eval)
-{
-    struct bytes failure = find_instance_failure(eval);
-    failure = failure.len > 0 ? failure : find_test_failure(eval);
-    failure = failure.len > 0 ? failure : find_traffic_failure(eval);
-    failure = failure.len > 0 ? failure : find_deadline_failure(eval);
-    if (failure.len > 0) {
-        fail_candidate(eval, failure);
     }
 }
 
@@ -622,10 +432,10 @@ static void advance_canary_step(struct rollout_service_evaluation *eval,
     } else if (!rollout_is_due(eval, deployment->step_ms + rollout_ns_to_ms(step.hold)) ||
                group->settled == 0 || eval->analysis.verdict == ROLLOUT_NO_DATA) {
         return;
-    } else if (!has_low_traffic(eval)) {
+    } else if (!rollout_has_low_traffic(eval)) {
         begin_canary_step(eval, deployment->step + 1, "the previous step passed");
     } else if (manifest->rollout.low_traffic == MANIFEST_PROMOTE &&
-               has_step_reached_max_duration(eval)) {
+               rollout_has_step_reached_max_duration(eval)) {
         begin_canary_step(eval, deployment->step + 1,
                           "the previous step had too few requests, but no failures");
     }
@@ -657,13 +467,13 @@ static void advance_monitoring(struct rollout_service_evaluation *eval)
 {
     if (!needs_monitoring(eval)) {
         end_candidate(eval, FLEET_STABLE, BYTES_LITERAL("monitoring was ended manually"));
-    } else if (!rollout_is_due(eval,
-                               eval->deployment.step_ms + rollout_ns_to_ms(step_duration(eval)))) {
+    } else if (!rollout_is_due(eval, eval->deployment.step_ms +
+                                         rollout_ns_to_ms(rollout_step_duration(eval)))) {
         return;
     } else if (eval->analysis.verdict != ROLLOUT_NO_DATA) {
         end_candidate(eval, FLEET_STABLE,
                       BYTES_LITERAL("no failures during the monitoring period"));
-    } else if (is_rollout_overdue(eval)) {
+    } else if (rollout_is_overdue(eval)) {
         end_candidate(
             eval, FLEET_STABLE,
             BYTES_LITERAL(
@@ -728,7 +538,7 @@ desired_main_group(const struct rollout_service_evaluation *eval)
         group.count = (uint32_t)max_u64(group.count, is_candidate_on_trial(eval));
         group.desired = awaits_smoke_test ? FLEET_HIDDEN : FLEET_SERVING;
         group.keeps_warm = needs_monitoring(eval);
-        group.is_urgent = has_run_before(eval, group.release);
+        group.is_urgent = rollout_has_run_before(eval, group.release);
     } else if (has_canaries(eval)) {
         group.other_release = eval->candidate;
     }
@@ -776,8 +586,8 @@ void rollout_advance_releases(struct rollout_service_evaluation *eval)
         begin_rollout(eval, next);
     }
     if (eval->candidate != NULL && eval->service.stopped) {
-        bool is_done =
-            eval->candidate->row.phase == FLEET_WATCHING || has_run_before(eval, eval->candidate);
+        bool is_done = eval->candidate->row.phase == FLEET_WATCHING ||
+                       rollout_has_run_before(eval, eval->candidate);
         end_candidate(eval, is_done ? FLEET_STABLE : FLEET_FAILED,
                       BYTES_LITERAL("the service was stopped before the rollout finished"));
     }
@@ -786,7 +596,7 @@ void rollout_advance_releases(struct rollout_service_evaluation *eval)
     }
     if (eval->candidate != NULL) {
         discard_lost_tests(eval);
-        check_candidate_failure(eval);
+        end_candidate_if_failed(eval);
     }
     if (main_release(eval) != NULL) {
         update_instance_count(eval, main_release(eval)->manifest);

@@ -1,0 +1,184 @@
+/* Decides whether the candidate release has failed: by its instances, its tests, its traffic or its
+ * deadline. Each find_ function returns the reason, or an empty string if it finds no failure. */
+#include "rollout/rollout_priv.h"
+
+enum {
+    /* a release fails after this many attempts in which a node reported that it cannot start the
+     * instance */
+    UNSTARTED_TRIES = 3
+};
+
+bool rollout_has_run_before(const struct rollout_service_evaluation *eval,
+                            const struct rollout_release *release)
+{
+    return release->row.repeats != 0 ||
+           (eval->stable != NULL && bytes_eq(eval->stable->row.hash, release->row.hash));
+}
+
+static struct bytes find_test_failure(struct rollout_service_evaluation *eval)
+{
+    uint32_t unstarted = 0;
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->release != eval->candidate || instance->row.role == FLEET_SERVER) {
+            continue;
+        }
+        unstarted += rollout_cannot_start(instance);
+        if (unstarted == UNSTARTED_TRIES || rollout_command_is_lost(instance) ||
+            (instance->row.desired != FLEET_GONE && rollout_has_ended(instance) &&
+             rollout_exited_by_own_fault(instance) && !rollout_exited_successfully(instance))) {
+            struct bytes what = rollout_describe_instance(eval, instance);
+            const char *which = instance->row.role == FLEET_GATE ? "test.gate" : "test.smoke";
+            return ROLLOUT_FORMAT(eval, "%s failed: %.*s",
+                                  rollout_is_release_command(instance) ? "the release command"
+                                                                       : which,
+                                  BYTES_PRINT(what));
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+static struct bytes find_instance_failure(struct rollout_service_evaluation *eval)
+{
+    const struct rollout_instance *crashed = NULL;
+    const struct rollout_instance *unstarted = NULL;
+    uint64_t crashes = 0;
+    bool is_any_ready = false;
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->release != eval->candidate || instance->row.role != FLEET_SERVER ||
+            instance->row.desired == FLEET_GONE) {
+            continue;
+        }
+        if (rollout_has_ended(instance) && rollout_exited_by_own_fault(instance)) {
+            return rollout_describe_instance(eval, instance);
+        }
+        uint64_t own = max_u64(instance->report.restarts, rollout_exited_by_own_fault(instance));
+        crashes += own;
+        crashed = own > 0 ? instance : crashed;
+        unstarted = rollout_cannot_start(instance) ? instance : unstarted;
+        is_any_ready = is_any_ready || rollout_is_ready(instance);
+    }
+    /* Ignore restarts for a release that has run before: its adopted instances carry their earlier
+     * restart counts. */
+    if (crashed != NULL && crashes > eval->candidate->manifest->rollout.fail.restarts &&
+        !rollout_has_run_before(eval, eval->candidate)) {
+        return rollout_describe_instance(eval, crashed);
+    }
+    if (unstarted != NULL && !is_any_ready && eval->deployment.reschedules + 1 >= UNSTARTED_TRIES &&
+        eval->candidate->row.phase == FLEET_PLACING) {
+        return rollout_describe_instance(eval, unstarted);
+    }
+    return BYTES_LITERAL("");
+}
+
+clk_ns rollout_step_duration(const struct rollout_service_evaluation *eval)
+{
+    const struct manifest *manifest = eval->candidate->manifest;
+    struct manifest_canary_step step = {0};
+    if (eval->candidate->row.phase == FLEET_WATCHING) {
+        return manifest->rollout.watch;
+    }
+    return manifest_canary_step_at(manifest, eval->deployment.step, &step) ? step.hold : 0;
+}
+
+static bool is_step_running(const struct rollout_service_evaluation *eval)
+{
+    return eval->candidate->row.phase == FLEET_CANARY && eval->deployment.step_ms != 0;
+}
+
+bool rollout_has_low_traffic(const struct rollout_service_evaluation *eval)
+{
+    return eval->analysis.verdict == ROLLOUT_TOO_FEW &&
+           eval->candidate->manifest->listen != MANIFEST_LISTEN_NONE;
+}
+
+bool rollout_has_step_reached_max_duration(struct rollout_service_evaluation *eval)
+{
+    clk_ns longest =
+        max_u64(rollout_step_duration(eval), eval->candidate->manifest->rollout.hold_max);
+    return rollout_is_due(eval, eval->deployment.step_ms + rollout_ns_to_ms(longest));
+}
+
+static struct bytes find_traffic_failure(struct rollout_service_evaluation *eval)
+{
+    const struct manifest_rollout *rollout = &eval->candidate->manifest->rollout;
+    if (eval->deployment.step_ms != 0 && eval->analysis.verdict == ROLLOUT_FAIL) {
+        return eval->analysis.verdict_reason.len > 0
+                   ? eval->analysis.verdict_reason
+                   : BYTES_LITERAL("requests to the release are failing");
+    }
+    /* A new leader counts requests from zero, so also wait for hold_max after the election. */
+    if (is_step_running(eval) && rollout_has_low_traffic(eval) &&
+        rollout->low_traffic == MANIFEST_ROLLBACK && rollout_has_step_reached_max_duration(eval) &&
+        rollout_is_due(eval, eval->round->input->led_ms + rollout_ns_to_ms(rollout->hold_max))) {
+        return BYTES_LITERAL("too few requests to evaluate the canary within rollout.hold_max, and "
+                             "rollout.low_traffic is rollback");
+    }
+    return BYTES_LITERAL("");
+}
+
+bool rollout_is_overdue(struct rollout_service_evaluation *eval)
+{
+    const struct manifest *manifest = eval->candidate->manifest;
+    const struct fleet_rollout_state *deployment = &eval->deployment;
+    clk_ms since_ms = max_u64(deployment->progress_ms, eval->round->input->led_ms);
+    clk_ms waits_ms = 0;
+    if (is_step_running(eval) || eval->candidate->row.phase == FLEET_WATCHING) {
+        clk_ns hold = rollout_step_duration(eval);
+        if (is_step_running(eval) && rollout_has_low_traffic(eval) &&
+            manifest->rollout.low_traffic != MANIFEST_WAIT) {
+            hold = max_u64(hold, manifest->rollout.hold_max);
+        }
+        since_ms = max_u64(since_ms, deployment->step_ms + rollout_ns_to_ms(hold));
+    }
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if ((instance->release == eval->candidate || rollout_is_release_command(instance)) &&
+            rollout_is_alive(instance)) {
+            clk_ns own = instance->row.role != FLEET_SERVER
+                             ? instance->release->manifest->test.timeout
+                             : manifest->rollout.healthy;
+            waits_ms = max_u64(waits_ms, rollout_ns_to_ms(own));
+        }
+    }
+    return rollout_is_due(eval, since_ms + waits_ms + rollout_ns_to_ms(manifest->rollout.deadline));
+}
+
+static struct bytes describe_stall(struct rollout_service_evaluation *eval)
+{
+    for (const struct rollout_instance *instance = eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (instance->release == eval->candidate && instance->row.desired != FLEET_GONE &&
+            !rollout_is_ready(instance) && !rollout_exited_successfully(instance)) {
+            return rollout_describe_instance(eval, instance);
+        }
+    }
+    if (is_step_running(eval) && eval->analysis.verdict != ROLLOUT_PASS) {
+        return rollout_has_low_traffic(eval)
+                   ? BYTES_LITERAL("too few requests to evaluate the canary")
+                   : BYTES_LITERAL("no request metrics are available for the canary");
+    }
+    return eval->deployment.waiting.len > 0
+               ? eval->deployment.waiting
+               : BYTES_LITERAL("instances do not stay ready for rollout.healthy");
+}
+
+static struct bytes find_deadline_failure(struct rollout_service_evaluation *eval)
+{
+    if (eval->candidate->row.phase == FLEET_WATCHING || !rollout_is_overdue(eval)) {
+        return BYTES_LITERAL("");
+    }
+    struct bytes what = describe_stall(eval);
+    return ROLLOUT_FORMAT(eval, "no progress for %s (rollout.deadline): %.*s",
+                          rollout_duration_text(eval, eval->candidate->manifest->rollout.deadline),
+                          BYTES_PRINT(what));
+}
+
+struct bytes rollout_find_candidate_failure(struct rollout_service_evaluation *eval)
+{
+    struct bytes failure = find_instance_failure(eval);
+    failure = failure.len > 0 ? failure : find_test_failure(eval);
+    failure = failure.len > 0 ? failure : find_traffic_failure(eval);
+    return failure.len > 0 ? failure : find_deadline_failure(eval);
+}
