@@ -104,7 +104,7 @@ void secret_derive(const struct secret *secret, const char *label, uint8_t *ret_
     struct secret key = *secret;
     char digest[] = "SHA256";
     struct bytes info = bytes_of_str(label);
-    char text[64];
+    char text[256];
     CHECK(info.len < sizeof(text));
     memcpy(text, label, info.len);
     OSSL_PARAM params[] = {

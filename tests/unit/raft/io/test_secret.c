@@ -260,6 +260,12 @@ static void each_label_gives_another_key(void **state)
     assert_memory_equal(a, EXPECTED, sizeof(a));
     secret_derive(&secret, "flotilla test 2", b, sizeof(b));
     assert_memory_not_equal(a, b, sizeof(a));
+    char label[256] = ""; /* a label may contain the name of a service */
+    memset(label, 'a', sizeof(label) - 1);
+    secret_derive(&secret, label, a, sizeof(a));
+    label[sizeof(label) - 2] = 'b';
+    secret_derive(&secret, label, b, sizeof(b));
+    assert_memory_not_equal(a, b, sizeof(a));
 }
 
 #define SECRET_TEST(f) cmocka_unit_test_setup_teardown(f, set_up, tear_down)
