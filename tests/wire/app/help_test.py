@@ -340,6 +340,14 @@ def a_server_that_cannot_start_says_what_to_do():
                  ("deploy shop.yaml", 1, "(may_not_deploy)", "sudo")], prefix=stranger)
 
 
+def a_key_file_that_the_node_cannot_create_is_named_as_the_cause():
+    with rig.Cluster(PROGRAM, 1) as cluster:
+        node = cluster.nodes[0]
+        (node.directory / "fleet.key").symlink_to("fleet.key")  # fails like a full disk, but does not stop the node
+        (cluster.root / "one.yaml").write_text("name: one\nrun: sleep 9\n")
+        all_say([(f"deploy {cluster.root}/one.yaml --addr 127.0.0.1:{node.http}", 1, "fleet.key: Too many levels", "df -i")])
+
+
 def a_node_without_a_leader_says_who_is_missing():
     with rig.Cluster(PROGRAM, 3, start=False) as cluster:
         cluster.nodes[0].start()
@@ -371,7 +379,8 @@ CASES = [help_is_short_and_leads_to_everything, reasons_and_variables_of_the_sou
          global_flags_may_precede_the_command, version_prints_the_commit,
          a_wrong_command_line_names_the_right_one, a_missing_file_names_the_nearest, no_server_and_a_wrong_port_say_what_to_check,
          with_the_package_no_server_names_its_unit, what_is_not_there_names_its_list, what_breaks_a_rule_names_the_rules,
-         a_server_that_cannot_start_says_what_to_do, a_node_without_a_leader_says_who_is_missing,
+         a_server_that_cannot_start_says_what_to_do, a_key_file_that_the_node_cannot_create_is_named_as_the_cause,
+         a_node_without_a_leader_says_who_is_missing,
          a_missing_or_wrong_token_says_how_to_show_one]  # the last: from then on the node asks for tokens
 
 if __name__ == "__main__":

@@ -231,6 +231,7 @@ static struct {
     struct secret_ring ring;
     char key[SECRET_TEXT_MAX];
     struct net_addr key_of;
+    struct err_note key_error; /* why the local node could not create its key file, or "" */
 } owner;
 
 const char *client_token(void)
@@ -306,6 +307,10 @@ void client_find_key(const struct client *client)
         client_text(answer, "directory")[0] != '\0') {
         owner.key_of = client->addr;
         read_node_key(client_text(answer, "directory"), net_addr_port(&client->addr));
+    } else if (reply.status >= 500) {
+        char *text = owner.key_error.text;
+        (void)snprintf(text, sizeof(owner.key_error.text), "%s", client_text(answer, "error"));
+        text_hide_controls((uint8_t *)text, strlen(text));
     }
     json_decref(answer);
     http_reply_done(&reply);
@@ -464,6 +469,16 @@ static int next_of_refusal(const struct client *client, const struct error_help 
 
 int client_refused(const struct client *client, const struct http_reply *reply)
 {
+    if (owner.key_error.text[0] != '\0' &&
+        bytes_eq_str(http_reply_header(reply, BYTES_LITERAL("X-Flotilla-Reason")),
+                     "may_not_deploy")) {
+        return client_next(
+            client_fail(client, CLIENT_FAILED,
+                        "the node cannot provide the key that authorizes local users: %s",
+                        owner.key_error.text),
+            "check the free space and inodes of the node's data directory with df -h and df -i, or "
+            "run flotilla doctor");
+    }
     char text[EXPLANATION_MAX];
     json_t *json = NULL;
     struct bytes body = buf_bytes(&reply->body);
