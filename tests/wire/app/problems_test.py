@@ -28,6 +28,10 @@ def listed(node: rig.Node, token: str | None = None) -> dict[str, Any]:
     return answer.json()
 
 
+def alerts(token: str) -> str:
+    return rig.ask(WORLD.node.http, "GET", "/v1/flotilla/alerts", None, {"Authorization": f"Bearer {token}"}).text()
+
+
 def wait_problem(node: rig.Node, code: str, subject: str, *consequences: str) -> Problem:
     """Waits for a cause that has consequences with these codes."""
     def find() -> Problem | None:
@@ -88,6 +92,7 @@ def dead_letters_name_the_consumer_and_the_reason() -> None:
 
 
 def a_token_sees_only_the_number_of_problems_that_it_may_not_read() -> None:
+    WORLD.must("PUT", "/v1/flotilla/alerts/builtin/flotilla-dead-letters", {"enabled": True, "every": "300ms"})
     WORLD.must("PUT", "/v1/flotilla/breakers", {"service": "mine", "order": "open"})
     wait_problem(WORLD.node, "breaker_forced", "mine")
     WORLD.enable_acls()
@@ -99,6 +104,9 @@ def a_token_sees_only_the_number_of_problems_that_it_may_not_read() -> None:
     text = json.dumps(listed(WORLD.node, WORLD.token('subject "$JS.API.STREAM.LIST" { policy = "write" }')))
     check("PARCELS" in text and "sorter" not in text and "street" not in text, text)
     WORLD.must("PUT", "/v1/flotilla/breakers", {"service": "mine", "order": "auto"})
+    wait_until("the alert has the reason", lambda: "no such street" in alerts(WORLD.root_token), LIMIT_S, 0.2)
+    text = alerts(WORLD.token('logs = "read"'))
+    check("PARCELS" in text and "sorter" not in text and "street" not in text, text)
     for name in ("crasher", "report"):
         WORLD.must("DELETE", f"/v1/fleet/services/{name}")
     wait_until("the problems have ended", lambda: not any(one["kind"] == "service" for one in listed(WORLD.node)["problems"]), LIMIT_S, 0.2)

@@ -15,6 +15,7 @@
 #ifndef ALERT_RULES_ALERT_RULES_H
 #define ALERT_RULES_ALERT_RULES_H
 
+#include "alert_rules/alerts.h"
 #include "alert_rules/receiver.h"
 #include "ingest/ingest.h"
 #include "search/search.h"
@@ -38,8 +39,9 @@ void alert_rules_stop(struct alert_rules_controller *rules, void (*on_stopped)(v
 
 /* Writes the status of a rule into an open JSON object: "state" (ok, pending, firing, failing,
  * disabled, inactive, or unknown if this node has not evaluated the rule), "alerts", "delivery",
- * and any error as "problem". */
+ * and any error as "problem". `filter` may be NULL. */
 void alert_rules_write_rule_state(struct alert_rules_controller *rules, const struct rule *rule,
+                                  const struct alert_description_filter *filter,
                                   struct json_out *out);
 /* Writes a JSON array of {"name", "firing", "failing", "builtin"} for the rules that are firing on
  * this node, and for the stored rules that are failing. The output contains no data from log

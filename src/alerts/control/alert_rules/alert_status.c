@@ -52,6 +52,7 @@ static void write_delivery_status(const struct rule_notification_state *delivery
 }
 
 void alert_rules_write_rule_state(struct alert_rules_controller *rules, const struct rule *rule,
+                                  const struct alert_description_filter *filter,
                                   struct json_out *out)
 {
     static const struct rule_runtime unknown;
@@ -60,7 +61,7 @@ void alert_rules_write_rule_state(struct alert_rules_controller *rules, const st
     runtime = runtime != NULL ? runtime : &unknown;
     json_out_field_str(out, "state", rule_state_name(runtime, rule));
     json_out_key(out, "alerts");
-    alerts_write_json(&runtime->alerts, out);
+    alerts_write_json(&runtime->alerts, filter, out);
     write_delivery_status(&runtime->delivery, out);
     json_out_field_str(out, "problem",
                        runtime->delivery.problem.text[0] != '\0' ? runtime->delivery.problem.text

@@ -328,7 +328,8 @@ void alerts_write_label_set(struct json_out *out, struct bytes pairs, struct byt
     }
 }
 
-void alerts_write_json(const struct alert_set *alerts, struct json_out *out)
+void alerts_write_json(const struct alert_set *alerts,
+                       const struct alert_description_filter *filter, struct json_out *out)
 {
     char number[METRIC_EVAL_NUMBER_MAX];
     json_out_array(out);
@@ -343,7 +344,10 @@ void alerts_write_json(const struct alert_set *alerts, struct json_out *out)
         alerts_write_label_set(out, buf_bytes(&alert->labels), ALERT_NAME_LABEL);
         json_out_object_end(out);
         json_out_field_object(out, "annotations");
-        alerts_write_label_set(out, buf_bytes(&alert->annotations), bytes_of(NULL, 0));
+        const bool is_hidden =
+            filter != NULL && !filter->may_read(filter->context, buf_bytes(&alert->labels));
+        alerts_write_label_set(out, buf_bytes(&alert->annotations),
+                               is_hidden ? BYTES_LITERAL("description") : bytes_of(NULL, 0));
         json_out_object_end(out);
         json_out_field_bytes(out, "value", metric_eval_format_number(alert->value, number));
         alerts_write_time(out, "since", alert->found_ms);

@@ -100,7 +100,15 @@ void alerts_merge_saved_state(struct alert_set *alerts, struct bytes record,
 void alerts_write_time(struct json_out *out, const char *key, clk_ms time_ms);
 /* Writes a label set, except the label `except`, into an open JSON object. */
 void alerts_write_label_set(struct json_out *out, struct bytes pairs, struct bytes except);
-/* Writes the pending and firing alerts as a JSON array, for the API. */
-void alerts_write_json(const struct alert_set *alerts, struct json_out *out);
+
+/* Decides whether a caller may read the annotation "description" of the alert with these labels. */
+struct alert_description_filter {
+    bool (*may_read)(const void *context, struct bytes labels);
+    const void *context;
+};
+
+/* Writes the pending and firing alerts as a JSON array, for the API. `filter` may be NULL. */
+void alerts_write_json(const struct alert_set *alerts,
+                       const struct alert_description_filter *filter, struct json_out *out);
 
 #endif

@@ -15,9 +15,25 @@
 #include "text/url.h"
 
 struct rule_json_context {
-    struct alert_rules_controller *rules;
+    const struct web_ask *request;
     struct json_out *out;
 };
+
+static bool may_read_dead_letter(const void *request, struct bytes labels)
+{
+    return web_may_read_dead_letters(request, labels_get(labels, BYTES_LITERAL("stream")));
+}
+
+/* The description of an alert about dead letters quotes the headers of a message. */
+static void write_rule_state(const struct rule_json_context *listing, const struct rule *rule)
+{
+    const struct alert_description_filter filter = {may_read_dead_letter, listing->request};
+    const struct builtin_rule_compat_override *override = NULL;
+    const bool is_filtered = rule->is_builtin && builtin_rule_covers_problem_code(
+                                                     rule->name, PROBLEM_DEAD_LETTERS, &override);
+    alert_rules_write_rule_state(api_context(listing->request), rule, is_filtered ? &filter : NULL,
+                                 listing->out);
+}
 
 static void write_duration_field(struct json_out *out, const char *key, uint64_t ms)
 {
@@ -47,7 +63,7 @@ static enum err write_rule(void *context, const struct rule *rule)
     alerts_write_label_set(listing->out, rule->annotations, bytes_of(NULL, 0));
     json_out_object_end(listing->out);
     json_out_field_bool(listing->out, "builtin", rule->is_builtin);
-    alert_rules_write_rule_state(listing->rules, rule, listing->out);
+    write_rule_state(listing, rule);
     json_out_object_end(listing->out);
     return listing->out->err;
 }
@@ -55,7 +71,7 @@ static enum err write_rule(void *context, const struct rule *rule)
 enum err alerts_api_write_rules(const struct web_ask *request, struct table_txn *txn,
                                 bool has_builtin, struct json_out *out)
 {
-    struct rule_json_context listing = {api_context(request), out};
+    struct rule_json_context listing = {request, out};
     json_out_field_array(out, "rules");
     enum err err = rule_for_each(txn, write_rule, &listing);
     if (err == ERR_OK && has_builtin) {

@@ -9,8 +9,6 @@
 #include "problem_monitor/problem_monitor.h"
 #include "text/text.h"
 
-#include <stdio.h>
-
 enum {
     FAILED_NAMES_MAX = 1024
 };
@@ -54,10 +52,7 @@ static bool may_read_problem(const struct web_ask *request, const struct problem
  * it. */
 static void hide_dead_letter_headers(const struct web_ask *request, struct problem *problem)
 {
-    char subject[sizeof("$JS.API.STREAM.MSG.GET.-dead") + PROBLEM_VALUE_MAX];
-    (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.MSG.GET.%.*s-dead",
-                   BYTES_PRINT(problem->subject));
-    if (web_may(request, ACCESS_SUBJECT, ACCESS_WRITE, bytes_of_str(subject))) {
+    if (web_may_read_dead_letters(request, problem->subject)) {
         return;
     }
     for (size_t i = 0; i < PROBLEM_PARAMS_MAX; i++) {

@@ -12,6 +12,8 @@
 #include "token_cache/token_cache_sender.h"
 #include "web/web_owner.h"
 
+#include <stdio.h>
+
 enum {
     SMALL_BODY_BYTES = 16 * 1024
 };
@@ -187,6 +189,15 @@ bool web_may(const struct web_ask *request, enum access_resource resource, enum 
     const struct access_holder *who = web_caller(request->http);
     return (who != NULL && access_may(who, resource, need, name)) ||
            web_has_offsite_token(request->http);
+}
+
+bool web_may_read_dead_letters(const struct web_ask *request, struct bytes stream)
+{
+    char subject[512];
+    const int len =
+        snprintf(subject, sizeof(subject), "$JS.API.STREAM.MSG.GET.%.*s-dead", BYTES_PRINT(stream));
+    return len < (int)sizeof(subject) &&
+           web_may(request, ACCESS_SUBJECT, ACCESS_WRITE, bytes_of_str(subject));
 }
 
 bool web_allows_whole_prefix(const struct web_ask *request, enum access_resource resource,

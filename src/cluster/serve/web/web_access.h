@@ -40,6 +40,8 @@ bool web_asks(const struct web_ask *request);
  * response. */
 bool web_may(const struct web_ask *request, enum access_resource resource, enum access_level need,
              struct bytes name);
+/* True if the caller may read the dead letters of `stream`. */
+bool web_may_read_dead_letters(const struct web_ask *request, struct bytes stream);
 
 static inline bool web_may_deploy(const struct web_ask *request)
 {
