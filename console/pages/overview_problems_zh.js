@@ -56,6 +56,7 @@ export default {
   tls_expired: ['{subject} 的 TLS 证书已过期'],
   tls_expiring: ['{subject} 的 TLS 证书将在 {left_ms} 后过期'],
   backup_failed: ['上一次异地备份失败', '{detail}（上次成功：{succeeded}）'],
+  local_backup_overdue: ['{subject} 的每晚备份已逾期', 'flotilla-backup.service 已有 {age_ms} 没有成功。'],
   backup_overdue: ['异地备份已逾期 {late_ms}', '计划时间之后还没有成功的备份（上次成功：{succeeded}）。'],
   notification_undelivered: ['{subject} 的通知未送达'],
   rule_failing: ['告警规则 {subject} 无法评估'],

@@ -293,6 +293,7 @@ def the_timer_makes_a_backup_that_restores_also_with_tokens():
     before = set(BACKUPS.glob("*.snap"))
     sh("systemctl daemon-reload && systemctl restart flotilla-backup.timer")
     backup = max(wait("a backup", lambda: set(BACKUPS.glob("*.snap")) - before))
+    wait("its success is recorded", pathlib.Path("/var/lib/flotilla-backup/succeeded").exists)
     shutil.rmtree(soon.parent)
     check(rig.ask(API, "DELETE", "/v1/kv/load/?recurse", headers=token).status == 200, "a mistake")
     sh(f"FLOTILLA_TOKEN=$(cat token) flotilla snapshot restore {backup} --addr 127.0.0.1:{API}")

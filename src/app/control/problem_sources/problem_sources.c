@@ -20,6 +20,7 @@ static const struct source_kind {
     [SOURCE_SERVICES] = {"services", problem_scan_failing_health_checks, CATALOG_GROUP, 0},
     [SOURCE_TRAFFIC] = {"traffic", problem_scan_traffic, CATALOG_GROUP, 0},
     [SOURCE_CERTIFICATES] = {"certificates", problem_scan_certificates, 0, CLK_S(60)},
+    [SOURCE_LOCAL_BACKUP] = {"local backup", problem_scan_local_backup, 0, 0},
 };
 
 struct source_scan_context {
@@ -80,6 +81,9 @@ static void close_sources(struct controller *controller)
     struct problem_sources *sources = CONTAINER_OF(controller, struct problem_sources, controller);
     for (size_t i = 0; i < SOURCE_COUNT; i++) {
         problem_source_remove(controller->node, &sources->at[i].source);
+    }
+    if (sources->local_backup.is_reading) {
+        jobs_stop(&sources->local_backup.job);
     }
     problem_sources_forget_restarts(sources);
     controller_end(controller);

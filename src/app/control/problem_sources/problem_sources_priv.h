@@ -3,6 +3,7 @@
 #define PROBLEM_SOURCES_PROBLEM_SOURCES_PRIV_H
 
 #include "controller/controller.h"
+#include "jobs/jobs.h"
 #include "problem/flapping.h"
 #include "problem_monitor/problem_monitor.h"
 #include "problem_sources/problem_sources.h"
@@ -14,6 +15,7 @@ enum source_id {
     SOURCE_SERVICES,
     SOURCE_TRAFFIC,
     SOURCE_CERTIFICATES,
+    SOURCE_LOCAL_BACKUP,
     SOURCE_COUNT
 };
 
@@ -23,6 +25,13 @@ struct problem_scan {
     struct problem_list *found;
     struct table_txn *txn; /* the source's group, as this node has applied it */
     clk_ms now_ms;         /* wall clock time */
+};
+
+struct local_backup_watch {
+    struct job job;
+    bool is_reading;
+    clk_ms read_ms;          /* the job's result */
+    clk_ms waiting_since_ms; /* since when no nightly backup has succeeded; 0 if none is expected */
 };
 
 struct problem_sources {
@@ -35,6 +44,7 @@ struct problem_sources {
     struct flapping_history outages[NODE_ID_MAX + 1];
     struct hash_seed seed;
     struct map restarts; /* the restart history of each deployed instance that has restarted */
+    struct local_backup_watch local_backup;
 
     struct table_source {
         struct problem_source source;
@@ -48,6 +58,7 @@ enum err problem_scan_deployments(struct problem_scan *scan);
 enum err problem_scan_failing_health_checks(struct problem_scan *scan);
 enum err problem_scan_traffic(struct problem_scan *scan);
 enum err problem_scan_certificates(struct problem_scan *scan);
+enum err problem_scan_local_backup(struct problem_scan *scan);
 
 /* Frees the restart histories. */
 void problem_sources_forget_restarts(struct problem_sources *sources);

@@ -44,10 +44,13 @@ static enum err find_rejected_writes(const struct problem_scan *scan)
     return err_ignore(err, ERR_NO_SPACE);
 }
 
-static void find_lack_of_space(const struct node_room *space, struct problem_list *found)
+static void find_lack_of_space(const struct node_room *space, const struct statvfs *disk,
+                               struct problem_list *found)
 {
+    const uint64_t warning_bytes =
+        budget_warning_bytes((uint64_t)disk->f_blocks * disk->f_frsize, space->reserve_bytes);
     const bool is_short = space->disk_is_short || space->budget.owes[BUDGET_STREAMS] > 0;
-    if (is_short || (space->free_bytes > 0 && space->free_bytes < 2 * space->reserve_bytes)) {
+    if (is_short || (space->free_bytes > 0 && space->free_bytes < warning_bytes)) {
         problem_add(found, &(struct problem){
                                .code = PROBLEM_DISK_LOW,
                                .severity = is_short ? PROBLEM_CRITICAL : PROBLEM_WARNING,
@@ -64,17 +67,15 @@ static void find_lack_of_space(const struct node_room *space, struct problem_lis
 }
 
 /* A file system without a fixed number of inodes reports 0, and so has no reserve. */
-static void find_lack_of_inodes(const char *data_dir, struct problem_list *found)
+static void find_lack_of_inodes(const struct statvfs *disk, struct problem_list *found)
 {
-    struct statvfs disk = {0};
-    (void)statvfs(data_dir, &disk);
-    const uint64_t reserve = eviction_inode_reserve(disk.f_files);
-    if (disk.f_favail < 2 * reserve) {
+    const uint64_t reserve = eviction_inode_reserve(disk->f_files);
+    if (disk->f_favail < 2 * reserve) {
         problem_add(found, &(struct problem){.code = PROBLEM_INODES_LOW,
-                                             .severity = disk.f_favail < reserve ? PROBLEM_CRITICAL
-                                                                                 : PROBLEM_WARNING,
-                                             .params = {PROBLEM_NUMBER("free", disk.f_favail),
-                                                        PROBLEM_NUMBER("inodes", disk.f_files)}});
+                                             .severity = disk->f_favail < reserve ? PROBLEM_CRITICAL
+                                                                                  : PROBLEM_WARNING,
+                                             .params = {PROBLEM_NUMBER("free", disk->f_favail),
+                                                        PROBLEM_NUMBER("inodes", disk->f_files)}});
     }
 }
 
@@ -85,8 +86,10 @@ enum err problem_scan_storage(struct problem_scan *scan)
     const struct logs_status logs =
         sources->env.logs != NULL ? logs_status(sources->env.logs) : (struct logs_status){0};
     node_status_get(sources->controller.edge, &sources->status);
-    find_lack_of_space(&status->room, scan->found);
-    find_lack_of_inodes(node_config(sources->controller.node)->data_dir, scan->found);
+    struct statvfs disk = {0};
+    (void)statvfs(node_config(sources->controller.node)->data_dir, &disk);
+    find_lack_of_space(&status->room, &disk, scan->found);
+    find_lack_of_inodes(&disk, scan->found);
     if (status->wal_has_pending && status->wal_durable_seq == sources->wal_durable_seq) {
         problem_add(scan->found, &(struct problem){.code = PROBLEM_DISK_STALLED});
     }

@@ -644,6 +644,7 @@ static void check_backups(struct findings_builder *j)
         add_finding(j, DOCTOR_WARN, "backup_old", "the latest backup in %s is %llu days old",
                     backups->path, (unsigned long long)(backups->age_s / DAY_S));
         set_advice(j, "see journalctl -u flotilla-backup for the cause; %s", make);
+        set_duplicate_of(j, listed_problem(j, "local_backup_overdue", own_node_name(j), NULL));
     } else if (backups->missing_archives > 0) {
         add_finding(j, DOCTOR_WARN, "backup_incomplete",
                     "the latest backup in %s lacks %zu of the release archives that services need",

@@ -48,3 +48,10 @@ uint64_t budget_min_free_for_new_release(uint64_t free_bytes, uint64_t reserve_b
     uint64_t floor = medium < large ? medium : large;
     return small < floor ? small : floor;
 }
+
+uint64_t budget_warning_bytes(uint64_t total_bytes, uint64_t reserve_bytes)
+{
+    const uint64_t most = UINT64_C(2) << 30;
+    const uint64_t early = total_bytes / 20 < most ? total_bytes / 20 : most;
+    return early > 2 * reserve_bytes ? early : 2 * reserve_bytes;
+}

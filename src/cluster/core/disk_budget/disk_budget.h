@@ -46,5 +46,8 @@ uint64_t budget_free_bytes_to_resume_writes(enum disk_budget_category use, uint6
  *   - a sixteenth of the reserve (at least 8 MiB), as long as a quarter of the reserve stays
  *     free. */
 uint64_t budget_min_free_for_new_release(uint64_t free_bytes, uint64_t reserve_bytes);
+/* Returns the free space below which the operator is warned: the smaller of 2 GiB and 5% of the
+ * file system, but at least two reserves. */
+uint64_t budget_warning_bytes(uint64_t total_bytes, uint64_t reserve_bytes);
 
 #endif

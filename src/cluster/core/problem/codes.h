@@ -259,6 +259,11 @@
       "The off-site backup is {late_ms} overdue",                                                  \
       "No backup has succeeded since the scheduled time (last success: {succeeded}).",             \
       "Run \"flotilla offsite status\".")                                                          \
+    X(PROBLEM_LOCAL_BACKUP_OVERDUE, "local_backup_overdue", NODE, WARNING, 2, IS_LOCAL,            \
+      "The nightly backup of {subject} is overdue",                                                \
+      "flotilla-backup.service has not succeeded for {age_ms}.",                                   \
+      "Run \"journalctl -u flotilla-backup\" on that machine, fix the cause, and run "             \
+      "\"systemctl start flotilla-backup\".")                                                      \
     /* alerting */                                                                                 \
     X(PROBLEM_NOTIFICATION_UNDELIVERED, "notification_undelivered", ALERTING, CRITICAL, 15,        \
       IS_LOCAL,                                                                                    \

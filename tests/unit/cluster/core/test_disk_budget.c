@@ -60,12 +60,23 @@ static void a_needed_release_fits_when_publishes_are_rejected(void **state)
     assert_int_equal(budget_min_free_for_new_release(1 * mib, reserve), 32 * mib);
 }
 
+static void the_warning_comes_early_on_a_large_disk_and_never_after_two_reserves(void **state)
+{
+    (void)state;
+    const uint64_t mib = UINT64_C(1) << 20;
+    assert_int_equal(budget_warning_bytes(500000 * mib, 128 * mib), 2048 * mib);
+    assert_int_equal(budget_warning_bytes(20000 * mib, 128 * mib), 1000 * mib);
+    assert_int_equal(budget_warning_bytes(1000 * mib, 128 * mib), 256 * mib);
+    assert_int_equal(budget_warning_bytes(500000 * mib, 3000 * mib), 6000 * mib);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(each_use_frees_space_before_the_next),
         cmocka_unit_test(a_use_frees_slightly_more_than_required),
         cmocka_unit_test(a_needed_release_fits_when_publishes_are_rejected),
+        cmocka_unit_test(the_warning_comes_early_on_a_large_disk_and_never_after_two_reserves),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
