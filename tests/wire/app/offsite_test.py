@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Off-site backups with restic over SFTP: the schedule, verification, a lost volume and a lost cluster.
 
-The cases after the first five are one story, in this order. `make check-restore` tells a longer one with PostgreSQL and containers.
+The cases after the first seven are one story, in this order. `make check-restore` tells a longer one with PostgreSQL and containers.
 Usage: offsite_test.py PROGRAM. Needs root.
 """
 
@@ -122,6 +122,50 @@ def a_failed_or_killed_restore_keeps_the_volumes_and_their_backup():
         expect(site.flotilla(f"offsite backup {KEY} --keep 1", 1), "its restore or move has not finished")
         site.flotilla("start db")
         check(run_in(site, "db", read) == "newer\nnewer\n", "the killed restore has changed the volumes")
+
+
+def a_service_with_a_long_name_resumes_its_restore_and_never_starts_on_mixed_volumes():
+    name, loader = "d" * 52 + "-primary", "restoring-" + "d" * 52
+    load = 'cat >"$VOLUME_ROWS/rows"; until test -e "$VOLUME_ROWS/go"; do sleep 0.1; done'
+    with Machines(1, kind=Site) as machines:
+        site = machines.all[0]
+
+        def restore_in_background():
+            site.sh(f"flotilla offsite restore-volume {KEY} rows files >output 2>&1 & echo $! >pid")
+            run_in(site, loader, "test -s $VOLUME_ROWS/rows")
+
+        def finish_restore(ending):
+            site.flotilla(f"exec {loader} -- sh -c 'touch $VOLUME_ROWS/go'", None)
+            wait_until("the restore ends", lambda: ending in (site.lib / "home/output").read_text(), 120, 0.1)
+            return (site.lib / "home/output").read_text()
+
+        wait_until("the node leads", lambda: site.api("/v1/flotilla/status").get("known_leader"), 60, 0.1)
+        deploy(site, **{**DATABASE, "name": name, "volumes": ["rows", "files"], "backup": {**DATABASE["backup"], "restore": load}})
+        run_in(site, name, "echo saved >$VOLUME_ROWS/rows")
+        site.flotilla(f"offsite init {KEY} /var/lib/repository && flotilla offsite backup {KEY}")
+        restore_in_background()
+        site.sh("kill -9 $(cat pid)")
+        run_in(site, loader, "rm $VOLUME_ROWS/rows")
+        restore_in_background()
+        finish_restore("Services started: 1")
+
+        restore_in_background()
+        deploy(site, name="reader", listen="none", volumes=["files"], run="exec sleep 9999")  # cancels the restore of this volume
+        expect(finish_restore("Next:"), "volume rows: restored", "stay stopped", f"flotilla start {name}")
+        expect(site.flotilla("ps"), "stopped")
+
+
+def a_nightly_backup_that_no_longer_succeeds_is_a_problem_while_its_timer_is_enabled():
+    link = "/etc/systemd/system/timers.target.wants/flotilla-backup.timer"
+    with Machines(1, kind=Site) as machines:
+        site = machines.all[0]
+        site.sh(f"mkdir -p $(dirname {link}) ../systemd/timers ../flotilla-backup && "
+                "touch unit ../systemd/timers/stamp-flotilla-backup.timer ../flotilla-backup/succeeded && "
+                f"ln -s $PWD/unit {link} && chmod -R a+rX /etc/systemd ../systemd ../flotilla-backup . && "
+                f"touch -h -d '2 days ago' {link} ../flotilla-backup/succeeded")
+        wait_until("the problem is listed", lambda: "local_backup_overdue" in problem_codes(site), 60, 0.1)
+        site.sh(f"rm {link}")
+        wait_until("the problem has ended", lambda: "local_backup_overdue" not in problem_codes(site), 60, 0.1)
 
 
 def a_backup_without_its_release_archives_is_incomplete():
@@ -261,6 +305,8 @@ if __name__ == "__main__":
         code = (skip_all(missing_requirement()) if missing_requirement() else run_cases([
             a_rest_password_comes_from_a_variable_and_is_never_printed, leftover_temporary_directories_are_deleted_at_the_next_start,
             a_failed_or_killed_restore_keeps_the_volumes_and_their_backup, a_backup_without_its_release_archives_is_incomplete,
+            a_service_with_a_long_name_resumes_its_restore_and_never_starts_on_mixed_volumes,
+            a_nightly_backup_that_no_longer_succeeds_is_a_problem_while_its_timer_is_enabled,
             a_command_that_hangs_costs_only_its_volume_and_a_wrong_clock_does_not_reorder_backups,
             the_cluster_takes_a_backup_although_it_requires_tokens, verification_needs_no_cluster_and_starts_nothing,
             a_deployer_can_neither_change_nor_read_the_schedule, the_node_key_is_not_a_token,

@@ -1,7 +1,8 @@
 /* Restores volumes from an off-site backup, and implements `flotilla offsite restore-volume`.
  *
  * A restore fills a new directory for each volume (fleet_volume.h), and switches to those only when
- * all are complete. After a failure or a kill, the volumes therefore have their old contents.
+ * all are complete. After an earlier failure or kill, the volumes therefore have their old
+ * contents. The volumes are switched one by one, so the services stay stopped if that step fails.
  *
  * A dump is loaded by a temporary copy of its service, the *loader*, which runs on the new
  * directories. The loader has another name and no routes, so no client ever reaches a database that
@@ -114,11 +115,13 @@ static bool is_service_absent(const json_t *list, const void *name)
     return true;
 }
 
-static const char *loader_name(struct offsite_command_context *o, const json_t *part)
+static const char *loader_name(struct offsite_command_context *o, const char *service)
 {
-    return offsite_sprintf(o, OFFSITE_LOADER "%.*s",
-                           (int)(MANIFEST_NAME_MAX - strlen(OFFSITE_LOADER)),
-                           client_text(part, "service"));
+    size_t len = strnlen(service, MANIFEST_NAME_MAX - strlen(OFFSITE_LOADER));
+    while (len > 0 && service[len - 1] == '-') { /* a name must not end with a hyphen */
+        len--;
+    }
+    return offsite_sprintf(o, OFFSITE_LOADER "%.*s", (int)len, service);
 }
 
 static int remove_dump_loader_service(struct offsite_command_context *o, const char *loader)
@@ -178,7 +181,7 @@ static int run_dump_loader(struct offsite_command_context *o, const char *volume
 {
     const json_t *part = json_object_get(parts, volume);
     const char *service = client_text(part, "service");
-    const char *loader = loader_name(o, part);
+    const char *loader = loader_name(o, service);
     const char *label = offsite_sprintf(o, "volume %s", volume);
     json_t *release = NULL;
     CLIENT_TRY(offsite_current_release(o, service, &release));
@@ -211,8 +214,8 @@ static int load_dump(struct offsite_command_context *o, const char *volume, json
     }
     const int code = run_dump_loader(o, volume, parts, fd);
     (void)close(fd);
-    const int removed =
-        remove_dump_loader_service(o, loader_name(o, json_object_get(parts, volume)));
+    const int removed = remove_dump_loader_service(
+        o, loader_name(o, client_text(json_object_get(parts, volume), "service")));
     return code != CLIENT_OK ? code : removed;
 }
 
@@ -296,7 +299,9 @@ static int stage_volumes(struct offsite_command_context *o, json_t *parts, const
     const json_t *part = NULL;
     json_object_foreach(parts, volume, part)
     { /* an interrupted restore leaves its loader */
-        CLIENT_TRY(is_dump(part) ? remove_dump_loader_service(o, loader_name(o, part)) : CLIENT_OK);
+        CLIENT_TRY(is_dump(part)
+                       ? remove_dump_loader_service(o, loader_name(o, client_text(part, "service")))
+                       : CLIENT_OK);
     }
     json_object_foreach(parts, volume, part)
     {
@@ -309,10 +314,10 @@ static int stage_volumes(struct offsite_command_context *o, json_t *parts, const
     return CLIENT_OK;
 }
 
-int offsite_replace_volumes(struct offsite_command_context *o, json_t *parts, const json_t *nodes)
+/* Commits the volumes if `code`, the result of staging, is CLIENT_OK. After a failure, aborts the
+ * remaining volumes. */
+static int commit_or_abort_volumes(struct offsite_command_context *o, json_t *queries, int code)
 {
-    json_t *queries = offsite_keep_json_until_exit(o, json_object());
-    int code = stage_volumes(o, parts, nodes, queries);
     for (void *at = json_object_iter(queries); at != NULL;
          at = json_object_iter_next(queries, at)) {
         const char *volume = json_object_iter_key(at);
@@ -326,6 +331,12 @@ int offsite_replace_volumes(struct offsite_command_context *o, json_t *parts, co
     return code;
 }
 
+int offsite_replace_volumes(struct offsite_command_context *o, json_t *parts, const json_t *nodes)
+{
+    json_t *queries = offsite_keep_json_until_exit(o, json_object());
+    return commit_or_abort_volumes(o, queries, stage_volumes(o, parts, nodes, queries));
+}
+
 /* ---- flotilla offsite restore-volume --------------------------------------------------------- */
 
 /* What the command is going to do. The objects are used as sets of their keys. */
@@ -336,18 +347,18 @@ struct volume_restore_plan {
     json_t *services; /* the services to stop, and to start afterwards */
 };
 
-static void add_volume_services_to_plan(struct volume_restore_plan *plan, const json_t *volume)
+static void add_volume_services_to_plan(struct offsite_command_context *o,
+                                        struct volume_restore_plan *plan, const json_t *volume)
 {
     const json_t *services = json_object_get(volume, "services");
     JSON_IN_FOREACH (service, services) {
         const char *name = client_text(service, "name");
-        if (bytes_has_prefix(bytes_of_str(name), BYTES_LITERAL(OFFSITE_LOADER))) {
-            /* An earlier attempt has stopped the loader's service. */
-            name += strlen(OFFSITE_LOADER);
-        } else if (!json_is_true(json_object_get(service, "enabled"))) {
-            continue;
+        /* If the service has a loader, an earlier attempt has stopped it. */
+        const bool should_run = json_is_true(json_object_get(service, "enabled")) ||
+                                !is_service_absent(volume, loader_name(o, name));
+        if (should_run && !bytes_has_prefix(bytes_of_str(name), BYTES_LITERAL(OFFSITE_LOADER))) {
+            (void)json_object_set(plan->services, name, json_true());
         }
-        (void)json_object_set(plan->services, name, json_true());
     }
 }
 
@@ -376,7 +387,7 @@ static int plan_volume(struct offsite_command_context *o, struct volume_restore_
     }
     (void)json_object_set(plan->parts, name, part);
     (void)json_object_set_new(plan->nodes, name, json_string(node));
-    add_volume_services_to_plan(plan, volume);
+    add_volume_services_to_plan(o, plan, volume);
     return CLIENT_OK;
 }
 
@@ -436,6 +447,39 @@ static int require_live_node(struct offsite_command_context *o, const char *node
                : client_fail(o->client, CLIENT_FAILED, "--node: %s is not reachable", node);
 }
 
+static int replace_volumes_and_start_services(struct offsite_command_context *o,
+                                              const struct volume_restore_plan *plan,
+                                              const char *id)
+{
+    json_t *queries = offsite_keep_json_until_exit(o, json_object());
+    const int staged = stage_volumes(o, plan->parts, plan->nodes, queries);
+    const int code = commit_or_abort_volumes(o, queries, staged);
+    /* This includes the first commit, which may have been applied although its request failed. */
+    if (staged == CLIENT_OK && code != CLIENT_OK && json_object_size(queries) > 1) {
+        const char *starts = "";
+        for (void *at = json_object_iter(plan->services); at != NULL;
+             at = json_object_iter_next(plan->services, at)) {
+            starts = offsite_sprintf(o, "%s; then run flotilla start %s", starts,
+                                     json_object_iter_key(at));
+        }
+        return client_next(client_fail(o->client, CLIENT_FAILED,
+                                       "the restore has failed, and some volumes may be restored "
+                                       "while others are not, so the services stay stopped"),
+                           "fix the cause, and run this command again with --backup %s%s", id,
+                           starts);
+    }
+    CLIENT_TRY(offsite_post_action_to_services(o, plan->services, "start"));
+    if (code != CLIENT_OK) {
+        return client_next(
+            client_fail(
+                o->client, CLIENT_FAILED,
+                "the restore has failed; volumes that were not restored keep their contents"),
+            "fix the cause, and run this command again with --backup %s", id);
+    }
+    offsite_print("The data was restored. Services started: %zu", json_object_size(plan->services));
+    return CLIENT_OK;
+}
+
 int offsite_restore_volumes(struct offsite_command_context *o)
 {
     struct volume_restore_plan plan = {offsite_keep_json_until_exit(o, json_object()),
@@ -467,15 +511,5 @@ int offsite_restore_volumes(struct offsite_command_context *o)
         CLIENT_TRY(
             offsite_remove_member(o, (uint64_t)json_integer_value(json_object_iter_value(at))));
     }
-    const int code = offsite_replace_volumes(o, plan.parts, plan.nodes);
-    CLIENT_TRY(offsite_post_action_to_services(o, plan.services, "start"));
-    if (code != CLIENT_OK) {
-        return client_next(
-            client_fail(
-                o->client, CLIENT_FAILED,
-                "the restore has failed; volumes that were not restored keep their contents"),
-            "fix the cause, and run this command again with --backup %s", id);
-    }
-    offsite_print("The data was restored. Services started: %zu", json_object_size(plan.services));
-    return CLIENT_OK;
+    return replace_volumes_and_start_services(o, &plan, id);
 }
