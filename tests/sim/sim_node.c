@@ -763,6 +763,9 @@ void sim_node_wake(struct sim_node *node)
         (void)sim_state_work(node);
         node->turn_at = CLK_NEVER;
         sim_clock_turn(node);
+        /* In one run of eight, every second node uses the timeouts of an overloaded node. */
+        engine_set_overloaded(node->engine,
+                              sim->phase == SIM_CHAOS && sim->seed % 8 == 5 && node->id % 2 == 1);
         engine_turn(node->engine, sim_node_clock(node), sim_clock_cluster_ms(node));
     }
     if (node->fatal) {

@@ -604,6 +604,8 @@ static void on_turn_end(struct loop_hook *hook)
         node_peers_turn(node, now);
         commit_file_turn(node->commit_file, node->jobs, node->engine, node->core.status.meta.commit,
                          now);
+        engine_set_overloaded(
+            node->engine, suspicion_self_is_overloaded(loop_local_stall_clock(core->loop), now));
         engine_turn(node->engine, now, cluster_clock_entry_ms(node->clock));
         transfer_look(node->transfer);
     }

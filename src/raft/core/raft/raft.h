@@ -239,6 +239,11 @@ struct raft_host;
 struct raft_host *raft_host_new(const struct raft_host_cfg *cfg);
 /* Frees the host. Accepts NULL. */
 void raft_host_free(struct raft_host *host);
+/* An overloaded node reads its peers' messages late, so it waits RAFT_OVERLOAD_ELECTIONS times
+ * election_max longer before it campaigns, or steps down for lack of a quorum. Candidacies and read
+ * leases keep their length. */
+#define RAFT_OVERLOAD_ELECTIONS 5
+void raft_set_overloaded(struct raft_host *host, bool is_overloaded);
 
 enum raft_boot_verdict {
     /* The log is intact. A torn tail may have been cut off, but it cannot have been

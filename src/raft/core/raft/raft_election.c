@@ -44,7 +44,12 @@ clk_ns raft_reluctance_delay(const struct raft_host *host)
 void raft_arm_election(struct raft_group *g, clk_ns now)
 {
     arm_candidacy(g, now);
-    g->election_at += raft_reluctance_delay(g->host);
+    g->election_at += raft_reluctance_delay(g->host) + g->host->overload_delay;
+}
+
+void raft_set_overloaded(struct raft_host *host, bool is_overloaded)
+{
+    host->overload_delay = is_overloaded ? RAFT_OVERLOAD_ELECTIONS * host->cfg.election_max : 0;
 }
 
 /* Learners, other disks and damaged logs never campaign; nor does a disk that hangs, because its
@@ -251,7 +256,7 @@ void raft_check_quorum(struct raft_group *g, clk_ns now)
 {
     CHECK(g->role == RAFT_LEADER);
     clk_ns contact = raft_quorum_reached(g, now, raft_value_heard);
-    bool alone = now - contact >= g->host->cfg.election_max;
+    bool alone = now - contact >= g->host->cfg.election_max + g->host->overload_delay;
     /* A leader whose disk hangs goes on committing with the disks of the others, but nothing that
      * it promised itself is kept, and every other write of its node waits. It gives way when a
      * majority is ahead of it, and asks the furthest of them to stand at once. With fewer nobody

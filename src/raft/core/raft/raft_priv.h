@@ -403,13 +403,14 @@ struct raft_host {
     struct list dirty;
     struct list writing;
     uint32_t group_count;
-    bool retires;         /* RAFT_IN_RETIRE has been fed */
-    bool timeouts_only;   /* raft_rivals_disable has been called */
-    uint32_t awaiting;    /* appends for which the engine has yet to call raft_sent */
-    uint64_t wal_seq;     /* sequence of the newest WAL write that was emitted */
-    uint64_t wal_durable; /* sequence of the newest WAL write known to be durable */
-    clk_ns wal_progress;  /* last time the disk completed a write or was idle */
-    uint64_t gate;        /* highest after_wal_seq emitted so far; it never decreases */
+    clk_ns overload_delay; /* see raft_set_overloaded; 0 if the node is not overloaded */
+    bool retires;          /* RAFT_IN_RETIRE has been fed */
+    bool timeouts_only;    /* raft_rivals_disable has been called */
+    uint32_t awaiting;     /* appends for which the engine has yet to call raft_sent */
+    uint64_t wal_seq;      /* sequence of the newest WAL write that was emitted */
+    uint64_t wal_durable;  /* sequence of the newest WAL write known to be durable */
+    clk_ns wal_progress;   /* last time the disk completed a write or was idle */
+    uint64_t gate;         /* highest after_wal_seq emitted so far; it never decreases */
     uint64_t token_next;
     clk_ns now;       /* time of the latest feed or drain */
     clk_ns jumped_at; /* when `now` last jumped by more than two heartbeat intervals */

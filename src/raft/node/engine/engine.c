@@ -345,6 +345,11 @@ void engine_retire(struct engine *engine, clk_ns now)
     CHECK(err == ERR_OK);
 }
 
+void engine_set_overloaded(struct engine *engine, bool is_overloaded)
+{
+    raft_set_overloaded(engine->raft, is_overloaded);
+}
+
 static void take_file(struct engine *engine, struct engine_group *g,
                       const struct raft_snapshot_meta *meta)
 {

@@ -373,6 +373,8 @@ ERR_CHECKED enum err engine_transfer(struct engine *engine, clk_ns now, raft_gro
 /* Announces that this node is shutting down, so it no longer becomes leader of any group
  * (RAFT_IN_RETIRE). */
 void engine_retire(struct engine *engine, clk_ns now);
+/* See raft_set_overloaded. */
+void engine_set_overloaded(struct engine *engine, bool is_overloaded);
 
 /* Reports the feature level that is active in the state. Peers whose binaries have a lower level
  * are rejected from now on. */

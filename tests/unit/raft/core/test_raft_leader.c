@@ -238,6 +238,19 @@ static void leader_without_a_majority_falls_silent(void **state)
     lone_free(l);
 }
 
+static void overloaded_leader_waits_longer_for_its_majority(void **state)
+{
+    (void)state;
+    struct lone *l = leader_of(3, NULL);
+    raft_set_overloaded(l->host, true);
+    lone_pass_ms(l, RAFT_OVERLOAD_ELECTIONS * 600);
+    assert_int_equal(lone_view(l).role, RAFT_LEADER);
+    lone_clear(l);
+    lone_pass_ms(l, 1200);
+    assert_int_not_equal(lone_view(l).role, RAFT_LEADER);
+    lone_free(l);
+}
+
 static void leader_in_contact_is_sticky_to_itself(void **state)
 {
     (void)state;
@@ -945,6 +958,7 @@ int main(void)
         cmocka_unit_test(term_starts_with_a_noop),
         cmocka_unit_test(single_voter_commits_what_its_disk_has),
         cmocka_unit_test(leader_without_a_majority_falls_silent),
+        cmocka_unit_test(overloaded_leader_waits_longer_for_its_majority),
         cmocka_unit_test(leader_in_contact_is_sticky_to_itself),
         cmocka_unit_test(higher_term_in_an_answer_ends_leadership),
         cmocka_unit_test(leader_on_a_hanging_disk_gives_way),

@@ -36,6 +36,18 @@ static void reluctant_node_waits_longer_for_its_leader(void **state)
     }
 }
 
+static void overloaded_node_waits_longer_for_its_leader(void **state)
+{
+    (void)state;
+    struct lone *l = lone_new(&(struct lone_options){.voters = 3});
+    const clk_ns more = RAFT_OVERLOAD_ELECTIONS * CLK_MS(ELECTION_MAX_MS);
+    raft_set_overloaded(l->host, true);
+    assert_in_range(patience(l), CLK_MS(ELECTION_MIN_MS) + more, CLK_MS(ELECTION_MAX_MS) + more);
+    raft_set_overloaded(l->host, false);
+    assert_in_range(patience(l), CLK_MS(ELECTION_MIN_MS), CLK_MS(ELECTION_MAX_MS));
+    lone_free(l);
+}
+
 /* Other rules rely on elections being over within an election_max (raft_repair.c). */
 static void candidacy_of_a_reluctant_node_is_no_longer(void **state)
 {
@@ -245,6 +257,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(reluctant_node_waits_longer_for_its_leader),
+        cmocka_unit_test(overloaded_node_waits_longer_for_its_leader),
         cmocka_unit_test(candidacy_of_a_reluctant_node_is_no_longer),
         cmocka_unit_test(reluctant_node_votes_like_any_other),
         cmocka_unit_test(eager_node_is_elected),
