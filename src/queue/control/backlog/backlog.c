@@ -167,7 +167,7 @@ static void on_backlog_message(struct lanes_handler *handler, struct lanes_node_
     }
 }
 
-static enum err find_backlog_stream(void *context, struct table_txn *txn)
+static enum err find_stream_and_target_node(void *context, struct table_txn *txn)
 {
     struct backlog_query *query = context;
     struct stream_dir_entry entry;
@@ -193,7 +193,7 @@ enum err backlog_send_request(struct backlog_service *backlogs, struct bytes ser
     struct backlog_query query = {.backlogs = backlogs,
                                   .name = bytes_of(queue.data, slash),
                                   .via = node_config(node_edge_node(backlogs->edge))->id};
-    TRY(node_peek(backlogs->edge, 0, find_backlog_stream, &query));
+    TRY(node_peek(backlogs->edge, 0, find_stream_and_target_node, &query));
     struct writer w = begin_backlog_message(backlogs, BACKLOG_REQUEST, service);
     write_u32(&w, query.group);
     write_u64(&w, query.stream);
