@@ -102,7 +102,7 @@ static void block_free(struct stream_files *owner, struct block *block)
     mem_free(block);
 }
 
-void block_remove(struct stream_files *owner, struct block *block)
+void block_delete_file_and_free(struct stream_files *owner, struct block *block)
 {
     char name[DISK_NAME_MAX];
     block_file_name(name, &owner->key, block->number);
@@ -243,7 +243,7 @@ bool blocks_delete_discarded(struct block_store *blocks)
         return false;
     }
     stream_files_lock(owner);
-    block_remove(owner, BLOCK_OF(owner->files.next));
+    block_delete_file_and_free(owner, BLOCK_OF(owner->files.next));
     stream_files_release(owner);
     return true;
 }

@@ -129,7 +129,7 @@ static enum err block_move_live_records(struct stream_files *owner, struct block
     }
     stream_files_lock(owner);
     if (err == ERR_OK && !m->has_missing) {
-        block_remove(owner, block);
+        block_delete_file_and_free(owner, block);
     }
     arena_done(&m->bytes);
     mem_free(m);
@@ -163,7 +163,7 @@ static bool remove_unneeded_file(struct stream_files *owner,
         if ((!block->damaged || liveness->is_complete) &&
             (!liveness->next(liveness, block->head.first, &wanted) ||
              wanted.first > block->head.last)) {
-            block_remove(owner, block);
+            block_delete_file_and_free(owner, block);
             return true;
         }
     }

@@ -63,7 +63,8 @@ void block_record_write(struct writer *w, uint32_t seed, const struct blocks_mes
     put_u32(to, crc32c(seed, to + 4, BLOCKS_RECORD_HEAD - 4 + size));
 }
 
-bool block_record_next(struct bytes from, uint32_t seed, size_t *at, struct blocks_message *ret)
+bool block_find_next_valid_record(struct bytes from, uint32_t seed, size_t *at,
+                                  struct blocks_message *ret)
 {
     size_t tried = 0;
     for (size_t i = *at; i + BLOCKS_RECORD_HEAD <= from.len; i++) {
@@ -101,7 +102,7 @@ bool blocks_record_decode(const struct blocks_stream_key *key, struct bytes reco
                           struct blocks_message *ret_message)
 {
     size_t at = 0;
-    return block_record_next(record, key_checksum_seed(key), &at, ret_message) &&
+    return block_find_next_valid_record(record, key_checksum_seed(key), &at, ret_message) &&
            BLOCKS_RECORD_HEAD + ret_message->bytes.len == record.len;
 }
 

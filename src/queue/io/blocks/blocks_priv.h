@@ -131,14 +131,15 @@ void block_set_size(struct stream_files *owner, struct block *block, uint32_t by
 void block_close_for_appends(struct stream_files *owner, struct block *block);
 void block_mark_corrupt(struct stream_files *owner, struct block *block);
 /* Deletes the file. If that fails, the file is found again at the next startup. */
-void block_remove(struct stream_files *owner, struct block *block);
+void block_delete_file_and_free(struct stream_files *owner, struct block *block);
 
 /* blocks_format.c */
 uint32_t block_checksum_seed(const struct blocks_stream_key *key, uint64_t number);
 void block_record_write(struct writer *w, uint32_t seed, const struct blocks_message *message);
 /* Finds the next valid record at or after offset *at, and advances *at past it. Returns false if
  * there is none. */
-bool block_record_next(struct bytes from, uint32_t seed, size_t *at, struct blocks_message *ret);
+bool block_find_next_valid_record(struct bytes from, uint32_t seed, size_t *at,
+                                  struct blocks_message *ret);
 void block_header_encode(uint8_t to[BLOCK_HEAD_BYTES], uint32_t seed,
                          const struct block_header *head);
 bool block_header_decode(const uint8_t from[BLOCK_HEAD_BYTES], uint32_t seed,

@@ -50,7 +50,7 @@ static void block_rebuild_index(struct stream_files *owner, struct block *block,
     size_t at = BLOCK_HEAD_BYTES;
     size_t valid_bytes = at;
     struct blocks_message message;
-    while (block_record_next(bytes_of(all, bytes), block->seed, &at, &message)) {
+    while (block_find_next_valid_record(bytes_of(all, bytes), block->seed, &at, &message)) {
         size_t size = BLOCKS_RECORD_HEAD + message.bytes.len;
         block_index_add(block, &message, (uint32_t)(at - size));
         valid_bytes += size;
@@ -208,7 +208,7 @@ static enum err read_record_run(struct block_read_state *r, struct block *block,
     struct bytes records = bytes_of(r->bytes.data, run->bytes);
     struct blocks_message message;
     size_t at = 0;
-    while (block_record_next(records, block->seed, &at, &message)) {
+    while (block_find_next_valid_record(records, block->seed, &at, &message)) {
         uint64_t bit = message.seq - r->span.first;
         if (bit < BLOCKS_SPAN) {
             r->span.mask |= UINT64_C(1) << bit;

@@ -36,7 +36,7 @@ static enum err open_for_append(struct block_append_state *a, struct disk_file *
     block = block_new(owner, ++owner->blocks->numbers);
     enum err err = block_open_file(owner, block, true, ret_file, note);
     if (err != ERR_OK) {
-        block_remove(owner, block);
+        block_delete_file_and_free(owner, block);
         return err;
     }
     owner->blocks->created_files++;
@@ -81,7 +81,7 @@ static enum err append_to_one_file(struct block_append_state *a, struct err_note
     }
     disk_close(file);
     if (block->bytes == 0) {
-        block_remove(owner, block);
+        block_delete_file_and_free(owner, block);
     } else if (err != ERR_OK || block->bytes >= owner->blocks->file_bytes) {
         block_close_for_appends(owner, block);
     }
