@@ -111,7 +111,7 @@ struct broker_paused_publishers {
 /* Pauses the publisher of the current message until `gate` is released. If the publisher is on
  * another edge, all clients there that publish to the matching filter are paused. Call it only
  * inside deliver(). */
-void broker_pause_publisher(struct broker *broker, struct broker_paused_publishers *gate);
+void broker_pause_publisher_or_peer(struct broker *broker, struct broker_paused_publishers *gate);
 /* Resumes the publishers that wait at `gate`. Must also be called before the gate is freed. */
 void broker_resume_publishers(struct broker *broker, struct broker_paused_publishers *gate);
 

@@ -202,7 +202,8 @@ bool broker_wait_at_barrier(struct broker *broker, struct broker_client *client,
     return gate != NULL;
 }
 
-static void release_paused_clients(struct broker *broker, struct broker_paused_publishers *gate)
+static void move_paused_clients_to_wait_list(struct broker *broker,
+                                             struct broker_paused_publishers *gate)
 {
     while (gate->held.next != NULL && !list_empty(&gate->held)) {
         move_client_to_list(CONTAINER_OF(gate->held.next, struct broker_client, link),
@@ -281,8 +282,9 @@ static void send_batch_in_parts(struct broker *broker, struct broker_peer_thread
 static void flush_all_peers(struct loop_call *call);
 
 /* Appends a record of `type` to the peer's batch and returns space for its `len` payload bytes. */
-static inline uint8_t *add_record(struct broker *broker, struct broker_peer_thread *peer,
-                                  enum peer_record_type type, size_t len)
+static inline uint8_t *reserve_record_in_peer_batch(struct broker *broker,
+                                                    struct broker_peer_thread *peer,
+                                                    enum peer_record_type type, size_t len)
 {
     if (peer->batch.len + 1 + len > BATCH_BYTES) {
         flush_batch(broker, peer);
@@ -297,7 +299,7 @@ static inline uint8_t *add_record(struct broker *broker, struct broker_peer_thre
     return at + 1;
 }
 
-static inline uint8_t *put_text(uint8_t *at, struct bytes text)
+static inline uint8_t *copy_text_and_advance(uint8_t *at, struct bytes text)
 {
     bytes_copy(at, text);
     return at + text.len;
@@ -308,22 +310,23 @@ static void add_interest_record(struct broker *broker, struct broker_peer_thread
 {
     struct bytes text =
         bytes_of(interest->text, (size_t)interest->filter_len + interest->queue_len);
-    uint8_t *at = add_record(broker, peer, RECORD_INTEREST, 8 + text.len);
+    uint8_t *at = reserve_record_in_peer_batch(broker, peer, RECORD_INTEREST, 8 + text.len);
     put_u32(at, interest->queue_len > 0 || interest->sub_count == 0 ? interest->sub_count : 1);
     put_u16(at + 4, interest->filter_len);
     put_u16(at + 6, interest->queue_len);
-    (void)put_text(at + 8, text);
+    (void)copy_text_and_advance(at + 8, text);
 }
 
-static void send_hello(struct broker *broker, struct broker_peer_thread *peer, bool wants_hello)
+static void send_hello_and_interests(struct broker *broker, struct broker_peer_thread *peer,
+                                     bool wants_hello)
 {
-    uint8_t *at = add_record(broker, peer, RECORD_HELLO, 2);
+    uint8_t *at = reserve_record_in_peer_batch(broker, peer, RECORD_HELLO, 2);
     at[0] = (uint8_t)broker->edge_count;
     at[1] = wants_hello;
     LIST_FOREACH (link, &broker->own) {
         add_interest_record(broker, peer, CONTAINER_OF(link, struct broker_interest, link));
     }
-    (void)add_record(broker, peer, RECORD_WHOLE, 0);
+    (void)reserve_record_in_peer_batch(broker, peer, RECORD_WHOLE, 0);
     peer->hello_sent = true;
     peer->marked = peer->seen; /* a MARK or its SEEN may have been lost */
 }
@@ -335,12 +338,12 @@ static void flush_all_peers(struct loop_call *call)
         if (peer->backlog_bytes - peer->backlog_part_bytes > BACKLOG_MAX) {
             drop_backlog(peer);
             buf_clear(&peer->batch);
-            send_hello(broker, peer, true);
+            send_hello_and_interests(broker, peer, true);
         }
         if (peer->hello_sent && peer->marked < broker->change) {
             peer->marked_at = peer->seen < peer->marked ? peer->marked_at : loop_now(broker->loop);
             peer->marked = broker->change;
-            put_u64(add_record(broker, peer, RECORD_MARK, 8), peer->marked);
+            put_u64(reserve_record_in_peer_batch(broker, peer, RECORD_MARK, 8), peer->marked);
         }
         flush_batch(broker, peer);
     }
@@ -396,7 +399,8 @@ void broker_forward(struct broker *broker, struct broker_peer_thread *peer,
     }
     size_t names = queue.len + msg->subject.len + msg->shown.len + msg->reply.len;
     size_t tail = recipients.trail.len + (queue.len > 0 ? sizeof(recipients.no_echo_tag) : 0);
-    uint8_t *at = add_record(broker, peer, RECORD_MESSAGE, MESSAGE_HEAD + names + payload + tail);
+    uint8_t *at = reserve_record_in_peer_batch(broker, peer, RECORD_MESSAGE,
+                                               MESSAGE_HEAD + names + payload + tail);
     put_u16(at, (uint16_t)queue.len);
     put_u16(at + 2, (uint16_t)msg->subject.len);
     put_u16(at + 4, (uint16_t)msg->shown.len);
@@ -404,9 +408,11 @@ void broker_forward(struct broker *broker, struct broker_peer_thread *peer,
     put_u32(at + 8, (uint32_t)msg->headers.len);
     put_u32(at + 12, (uint32_t)msg->data.len);
     put_u16(at + 16, (uint16_t)recipients.trail.len);
-    at = put_text(put_text(at + MESSAGE_HEAD, queue), msg->subject);
-    at = put_text(put_text(at, msg->shown), msg->reply);
-    at = put_text(put_text(put_text(at, msg->headers), msg->data), recipients.trail);
+    at = copy_text_and_advance(copy_text_and_advance(at + MESSAGE_HEAD, queue), msg->subject);
+    at = copy_text_and_advance(copy_text_and_advance(at, msg->shown), msg->reply);
+    at = copy_text_and_advance(
+        copy_text_and_advance(copy_text_and_advance(at, msg->headers), msg->data),
+        recipients.trail);
     if (queue.len > 0) {
         put_u64(at, recipients.no_echo_tag);
     }
@@ -418,25 +424,26 @@ void broker_forward(struct broker *broker, struct broker_peer_thread *peer,
 
 /* ---- pausing publishers on other edges ------------------------------------------------------- */
 
-void broker_pause_publisher(struct broker *broker, struct broker_paused_publishers *gate)
+void broker_pause_publisher_or_peer(struct broker *broker, struct broker_paused_publishers *gate)
 {
     if (broker->sender == NULL || broker->depth > 1) {
         broker_pause_local_publisher(broker, gate);
         return;
     }
-    uint8_t *at = add_record(broker, broker->sender, RECORD_HOLD, 2 + broker->sent.len);
+    uint8_t *at =
+        reserve_record_in_peer_batch(broker, broker->sender, RECORD_HOLD, 2 + broker->sent.len);
     put_u16(at, (uint16_t)broker->sent.len);
-    (void)put_text(at + 2, broker->sent);
+    (void)copy_text_and_advance(at + 2, broker->sent);
     broker->sender->held_for = gate;
 }
 
 void broker_resume_publishers(struct broker *broker, struct broker_paused_publishers *gate)
 {
-    release_paused_clients(broker, gate);
+    move_paused_clients_to_wait_list(broker, gate);
     LIST_FOREACH_ENTRY (struct broker_peer_thread, peer, &broker->peers, link) {
         if (peer->held_for == gate) {
             peer->held_for = NULL;
-            (void)add_record(broker, peer, RECORD_GO, 0);
+            (void)reserve_record_in_peer_batch(broker, peer, RECORD_GO, 0);
         }
     }
 }
@@ -459,7 +466,7 @@ static void on_pause_record(struct broker *broker, struct broker_peer_thread *pe
 static void end_peer_pause(struct broker *broker, struct broker_peer_thread *peer)
 {
     peer->hold++;
-    release_paused_clients(broker, &peer->gate);
+    move_paused_clients_to_wait_list(broker, &peer->gate);
 }
 
 /* ---- peers ----------------------------------------------------------------------------------- */
@@ -492,7 +499,7 @@ static void send_hello_to_node(struct broker *broker, raft_node_id node, uint32_
             struct broker_peer_thread *peer =
                 get_or_create_peer(broker, (struct lanes_node_thread_address){node, edge});
             if (!peer->hello_sent) {
-                send_hello(broker, peer, true);
+                send_hello_and_interests(broker, peer, true);
             }
         }
     }
@@ -555,7 +562,7 @@ static void on_lane_connected(struct lanes_handler *handler, raft_node_id node)
     struct broker *broker = CONTAINER_OF(handler, struct broker, handler);
     LIST_FOREACH_ENTRY (struct broker_peer_thread, peer, &broker->peers, link) {
         if (peer->at.node == node && peer->hello_sent) {
-            send_hello(broker, peer, true);
+            send_hello_and_interests(broker, peer, true);
         }
     }
     send_hello_to_node(broker, node, 1);
@@ -590,7 +597,7 @@ static void on_hello_record(struct broker *broker, struct broker_peer_thread *pe
     peer->marked = peer->seen; /* a SEEN record may have been lost */
     loop_defer(broker->loop, &broker->flush, flush_all_peers);
     if (wants_hello || !peer->hello_sent) {
-        send_hello(broker, peer, false);
+        send_hello_and_interests(broker, peer, false);
     }
     send_hello_to_node(broker, peer->at.node, edges);
 }
@@ -697,7 +704,7 @@ static void on_peer_batch(struct lanes_handler *handler, struct lanes_node_threa
             broker_drop_stale_interests(broker, peer);
             break;
         case RECORD_MARK:
-            put_u64(add_record(broker, peer, RECORD_SEEN, 8), read_u64(&in));
+            put_u64(reserve_record_in_peer_batch(broker, peer, RECORD_SEEN, 8), read_u64(&in));
             break;
         case RECORD_SEEN:
             on_interest_ack_record(broker, peer, read_u64(&in));

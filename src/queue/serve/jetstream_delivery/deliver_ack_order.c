@@ -265,7 +265,7 @@ static void ack_order_enqueue(struct per_message_ack_queue *order, const struct 
     list_push_back(&order->waiting, &queued->link);
     deliver->queued_ack_bytes += queued_ack_size(request);
     if (deliver->queued_ack_bytes > QUEUED_ACK_PAUSE_BYTES) {
-        broker_pause_publisher(deliver->edge->broker, &deliver->queued_ack_gate);
+        broker_pause_publisher_or_peer(deliver->edge->broker, &deliver->queued_ack_gate);
     }
 }
 

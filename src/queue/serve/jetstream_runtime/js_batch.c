@@ -412,7 +412,7 @@ void js_queue_apply_backpressure(struct js_raft_group_state *group)
         (edge->queued_bytes > EDGE_HOLD_BYTES && group->queue.bytes > 0)) {
         group->queue.pauses_publishers = true;
         metric_add(&edge->counts.held, 1);
-        broker_pause_publisher(edge->broker, &group->queue.gate);
+        broker_pause_publisher_or_peer(edge->broker, &group->queue.gate);
     }
 }
 

@@ -190,7 +190,7 @@ void js_usage_apply_backpressure(const struct js_cached_stream *stream)
 {
     struct js_thread_state *edge = stream->group_state->edge;
     if (exceeds_share_of_free_space(edge, &edge->usage->stores[stream->config.in_memory])) {
-        broker_pause_publisher(edge->broker, &edge->usage->gate);
+        broker_pause_publisher_or_peer(edge->broker, &edge->usage->gate);
         schedule_measurement(edge->usage);
     }
 }

@@ -163,7 +163,7 @@ static void pause_publisher(struct nats_conn *conn)
         conn->out.held_since = loop_now(loop);
         loop_timer_after(loop, &conn->out.hold, HOLD_TICK, on_publisher_pause_tick);
     }
-    broker_pause_publisher(conn->edge->broker, &conn->out.gate);
+    broker_pause_publisher_or_peer(conn->edge->broker, &conn->out.gate);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */

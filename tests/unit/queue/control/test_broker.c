@@ -78,7 +78,8 @@ static bool on_deliver(struct broker_sub *sub, const struct broker_msg *msg)
                            &subscriber->instance_key->ears[i].sub);
     }
     if (subscriber->holds) {
-        broker_pause_publisher(subscriber->instance_key->broker, &subscriber->instance_key->gate);
+        broker_pause_publisher_or_peer(subscriber->instance_key->broker,
+                                       &subscriber->instance_key->gate);
     }
     subscriber->received++;
     return true;

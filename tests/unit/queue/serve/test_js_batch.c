@@ -63,7 +63,7 @@ bool js_group_has_reachable_quorum(const struct js_thread_state *edge, const str
     return fixture.is_available;
 }
 
-void broker_pause_publisher(struct broker *broker, struct broker_paused_publishers *gate)
+void broker_pause_publisher_or_peer(struct broker *broker, struct broker_paused_publishers *gate)
 {
     (void)broker;
     (void)gate;
