@@ -196,7 +196,7 @@ static void dispatch_deliveries(struct sim_node *node, uint32_t group, struct ba
         err = stream_get(&txn, step.stream, &stream);
     }
     CHECK(err == ERR_OK || err == ERR_NOT_FOUND);
-    while (err == ERR_OK && consumer_result_next(&result, &delivery)) {
+    while (err == ERR_OK && consumer_result_next_delivery(&result, &delivery)) {
         step.seq = (uint32_t)delivery.seq;
         if (sim_payloads_read(node, group, &stream, delivery.seq, true) &&
             sim_chance(node->sim, 90)) {

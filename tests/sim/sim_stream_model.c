@@ -357,7 +357,7 @@ static void verify_consumer(const struct stream_check *t, const struct batch_ste
                            (result.verdict == CONSUMER_DEAD_LETTER_REJECTED && step->other != 0)),
                       step->seq, "is refused by its consumer");
     if (step->op == STREAM_OP_CONSUMER + CONSUMER_OP_DELIVER) {
-        while (consumer_result_next(&result, &delivery)) {
+        while (consumer_result_next_delivery(&result, &delivery)) {
             verify_delivery(t, &delivery);
         }
     } else if (step->op != STREAM_OP_CONSUMER + CONSUMER_OP_PUT) {

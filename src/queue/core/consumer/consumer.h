@@ -277,7 +277,7 @@ struct consumer_op_result {
     /* For an ACK selected by sample_percent: 1 + the milliseconds since the message was sent or
      * last reported as in progress. Otherwise 0. */
     uint64_t sampled_ms;
-    struct reader deliveries; /* read with consumer_result_next */
+    struct reader deliveries; /* read with consumer_result_next_delivery */
 };
 
 /* Decodes the `more` field of a successful stream_op_result. The decoded result borrows `bytes`.
@@ -285,8 +285,8 @@ struct consumer_op_result {
 ERR_CHECKED enum err consumer_result_decode(struct bytes bytes,
                                             struct consumer_op_result *ret_result);
 /* Reads the next delivery, in the order in which to send them. Returns false at the end. */
-bool consumer_result_next(struct consumer_op_result *result,
-                          struct consumer_delivery *ret_delivery);
+bool consumer_result_next_delivery(struct consumer_op_result *result,
+                                   struct consumer_delivery *ret_delivery);
 
 /* ---- reads (ERR_CORRUPT, ERR_IO, or ERR_NOT_FOUND if the stream is gone) --------------------- */
 

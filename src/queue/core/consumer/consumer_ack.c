@@ -73,7 +73,7 @@ static enum err ack_up_to(struct consumer_apply_ctx *ctx, struct consumer_cache_
     seq = seq < slot->consumer.delivered.seq ? seq : slot->consumer.delivered.seq;
     for (;;) {
         struct consumer_pending_page_header head;
-        enum err err = consumer_page_store(a, &slot->consumer, &slot->page);
+        enum err err = consumer_page_store_if_dirty(a, &slot->consumer, &slot->page);
         if (err == ERR_OK) {
             err = consumer_page_header_seek(a->txn, &slot->consumer, 0, &head);
         }
@@ -102,8 +102,9 @@ static enum err store_dead_letter(struct consumer_cache_slot *slot,
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err dead_letter_message(struct consumer_apply_ctx *ctx,
-                                    struct consumer_cache_slot *slot, const struct consumer_op *op)
+static enum err move_message_to_dead_letters(struct consumer_apply_ctx *ctx,
+                                             struct consumer_cache_slot *slot,
+                                             const struct consumer_op *op)
 {
     bool is_safe = true;
     struct consumer_unacked_msg_entry *entry = NULL;
@@ -112,7 +113,8 @@ static enum err dead_letter_message(struct consumer_apply_ctx *ctx,
     }
     /* Look up the entry after storing the dead letter: storing may have queried this consumer about
      * another message and replaced its cached page. */
-    TRY(consumer_page_find(ctx->a->txn, ctx->a, &slot->consumer, &slot->page, op->seq, &entry));
+    TRY(consumer_find_pending_entry(ctx->a->txn, ctx->a, &slot->consumer, &slot->page, op->seq,
+                                    &entry));
     if (is_safe) {
         return finish_pending_message(slot, entry);
     }
@@ -164,7 +166,8 @@ enum err consumer_apply_ack(struct consumer_apply_ctx *ctx, struct consumer_cach
         return ack_up_to(ctx, slot, op->seq);
     }
     struct consumer_unacked_msg_entry *entry;
-    enum err err = consumer_page_find(ctx->a->txn, ctx->a, consumer, &slot->page, op->seq, &entry);
+    enum err err =
+        consumer_find_pending_entry(ctx->a->txn, ctx->a, consumer, &slot->page, op->seq, &entry);
     if (err != ERR_OK || entry->state == CONSUMER_HELD ||
         (op->kind == CONSUMER_OP_ACK_LIVE && entry->state == CONSUMER_TERMINATED &&
          consumer->config.dead != CONSUMER_DEAD_NONE)) {
@@ -179,7 +182,7 @@ enum err consumer_apply_ack(struct consumer_apply_ctx *ctx, struct consumer_cach
         if (err != ERR_OK) {
             return ctx->outcome->again ? ERR_OK : err;
         }
-        return is_dead_letter ? dead_letter_message(ctx, slot, op)
+        return is_dead_letter ? move_message_to_dead_letters(ctx, slot, op)
                               : finish_pending_message(slot, entry);
     }
     if (!update_redelivery_deadline(consumer, entry, op, ctx->a->time_ms)) {

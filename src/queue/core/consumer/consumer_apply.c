@@ -23,7 +23,7 @@ static enum err flush_cache_slot(struct apply *a, struct consumer_cache_slot *sl
 {
     struct consumer *consumer = &slot->consumer;
     struct consumer_pending_page_header head = {0};
-    enum err err = consumer_page_store(a, consumer, &slot->page);
+    enum err err = consumer_page_store_if_dirty(a, consumer, &slot->page);
     if (err == ERR_OK) {
         err = consumer_page_header_seek(a->txn, consumer, 0, &head);
     }

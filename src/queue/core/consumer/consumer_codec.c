@@ -251,7 +251,8 @@ enum err consumer_result_decode(struct bytes bytes, struct consumer_op_result *r
     return ERR_OK;
 }
 
-bool consumer_result_next(struct consumer_op_result *result, struct consumer_delivery *ret_delivery)
+bool consumer_result_next_delivery(struct consumer_op_result *result,
+                                   struct consumer_delivery *ret_delivery)
 {
     struct consumer_delivery delivery;
     delivery.seq = read_varint(&result->deliveries);

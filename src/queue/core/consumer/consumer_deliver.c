@@ -58,8 +58,9 @@ static bool below_max_ack_pending(const struct delivery_batch *d)
 
 /* Records a delivery of the message. Returns false if the message exceeds the remaining byte
  * limit. */
-static bool record_delivery(struct delivery_batch *d, const struct stream_msg_meta *item,
-                            struct consumer_unacked_msg_entry *entry)
+static bool record_delivery_if_bytes_fit(struct delivery_batch *d,
+                                         const struct stream_msg_meta *item,
+                                         struct consumer_unacked_msg_entry *entry)
 {
     if (!consumer_deduct_byte_budget(item, d->overhead, &d->bytes_left)) {
         d->is_too_large = true;
@@ -87,15 +88,15 @@ static enum err deliver_pending_entry(struct delivery_batch *d,
         entry->state = CONSUMER_ENDED;
         return ERR_OK;
     }
-    if (err == ERR_OK && record_delivery(d, &item, entry) && was_held) {
+    if (err == ERR_OK && record_delivery_if_bytes_fit(d, &item, entry) && was_held) {
         d->held--;
         d->in_flight++;
     }
     return err;
 }
 
-static enum err process_pending_entry(struct delivery_batch *d,
-                                      struct consumer_unacked_msg_entry *entry)
+static enum err redeliver_or_drop_pending_msg(struct delivery_batch *d,
+                                              struct consumer_unacked_msg_entry *entry)
 {
     enum consumer_pending_msg_action action;
     TRY(consumer_choose_pending_action(&d->scan, entry, &action));
@@ -120,7 +121,7 @@ static enum err process_pending_entry(struct delivery_batch *d,
     return err;
 }
 
-static enum err process_pending_pages(struct delivery_batch *d)
+static enum err redeliver_or_drop_pending_msgs(struct delivery_batch *d)
 {
     const struct consumer *consumer = &d->slot->consumer;
     struct consumer_pending_page *page = &d->slot->page;
@@ -130,10 +131,10 @@ static enum err process_pending_pages(struct delivery_batch *d)
         if (consumer_page_needs_scan(&d->scan, &head)) {
             err = consumer_page_read(&head, page);
             for (uint32_t i = 0; err == ERR_OK && i < page->count; i++) {
-                err = process_pending_entry(d, &page->entries[i]);
+                err = redeliver_or_drop_pending_msg(d, &page->entries[i]);
             }
             if (err == ERR_OK) {
-                err = consumer_page_store(d->a, consumer, page);
+                err = consumer_page_store_if_dirty(d->a, consumer, page);
             }
         }
         if (err == ERR_OK) {
@@ -178,7 +179,7 @@ static enum err deliver_new_message(struct delivery_batch *d, const struct strea
         entry.key = hash_ordering_key(subject, consumer->config.key_tokens);
     }
     bool is_held = entry.key != 0 && !consumer_ordering_keys_add(&d->scan.keys, entry.key);
-    if (!is_held && !record_delivery(d, item, &entry)) {
+    if (!is_held && !record_delivery_if_bytes_fit(d, item, &entry)) {
         return ERR_OK;
     }
     consumer->delivered.seq = item->sequence;
@@ -203,7 +204,7 @@ static enum err deliver_new_messages(struct delivery_batch *d, struct stream_cur
         struct stream_msg_meta item;
         enum err err = stream_cursor_next(search, &item);
         if (err != ERR_OK) {
-            return consumer_handle_cursor_stop(search, err, &consumer->delivered, ret_stop);
+            return consumer_advance_to_cursor_stop(search, err, &consumer->delivered, ret_stop);
         }
         TRY(deliver_new_message(d, &item));
     }
@@ -242,7 +243,7 @@ enum err consumer_deliver(struct consumer_apply_ctx *ctx, struct consumer_cache_
     struct consumer_pending_scan_result summary;
     enum err err = stream_flush_cache(slot->handle);
     if (err == ERR_OK) {
-        err = consumer_page_store(ctx->a, consumer, &slot->page);
+        err = consumer_page_store_if_dirty(ctx->a, consumer, &slot->page);
     }
     if (err == ERR_OK) {
         err = consumer_summarize_pending(ctx->a->txn, stream, consumer, ctx->a->time_ms,
@@ -258,7 +259,7 @@ enum err consumer_deliver(struct consumer_apply_ctx *ctx, struct consumer_cache_
     d.held = summary.status.held;
     if (summary.has_removed || summary.has_redelivery || summary.status.can_give_up ||
         consumer->config.key_tokens != 0) {
-        err = process_pending_pages(&d);
+        err = redeliver_or_drop_pending_msgs(&d);
     }
     uint64_t seq_before = consumer->delivered.seq;
     if (op->gap.upto <= stream->last) {

@@ -176,8 +176,8 @@ static enum err check_consumer_needs_message(const struct message_still_needed_q
     if (slot != NULL) {
         return query->seq > slot->consumer.delivered.seq
                    ? ERR_OK
-                   : consumer_page_find(a->txn, a, &slot->consumer, &slot->page, query->seq,
-                                        &entry);
+                   : consumer_find_pending_entry(a->txn, a, &slot->consumer, &slot->page,
+                                                 query->seq, &entry);
     }
     struct consumer consumer;
     struct consumer_pending_page page;
@@ -188,7 +188,7 @@ static enum err check_consumer_needs_message(const struct message_still_needed_q
         return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
     }
     stream_spend_work_budget(query->handle, query->seq > consumer.floor.seq ? COST_OF_PAGE : 0);
-    return consumer_page_find(a->txn, NULL, &consumer, &page, query->seq, &entry);
+    return consumer_find_pending_entry(a->txn, NULL, &consumer, &page, query->seq, &entry);
 }
 
 static enum err check_filter_row_needs_message(const struct message_still_needed_query *query,

@@ -16,9 +16,9 @@ uint64_t consumer_memory_cost(const struct consumer_config *config)
            stream_filters_memory_cost(config->deliver_subject);
 }
 
-static enum err check_memory_limit(struct consumer_apply_ctx *ctx,
-                                   struct stream_opened_for_apply *handle, uint64_t before,
-                                   const struct consumer_config *config)
+static enum err charge_memory_or_reject(struct consumer_apply_ctx *ctx,
+                                        struct stream_opened_for_apply *handle, uint64_t before,
+                                        const struct consumer_config *config)
 {
     enum err err = stream_charge_consumer_memory(handle, before, consumer_memory_cost(config));
     ctx->outcome->verdict = err == ERR_FULL ? CONSUMER_TOO_HEAVY : CONSUMER_DONE;
@@ -240,7 +240,7 @@ static enum err create_consumer(struct consumer_apply_ctx *ctx,
                                 .sender_acks = has_no_acks && retention_uses_consumers(handle)};
     TRY(choose_start_position(ctx, handle, op, &consumer));
     if (!ctx->outcome->again) {
-        TRY(check_memory_limit(ctx, handle, 0, config));
+        TRY(charge_memory_or_reject(ctx, handle, 0, config));
     }
     if (ctx->outcome->again || ctx->outcome->verdict != CONSUMER_DONE) {
         return ERR_OK;
@@ -292,7 +292,8 @@ static __attribute__((noinline)) enum err update_consumer(struct consumer_apply_
     TRY(consumer_totals_get(ctx->a->txn, slot->consumer.stream, &totals));
     TRY(check_work_queue_rules(ctx, handle, config, totals.count - 1));
     if (ctx->outcome->verdict == CONSUMER_DONE) {
-        TRY(check_memory_limit(ctx, handle, consumer_memory_cost(&slot->consumer.config), config));
+        TRY(charge_memory_or_reject(ctx, handle, consumer_memory_cost(&slot->consumer.config),
+                                    config));
     }
     if (ctx->outcome->verdict != CONSUMER_DONE) {
         return ERR_OK;

@@ -153,8 +153,8 @@ static enum err encode_pending_page(const struct consumer_pending_page *page, st
     return w.err;
 }
 
-enum err consumer_page_store(struct apply *a, const struct consumer *consumer,
-                             struct consumer_pending_page *page)
+enum err consumer_page_store_if_dirty(struct apply *a, const struct consumer *consumer,
+                                      struct consumer_pending_page *page)
 {
     if (!page->is_dirty) {
         return ERR_OK;
@@ -189,9 +189,10 @@ static struct consumer_unacked_msg_entry *entry_in_page(struct consumer_pending_
     return is_there && page->entries[low].state != CONSUMER_ENDED ? &page->entries[low] : NULL;
 }
 
-enum err consumer_page_find(struct table_txn *txn, struct apply *a, const struct consumer *consumer,
-                            struct consumer_pending_page *page, uint64_t seq,
-                            struct consumer_unacked_msg_entry **ret_entry)
+enum err consumer_find_pending_entry(struct table_txn *txn, struct apply *a,
+                                     const struct consumer *consumer,
+                                     struct consumer_pending_page *page, uint64_t seq,
+                                     struct consumer_unacked_msg_entry **ret_entry)
 {
     if (seq <= consumer->floor.seq || seq > consumer->delivered.seq) {
         return ERR_NOT_FOUND;
@@ -199,7 +200,7 @@ enum err consumer_page_find(struct table_txn *txn, struct apply *a, const struct
     if (page->count == 0 || seq < page->entries[0].seq || seq > page->top) {
         struct consumer_pending_page_header head;
         if (a != NULL) {
-            TRY(consumer_page_store(a, consumer, page));
+            TRY(consumer_page_store_if_dirty(a, consumer, page));
         }
         TRY(consumer_page_header_seek(txn, consumer, seq, &head));
         if (seq < head.first_seq) {
@@ -219,7 +220,7 @@ static enum err load_open_page(struct apply *a, const struct consumer *consumer,
                                struct consumer_pending_page *page)
 {
     struct consumer_pending_page_header head;
-    enum err err = consumer_page_store(a, consumer, page);
+    enum err err = consumer_page_store_if_dirty(a, consumer, page);
     if (err == ERR_OK) {
         err = consumer_page_header_seek(a->txn, consumer, OPEN_TOP, &head);
     }
@@ -241,7 +242,7 @@ static enum err seal_open_page(struct apply *a, const struct consumer *consumer,
     bool was_stored = page->is_stored;
     page->top = page->entries[page->count - 1].seq;
     page->is_dirty = true;
-    enum err err = consumer_page_store(a, consumer, page);
+    enum err err = consumer_page_store_if_dirty(a, consumer, page);
     page->top = OPEN_TOP;
     page->count = 0;
     page->is_stored = was_stored;

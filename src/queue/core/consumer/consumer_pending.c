@@ -160,9 +160,9 @@ static void record_oldest_pending(struct pending_scan_result_builder *s, uint64_
     }
 }
 
-static void summarize_entry(struct pending_scan_result_builder *s,
-                            const struct consumer_unacked_msg_entry *entry,
-                            enum consumer_pending_msg_action action)
+static void add_pending_entry_to_summary(struct pending_scan_result_builder *s,
+                                         const struct consumer_unacked_msg_entry *entry,
+                                         enum consumer_pending_msg_action action)
 {
     struct consumer_ack_pending_status *status = &s->summary.status;
     if (action == CONSUMER_ACTION_DROP) {
@@ -185,8 +185,8 @@ static void summarize_entry(struct pending_scan_result_builder *s,
     }
 }
 
-static enum err summarize_page(struct pending_scan_result_builder *s,
-                               const struct consumer_pending_page_header *head)
+static enum err add_pending_page_to_summary(struct pending_scan_result_builder *s,
+                                            const struct consumer_pending_page_header *head)
 {
     if (!consumer_page_needs_scan(&s->scan, head)) {
         struct consumer_ack_pending_status *status = &s->summary.status;
@@ -200,7 +200,7 @@ static enum err summarize_page(struct pending_scan_result_builder *s,
     for (uint32_t i = 0; i < s->page.count; i++) {
         enum consumer_pending_msg_action action;
         TRY(consumer_choose_pending_action(&s->scan, &s->page.entries[i], &action));
-        summarize_entry(s, &s->page.entries[i], action);
+        add_pending_entry_to_summary(s, &s->page.entries[i], action);
     }
     return ERR_OK;
 }
@@ -219,7 +219,7 @@ enum err consumer_summarize_pending(struct table_txn *txn, const struct stream *
     while (err == ERR_OK) {
         s.summary.cost +=
             CONSUMER_ROW_COST + (consumer_page_needs_scan(&s.scan, &head) ? head.count : 0);
-        err = s.summary.cost <= cost_max ? summarize_page(&s, &head) : ERR_INCOMPLETE;
+        err = s.summary.cost <= cost_max ? add_pending_page_to_summary(&s, &head) : ERR_INCOMPLETE;
         if (err == ERR_OK) {
             err = consumer_page_header_next(txn, consumer, &head);
         }
@@ -298,7 +298,7 @@ enum err consumer_pending_get(struct table_txn *view, const struct consumer *con
     struct consumer_unacked_msg_entry *entry;
     struct consumer_pending_page page;
     page.count = 0;
-    TRY(consumer_page_find(view, NULL, consumer, &page, seq, &entry));
+    TRY(consumer_find_pending_entry(view, NULL, consumer, &page, seq, &entry));
     if (entry->state == CONSUMER_HELD) {
         return ERR_NOT_FOUND;
     }

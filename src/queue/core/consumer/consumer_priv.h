@@ -105,9 +105,10 @@ void consumer_init_stream_cursor(struct stream_cursor *cursor, struct table_txn 
 /* Finishes a search after stream_cursor_next returned `err`, which is not ERR_OK. For ERR_NOT_FOUND
  * and ERR_INCOMPLETE, advances `position` past the scanned messages and sets the stop reason.
  * Returns other errors unchanged. */
-ERR_CHECKED enum err consumer_handle_cursor_stop(const struct stream_cursor *cursor, enum err err,
-                                                 struct consumer_position *position,
-                                                 enum consumer_delivery_stop_reason *ret_stop);
+ERR_CHECKED enum err consumer_advance_to_cursor_stop(const struct stream_cursor *cursor,
+                                                     enum err err,
+                                                     struct consumer_position *position,
+                                                     enum consumer_delivery_stop_reason *ret_stop);
 /* Subtracts the message's size plus `overhead` from *bytes_left. Returns false if the message does
  * not fit. */
 bool consumer_deduct_byte_budget(const struct stream_msg_meta *item, uint32_t overhead,
@@ -169,15 +170,15 @@ ERR_CHECKED enum err consumer_page_read(const struct consumer_pending_page_heade
                                         struct consumer_pending_page *page);
 /* Writes the page if it is dirty, omitting finished entries. Deletes the page's row if no entries
  * remain. */
-ERR_CHECKED enum err consumer_page_store(struct apply *a, const struct consumer *consumer,
-                                         struct consumer_pending_page *page);
+ERR_CHECKED enum err consumer_page_store_if_dirty(struct apply *a, const struct consumer *consumer,
+                                                  struct consumer_pending_page *page);
 /* Finds the entry of pending message `seq`, and loads the right page into `page` if necessary. `a`
  * is used to write the previous page; it may be NULL if that page cannot be dirty. Returns
  * ERR_NOT_FOUND if the message is not pending. */
-ERR_CHECKED enum err consumer_page_find(struct table_txn *txn, struct apply *a,
-                                        const struct consumer *consumer,
-                                        struct consumer_pending_page *page, uint64_t seq,
-                                        struct consumer_unacked_msg_entry **ret_entry);
+ERR_CHECKED enum err consumer_find_pending_entry(struct table_txn *txn, struct apply *a,
+                                                 const struct consumer *consumer,
+                                                 struct consumer_pending_page *page, uint64_t seq,
+                                                 struct consumer_unacked_msg_entry **ret_entry);
 /* Appends a pending message, whose sequence number must be higher than that of every other pending
  * message. */
 ERR_CHECKED enum err consumer_page_append(struct apply *a, const struct consumer *consumer,

@@ -149,7 +149,7 @@ struct name_visitor {
     void *context;
 };
 
-static enum err visit_consumer_row(void *context, struct bytes key, struct bytes value)
+static enum err visit_consumer_name(void *context, struct bytes key, struct bytes value)
 {
     (void)value;
     const struct name_visitor *names = context;
@@ -164,7 +164,7 @@ enum err consumer_each(struct table_txn *view, uint64_t stream, consumer_name_fn
     struct bytes prefix = consumer_make_key(&key, stream, CONSUMER_ROW_STATE, (struct bytes){0});
     struct name_visitor names = {visit, context};
     TRY(stream_get(view, stream, &state));
-    return table_each(view, TABLE_CONSUMERS, prefix, visit_consumer_row, &names);
+    return table_each(view, TABLE_CONSUMERS, prefix, visit_consumer_name, &names);
 }
 
 bool consumer_totals_read(struct bytes row, struct consumer_count_and_last_id *totals)
@@ -229,9 +229,9 @@ void consumer_init_stream_cursor(struct stream_cursor *cursor, struct table_txn 
     cursor->budget = CONSUMER_SEARCH_ROWS;
 }
 
-enum err consumer_handle_cursor_stop(const struct stream_cursor *cursor, enum err err,
-                                     struct consumer_position *position,
-                                     enum consumer_delivery_stop_reason *ret_stop)
+enum err consumer_advance_to_cursor_stop(const struct stream_cursor *cursor, enum err err,
+                                         struct consumer_position *position,
+                                         enum consumer_delivery_stop_reason *ret_stop)
 {
     if (err != ERR_NOT_FOUND && err != ERR_INCOMPLETE) {
         return err;
@@ -269,7 +269,7 @@ enum err consumer_fetch_without_raft(struct table_txn *view, const struct consum
         struct stream_msg_meta item;
         err = stream_cursor_next(&search, &item);
         if (err != ERR_OK) {
-            return consumer_handle_cursor_stop(&search, err, cursor, &fetch->stop);
+            return consumer_advance_to_cursor_stop(&search, err, cursor, &fetch->stop);
         }
         if (!consumer_deduct_byte_budget(&item, fetch->overhead, &bytes_left)) {
             fetch->stop = CONSUMER_STOP_BYTES;

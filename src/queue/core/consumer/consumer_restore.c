@@ -95,8 +95,8 @@ static enum err restore_consumer(struct consumer_apply_ctx *ctx,
     return stage_highest_pending_seq(a, &consumer, name, 0);
 }
 
-static enum err restore_page_entries(struct apply *a, const struct consumer *consumer,
-                                     const struct consumer_pending_page *old, uint64_t *highest)
+static enum err restore_unacked_messages(struct apply *a, const struct consumer *consumer,
+                                         const struct consumer_pending_page *old, uint64_t *highest)
 {
     struct consumer_pending_page page = {.top = 0};
     for (uint32_t i = 0; i < old->count; i++) {
@@ -109,7 +109,7 @@ static enum err restore_page_entries(struct apply *a, const struct consumer *con
         }
         TRY(consumer_page_append(a, consumer, &page, entry));
     }
-    return consumer_page_store(a, consumer, &page);
+    return consumer_page_store_if_dirty(a, consumer, &page);
 }
 
 static enum err restore_pending_page(struct apply *a, uint64_t stream, struct bytes key,
@@ -130,7 +130,7 @@ static enum err restore_pending_page(struct apply *a, uint64_t stream, struct by
         CONSUMER_KEY_HEAD);
     TRY(consumer_state_get(a->txn, stream, name, &consumer));
     if (head.top >= consumer.pages_from) {
-        TRY(restore_page_entries(a, &consumer, &old, &highest));
+        TRY(restore_unacked_messages(a, &consumer, &old, &highest));
     }
     return stage_highest_pending_seq(a, &consumer, name, highest);
 }

@@ -196,7 +196,7 @@ static void round_on_delivery_applied(struct js_thread_state *edge,
     bool is_done =
         decode_consumer_result(outcome, &result) == ERR_OK && result.verdict == CONSUMER_DONE;
     bool is_empty = true;
-    while (is_done && consumer_result_next(&result, &delivery)) {
+    while (is_done && consumer_result_next_delivery(&result, &delivery)) {
         is_empty = false;
         if (delivery.consumer_seq == 0) {
             publish_max_deliver_advisory(edge, &note->ref, &delivery);

@@ -50,7 +50,7 @@ static void expect_pull(struct rig *r, uint32_t count, const char *expected)
     struct consumer_delivery d;
     struct buf text;
     buf_init(&text, 1024);
-    while (consumer_result_next(&result, &d)) {
+    while (consumer_result_next_delivery(&result, &d)) {
         assert_int_equal(buf_printf(&text, "%s%s%d", text.len > 0 ? " " : "",
                                     d.consumer_seq == 0 ? "!" : "", (int)d.seq),
                          ERR_OK);

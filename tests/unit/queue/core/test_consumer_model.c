@@ -461,12 +461,12 @@ static void compare_results(struct model_run *s)
         struct consumer_delivery delivery;
         assert_true(e->is_open || result.verdict == e->verdict);
         for (uint32_t k = 0; k < e->count; k++) {
-            assert_true(consumer_result_next(&result, &delivery));
+            assert_true(consumer_result_next_delivery(&result, &delivery));
             assert_int_equal(delivery.seq, e->deliveries[k].seq);
             assert_int_equal(delivery.consumer_seq, e->deliveries[k].consumer_seq);
             assert_int_equal(delivery.deliveries, e->deliveries[k].deliveries);
         }
-        assert_false(consumer_result_next(&result, &delivery));
+        assert_false(consumer_result_next_delivery(&result, &delivery));
         assert_true(!e->has_stop || result.value == e->stop);
     }
     s->count = 0;

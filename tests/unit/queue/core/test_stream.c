@@ -791,7 +791,7 @@ static void consumers_come_back_whole_or_not_at_all(void **state)
         struct consumer_op_result result = consume(w, deliver);
         struct consumer_delivery got = {0};
         for (uint64_t seq = 1; without > before + count && seq <= 201; seq += seq == 1 ? 2 : 1) {
-            assert_true(consumer_result_next(&result, &got));
+            assert_true(consumer_result_next_delivery(&result, &got));
             assert_true(got.seq == seq && got.deliveries == (seq <= 200 ? 2 : 1));
         }
         assert_true(without <= before + count ||
@@ -824,7 +824,8 @@ static void pages_that_wait_for_a_tick_do_not_come_back(void **state)
         assert_true(restore(w, &rows));
         w->time_ms = from->time_ms + 60000;
         struct consumer_op_result result = consume(w, deliver);
-        assert_true(is_deleted || (consumer_result_next(&result, &got) && got.seq == 9991));
+        assert_true(is_deleted ||
+                    (consumer_result_next_delivery(&result, &got) && got.seq == 9991));
         world_free(w);
         (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_DELETE});
     }
