@@ -68,7 +68,7 @@ static bool may_wait_for_num_pending(const struct js_request *request)
 }
 
 /* True if the configuration allows more unacknowledged messages than a consumer can have. */
-static bool exceeds_pending_limit(const struct consumer_config *config)
+static bool max_ack_pending_exceeds_cap(const struct consumer_config *config)
 {
     return config->acks != CONSUMER_ACKS_NONE &&
            (config->max_ack_pending == 0 || config->max_ack_pending > CONSUMER_PENDING_MAX);
@@ -108,7 +108,7 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
         js_group_time_to_wall_ns(request->home, consumer.config.start_time_ns);
     js_out_consumer_config(out, &consumer.config,
                            js_group_time_to_wall_ns(request->home, consumer.pause_until_ns));
-    if (exceeds_pending_limit(&consumer.config)) {
+    if (max_ack_pending_exceeds_cap(&consumer.config)) {
         json_out_field_str(out, "warning",
                            "max_ack_pending exceeds the limit of 65536; deliveries wait while that "
                            "many messages are unacknowledged");
@@ -312,9 +312,10 @@ static enum js_error js_error_from_consumer_result(enum consumer_result_code ver
 
 /* True if the operation succeeded. Otherwise rejects the request and returns false; `missing` is
  * the error to use if the consumer does not exist. */
-static bool check_consumer_result(const struct js_request *request,
-                                  const struct stream_op_result *result, enum js_error missing,
-                                  enum consumer_result_code *ret_verdict)
+static bool require_consumer_op_success(const struct js_request *request,
+                                        const struct stream_op_result *result,
+                                        enum js_error missing,
+                                        enum consumer_result_code *ret_verdict)
 {
     struct consumer_op_result decoded = {.verdict = CONSUMER_MALFORMED};
     if (result->error != 0) {
@@ -365,7 +366,7 @@ static void on_consumer_deleted(const struct js_request *request,
                                 const struct stream_op_result *result)
 {
     enum consumer_result_code verdict;
-    if (check_consumer_result(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
+    if (require_consumer_op_success(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
         js_respond_success(request);
         advisory_publish_lifecycle_event(request->edge, ADVISORY_DELETED, request->stream_name,
                                          request->consumer_name);
@@ -388,7 +389,7 @@ static void on_consumer_paused(const struct js_request *request,
                                const struct stream_op_result *result)
 {
     enum consumer_result_code verdict;
-    if (!check_consumer_result(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
+    if (!require_consumer_op_success(request, result, JS_ERR_CONSUMER_NOT_FOUND, &verdict)) {
         return;
     }
     struct json_out *out = js_response_begin(request);
@@ -424,14 +425,14 @@ void js_consumer_on_pause(const struct js_request *request)
 static void on_consumer_put(const struct js_request *request, const struct stream_op_result *result)
 {
     enum consumer_result_code verdict;
-    if (!check_consumer_result(request, result, JS_ERR_CONSUMER_MISSING, &verdict)) {
+    if (!require_consumer_op_success(request, result, JS_ERR_CONSUMER_MISSING, &verdict)) {
         return;
     }
     /* Many client libraries drop the response's `warning`. */
     struct consumer made;
     if (verdict == CONSUMER_CREATED &&
         consumer_get(request->txn, request->stream->id, request->consumer_name, &made) == ERR_OK &&
-        exceeds_pending_limit(&made.config)) {
+        max_ack_pending_exceeds_cap(&made.config)) {
         log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s consumer=%.*s limit=%d detail=%s",
                   BYTES_PRINT(request->stream_name), BYTES_PRINT(request->consumer_name),
                   CONSUMER_PENDING_MAX, "unacknowledged messages; max_ack_pending is higher");
@@ -577,7 +578,7 @@ static void validate_and_put_consumer(const struct js_request *request,
     if (put == CONSUMER_PUT_CREATE && has_legacy_max_ack_pending(request, config)) {
         config->max_ack_pending = 0;
     }
-    if (config->dead == CONSUMER_DEAD_STREAM && js_await_dead_letter_stream(request)) {
+    if (config->dead == CONSUMER_DEAD_STREAM && js_create_missing_dead_letter_stream(request)) {
         return;
     }
     propose_consumer_put(&named, draft, put);

@@ -150,8 +150,8 @@ static void decode_search_progress(struct bytes progress, const struct stream *s
     }
 }
 
-static void continue_message_search(const struct js_request *request, const struct stream *stream,
-                                    const struct stream_last_message_search *search)
+static void schedule_next_search_step(const struct js_request *request, const struct stream *stream,
+                                      const struct stream_last_message_search *search)
 {
     uint8_t buffer[3 * sizeof(uint64_t) + STREAM_SUBJECT_MAX];
     put_u64(buffer, stream->id);
@@ -202,7 +202,7 @@ static void fetch_selected_message(const struct js_request *request,
         decode_search_progress(request->progress, &stream, &search);
         err = find_selected_message(request->txn, &stream, selector, &search, &item);
         if (err == ERR_INCOMPLETE && loop_now(edge->loop) < request->until) {
-            continue_message_search(request, &stream, &search);
+            schedule_next_search_step(request, &stream, &search);
             return;
         }
     }

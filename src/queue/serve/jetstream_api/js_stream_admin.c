@@ -187,7 +187,7 @@ void js_on_stream_create(const struct js_request *request)
     }
 }
 
-bool js_await_dead_letter_stream(const struct js_request *request)
+bool js_create_missing_dead_letter_stream(const struct js_request *request)
 {
     struct dead_letter_stream_names names;
     const struct stream_config config = deliver_dead_letter_stream_config(request->stream, &names);
@@ -201,7 +201,8 @@ bool js_await_dead_letter_stream(const struct js_request *request)
     return is_missing;
 }
 
-static void update_stream(const struct js_request *request, const struct stream_config *config)
+static void propose_stream_update(const struct js_request *request,
+                                  const struct stream_config *config)
 {
     const struct js_cached_stream *old = js_stream_by_name(request->edge, config->name);
     if (old == NULL) {
@@ -221,7 +222,7 @@ static void validate_and_update_stream(const struct js_request *request)
         !reject_unsupported_delete_markers(request, &read.config) &&
         !reject_unsupported_mirror_source(request, &read.config) &&
         !reject_if_max_bytes_exceed_store(request, &read.config)) {
-        update_stream(request, &read.config);
+        propose_stream_update(request, &read.config);
     }
     js_config_done(&read);
 }

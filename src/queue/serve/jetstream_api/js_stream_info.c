@@ -176,7 +176,8 @@ static enum err add_to_stream_page(void *context, const struct stream_dir_entry 
 
 /* Parses a list request and selects the streams on its page. Returns false after rejecting the
  * request and freeing page->query.states. */
-static bool read_stream_page(const struct js_request *request, struct stream_list_page *page)
+static bool parse_and_select_stream_page(const struct js_request *request,
+                                         struct stream_list_page *page)
 {
     json_t *root = js_body_parse(request->msg.data);
     bool ok = root != NULL;
@@ -198,7 +199,7 @@ static bool read_stream_page(const struct js_request *request, struct stream_lis
 static void respond_stream_names(const struct js_request *request)
 {
     struct stream_list_page page = {.limit = STREAM_NAMES_PAGE};
-    if (!read_stream_page(request, &page)) {
+    if (!parse_and_select_stream_page(request, &page)) {
         return;
     }
     struct json_out *out = js_response_begin(request);
@@ -239,7 +240,7 @@ static void start_stream_page_query(const struct js_request *request, struct str
     mem_free(page);
 }
 
-static void end_stream_page(struct stream_list_page *page)
+static void send_response_and_free_page(struct stream_list_page *page)
 {
     js_response_end(page->suspended->request);
     js_suspended_request_free(page->suspended);
@@ -275,7 +276,7 @@ static void respond_stream_list(struct js_stream_states_query *query)
     if (missing > 0) {
         json_out_array_end(out);
     }
-    end_stream_page(page);
+    send_response_and_free_page(page);
 }
 
 static void query_stream_list(const struct js_request *request)
@@ -283,7 +284,7 @@ static void query_stream_list(const struct js_request *request)
     struct stream_list_page *page = mem_alloc(sizeof(*page));
     page->limit = STREAM_LIST_PAGE;
     page->query.done = respond_stream_list;
-    if (read_stream_page(request, page)) {
+    if (parse_and_select_stream_page(request, page)) {
         start_stream_page_query(request, page);
     } else {
         mem_free(page);
@@ -323,7 +324,7 @@ static void respond_account_info(struct js_stream_states_query *query)
         json_out_field_str(out, "domain", query->edge->domain);
     }
     js_out_api_stats(out, query->edge);
-    end_stream_page(page);
+    send_response_and_free_page(page);
 }
 
 static void query_account_info(const struct js_request *request)

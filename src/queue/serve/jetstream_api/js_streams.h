@@ -17,7 +17,7 @@ void js_on_leader_step_down(const struct js_request *request);
 /* Returns true if the request's stream has no dead-letter stream yet. In that case the dead-letter
  * stream is created and the request is handled again afterwards, or fails if the creation fails.
  * Call it on the stream's home edge. */
-bool js_await_dead_letter_stream(const struct js_request *request);
+bool js_create_missing_dead_letter_stream(const struct js_request *request);
 /* Returns true, and rejects or postpones the request, if the cluster's feature level does not
  * support streams. */
 bool js_reject_if_no_stream_support(const struct js_request *request);
