@@ -309,7 +309,8 @@ static void handle_ack(const struct js_request *request)
     const struct consumer_ref ref =
         consumer_ref_from_name(stream->group, stream->id, ack.delivery.consumer);
     if (request->memo == ACK_NEEDS_REPLY) {
-        if (ack.kind != CONSUMER_OP_NAK || !dead_letters_handle_ack(request, &ack, &ref)) {
+        if (ack.kind != CONSUMER_OP_NAK ||
+            !dead_letters_intercept_nak_or_term(request, &ack, &ref)) {
             reply_to_no_op_ack(request, ref);
         }
     } else if (ack.kind == 0) {
@@ -318,7 +319,7 @@ static void handle_ack(const struct js_request *request)
     } else if (request->home == NULL) {
         ack_order_submit(request, &ack, &ref);
     } else if ((ack.kind != CONSUMER_OP_NAK && ack.kind != CONSUMER_OP_TERM) ||
-               !dead_letters_handle_ack(request, &ack, &ref)) {
+               !dead_letters_intercept_nak_or_term(request, &ack, &ref)) {
         (void)ack_propose(request, &ack, &ref, NULL);
     }
 }

@@ -293,7 +293,7 @@ static void client_pull_set_expiry(struct client_pull *pull)
     }
 }
 
-static void client_pull_on_abandoned(struct loop_timer *timer)
+static void client_pull_on_park_timeout(struct loop_timer *timer)
 {
     client_pull_free(CONTAINER_OF(timer, struct client_pull, timer));
 }
@@ -309,7 +309,7 @@ static void client_pull_park(struct client_pull *pull)
     pull->is_parked = true;
     list_move_to_tail(&deliver->parked, &pull->link);
     loop_timer_set(loop, &pull->timer, min_u64(pull->expires_at, loop_now(loop) + PARKED_MAX),
-                   client_pull_on_abandoned);
+                   client_pull_on_park_timeout);
 }
 
 static void client_pull_on_inbox_interest(struct broker_interest_watch *watch)
@@ -332,7 +332,7 @@ static void client_pull_on_inbox_interest(struct broker_interest_watch *watch)
 }
 
 /* Returns whether there is memory for another pull. Parked pulls give way to new ones. */
-static bool evict_parked_pulls(struct thread_delivery_state *deliver)
+static bool free_memory_for_new_pull(struct thread_delivery_state *deliver)
 {
     LIST_FOREACH_SAFE (link, after, &deliver->parked) {
         if (deliver->client_pull_bytes < CLIENT_PULL_BYTES_MAX) {
@@ -364,8 +364,8 @@ static void requeue_undelivered_message(struct js_thread_state *edge, struct byt
 
 /* Publishes a message from the home edge to the pull's reply subject. Returns false if no
  * subscriber accepted it; it is then returned for redelivery. */
-static bool client_pull_on_message(struct thread_delivery_state *deliver, struct client_pull *pull,
-                                   struct reader *r)
+static bool client_pull_deliver_to_inbox(struct thread_delivery_state *deliver,
+                                         struct client_pull *pull, struct reader *r)
 {
     struct js_msg msg;
     msg.subject = read_blob(r, BROKER_SUBJECT_MAX);
@@ -406,7 +406,7 @@ void client_pull_on_frame(struct thread_delivery_state *deliver,
     struct pending_request *request = request_table_find(&deliver->sent, from.node, id);
     struct client_pull *pull =
         request == NULL ? NULL : CONTAINER_OF(request, struct client_pull, request);
-    if (kind == PULL_MESSAGE ? !client_pull_on_message(deliver, pull, r)
+    if (kind == PULL_MESSAGE ? !client_pull_deliver_to_inbox(deliver, pull, r)
                              : kind == PULL_HEARTBEAT && pull == NULL) {
         send_pull_cancel(deliver, from, id);
     } else if (kind == PULL_HEARTBEAT) {
@@ -552,7 +552,7 @@ static void handle_pull_request(const struct js_request *request)
         (void)snprintf(text, sizeof(text), "Bad Request - %s", error_text);
         struct writer w = status_message_begin(deliver, 400, text);
         status_message_send(deliver, &w, reply);
-    } else if (!evict_parked_pulls(deliver)) {
+    } else if (!free_memory_for_new_pull(deliver)) {
         send_pull_end_status(deliver, reply, &remaining, PULL_MAX_WAITING, 0);
     } else {
         struct client_pull *pull = client_pull_new(deliver, &remaining, consumer, reply);

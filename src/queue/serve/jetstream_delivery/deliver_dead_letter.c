@@ -90,7 +90,8 @@ static struct parsed_ack dead_letter_parse_ack(const struct pending_dead_letter 
 }
 
 /* Handles the NAK or TERM of a dead letter that could not be written. */
-static void dead_letter_handle_failure(const struct pending_dead_letter *letter, bool is_dropped)
+static void resolve_ack_of_failed_dead_letter(const struct pending_dead_letter *letter,
+                                              bool is_dropped)
 {
     const struct parsed_ack ack = dead_letter_parse_ack(letter);
     if (letter->request->memo == ACK_NEEDS_REPLY) {
@@ -102,8 +103,8 @@ static void dead_letter_handle_failure(const struct pending_dead_letter *letter,
     }
 }
 
-static void dead_letter_free(struct js_thread_state *edge, struct pending_dead_letter *letter,
-                             bool has_failed)
+static void dead_letter_finish_and_free(struct js_thread_state *edge,
+                                        struct pending_dead_letter *letter, bool has_failed)
 {
     struct consumer_dispatcher *dispatcher = dispatcher_find_by_ref(edge, &letter->ref);
     struct consumer_pending_dead_letters *queue =
@@ -117,7 +118,7 @@ static void dead_letter_free(struct js_thread_state *edge, struct pending_dead_l
         dispatcher_wake(dispatcher);
     }
     if (has_failed && letter->request != NULL) {
-        dead_letter_handle_failure(letter, is_dropped);
+        resolve_ack_of_failed_dead_letter(letter, is_dropped);
     }
     metric_add(&edge->counts.refused, has_failed);
     list_remove(&letter->link);
@@ -164,7 +165,7 @@ static void dead_letter_on_applied(struct js_thread_state *edge,
     if (is_over && letter->request != NULL) {
         js_respond_raw(letter->request, (struct bytes){0}, (struct bytes){0});
     }
-    dead_letter_free(edge, letter, !is_over);
+    dead_letter_finish_and_free(edge, letter, !is_over);
 }
 
 static enum err dead_letter_propose(struct js_thread_state *edge,
@@ -182,7 +183,7 @@ static void dead_letter_on_copied(struct js_thread_state *edge, const struct js_
     struct pending_dead_letter *letter = dead_letter_from_outcome(outcome);
     if (outcome->err != ERR_OK || outcome->result->error != 0 ||
         dead_letter_propose(edge, letter, (struct consumer_dead_letter){0}) != ERR_OK) {
-        dead_letter_free(edge, letter, true);
+        dead_letter_finish_and_free(edge, letter, true);
     }
 }
 
@@ -353,7 +354,7 @@ void dead_letters_write_queued(struct consumer_dispatcher *dispatcher)
             letter->size = queue->item.message.len;
             queue->bytes += letter->size;
         } else {
-            dead_letter_free(edge, letter, true);
+            dead_letter_finish_and_free(edge, letter, true);
         }
         dead_letters_end_read(queue);
     }
@@ -373,8 +374,8 @@ void dead_letter_queue_free(struct consumer_dispatcher *dispatcher)
     dead_letters_end_read(queue);
     dispatcher->dead_letters = NULL;
     LIST_FOREACH_SAFE (link, after, &queue->letters) {
-        dead_letter_free(dispatcher_edge(dispatcher),
-                         CONTAINER_OF(link, struct pending_dead_letter, link), true);
+        dead_letter_finish_and_free(dispatcher_edge(dispatcher),
+                                    CONTAINER_OF(link, struct pending_dead_letter, link), true);
     }
     mem_free(queue->subject);
     mem_free(queue);
@@ -434,8 +435,9 @@ static enum err queue_dead_letter_for_ack(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-bool dead_letters_handle_ack(const struct js_request *request, const struct parsed_ack *ack,
-                             const struct consumer_ref *ref)
+bool dead_letters_intercept_nak_or_term(const struct js_request *request,
+                                        const struct parsed_ack *ack,
+                                        const struct consumer_ref *ref)
 {
     enum err err = js_read_owned_group_tables(request->home, queue_dead_letter_for_ack,
                                               &(struct negative_ack){request, ack, ref});

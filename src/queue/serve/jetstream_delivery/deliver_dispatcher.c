@@ -203,7 +203,7 @@ static void delete_inactive_consumer(struct consumer_dispatcher *dispatcher, clk
 /* Deletes the consumer once it has been inactive for too long. A partitioned home edge receives no
  * pulls, so it first confirms with a linearizable read that it is still the home. If it is not,
  * that read reveals it, and the home closes during the short delay before the deletion. */
-static void dispatcher_check_inactivity(struct consumer_dispatcher *dispatcher, clk_ns now)
+static void dispatcher_delete_consumer_if_idle(struct consumer_dispatcher *dispatcher, clk_ns now)
 {
     struct shared_linearizable_reads *meta_fence = &dispatcher->watcher->home->meta_fence;
     clk_ns ends_at = clk_add_saturating(dispatcher->active_at, dispatcher->settings.inactive_ns);
@@ -256,8 +256,8 @@ static void dispatcher_save_cursor(struct consumer_dispatcher *dispatcher,
 
 /* ---- the step -------------------------------------------------------------------------------- */
 
-static enum err dispatcher_read_ack_state(struct consumer_dispatcher *dispatcher,
-                                          struct stream_and_consumer_snapshot *snapshot)
+static enum err dispatcher_read_acks_or_save_cursor(struct consumer_dispatcher *dispatcher,
+                                                    struct stream_and_consumer_snapshot *snapshot)
 {
     struct consumer_ack_pending_status *status = &snapshot->status;
     if (dispatcher->settings.is_cursor) {
@@ -348,7 +348,7 @@ static enum err dispatcher_step_in_txn(void *context, struct table_txn *txn)
         dispatcher->dead_letters == NULL) {
         return ERR_OK; /* the end of the round wakes the dispatcher */
     }
-    TRY(dispatcher_read_ack_state(dispatcher, &snapshot));
+    TRY(dispatcher_read_acks_or_save_cursor(dispatcher, &snapshot));
     if (snapshot.status.has_dead_letter) {
         TRY(dead_letters_enqueue_due(dispatcher, &snapshot));
     }
@@ -401,5 +401,5 @@ void dispatcher_step(struct consumer_dispatcher *dispatcher)
     }
     round_send_messages(dispatcher);
     dead_letters_write_queued(dispatcher);
-    dispatcher_check_inactivity(dispatcher, now);
+    dispatcher_delete_consumer_if_idle(dispatcher, now);
 }

@@ -398,7 +398,7 @@ uint64_t dispatcher_update_unmatched_range(struct consumer_dispatcher *dispatche
     return is_whole ? dispatcher->last_match : 0;
 }
 
-static enum err stream_watcher_check_changes(struct stream_change_watcher *watcher,
+static enum err stream_watcher_wake_affected(struct stream_change_watcher *watcher,
                                              struct table_txn *txn)
 {
     struct stream stream;
@@ -546,7 +546,7 @@ static enum err group_scan_changed_streams(void *context, struct table_txn *txn)
     LIST_FOREACH_SAFE (link, after, &home->changed) {
         struct stream_change_watcher *watcher =
             CONTAINER_OF(link, struct stream_change_watcher, in_changed);
-        enum err err = stream_watcher_check_changes(watcher, txn);
+        enum err err = stream_watcher_wake_affected(watcher, txn);
         if (err == ERR_INCOMPLETE) {
             group_schedule_change_scan(home);
             continue;

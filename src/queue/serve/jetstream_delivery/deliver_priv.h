@@ -556,8 +556,9 @@ bool ack_propose(const struct js_request *request, const struct parsed_ack *ack,
 
 /* Returns true if this NAK or TERM produces a dead letter, in which case this function takes over
  * the request. Call it on the stream's home edge. */
-bool dead_letters_handle_ack(const struct js_request *request, const struct parsed_ack *ack,
-                             const struct consumer_ref *ref);
+bool dead_letters_intercept_nak_or_term(const struct js_request *request,
+                                        const struct parsed_ack *ack,
+                                        const struct consumer_ref *ref);
 /* Queues the consumer's messages that still need a dead letter written. */
 ERR_CHECKED enum err dead_letters_enqueue_due(struct consumer_dispatcher *dispatcher,
                                               const struct stream_and_consumer_snapshot *snapshot);

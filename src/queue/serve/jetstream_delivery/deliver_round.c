@@ -499,8 +499,8 @@ enum err round_begin(struct consumer_dispatcher *dispatcher,
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static struct bytes add_msg_size_header(struct thread_delivery_state *deliver,
-                                        const struct stream_message *message)
+static struct bytes build_headers_with_msg_size(struct thread_delivery_state *deliver,
+                                                const struct stream_message *message)
 {
     buf_recycle(&deliver->headers, DELIVER_SCRATCH_KEEP);
     struct writer w = writer_of(&deliver->headers);
@@ -552,7 +552,7 @@ static enum send_result round_send_to_recipient(struct delivery_round *round,
     struct js_msg msg = {message->subject, ack_subject_build(dispatcher, numbers, reply),
                          message->headers, message->data};
     if (dispatcher->settings.headers_only) {
-        msg.headers = add_msg_size_header(dispatcher_delivery_state(dispatcher), message);
+        msg.headers = build_headers_with_msg_size(dispatcher_delivery_state(dispatcher), message);
         msg.data = (struct bytes){0};
     }
     if (recipient->pull != NULL && !recipient->is_rejecting &&
@@ -571,7 +571,8 @@ static enum send_result round_send_to_recipient(struct delivery_round *round,
 
 /* Sends one message of the round. Returns false if the round cannot continue now. If a recipient
  * refuses a message, the round ends, so that later messages do not overtake it. */
-static bool round_send_item(struct delivery_round *round, const struct payloads_read_item *item)
+static bool round_decode_and_send_message(struct delivery_round *round,
+                                          const struct payloads_read_item *item)
 {
     struct consumer_dispatcher *dispatcher = round->dispatcher;
     struct stream_message message;
@@ -637,7 +638,8 @@ void round_send_messages(struct consumer_dispatcher *dispatcher)
         return;
     }
     for (; round->has_read && round->sent < round->read_from + round->read.got; round->sent++) {
-        if (!round_send_item(round, &round->read.items[round->sent - round->read_from])) {
+        if (!round_decode_and_send_message(round,
+                                           &round->read.items[round->sent - round->read_from])) {
             return;
         }
     }
