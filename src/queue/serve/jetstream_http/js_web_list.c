@@ -66,9 +66,9 @@ static void out_dead_letter_source_stream(struct json_out *out,
     }
 }
 
-static void out_queue_row(struct json_out *out, const struct web_ask *request,
-                          const struct js_cached_stream *stream,
-                          const struct js_stream_stats states[2])
+static void out_queue_summary(struct json_out *out, const struct web_ask *request,
+                              const struct js_cached_stream *stream,
+                              const struct js_stream_stats states[2])
 {
     struct bytes subject;
     json_out_field_bytes(out, "name", stream->name);
@@ -161,7 +161,7 @@ static void respond_queue_list(struct js_stream_states_query *query)
         const struct js_cached_stream *stream = js_stream_by_id(query->edge, query->states[i].id);
         if (stream != NULL) {
             json_out_object(&out);
-            out_queue_row(&out, &queues->request, stream, &query->states[i]);
+            out_queue_summary(&out, &queues->request, stream, &query->states[i]);
             json_out_object_end(&out);
         }
     }
@@ -227,7 +227,7 @@ static void respond_queue_info(struct js_stream_states_query *query)
         return;
     }
     web_json_object_begin(&queues->request, &out);
-    out_queue_row(&out, &queues->request, stream, query->states);
+    out_queue_summary(&out, &queues->request, stream, query->states);
     js_out_stream_info(&out, stream, state);
     if (may_show_consumers(&queues->request, stream, state)) {
         json_out_field_raw(&out, "consumer_detail",
