@@ -176,17 +176,17 @@ static void keep_stream(struct bytes row)
     struct stream_op_result result = apply_batch(stream_batch_add_configure(&world.batch, &entry));
     struct buf json = config_to_json(&entry.config, NULL);
     const struct js_request request = request_of(buf_bytes(&json));
-    sound = js_config_read(&request, &again);
+    sound = js_stream_config_read(&request, &again);
     CHECK(sound && result.error == 0);
     expect_same(json, config_to_json(&again.config, NULL));
-    js_config_done(&again);
+    js_stream_config_done(&again);
 }
 
 static void on_stream(struct bytes body)
 {
     const struct js_request request = request_of(body);
     struct js_parsed_stream_config read;
-    if (is_accepted(js_config_read(&request, &read))) {
+    if (is_accepted(js_stream_config_read(&request, &read))) {
         bool is_new = world.stream.id == 0;
         enum err err = is_new ? stream_create_encode(&read.config, world.stream.group, &world.body)
                               : stream_update_encode(&read.config, &world.body);
@@ -196,7 +196,7 @@ static void on_stream(struct bytes body)
             keep_stream(result.more);
         }
     }
-    js_config_done(&read);
+    js_stream_config_done(&read);
 }
 
 /* Its names are the door's to judge, and to set. */

@@ -56,7 +56,7 @@ static void reject_message_get(const struct js_request *request, enum message_ge
         js_reject(request, GET_ERRORS[fault].error, NULL);
         return;
     }
-    struct buf *block = js_command_begin(request->edge);
+    struct buf *block = js_cleared_scratch_buffer(request->edge);
     struct writer w = writer_of(block);
     natsmsg_header_begin(&w, GET_ERRORS[fault].status, GET_ERRORS[fault].text);
     natsmsg_header_end(&w);
@@ -68,7 +68,7 @@ static void respond_direct_get(const struct pending_message_get *get,
 {
     const struct js_request *request = get->suspended->request;
     char time[JS_TIME_MAX];
-    struct buf *block = js_command_begin(request->edge);
+    struct buf *block = js_cleared_scratch_buffer(request->edge);
     struct writer w = writer_of(block);
     struct natsmsg_header_pair field;
     natsmsg_header_begin(&w, 0, "");

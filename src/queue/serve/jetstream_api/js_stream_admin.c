@@ -94,7 +94,7 @@ static bool reject_excess_replicas(const struct js_request *request,
                                    const struct stream_config *config, bool is_update)
 {
     struct js_thread_state *edge = request->edge;
-    enum err err = js_directory_read_cluster(edge, request->txn);
+    enum err err = js_directory_reload_cluster_info(edge, request->txn);
     uint32_t members = edge->directory.members;
     if (err != ERR_OK) {
         js_reject_with_err(request, err);
@@ -152,9 +152,10 @@ static void place_and_create_stream(const struct js_request *request,
         err = js_place_stream(edge, request->txn, config, &group);
     }
     if (err == ERR_OK && !old.deleting) {
-        js_await_command(request, STREAM_CMD_CREATE,
-                         stream_create_encode(config, group, js_command_begin(edge)),
-                         on_stream_created);
+        js_propose_command_and_suspend(
+            request, STREAM_CMD_CREATE,
+            stream_create_encode(config, group, js_cleared_scratch_buffer(edge)),
+            on_stream_created);
     } else if (err != ERR_OK && err != ERR_NOT_FOUND) {
         js_reject_with_err(request, err);
     } else if (!js_retry_after_delay(request, js_on_stream_create)) {
@@ -168,14 +169,14 @@ static void place_and_create_stream(const struct js_request *request,
 static void validate_and_create_stream(const struct js_request *request)
 {
     struct js_parsed_stream_config read;
-    if (js_config_read(request, &read) &&
+    if (js_stream_config_read(request, &read) &&
         !reject_unsupported_delete_markers(request, &read.config) &&
         !reject_unsupported_mirror_source(request, &read.config) &&
         !reject_if_max_bytes_exceed_store(request, &read.config) &&
         !reject_excess_replicas(request, &read.config, false)) {
         place_and_create_stream(request, &read.config);
     }
-    js_config_done(&read);
+    js_stream_config_done(&read);
 }
 
 void js_on_stream_create(const struct js_request *request)
@@ -193,10 +194,11 @@ bool js_create_missing_dead_letter_stream(const struct js_request *request)
     const struct stream_config config = deliver_dead_letter_stream_config(request->stream, &names);
     bool is_missing = js_stream_by_name(request->edge, config.name) == NULL;
     if (is_missing) {
-        struct buf *command = js_command_begin(request->edge);
-        js_await_command(request, STREAM_CMD_CREATE,
-                         stream_create_encode(&config, request->stream->group, command),
-                         configure_stream_in_group);
+        struct buf *command = js_cleared_scratch_buffer(request->edge);
+        js_propose_command_and_suspend(
+            request, STREAM_CMD_CREATE,
+            stream_create_encode(&config, request->stream->group, command),
+            configure_stream_in_group);
     }
     return is_missing;
 }
@@ -209,22 +211,23 @@ static void propose_stream_update(const struct js_request *request,
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (config->replicas <= old->config.replicas ||
                !reject_excess_replicas(request, config, true)) {
-        js_await_command(request, STREAM_CMD_UPDATE,
-                         stream_update_encode(config, js_command_begin(request->edge)),
-                         on_stream_updated);
+        js_propose_command_and_suspend(
+            request, STREAM_CMD_UPDATE,
+            stream_update_encode(config, js_cleared_scratch_buffer(request->edge)),
+            on_stream_updated);
     }
 }
 
 static void validate_and_update_stream(const struct js_request *request)
 {
     struct js_parsed_stream_config read;
-    if (js_config_read(request, &read) &&
+    if (js_stream_config_read(request, &read) &&
         !reject_unsupported_delete_markers(request, &read.config) &&
         !reject_unsupported_mirror_source(request, &read.config) &&
         !reject_if_max_bytes_exceed_store(request, &read.config)) {
         propose_stream_update(request, &read.config);
     }
-    js_config_done(&read);
+    js_stream_config_done(&read);
 }
 
 void js_on_stream_update(const struct js_request *request)
@@ -249,10 +252,11 @@ static void remove_directory_entry(const struct js_request *request,
                                    const struct stream_op_result *dropped)
 {
     (void)dropped;
-    js_await_command(request, STREAM_CMD_FORGET,
-                     stream_remove_entry_encode(request->stream_name, request->memo,
-                                                js_command_begin(request->edge)),
-                     on_directory_entry_removed);
+    js_propose_command_and_suspend(
+        request, STREAM_CMD_FORGET,
+        stream_remove_entry_encode(request->stream_name, request->memo,
+                                   js_cleared_scratch_buffer(request->edge)),
+        on_directory_entry_removed);
 }
 
 static void on_stream_deleting(const struct js_request *request,
@@ -291,9 +295,9 @@ static void begin_stream_deletion(const struct js_request *request)
     } else if (err != ERR_OK) {
         js_reject_with_err(request, err);
     } else {
-        js_await_command(
+        js_propose_command_and_suspend(
             request, STREAM_CMD_DELETE,
-            stream_delete_encode(request->stream_name, js_command_begin(request->edge)),
+            stream_delete_encode(request->stream_name, js_cleared_scratch_buffer(request->edge)),
             on_stream_deleting);
     }
 }
@@ -404,7 +408,7 @@ void js_on_leader_step_down(const struct js_request *request)
                   "insufficient resources: no other replica can become leader");
     } else {
         js_command_propose_no_wait(edge, GROUP_CMD_WISH,
-                                   group_wish_encode(&preference, js_command_begin(edge)));
+                                   group_wish_encode(&preference, js_cleared_scratch_buffer(edge)));
         js_respond_success(request);
     }
 }

@@ -276,7 +276,7 @@ bool ack_propose(const struct js_request *request, const struct parsed_ack *ack,
      * queue's memory limit. */
     enum err err = write_consumer_op(edge, ref, op);
     struct proposed_ack *note = js_op_end_with_context(
-        edge, err, ack_on_applied, sizeof(*note) + js_request_size(request), &err);
+        edge, err, ack_on_applied, sizeof(*note) + js_request_copy_size(request), &err);
     if (note == NULL) {
         js_respond_raw(request, NATSMSG_NO_RESPONDERS, (struct bytes){0});
         return false;

@@ -100,7 +100,7 @@ static struct per_message_ack_queue *ack_order_find_or_add(struct thread_deliver
 
 static size_t queued_ack_size(const struct js_request *request)
 {
-    return sizeof(struct queued_ack) + js_request_size(request);
+    return sizeof(struct queued_ack) + js_request_copy_size(request);
 }
 
 static void queued_ack_free(struct queued_ack *queued)

@@ -131,7 +131,7 @@ static void cancel_jsz(struct web_op *op)
 
 static enum err read_members(void *edge, struct table_txn *txn)
 {
-    return js_directory_read_cluster(edge, txn);
+    return js_directory_reload_cluster_info(edge, txn);
 }
 
 static void handle_jsz(const struct web_ask *request)

@@ -118,7 +118,7 @@ static void run_op_callbacks(struct js_thread_state *edge, const struct js_batch
     }
 }
 
-static void complete_entry(struct js_batched_log_entry *entry, struct bytes reply)
+static void run_callbacks_and_release_entry(struct js_batched_log_entry *entry, struct bytes reply)
 {
     struct js_raft_group_state *group = entry->group;
     struct js_thread_state *edge = group->edge;
@@ -185,12 +185,12 @@ static void complete_finished_log_entries(struct js_raft_group_state *group)
             (first->state != ENTRY_REJECTED || !retry_or_fail_rejected(group, first))) {
             return;
         }
-        complete_entry(first, buf_bytes(&first->reply));
+        run_callbacks_and_release_entry(first, buf_bytes(&first->reply));
     }
 }
 
-static void on_entry_done(struct node_proposal *proposal, enum err err,
-                          const struct node_result *result)
+static void on_entry_proposal_done(struct node_proposal *proposal, enum err err,
+                                   const struct node_result *result)
 {
     struct js_batched_log_entry *entry =
         CONTAINER_OF(proposal, struct js_batched_log_entry, proposal);
@@ -207,7 +207,7 @@ static void on_entry_done(struct node_proposal *proposal, enum err err,
         queue->rejected++;
     }
     if (err == ERR_OK && queue->entries.next == &entry->link) {
-        complete_entry(entry, result->reply);
+        run_callbacks_and_release_entry(entry, result->reply);
     } else if (err == ERR_OK && buf_append(&entry->reply, result->reply) != ERR_OK) {
         entry->err = ERR_UNKNOWN;
     }
@@ -246,7 +246,7 @@ static bool propose_entry(struct js_raft_group_state *group, struct js_batched_l
         return false;
     }
     if (err == ERR_OK) {
-        entry->proposal.done = on_entry_done;
+        entry->proposal.done = on_entry_proposal_done;
         err = node_propose(edge->node_edge, &call, STREAM_CMD_BATCH, buf_bytes(&entry->batch.body),
                            &entry->proposal);
     }
@@ -429,7 +429,7 @@ void js_queue_close(struct js_raft_group_state *group)
         if (entry->state != ENTRY_ENDED) {
             entry->err = entry->state == ENTRY_SENT ? ERR_UNKNOWN : ERR_STOPPING;
         }
-        complete_entry(entry, buf_bytes(&entry->reply));
+        run_callbacks_and_release_entry(entry, buf_bytes(&entry->reply));
     }
     loop_call_cancel(&queue->flush);
     loop_timer_cancel(edge->loop, &queue->retry_timer);

@@ -378,7 +378,8 @@ static bool reject_unsupported_fields(const struct js_request *request, json_t *
     return false;
 }
 
-bool js_config_read(const struct js_request *request, struct js_parsed_stream_config *ret_config)
+bool js_stream_config_read(const struct js_request *request,
+                           struct js_parsed_stream_config *ret_config)
 {
     struct unvalidated_config draft = {.metadata = NULL};
     const struct stream_config *config = &ret_config->config;
@@ -415,7 +416,7 @@ bool js_config_read(const struct js_request *request, struct js_parsed_stream_co
     return false;
 }
 
-void js_config_done(struct js_parsed_stream_config *config)
+void js_stream_config_done(struct js_parsed_stream_config *config)
 {
     json_decref(config->root);
     buf_done(&config->subjects);

@@ -45,9 +45,10 @@ struct js_parsed_stream_config {
 };
 
 /* Parses the configuration in a STREAM.CREATE or STREAM.UPDATE request. Returns false after
- * rejecting the request. Call js_config_done in either case. */
-bool js_config_read(const struct js_request *request, struct js_parsed_stream_config *ret_config);
-void js_config_done(struct js_parsed_stream_config *config);
+ * rejecting the request. Call js_stream_config_done in either case. */
+bool js_stream_config_read(const struct js_request *request,
+                           struct js_parsed_stream_config *ret_config);
+void js_stream_config_done(struct js_parsed_stream_config *config);
 
 /* Writes the stream's configuration as the JSON field "config". */
 void js_out_stream_config(struct json_out *out, const struct stream_config *config);

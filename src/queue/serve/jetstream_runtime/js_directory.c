@@ -78,7 +78,7 @@ bool js_group_has_reachable_quorum(const struct js_thread_state *edge, const str
     return row->state == GROUP_SERVING && 2 * reachable > voters;
 }
 
-static enum err store_member_name(void *context, const struct member *member)
+static enum err cache_name_and_count_member(void *context, const struct member *member)
 {
     struct js_stream_directory_cache *directory = context;
     if (member->node <= NODE_ID_MAX) {
@@ -89,11 +89,11 @@ static enum err store_member_name(void *context, const struct member *member)
     return ERR_OK;
 }
 
-enum err js_directory_read_cluster(struct js_thread_state *edge, struct table_txn *txn)
+enum err js_directory_reload_cluster_info(struct js_thread_state *edge, struct table_txn *txn)
 {
     struct js_stream_directory_cache *directory = &edge->directory;
     directory->members = 0;
-    enum err err = member_each(txn, store_member_name, directory);
+    enum err err = member_each(txn, cache_name_and_count_member, directory);
     if (err == ERR_OK) {
         err = setting_u64(txn, SETTING_QUEUE_MIN_REPLICAS, &directory->min_replicas);
     }
@@ -188,7 +188,8 @@ bool js_stream_is_in_directory(struct js_thread_state *edge, uint64_t id)
     return map_find(&edge->directory.by_id, hash_u64(id), js_stream_has_id, &id) != NULL;
 }
 
-static void remove_js_stream(struct js_thread_state *edge, struct js_cached_stream *stream)
+static void uncache_and_unsubscribe_stream(struct js_thread_state *edge,
+                                           struct js_cached_stream *stream)
 {
     for (size_t i = 0; i < stream->sub_count; i++) {
         broker_unsubscribe(edge->broker, &stream->subs[i].sub);
@@ -225,13 +226,13 @@ static enum err subscribe_stream(struct js_thread_state *edge, struct js_cached_
     return ERR_OK;
 }
 
-static enum err put_js_stream(void *context, const struct stream_dir_entry *entry)
+static enum err cache_and_subscribe_stream(void *context, const struct stream_dir_entry *entry)
 {
     struct js_thread_state *edge = context;
     const struct stream_config *config = &entry->config;
     struct js_cached_stream *stream = find_js_stream(edge, config->name);
     if (stream != NULL) {
-        remove_js_stream(edge, stream);
+        uncache_and_unsubscribe_stream(edge, stream);
     }
     stream = mem_alloc(sizeof(*stream) + config->name.len + config->subjects.len +
                        config->extra.len + config->origins.len);
@@ -263,12 +264,13 @@ static enum err put_js_stream(void *context, const struct stream_dir_entry *entr
     return ERR_OK;
 }
 
-static void remove_js_streams(struct js_thread_state *edge)
+static void uncache_all_streams(struct js_thread_state *edge)
 {
     MAP_FOREACH (node, &edge->directory.groups) {
         LIST_FOREACH_SAFE (link, after,
                            &CONTAINER_OF(node, struct js_raft_group_state, by_id)->streams) {
-            remove_js_stream(edge, CONTAINER_OF(link, struct js_cached_stream, in_group));
+            uncache_and_unsubscribe_stream(edge,
+                                           CONTAINER_OF(link, struct js_cached_stream, in_group));
         }
     }
 }
@@ -283,9 +285,9 @@ static enum err reload_changed_streams(struct js_thread_state *edge, struct tabl
         struct stream_dir_entry entry;
         err = stream_directory_get(txn, name, &entry);
         if (err == ERR_OK) {
-            err = put_js_stream(edge, &entry);
+            err = cache_and_subscribe_stream(edge, &entry);
         } else if (err == ERR_NOT_FOUND && old != NULL) {
-            remove_js_stream(edge, old);
+            uncache_and_unsubscribe_stream(edge, old);
         }
         err = err == ERR_NOT_FOUND ? ERR_OK : err;
     }
@@ -299,15 +301,15 @@ enum err js_directory_refresh(struct js_thread_state *edge, struct table_txn *tx
     if (directory->all_changed) {
         directory->is_broker_full = false;
         directory->reloads++;
-        remove_js_streams(edge);
-        err = stream_directory_each(txn, put_js_stream, edge);
+        uncache_all_streams(edge);
+        err = stream_directory_each(txn, cache_and_subscribe_stream, edge);
     } else {
         err = reload_changed_streams(edge, txn);
     }
     directory->all_changed = err != ERR_OK;
     buf_clear(&directory->changed);
     if (err == ERR_OK && directory->cluster_changed && directory->groups.count > 0) {
-        err = js_directory_read_cluster(edge, txn);
+        err = js_directory_reload_cluster_info(edge, txn);
     }
     return err;
 }
@@ -316,8 +318,9 @@ void js_stream_create_if_missing(struct js_thread_state *edge, const struct stre
                                  raft_group_id group)
 {
     if (js_stream_by_name(edge, config->name) == NULL) {
-        js_command_propose_no_wait(edge, STREAM_CMD_CREATE,
-                                   stream_create_encode(config, group, js_command_begin(edge)));
+        js_command_propose_no_wait(
+            edge, STREAM_CMD_CREATE,
+            stream_create_encode(config, group, js_cleared_scratch_buffer(edge)));
     }
 }
 
@@ -399,7 +402,7 @@ static void on_cluster_changed(struct node_watch *watch, const struct apply_chan
     }
 }
 
-static void on_directory_event(struct node_listener *listener, enum node_event event)
+static void reload_directory_if_watch_lagged(struct node_listener *listener, enum node_event event)
 {
     struct js_thread_state *edge =
         CONTAINER_OF(listener, struct js_thread_state, directory.listener);
@@ -428,7 +431,7 @@ void js_directory_open(struct js_thread_state *edge)
         err = node_watch_add(edge->node_edge, &watch->watch, tables[i], all, true);
     }
     CHECK(err == ERR_OK); /* cannot be full: no client has added a watch yet */
-    directory->listener.event = on_directory_event;
+    directory->listener.event = reload_directory_if_watch_lagged;
     node_listen(edge->node_edge, &directory->listener);
     directory->all_changed = true;
     on_directory_refresh(&directory->refresh);
@@ -452,7 +455,7 @@ void js_directory_close(struct js_thread_state *edge)
     MAP_FOREACH (node, &directory->groups) {
         js_group_owner_close(CONTAINER_OF(node, struct js_raft_group_state, by_id));
     }
-    remove_js_streams(edge);
+    uncache_all_streams(edge);
     update_group_ownership(edge);
     js_free_spare_log_entry(edge);
     map_done(&directory->groups);

@@ -229,7 +229,8 @@ void js_directory_close(struct js_thread_state *edge);
  * the replicated state. */
 ERR_CHECKED enum err js_directory_refresh(struct js_thread_state *edge, struct table_txn *txn);
 /* Loads the members and settings, which the directory otherwise keeps only while streams exist. */
-ERR_CHECKED enum err js_directory_read_cluster(struct js_thread_state *edge, struct table_txn *txn);
+ERR_CHECKED enum err js_directory_reload_cluster_info(struct js_thread_state *edge,
+                                                      struct table_txn *txn);
 /* True if the directory has the stream `id`, even if it is being deleted. */
 bool js_stream_is_in_directory(struct js_thread_state *edge, uint64_t id);
 /* Returns the edge's state for group `id`, or NULL if the edge has not used that group. */

@@ -52,7 +52,7 @@ static void on_maintenance_op_done(struct js_thread_state *edge,
         struct bytes name = bytes_from(outcome->note, sizeof(*note));
         js_command_propose_no_wait(
             edge, STREAM_CMD_FORGET,
-            stream_remove_entry_encode(name, note->dropped, js_command_begin(edge)));
+            stream_remove_entry_encode(name, note->dropped, js_cleared_scratch_buffer(edge)));
     }
     if (home != NULL) {
         bool has_more = is_done && outcome->result->flag;
@@ -61,8 +61,8 @@ static void on_maintenance_op_done(struct js_thread_state *edge,
     }
 }
 
-static void end_maintenance_op(struct js_group_owner_state *home, enum err err,
-                               const struct js_cached_stream *dropped)
+static void submit_maintenance_op(struct js_group_owner_state *home, enum err err,
+                                  const struct js_cached_stream *dropped)
 {
     const struct maintenance_op_context note = {home->group, dropped != NULL ? dropped->id : 0};
     struct bytes name = dropped != NULL ? dropped->name : bytes_of(NULL, 0);
@@ -86,7 +86,7 @@ static bool reconcile_stream(struct js_group_owner_state *home, struct table_txn
 {
     struct stream_dir_entry entry;
     if (stream->deleting) {
-        end_maintenance_op(
+        submit_maintenance_op(
             home, stream_batch_add_drop(js_op_begin(home->edge, home->group), stream->id), stream);
         return false;
     }
@@ -100,7 +100,7 @@ static bool reconcile_stream(struct js_group_owner_state *home, struct table_txn
                                       .version = stream->version,
                                       .created_ms = stream->created_ms,
                                       .config = stream->config};
-    end_maintenance_op(
+    submit_maintenance_op(
         home, stream_batch_add_configure(js_op_begin(home->edge, home->group), &entry), NULL);
     return false;
 }
@@ -118,8 +118,9 @@ static void reconcile_streams(struct js_group_owner_state *home, struct table_tx
     }
     uint32_t size = js_effective_replicas(edge, requested);
     if (size > js_group_target_replicas(edge, &home->group_state->row)) {
-        js_command_propose_no_wait(edge, GROUP_CMD_SIZE,
-                                   group_size_encode(home->group, size, js_command_begin(edge)));
+        js_command_propose_no_wait(
+            edge, GROUP_CMD_SIZE,
+            group_size_encode(home->group, size, js_cleared_scratch_buffer(edge)));
         unreconciled++;
     }
     home->maintenance.needs_reconcile = unreconciled > 0;
@@ -148,15 +149,15 @@ static enum err log_stream_missing_in_directory(void *context, const struct stre
 
 /* ---- the maintenance pass -------------------------------------------------------------------- */
 
-static enum err propose_expiry_if_due(struct js_group_owner_state *home, struct table_txn *txn)
+static enum err propose_maintenance_if_due(struct js_group_owner_state *home, struct table_txn *txn)
 {
     struct loop *loop = home->edge->loop;
     clk_ms due_ms = 0;
     clk_ms now_ms = js_group_cluster_time_ms(home);
     enum err err = stream_next_tick_time(txn, &due_ms);
     if (err == ERR_OK && due_ms <= now_ms) {
-        end_maintenance_op(home, stream_batch_add_maintenance(js_op_begin(home->edge, home->group)),
-                           NULL);
+        submit_maintenance_op(
+            home, stream_batch_add_maintenance(js_op_begin(home->edge, home->group)), NULL);
     } else if (err == ERR_OK && due_ms != UINT64_MAX) {
         bool is_far = due_ms - now_ms > TICK_WAIT_MAX / CLK_MS(1);
         schedule_maintenance_by_deadline(
@@ -176,7 +177,7 @@ static enum err run_maintenance_pass(void *context, struct table_txn *txn)
         if (maintenance->needs_reconcile && now >= maintenance->reconcile_at) {
             reconcile_streams(home, txn);
         }
-        err = propose_expiry_if_due(home, txn);
+        err = propose_maintenance_if_due(home, txn);
         schedule_maintenance_by_deadline(
             home, maintenance->needs_reconcile ? maintenance->reconcile_at : CLK_NEVER);
     }
@@ -213,7 +214,7 @@ static void schedule_full_recheck(struct js_group_owner_state *home)
         CONTAINER_OF(link, struct js_cached_stream, in_group)->reconciled_version = 0;
     }
     home->maintenance.search_at = loop_now(home->edge->loop) + SEARCH_DELAY;
-    js_relays_recheck(home);
+    js_relays_reset_lag_and_wake(home);
     js_maintenance_schedule(home);
 }
 
@@ -238,7 +239,7 @@ static void on_group_consumers_changed(struct node_watch *watch, const struct ap
                                                    loop_now(home->edge->loop) + MAINTENANCE_PAUSE));
 }
 
-static void on_maintenance_node_event(struct node_listener *listener, enum node_event event)
+static void recheck_streams_if_watch_lagged(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
         schedule_full_recheck(
@@ -283,7 +284,7 @@ void js_maintenance_open(struct js_group_owner_state *home)
     maintenance->watch.group = home->group;
     maintenance->consumer_watch.changed = on_group_consumers_changed;
     maintenance->consumer_watch.group = home->group;
-    maintenance->listener.event = on_maintenance_node_event;
+    maintenance->listener.event = recheck_streams_if_watch_lagged;
     node_listen(home->edge->node_edge, &maintenance->listener);
     schedule_full_recheck(home);
 }

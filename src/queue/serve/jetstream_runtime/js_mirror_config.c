@@ -237,8 +237,8 @@ static int64_t ns_since_origin_leader_contact(const struct js_thread_state *edge
     return silence_ms == UINT64_MAX ? -1 : (int64_t)CLK_MS(silence_ms);
 }
 
-static void out_origin_state(struct json_out *out, const struct js_request *request, uint64_t id,
-                             const struct stream_mirror_or_source *origin)
+static void out_origin_progress(struct json_out *out, const struct js_request *request, uint64_t id,
+                                const struct stream_mirror_or_source *origin)
 {
     const struct js_cached_stream *stream = js_stream_by_name(request->edge, origin->name);
     struct stream_source_copy_position position;
@@ -279,7 +279,7 @@ void js_out_mirror_source_progress(struct json_out *out, const struct js_request
         return;
     }
     for (struct bytes list = entry->config.origins; stream_origin_next(&list, &origin);) {
-        out_origin_state(out, request, entry->id, &origin);
+        out_origin_progress(out, request, entry->id, &origin);
     }
     out_origins_end(out, &entry->config);
 }

@@ -191,7 +191,8 @@ static void on_relay_op_done(struct js_thread_state *edge, const struct js_op_ou
 
 /* Proposes the operation that was written, with result `err`, after js_op_begin. The caller sets
  * the note's `size` and `in_memory`. */
-static enum err end_relay_op(struct mirror_relay *relay, enum err err, struct relay_op_context note)
+static enum err submit_relay_op(struct mirror_relay *relay, enum err err,
+                                struct relay_op_context note)
 {
     struct js_group_owner_state *home = relay->home;
     struct js_thread_state *edge = home->edge;
@@ -211,7 +212,7 @@ static enum err propose_new_origin_epoch(struct mirror_relay *relay)
     uint64_t epoch = rnd_u64(loop_rnd(edge->loop)) | 1;
     enum err err =
         stream_batch_add_set_epoch(js_op_begin(edge, relay->home->group), relay->key.origin, epoch);
-    return end_relay_op(relay, err, (struct relay_op_context){.size = 0});
+    return submit_relay_op(relay, err, (struct relay_op_context){.size = 0});
 }
 
 /* Completes `op`, of which the caller sets `upto`, `lag`, `history` and `messages`, and proposes
@@ -227,7 +228,7 @@ static enum err propose_relay(struct mirror_relay *relay, const struct js_cached
     op.after = relay->position;
     enum err err =
         stream_batch_add_relay(js_op_begin(relay->home->edge, target->group), target->id, &op);
-    TRY(end_relay_op(relay, err, note));
+    TRY(submit_relay_op(relay, err, note));
     relay->lag = op.lag;
     return ERR_OK;
 }
@@ -567,7 +568,7 @@ static void on_relays_timer(struct loop_timer *timer)
     /* A restore replaces the directory last, when the targets may have gone back. */
     if (relays->reloads != home->edge->directory.reloads) {
         relays->reloads = home->edge->directory.reloads;
-        js_relays_recheck(home);
+        js_relays_reset_lag_and_wake(home);
     }
     for (uint32_t steps = 0; relays->busy < RELAYS_BUSY_MAX && !list_empty(&relays->ready);
          steps++) {
@@ -589,7 +590,7 @@ void js_relays_schedule_sync(struct js_group_owner_state *home)
     run_relays_soon(home);
 }
 
-void js_relays_recheck(struct js_group_owner_state *home)
+void js_relays_reset_lag_and_wake(struct js_group_owner_state *home)
 {
     LIST_FOREACH_ENTRY (struct mirror_relay, relay, &home->relays.all, link) {
         relay->lag = NOT_KNOWN;

@@ -29,6 +29,6 @@ void js_relays_close(struct js_group_owner_state *home);
 /* Starts and ends relays according to the stream directory, in a later turn of the loop. */
 void js_relays_schedule_sync(struct js_group_owner_state *home);
 /* Makes all relays check their origin and their position. Call it if changes were missed. */
-void js_relays_recheck(struct js_group_owner_state *home);
+void js_relays_reset_lag_and_wake(struct js_group_owner_state *home);
 
 #endif

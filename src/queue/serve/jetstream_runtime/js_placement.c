@@ -91,15 +91,15 @@ static enum err place_in_best_group(struct js_thread_state *edge, struct table_t
     bool needs_one = placement.best == 0 ||
                      (placement.best_streams > 0 && placement.sized < edge->directory.members);
     if (needs_one && placement.forming == 0 && placement.empties > 1) {
-        js_command_propose_no_wait(
-            edge, GROUP_CMD_SIZE,
-            group_size_encode(placement.last_empty, placement.size, js_command_begin(edge)));
+        js_command_propose_no_wait(edge, GROUP_CMD_SIZE,
+                                   group_size_encode(placement.last_empty, placement.size,
+                                                     js_cleared_scratch_buffer(edge)));
     } else if (placement.best == 0 && placement.forming == 0 && wanted <= count &&
                edge->directory.added_to != next) {
         /* request the group only once, however many requests wait for it */
         edge->directory.added_to = next;
         js_command_propose_no_wait(edge, GROUP_CMD_ADD,
-                                   group_add_encode(1, js_command_begin(edge)));
+                                   group_add_encode(1, js_cleared_scratch_buffer(edge)));
     }
     if (placement.best == 0) {
         return ERR_NOT_FOUND;
@@ -118,8 +118,8 @@ enum err js_place_stream(struct js_thread_state *edge, struct table_txn *txn,
         return err == ERR_NOT_FOUND ? place_in_best_group(edge, txn, size, ret_group) : err;
     }
     if (size > js_group_target_replicas(edge, &row)) {
-        js_command_propose_no_wait(edge, GROUP_CMD_SIZE,
-                                   group_size_encode(row.id, size, js_command_begin(edge)));
+        js_command_propose_no_wait(
+            edge, GROUP_CMD_SIZE, group_size_encode(row.id, size, js_cleared_scratch_buffer(edge)));
         return ERR_NOT_FOUND;
     }
     if (!js_group_has_reachable_quorum(edge, &row) ||

@@ -26,7 +26,7 @@ struct bytes js_append_bytes(uint8_t **at, struct bytes from)
     return copy;
 }
 
-size_t js_request_size(const struct js_request *request)
+size_t js_request_copy_size(const struct js_request *request)
 {
     const struct js_msg *msg = &request->msg;
     return sizeof(*request) + msg->subject.len + msg->reply.len + msg->headers.len + msg->data.len +
@@ -37,7 +37,7 @@ size_t js_request_size(const struct js_request *request)
 struct js_request *js_request_copy(const struct js_request *request)
 {
     const struct js_msg *msg = &request->msg;
-    struct js_request *kept = mem_resize(NULL, js_request_size(request));
+    struct js_request *kept = mem_resize(NULL, js_request_copy_size(request));
     uint8_t *at = (uint8_t *)(kept + 1);
     *kept = (struct js_request){.edge = request->edge,
                                 .route = request->route,

@@ -86,7 +86,7 @@ struct js_api_route {
 /* Copies `from` to `*at`, which must have enough space, and advances `*at`. Returns the copy. */
 struct bytes js_append_bytes(uint8_t **at, struct bytes from);
 /* Returns the number of bytes that js_request_copy allocates for the request. */
-size_t js_request_size(const struct js_request *request);
+size_t js_request_copy_size(const struct js_request *request);
 /* Returns a copy of the request in a single allocation, which the caller frees with mem_free.
  * `stream`, `home` and `txn` are not copied. */
 struct js_request *js_request_copy(const struct js_request *request);

@@ -29,7 +29,7 @@ static struct js_suspended_request *alloc_suspended(struct js_thread_state *edge
 struct js_suspended_request *js_suspended_request_new(const struct js_request *request)
 {
     struct js_suspended_request *suspended =
-        alloc_suspended(request->edge, js_request_size(request));
+        alloc_suspended(request->edge, js_request_copy_size(request));
     if (suspended == NULL) {
         js_reject_with_err(request, ERR_FULL);
         return NULL;
@@ -186,7 +186,7 @@ void js_op_end_and_suspend_request(const struct js_request *request, enum err en
     enum err err = encoded;
     /* Charge the suspended request to the operation queue, whose limit is the only one that can
      * still reject the operation at this point. */
-    size_t size = sizeof(struct js_suspended_request) + js_request_size(request);
+    size_t size = sizeof(struct js_suspended_request) + js_request_copy_size(request);
     struct js_suspended_request **note =
         js_op_end_with_context(edge, encoded, on_awaited_op, size, &err);
     if (note == NULL) {
@@ -203,7 +203,7 @@ void js_op_end_and_suspend_request(const struct js_request *request, enum err en
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-struct buf *js_command_begin(struct js_thread_state *edge)
+struct buf *js_cleared_scratch_buffer(struct js_thread_state *edge)
 {
     buf_clear(&edge->scratch);
     return &edge->scratch;
@@ -256,8 +256,8 @@ static void propose_awaited_command(struct js_suspended_request *suspended, uint
     }
 }
 
-void js_await_command(const struct js_request *request, uint16_t kind, enum err encoded,
-                      js_respond_fn *respond)
+void js_propose_command_and_suspend(const struct js_request *request, uint16_t kind,
+                                    enum err encoded, js_respond_fn *respond)
 {
     struct js_suspended_request *suspended = js_suspended_request_new(request);
     if (suspended != NULL) {

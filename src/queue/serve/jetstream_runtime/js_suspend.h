@@ -46,13 +46,13 @@ void js_await_queued_ops(const struct js_request *request, struct js_raft_group_
  * deadline has passed. */
 bool js_retry_after_delay(const struct js_request *request, js_resume_fn *next);
 
-/* Returns the buffer in which to encode a command for the replicated state. Call js_await_command
- * or js_command_propose_no_wait next. */
-struct buf *js_command_begin(struct js_thread_state *edge);
+/* Returns the buffer in which to encode a command for the replicated state. Call
+ * js_propose_command_and_suspend or js_command_propose_no_wait next. */
+struct buf *js_cleared_scratch_buffer(struct js_thread_state *edge);
 /* Proposes the encoded stream directory command and calls `respond` on success. If the command is
  * rejected, this function sends the error response. */
-void js_await_command(const struct js_request *request, uint16_t kind, enum err encoded,
-                      js_respond_fn *respond);
+void js_propose_command_and_suspend(const struct js_request *request, uint16_t kind,
+                                    enum err encoded, js_respond_fn *respond);
 /* Proposes the encoded command without reporting its result. A caller that depends on it checks the
  * state again later. */
 void js_command_propose_no_wait(struct js_thread_state *edge, uint16_t kind, enum err encoded);
