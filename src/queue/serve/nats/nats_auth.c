@@ -31,7 +31,7 @@ struct user_by_certificate_lookup {
     const struct access_holder *holder;
 };
 
-static void on_certificate_name(void *self, enum tls_name kind, struct bytes name)
+static void find_identity_by_certificate_name(void *self, enum tls_name kind, struct bytes name)
 {
     struct user_by_certificate_lookup *found = self;
     const struct nats_thread_state *edge = found->conn->edge;
@@ -50,7 +50,7 @@ static struct user_by_certificate_lookup identify_by_certificate(const struct na
 {
     struct user_by_certificate_lookup found = {.conn = conn, .table = table};
     if (conn_tls(&conn->net) != NULL) {
-        tls_names(conn_tls(&conn->net), on_certificate_name, &found);
+        tls_names(conn_tls(&conn->net), find_identity_by_certificate_name, &found);
     }
     return found;
 }
@@ -169,7 +169,7 @@ bool nats_has_users(const struct nats_frontend *nats, uint32_t edge)
     return nats->edges[edge].users != NULL;
 }
 
-static void make_nonce(struct nats_conn *conn)
+static void make_nonce_if_nkey_users_exist(struct nats_conn *conn)
 {
     uint64_t random = 0;
     const struct nats_user *user = conn->edge->users == NULL ? NULL : conn->edge->users->first;
@@ -194,7 +194,7 @@ void nats_auth_begin(struct nats_conn *conn)
     if (needs_hello && !conn->is_early) {
         conn->connect_deadline = loop_now(edge->loop) + (tls == NATS_TLS_OFF ? time : 2 * time);
     }
-    make_nonce(conn);
+    make_nonce_if_nkey_users_exist(conn);
 }
 
 void nats_auth_on_tokens_loaded(struct nats_conn *conn)
@@ -209,7 +209,7 @@ void nats_auth_on_tokens_loaded(struct nats_conn *conn)
     nats_conn_resume(conn);
 }
 
-void nats_login_end(struct nats_conn *conn, bool is_admitted)
+void nats_login_accept_or_deny(struct nats_conn *conn, bool is_admitted)
 {
     if (conn->is_waiting) {
         nats_conn_resume(conn);
@@ -235,7 +235,7 @@ static void on_login_tokens_refreshed(struct token_cache_catch_up_wait *wait, en
     if (!is_admitted && err != ERR_OK) {
         nats_conn_close(conn, NATS_END_NO_LEADER);
     } else {
-        nats_login_end(conn, is_admitted);
+        nats_login_accept_or_deny(conn, is_admitted);
     }
 }
 
@@ -278,7 +278,7 @@ void nats_login(struct nats_conn *conn, const struct nats_credentials *credentia
         nats_verify_bcrypt_password(conn, secret);
     } else if (identity->user != NULL ||
                (conn->is_early ? may_have_token : authenticate_by_token(conn))) {
-        nats_login_end(conn, true);
+        nats_login_accept_or_deny(conn, true);
     } else if (conn->is_early) {
         nats_conn_close(conn, NATS_END_NO_LEADER);
     } else if (access_is_on(table)) {
@@ -286,7 +286,7 @@ void nats_login(struct nats_conn *conn, const struct nats_credentials *credentia
         conn->wait.done = on_login_tokens_refreshed;
         token_cache_catch_up_with_leader(conn->edge->node, &conn->wait);
     } else {
-        nats_login_end(conn, false);
+        nats_login_accept_or_deny(conn, false);
     }
 }
 

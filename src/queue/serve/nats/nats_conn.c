@@ -145,7 +145,7 @@ static void on_client_closed(struct conn *net)
     mem_free(conn);
     edge->conn_count--;
     atomic_fetch_sub(&edge->nats->clients, 1);
-    nats_edge_check_drained(edge);
+    nats_edge_finish_drain_if_empty(edge);
 }
 
 void nats_conn_abort(struct nats_conn *conn, enum nats_close_reason end)
@@ -158,7 +158,7 @@ void nats_conn_abort(struct nats_conn *conn, enum nats_close_reason end)
     inflow_release(&conn->inflow);
     loop_timer_cancel(conn->edge->loop, &conn->timer);
     nats_output_stop(conn, true);
-    (void)nats_account_memory(conn, 0);
+    (void)nats_charge_memory_and_evict(conn, 0);
     if (ENDS[end].metric == CLOSE_SLOW_CONSUMER) {
         conn_abort(&conn->net, on_client_closed); /* also discards the kernel's send buffer */
     } else {
@@ -217,7 +217,7 @@ static void buffer_input(struct nats_conn *conn, struct bytes data)
     /* the parser has already rejected longer input */
     CHECK_OK(buf_append(&conn->in, data));
     if (conn->in.cap > before) {
-        (void)nats_account_memory(conn, 1);
+        (void)nats_charge_memory_and_evict(conn, 1);
     }
 }
 
@@ -239,7 +239,7 @@ static void update_receive_state(struct nats_conn *conn, bool continues)
 {
     if (conn->in.len == 0 && conn->in.cap > IN_KEPT) {
         buf_done(&conn->in);
-        (void)nats_account_memory(conn, 0);
+        (void)nats_charge_memory_and_evict(conn, 0);
     }
     if (continues && conn->pending_close != NATS_END_NONE) {
         nats_conn_close(conn, conn->pending_close);
@@ -327,7 +327,7 @@ static void detect_tls_handshake(struct nats_conn *conn, struct bytes data)
     }
 }
 
-static void admit_client(struct nats_conn *conn);
+static void greet_client_or_await_tokens(struct nats_conn *conn);
 
 static void process_websocket_upgrade(struct nats_conn *conn, struct bytes data)
 {
@@ -338,7 +338,7 @@ static void process_websocket_upgrade(struct nats_conn *conn, struct bytes data)
     if (conn->state == NATS_NEW && nats_websocket_is_upgraded(conn)) {
         loop_timer_cancel(conn->edge->loop, &conn->timer);
         set_receiving(conn, false);
-        admit_client(conn);
+        greet_client_or_await_tokens(conn);
     }
 }
 
@@ -481,7 +481,7 @@ static void on_tokens_loaded(struct token_cache_catch_up_wait *wait, enum err er
     }
 }
 
-static void admit_client(struct nats_conn *conn)
+static void greet_client_or_await_tokens(struct nats_conn *conn)
 {
     struct nats_thread_state *edge = conn->edge;
     conn->wait.done = on_tokens_loaded;
@@ -545,6 +545,6 @@ void nats_conn_open(struct nats_thread_state *edge, int fd, bool is_websocket)
                          on_upgrade_timeout);
         set_receiving(conn, true);
     } else {
-        admit_client(conn);
+        greet_client_or_await_tokens(conn);
     }
 }

@@ -116,7 +116,7 @@ static void free_thread_scan(struct connz_subsz_collector *scan)
     mem_free(scan->match);
     mem_free(scan);
     nats->monitor.scans--;
-    nats_edge_check_drained(&nats->edges[0]);
+    nats_edge_finish_drain_if_empty(&nats->edges[0]);
 }
 
 static void on_thread_scan_complete(void *self)

@@ -148,7 +148,7 @@ static void on_bcrypt_done(struct job *job)
         struct nats_conn *conn = each->conn;
         if (CRYPTO_memcmp(&each->attempt, &verifier->attempt, sizeof(verifier->attempt)) == 0) {
             nats_bcrypt_request_free(conn);
-            nats_login_end(conn, verifier->is_correct && conn->state == NATS_OPEN);
+            nats_login_accept_or_deny(conn, verifier->is_correct && conn->state == NATS_OPEN);
         }
     }
     if (!verifier->is_correct) {
@@ -180,7 +180,7 @@ void nats_verify_bcrypt_password(struct nats_conn *conn, struct bytes password)
     }
     if (is_cached_as_correct(edge->passwords, &pending->attempt, digest)) {
         nats_bcrypt_request_free(conn);
-        nats_login_end(conn, true);
+        nats_login_accept_or_deny(conn, true);
         return;
     }
     list_push_back(&edge->passwords->waiting, &pending->link);

@@ -123,7 +123,7 @@ static void on_members_changed(struct node_watch *watch, const struct apply_chan
     schedule_url_refresh(CONTAINER_OF(watch, struct nats_thread_state, members));
 }
 
-static void on_nats_node_event(struct node_listener *listener, enum node_event event)
+static void refresh_urls_if_watch_lagged(struct node_listener *listener, enum node_event event)
 {
     if (event == NODE_EVENT_LAGGED) {
         schedule_url_refresh(CONTAINER_OF(listener, struct nats_thread_state, events));
@@ -212,7 +212,7 @@ void nats_edge_open(struct nats_thread_state *edge)
     buf_init(&edge->subject, LINE_BYTES_MAX);
     buf_init(&edge->unmasked, UNMASKED_BYTES_MAX);
     nats_output_init_edge(edge);
-    edge->events.event = on_nats_node_event;
+    edge->events.event = refresh_urls_if_watch_lagged;
     node_listen(edge->node, &edge->events);
     loop_hook_add(edge->loop, &edge->hook, on_loop_turn_end);
     edge->members.changed = on_members_changed;
@@ -247,7 +247,7 @@ static void finish_edge_stop(struct loop_call *call)
     }
 }
 
-void nats_edge_check_drained(struct nats_thread_state *edge)
+void nats_edge_finish_drain_if_empty(struct nats_thread_state *edge)
 {
     struct nats_frontend *nats = edge->nats;
     if (!edge->is_lame || edge->listening > 0 || edge->conn_count > 0) {
@@ -269,7 +269,7 @@ static void on_nats_listener_closed(struct tcp_listener *tcp)
 {
     struct nats_thread_state *edge = CONTAINER_OF(tcp, struct nats_listener, tcp)->edge;
     edge->listening--;
-    nats_edge_check_drained(edge);
+    nats_edge_finish_drain_if_empty(edge);
 }
 
 /* Disconnects the clients evenly over the remaining lame duck time, so that they do not all
@@ -309,7 +309,7 @@ void nats_edge_drain(struct nats_thread_state *edge, clk_ns within)
             tcp_listener_close(&edge->listeners[i - 1].tcp, on_nats_listener_closed);
         }
     }
-    nats_edge_check_drained(edge);
+    nats_edge_finish_drain_if_empty(edge);
 }
 
 void nats_edge_stop(struct nats_thread_state *edge)

@@ -275,7 +275,7 @@ static void on_monitor_closed(struct web *web)
 {
     struct nats_frontend *nats = CONTAINER_OF(web, struct nats_frontend, monitor.web);
     nats->monitor.is_open = false;
-    nats_edge_check_drained(&nats->edges[0]);
+    nats_edge_finish_drain_if_empty(&nats->edges[0]);
 }
 
 void nats_monitor_close(struct nats_frontend *nats)

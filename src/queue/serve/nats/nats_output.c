@@ -74,7 +74,7 @@ static struct nats_conn *find_largest_connection(struct nats_thread_state *edge)
     return most;
 }
 
-bool nats_account_memory(struct nats_conn *conn, size_t more)
+bool nats_charge_memory_and_evict(struct nats_conn *conn, size_t more)
 {
     struct nats_thread_state *edge = conn->edge;
     /* A closing connection counts as 0, because its memory is freed within one or two loop
@@ -186,7 +186,7 @@ uint8_t *nats_output_grow(struct nats_conn *conn, size_t len)
         size++;
     }
     bytes = bytes > SIZES[size].bytes ? bytes : SIZES[size].bytes;
-    if (!nats_account_memory(conn, bytes)) {
+    if (!nats_charge_memory_and_evict(conn, bytes)) {
         return NULL;
     }
     struct nats_output_block *block =
@@ -263,7 +263,7 @@ static void on_block_sent(struct tcp_send_req *req, enum err err)
     if (err != ERR_OK) {
         nats_conn_abort(conn, NATS_END_WRITE);
     }
-    if (!nats_account_memory(conn, 0)) {
+    if (!nats_charge_memory_and_evict(conn, 0)) {
         return;
     }
     out->moved_at = loop_now(conn->edge->loop);

@@ -41,8 +41,8 @@ static bool any_rule_matches(const struct nats_permission_rule *rule, struct byt
 
 /* True if the allow rules permit subscribing to `filter` in `queue`. If any matching rule names a
  * queue group, only such rules can permit a queue subscription. */
-static bool is_allowed_by_rules(const struct nats_permission_rule *rule, struct bytes filter,
-                                struct bytes queue)
+static bool rules_allow_subscription(const struct nats_permission_rule *rule, struct bytes filter,
+                                     struct bytes queue)
 {
     bool by_plain = false;
     bool names_queues = false;
@@ -62,7 +62,7 @@ static bool is_allowed_by_rules(const struct nats_permission_rule *rule, struct 
 static enum nats_subscribe_access_extent
 access_by_user_rules(const struct nats_permissions *rights, struct bytes filter, struct bytes queue)
 {
-    if ((rights->is_listed && !is_allowed_by_rules(rights->allow, filter, queue)) ||
+    if ((rights->is_listed && !rules_allow_subscription(rights->allow, filter, queue)) ||
         any_rule_matches(rights->deny, filter, queue, subject_is_subset)) {
         return NATS_ACCESS_NONE;
     }

@@ -339,7 +339,7 @@ void nats_edge_drain(struct nats_thread_state *edge, clk_ns within);
 void nats_edge_stop(struct nats_thread_state *edge);
 /* Completes a drain or stop if nothing is left open. Call it after closing a connection, a listener
  * or anything else that they wait for. */
-void nats_edge_check_drained(struct nats_thread_state *edge);
+void nats_edge_finish_drain_if_empty(struct nats_thread_state *edge);
 /* Marks the connection dirty, so that nats_conn_flush_at_turn_end runs for it at the end of the
  * loop turn. */
 void nats_conn_mark_dirty(struct nats_conn *conn);
@@ -412,7 +412,7 @@ void nats_output_flush(struct nats_conn *conn);
 /* Recomputes conn->memory, including `more` bytes that are about to be allocated. While the edge
  * thread is over its memory limit, the connection that uses the most is closed. Returns false if
  * `conn` itself is closed. */
-bool nats_account_memory(struct nats_conn *conn, size_t more);
+bool nats_charge_memory_and_evict(struct nats_conn *conn, size_t more);
 
 /* ---- nats_auth.c --------------------------------------------------------------------------- */
 
@@ -432,9 +432,10 @@ bool nats_requires_auth(const struct nats_thread_state *edge);
 void nats_auth_begin(struct nats_conn *conn);
 /* Authenticates a client that was sent INFO before the tokens were known, now that they are. */
 void nats_auth_on_tokens_loaded(struct nats_conn *conn);
-/* Authenticates the client. The result is passed to nats_login_end, immediately or later. */
+/* Authenticates the client. The result is passed to nats_login_accept_or_deny, immediately or
+ * later. */
 void nats_login(struct nats_conn *conn, const struct nats_credentials *credentials);
-void nats_login_end(struct nats_conn *conn, bool is_admitted);
+void nats_login_accept_or_deny(struct nats_conn *conn, bool is_admitted);
 /* Reauthorizes the connection after tokens or users have changed, or its token has expired. */
 void nats_reauthorize(struct nats_conn *conn);
 void nats_auth_free_conn_state(struct nats_conn *conn);
@@ -451,7 +452,7 @@ bool nats_is_bcrypt_hash(struct bytes secret);
 /* Compares two secrets in constant time, so that timing does not reveal where they differ. */
 bool nats_is_same_secret(struct bytes known, struct bytes given);
 /* Checks `password` against the bcrypt hash of `conn->identity.user`. The result is passed to
- * nats_login_end, immediately or later. */
+ * nats_login_accept_or_deny, immediately or later. */
 void nats_verify_bcrypt_password(struct nats_conn *conn, struct bytes password);
 void nats_bcrypt_request_free(struct nats_conn *conn);
 /* Frees the edge thread's bcrypt state. Call it when no connections are left. */
