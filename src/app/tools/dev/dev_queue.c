@@ -48,7 +48,7 @@ static json_t *call_jetstream_api(const struct dev *dev, const char *verb, const
     struct err_note note;
     json_t *answer = NULL;
     list_nats_servers(dev, servers);
-    bool has = nats_client_read_url(servers, &cfg, &note) == ERR_OK;
+    bool has = nats_client_parse_server_urls(servers, &cfg, &note) == ERR_OK;
     CHECK(has);
     struct nats_client *nats_client = nats_client_new(&cfg);
     enum err err =

@@ -38,8 +38,8 @@ struct nats_client {
     uint64_t next;
 };
 
-enum err nats_client_fail(const struct nats_client *c, struct err_note *note, enum err err,
-                          const char *format, ...)
+enum err nats_client_format_error(const struct nats_client *c, struct err_note *note, enum err err,
+                                  const char *format, ...)
 {
     const struct nats_client_server *server = &c->cfg.servers[c->server];
     char text[ERR_NOTE_MAX];
@@ -52,7 +52,7 @@ enum err nats_client_fail(const struct nats_client *c, struct err_note *note, en
                         server->host, server->port, text);
 }
 
-json_t *nats_client_parse_json(struct bytes text)
+json_t *nats_client_parse_json_object(struct bytes text)
 {
     json_t *json = NULL;
     if (json_in_parse(text, JSON_DEPTH, &json, NULL) != ERR_OK || !json_is_object(json)) {
@@ -95,9 +95,9 @@ static enum err fail_connection(struct nats_client *c, enum err err, struct err_
     const struct tls *tls = dialer_tls(c->dialer);
     c->is_slow = c->is_slow || err == ERR_MISMATCH;
     if (tls != NULL && err != ERR_CLOSED && tls_reason(tls)[0] != '\0') {
-        err = nats_client_fail(c, note, ERR_DENIED, "TLS: %s", tls_reason(tls));
+        err = nats_client_format_error(c, note, ERR_DENIED, "TLS: %s", tls_reason(tls));
     } else {
-        (void)nats_client_fail(
+        (void)nats_client_format_error(
             c, note, err, "%s",
             err == ERR_CLOSED      ? "the server closed the connection"
             : err == ERR_TIMEOUT   ? "timed out waiting for a response"
@@ -116,8 +116,8 @@ static enum err handle_server_error(struct nats_client *c, struct bytes text, st
     bool denied = bytes_has_prefix(text, BYTES_LITERAL("Authorization")) ||
                   bytes_has_prefix(text, BYTES_LITERAL("Permissions"));
     c->cause = denied ? NATS_CLIENT_NOT_AUTHORIZED : NATS_CLIENT_NO_CAUSE;
-    enum err err =
-        nats_client_fail(c, note, denied ? ERR_DENIED : ERR_CLOSED, "%.*s", BYTES_PRINT(text));
+    enum err err = nats_client_format_error(c, note, denied ? ERR_DENIED : ERR_CLOSED, "%.*s",
+                                            BYTES_PRINT(text));
     nats_client_disconnect(c);
     return err;
 }
@@ -188,8 +188,8 @@ static enum err start_tls_handshake(struct nats_client *c, struct err_note *note
         return ERR_DENIED;
     }
     if (tls_dial(c->tls, bytes_of_str(c->cfg.servers[c->server].host), false, &tls) != ERR_OK) {
-        return nats_client_fail(c, note, ERR_DENIED,
-                                "the host name is not valid for TLS verification");
+        return nats_client_format_error(c, note, ERR_DENIED,
+                                        "the host name is not valid for TLS verification");
     }
     dialer_start_tls(c->dialer, tls);
     return ERR_OK;
@@ -204,8 +204,9 @@ static enum err upgrade_to_tls_if_needed(struct nats_client *c, struct err_note 
     }
     return demands || json_is_true(json_object_get(c->info, "tls_available"))
                ? start_tls_handshake(c, note)
-               : nats_client_fail(c, note, ERR_DENIED,
-                                  "the server does not offer TLS; nothing was sent unencrypted");
+               : nats_client_format_error(
+                     c, note, ERR_DENIED,
+                     "the server does not offer TLS; nothing was sent unencrypted");
 }
 
 /* True if the server sends nothing for TLS_FIRST_WAIT. That is the only sign that it expects the
@@ -271,7 +272,7 @@ static enum err connect_and_handshake(struct nats_client *c, struct err_note *no
         return err;
     }
     json_decref(c->info);
-    c->info = nats_client_parse_json(op.data);
+    c->info = nats_client_parse_json_object(op.data);
     err = c->info == NULL ? fail_connection(c, ERR_BAD_INPUT, note)
                           : upgrade_to_tls_if_needed(c, note);
     if (err == ERR_OK) {
@@ -352,7 +353,7 @@ bool nats_client_server_is_flotilla(const struct nats_client *c)
     return strcmp(client_text(c->info, "go"), "flotilla") == 0;
 }
 
-bool nats_client_wait_for_retry(struct nats_client *c, clk_ns began)
+bool nats_client_fail_over_and_pause(struct nats_client *c, clk_ns began)
 {
     clk_ns until = loop_clock() + RETRY_PAUSE;
     switch_to_next_server(c);
@@ -365,8 +366,8 @@ bool nats_client_wait_for_retry(struct nats_client *c, clk_ns began)
 
 /* ---- messages -------------------------------------------------------------------------------- */
 
-static enum err queue_publish_op(struct nats_client *c, const struct natsmsg_op *message,
-                                 struct bytes reply, struct err_note *note)
+static enum err buffer_publish_op(struct nats_client *c, const struct natsmsg_op *message,
+                                  struct bytes reply, struct err_note *note)
 {
     struct natsmsg_op op = *message;
     json_int_t most = json_integer_value(json_object_get(c->info, "max_payload"));
@@ -375,19 +376,20 @@ static enum err queue_publish_op(struct nats_client *c, const struct natsmsg_op 
     op.reply = reply;
     op.has_headers = op.headers.len > 0;
     if (most > 0 && size > (size_t)most) {
-        return nats_client_fail(c, note, ERR_TOO_LARGE,
-                                "the message (%zu bytes) exceeds the server's max_payload of %lld",
-                                size, (long long)most);
+        return nats_client_format_error(
+            c, note, ERR_TOO_LARGE,
+            "the message (%zu bytes) exceeds the server's max_payload of %lld", size,
+            (long long)most);
     }
     const size_t subject_max = NATSMSG_LINE_MAX - INBOX_MAX - 2 * (size_t)TEXT_U64_MAX;
     if (op.subject.len > subject_max) {
-        return nats_client_fail(c, note, ERR_TOO_LARGE,
-                                "the subject is too long (%zu bytes): the limit is %zu",
-                                op.subject.len, subject_max);
+        return nats_client_format_error(c, note, ERR_TOO_LARGE,
+                                        "the subject is too long (%zu bytes): the limit is %zu",
+                                        op.subject.len, subject_max);
     }
     return write_protocol_op(c, &op) == ERR_OK
                ? ERR_OK
-               : nats_client_fail(c, note, ERR_TOO_LARGE, "the send buffer is full");
+               : nats_client_format_error(c, note, ERR_TOO_LARGE, "the send buffer is full");
 }
 
 enum err nats_client_send_request(struct nats_client *c, const struct natsmsg_op *message,
@@ -395,7 +397,7 @@ enum err nats_client_send_request(struct nats_client *c, const struct natsmsg_op
 {
     char reply[INBOX_MAX + TEXT_U64_MAX];
     (void)snprintf(reply, sizeof(reply), "%s%llu", c->inbox, (unsigned long long)c->next);
-    enum err err = queue_publish_op(c, message, bytes_of_str(reply), note);
+    enum err err = buffer_publish_op(c, message, bytes_of_str(reply), note);
     c->next += err == ERR_OK;
     return err;
 }
@@ -427,6 +429,6 @@ enum err nats_client_publish(struct nats_client *c, const struct natsmsg_op *mes
                              struct err_note *note)
 {
     TRY(nats_client_ensure_connected(c, note));
-    TRY(queue_publish_op(c, message, (struct bytes){NULL, 0}, note));
+    TRY(buffer_publish_op(c, message, (struct bytes){NULL, 0}, note));
     return nats_client_flush(c, loop_clock() + c->cfg.timeout, note);
 }

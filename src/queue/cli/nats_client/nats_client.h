@@ -51,8 +51,8 @@ struct nats_client_cfg {
 /* Parses "[nats://|tls://][USER:PASSWORD@|TOKEN@]HOST[:PORT]" into `cfg`. Several URLs may be
  * separated by commas; the first server that responds is used. The login may be percent-encoded.
  * Returns ERR_BAD_INPUT on failure; the note never contains a secret. */
-ERR_CHECKED enum err nats_client_read_url(const char *text, struct nats_client_cfg *cfg,
-                                          struct err_note *note);
+ERR_CHECKED enum err nats_client_parse_server_urls(const char *text, struct nats_client_cfg *cfg,
+                                                   struct err_note *note);
 /* Parses "USER:PASSWORD" or "TOKEN" into `cfg`, without percent-decoding. Returns ERR_BAD_INPUT on
  * failure. */
 ERR_CHECKED enum err nats_client_parse_credentials(struct bytes text, struct nats_client_cfg *cfg,
@@ -94,8 +94,8 @@ ERR_CHECKED enum err nats_client_next_response(struct nats_client *nats_client,
 ERR_CHECKED enum err nats_client_publish(struct nats_client *nats_client,
                                          const struct natsmsg_op *message, struct err_note *note);
 /* Sets `note` to "HOST:PORT: text" and returns `err`. */
-enum err nats_client_fail(const struct nats_client *nats_client, struct err_note *note,
-                          enum err err, const char *format, ...)
+enum err nats_client_format_error(const struct nats_client *nats_client, struct err_note *note,
+                                  enum err err, const char *format, ...)
     __attribute__((format(printf, 4, 5)));
 
 /* ---- JetStream ------------------------------------------------------------------------------- */
@@ -120,14 +120,15 @@ struct nats_client_api_subject {
     const char *rest;   /* NULL to omit the remaining tokens */
 };
 
-/* Send an API call: nats_client_call_api waits like nats_client_request, and nats_client_send_api
- * pipelines like nats_client_send_request. Both take ownership of `body`, which may be NULL. */
+/* Send an API call: nats_client_call_api waits like nats_client_request, and
+ * nats_client_send_api_request pipelines like nats_client_send_request. Both take ownership of
+ * `body`, which may be NULL. */
 ERR_CHECKED enum err nats_client_call_api(struct nats_client *nats_client,
                                           struct nats_client_api_subject call, json_t *body,
                                           json_t **ret_json, struct err_note *note);
-ERR_CHECKED enum err nats_client_send_api(struct nats_client *nats_client,
-                                          struct nats_client_api_subject call, json_t *body,
-                                          struct err_note *note);
+ERR_CHECKED enum err nats_client_send_api_request(struct nats_client *nats_client,
+                                                  struct nats_client_api_subject call, json_t *body,
+                                                  struct err_note *note);
 /* Fetches the infos of all consumers of `stream`, or of all streams if `stream` is NULL, as a JSON
  * array that the caller owns. Returns ERR_NO_LEADER if some of them were still unavailable at the
  * timeout. */

@@ -34,10 +34,10 @@ enum err nats_client_parse_response(struct nats_client *c, const struct natsmsg_
                                     json_t **ret_json, struct err_note *note)
 {
     if (natsmsg_header_status(response->headers, NULL) == STATUS_NO_RESPONDERS) {
-        return nats_client_fail(c, note, ERR_UNSUPPORTED,
-                                "no responders; check that JetStream is enabled");
+        return nats_client_format_error(c, note, ERR_UNSUPPORTED,
+                                        "no responders; check that JetStream is enabled");
     }
-    json_t *json = nats_client_parse_json(response->data);
+    json_t *json = nats_client_parse_json_object(response->data);
     const json_t *error = json_object_get(json, "error");
     const uint64_t number = client_number(error, "err_code");
     const bool is_cause = number == NATS_CLIENT_NO_MESSAGE || number == NATS_CLIENT_NO_STREAM;
@@ -45,10 +45,12 @@ enum err nats_client_parse_response(struct nats_client *c, const struct natsmsg_
                                             : NATS_CLIENT_NO_CAUSE);
     enum err err = ERR_OK;
     if (json == NULL) {
-        err = nats_client_fail(c, note, ERR_BAD_INPUT, "the reply is not a JetStream response");
+        err = nats_client_format_error(c, note, ERR_BAD_INPUT,
+                                       "the reply is not a JetStream response");
     } else if (error != NULL) {
-        err = nats_client_fail(c, note, map_jetstream_error(number), "%.180s (%llu)",
-                               client_text(error, "description"), (unsigned long long)number);
+        err =
+            nats_client_format_error(c, note, map_jetstream_error(number), "%.180s (%llu)",
+                                     client_text(error, "description"), (unsigned long long)number);
     }
     if (err == ERR_OK && ret_json != NULL) {
         *ret_json = json;
@@ -76,7 +78,7 @@ enum err nats_client_request(struct nats_client *c, const struct natsmsg_op *mes
         if (err == ERR_OK) {
             err = nats_client_parse_response(c, &response, ret_json, note);
         }
-    } while (err == ERR_NO_LEADER && nats_client_wait_for_retry(c, began));
+    } while (err == ERR_NO_LEADER && nats_client_fail_over_and_pause(c, began));
     return err;
 }
 
@@ -121,8 +123,8 @@ enum err nats_client_call_api(struct nats_client *c, struct nats_client_api_subj
     return err;
 }
 
-enum err nats_client_send_api(struct nats_client *c, struct nats_client_api_subject call,
-                              json_t *body, struct err_note *note)
+enum err nats_client_send_api_request(struct nats_client *c, struct nats_client_api_subject call,
+                                      json_t *body, struct err_note *note)
 {
     struct api_request request;
     enum err err = build_api_request(&request, call, body, note);
@@ -154,11 +156,12 @@ static enum err fetch_all_list_pages(struct nats_client *c, const char *stream, 
                              added == client_number(page, "limit"));
         const json_t *missing = json_array_get(json_object_get(page, "missing"), 0);
         if (json_is_string(missing)) {
-            err = nats_client_fail(c, note, ERR_NO_LEADER,
-                                   "cannot list all %s: %.100s is not responding", key,
-                                   json_string_value(missing));
+            err = nats_client_format_error(c, note, ERR_NO_LEADER,
+                                           "cannot list all %s: %.100s is not responding", key,
+                                           json_string_value(missing));
         } else if (json_array_size(all) > API_LIST_MAX) {
-            err = nats_client_fail(c, note, ERR_TOO_LARGE, "more than %d %s", API_LIST_MAX, key);
+            err = nats_client_format_error(c, note, ERR_TOO_LARGE, "more than %d %s", API_LIST_MAX,
+                                           key);
         }
         json_decref(page);
     }
@@ -177,6 +180,6 @@ enum err nats_client_list_infos(struct nats_client *c, const char *stream, json_
     enum err err = ERR_OK;
     do {
         err = fetch_all_list_pages(c, stream, ret_all, note);
-    } while (err == ERR_NO_LEADER && nats_client_wait_for_retry(c, began));
+    } while (err == ERR_NO_LEADER && nats_client_fail_over_and_pause(c, began));
     return err;
 }

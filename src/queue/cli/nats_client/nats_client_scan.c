@@ -38,7 +38,7 @@ static enum err fetch_message_window(struct scan_state *self, struct err_note *n
     for (size_t i = 0; i < self->window && err == ERR_OK; i++) {
         json_t *body = json_pack("{sI ss}", "seq", (json_int_t)self->remaining.from + (json_int_t)i,
                                  "next_by_subj", filter);
-        err = nats_client_send_api(self->nats_client, call, body, note);
+        err = nats_client_send_api_request(self->nats_client, call, body, note);
     }
     bool received[SCAN_WINDOW_MAX] = {false};
     size_t held = 0;
@@ -79,9 +79,9 @@ static enum err decode_and_visit_message(struct scan_state *self, const json_t *
             ERR_OK ||
         text_base64_decode(json_in_text(json_object_get(json, "hdrs")), &self->headers) != ERR_OK ||
         text_base64_decode(json_in_text(json_object_get(json, "data")), &self->data) != ERR_OK) {
-        return nats_client_fail(self->nats_client, note, ERR_BAD_INPUT,
-                                "message %llu cannot be read",
-                                (unsigned long long)message.sequence);
+        return nats_client_format_error(self->nats_client, note, ERR_BAD_INPUT,
+                                        "message %llu cannot be read",
+                                        (unsigned long long)message.sequence);
     }
     message.headers = buf_bytes(&self->headers);
     message.data = buf_bytes(&self->data);
@@ -101,9 +101,10 @@ static enum err visit_fetched_window(struct scan_state *self, struct err_note *n
         if (!self->ended && sequence >= self->remaining.from) {
             err = decode_and_visit_message(self, message, note);
         } else if (!self->ended && i == 0) {
-            err = nats_client_fail(self->nats_client, note, ERR_BAD_INPUT,
-                                   "the server returned an unexpected message, sequence %llu",
-                                   (unsigned long long)sequence);
+            err =
+                nats_client_format_error(self->nats_client, note, ERR_BAD_INPUT,
+                                         "the server returned an unexpected message, sequence %llu",
+                                         (unsigned long long)sequence);
         }
     }
     self->window = 2 * (size_t)(limit - self->remaining.limit);
@@ -141,7 +142,7 @@ enum err nats_client_scan_stream(struct nats_client *c,
             err = visit_fetched_window(&self, note);
             began = loop_clock();
         } else if (((err == ERR_CLOSED || err == ERR_TIMEOUT) && requested > 1) ||
-                   (err == ERR_NO_LEADER && nats_client_wait_for_retry(c, began))) {
+                   (err == ERR_NO_LEADER && nats_client_fail_over_and_pause(c, began))) {
             self.window = 1;
             err = ERR_OK;
         }

@@ -94,7 +94,8 @@ static enum err add_server_url(struct bytes text, struct nats_client_cfg *cfg,
     return host == 0 ? ERR_OK : parse_credentials(bytes_of(text.data, host - 1), true, cfg, note);
 }
 
-enum err nats_client_read_url(const char *text, struct nats_client_cfg *cfg, struct err_note *note)
+enum err nats_client_parse_server_urls(const char *text, struct nats_client_cfg *cfg,
+                                       struct err_note *note)
 {
     struct bytes rest = bytes_of_str(text);
     struct bytes one;

@@ -606,15 +606,16 @@ static enum err check_import_servers(struct nats_import *self, struct err_note *
     char *rest = NULL;
     unsigned long major = strtoul(client_text(info, "version"), &rest, 10);
     if (major < 2 || (major == 2 && (*rest != '.' || strtoul(rest + 1, NULL, 10) < 9))) {
-        return nats_client_fail(self->source, note, ERR_BAD_INPUT,
-                                "the server is version %.20s; the import requires 2.9 or later",
-                                client_text(info, "version"));
+        return nats_client_format_error(
+            self->source, note, ERR_BAD_INPUT,
+            "the server is version %.20s; the import requires 2.9 or later",
+            client_text(info, "version"));
     }
     err = nats_client_ensure_connected(self->destination, note);
     if (err == ERR_OK &&
         strcmp(client_text(info, "server_id"),
                client_text(nats_client_server_info(self->destination), "server_id")) == 0) {
-        return nats_client_fail(
+        return nats_client_format_error(
             self->source, note, ERR_BAD_INPUT,
             "the source is also the destination; select a destination node with --addr");
     }
@@ -659,7 +660,7 @@ static int parse_source_url(const struct cli_work *work, struct nats_client_cfg 
     if (login != NULL && nats_client_parse_credentials(bytes_of_str(login), cfg, &note) != ERR_OK) {
         return cli_usage(work->call, "FLOTILLA_NATS_AUTH: %s", note.text);
     }
-    if (nats_client_read_url(work->words.at[0], cfg, &note) != ERR_OK) {
+    if (nats_client_parse_server_urls(work->words.at[0], cfg, &note) != ERR_OK) {
         return cli_usage(work->call, "URL: %s", note.text);
     }
     cfg->timeout = CLK_S(work->options.timeout_s);

@@ -431,7 +431,7 @@ static enum err delete_copied_message(struct stream_copy *self, uint64_t sequenc
     if (self->in_flight == 0) {
         TRY(nats_client_ensure_connected(destination, note));
     }
-    TRY(nats_client_send_api(
+    TRY(nats_client_send_api_request(
         destination, (struct nats_client_api_subject){"STREAM.MSG.DELETE", self->name, NULL},
         json_pack("{sI sb}", "seq", (json_int_t)sequence, "no_erase", 1), note));
     self->in_flight++;

@@ -45,7 +45,7 @@ int cli_queue_new_client(const struct cli_work *work, struct nats_client **ret_c
     }
     if (url == NULL || url[0] == '\0') {
         CLIENT_TRY(discover_nats_address(work, &cfg));
-    } else if (nats_client_read_url(url, &cfg, &note) != ERR_OK) {
+    } else if (nats_client_parse_server_urls(url, &cfg, &note) != ERR_OK) {
         return cli_usage(work->call, "%s: %s",
                          queue_cli_get_options(work)->nats != NULL ? "--nats" : "FLOTILLA_NATS",
                          note.text);
