@@ -42,7 +42,7 @@ static uint64_t server_list_digest(const struct conf_route_servers *mesh, size_t
     return digest;
 }
 
-static bool has_majority(const struct server_list_agreement_wait *wait)
+static bool majority_agrees_on_server_list(const struct server_list_agreement_wait *wait)
 {
     return (size_t)__builtin_popcountll(wait->agreeing) + 1 > wait->mesh->count / 2;
 }
@@ -53,7 +53,7 @@ static bool record_matching_server_list(void *self, uint64_t digest)
     for (size_t i = 1; i < wait->mesh->count; i++) {
         wait->agreeing |= digest == server_list_digest(wait->mesh, i) ? 1ULL << i : 0;
     }
-    return has_majority(wait);
+    return majority_agrees_on_server_list(wait);
 }
 
 /* True if a route has a cluster, or refuses this server. The join request then reports why. */
@@ -93,7 +93,7 @@ enum err conf_await_bootstrap_or_join(const struct nats_conf *conf,
     enum err err = ERR_OK;
     bool bootstraps = false;
     for (bool is_first = true; err == ERR_OK && !should_join_now(&wait); is_first = false) {
-        if (has_majority(&wait)) {
+        if (majority_agrees_on_server_list(&wait)) {
             bootstraps = true;
             break;
         }

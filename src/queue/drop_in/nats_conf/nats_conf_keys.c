@@ -162,8 +162,8 @@ enum err conf_parse_duration(const struct conf_value *value, uint64_t *ret_ms,
                                    value->text);
 }
 
-void conf_ignore_setting(struct nats_conf *conf, const char *section,
-                         const struct conf_value *value)
+void conf_record_ignored_setting(struct nats_conf *conf, const char *section,
+                                 const struct conf_value *value)
 {
     CHECK_OK(buf_printf(&conf->ignored, "%s%s%s%s", conf->ignored.len > 0 ? ", " : "", section,
                         section[0] != '\0' ? "." : "", value->name));
@@ -306,7 +306,7 @@ static enum err apply_setting(struct nats_conf *conf, const char *section,
         return value->kind == CONF_MAP ? conf_expect_kind(value, CONF_LIST, note) : ERR_OK;
     case AS_IGNORED:
         if (value->kind != CONF_TEXT || !text_is_off(bytes_of_str(value->text))) {
-            conf_ignore_setting(conf, section, value);
+            conf_record_ignored_setting(conf, section, value);
         }
         return ERR_OK;
     case AS_UNSUPPORTED:
@@ -363,7 +363,7 @@ static enum err apply_section(struct nats_conf *conf, const char *name, struct e
 
 /* Returns whether the node's single certificate can serve a port with this `tls` block. If the node
  * has no certificate yet, it adopts the block's certificate. */
-static bool can_use_node_certificate(struct nats_conf *conf, const struct conf_value *tls)
+static bool adopt_or_match_node_certificate(struct nats_conf *conf, const struct conf_value *tls)
 {
     struct config *config = &conf->config;
     const struct conf_value *certificate = conf_map_find(tls, "cert_file");
@@ -415,10 +415,10 @@ static enum err apply_websocket(struct nats_conf *conf, struct err_note *note)
     origins =
         origins != NULL && (origins->first != NULL || origins->text[0] != '\0') ? origins : NULL;
     if (!is_known || conf->websocket_port == NULL || (origins != NULL && conf->is_same_origin) ||
-        !(tls != NULL ? can_use_node_certificate(conf, tls)
+        !(tls != NULL ? adopt_or_match_node_certificate(conf, tls)
                       : conf->websocket_is_plain && !conf->verifies)) {
         conf->websocket_port = NULL;
-        conf_ignore_setting(conf, "", section);
+        conf_record_ignored_setting(conf, "", section);
         return err;
     }
     conf->config.queue.websocket_tls = tls != NULL;
@@ -452,7 +452,7 @@ static void apply_disabled_jetstream(struct nats_conf *conf)
         return;
     }
     if (conf->cluster_port != NULL) {
-        conf_ignore_setting(conf, "", section);
+        conf_record_ignored_setting(conf, "", section);
     } else {
         conf->no_jetstream = true;
     }

@@ -216,8 +216,8 @@ static enum err parse_quoted_string(struct conf_parser *p, bool has_escapes, str
 
 /* Reads a quoted string or an unquoted word into `*ret_text`. `enders` lists the characters that
  * end an unquoted word. */
-static enum err parse_text(struct conf_parser *p, const char *enders, bool has_escapes,
-                           const char **ret_text)
+static enum err parse_string_or_bare_token(struct conf_parser *p, const char *enders,
+                                           bool has_escapes, const char **ret_text)
 {
     struct writer w = writer_of_cleared_buf(&p->word);
     bool is_quoted = peek_byte(p) != 0 && strchr("\"'(", peek_byte(p)) != NULL;
@@ -292,7 +292,7 @@ static enum err include_file(struct conf_parser *p, struct conf_value *map)
     char path[PATH_BYTES_MAX];
     const char *name = "";
     const char *slash = strrchr(p->in.file, '/');
-    TRY(parse_text(p, " \t\r\n;,}", false, &name));
+    TRY(parse_string_or_bare_token(p, " \t\r\n;,}", false, &name));
     if (!p->may_include || p->files++ == NATS_CONF_INCLUDES_MAX) {
         return report_exceeded_limit(p, "too many files are included", NATS_CONF_INCLUDES_MAX,
                                      "files and environment variables");
@@ -362,8 +362,8 @@ static enum err expand_variable(struct conf_parser *p, struct conf_value *value,
     return ERR_OK;
 }
 
-static enum err add_to_frame(const struct conf_parser *p, struct parser_frame *frame,
-                             struct conf_value *value)
+static enum err add_to_open_map_or_list(const struct conf_parser *p, struct parser_frame *frame,
+                                        struct conf_value *value)
 {
     if (frame->value->kind == CONF_MAP) {
         return conf_map_put(frame->value, value) == ERR_OK
@@ -388,7 +388,7 @@ static enum err parse_value(struct conf_parser *p, struct conf_value *value)
             break;
         }
         size_t before = p->in.rest.len;
-        TRY(parse_text(p, " \t\r\n;,}]", true, &value->text));
+        TRY(parse_string_or_bare_token(p, " \t\r\n;,}]", true, &value->text));
         /* A bcrypt hash (which has more "$" characters) and a word with an escape are not variable
          * references. */
         if (first == '$' && strchr(value->text + 1, '$') == NULL &&
@@ -396,10 +396,10 @@ static enum err parse_value(struct conf_parser *p, struct conf_value *value)
             TRY(expand_variable(p, value, &again));
         }
     }
-    return add_to_frame(p, around, value);
+    return add_to_open_map_or_list(p, around, value);
 }
 
-static enum err parse_entry(struct conf_parser *p, struct parser_frame *frame)
+static enum err parse_setting_or_list_element(struct conf_parser *p, struct parser_frame *frame)
 {
     struct conf_value *value = conf_alloc(p->conf, sizeof(*value));
     if (value == NULL) {
@@ -411,7 +411,7 @@ static enum err parse_entry(struct conf_parser *p, struct parser_frame *frame)
             p, "the environment variable contains more than one value: quote its content");
     }
     if (frame->value->kind == CONF_MAP) {
-        TRY(parse_text(p, " \t\r\n:={[]},;", false, &value->name));
+        TRY(parse_string_or_bare_token(p, " \t\r\n:={[]},;", false, &value->name));
         skip_chars_and_comments(p, " \t\r\n");
         if (peek_byte(p) == ':' || peek_byte(p) == '=') {
             (void)consume_byte(p);
@@ -430,7 +430,7 @@ static enum err parse_entry(struct conf_parser *p, struct parser_frame *frame)
     return parse_value(p, value);
 }
 
-static enum err parse_next_item(struct conf_parser *p)
+static enum err parse_entry_or_closing_bracket(struct conf_parser *p)
 {
     struct parser_frame *frame = &p->open[p->depth - 1];
     skip_chars_and_comments(p, " \t\r\n,;");
@@ -444,7 +444,7 @@ static enum err parse_next_item(struct conf_parser *p)
         p->in = frame->outer;
         return report_syntax_error(p, "the bracket that opens here is not closed");
     }
-    return parse_entry(p, frame);
+    return parse_setting_or_list_element(p, frame);
 }
 
 enum err conf_parse(struct nats_conf *conf, const char *path, struct bytes text,
@@ -456,7 +456,7 @@ enum err conf_parse(struct nats_conf *conf, const char *path, struct bytes text,
     enum err err = path != NULL ? push_file_input(&p, conf->root, path)
                                 : push_text_input(&p, conf->root, p.in.file, text);
     while (err == ERR_OK && p.depth > 0) {
-        err = parse_next_item(&p);
+        err = parse_entry_or_closing_bracket(&p);
     }
     buf_done(&p.word);
     return err == ERR_FULL && note->text[0] == '\0'

@@ -107,7 +107,7 @@ static enum err resolve_own_host(const struct nats_conf *conf, const char *host,
 }
 
 /* True if the file names `port` for one of the NATS listeners, or if it was picked for one. */
-static bool is_port_taken(const struct nats_conf *conf, int port)
+static bool is_port_planned_for_nats(const struct nats_conf *conf, int port)
 {
     const char *const named[] = {conf->port != NULL ? conf->port : "4222", conf->monitor_port,
                                  conf->websocket_port, conf->cluster_port};
@@ -129,7 +129,7 @@ static enum err pick_port(struct nats_conf *conf, struct net_addr *addr, struct 
     for (int i = 0; i < PICKS_MAX; i++) {
         *addr = net_addr_with_port(addr, 0);
         TRY(net_settle(addr, note));
-        if (!is_port_taken(conf, net_addr_port(addr))) {
+        if (!is_port_planned_for_nats(conf, net_addr_port(addr))) {
             conf->picked[conf->picked_count++] = net_addr_port(addr);
             return ERR_OK;
         }
@@ -326,8 +326,9 @@ static size_t count_initial_members(const struct cluster_routes *m)
 }
 
 /* Waits until this new server can join its routes, or sets `*founders` to 1 if it bootstraps. */
-static enum err wait_for_routes(const struct nats_conf *conf, const struct cluster_routes *m,
-                                size_t *founders, struct err_note *note)
+static enum err wait_until_bootstrap_or_join(const struct nats_conf *conf,
+                                             const struct cluster_routes *m, size_t *founders,
+                                             struct err_note *note)
 {
     struct conf_route_servers mesh = {.all = m->all, .count = m->count, .listen = m->listen};
     bool bootstraps = false;
@@ -365,7 +366,7 @@ static enum err plan_members(struct nats_conf *conf, struct cluster_routes *m,
     size_t founders = rejoin == CONF_REJOIN_AS_NEW ? 0 : count_initial_members(m);
     if (founders == 0 && rejoin == CONF_REJOIN_NO_CLUSTER && !m->is_member &&
         config_member_id(config->cluster.data) == 0) {
-        TRY(wait_for_routes(conf, m, &founders, note));
+        TRY(wait_until_bootstrap_or_join(conf, m, &founders, note));
     }
     if (rejoin == CONF_REJOIN_PLANNED || founders == 1) {
         return ERR_OK;
@@ -461,7 +462,7 @@ static const char *derive_loopback_address(struct nats_conf *conf, uint16_t port
     int step = port + above + 3 * PORTS_APART > UINT16_MAX ? -1 : 1;
     for (int derived = port + step * above;; derived += step * PORTS_APART) {
         (void)snprintf(text, sizeof(text), "127.0.0.1:%d", derived);
-        if (!is_port_taken(conf, derived)) {
+        if (!is_port_planned_for_nats(conf, derived)) {
             return conf_copy_string(conf, bytes_of_str(text));
         }
     }

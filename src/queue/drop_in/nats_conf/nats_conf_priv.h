@@ -47,8 +47,8 @@ enum err conf_report_error(const struct conf_value *at, struct err_note *note, c
                            ...) __attribute__((format(printf, 3, 4)));
 /* Adds `value` to the list of ignored settings. `section` is the enclosing block, such as "tls", or
  * "" at the top level. */
-void conf_ignore_setting(struct nats_conf *conf, const char *section,
-                         const struct conf_value *value);
+void conf_record_ignored_setting(struct nats_conf *conf, const char *section,
+                                 const struct conf_value *value);
 /* Replaces `*limit`, a field of the NATS limits that `value` has set, by the nearest supported
  * value, and adds a warning if that differs. */
 void conf_cap_limit(struct nats_conf *conf, const struct conf_value *value, uint64_t *limit,

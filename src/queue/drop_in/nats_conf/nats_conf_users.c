@@ -230,7 +230,7 @@ static enum err parse_accounts(struct users_parser *g, const struct conf_value *
     TRY(conf_expect_kind(accounts, CONF_MAP, g->note));
     for (const struct conf_value *each = accounts->first; each != NULL; each = each->next) {
         if (bytes_eq_str(system.len > 0 ? system : BYTES_LITERAL("$SYS"), each->name)) {
-            conf_ignore_setting(g->conf, "accounts", each);
+            conf_record_ignored_setting(g->conf, "accounts", each);
         } else if (!each->is_variable && (only != NULL || g->count > 0)) {
             (void)conf_report_error(
                 each, g->note,
@@ -247,7 +247,7 @@ static enum err parse_accounts(struct users_parser *g, const struct conf_value *
     g->conf->account = only->name;
     if (conf_map_find(only, "jetstream") != NULL &&
         conf_map_find(only, "jetstream")->kind == CONF_MAP) {
-        conf_ignore_setting(g->conf, only->name, conf_map_find(only, "jetstream"));
+        conf_record_ignored_setting(g->conf, only->name, conf_map_find(only, "jetstream"));
     }
     TRY(reject_unknown_keys(only, "users|jetstream|nkey|default_permissions", g->note));
     return parse_user_list(g, only);
