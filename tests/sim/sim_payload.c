@@ -168,7 +168,7 @@ static bool skip_if_confirmed(struct sim_node *node, const struct sim_message_co
     const uint32_t group = kept->key.group - 1;
     const struct offload_period *period = &node->payloads->periods[group];
     struct sim_stored_message *stored =
-        offload_may_skip(period, kept->index) ? find_stored_message(sim, kept) : NULL;
+        offload_may_skip_disk_write(period, kept->index) ? find_stored_message(sim, kept) : NULL;
     if (stored == NULL) {
         return false;
     }
@@ -486,7 +486,8 @@ static void send_offload_packet(struct sim_node *from, raft_node_id to,
 static void receive_offload_packet(struct sim_node *node, struct offload_packet packet)
 {
     if (packet.is_confirmation) {
-        offload_confirm(&node->payloads->periods[packet.group], packet.from, packet.request);
+        offload_record_confirmation(&node->payloads->periods[packet.group], packet.from,
+                                    packet.request);
     } else if (sim_payloads_are_at(node, packet.group, packet.request.index)) {
         packet.is_confirmation = true;
         send_offload_packet(node, packet.from, packet);

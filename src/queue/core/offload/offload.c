@@ -6,7 +6,7 @@ bool offload_is_possible(const struct offload_voters *voters)
     return voters->storing_count * 2 > voters->total;
 }
 
-static void accept_requested_position(struct offload_period *period)
+static void mark_requested_position_confirmed(struct offload_period *period)
 {
     period->confirmed = period->requested;
     period->requested.index = 0;
@@ -21,14 +21,14 @@ bool offload_start_round(struct offload_period *period, const struct offload_vot
         period->requested = applied;
     }
     if (period->requested.index != 0 && period->requested.index == period->confirmed.index) {
-        accept_requested_position(period);
+        mark_requested_position_confirmed(period);
     }
     *ret_request = (struct offload_request){period->requested.index, period->tag};
     return period->requested.index != 0;
 }
 
-void offload_confirm(struct offload_period *period, raft_node_id from,
-                     struct offload_request request)
+void offload_record_confirmation(struct offload_period *period, raft_node_id from,
+                                 struct offload_request request)
 {
     if (request.tag != period->tag || request.index == 0 ||
         request.index != period->requested.index) {
@@ -41,11 +41,11 @@ void offload_confirm(struct offload_period *period, raft_node_id from,
         }
     }
     if (period->confirmations * 2 > period->awaited.total) {
-        accept_requested_position(period);
+        mark_requested_position_confirmed(period);
     }
 }
 
-bool offload_may_skip(const struct offload_period *period, uint64_t transaction)
+bool offload_may_skip_disk_write(const struct offload_period *period, uint64_t transaction)
 {
     return period != NULL && transaction <= period->confirmed.transaction;
 }

@@ -4,8 +4,8 @@
  * from the other voters, and may skip the messages that a quorum has confirmed. The caller must
  * keep these rules:
  *   1. A replica confirms nothing during a period, or while it lacks a message.
- *   2. Calling offload_may_skip, discarding the messages and marking the replica as incomplete are
- *      one atomic step.
+ *   2. Calling offload_may_skip_disk_write, discarding the messages and marking the replica as
+ *      incomplete are one atomic step.
  *
  * A quorum then always keeps each message. Of the periods in which a message was skipped, consider
  * the one that began last. Its confirmations carry its tag, so they were sent after it began, by
@@ -50,10 +50,10 @@ bool offload_is_possible(const struct offload_voters *voters);
 bool offload_start_round(struct offload_period *period, const struct offload_voters *voters,
                          struct offload_position applied, struct offload_request *ret_request);
 /* Records a voter's confirmation. Ignores a confirmation of any other than the pending request. */
-void offload_confirm(struct offload_period *period, raft_node_id from,
-                     struct offload_request request);
+void offload_record_confirmation(struct offload_period *period, raft_node_id from,
+                                 struct offload_request request);
 /* True if the messages of a store transaction need not be written. `period` is NULL outside a
  * period. */
-bool offload_may_skip(const struct offload_period *period, uint64_t transaction);
+bool offload_may_skip_disk_write(const struct offload_period *period, uint64_t transaction);
 
 #endif

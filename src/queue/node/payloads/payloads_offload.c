@@ -42,7 +42,7 @@ void payloads_on_peer_confirmed_index(struct payloads *payloads, raft_node_id fr
     struct group_skipping_disk_writes *offloaded = find_offloaded_group(payloads, group);
     if (offloaded != NULL) {
         mutex_lock(&payloads->lock);
-        offload_confirm(&offloaded->period, from, request);
+        offload_record_confirmation(&offloaded->period, from, request);
         mutex_unlock(&payloads->lock);
     }
 }

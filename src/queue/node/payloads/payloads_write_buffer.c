@@ -186,12 +186,13 @@ static void select_oldest_messages(struct write_buffer_flush *w,
     w->has_skipped = false;
     mutex_lock(&w->payloads->lock);
     const struct offload_period *period = payloads_offload_period(w->payloads, tail->key.group);
-    w->is_confirmed = offload_may_skip(period, tail->messages[tail->begin]->transaction);
+    w->is_confirmed = offload_may_skip_disk_write(period, tail->messages[tail->begin]->transaction);
     for (size_t i = tail->begin; i < tail->end && w->count < WRITE_MESSAGES; i++) {
         if (tail->messages[i]->at >= w->upto || tail->messages[i]->transaction > w->committed) {
             break;
         }
-        if (period != NULL && !offload_may_skip(period, tail->messages[i]->transaction) &&
+        if (period != NULL &&
+            !offload_may_skip_disk_write(period, tail->messages[i]->transaction) &&
             (w->is_confirmed || !w->writes_unconfirmed)) {
             w->has_unconfirmed = true;
             break;
@@ -213,8 +214,8 @@ static bool remove_flushed_messages(struct write_buffer_flush *w, struct stream_
     }
     mutex_lock(&payloads->lock);
     if (w->has_skipped) {
-        if (!offload_may_skip(payloads_offload_period(payloads, tail->key.group),
-                              w->kept[w->count - 1]->transaction)) {
+        if (!offload_may_skip_disk_write(payloads_offload_period(payloads, tail->key.group),
+                                         w->kept[w->count - 1]->transaction)) {
             mutex_unlock(&payloads->lock);
             return true;
         }

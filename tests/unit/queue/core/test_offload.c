@@ -77,7 +77,7 @@ static void deliver_packet(struct model *model)
     struct replica *replica = &model->replicas[packet.to];
     *slot = (struct packet){0};
     if (packet.is_confirmation && replica->is_offloading) {
-        offload_confirm(&replica->period, packet.from, packet.request);
+        offload_record_confirmation(&replica->period, packet.from, packet.request);
     } else if (packet.to != 0 && !packet.is_confirmation &&
                can_confirm(replica, packet.request.index)) {
         *slot = (struct packet){packet.to, packet.from, true, packet.request};
@@ -86,7 +86,7 @@ static void deliver_packet(struct model *model)
 
 static void skip_message(struct model *model, struct replica *replica, raft_index message)
 {
-    if (!offload_may_skip(replica->is_offloading ? &replica->period : NULL, message)) {
+    if (!offload_may_skip_disk_write(replica->is_offloading ? &replica->period : NULL, message)) {
         return;
     }
     replica->has_skipped[message] = true;
@@ -156,13 +156,13 @@ static void only_a_quorum_of_confirmations_from_this_period_counts(void **state)
     struct offload_request request;
     assert_true(offload_start_round(&earlier, &voters, applied, &late));
     assert_true(offload_start_round(&period, &voters, applied, &request));
-    offload_confirm(&period, 2, late);
-    offload_confirm(&period, 3, request);
-    offload_confirm(&period, 3, request);
-    assert_false(offload_may_skip(&period, 70));
-    offload_confirm(&period, 2, request);
-    assert_true(offload_may_skip(&period, 70));
-    assert_false(offload_may_skip(&period, 71));
+    offload_record_confirmation(&period, 2, late);
+    offload_record_confirmation(&period, 3, request);
+    offload_record_confirmation(&period, 3, request);
+    assert_false(offload_may_skip_disk_write(&period, 70));
+    offload_record_confirmation(&period, 2, request);
+    assert_true(offload_may_skip_disk_write(&period, 70));
+    assert_false(offload_may_skip_disk_write(&period, 71));
 }
 
 int main(void)
