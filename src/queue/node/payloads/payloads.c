@@ -105,7 +105,8 @@ enum err payloads_blocks_open(struct disk_loop *disk, struct block_store **ret_b
     return blocks_open(disk_loop_base(disk), BLOCKS_FILE_BYTES, skip_count, ret_blocks, note);
 }
 
-static void discard_unreplicated_groups(struct payloads *payloads, const struct payloads_cfg *cfg)
+static void discard_groups_without_replica(struct payloads *payloads,
+                                           const struct payloads_cfg *cfg)
 {
     size_t count = 0;
     struct blocks_stream_key *keys = blocks_list_streams(payloads->blocks, &count);
@@ -119,7 +120,7 @@ static void discard_unreplicated_groups(struct payloads *payloads, const struct 
 
 /* Schedules a check for missing payloads in every replica that has streams. A replica without
  * streams will receive all its messages from the Raft log. */
-static enum err schedule_startup_checks(struct payloads *payloads)
+static enum err schedule_startup_repairs(struct payloads *payloads)
 {
     struct store_reader *view = payloads->writer_view;
     uint32_t group = GROUP_FIRST_ID - 1;
@@ -163,11 +164,11 @@ enum err payloads_open(const struct payloads_cfg *cfg, struct payloads **ret_pay
         err = store_reader_new(cfg->store, &payloads->writer_view);
     }
     if (err == ERR_OK) {
-        discard_unreplicated_groups(payloads, cfg);
+        discard_groups_without_replica(payloads, cfg);
         err = cfg->lacks_state ? ERR_OK : payloads_truncate_diverged(payloads, note);
     }
     if (err == ERR_OK) {
-        err = schedule_startup_checks(payloads);
+        err = schedule_startup_repairs(payloads);
     }
     if (err != ERR_OK) {
         payloads_close(payloads);

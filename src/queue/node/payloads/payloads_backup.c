@@ -40,7 +40,7 @@ struct live_list_cursor {
 
 /* Returns the array with capacity for one more element. The capacity doubles whenever `count` is a
  * power of two. */
-static void *grow_array(void *array, size_t count, size_t each)
+static void *reserve_one_more_element(void *array, size_t count, size_t each)
 {
     return (count & (count - 1)) == 0 ? mem_resize(array, (2 * count + 1) * each) : array;
 }
@@ -80,7 +80,8 @@ static enum err live_list_add_row(void *context, enum table_id stored, struct by
         if (!stream_decode_from_row(key, value, &stream)) {
             return ERR_CORRUPT;
         }
-        list->streams = grow_array(list->streams, list->stream_count, sizeof(list->streams[0]));
+        list->streams =
+            reserve_one_more_element(list->streams, list->stream_count, sizeof(list->streams[0]));
         list->streams[list->stream_count++] = (struct backup_stream_entry){
             .id = stream.id, .born = stream.born, .row_generation = stream.row_generation};
     }
@@ -90,7 +91,8 @@ static enum err live_list_add_row(void *context, enum table_id stored, struct by
          listed != NULL && listed->row_generation == row.row_generation && i < STREAM_RANGE / 64;
          i++) {
         if (row.live[i] != 0) {
-            list->spans = grow_array(list->spans, list->span_count, sizeof(list->spans[0]));
+            list->spans =
+                reserve_one_more_element(list->spans, list->span_count, sizeof(list->spans[0]));
             listed->begin = listed->end == 0 ? list->span_count : listed->begin;
             list->spans[list->span_count++] =
                 (struct blocks_seq_mask){row.first + 64 * i, row.live[i]};
@@ -349,8 +351,8 @@ void payloads_import_free(struct payloads_import *import)
     }
 }
 
-enum err payloads_import_row(struct payloads_import *import, enum table_id stored, struct bytes key,
-                             struct bytes value)
+enum err payloads_import_note_live_messages(struct payloads_import *import, enum table_id stored,
+                                            struct bytes key, struct bytes value)
 {
     return live_list_add_row(&import->list, stored, key, value);
 }
@@ -383,9 +385,9 @@ static enum err import_fill_buffer(struct payloads_import *import, uint64_t byte
     return err == ERR_OK && import->records.len != has + len ? ERR_CORRUPT : err;
 }
 
-static enum err import_record(struct payloads_import *import, raft_group_id group,
-                              struct blocks_stream_key *ret_key, struct blocks_message *ret_message,
-                              struct err_note *note)
+static enum err read_next_backup_message(struct payloads_import *import, raft_group_id group,
+                                         struct blocks_stream_key *ret_key,
+                                         struct blocks_message *ret_message, struct err_note *note)
 {
     uint64_t seq = 0;
     if (!live_list_next_seq(&import->list, &import->place, &seq)) {
@@ -422,7 +424,7 @@ enum err payloads_import_next(struct payloads_import *import, raft_group_id grou
 {
     struct blocks_stream_key key = {0};
     struct blocks_message message = {0};
-    TRY(import_record(import, group, &key, &message, note));
+    TRY(read_next_backup_message(import, group, &key, &message, note));
     *ret_message = (struct apply_message){key.stream, key.born, message.seq, message.bytes};
     return ERR_OK;
 }
@@ -442,7 +444,7 @@ static enum err import_into_blocks(struct payloads_import *import, raft_group_id
     for (;;) {
         struct blocks_stream_key key = {0};
         struct blocks_message message = {0};
-        enum err err = import_record(import, group, &key, &message, note);
+        enum err err = read_next_backup_message(import, group, &key, &message, note);
         bool over = err == ERR_NOT_FOUND;
         if (g->count > 0 && (over || err == ERR_OK) &&
             (!blocks_key_eq(&key, &g->key) || g->count == PAYLOADS_READ_MAX ||
@@ -498,7 +500,7 @@ static enum err on_backup_row(void *context, enum table_id stored, struct bytes 
     if (r->rows != NULL) {
         TRY(r->rows->row(r->rows->context, stored, key, value));
     }
-    return payloads_import_row(r->import, stored, key, value);
+    return payloads_import_note_live_messages(r->import, stored, key, value);
 }
 
 static enum err read_backup_bytes(void *context, uint64_t offset, size_t len, struct buf *to,

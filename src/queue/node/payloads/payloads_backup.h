@@ -42,13 +42,14 @@ struct payloads_import *payloads_import_new(const struct payloads_backup_file *f
 void payloads_import_free(struct payloads_import *import);
 /* Passes one snapshot row to the import. Call it for every row of the backup part before reading
  * messages. Returns ERR_CORRUPT for an invalid row. */
-ERR_CHECKED enum err payloads_import_row(struct payloads_import *import, enum table_id stored,
-                                         struct bytes key, struct bytes value);
+ERR_CHECKED enum err payloads_import_note_live_messages(struct payloads_import *import,
+                                                        enum table_id stored, struct bytes key,
+                                                        struct bytes value);
 bool payloads_import_has_streams(const struct payloads_import *import);
-/* Reads the next message of the backup part, after all rows were passed to payloads_import_row. The
- * message is valid until the next call. `group` is the group recorded in the part's snapshot.
- * Returns ERR_NOT_FOUND at the end, ERR_CORRUPT if the messages are corrupt or do not match the
- * rows, or an error from reading the file. */
+/* Reads the next message of the backup part, after all rows were passed to
+ * payloads_import_note_live_messages. The message is valid until the next call. `group` is the
+ * group recorded in the part's snapshot. Returns ERR_NOT_FOUND at the end, ERR_CORRUPT if the
+ * messages are corrupt or do not match the rows, or an error from reading the file. */
 ERR_CHECKED enum err payloads_import_next(struct payloads_import *import, raft_group_id group,
                                           struct apply_message *ret_message, struct err_note *note);
 

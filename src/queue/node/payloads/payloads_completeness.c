@@ -21,7 +21,8 @@ struct peer_has_all_payloads_query {
     bool is_new;            /* the request was sent in the current round */
 };
 
-static bool send_to_controller_thread(struct payloads *payloads, raft_node_id to, struct bytes body)
+static bool send_to_peer_controller_thread(struct payloads *payloads, raft_node_id to,
+                                           struct bytes body)
 {
     return lanes_send(node_lanes(node_duties(payloads->node)),
                       (struct lanes_node_thread_address){to, LANES_CONTROLLER_THREAD},
@@ -101,7 +102,7 @@ void payloads_send_replica_check_msg(struct payloads *payloads, raft_node_id to,
     put_u32(body + 1, group);
     put_u64(body + 5, request.index);
     put_u64(body + COMPLETE_BYTES, request.tag);
-    (void)send_to_controller_thread(
+    (void)send_to_peer_controller_thread(
         payloads, to, bytes_of(body, request.tag != 0 ? sizeof(body) : COMPLETE_BYTES));
 }
 
@@ -201,7 +202,7 @@ void payloads_announce_incomplete(struct payloads *payloads, uint32_t incomplete
     payloads->incomplete[self] = incomplete;
     for (raft_node_id node = 1; node <= NODE_ID_MAX; node++) {
         if (node != self && payloads->announced[node] != incomplete &&
-            send_to_controller_thread(payloads, node, bytes_of(body, sizeof(body)))) {
+            send_to_peer_controller_thread(payloads, node, bytes_of(body, sizeof(body)))) {
             payloads->announced[node] = incomplete;
         }
     }

@@ -38,7 +38,8 @@ enum err payloads_request_from_peer(const struct payloads_read_state *state, raf
     return err;
 }
 
-bool payloads_next_response_item(struct reader *response, bool *ret_has, struct bytes *ret_message)
+bool payloads_decode_next_peer_payload(struct reader *response, bool *ret_has,
+                                       struct bytes *ret_message)
 {
     *ret_has = read_u8(response) != 0;
     *ret_message = *ret_has ? read_blob(response, STREAM_STORED_MAX) : bytes_of(NULL, 0);

@@ -117,7 +117,8 @@ static enum err choose_groups_to_offload(void *context, struct table_txn *txn)
     return group_each(txn, offload_group_if_peers_store_it, context);
 }
 
-static void end_offloading(struct payloads *payloads, struct group_skipping_disk_writes *offloaded)
+static void stop_offloading_group(struct payloads *payloads,
+                                  struct group_skipping_disk_writes *offloaded)
 {
     mutex_lock(&payloads->lock);
     list_remove(&offloaded->link);
@@ -136,7 +137,7 @@ void payloads_offload_tick(struct payloads *payloads)
             offloaded->is_current = false;
             request_confirmations(payloads, offloaded);
         } else {
-            end_offloading(payloads, offloaded);
+            stop_offloading_group(payloads, offloaded);
         }
     }
 }
@@ -145,6 +146,6 @@ void payloads_offload_stop(struct payloads *payloads)
 {
     LIST_FOREACH_ENTRY_SAFE (struct group_skipping_disk_writes, offloaded, &payloads->offloaded,
                              link) {
-        end_offloading(payloads, offloaded);
+        stop_offloading_group(payloads, offloaded);
     }
 }

@@ -210,7 +210,8 @@ ERR_CHECKED enum err payloads_request_from_peer(const struct payloads_read_state
                                                 raft_node_id to);
 /* Decodes the next item of a replica's response, and sets *ret_has if that replica has the message.
  * Returns false at the end of the response. */
-bool payloads_next_response_item(struct reader *response, bool *ret_has, struct bytes *ret_message);
+bool payloads_decode_next_peer_payload(struct reader *response, bool *ret_has,
+                                       struct bytes *ret_message);
 
 /* payloads_completeness.c */
 /* Handles a message about replica completeness from another node. `what` is the message type (its

@@ -31,7 +31,7 @@ static void read_state_free(struct payloads_read_state *state)
     mem_free(state);
 }
 
-static bool has_unresolved_items(const struct payloads_read_state *state)
+static bool has_missing_payloads(const struct payloads_read_state *state)
 {
     for (uint32_t i = 0; i < state->count; i++) {
         if (state->items[i].err == ERR_CORRUPT) {
@@ -128,7 +128,7 @@ static struct payloads_read_state *finish_read_job(struct job *job)
 
 /* ---- other replicas -------------------------------------------------------------------------- */
 
-static enum err mark_removed_items(void *context, struct table_txn *txn)
+static enum err mark_removed_messages_not_found(void *context, struct table_txn *txn)
 {
     struct payloads_read_state *state = context;
     struct payloads_needed_seq_iterator rows;
@@ -145,11 +145,12 @@ static enum err mark_removed_items(void *context, struct table_txn *txn)
 
 /* True if the read has unresolved items that the stream's rows still need. Marks items that were
  * removed from the stream as ERR_NOT_FOUND. */
-static bool has_unresolved_live_items(struct payloads_read_state *state)
+static bool has_missing_live_payloads(struct payloads_read_state *state)
 {
-    return has_unresolved_items(state) &&
-           (node_peek(state->at->edge, state->key.group, mark_removed_items, state) != ERR_OK ||
-            has_unresolved_items(state));
+    return has_missing_payloads(state) &&
+           (node_peek(state->at->edge, state->key.group, mark_removed_messages_not_found, state) !=
+                ERR_OK ||
+            has_missing_payloads(state));
 }
 
 static void add_candidate_replica(struct payloads_read_state *state, raft_node_id node)
@@ -205,7 +206,7 @@ static void query_next_replica(struct payloads_read_state *state)
     struct loop *loop = node_edge_loop(state->at->edge);
     loop_timer_cancel(loop, &state->timer);
     request_table_remove(&state->at->requests, &state->request);
-    bool is_missing = has_unresolved_live_items(state);
+    bool is_missing = has_missing_live_payloads(state);
     while (is_missing && state->queried < state->other_count) {
         const raft_node_id to = state->others[state->queried++];
         (void)request_table_add(&state->at->requests, &state->request, to);
@@ -243,7 +244,7 @@ static void read_replica_response(struct payloads_read_state *state, struct read
             continue;
         }
         if ((received > 0 && state->bytes.used >= PAYLOADS_READ_BYTES) ||
-            !payloads_next_response_item(response, &has, &message)) {
+            !payloads_decode_next_peer_payload(response, &has, &message)) {
             state->count = received > 0 ? i : state->count;
             state->missed_response = state->missed_response || received == 0;
             return;
@@ -285,8 +286,8 @@ void payloads_on_peer_lost(struct payloads_thread_state *at, raft_node_id node)
 
 /* ---- this node ------------------------------------------------------------------------------- */
 
-static bool on_block_message(struct blocks_read_request *reader, size_t at,
-                             const struct bytes *message)
+static bool copy_payload_read_from_block(struct blocks_read_request *reader, size_t at,
+                                         const struct bytes *message)
 {
     struct payloads_read_state *state = CONTAINER_OF(reader, struct payloads_read_state, reader);
     if (message != NULL) {
@@ -307,7 +308,7 @@ static void read_from_blocks(struct job *job)
         seqs[i] = state->items[i].seq;
     }
     state->reader = (struct blocks_read_request){
-        .seqs = seqs, .count = state->count, .on_message = on_block_message};
+        .seqs = seqs, .count = state->count, .on_message = copy_payload_read_from_block};
     state->missed_response =
         blocks_read(state->at->payloads->blocks, &state->key, &state->reader) != ERR_OK;
     state->reader.seqs = NULL;
@@ -319,7 +320,7 @@ static void on_blocks_read(struct job *job)
     if (state == NULL) {
         return;
     }
-    if (state->purpose == PAYLOADS_FOR_PEER || !has_unresolved_items(state)) {
+    if (state->purpose == PAYLOADS_FOR_PEER || !has_missing_payloads(state)) {
         complete_read(state);
         return;
     }

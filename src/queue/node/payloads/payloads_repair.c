@@ -136,7 +136,7 @@ bool payloads_group_has_all_messages(struct payloads *payloads, raft_group_id gr
 
 /* Schedules a comparison of all replicas if the block store has found new corruption. Corruption is
  * rare enough that checking every replica is acceptable. */
-static void check_for_new_corruption(struct payloads *payloads)
+static void schedule_repairs_on_new_corruption(struct payloads *payloads)
 {
     uint64_t pending_checks = blocks_stats(payloads->blocks).suspicions;
     if (pending_checks == payloads->blocks_suspicions) {
@@ -204,7 +204,7 @@ static enum err find_missing_in_window(struct payloads_repair *repair, struct ta
     return err;
 }
 
-static enum err check_next_window(struct payloads_repair *repair, struct table_txn *txn)
+static enum err scan_next_window_or_stream(struct payloads_repair *repair, struct table_txn *txn)
 {
     struct stream stream;
     if (repair->below == 0) {
@@ -236,7 +236,7 @@ static enum err find_missing_step(void *context, struct table_txn *txn)
     while (err == ERR_OK && !repair->over && repair->span_count + repair->read.count == 0 &&
            loop_clock() < until) {
         table_turn(txn, repair->restored);
-        err = check_next_window(repair, txn);
+        err = scan_next_window_or_stream(repair, txn);
         table_turn(txn, false);
         if (repair->over && !repair->restored &&
             payloads_restore_is_running(txn) != ERR_NOT_FOUND) {
@@ -250,7 +250,7 @@ static enum err find_missing_step(void *context, struct table_txn *txn)
 
 /* Runs one comparison step on a worker thread. The initial payloads_sync makes buffered messages
  * durable in case a snapshot has replaced the replica's Raft log. */
-static void run_repair_job(struct job *job)
+static void run_missing_payload_search(struct job *job)
 {
     struct payloads_repair *repair = CONTAINER_OF(job, struct payloads_repair, job);
     struct payloads *payloads = repair->payloads;
@@ -410,7 +410,7 @@ static void repair_continue(struct loop_timer *timer)
 
 void payloads_repair_tick(struct payloads *payloads)
 {
-    check_for_new_corruption(payloads);
+    schedule_repairs_on_new_corruption(payloads);
     if (payloads->repair->version == 0) {
         repair_schedule_step(payloads->repair, 0);
     }
@@ -421,8 +421,8 @@ void payloads_repair_start(struct payloads *payloads)
     struct payloads_repair *repair = mem_alloc_sparse(sizeof(*repair));
     repair->payloads = payloads;
     repair->edge = node_duties(payloads->node);
-    repair->job =
-        (struct job){.work = run_repair_job, .done = on_repair_job_done, .rank = JOB_BLOCKS};
+    repair->job = (struct job){
+        .work = run_missing_payload_search, .done = on_repair_job_done, .rank = JOB_BLOCKS};
     payloads->repair = repair;
 }
 
