@@ -78,8 +78,8 @@ static enum err count_source_streams(struct nats_import *self, uint64_t *ret_cou
 
 /* Fetches the source's own count of the consumers of `stream`, or of the account's streams if
  * `stream` is NULL. */
-static enum err count_source_items(struct nats_import *self, const char *stream,
-                                   uint64_t *ret_count, struct err_note *note)
+static enum err count_source_streams_or_consumers(struct nats_import *self, const char *stream,
+                                                  uint64_t *ret_count, struct err_note *note)
 {
     if (stream == NULL) {
         return count_source_streams(self, ret_count, note);
@@ -96,17 +96,17 @@ static enum err count_source_items(struct nats_import *self, const char *stream,
  * Reports a list that is shorter than the source's own count. The count is fetched before and after
  * the list, because entries may be added or deleted meanwhile. The caller owns `*ret_named`, even
  * after a failure. */
-static enum err list_source_items(struct nats_import *self, const char *stream, json_t **ret_named,
-                                  struct err_note *note)
+static enum err list_source_streams_or_consumers(struct nats_import *self, const char *stream,
+                                                 json_t **ret_named, struct err_note *note)
 {
     uint64_t count = 0;
     *ret_named = NULL;
-    enum err err = count_source_items(self, stream, &count, note);
+    enum err err = count_source_streams_or_consumers(self, stream, &count, note);
     for (int attempt = 0; attempt < NATS_ATTEMPTS && err == ERR_OK; attempt++) {
         json_decref(*ret_named);
         err = list_infos_by_name(self->source, stream, ret_named, note);
         if (err == ERR_OK && json_object_size(*ret_named) < count) {
-            err = count_source_items(self, stream, &count, note);
+            err = count_source_streams_or_consumers(self, stream, &count, note);
         }
         if (json_object_size(*ret_named) >= count) {
             return err;
@@ -270,8 +270,8 @@ static enum err skip_superseded_message(void *context, const struct nats_client_
     return ERR_OK;
 }
 
-static enum err find_consumer_start(const struct consumer_import *self, const json_t *source,
-                                    uint64_t *ret_done, struct err_note *note)
+static enum err find_consumer_start_seq(const struct consumer_import *self, const json_t *source,
+                                        uint64_t *ret_done, struct err_note *note)
 {
     const json_t *config = json_object_get(source, "config");
     const json_t *delivered = json_object_get(source, "delivered");
@@ -318,7 +318,7 @@ static enum err copy_consumer_position(struct consumer_import *self, const json_
     if (has_out && !self->import->import.work.options.follow) {
         const unsigned long long out = client_number(source, "num_ack_pending");
         char why[128];
-        enum err found = done == 0 ? find_consumer_start(self, source, &done, note) : ERR_OK;
+        enum err found = done == 0 ? find_consumer_start_seq(self, source, &done, note) : ERR_OK;
         if (found != ERR_OK) {
             return found;
         }
@@ -389,7 +389,7 @@ static enum err delete_consumer_if_gone(struct consumer_import *self, const char
     }
     uint64_t unused = 0;
     /* fails if the whole stream is missing at the source */
-    TRY(count_source_items(import, self->stream, &unused, note));
+    TRY(count_source_streams_or_consumers(import, self->stream, &unused, note));
     call.verb = "CONSUMER.DELETE";
     TRY(nats_client_call_api(import->destination, call, NULL, NULL, note));
     import->import.round.removed++;
@@ -481,7 +481,7 @@ static enum err try_import_stream(struct nats_import *self, const char *name, js
     bool has_any = is_again || stream_state_number(source, "consumer_count") +
                                        stream_state_number(dest, "consumer_count") >
                                    0;
-    enum err err = has_any ? list_source_items(self, name, &list, note) : ERR_OK;
+    enum err err = has_any ? list_source_streams_or_consumers(self, name, &list, note) : ERR_OK;
     /* for example, a watcher's consumer is on a server that is down; the messages can still be
      * copied */
     if (err == ERR_NO_LEADER) {
@@ -552,8 +552,9 @@ static enum err list_selected_streams(struct nats_import *self, struct nats_clie
 {
     const struct flag_texts *chosen = &queue_cli_get_options(&self->import.work)->streams;
     if (chosen->count == 0) {
-        return nats_client == self->source ? list_source_items(self, NULL, ret_named, note)
-                                           : list_infos_by_name(nats_client, NULL, ret_named, note);
+        return nats_client == self->source
+                   ? list_source_streams_or_consumers(self, NULL, ret_named, note)
+                   : list_infos_by_name(nats_client, NULL, ret_named, note);
     }
     enum err err = ERR_OK;
     *ret_named = json_object();
@@ -593,7 +594,7 @@ static void report_missing_streams(struct nats_import *self, json_t *source, jso
 
 /* Connects to both servers and checks that they are different and that the source is version 2.9 or
  * later. Older servers respond "no message" at the first gap in the sequence numbers. */
-static enum err check_import_servers(struct nats_import *self, struct err_note *note)
+static enum err connect_and_check_servers(struct nats_import *self, struct err_note *note)
 {
     enum err err = nats_client_ensure_connected(self->source, note);
     if (err != ERR_OK) {
@@ -628,7 +629,7 @@ static enum err run_import_round(struct cli_import *import, struct err_note *not
     json_t *source = NULL;
     json_t *dest = NULL;
     import->round = (struct cli_import_round){.pause_ms = NATS_PAUSE_MS};
-    enum err err = check_import_servers(self, note);
+    enum err err = connect_and_check_servers(self, note);
     if (err == ERR_OK) {
         err = list_selected_streams(self, self->source, &source, note);
     }

@@ -48,7 +48,7 @@ struct stream_copy {
     char subject[NATSMSG_LINE_MAX];
 };
 
-static struct sequence_range stream_sequence_range(const json_t *info)
+static struct sequence_range stream_count_and_seq_range(const json_t *info)
 {
     const json_t *state = json_object_get(info, "state");
     return (struct sequence_range){client_number(state, "messages"),
@@ -174,8 +174,9 @@ static enum err configure_destination(struct stream_copy *self, const char *verb
 
 /* ---- checking that the destination stream is a copy of the source ---------------------------- */
 
-static enum err record_message_checksum(void *context, const struct nats_client_stream_msg *message,
-                                        struct err_note *note)
+static enum err record_checksum_and_subject(void *context,
+                                            const struct nats_client_stream_msg *message,
+                                            struct err_note *note)
 {
     struct stream_copy *self = context;
     self->is_found = true;
@@ -196,7 +197,7 @@ static enum err fetch_message_checksum(struct stream_copy *self, struct nats_cli
                                                          .from = sequence,
                                                          .to = sequence,
                                                          .limit = 1,
-                                                         .visit = record_message_checksum,
+                                                         .visit = record_checksum_and_subject,
                                                          .context = self};
     self->is_found = false;
     return nats_client_scan_stream(nats_client, &scan, note);
@@ -468,10 +469,11 @@ static enum err delete_messages_gone_at_source(struct stream_copy *self, const j
 {
     const json_t *source_gaps = json_object_get(json_object_get(source, "state"), "deleted");
     const json_t *dest_gaps = json_object_get(json_object_get(dest, "state"), "deleted");
-    uint64_t front = stream_sequence_range(source).first;
-    uint64_t first = stream_sequence_range(dest).first;
-    uint64_t last = stream_sequence_range(dest).last < self->sent ? stream_sequence_range(dest).last
-                                                                  : self->sent;
+    uint64_t front = stream_count_and_seq_range(source).first;
+    uint64_t first = stream_count_and_seq_range(dest).first;
+    uint64_t last = stream_count_and_seq_range(dest).last < self->sent
+                        ? stream_count_and_seq_range(dest).last
+                        : self->sent;
     size_t at = 0;
     for (uint64_t gone = first; gone < front && gone <= last; gone++) {
         if (!sorted_list_contains(dest_gaps, &at, gone)) {
@@ -490,8 +492,8 @@ static enum err delete_messages_gone_at_source(struct stream_copy *self, const j
 
 /* Deletes the copied messages that the source lists as deleted. Sets `*ret_is_whole` to false if
  * that list is incomplete: nats-server may omit the gaps between its storage blocks. */
-static enum err delete_by_deleted_list(struct stream_copy *self, bool *ret_is_whole,
-                                       struct err_note *note)
+static enum err delete_seqs_listed_as_deleted(struct stream_copy *self, bool *ret_is_whole,
+                                              struct err_note *note)
 {
     json_t *source = NULL;
     json_t *dest = NULL;
@@ -503,7 +505,7 @@ static enum err delete_by_deleted_list(struct stream_copy *self, bool *ret_is_wh
         err = delete_messages_gone_at_source(self, source, dest, note);
     }
     *ret_is_whole = json_array_size(json_object_get(json_object_get(source, "state"), "deleted")) ==
-                    count_sequence_gaps(stream_sequence_range(source));
+                    count_sequence_gaps(stream_count_and_seq_range(source));
     json_decref(source);
     json_decref(dest);
     return err;
@@ -583,7 +585,7 @@ static enum err sync_deleted_messages(struct stream_copy *self, uint64_t most,
 {
     json_t *info = NULL;
     enum err err = call_destination_api(self, "STREAM.INFO", NULL, &info, note);
-    struct sequence_range dest = stream_sequence_range(info);
+    struct sequence_range dest = stream_count_and_seq_range(info);
     json_decref(info);
     if (err != ERR_OK || dest.messages <= most) {
         return err;
@@ -603,7 +605,7 @@ static enum err sync_deleted_messages(struct stream_copy *self, uint64_t most,
     size_t before = round->removed;
     bool is_done = false;
     if (!is_sparse) {
-        TRY(delete_by_deleted_list(self, &is_done, note));
+        TRY(delete_seqs_listed_as_deleted(self, &is_done, note));
     }
     is_done = is_done || dest.messages <= most + (round->removed - before);
     return is_done ? ERR_OK : delete_by_full_comparison(self, note);
@@ -709,8 +711,8 @@ enum err nats_import_stream(struct nats_import *import, const json_t *source, co
                                    dest != NULL && json_object_get(dest, "cluster") == NULL,
                                .name = client_text(config, "name"),
                                .config = config,
-                               .source = stream_sequence_range(source),
-                               .destination = stream_sequence_range(dest)};
+                               .source = stream_count_and_seq_range(source),
+                               .destination = stream_count_and_seq_range(dest)};
     if (json_is_object(json_object_get(config, "mirror"))) {
         return err_note_set(note, ERR_EXISTS, "mirrors are not imported; create the mirror again");
     }
@@ -729,7 +731,7 @@ enum err nats_import_stream(struct nats_import *import, const json_t *source, co
  * copied. However, the oldest messages may have expired (max_age) at the destination first. */
 static uint64_t count_missing_messages(const json_t *info, struct sequence_range dest)
 {
-    struct sequence_range source = stream_sequence_range(info);
+    struct sequence_range source = stream_count_and_seq_range(info);
     uint64_t age_ms = client_number(json_object_get(info, "config"), "max_age") / CLK_MS(1);
     uint64_t oldest_ms = json_time_ms(json_object_get(info, "state"), "first_ts");
     uint64_t explained = dest.messages + (source.last > dest.last ? source.last - dest.last : 0);
@@ -747,7 +749,7 @@ enum err nats_import_verify_count(struct nats_import *import, const json_t *sour
     const struct nats_client_api_subject call = {"STREAM.INFO", name, NULL};
     json_t *info = NULL;
     enum err err = nats_client_call_api(import->destination, call, NULL, &info, note);
-    struct sequence_range dest = stream_sequence_range(info);
+    struct sequence_range dest = stream_count_and_seq_range(info);
     json_decref(info);
     if (err != ERR_OK || count_missing_messages(source, dest) == 0) {
         return err;

@@ -124,7 +124,7 @@ int cli_queue_end(struct cli_queue_command *queue, enum err err, int code)
                : code;
 }
 
-void cli_queue_fetch_names(const struct cli_work *work, const char *url, json_t *found)
+void cli_queue_fetch_stream_names(const struct cli_work *work, const char *url, json_t *found)
 {
     struct queue_cli_options options = {.nats = url};
     struct cli_work completion = *work;

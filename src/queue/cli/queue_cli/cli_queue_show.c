@@ -117,7 +117,7 @@ int cli_queue_ls(const struct cli_call *call)
 
 /* ---- one stream ------------------------------------------------------------------------------ */
 
-static void show_limits(struct grid *grid, const json_t *config)
+static void add_limits_row(struct grid *grid, const json_t *config)
 {
     static const char *const COUNTS[][2] = {{"max_msgs", " messages"},
                                             {"max_msgs_per_subject", " per subject"},
@@ -147,7 +147,7 @@ static void show_limits(struct grid *grid, const json_t *config)
                                    : "; when full, the oldest messages are discarded");
 }
 
-static void show_replicas(struct grid *grid, const json_t *cluster)
+static void add_replicas_row(struct grid *grid, const json_t *cluster)
 {
     const json_t *others = json_object_get(cluster, "replicas");
     char list_text[LIST_TEXT_MAX] = "";
@@ -179,7 +179,7 @@ static int show_stream(const struct cli_work *work, const json_t *stream)
     grid_cell(&grid, "retention");
     grid_cell(&grid, "%s%s", client_text(config, "retention"),
               json_is_true(json_object_get(config, "sealed")) ? ", sealed" : "");
-    show_limits(&grid, config);
+    add_limits_row(&grid, config);
     grid_cell(&grid, "messages");
     if (client_number(state, "messages") == 0) {
         grid_cell(&grid, "none; the next sequence is %llu", last + 1);
@@ -191,7 +191,7 @@ static int show_stream(const struct cli_work *work, const json_t *stream)
                   format_age(state, "first_ts", amounts[1]), last,
                   format_age(state, "last_ts", amounts[2]));
     }
-    show_replicas(&grid, json_object_get(stream, "cluster"));
+    add_replicas_row(&grid, json_object_get(stream, "cluster"));
     return cli_print_grid(work, &grid);
 }
 

@@ -129,7 +129,7 @@ static const struct cli_command IMPORT_COMMANDS[] = {
 static const struct cli_topic TOPIC_MIGRATION = {"migration", CLI_ROWS(IMPORT_COMMANDS)};
 
 static const struct cli_names NAMES[] = {
-    {"STREAM", NULL, "flotilla queue ls", .fetch = cli_queue_fetch_names},
+    {"STREAM", NULL, "flotilla queue ls", .fetch = cli_queue_fetch_stream_names},
 };
 
 static const struct error_help REASONS[] = {

@@ -56,7 +56,7 @@ int cli_queue_end(struct cli_queue_command *queue, enum err err, int code);
 
 /* Appends the names of all streams to `found`, for shell completion. `url` is the value of --nats,
  * or NULL. */
-void cli_queue_fetch_names(const struct cli_work *work, const char *url, json_t *found);
+void cli_queue_fetch_stream_names(const struct cli_work *work, const char *url, json_t *found);
 
 int cli_queue_ls(const struct cli_call *call);
 int cli_queue_info(const struct cli_call *call);
