@@ -19,8 +19,9 @@ static const struct machine_kind STREAMS[] = {
 
 _Static_assert(STREAM_STORED_MAX + 64 <= RESTORE_BODY_MAX, "the largest message can be restored");
 
-static enum err encode_queue_row(struct restore_rows *rows, enum table_id table, struct bytes key,
-                                 struct bytes value, uint16_t *ret_kind)
+static enum err encode_restore_command_for_row(struct restore_rows *rows, enum table_id table,
+                                               struct bytes key, struct bytes value,
+                                               uint16_t *ret_kind)
 {
     uint32_t weight = 0;
     if (table >= TABLE_STREAM_NAMES && table <= TABLE_CONSUMERS) {
@@ -40,7 +41,7 @@ static enum err encode_queue_row(struct restore_rows *rows, enum table_id table,
 }
 
 static const struct machine_hooks HOOKS = {
-    .encode_row = encode_queue_row,
+    .encode_row = encode_restore_command_for_row,
     .encode_message = stream_restore_message_encode,
     .message_kind = STREAM_CMD_RESTORE_MESSAGE,
     .count_streams = stream_directory_count,
