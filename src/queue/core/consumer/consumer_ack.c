@@ -177,7 +177,7 @@ enum err consumer_apply_ack(struct consumer_apply_ctx *ctx, struct consumer_cach
     bool keeps_dead = consumer->config.dead != CONSUMER_DEAD_NONE;
     bool is_dead_letter = op->kind == CONSUMER_OP_DEAD_LETTER;
     if (is_dead_letter || is_ack || (op->kind == CONSUMER_OP_TERM && !keeps_dead)) {
-        err = stream_prepare_acked_removal(slot->handle, op->seq);
+        err = stream_search_ahead_for_ack_removal(slot->handle, op->seq);
         ctx->outcome->again = err == ERR_INCOMPLETE;
         if (err != ERR_OK) {
             return ctx->outcome->again ? ERR_OK : err;

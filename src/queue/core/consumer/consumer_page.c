@@ -273,7 +273,7 @@ enum err consumer_pages_discard_below(struct stream_opened_for_apply *handle,
     struct consumer_row_key key;
     struct bytes prefix = bytes_of(page_key(&key, consumer, 0).data, PAGE_PREFIX);
     consumer->pages_from = below;
-    return stream_discard_rows_below(handle, prefix, below);
+    return stream_discard_consumer_rows_below(handle, prefix, below);
 }
 
 /* Also deletes the pages already marked as garbage, so that a backup never contains pages without

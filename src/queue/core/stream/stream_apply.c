@@ -144,7 +144,7 @@ static enum err drop_stream(struct stream_apply_ctx *ctx, uint64_t id,
     return stream_reschedule_tick(txn, id, due_ms, ctx->a->time_ms + DROPPED_MS);
 }
 
-static enum err flush_stream_row(struct stream_opened_for_apply *handle)
+static enum err flush_stream_changes(struct stream_opened_for_apply *handle)
 {
     struct stream_apply_ctx *ctx = handle->ctx;
     struct stream_row_key key;
@@ -191,7 +191,7 @@ enum err stream_apply_end(struct stream_apply_ctx *ctx, enum err err)
 {
     LIST_FOREACH_ENTRY_SAFE (struct stream_opened_for_apply, handle, &ctx->opened, link) {
         if (err == ERR_OK) {
-            err = flush_stream_row(handle);
+            err = flush_stream_changes(handle);
         }
         stream_handle_free(handle);
     }

@@ -86,8 +86,8 @@ ERR_CHECKED enum err stream_store_message(struct stream_opened_for_apply *handle
                                           struct stream_op_result *ret_result);
 /* Must be called before stream_remove_acked_if_unneeded. Returns ERR_INCOMPLETE if the operation
  * has to be retried in a later Raft entry. */
-ERR_CHECKED enum err stream_prepare_acked_removal(struct stream_opened_for_apply *handle,
-                                                  uint64_t sequence);
+ERR_CHECKED enum err stream_search_ahead_for_ack_removal(struct stream_opened_for_apply *handle,
+                                                         uint64_t sequence);
 /* Reports that a consumer is done with a message. The `needs` hook must already reflect this. A
  * work queue removes the message. Under interest retention the message is removed unless another
  * consumer needs it; that check is deferred to ticks once the Raft entry's interest budget is used
@@ -101,8 +101,8 @@ ERR_CHECKED enum err stream_recheck_interest(struct stream_opened_for_apply *han
                                              uint64_t to);
 /* Marks rows of TABLE_CONSUMERS for deletion by later ticks: those whose key is `prefix` followed
  * by a big-endian u64 less than `below`. */
-ERR_CHECKED enum err stream_discard_rows_below(struct stream_opened_for_apply *handle,
-                                               struct bytes prefix, uint64_t below);
+ERR_CHECKED enum err stream_discard_consumer_rows_below(struct stream_opened_for_apply *handle,
+                                                        struct bytes prefix, uint64_t below);
 /* Marks the rows of TABLE_CONSUMERS whose key is the stream's ID followed by `letter` for deletion
  * by ticks after the restore. For use by the `restore_row` hook. */
 ERR_CHECKED enum err stream_discard_consumer_rows(struct stream_opened_for_apply *handle,

@@ -217,7 +217,7 @@ static struct bytes subject_state_key(struct stream_row_key *key,
                                       struct bytes name)
 {
     stream_key_begin_with_generation(key, &handle->row.stream, STREAM_GEN_SUBJECT);
-    return stream_key_add_text(key, name);
+    return stream_key_add_bytes(key, name);
 }
 
 static enum err read_subject_into_cache(struct stream_opened_for_apply *handle, struct bytes name,
@@ -382,7 +382,7 @@ enum err stream_flush_cache(struct stream_opened_for_apply *handle)
     return ERR_OK;
 }
 
-enum err stream_evict_cache_if_full(struct stream_apply_ctx *ctx)
+enum err stream_evict_subjects_if_cache_full(struct stream_apply_ctx *ctx)
 {
     if (ctx->cached_subjects < CACHED_SUBJECTS_MAX) {
         return ERR_OK;
@@ -501,7 +501,7 @@ enum err stream_peek_message_meta(struct stream_opened_for_apply *handle, uint64
         return ERR_OK;
     }
     if (!handle->ctx->in_needs_hook) {
-        TRY(stream_evict_cache_if_full(handle->ctx));
+        TRY(stream_evict_subjects_if_cache_full(handle->ctx));
     }
     TRY(stream_load_subject_by_number(handle, item.subject, &cached));
     *ret_subject = stream_cached_subject_name(cached);

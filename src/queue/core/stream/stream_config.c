@@ -241,7 +241,7 @@ bool stream_dir_entry_decode(struct bytes from, struct stream_dir_entry *ret_ent
 
 /* ---- validation ------------------------------------------------------------------------------ */
 
-static const char *check_config_limits(const struct stream_config *config)
+static const char *validate_name_and_limits(const struct stream_config *config)
 {
     if (!stream_name_is_valid(config->name)) {
         return "stream name is required and can not contain '.', '*', '>'";
@@ -310,7 +310,7 @@ static enum err describe_subject_overlap(struct bytes subjects, struct buf *why)
     return ERR_OK;
 }
 
-bool stream_config_normalize(struct stream_config *config, struct buf *why)
+bool stream_config_normalize_and_validate(struct stream_config *config, struct buf *why)
 {
     if (config->subjects.len == 0 && config->origins.len == 0) {
         config->subjects = config->name;
@@ -326,7 +326,7 @@ bool stream_config_normalize(struct stream_config *config, struct buf *why)
         config->allow_rollup = true;
         config->deny_purge = false;
     }
-    const char *fault = check_config_limits(config);
+    const char *fault = validate_name_and_limits(config);
     fault = fault != NULL ? fault : check_config_subjects(config->subjects);
     buf_clear(why);
     /* Every error message fits in STREAM_TEXT_MAX bytes. */

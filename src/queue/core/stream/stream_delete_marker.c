@@ -15,19 +15,19 @@ enum {
     MARKER_HEADERS_MAX = 128
 };
 
-static uint64_t message_lifetime_ns(const struct stream_config *config)
+static uint64_t max_age_or_unlimited_ns(const struct stream_config *config)
 {
     return config->max_age_ns > 0 ? config->max_age_ns : UINT64_MAX;
 }
 
 static uint64_t min_of_max_age_and_marker_ttl(const struct stream_config *config)
 {
-    return min_u64(message_lifetime_ns(config), config->marker_ttl_ns);
+    return min_u64(max_age_or_unlimited_ns(config), config->marker_ttl_ns);
 }
 
 static uint64_t max_of_max_age_and_marker_ttl(const struct stream_config *config)
 {
-    return max_u64(message_lifetime_ns(config), config->marker_ttl_ns);
+    return max_u64(max_age_or_unlimited_ns(config), config->marker_ttl_ns);
 }
 
 static bool is_expired(const struct stream_opened_for_apply *handle, uint64_t time_ns,
@@ -123,12 +123,12 @@ static enum err expire_if_due(struct stream_opened_for_apply *handle,
 {
     struct stream_cached_subject *cached = NULL;
     handle->ctx->budget--;
-    TRY(stream_evict_cache_if_full(handle->ctx));
+    TRY(stream_evict_subjects_if_cache_full(handle->ctx));
     TRY(stream_load_subject_by_number(handle, item->subject, &cached));
     const bool is_marker = cached->state.marker == item->sequence;
     if (!is_expired(handle, item->time_ns,
                     is_marker ? handle->config.marker_ttl_ns
-                              : message_lifetime_ns(&handle->config))) {
+                              : max_age_or_unlimited_ns(&handle->config))) {
         return ERR_OK;
     }
     return is_marker || item->sequence != cached->state.last

@@ -90,7 +90,7 @@ struct entry_visitor {
     void *context;
 };
 
-static enum err visit_entry_row(void *context, struct bytes key, struct bytes value)
+static enum err decode_and_visit_dir_entry(void *context, struct bytes key, struct bytes value)
 {
     const struct entry_visitor *walk = context;
     struct stream_dir_entry entry;
@@ -102,7 +102,8 @@ static enum err visit_entry_row(void *context, struct bytes key, struct bytes va
 enum err stream_directory_each(struct table_txn *txn, stream_entry_fn *visit, void *context)
 {
     struct entry_visitor walk = {visit, context};
-    return table_each(txn, TABLE_STREAM_NAMES, bytes_of(NULL, 0), visit_entry_row, &walk);
+    return table_each(txn, TABLE_STREAM_NAMES, bytes_of(NULL, 0), decode_and_visit_dir_entry,
+                      &walk);
 }
 
 /* Reads a row that holds a single u64. A missing row reads as 0. */
@@ -161,7 +162,8 @@ struct subject_overlap_search {
     uint64_t rows; /* number of rows that may still be compared */
 };
 
-static enum err check_owned_subject(void *context, struct bytes key, struct bytes owner)
+static enum err check_overlap_with_owned_subject(void *context, struct bytes key,
+                                                 struct bytes owner)
 {
     struct subject_overlap_search *search = context;
     if (search->rows-- == 0) {
@@ -177,9 +179,9 @@ static enum err scan_owned_subjects(struct table_txn *txn, struct subject_overla
 {
     struct stream_row_key key;
     stream_key_begin(&key, STREAM_PART_SUBJECT_OWNER);
-    stream_key_add_text(&key, stem);
-    return table_each(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, bytes_of_str(then)),
-                      check_owned_subject, search);
+    stream_key_add_bytes(&key, stem);
+    return table_each(txn, TABLE_STREAM_PARTS, stream_key_add_bytes(&key, bytes_of_str(then)),
+                      check_overlap_with_owned_subject, search);
 }
 
 /* Returns ERR_EXISTS if another stream owns a subject that overlaps search->subject. An overlapping
@@ -193,7 +195,7 @@ static enum err check_subject_overlap(struct table_txn *txn, struct subject_over
     struct bytes stem = stream_filter_literal_prefix(search->subject);
     stream_key_begin(&key, STREAM_PART_SUBJECT_OWNER);
     enum err err =
-        table_get(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, search->subject), &owner);
+        table_get(txn, TABLE_STREAM_PARTS, stream_key_add_bytes(&key, search->subject), &owner);
     if (err != ERR_NOT_FOUND) {
         return err == ERR_OK && !bytes_eq(owner, search->name) ? ERR_EXISTS : err;
     }
@@ -228,7 +230,7 @@ static enum err set_subject_ownership(struct table_txn *txn, const struct stream
     struct bytes subject;
     while (stream_filters_next(&list, &subject)) {
         stream_key_begin(&key, STREAM_PART_SUBJECT_OWNER);
-        struct bytes where = stream_key_add_text(&key, subject);
+        struct bytes where = stream_key_add_bytes(&key, subject);
         if (take) {
             TRY(table_put(txn, TABLE_STREAM_PARTS, where, config->name));
         } else {
@@ -297,7 +299,7 @@ static enum err update_stream_counts(struct table_txn *txn, uint32_t group, bool
 
 /* Converts an error from check_config_overlap or stream_update_group_memory into a rejection for
  * the client. */
-static enum err reject_dir_entry(struct directory_change *c, enum err searched)
+static enum err reject_overlap_or_memory_error(struct directory_change *c, enum err searched)
 {
     if (searched == ERR_FULL) {
         return stream_reject(&c->result, 500, STREAM_E_MEMORY,
@@ -335,7 +337,7 @@ static enum err add_dir_entry(struct directory_change *c, struct stream_dir_entr
         err = stream_update_group_memory(txn, 0, stream_config_memory_cost(&entry->config));
     }
     if (err != ERR_OK) {
-        return reject_dir_entry(c, err);
+        return reject_overlap_or_memory_error(c, err);
     }
     /* New IDs are at least the Raft index, so that no ID is reused after an older state is
      * restored. */
@@ -363,7 +365,7 @@ static enum err compare_config_with_dir_entry(struct directory_change *c,
 static enum err create_stream(struct directory_change *c, struct stream_config *config,
                               uint32_t group_id)
 {
-    if (!stream_config_normalize(config, &c->text)) {
+    if (!stream_config_normalize_and_validate(config, &c->text)) {
         return stream_reject_formatted(&c->result, 500, STREAM_E_CONFIG, &c->text, ERR_OK);
     }
     if (config->sealed) {
@@ -406,7 +408,7 @@ static enum err create_stream(struct directory_change *c, struct stream_config *
 
 static enum err update_stream(struct directory_change *c, struct stream_config *config)
 {
-    if (!stream_config_normalize(config, &c->text)) {
+    if (!stream_config_normalize_and_validate(config, &c->text)) {
         return stream_reject_formatted(&c->result, 500, STREAM_E_CONFIG, &c->text, ERR_OK);
     }
     if (!c->found || c->old.deleting) {
@@ -435,7 +437,7 @@ static enum err update_stream(struct directory_change *c, struct stream_config *
                                          stream_config_memory_cost(config));
     }
     if (err != ERR_OK || same) {
-        return reject_dir_entry(c, err);
+        return reject_overlap_or_memory_error(c, err);
     }
     struct stream_dir_entry entry = c->old;
     entry.config = *config;
@@ -521,7 +523,7 @@ enum err stream_restore_dir_entry(struct apply *a, struct bytes value)
     buf_init(&c.copy, TABLE_VALUE_MAX);
     bool is_valid = stream_dir_entry_decode(value, &entry) && entry.group >= GROUP_FIRST_ID &&
                     entry.id < STREAM_SEQUENCE_MAX / 2 &&
-                    stream_config_normalize(&entry.config, &c.text);
+                    stream_config_normalize_and_validate(&entry.config, &c.text);
     enum err err = is_valid ? load_existing_entry(&c, entry.config.name) : ERR_BAD_INPUT;
     if (err == ERR_OK && !c.found) {
         err = add_dir_entry(&c, &entry);

@@ -19,8 +19,8 @@ static enum err queue_key_prefix_for_deletion(struct table_txn *txn, enum table_
     struct stream_row_key key;
     uint8_t number = (uint8_t)table;
     stream_key_begin(&key, STREAM_PART_GARBAGE);
-    stream_key_add_text(&key, bytes_of(&number, 1));
-    return table_put(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, prefix), below);
+    stream_key_add_bytes(&key, bytes_of(&number, 1));
+    return table_put(txn, TABLE_STREAM_PARTS, stream_key_add_bytes(&key, prefix), below);
 }
 
 enum err stream_garbage_add(struct table_txn *txn, enum table_id table, struct bytes prefix)
@@ -28,8 +28,8 @@ enum err stream_garbage_add(struct table_txn *txn, enum table_id table, struct b
     return queue_key_prefix_for_deletion(txn, table, prefix, bytes_of(NULL, 0));
 }
 
-enum err stream_discard_rows_below(struct stream_opened_for_apply *handle, struct bytes prefix,
-                                   uint64_t below)
+enum err stream_discard_consumer_rows_below(struct stream_opened_for_apply *handle,
+                                            struct bytes prefix, uint64_t below)
 {
     uint8_t raw[sizeof(below)];
     CHECK(prefix.len <= GARBAGE_PREFIX_MAX);
@@ -80,8 +80,8 @@ enum err stream_garbage_collect(struct stream_apply_ctx *ctx)
         if (rest.len < 2 || rest.len > 1 + GARBAGE_PREFIX_MAX || value.len > sizeof(uint64_t)) {
             return ERR_CORRUPT;
         }
-        struct bytes note = stream_key_add_text(&key, rest);
-        struct bytes below = bytes_from(stream_key_add_text(&key, value), note.len);
+        struct bytes note = stream_key_add_bytes(&key, rest);
+        struct bytes below = bytes_from(stream_key_add_bytes(&key, value), note.len);
         err = delete_garbage(ctx, (enum table_id)note.data[1], bytes_from(note, 2), below);
         if (err == ERR_NOT_FOUND) {
             ctx->garbage_rows -= ctx->garbage_rows > 0 ? 1 : 0;
@@ -177,7 +177,7 @@ enum err stream_next_tick_time(struct table_txn *txn, clk_ms *ret_due_ms)
 
 /* ---- the tick -------------------------------------------------------------------------------- */
 
-static enum err tick_stream(struct stream_apply_ctx *ctx, uint64_t id, clk_ms due_ms)
+static enum err run_stream_maintenance(struct stream_apply_ctx *ctx, uint64_t id, clk_ms due_ms)
 {
     struct stream_opened_for_apply *handle = NULL;
     enum err err = stream_handle_get(ctx, id, &handle);
@@ -207,7 +207,7 @@ enum err stream_tick_apply(struct stream_apply_ctx *ctx, struct stream_op_result
     }
     TRY(earliest_scheduled_tick(txn, &due_ms, &id));
     while (id != 0 && due_ms <= ctx->a->time_ms && ctx->budget > 0) {
-        TRY(tick_stream(ctx, id, due_ms));
+        TRY(run_stream_maintenance(ctx, id, due_ms));
         ctx->budget -= (int64_t)3 * STREAM_COST_ROW;
         TRY(earliest_scheduled_tick(txn, &due_ms, &id));
     }

@@ -14,11 +14,11 @@ static struct bytes source_position_key(struct stream_row_key *key, uint64_t id,
                                         const struct stream_mirror_or_source *origin)
 {
     stream_key_begin_with_id(key, id, STREAM_OWN_POSITION);
-    stream_key_add_text(key, origin->name);
-    stream_key_add_text(key, BYTES_LITERAL(" "));
-    stream_key_add_text(key, origin->filter);
-    stream_key_add_text(key, BYTES_LITERAL("\n"));
-    return stream_key_add_text(key, origin->destinations);
+    stream_key_add_bytes(key, origin->name);
+    stream_key_add_bytes(key, BYTES_LITERAL(" "));
+    stream_key_add_bytes(key, origin->filter);
+    stream_key_add_bytes(key, BYTES_LITERAL("\n"));
+    return stream_key_add_bytes(key, origin->destinations);
 }
 
 /* Removes the bytes up to the first `separator` from *rest, and returns them without it. */
@@ -87,7 +87,7 @@ static enum err find_unused_source_position(void *context, struct bytes key, str
     (void)value;
     search->count++;
     if (search->unused.len == 0 && !stream_origins_contain(search->origins, &origin)) {
-        stream_key_add_text(&search->unused, key);
+        stream_key_add_bytes(&search->unused, key);
     }
     return ERR_OK;
 }

@@ -114,7 +114,7 @@ struct bytes stream_key_begin_with_generation(struct stream_row_key *key,
                                               const struct stream *stream, uint8_t what);
 struct bytes stream_key_add_u32(struct stream_row_key *key, uint32_t number);
 struct bytes stream_key_add_u64(struct stream_row_key *key, uint64_t number);
-struct bytes stream_key_add_text(struct stream_row_key *key, struct bytes text);
+struct bytes stream_key_add_bytes(struct stream_row_key *key, struct bytes text);
 
 /* Finds the first row of TABLE_STREAM_PARTS at or after `key` whose key has the same first `fixed`
  * bytes. *ret_rest is the row's key without those bytes. Returns ERR_NOT_FOUND if there is no such
@@ -231,7 +231,7 @@ struct stream_config stream_config_read(struct reader *r);
 void stream_dir_entry_write(struct writer *w, const struct stream_dir_entry *entry);
 /* Fills in the defaults and validates the configuration. If it is invalid, returns false and writes
  * the error message to `why`. */
-bool stream_config_normalize(struct stream_config *config, struct buf *why);
+bool stream_config_normalize_and_validate(struct stream_config *config, struct buf *why);
 /* Returns the reason why `old` cannot be updated to `config`, or NULL if the update is allowed. */
 const char *stream_config_update_error(const struct stream_config *old,
                                        const struct stream_config *config);
@@ -376,7 +376,7 @@ void stream_handle_clear_cache(struct stream_opened_for_apply *handle);
 void stream_handle_free(struct stream_opened_for_apply *handle);
 /* Flushes and evicts all cached subjects if there are too many. Call it only where no cached
  * subject is in use. */
-ERR_CHECKED enum err stream_evict_cache_if_full(struct stream_apply_ctx *ctx);
+ERR_CHECKED enum err stream_evict_subjects_if_cache_full(struct stream_apply_ctx *ctx);
 
 /* These two functions load the first range at or after `number`, and the last range at or before
  * `number`. The returned slot is valid until the next stream_slot_* call. They return ERR_NOT_FOUND
@@ -427,8 +427,8 @@ ERR_CHECKED enum err stream_subject_oldest_seq(struct stream_opened_for_apply *h
                                                uint64_t *ret_sequence);
 /* Call this before removing a message that may not be its subject's oldest. Returns ERR_INCOMPLETE
  * if the Raft entry's search budget runs out; the progress is kept for the next call. */
-ERR_CHECKED enum err stream_prepare_removal(struct stream_opened_for_apply *handle,
-                                            const struct stream_msg_meta *item);
+ERR_CHECKED enum err stream_search_ahead_for_removal(struct stream_opened_for_apply *handle,
+                                                     const struct stream_msg_meta *item);
 /* Removes a message, which must be live. Set `by_consumers` if the reason is that consumers are
  * done with it; the stream's two removal counters then do not change. */
 ERR_CHECKED enum err stream_remove_message(struct stream_opened_for_apply *handle,

@@ -67,7 +67,7 @@ static enum err find_duplicate_msg_id(struct stream_opened_for_apply *handle, st
         msg_id_generation_key(&key, handle, handle->row.generation - age);
         enum err err = counts[age] == 0 ? ERR_NOT_FOUND
                                         : table_get(a->txn, TABLE_STREAM_PARTS,
-                                                    stream_key_add_text(&key, id), &row);
+                                                    stream_key_add_bytes(&key, id), &row);
         if (err == ERR_OK) {
             struct reader r = reader_of(row);
             uint64_t sequence = read_varint(&r);
@@ -109,7 +109,7 @@ static enum err record_msg_id(struct stream_opened_for_apply *handle, struct byt
     /* Each new ID allows one more garbage row to be deleted, so old IDs are removed as fast as new
      * IDs arrive, independently of ticks. */
     ctx->garbage_rows++;
-    return table_put(ctx->a->txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, id),
+    return table_put(ctx->a->txn, TABLE_STREAM_PARTS, stream_key_add_bytes(&key, id),
                      buf_bytes(&ctx->row));
 }
 
@@ -209,7 +209,7 @@ static enum err check_imported_message_seq(const struct incoming_message *m)
     return p->expects_last && p->expected_last != last ? reject_wrong_last_seq(m, last) : ERR_OK;
 }
 
-static enum err oldest_message_bytes(const struct incoming_message *m, uint64_t *ret_weight)
+static enum err subject_oldest_message_bytes(const struct incoming_message *m, uint64_t *ret_weight)
 {
     uint64_t oldest = 0;
     struct stream_cached_meta_page *slot = NULL;
@@ -241,7 +241,8 @@ static enum err check_stream_limits(const struct incoming_message *m)
     if (config->max_bytes == 0 || bytes <= config->max_bytes) {
         return ERR_OK;
     }
-    enum err err = config->discard_new && replaces ? oldest_message_bytes(m, &freed) : ERR_OK;
+    enum err err =
+        config->discard_new && replaces ? subject_oldest_message_bytes(m, &freed) : ERR_OK;
     if (err == ERR_INCOMPLETE) {
         return stream_reject_busy(m->result);
     }
@@ -348,7 +349,7 @@ static enum err append_message(const struct incoming_message *m, uint64_t time_n
     return err;
 }
 
-static enum err append_and_evict(struct incoming_message *m, uint64_t time_ns)
+static enum err append_and_enforce_limits(struct incoming_message *m, uint64_t time_ns)
 {
     struct stream_opened_for_apply *handle = m->handle;
     const struct stream_publish *p = m->publish;
@@ -410,7 +411,7 @@ static enum err accept_message(struct incoming_message *m)
     }
     m->result->value = stream->last + 1;
     if (wanted) {
-        TRY(append_and_evict(m, stream->last_ns));
+        TRY(append_and_enforce_limits(m, stream->last_ns));
     } else {
         stream_advance_last_seq(handle, m->result->value);
     }
@@ -428,7 +429,7 @@ static enum err publish_encoded_message(struct stream_opened_for_apply *handle,
         .size = (uint32_t)stored.len * 2 + (publish->message.headers.len > 0 ? 1 : 0),
         .result = result,
     };
-    TRY(stream_evict_cache_if_full(handle->ctx));
+    TRY(stream_evict_subjects_if_cache_full(handle->ctx));
     TRY(stream_load_subject(handle, publish->message.subject, &m.subject));
     TRY(check_admission(&m));
     if (result->error != 0 || result->flag) {

@@ -41,7 +41,7 @@ static enum err purge_matches_subject(struct purge_step *step, uint32_t subject,
     }
     ctx->budget--;
     *ret_purged = false;
-    TRY(stream_evict_cache_if_full(ctx));
+    TRY(stream_evict_subjects_if_cache_full(ctx));
     TRY(stream_load_subject_by_number(step->handle, subject, &cached));
     *ret_purged = subject_matches(step->progress.purge.filter, stream_cached_subject_name(cached));
     return ERR_OK;
@@ -93,7 +93,7 @@ static enum err purge_next_message(struct purge_step *step)
 static enum err narrow_to_subject(struct purge_step *step)
 {
     struct stream_cached_subject *cached = NULL;
-    TRY(stream_evict_cache_if_full(step->handle->ctx));
+    TRY(stream_evict_subjects_if_cache_full(step->handle->ctx));
     TRY(stream_load_subject(step->handle, step->progress.purge.filter, &cached));
     const struct stream_subject_state *state = &cached->state;
     uint64_t first = state->head_count > 0 ? state->heads[0] : state->rest;
@@ -190,7 +190,7 @@ enum err stream_check_delete_msg(struct stream_opened_for_apply *handle, uint64_
         is_within ? stream_peek_message_meta(handle, sequence, ret_item, NULL) : ERR_NOT_FOUND;
     if (err != ERR_NOT_FOUND) {
         if (err == ERR_OK) {
-            err = stream_prepare_removal(handle, ret_item);
+            err = stream_search_ahead_for_removal(handle, ret_item);
         }
         result->again = err == ERR_INCOMPLETE;
         return result->again ? ERR_OK : err;

@@ -70,7 +70,7 @@ enum err stream_subject_get(struct table_txn *txn, const struct stream *stream, 
         return ERR_NOT_FOUND;
     }
     stream_key_begin_with_generation(&key, stream, STREAM_GEN_SUBJECT);
-    TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, name), &row));
+    TRY(table_get(txn, TABLE_STREAM_PARTS, stream_key_add_bytes(&key, name), &row));
     ret_subject->name = name;
     return stream_subject_decode(row, ret_subject) ? ERR_OK : ERR_CORRUPT;
 }
@@ -110,11 +110,11 @@ enum err stream_subject_each(struct table_txn *txn, const struct stream *stream,
     struct stream_row_key key;
     struct subject_visitor walk = {filter, visit, context};
     stream_key_begin_with_generation(&key, stream, STREAM_GEN_SUBJECT);
-    return table_each(txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, stem), visit_subject_row,
+    return table_each(txn, TABLE_STREAM_PARTS, stream_key_add_bytes(&key, stem), visit_subject_row,
                       &walk);
 }
 
-static enum err record_last_seq(void *context, const struct stream_subject_info *subject)
+static enum err track_highest_last_seq(void *context, const struct stream_subject_info *subject)
 {
     struct stream_last_message_search *search = context;
     search->found = max_u64(search->found, subject->last);
@@ -135,12 +135,12 @@ enum err stream_subject_scan_step(struct table_txn *txn, const struct stream *st
     struct subject_visitor walk = {filter, visit, context};
     stream_key_begin_with_generation(&prefix, stream, STREAM_GEN_SUBJECT);
     stream_key_begin_with_generation(&from, stream, STREAM_GEN_SUBJECT);
-    struct bytes all = stream_key_add_text(&prefix, stem);
+    struct bytes all = stream_key_add_bytes(&prefix, stem);
     enum err err =
         search->len == 0
             ? table_scan(&scan, txn, TABLE_STREAM_PARTS, all)
             : table_scan_from(&scan, txn, TABLE_STREAM_PARTS, all,
-                              stream_key_add_text(&from, bytes_of(search->subject, search->len)));
+                              stream_key_add_bytes(&from, bytes_of(search->subject, search->len)));
     for (; err == ERR_OK && search->rows > 0; search->rows--) {
         err = visit_subject_row(&walk, scan.key, scan.value);
         if (err == ERR_OK) {
@@ -168,12 +168,14 @@ enum err stream_search_last_seq(struct table_txn *txn, const struct stream *stre
                        : ERR_NOT_FOUND;
     search->rows -= search->rows > 0 ? 1 : 0;
     if (err == ERR_NOT_FOUND && stem_len < filter.len && stem_len <= STREAM_SUBJECT_MAX) {
-        return stream_subject_scan_step(txn, stream, filter, search, record_last_seq, search);
+        return stream_subject_scan_step(txn, stream, filter, search, track_highest_last_seq,
+                                        search);
     }
     search->len = 0;
     search->found = err == ERR_OK ? stream->last : search->found;
-    return err == ERR_NOT_FOUND ? stream_subject_each(txn, stream, filter, record_last_seq, search)
-                                : err;
+    return err == ERR_NOT_FOUND
+               ? stream_subject_each(txn, stream, filter, track_highest_last_seq, search)
+               : err;
 }
 
 enum err stream_get_last_msg(struct table_txn *txn, const struct stream *stream,
@@ -398,7 +400,7 @@ static enum err cursor_narrow_by_filters(struct stream_cursor *cursor)
         struct bytes stem = stream_filter_literal_prefix(filter);
         stream_key_begin_with_generation(&key, cursor->stream, STREAM_GEN_SUBJECT);
         if (stem.len <= STREAM_SUBJECT_MAX) {
-            err = table_each(cursor->txn, TABLE_STREAM_PARTS, stream_key_add_text(&key, stem),
+            err = table_each(cursor->txn, TABLE_STREAM_PARTS, stream_key_add_bytes(&key, stem),
                              widen_bounds_to_subject_seqs, &bounds);
         }
     }
@@ -465,7 +467,7 @@ static enum err cursor_selects_subject(struct stream_cursor *cursor, uint32_t su
 
 /* Advances cursor->next towards the next live message, loading at most one range row. Sets
  * *ret_there if cursor->next is now at a live message. */
-static enum err cursor_advance(struct stream_cursor *cursor, bool *ret_there)
+static enum err cursor_advance_to_live_msg(struct stream_cursor *cursor, bool *ret_there)
 {
     struct stream_meta_page *range = &cursor->range;
     if (!cursor->loaded || range->number < cursor->next / STREAM_RANGE) {
@@ -491,7 +493,7 @@ enum err stream_cursor_next(struct stream_cursor *cursor, struct stream_msg_meta
     while (err == ERR_OK && cursor->next <= cursor->end) {
         bool there = false;
         bool chosen = false;
-        err = cursor_advance(cursor, &there);
+        err = cursor_advance_to_live_msg(cursor, &there);
         uint64_t at = cursor->next % STREAM_RANGE;
         if (err == ERR_OK && there) {
             err = cursor_selects_subject(cursor, cursor->range.subjects[at], &chosen);

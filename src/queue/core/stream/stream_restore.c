@@ -133,7 +133,7 @@ static enum err restore_message_meta(struct stream_opened_for_apply *handle,
     struct stream_cached_subject *cached = NULL;
     uint8_t key[STAGING_KEY_BYTES];
     struct bytes name = {NULL, 0};
-    enum err err = stream_evict_cache_if_full(handle->ctx);
+    enum err err = stream_evict_subjects_if_cache_full(handle->ctx);
     if (err == ERR_OK) {
         err = table_get(handle->ctx->a->txn, TABLE_STREAM_PARTS,
                         staging_row_key(key, handle->row.stream.id, item.subject), &name);
@@ -192,8 +192,8 @@ static enum err restore_subject_row(struct stream_opened_for_apply *handle, stru
     return stream_mark_subject_dirty(handle, cached);
 }
 
-static enum err restore_generation_row(struct stream_opened_for_apply *handle, struct bytes rest,
-                                       struct bytes value)
+static enum err restore_subject_or_meta_page_row(struct stream_opened_for_apply *handle,
+                                                 struct bytes rest, struct bytes value)
 {
     uint8_t key[STAGING_KEY_BYTES];
     uint8_t what = rest.len > 0 ? rest.data[0] : 0;
@@ -238,7 +238,7 @@ static enum err restore_per_stream_row(struct stream_opened_for_apply *handle, s
     uint64_t number = get_u64_be(rest.data);
     if (what == STREAM_OWN_GENERATION) {
         return number == row->stream.row_generation
-                   ? restore_generation_row(handle, bytes_from(rest, ID_BYTES), value)
+                   ? restore_subject_or_meta_page_row(handle, bytes_from(rest, ID_BYTES), value)
                    : ERR_OK;
     }
     struct reader r = reader_of(value);

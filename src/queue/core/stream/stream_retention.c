@@ -123,12 +123,12 @@ static enum err find_second_last_seq(struct stream_opened_for_apply *handle,
     return err;
 }
 
-enum err stream_prepare_removal(struct stream_opened_for_apply *handle,
-                                const struct stream_msg_meta *item)
+enum err stream_search_ahead_for_removal(struct stream_opened_for_apply *handle,
+                                         const struct stream_msg_meta *item)
 {
     struct stream_cached_subject *cached = NULL;
     uint64_t before = 0;
-    TRY(stream_evict_cache_if_full(handle->ctx));
+    TRY(stream_evict_subjects_if_cache_full(handle->ctx));
     TRY(stream_load_subject_by_number(handle, item->subject, &cached));
     if (item->sequence != cached->state.last ||
         cached->state.head_count + 1 >= cached->state.messages) {
@@ -140,7 +140,7 @@ enum err stream_prepare_removal(struct stream_opened_for_apply *handle,
 }
 
 /* Updates state->last after the subject's last message was removed while others remain. Any search
- * here repeats the search already done by stream_prepare_removal. */
+ * here repeats the search already done by stream_search_ahead_for_removal. */
 static enum err update_subject_last_seq(struct stream_opened_for_apply *handle,
                                         struct stream_subject_state *state)
 {
@@ -184,9 +184,9 @@ static enum err update_first_seq(struct stream_opened_for_apply *handle)
     return err == ERR_NOT_FOUND ? ERR_CORRUPT : err;
 }
 
-static enum err remove_subject_message(struct stream_opened_for_apply *handle,
-                                       struct stream_cached_subject *cached, uint64_t sequence,
-                                       bool by_consumers)
+static enum err remove_message_of_loaded_subject(struct stream_opened_for_apply *handle,
+                                                 struct stream_cached_subject *cached,
+                                                 uint64_t sequence, bool by_consumers)
 {
     struct stream *stream = &handle->row.stream;
     uint32_t size = 0;
@@ -209,9 +209,9 @@ enum err stream_remove_message(struct stream_opened_for_apply *handle,
                                const struct stream_msg_meta *item, bool by_consumers)
 {
     struct stream_cached_subject *cached = NULL;
-    TRY(stream_evict_cache_if_full(handle->ctx));
+    TRY(stream_evict_subjects_if_cache_full(handle->ctx));
     TRY(stream_load_subject_by_number(handle, item->subject, &cached));
-    return remove_subject_message(handle, cached, item->sequence, by_consumers);
+    return remove_message_of_loaded_subject(handle, cached, item->sequence, by_consumers);
 }
 
 static enum err remove_first_message(struct stream_opened_for_apply *handle)
@@ -298,7 +298,7 @@ enum err stream_enforce_subject_limit(struct stream_opened_for_apply *handle,
             return ERR_OK;
         }
         if (err == ERR_OK && (state->messages > most || oldest < state->floor)) {
-            err = remove_subject_message(handle, cached, oldest, false);
+            err = remove_message_of_loaded_subject(handle, cached, oldest, false);
         } else {
             state->floor = 0;
         }
@@ -316,7 +316,7 @@ static enum err trim_next_subject(struct stream_opened_for_apply *handle)
     struct bytes rest = {NULL, 0};
     struct bytes name = {NULL, 0};
     struct stream_cached_subject *cached = NULL;
-    enum err err = stream_evict_cache_if_full(handle->ctx);
+    enum err err = stream_evict_subjects_if_cache_full(handle->ctx);
     stream_key_begin_with_generation(&key, &handle->row.stream, STREAM_GEN_NAME);
     struct bytes from = stream_key_add_u32(&key, (uint32_t)handle->row.sweep_subject);
     if (err == ERR_OK) {
@@ -389,18 +389,19 @@ static enum err remove_unless_needed(struct stream_opened_for_apply *handle,
 {
     struct stream_cached_subject *cached = NULL;
     bool needed = false;
-    TRY(stream_evict_cache_if_full(handle->ctx));
+    TRY(stream_evict_subjects_if_cache_full(handle->ctx));
     TRY(stream_load_subject_by_number(handle, item->subject, &cached));
     TRY(check_consumers_need_message(handle, item->sequence, stream_cached_subject_name(cached),
                                      &needed));
     if (needed) {
         return ERR_OK;
     }
-    TRY(stream_prepare_removal(handle, item));
+    TRY(stream_search_ahead_for_removal(handle, item));
     return stream_remove_message(handle, item, true);
 }
 
-enum err stream_prepare_acked_removal(struct stream_opened_for_apply *handle, uint64_t sequence)
+enum err stream_search_ahead_for_ack_removal(struct stream_opened_for_apply *handle,
+                                             uint64_t sequence)
 {
     struct stream_msg_meta item;
     if (handle->config.retention != STREAM_WORK_QUEUE) {
@@ -410,7 +411,7 @@ enum err stream_prepare_acked_removal(struct stream_opened_for_apply *handle, ui
     if (err != ERR_OK) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
-    return stream_prepare_removal(handle, &item);
+    return stream_search_ahead_for_removal(handle, &item);
 }
 
 enum err stream_remove_acked_if_unneeded(struct stream_opened_for_apply *handle, uint64_t sequence)

@@ -6,7 +6,7 @@
 
 /* ---- keys ------------------------------------------------------------------------------------ */
 
-struct bytes stream_key_add_text(struct stream_row_key *key, struct bytes text)
+struct bytes stream_key_add_bytes(struct stream_row_key *key, struct bytes text)
 {
     CHECK(text.len <= sizeof(key->data) - key->len);
     bytes_copy(key->data + key->len, text);
@@ -18,14 +18,14 @@ struct bytes stream_key_add_u32(struct stream_row_key *key, uint32_t number)
 {
     uint8_t raw[sizeof(number)];
     put_u32_be(raw, number);
-    return stream_key_add_text(key, bytes_of(raw, sizeof(raw)));
+    return stream_key_add_bytes(key, bytes_of(raw, sizeof(raw)));
 }
 
 struct bytes stream_key_add_u64(struct stream_row_key *key, uint64_t number)
 {
     uint8_t raw[sizeof(number)];
     put_u64_be(raw, number);
-    return stream_key_add_text(key, bytes_of(raw, sizeof(raw)));
+    return stream_key_add_bytes(key, bytes_of(raw, sizeof(raw)));
 }
 
 struct bytes stream_key_begin(struct stream_row_key *key, enum stream_row_kind part)
@@ -39,7 +39,7 @@ struct bytes stream_key_begin_with_id(struct stream_row_key *key, uint64_t id, u
 {
     stream_key_begin(key, STREAM_PART_OWN);
     stream_key_add_u64(key, id);
-    return stream_key_add_text(key, bytes_of(&what, 1));
+    return stream_key_add_bytes(key, bytes_of(&what, 1));
 }
 
 struct bytes stream_key_begin_with_generation(struct stream_row_key *key,
@@ -47,7 +47,7 @@ struct bytes stream_key_begin_with_generation(struct stream_row_key *key,
 {
     stream_key_begin_with_id(key, stream->id, STREAM_OWN_GENERATION);
     stream_key_add_u64(key, stream->row_generation);
-    return stream_key_add_text(key, bytes_of(&what, 1));
+    return stream_key_add_bytes(key, bytes_of(&what, 1));
 }
 
 enum err stream_seek_row(struct table_txn *txn, struct bytes key, size_t fixed,
