@@ -223,7 +223,7 @@ static void enqueue_children(struct subject_tree *tree, const struct subject_nod
     }
 }
 
-static void collect_entries(struct subject_tree *tree, const struct subject_node *node)
+static void add_node_entries_to_matches(struct subject_tree *tree, const struct subject_node *node)
 {
     LIST_FOREACH (link, &node->entries) {
         if (tree->found_count == tree->found_cap) {
@@ -246,7 +246,7 @@ static void begin_search(struct subject_tree *tree)
 static struct subject_match_list end_search(struct subject_tree *tree, size_t level)
 {
     for (size_t i = level; i < tree->reached_count; i++) {
-        collect_entries(tree, tree->reached[i]);
+        add_node_entries_to_matches(tree, tree->reached[i]);
     }
     return (struct subject_match_list){tree->found, tree->found_count};
 }
@@ -263,7 +263,7 @@ static struct subject_match_list search_filters(struct subject_tree *tree, struc
         for (size_t end = tree->reached_count; level < end; level++) {
             const struct subject_node *node = tree->reached[level];
             if (node->tail_child != NULL) {
-                collect_entries(tree, node->tail_child);
+                add_node_entries_to_matches(tree, node->tail_child);
             }
             enqueue_node(tree, node->star_child);
             enqueue_node(tree, find_literal_child(tree, node, token));
