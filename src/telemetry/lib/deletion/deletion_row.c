@@ -59,7 +59,7 @@ struct deletion_list_builder {
     size_t count;
 };
 
-static enum err visit_deletion_row(void *context, struct bytes key, struct bytes row)
+static enum err add_stored_deletion_to_list(void *context, struct bytes key, struct bytes row)
 {
     (void)row;
     struct deletion_list_builder *walk = context;
@@ -81,5 +81,5 @@ static enum err visit_deletion_row(void *context, struct bytes key, struct bytes
 enum err deletion_list_read(void *list, struct table_txn *txn)
 {
     struct deletion_list_builder walk = {.txn = txn, .list = list};
-    return table_each(txn, TABLE_SETTINGS, DELETION_PREFIX, visit_deletion_row, &walk);
+    return table_each(txn, TABLE_SETTINGS, DELETION_PREFIX, add_stored_deletion_to_list, &walk);
 }
