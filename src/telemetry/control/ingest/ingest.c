@@ -413,8 +413,8 @@ static bool keep_or_reject_metric_series(struct batch_limit_enforcement *filter,
 /* Filters one stream into the rewritten record. A line that is too old is reported as rejected but
  * stays in the record, where searches on this node do not show it. It stays because another node
  * may have a longer retention, and a search may use any copy of a batch with the same id. */
-static void filter_stream(struct batch_limit_enforcement *filter, struct bytes labels,
-                          struct bytes lines, struct batch_writer *to)
+static void copy_stream_applying_limits(struct batch_limit_enforcement *filter, struct bytes labels,
+                                        struct bytes lines, struct batch_writer *to)
 {
     struct ingest_kept_and_rejected_labels *split = &filter->split;
     if (is_metric_series(labels)) {
@@ -457,7 +457,7 @@ static void rebuild_record_with_rejections(struct batch_limit_enforcement *filte
     struct bytes lines;
     while (writer->err == ERR_OK && batch_next_stream(&rest, &labels, &lines)) {
         filter->unread = rest.len;
-        filter_stream(filter, labels, lines, writer);
+        copy_stream_applying_limits(filter, labels, lines, writer);
     }
     arena_done(&filter->names);
     buf_done(&old);
@@ -506,7 +506,7 @@ static void stamp_arrival_time(struct inflight_push *run)
     segment_record_set_dedup_and_stamp(run->record.data, run->dedups_entries, (uint32_t)stamp);
 }
 
-static void finish_record(struct inflight_push *run)
+static void dedup_and_assign_batch_id(struct inflight_push *run)
 {
     struct ingest *ingest = run->ingest;
     /* Below this level, a resent push must get the same id as on a node of an older version. */
@@ -530,12 +530,12 @@ static void finish_record(struct inflight_push *run)
     }
 }
 
-void ingest_validate(struct ingest_push *push)
+void ingest_finish_and_apply_limits(struct ingest_push *push)
 {
     struct inflight_push *run = push->run;
     CHECK(push->writer.err == ERR_OK && run->cost == 0);
     if (!run->is_checked && push->writer.lines > 0) {
-        finish_record(run);
+        dedup_and_assign_batch_id(run);
         if (!run->is_own) {
             apply_time_and_label_limits(run);
         }
@@ -547,7 +547,7 @@ void ingest_commit(struct ingest_push *push)
 {
     struct inflight_push *run = push->run;
     struct ingest *ingest = run->ingest;
-    ingest_validate(push);
+    ingest_finish_and_apply_limits(push);
     run->lines = push->writer.lines;
     run->cost = run->record.cap + PUSH_COST_BYTES;
     mutex_lock(&ingest->lock);

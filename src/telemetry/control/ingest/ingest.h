@@ -65,9 +65,9 @@ ERR_CHECKED enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
  * the future, and labels that have too many values; `push->writer` reports the rejections. Call
  * after the protocol decoder has finished without a writer error, and on the decoder's thread,
  * because this function reads the whole batch. */
-void ingest_validate(struct ingest_push *push);
-/* Submits the batch for storage, after validating it if ingest_validate has not been called. Call
- * on the edge thread. `push->done` is called later. */
+void ingest_finish_and_apply_limits(struct ingest_push *push);
+/* Submits the batch for storage, after validating it if ingest_finish_and_apply_limits has not been
+ * called. Call on the edge thread. `push->done` is called later. */
 void ingest_commit(struct ingest_push *push);
 /* Ensures that `push->done` is not called. Call after ingest_begin, either instead of ingest_commit
  * or after it. */

@@ -220,7 +220,7 @@ static void run_decode_job(struct job *job)
     push->err = err;
     buf_done(&push->body);
     if (push->err == ERR_OK) {
-        ingest_validate(&push->ingest);
+        ingest_finish_and_apply_limits(&push->ingest);
     }
 }
 

@@ -309,7 +309,7 @@ static struct err_note push_span_services(const char *sender, unsigned count)
         batch_begin_stream_unsanitized(&push.writer, list, COUNT_OF(list));
         batch_add_line(&push.writer, now, BYTES_LITERAL("{}"), NULL, 0);
     }
-    ingest_validate(&push);
+    ingest_finish_and_apply_limits(&push);
     ingest_cancel(&push);
     return push.writer.why;
 }
