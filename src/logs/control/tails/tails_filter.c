@@ -255,7 +255,7 @@ static void filter_access_log_pack(struct tail_encoder *encoder, struct bytes la
 static void filter_stream_lines(struct tail_encoder *encoder, struct bytes labels,
                                 struct bytes lines, struct err_note *note)
 {
-    const bool is_packed = labels_mark_packed_access_log(labels);
+    const bool is_packed = labels_have_access_log_pack_mark(labels);
     for (struct log_entry line;
          batch_next_line(&lines, &line) && query_has_cpu_budget(encoder, note);) {
         if (is_packed) {

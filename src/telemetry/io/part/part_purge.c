@@ -149,7 +149,7 @@ static enum err remove_deleted_from_access_log_pack(struct segment_rebuild *self
 static enum err write_rebuilt_line(struct part_scan *scan, const struct part_line *line)
 {
     struct segment_rebuild *self = CONTAINER_OF(scan, struct segment_rebuild, scan);
-    const bool is_packed = labels_mark_packed_access_log(line->labels);
+    const bool is_packed = labels_have_access_log_pack_mark(line->labels);
     struct bytes text = line->line.text;
     if (is_packed) {
         TRY(remove_deleted_from_access_log_pack(self, line, &text));

@@ -102,7 +102,7 @@ static bool read_stream_row(struct reader *from, struct part_stream_stats *ret_r
         return false;
     }
     *ret_stored =
-        labels_mark_packed_access_log(ret_row->labels) ? read_varint(from) : ret_row->lines;
+        labels_have_access_log_pack_mark(ret_row->labels) ? read_varint(from) : ret_row->lines;
     return *ret_stored > 0 && *ret_stored <= ret_row->lines;
 }
 
@@ -166,7 +166,7 @@ static enum err choose_streams(struct part_read_state *self)
     uint64_t stored = 0;
     for (uint32_t line = 0; err == ERR_OK && read_stream_row(&rows, &row, &stored);
          line += (uint32_t)stored) {
-        const bool is_packed = labels_mark_packed_access_log(row.labels);
+        const bool is_packed = labels_have_access_log_pack_mark(row.labels);
         row.labels = part_labels_for_scan_callback(scan, row.labels);
         const bool is_wanted =
             part_scan_overlaps_time_range(scan, row.oldest, row.newest) && scan->stream(scan, &row);

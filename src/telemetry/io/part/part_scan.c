@@ -140,7 +140,7 @@ static enum err scan_templates_of_line_run(struct segment_scan *self,
                                            const struct part_consecutive_lines *run)
 {
     struct part_line_template_counts *templates = &self->reader->templates;
-    const bool is_packed = labels_mark_packed_access_log(run->stream.labels);
+    const bool is_packed = labels_have_access_log_pack_mark(run->stream.labels);
     part_templates_begin_stream(templates,
                                 part_labels_for_scan_callback(self->scan, run->stream.labels));
     struct bytes rest = run->lines;
@@ -164,7 +164,7 @@ static enum err scan_templates_of_line_run(struct segment_scan *self,
 static enum err scan_matching_lines_of_run(struct segment_scan *self,
                                            const struct part_consecutive_lines *run)
 {
-    const bool is_packed = labels_mark_packed_access_log(run->stream.labels);
+    const bool is_packed = labels_have_access_log_pack_mark(run->stream.labels);
     struct part_substring_matcher matcher = {.scan = self->scan};
     if (!is_packed && !part_matcher_init(&matcher, self->scan, run->lines)) {
         return ERR_OK;

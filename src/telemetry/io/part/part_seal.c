@@ -166,7 +166,7 @@ static enum err seal_stream(struct segment_seal_state *self,
 {
     struct part_stream_stats stream =
         part_empty_stream_stats(part_string_set_get(&self->streams, gathered->number));
-    const bool is_packed = labels_mark_packed_access_log(stream.labels);
+    const bool is_packed = labels_have_access_log_pack_mark(stream.labels);
     struct part_bloom_keys *values = part_blocks_begin_stream(self->blocks, is_packed);
     self->pack_ids = is_packed ? values : NULL;
     self->packs = 0;

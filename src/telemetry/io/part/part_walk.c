@@ -70,7 +70,7 @@ static enum err view_file_range(struct part_segment_walk *walk, uint64_t at, uin
 static enum err walk_lines(struct part_segment_walk *walk, struct part_consecutive_lines *run,
                            uint64_t at, uint64_t end)
 {
-    const bool is_packed = labels_mark_packed_access_log(run->stream.labels);
+    const bool is_packed = labels_have_access_log_pack_mark(run->stream.labels);
     while (at < end) {
         struct bytes rest;
         TRY(view_file_range(walk, at, end, LINE_BYTES_MAX, &rest));

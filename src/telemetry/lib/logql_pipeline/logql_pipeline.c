@@ -414,7 +414,7 @@ static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
     }
     if (pipeline->is_promql && pipeline->goal == LOGQL_PIPELINE_VALUE &&
         (!ql_read_sample_value(line.text, &pipeline->value) ||
-         (sample_is_stale(pipeline->value) && !pipeline->passes_markers))) {
+         (sample_is_staleness_marker(pipeline->value) && !pipeline->passes_markers))) {
         return false;
     }
     if (pipeline->keeps_labels) {

@@ -365,7 +365,8 @@ static double eval_range_function_on_slices(struct selector_series_data *series,
 static bool series_is_stale(struct selector_series_data *series, const struct range_window *step)
 {
     return step->needs == METRIC_EVAL_LAST &&
-           sample_is_stale(aggregate_window_elements(series, step->needs, series->low).value);
+           sample_is_staleness_marker(
+               aggregate_window_elements(series, step->needs, series->low).value);
 }
 
 static struct range_window current_window_of_leaf(struct metric_evaluation *evaluation,

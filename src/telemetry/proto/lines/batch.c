@@ -109,7 +109,7 @@ static void open_batch_stream(struct batch_writer *writer, struct label *list, s
     }
 }
 
-static bool reject_excess_labels(struct batch_writer *writer, size_t count)
+static bool reject_stream_if_too_many_labels(struct batch_writer *writer, size_t count)
 {
     if (count > BATCH_LABELS_MAX) {
         writer->is_open = false;
@@ -136,7 +136,7 @@ static struct bytes derive_service_name(const struct label *list, size_t count)
 
 void batch_begin_stream(struct batch_writer *writer, struct label *labels, size_t count)
 {
-    if (reject_excess_labels(writer, count)) {
+    if (reject_stream_if_too_many_labels(writer, count)) {
         return;
     }
     uint8_t scratch[BATCH_LABELS_BYTES_MAX];
@@ -173,7 +173,7 @@ void batch_begin_stream(struct batch_writer *writer, struct label *labels, size_
 
 void batch_begin_stream_unsanitized(struct batch_writer *writer, struct label *labels, size_t count)
 {
-    if (!reject_excess_labels(writer, count > 0 ? count - 1 : 0)) {
+    if (!reject_stream_if_too_many_labels(writer, count > 0 ? count - 1 : 0)) {
         open_batch_stream(writer, labels, count);
     }
 }
@@ -329,7 +329,7 @@ void batch_add_sample(struct batch_writer *writer, int64_t time, double value)
     if (writer->has_binary_samples) {
         uint8_t binary[SAMPLE_BYTES];
         batch_add_line(writer, time, sample_encode(value, binary), NULL, 0);
-    } else if (!sample_is_stale(value)) {
+    } else if (!sample_is_staleness_marker(value)) {
         char text[REAL_TEXT_MAX];
         batch_add_line(writer, time, real_format(value, text), NULL, 0);
     }

@@ -23,7 +23,8 @@ static void insertion_sort_labels(struct label *list, size_t count)
 
 /* Merges the sorted ranges [0, middle) and [middle, count) of `list`. `scratch` must hold `middle`
  * labels. */
-static void merge_labels(struct label *list, size_t middle, size_t count, struct label *scratch)
+static void merge_sorted_label_runs(struct label *list, size_t middle, size_t count,
+                                    struct label *scratch)
 {
     memcpy(scratch, list, middle * sizeof(*list));
     size_t right = middle;
@@ -46,7 +47,8 @@ static void sort_labels(struct label *list, size_t count)
     struct label *scratch = mem_alloc_array(count, sizeof(*scratch));
     for (size_t run = INSERTION_SORT_MAX; run < count; run *= 2) {
         for (size_t at = 0; at + run < count; at += 2 * run) {
-            merge_labels(list + at, run, count - at < 2 * run ? count - at : 2 * run, scratch);
+            merge_sorted_label_runs(list + at, run, count - at < 2 * run ? count - at : 2 * run,
+                                    scratch);
         }
     }
     mem_free(scratch);

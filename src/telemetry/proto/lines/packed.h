@@ -12,7 +12,7 @@
 #define LABEL_PACKED         ((struct label){BYTES_LITERAL("__packed__"), BYTES_LITERAL("1")})
 #define LABEL_PACKED_ENCODED BYTES_LITERAL("\012__packed__\0011")
 
-static inline bool labels_mark_packed_access_log(struct bytes labels)
+static inline bool labels_have_access_log_pack_mark(struct bytes labels)
 {
     const struct bytes mark = LABEL_PACKED_ENCODED;
     return labels.len >= mark.len && memcmp(labels.data, mark.data, mark.len) == 0;
@@ -21,8 +21,8 @@ static inline bool labels_mark_packed_access_log(struct bytes labels)
 /* Returns the labels that queries see. */
 static inline struct bytes labels_without_pack_mark(struct bytes labels)
 {
-    return labels_mark_packed_access_log(labels) ? bytes_from(labels, LABEL_PACKED_ENCODED.len)
-                                                 : labels;
+    return labels_have_access_log_pack_mark(labels) ? bytes_from(labels, LABEL_PACKED_ENCODED.len)
+                                                    : labels;
 }
 
 #endif

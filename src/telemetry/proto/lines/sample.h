@@ -30,7 +30,7 @@ static inline uint64_t sample_to_bits(double value)
     return bits;
 }
 
-static inline bool sample_is_stale(double value)
+static inline bool sample_is_staleness_marker(double value)
 {
     return sample_to_bits(value) == SAMPLE_STALE_BITS;
 }

@@ -57,7 +57,7 @@ static void describe_stored_samples(const struct buf *batch)
             double value = 0;
             assert_true(sample_decode(line.text, &value));
             at += (size_t)snprintf(stored + at, sizeof(stored) - at, "%s%.*s ",
-                                   sample_is_stale(value) ? "-" : "",
+                                   sample_is_staleness_marker(value) ? "-" : "",
                                    BYTES_PRINT(labels_get(labels, LABEL_METRIC)));
         }
     }

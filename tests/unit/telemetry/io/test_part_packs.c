@@ -378,7 +378,7 @@ static void a_sender_cannot_mark_a_stream_as_packed(void **state)
     struct bytes stored;
     struct bytes lines;
     assert_true(batch_next_stream(&rest, &stored, &lines));
-    assert_false(labels_mark_packed_access_log(stored));
+    assert_false(labels_have_access_log_pack_mark(stored));
     buf_done(&batch);
 }
 
