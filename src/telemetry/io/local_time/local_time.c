@@ -31,9 +31,9 @@ enum err local_time_load_zone(struct bytes name, struct buf *to)
     return err;
 }
 
-static int64_t local_time_now(void)
+static int64_t unix_time_now_ns(void)
 {
     return (int64_t)CLK_MS(clk_wall_ms());
 }
 
-const struct ql_clock_and_zone_provider LOCAL_TIME_HOST = {local_time_now, local_time_load_zone};
+const struct ql_clock_and_zone_provider LOCAL_TIME_HOST = {unix_time_now_ns, local_time_load_zone};
