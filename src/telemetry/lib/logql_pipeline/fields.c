@@ -289,7 +289,7 @@ uint16_t fields_find_or_add(struct line_fields *fields, struct bytes name)
     return field;
 }
 
-uint16_t fields_resolve_conflict(struct line_fields *fields, uint16_t field)
+uint16_t fields_add_suffix_if_name_taken(struct line_fields *fields, uint16_t field)
 {
     bool is_taken = field != FIELD_NONE && (is_stream_label(fields, field) ||
                                             fields->list[field].source == FIELD_OF_METADATA);
@@ -361,7 +361,7 @@ uint16_t fields_resolve_extracted_key(struct line_fields *fields, struct bytes p
     }
     /* A key that equals the name of a permanent field needs no sanitizing. */
     uint16_t field = prefix.len == 0 && may_be_named ? fields_find(fields, key) : FIELD_NONE;
-    field = fields_resolve_conflict(
+    field = fields_add_suffix_if_name_taken(
         fields, field < fields->named ? field : find_or_add_sanitized(fields, prefix, key));
     return field == FIELD_NONE || fields->list[field].was_parsed ? FIELD_NONE : field;
 }

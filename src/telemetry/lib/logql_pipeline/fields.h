@@ -116,9 +116,9 @@ uint16_t fields_find_or_add(struct line_fields *fields, struct bytes name);
 /* Returns the field that should store a parsed value for `field`: the field itself, or
  * NAME_extracted if the stream or the metadata already uses the name. Returns FIELD_NONE if there
  * is no such field. */
-uint16_t fields_resolve_conflict(struct line_fields *fields, uint16_t field);
+uint16_t fields_add_suffix_if_name_taken(struct line_fields *fields, uint16_t field);
 /* Returns the field that should store the value of a raw `key` found in the line; combines
- * fields_find_or_add and fields_resolve_conflict. `prefix` holds the sanitized keys of the
+ * fields_find_or_add and fields_add_suffix_if_name_taken. `prefix` holds the sanitized keys of the
  * enclosing objects. Returns FIELD_NONE if the label is not needed or has already been parsed. */
 uint16_t fields_resolve_extracted_key(struct line_fields *fields, struct bytes prefix,
                                       struct bytes key);

@@ -122,7 +122,7 @@ static bool run_json_by_path(const struct pipeline_step *step, struct line_field
         }
         if (path_step == NULL) {
             struct bytes value = fields_copy_if_scratch(fields, json_scan_text(&scan));
-            fields_set(fields, fields_resolve_conflict(fields, wanted[i].field), value);
+            fields_set(fields, fields_add_suffix_if_name_taken(fields, wanted[i].field), value);
         } else if (fields->list[wanted[i].field].source == FIELD_UNSET) {
             fields_set(fields, wanted[i].field, bytes_of(NULL, 0));
         }
@@ -195,7 +195,7 @@ void prepare_json_step(struct pipeline_compile_context *plan, struct pipeline_st
 /* Iterates over the string members of a JSON object, and returns true if the object is valid and
  * has an "_entry" member. If `to_set` is not NULL (the second pass), also stores "_entry" as the
  * line's text and the other members as labels. */
-static bool scan_packed_object(struct json_scan *scan, struct line_fields *to_set)
+static bool validate_or_unpack_object(struct json_scan *scan, struct line_fields *to_set)
 {
     bool is_packed = false;
     json_scan_object(scan);
@@ -222,8 +222,8 @@ static bool run_unpack(const struct pipeline_step *step, struct line_fields *fie
     (void)step;
     struct json_scan first = json_scanner_for_line(fields);
     struct json_scan second = first;
-    if (scan_packed_object(&first, NULL)) {
-        (void)scan_packed_object(&second, fields);
+    if (validate_or_unpack_object(&first, NULL)) {
+        (void)validate_or_unpack_object(&second, fields);
     } else if (first.failed && second.text.len > 0) {
         set_json_parser_error(fields, &first);
     }

@@ -40,7 +40,7 @@ static const struct {
 
 /* clang-format on */
 
-static inline bool is_same_word(struct bytes text, struct bytes word)
+static inline bool equals_ignoring_case(struct bytes text, struct bytes word)
 {
     return text.len == word.len && text.len > 0 && (text.data[0] | 0x20) == word.data[0] &&
            bytes_eq_nocase(text, word);
@@ -50,7 +50,7 @@ static inline bool is_same_word(struct bytes text, struct bytes word)
 static struct bytes level_from_name(struct bytes word, bool must_be_plain)
 {
     for (size_t i = 0; i < COUNT_OF(LEVEL_NAMES); i++) {
-        if (is_same_word(word, LEVEL_NAMES[i].word) &&
+        if (equals_ignoring_case(word, LEVEL_NAMES[i].word) &&
             (LEVEL_NAMES[i].is_plain || !must_be_plain)) {
             return LEVEL_NAMES[i].level;
         }
@@ -67,7 +67,7 @@ struct bytes level_normalize(struct bytes level)
 static size_t rank_of_level_key(struct bytes key)
 {
     for (size_t i = 0; i < COUNT_OF(LEVEL_KEYS); i++) {
-        if (is_same_word(key, LEVEL_KEYS[i])) {
+        if (equals_ignoring_case(key, LEVEL_KEYS[i])) {
             return i;
         }
     }

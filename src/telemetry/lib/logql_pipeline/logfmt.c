@@ -165,7 +165,7 @@ static bool run_logfmt_by_name(const struct pipeline_step *step, struct line_fie
     const struct logfmt_extraction *wanted = step->data;
     bool is_found[PLAN_ASSIGNS_MAX] = {false};
     for (size_t i = 0; i < step->count; i++) {
-        if (fields_resolve_conflict(fields, wanted[i].field) == wanted[i].field) {
+        if (fields_add_suffix_if_name_taken(fields, wanted[i].field) == wanted[i].field) {
             fields_set(fields, wanted[i].field, bytes_of(NULL, 0));
         }
     }
@@ -176,7 +176,8 @@ static bool run_logfmt_by_name(const struct pipeline_step *step, struct line_fie
         struct bytes key = bytes_of(scratch, fields_sanitize_key(scan.key, scratch, 0));
         for (size_t i = 0; i < step->count && key.len <= FIELD_NAME_MAX; i++) {
             if (!is_found[i] && bytes_eq(key, wanted[i].key) && unescape_value(&scan, fields)) {
-                fields_set(fields, fields_resolve_conflict(fields, wanted[i].field), scan.value);
+                fields_set(fields, fields_add_suffix_if_name_taken(fields, wanted[i].field),
+                           scan.value);
                 is_found[i] = true;
                 left--;
             }

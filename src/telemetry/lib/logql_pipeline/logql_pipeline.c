@@ -125,7 +125,7 @@ static void plan_steps(struct logql_pipeline *pipeline, const struct logql_stage
     }
 }
 
-static void group_by_field(struct logql_pipeline *pipeline, uint16_t field)
+static void add_field_to_grouping(struct logql_pipeline *pipeline, uint16_t field)
 {
     const struct line_field *list = pipeline->plan.fields.list;
     uint16_t *grouped = pipeline->grouped;
@@ -148,12 +148,12 @@ static void plan_grouping(struct logql_pipeline *pipeline, const struct ql_group
         plan_alloc(&pipeline->plan, (count_label_matchers(names) + 1) * sizeof(uint16_t));
     for (; names != NULL; names = names->next) {
         uint16_t field = plan_declare_field(&pipeline->plan, names->name);
-        group_by_field(pipeline, field);
+        add_field_to_grouping(pipeline, field);
         pipeline->counts_errors |=
             field == FIELD_ERROR && !pipeline->wants_all && pipeline->goal != LOGQL_PIPELINE_VALUE;
     }
     if (pipeline->wants_all && pipeline->unwrapped != FIELD_NONE) {
-        group_by_field(pipeline, pipeline->unwrapped);
+        add_field_to_grouping(pipeline, pipeline->unwrapped);
     }
 }
 
@@ -338,8 +338,8 @@ static bool load_labels_and_run_steps(struct logql_pipeline *pipeline, struct by
 
 /* Encodes the labels that came from `source` (FIELD_UNSET selects all) and appends the set to
  * `pipeline->out`. Returns the number of bytes appended. */
-static size_t write_fields(struct logql_pipeline *pipeline, struct label *list,
-                           enum field_source source)
+static size_t encode_labels_from_source(struct logql_pipeline *pipeline, struct label *list,
+                                        enum field_source source)
 {
     struct line_fields *fields = &pipeline->plan.fields;
     size_t count = 0;
@@ -364,9 +364,9 @@ static void write_all_labels(struct logql_pipeline *pipeline, struct logql_pipel
         return;
     }
     if (pipeline->goal == LOGQL_PIPELINE_LINES) {
-        size_t stream = write_fields(pipeline, list, FIELD_OF_STREAM);
-        size_t metadata = write_fields(pipeline, list, FIELD_OF_METADATA);
-        (void)write_fields(pipeline, list, FIELD_PARSED);
+        size_t stream = encode_labels_from_source(pipeline, list, FIELD_OF_STREAM);
+        size_t metadata = encode_labels_from_source(pipeline, list, FIELD_OF_METADATA);
+        (void)encode_labels_from_source(pipeline, list, FIELD_PARSED);
         out->stream = bytes_of(pipeline->out.data, stream);
         out->metadata = bytes_of(bytes_from(buf_bytes(&pipeline->out), stream).data, metadata);
         out->parsed = bytes_from(buf_bytes(&pipeline->out), stream + metadata);
@@ -376,7 +376,7 @@ static void write_all_labels(struct logql_pipeline *pipeline, struct logql_pipel
     for (size_t i = 0; i < pipeline->grouped_count && !out->has_error; i++) {
         fields_drop(fields, pipeline->grouped[i]);
     }
-    (void)write_fields(pipeline, list, FIELD_UNSET);
+    (void)encode_labels_from_source(pipeline, list, FIELD_UNSET);
     out->series = buf_bytes(&pipeline->out);
 }
 
@@ -396,13 +396,13 @@ static void write_grouped_labels(struct logql_pipeline *pipeline, struct logql_p
     out->series = buf_bytes(&pipeline->out);
 }
 
-static bool line_has_uncounted_error(const struct logql_pipeline *pipeline)
+static bool line_has_error_not_in_grouping(const struct logql_pipeline *pipeline)
 {
     return fields_have_error(&pipeline->plan.fields) && !pipeline->counts_errors;
 }
 
-static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
-                        const struct log_entry *given)
+static bool run_pipeline_on_line(struct logql_pipeline *pipeline, struct bytes labels,
+                                 const struct log_entry *given)
 {
     struct line_fields *fields = &pipeline->plan.fields;
     struct log_entry line = *given;
@@ -424,7 +424,7 @@ static bool line_passes(struct logql_pipeline *pipeline, struct bytes labels,
         !load_labels_and_run_steps(pipeline, labels, &line, pipeline->wants_all)) {
         return false;
     }
-    return fields->wants_all || !line_has_uncounted_error(pipeline) ||
+    return fields->wants_all || !line_has_error_not_in_grouping(pipeline) ||
            load_labels_and_run_steps(pipeline, labels, &line, true);
 }
 
@@ -435,12 +435,13 @@ enum err logql_pipeline_run(struct logql_pipeline *pipeline, struct bytes labels
     struct line_fields *fields = &pipeline->plan.fields;
     fields->err = ERR_OK;
     fields->note = note;
-    if (!line_passes(pipeline, labels, line) || fields->err != ERR_OK) {
+    if (!run_pipeline_on_line(pipeline, labels, line) || fields->err != ERR_OK) {
         ret_out->passes = false;
         return fields->err;
     }
     *ret_out = (struct logql_pipeline_result){
-        .passes = true, .has_error = !pipeline->keeps_labels && line_has_uncounted_error(pipeline)};
+        .passes = true,
+        .has_error = !pipeline->keeps_labels && line_has_error_not_in_grouping(pipeline)};
     ret_out->value = pipeline->goal == LOGQL_PIPELINE_VALUE   ? pipeline->value
                      : pipeline->goal == LOGQL_PIPELINE_BYTES ? (double)fields->text.len
                                                               : 1;

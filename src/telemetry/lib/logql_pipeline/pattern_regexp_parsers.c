@@ -88,9 +88,9 @@ bool pattern_matches(const struct pattern_piece *pattern, struct bytes text)
     return is_open == (text.len > 0);
 }
 
-static void set_captured(struct line_fields *fields, uint16_t field, struct bytes value)
+static void set_label_from_capture(struct line_fields *fields, uint16_t field, struct bytes value)
 {
-    field = fields_resolve_conflict(fields, field);
+    field = fields_add_suffix_if_name_taken(fields, field);
     if (field != FIELD_NONE && !fields->list[field].was_parsed) {
         fields_set(fields, field, value);
     }
@@ -107,7 +107,8 @@ static bool run_pattern(const struct pipeline_step *step, struct line_fields *fi
     for (piece = piece->text.len > 0 ? piece->next : piece; piece != NULL;
          piece = piece->next->next) {
         size_t at = piece->next == NULL ? SIZE_MAX : offset_in_text(text, piece->next->text);
-        set_captured(fields, piece->field, bytes_of(text.data, at < text.len ? at : text.len));
+        set_label_from_capture(fields, piece->field,
+                               bytes_of(text.data, at < text.len ? at : text.len));
         if (at == SIZE_MAX) {
             break;
         }
@@ -138,7 +139,7 @@ static bool run_regexp(const struct pipeline_step *step, struct line_fields *fie
     bool found = false;
     fields->err = regex_go_find_first(groups->regex, fields->text, &found, fields->note);
     for (size_t i = 0; found && i < step->count; i++) {
-        set_captured(fields, groups->fields[i], regex_go_group(groups->regex, i + 1));
+        set_label_from_capture(fields, groups->fields[i], regex_go_group(groups->regex, i + 1));
     }
     return true;
 }

@@ -239,7 +239,8 @@ static bool at_command_end(struct template_parser *source)
 
 /* Validates a function call once all its operands are known, and compiles its regular expression if
  * it has one. */
-static void validate_call(struct template_parser *source, struct template_node *call)
+static void validate_call_and_compile_regex(struct template_parser *source,
+                                            struct template_node *call)
 {
     if (call->kind != TERM_CALL) {
         return;
@@ -340,7 +341,7 @@ static struct template_node *read_operand(struct template_parser *source, bool *
         read_function_or_bool(source, term);
     }
     if (c != '(' && bytes_has_prefix(source->rest, BYTES_LITERAL("."))) {
-        validate_call(source, term);
+        validate_call_and_compile_regex(source, term);
     }
     term = parse_member_accesses(source, term);
     *ret_is_open = c != '(' && term->kind == TERM_CALL;
@@ -360,12 +361,12 @@ static struct template_node *read_pipeline(struct template_parser *source)
         for (bool is_bare = false; is_open && !at_command_end(source); end = &(*end)->next) {
             *end = read_operand(source, &is_bare);
             if (is_bare) {
-                validate_call(source, *end);
+                validate_call_and_compile_regex(source, *end);
             }
         }
         if (is_open) {
             *end = piped;
-            validate_call(source, command);
+            validate_call_and_compile_regex(source, command);
         } else if (piped != NULL) {
             template_fail_expected(source, "a function");
         }
@@ -386,7 +387,7 @@ static void close_action(struct template_parser *source)
 
 /* Consumes the literal text up to the next action, and the action's opening "{{". Returns false if
  * no action follows. */
-static bool open_action(struct template_parser *source, struct bytes *ret_text)
+static bool read_text_and_open_action(struct template_parser *source, struct bytes *ret_text)
 {
     size_t at = offset_in_text(source->rest, BYTES_LITERAL("{{"));
     *ret_text = bytes_of(source->rest.data, at == SIZE_MAX ? source->rest.len : at);
@@ -524,7 +525,7 @@ static enum node_list_terminator read_node_list(struct template_parser *source,
 {
     for (;;) {
         struct bytes text;
-        bool has_action = open_action(source, &text);
+        bool has_action = read_text_and_open_action(source, &text);
         if (text.len > 0) {
             *end = new_template_node(source, TERM_CONSTANT);
             (*end)->constant = datum_of_text(text);

@@ -268,7 +268,7 @@ static struct template_value call_encode_or_decode(struct template_call *call)
     return datum_of_text(text_builder_bytes(&out));
 }
 
-static struct template_value call_regex(struct template_call *call)
+static struct template_value call_regex_count_or_replace(struct template_call *call)
 {
     struct line_fields *fields = call->fields;
     struct bytes text = text_operand(call, 1);
@@ -402,7 +402,7 @@ static struct template_value call_round(struct template_call *call)
                          scale);
 }
 
-static struct template_value call_parse_with_unit(struct template_call *call)
+static struct template_value call_parse_duration_or_bytes(struct template_call *call)
 {
     double real = 0;
     if (!ql_read_number(text_operand(call, 0), (enum ql_value_unit)call->variant, &real)) {
@@ -509,9 +509,9 @@ static const struct template_function TEMPLATE_FUNCTIONS[] = {
     ONE("printf", template_printf, 1, MANY, 0), ONE("urlquery", call_encode_or_decode, 1, 1, 'U'),
     ONE("b64enc", call_encode_or_decode, 1, 1, 'B'),      ONE("b64dec", call_encode_or_decode, 1, 1, 'b'),
     ONE("urlencode", call_encode_or_decode, 1, 1, 'U'),   ONE("urldecode", call_encode_or_decode, 1, 1, 'u'),
-    {"regexReplaceAll", call_regex, 3, 3, '$', true},
-    {"regexReplaceAllLiteral", call_regex, 3, 3, 0, true},
-    {"count", call_regex, 2, 2, 0, true},
+    {"regexReplaceAll", call_regex_count_or_replace, 3, 3, '$', true},
+    {"regexReplaceAllLiteral", call_regex_count_or_replace, 3, 3, 0, true},
+    {"count", call_regex_count_or_replace, 2, 2, 0, true},
     ONE("and", NULL, 1, MANY, false),           ONE("or", NULL, 1, MANY, true),
     ONE("not", call_not, 1, 1, 0),              ONE("default", call_default, 1, 2, 0),
     ONE("eq", call_compare, 2, MANY, IS_SAME),  ONE("ne", call_compare, 2, 2, IS_LESS | IS_MORE),
@@ -530,8 +530,8 @@ static const struct template_function TEMPLATE_FUNCTIONS[] = {
     ONE("humanizeDuration", template_humanize, 1, 1, 'd'),
     ONE("humanizePercentage", template_humanize, 1, 1, '%'),
     ONE("humanizeTimestamp", template_humanize, 1, 1, 't'),
-    ONE("bytes", call_parse_with_unit, 1, 1, QL_BYTES), ONE("duration", call_parse_with_unit, 1, 1, QL_DURATION),
-    ONE("duration_seconds", call_parse_with_unit, 1, 1, QL_DURATION),
+    ONE("bytes", call_parse_duration_or_bytes, 1, 1, QL_BYTES), ONE("duration", call_parse_duration_or_bytes, 1, 1, QL_DURATION),
+    ONE("duration_seconds", call_parse_duration_or_bytes, 1, 1, QL_DURATION),
     ONE("date", call_date, 2, 2, 0),            ONE("toDate", call_to_date, 2, 2, 0),
     ONE("now", call_now, 0, 0, 0),              ONE("toDateInZone", call_to_date, 3, 3, 0),
     ONE("fromJson", template_from_json, 1, 1, 0), ONE("index", template_index, 2, MANY, 0),
