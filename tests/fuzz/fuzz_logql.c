@@ -76,7 +76,7 @@ static enum err evaluate(const struct ql_expr *expr, int64_t start, struct bytes
     }
     put_plain_cells(evaluation);
     put_any_cells(evaluation, cells);
-    err = metric_eval_finish(evaluation, &progress, &result, note);
+    err = metric_eval_compute_result(evaluation, &progress, &result, note);
     if (err == ERR_OK) {
         check_result(&result);
     }

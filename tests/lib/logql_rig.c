@@ -122,7 +122,7 @@ enum err logql_rig_query(const struct logql_rig *rig, struct bytes query, struct
         err = put_leaves(rig, evaluation, &note);
     }
     if (err == ERR_OK) {
-        err = metric_eval_finish(evaluation, &progress, &result, &note);
+        err = metric_eval_compute_result(evaluation, &progress, &result, &note);
     }
     if (err == ERR_OK) {
         print_result(&result, to);

@@ -163,7 +163,8 @@ static enum err evaluate_metric_query(struct result_merger *merger, struct progr
     seen_batches_done(&merger->seen);
     merger->seen = (struct seen_batches){0};
     overlaps_finish(&merger->overlaps);
-    enum err err = metric_eval_finish(merger->query->evaluation, progress, &result->series, note);
+    enum err err =
+        metric_eval_compute_result(merger->query->evaluation, progress, &result->series, note);
     if (err != ERR_OK) {
         return err == ERR_FULL ? ERR_TOO_LARGE : err;
     }

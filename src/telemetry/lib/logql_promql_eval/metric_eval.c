@@ -323,8 +323,8 @@ void *metric_eval_alloc(struct metric_evaluation *evaluation, size_t bytes)
     return memset(memory, 0, bytes);
 }
 
-void metric_eval_fail(struct metric_evaluation *evaluation, const char *message,
-                      const struct interned_labels *set)
+void metric_eval_fail_with_labels(struct metric_evaluation *evaluation, const char *message,
+                                  const struct interned_labels *set)
 {
     if (evaluation->err != ERR_OK) {
         return;
@@ -392,7 +392,7 @@ void metric_eval_evaluate_to_stack(struct metric_evaluation *evaluation, const s
         metric_eval_binary(evaluation, expr);
         break;
     case QL_CALL:
-        metric_eval_call(evaluation, expr);
+        metric_eval_instant_function(evaluation, expr);
         break;
     }
     evaluation->top = evaluation->err == ERR_OK ? evaluation->top : base;
@@ -413,14 +413,14 @@ void metric_eval_check_unique_labels(struct metric_evaluation *evaluation,
     uint64_t stamp = ++evaluation->stamp;
     for (size_t i = 0; i < vector.count; i++) {
         if (vector.at[i].set->stamp == stamp) {
-            metric_eval_fail(evaluation, message, vector.at[i].set);
+            metric_eval_fail_with_labels(evaluation, message, vector.at[i].set);
         }
         vector.at[i].set->stamp = stamp;
     }
 }
 
-struct instant_vector metric_eval_step_result(struct metric_evaluation *evaluation,
-                                              const struct ql_expr *expr)
+struct instant_vector metric_eval_evaluate_step(struct metric_evaluation *evaluation,
+                                                const struct ql_expr *expr)
 {
     evaluation->top = 0;
     metric_eval_evaluate_to_stack(evaluation, expr);
@@ -492,7 +492,7 @@ static void collect_raw_samples(struct metric_evaluation *evaluation)
 static void evaluate_all_steps(struct metric_evaluation *evaluation)
 {
     for (; evaluation->step < evaluation->steps && evaluation->err == ERR_OK; evaluation->step++) {
-        struct instant_vector vector = metric_eval_step_result(evaluation, evaluation->root);
+        struct instant_vector vector = metric_eval_evaluate_step(evaluation, evaluation->root);
         for (size_t i = 0; i < vector.count; i++) {
             struct metric_eval_point point = {metric_eval_step_time(evaluation),
                                               vector.at[i].value};
@@ -508,8 +508,8 @@ static int compare_result_series(const void *a, const void *b)
                                       ((const struct metric_eval_series *)b)->labels);
 }
 
-enum err metric_eval_finish(struct metric_evaluation *evaluation, struct progress *progress,
-                            struct metric_eval_result *ret_result, struct err_note *note)
+enum err metric_eval_compute_result(struct metric_evaluation *evaluation, struct progress *progress,
+                                    struct metric_eval_result *ret_result, struct err_note *note)
 {
     CHECK(evaluation->stack == NULL);
     const struct ql_expr *root = evaluation->root;

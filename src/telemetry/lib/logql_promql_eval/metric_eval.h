@@ -6,7 +6,7 @@
  * order, and computes the rest of the query.
  *
  *   lines --> pipeline --> metric_eval_slice_for_aggregate, slice_aggregate_add_value ...
- *   metric_eval_add_slice_to_leaf --> metric_eval_finish
+ *   metric_eval_add_slice_to_leaf --> metric_eval_compute_result
  *
  * This module makes no system calls. Only one thread may use an evaluation at a time, but any
  * thread may read its leaves. */
@@ -123,10 +123,10 @@ ERR_CHECKED enum err metric_eval_add_slice_to_leaf(struct metric_evaluation *eva
 /* Computes the result; call this only once. Returns ERR_BAD_INPUT if the series cannot be matched
  * as the query requires, or ERR_FULL if the memory limit is reached; both set `note`. May also
  * return ERR_CANCELED. */
-ERR_CHECKED enum err metric_eval_finish(struct metric_evaluation *evaluation,
-                                        struct progress *progress,
-                                        struct metric_eval_result *ret_result,
-                                        struct err_note *note);
+ERR_CHECKED enum err metric_eval_compute_result(struct metric_evaluation *evaluation,
+                                                struct progress *progress,
+                                                struct metric_eval_result *ret_result,
+                                                struct err_note *note);
 
 enum {
     METRIC_EVAL_NUMBER_MAX = REAL_TEXT_MAX

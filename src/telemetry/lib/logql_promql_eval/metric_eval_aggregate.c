@@ -226,9 +226,9 @@ static void derive_label_union(struct metric_evaluation *evaluation, const struc
 }
 
 /* Returns the group of an item for count_values: its usual group, with its value as a label. */
-static struct interned_labels *group_by_value(struct metric_evaluation *evaluation,
-                                              const struct ql_expr *expr,
-                                              const struct vector_item *item)
+static struct interned_labels *count_values_group_of_item(struct metric_evaluation *evaluation,
+                                                          const struct ql_expr *expr,
+                                                          const struct vector_item *item)
 {
     char text[DECIMAL_TEXT_MAX];
     struct label label = {expr->texts->text, format_plain_decimal(item->value, text)};
@@ -257,7 +257,7 @@ void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct ql
     for (size_t i = 0; i < rest.count; i++) {
         rest.at[i].group = metric_eval_grouping_labels(evaluation, expr, rest.at[i].set);
         if (expr->aggregation == QL_AGGREGATE_COUNT_VALUES) {
-            rest.at[i].group = group_by_value(evaluation, expr, &rest.at[i]);
+            rest.at[i].group = count_values_group_of_item(evaluation, expr, &rest.at[i]);
         }
     }
     rest = order_by_group(evaluation, base);

@@ -45,7 +45,8 @@ static bool is_filtering_comparison(const struct ql_expr *expr)
     return ql_is_comparison(expr->binary) && !expr->is_bool;
 }
 
-static void apply_scalar_operator(struct metric_evaluation *evaluation, const struct ql_expr *expr)
+static void apply_operator_with_scalar(struct metric_evaluation *evaluation,
+                                       const struct ql_expr *expr)
 {
     size_t base = evaluation->top;
     bool is_right = expr->right->is_scalar;
@@ -86,8 +87,9 @@ static void apply_set_operator(struct metric_evaluation *evaluation, enum ql_bin
     }
 }
 
-static void derive_match_labels(struct metric_evaluation *evaluation, const struct ql_expr *expr,
-                                struct bytes labels, struct bytes other)
+static void derive_binary_result_labels(struct metric_evaluation *evaluation,
+                                        const struct ql_expr *expr, struct bytes labels,
+                                        struct bytes other)
 {
     const struct ql_grouping *grouping = expr->grouping;
     bool drops_name = expr->dialect == QL_DIALECT_PROMQL && !is_filtering_comparison(expr);
@@ -114,12 +116,13 @@ static uint64_t index_match_one_side(struct metric_evaluation *evaluation,
     for (size_t i = 0; i < side.count; i++) {
         struct interned_labels *group = side.at[i].group;
         if (group->stamp == stamp) {
-            metric_eval_fail(evaluation,
-                             is_left ? "several series on the left side are in the same match "
-                                       "group; sum them, or match on more labels than"
-                                     : "several series on the right side are in the same match "
-                                       "group; sum them, or match on more labels than",
-                             group);
+            metric_eval_fail_with_labels(
+                evaluation,
+                is_left ? "several series on the left side are in the same match "
+                          "group; sum them, or match on more labels than"
+                        : "several series on the right side are in the same match "
+                          "group; sum them, or match on more labels than",
+                group);
         }
         group->stamp = stamp;
         group->index = i;
@@ -142,10 +145,11 @@ static void apply_vector_matching(struct metric_evaluation *evaluation, const st
             continue;
         }
         if (item.group->is_matched && expr->many == QL_MANY_NONE) {
-            metric_eval_fail(evaluation,
-                             "several series on the left side match one on the right; use "
-                             "group_left, or match on more labels than",
-                             item.group);
+            metric_eval_fail_with_labels(
+                evaluation,
+                "several series on the left side match one on the right; use "
+                "group_left, or match on more labels than",
+                item.group);
         }
         item.group->is_matched = true;
         const struct vector_item *other = &single.at[item.group->index];
@@ -154,8 +158,8 @@ static void apply_vector_matching(struct metric_evaluation *evaluation, const st
         /* An item that the comparison filters out gets a NULL group. It is removed after the check
          * for duplicate labels. */
         pairs.at[pairs.count++] = (struct vector_item){
-            .set = metric_eval_derive_labels(evaluation, derive_match_labels, expr, item.set,
-                                             other->set),
+            .set = metric_eval_derive_labels(evaluation, derive_binary_result_labels, expr,
+                                             item.set, other->set),
             .group = !is_filtering_comparison(expr) || value > 0 ? item.group : NULL,
             .value = is_filtering_comparison(expr) ? first : value};
     }
@@ -173,7 +177,7 @@ static void apply_vector_matching(struct metric_evaluation *evaluation, const st
 void metric_eval_binary(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     if (expr->input->is_scalar || expr->right->is_scalar) {
-        apply_scalar_operator(evaluation, expr);
+        apply_operator_with_scalar(evaluation, expr);
         return;
     }
     size_t base = evaluation->top;

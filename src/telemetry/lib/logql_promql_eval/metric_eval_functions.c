@@ -74,7 +74,7 @@ static double apply_instant_function(enum ql_instant_function call, double value
     return call == QL_CALL_TIMESTAMP ? ql_ns_to_seconds(now) : plain[call](value);
 }
 
-void metric_eval_call(struct metric_evaluation *evaluation, const struct ql_expr *expr)
+void metric_eval_instant_function(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     const enum ql_instant_function call = expr->call;
     double parameters[2];

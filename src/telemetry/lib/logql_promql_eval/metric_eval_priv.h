@@ -160,7 +160,7 @@ struct subquery {
 };
 
 /* One metric query in its three phases: planned by metric_eval_new, filled with cells by
- * metric_eval_add_slice_to_leaf, and computed by metric_eval_finish. */
+ * metric_eval_add_slice_to_leaf, and computed by metric_eval_compute_result. */
 struct metric_evaluation {
     const struct ql_expr *root;
     struct metric_eval_step_times whole_grid;
@@ -297,8 +297,8 @@ void *metric_eval_resize_array(struct metric_evaluation *evaluation, void *array
 void *metric_eval_alloc(struct metric_evaluation *evaluation, size_t bytes);
 /* Fails the evaluation with ERR_BAD_INPUT. The error message is `message` followed by the labels
  * of `set`. */
-void metric_eval_fail(struct metric_evaluation *evaluation, const char *message,
-                      const struct interned_labels *set);
+void metric_eval_fail_with_labels(struct metric_evaluation *evaluation, const char *message,
+                                  const struct interned_labels *set);
 /* Ensures that the stack can hold `count` more items. Returns false if the evaluation has
  * failed. */
 bool metric_eval_reserve_stack(struct metric_evaluation *evaluation, size_t count);
@@ -316,8 +316,8 @@ void metric_eval_evaluate_to_stack(struct metric_evaluation *evaluation,
 double metric_eval_evaluate_scalar(struct metric_evaluation *evaluation,
                                    const struct ql_expr *expr);
 /* Evaluates `expr` at the current step on an empty stack, as the result of a query or subquery. */
-struct instant_vector metric_eval_step_result(struct metric_evaluation *evaluation,
-                                              const struct ql_expr *expr);
+struct instant_vector metric_eval_evaluate_step(struct metric_evaluation *evaluation,
+                                                const struct ql_expr *expr);
 /* Returns the series of a range function: those of its leaf or of its subquery. */
 const struct series_table *metric_eval_series_table(const struct metric_evaluation *evaluation,
                                                     const struct ql_expr *expr);
@@ -443,6 +443,6 @@ void metric_eval_bucket_quantiles(struct metric_evaluation *evaluation, size_t b
 /* ---- metric_eval_binary.c, metric_eval_functions.c ------------------------------------------- */
 
 void metric_eval_binary(struct metric_evaluation *evaluation, const struct ql_expr *expr);
-void metric_eval_call(struct metric_evaluation *evaluation, const struct ql_expr *expr);
+void metric_eval_instant_function(struct metric_evaluation *evaluation, const struct ql_expr *expr);
 
 #endif

@@ -271,8 +271,8 @@ static double extrapolated_rate_or_delta(struct selector_series_data *series,
 }
 
 /* Computes deriv or predict_linear by least-squares linear regression over the window's points. */
-static double regress_points(const struct selector_series_data *series,
-                             const struct range_window *step)
+static double eval_deriv_or_predict_linear(const struct selector_series_data *series,
+                                           const struct range_window *step)
 {
     const struct series_point_or_aggregate *first = &series->elements[series->low];
     double count = 0;
@@ -316,7 +316,7 @@ static bool eval_range_function_on_points(struct selector_series_data *series,
     } else if (window == QL_RANGE_IRATE) {
         *ret_value = (rise < 0 ? last->value : rise) / ql_ns_to_seconds(last->key - last[-1].key);
     } else if (window == QL_RANGE_DERIV || window == QL_RANGE_PREDICT) {
-        *ret_value = regress_points(series, step);
+        *ret_value = eval_deriv_or_predict_linear(series, step);
     } else {
         *ret_value = extrapolated_rate_or_delta(series, step);
     }

@@ -45,9 +45,9 @@ static bool write_replaced_label(struct metric_evaluation *evaluation, const str
     struct bytes source = labels_get(labels, replacement->next->text);
     bool fits = false;
     if (regex_go_find_first(regex, source, &fits, NULL) != ERR_OK) {
-        metric_eval_fail(evaluation,
-                         "the regular expression of label_replace is too expensive; simplify it",
-                         &(struct interned_labels){.labels = labels});
+        metric_eval_fail_with_labels(
+            evaluation, "the regular expression of label_replace is too expensive; simplify it",
+            &(struct interned_labels){.labels = labels});
     }
     for (struct bytes rest = replacement->text; fits && rest.len > 0;) {
         write_raw(to, regex_go_next_replacement_piece(regex, &rest));

@@ -248,8 +248,9 @@ static bool reserve_element(struct metric_evaluation *evaluation, const struct s
 
 /* Appends a point to the pack. Also checks that the whole series would fit in memory uncompressed,
  * because it must be unpacked for sorting. */
-static enum err put_point(struct metric_evaluation *evaluation, struct compressed_points *pack,
-                          const struct series_point_or_aggregate *element)
+static enum err pack_point_if_memory_allows(struct metric_evaluation *evaluation,
+                                            struct compressed_points *pack,
+                                            const struct series_point_or_aggregate *element)
 {
     if (!fits_input_memory_budget(evaluation, metric_eval_pack_extra_bytes_needed(pack) +
                                                   pack->count * sizeof(*element))) {
@@ -287,7 +288,7 @@ enum err metric_eval_add_slice_to_table(struct metric_evaluation *evaluation,
     }
     struct selector_series_data *data = table->last_put;
     if (data->pack != NULL) {
-        return put_point(evaluation, data->pack, &element);
+        return pack_point_if_memory_allows(evaluation, data->pack, &element);
     }
     if (data->count > 0 && try_merge_element(table, &data->elements[data->count - 1], &element)) {
         return ERR_OK;

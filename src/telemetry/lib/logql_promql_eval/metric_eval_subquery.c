@@ -48,8 +48,8 @@ static void store_subquery_step(struct metric_evaluation *evaluation, struct ser
     }
 }
 
-static uint64_t count_subquery_series(const struct metric_evaluation *evaluation,
-                                      const struct subquery *subquery)
+static uint64_t estimate_subquery_series_count(const struct metric_evaluation *evaluation,
+                                               const struct subquery *subquery)
 {
     uint64_t count = 1;
     for (size_t i = subquery->first_leaf; i < subquery->end_leaf; i++) {
@@ -64,7 +64,7 @@ void metric_eval_run_subqueries(struct metric_evaluation *evaluation)
     for (size_t i = 0; i < evaluation->subquery_count; i++) {
         metric_eval_set_step_times(evaluation, evaluation->subqueries[i].grid);
         work += (uint64_t)evaluation->steps *
-                count_subquery_series(evaluation, &evaluation->subqueries[i]);
+                estimate_subquery_series_count(evaluation, &evaluation->subqueries[i]);
     }
     if (work > SUBQUERY_WORK_MAX && evaluation->err == ERR_OK) {
         evaluation->err = err_note_set(&evaluation->note, ERR_FULL,
@@ -77,7 +77,7 @@ void metric_eval_run_subqueries(struct metric_evaluation *evaluation)
         for (; evaluation->step < evaluation->steps && evaluation->err == ERR_OK;
              evaluation->step++) {
             store_subquery_step(evaluation, table,
-                                metric_eval_step_result(evaluation, table->expr->input));
+                                metric_eval_evaluate_step(evaluation, table->expr->input));
         }
         metric_eval_prepare_leaf(evaluation, table);
     }

@@ -477,7 +477,7 @@ static enum err finish(struct metric_evaluation *evaluation, bool is_canceled)
 {
     struct progress progress = {.canceled = is_canceled};
     struct metric_eval_result result;
-    enum err err = metric_eval_finish(evaluation, &progress, &result, NULL);
+    enum err err = metric_eval_compute_result(evaluation, &progress, &result, NULL);
     assert_true(metric_eval_memory(evaluation) <= MEMORY + 1024);
     metric_eval_free(evaluation);
     return err;
@@ -583,8 +583,8 @@ static void the_edges_of_windows_are_exact_to_a_nanosecond(void **state)
             }
         }
         struct metric_eval_result result;
-        assert_int_equal(metric_eval_finish(evaluation, &(struct progress){0}, &result, NULL),
-                         ERR_OK);
+        assert_int_equal(
+            metric_eval_compute_result(evaluation, &(struct progress){0}, &result, NULL), ERR_OK);
         assert_int_equal(result.series->count, 20 / (1 + i % 7) + 1);
         for (size_t at = 0; at < result.series->count; at++) {
             assert_int_equal((int64_t)result.series->points[at].value, range);
@@ -677,8 +677,8 @@ static void a_day_of_counters_takes_three_bytes_for_a_sample(void **state)
         put_a_day(evaluation);
         assert_in_range(metric_eval_memory(evaluation), 0, 3 * DAY_SERIES * DAY_S / SCRAPE_S);
         struct metric_eval_result result;
-        assert_int_equal(metric_eval_finish(evaluation, &(struct progress){0}, &result, NULL),
-                         ERR_OK);
+        assert_int_equal(
+            metric_eval_compute_result(evaluation, &(struct progress){0}, &result, NULL), ERR_OK);
         assert_in_range(heap_bytes() - before, 0, MEMORY / 2);
         assert_int_equal(result.series->count, (DAY_S - rows[i].start_s) / 60 + 1);
         for (size_t at = 0; at < result.series->count; at++) {
@@ -701,7 +701,8 @@ static void samples_come_back_bit_for_bit_from_any_order(void **state)
         assert_int_equal(put_sample(evaluation, 0, (int64_t)at * apart, values[at]), ERR_OK);
     }
     struct metric_eval_result result;
-    assert_int_equal(metric_eval_finish(evaluation, &(struct progress){0}, &result, NULL), ERR_OK);
+    assert_int_equal(metric_eval_compute_result(evaluation, &(struct progress){0}, &result, NULL),
+                     ERR_OK);
     assert_int_equal(result.series->count, COUNT(values));
     for (size_t at = 0; at < COUNT(values); at++) {
         assert_int_equal(result.series->points[at].time, (int64_t)at * apart);
