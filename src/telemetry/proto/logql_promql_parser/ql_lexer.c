@@ -22,7 +22,7 @@ static bool is_name_char(const struct ql_parser *p, uint8_t c)
     return is_query_letter(c) || text_is_digit(c) || (c == ':' && p->dialect == QL_DIALECT_PROMQL);
 }
 
-static size_t skip_blanks(const struct ql_parser *p, size_t at)
+static size_t skip_whitespace_and_comments(const struct ql_parser *p, size_t at)
 {
     for (;;) {
         uint8_t c = query_byte_at(p, at);
@@ -94,7 +94,7 @@ void ql_seek_token(struct ql_parser *p, size_t at)
     if (p->err != ERR_OK) {
         return;
     }
-    at = skip_blanks(p, at);
+    at = skip_whitespace_and_comments(p, at);
     uint8_t c = query_byte_at(p, at);
     size_t end = at;
     if (at == p->text.len) {
@@ -209,7 +209,7 @@ void ql_expect(struct ql_parser *p, const char *word)
     }
 }
 
-void ql_limit_depth(struct ql_parser *p, unsigned depth)
+void ql_fail_if_too_deep(struct ql_parser *p, unsigned depth)
 {
     if (depth > QL_DEPTH_MAX) {
         QL_FAIL(p, ERR_TOO_LARGE, p->at, "more than %d operations are nested or chained here",
@@ -219,7 +219,7 @@ void ql_limit_depth(struct ql_parser *p, unsigned depth)
 
 bool ql_enter_nesting(struct ql_parser *p)
 {
-    ql_limit_depth(p, ++p->nesting);
+    ql_fail_if_too_deep(p, ++p->nesting);
     return p->err == ERR_OK;
 }
 

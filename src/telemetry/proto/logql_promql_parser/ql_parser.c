@@ -126,14 +126,15 @@ static bool is_range_without_function(const struct ql_expr *expr)
 
 /* Checks that `child` can be an operand of `parent`, updates the parent's depth, and returns
  * `child`. `at` is the child's offset in the query, for error messages. */
-static const struct ql_expr *attach_operand(struct ql_parser *p, struct ql_expr *parent,
-                                            const struct ql_expr *child, size_t at)
+static const struct ql_expr *check_operand_and_update_depth(struct ql_parser *p,
+                                                            struct ql_expr *parent,
+                                                            const struct ql_expr *child, size_t at)
 {
     if (is_range_without_function(child)) {
         QL_FAIL(p, ERR_BAD_INPUT, at, "a range needs a function like rate() around it here");
     }
     parent->depth = child->depth >= parent->depth ? child->depth + 1 : parent->depth;
-    ql_limit_depth(p, parent->depth);
+    ql_fail_if_too_deep(p, parent->depth);
     return child;
 }
 
@@ -223,7 +224,7 @@ static struct ql_expr *parse_subquery(struct ql_parser *p, const struct ql_expr 
     if (input->is_scalar) {
         QL_FAIL(p, ERR_BAD_INPUT, at, "a subquery needs series, found a number: try vector()");
     }
-    expr->input = attach_operand(p, expr, input, at);
+    expr->input = check_operand_and_update_depth(p, expr, input, at);
     ql_expect(p, "[");
     expr->range = parse_range_length(p);
     if (!token_is_colon(p)) {
@@ -376,7 +377,8 @@ static const struct ql_expr *parse_typed_argument(struct ql_parser *p, struct ql
     if (is_scalar && p->dialect == QL_DIALECT_LOGQL && p->kind != QL_TOKEN_NUMBER) {
         ql_fail_expected(p, "a number");
     }
-    const struct ql_expr *child = attach_operand(p, parent, parse_binary_expr(p, 1), at);
+    const struct ql_expr *child =
+        check_operand_and_update_depth(p, parent, parse_binary_expr(p, 1), at);
     if (child->is_scalar != is_scalar) {
         QL_FAIL(p, ERR_BAD_INPUT, at, "expected %s",
                 is_scalar ? "a number, found series" : "series, found a number: try vector()");
@@ -431,7 +433,7 @@ static void check_logql_call(struct ql_parser *p, const struct query_function *f
     }
 }
 
-static struct ql_expr *parse_query_call(struct ql_parser *p)
+static struct ql_expr *parse_function_or_aggregation(struct ql_parser *p)
 {
     size_t at = p->at;
     const struct query_function *function = find_query_function(p);
@@ -520,7 +522,7 @@ static struct ql_expr *parse_signed_operand(struct ql_parser *p)
     }
     struct ql_expr *expr = new_expr(p, QL_CALL, QL_CALL_NEGATE);
     expr->is_scalar = operand->is_scalar;
-    expr->input = attach_operand(p, expr, operand, at);
+    expr->input = check_operand_and_update_depth(p, expr, operand, at);
     return expr;
 }
 
@@ -538,7 +540,7 @@ static struct ql_expr *parse_query_operand(struct ql_parser *p)
         expr = parse_binary_expr(p, 1);
         ql_expect(p, ")");
     } else if (is_name && token_starts_call(p)) {
-        expr = parse_query_call(p);
+        expr = parse_function_or_aggregation(p);
     } else if (p->dialect == QL_DIALECT_PROMQL && (is_name || ql_token_is(p, "{"))) {
         expr = parse_promql_selector(p);
     } else {
@@ -611,11 +613,12 @@ static struct ql_expr *parse_binary_expr(struct ql_parser *p, unsigned precedenc
         size_t at = p->at;
         ql_next_token(p);
         struct ql_expr *expr = new_expr(p, QL_BINARY, op);
-        expr->input = attach_operand(p, expr, left, left_at);
+        expr->input = check_operand_and_update_depth(p, expr, left, left_at);
         parse_vector_matching(p, expr);
         size_t right_at = p->at;
         unsigned tighter = query_operators[op].precedence + (op != QL_BINARY_POWER ? 1U : 0U);
-        expr->right = attach_operand(p, expr, parse_binary_expr(p, tighter), right_at);
+        expr->right =
+            check_operand_and_update_depth(p, expr, parse_binary_expr(p, tighter), right_at);
         if (p->err == ERR_OK) {
             check_operands(p, expr, at);
         }

@@ -66,7 +66,7 @@ void ql_expect(struct ql_parser *p, const char *word);
  * depth. ql_enter_nesting returns false if parsing has failed. */
 bool ql_enter_nesting(struct ql_parser *p);
 void ql_leave_nesting(struct ql_parser *p);
-void ql_limit_depth(struct ql_parser *p, unsigned depth);
+void ql_fail_if_too_deep(struct ql_parser *p, unsigned depth);
 /* These two consume a name or a string literal and return a copy allocated in the arena. */
 struct bytes ql_parse_name(struct ql_parser *p, const char *expected);
 struct bytes ql_parse_string(struct ql_parser *p);

@@ -127,7 +127,7 @@ static struct bytes parse_ip_call(struct ql_parser *p)
     return text;
 }
 
-static void parse_quantity(struct ql_parser *p, struct logql_label_filter *cond)
+static void parse_number_duration_or_bytes(struct ql_parser *p, struct logql_label_filter *cond)
 {
     bool is_negative = ql_accept(p, "-");
     if (!is_negative) {
@@ -166,7 +166,7 @@ static const struct logql_label_filter *parse_label_comparison(struct ql_parser 
     } else if (!is_numeric && p->kind == QL_TOKEN_NAME) {
         ql_fail_expected(p, "a string in quotes, or a number");
     } else {
-        parse_quantity(p, cond);
+        parse_number_duration_or_bytes(p, cond);
     }
     return cond;
 }
@@ -178,7 +178,7 @@ static struct label_filter_tree join_label_filters(struct ql_parser *p,
     struct logql_label_filter *both = QL_NEW_NODE(p, cond);
     *both = (struct logql_label_filter){.left = left.root, .right = right.root, .is_or = is_or};
     unsigned depth = 1 + (left.depth > right.depth ? left.depth : right.depth);
-    ql_limit_depth(p, depth);
+    ql_fail_if_too_deep(p, depth);
     return (struct label_filter_tree){both, depth};
 }
 
