@@ -221,7 +221,7 @@ static void link_step(struct node *from, struct node *to)
     if (world.verbose > 1) {
         trace("n%u -> n%u: kind %u, %zu bytes", from->id, to->id, message->bytes[0], message->size);
     }
-    logstore_receive(to->store, from->id, bytes_of(message->bytes, message->size));
+    logstore_on_peer_message(to->store, from->id, bytes_of(message->bytes, message->size));
     mem_free(message);
     if (link->was_full) {
         link->was_full = false;
@@ -395,7 +395,7 @@ static void node_step(struct node *node)
         job->done(job);
     }
     node->is_woken = false;
-    node->due = logstore_process(node->store);
+    node->due = logstore_run_pending_work(node->store);
     check_budget(node);
     if (logstore_has_stopped(node->store)) {
         CHECK(mem_disk_pending(node->disk) == 0 && node->job == NULL);

@@ -136,7 +136,7 @@ static void on_store_timer(struct loop_timer *timer)
 static void run_logstore_and_publish_status(struct logstore_controller *logs)
 {
     struct loop *loop = logs->controller.loop;
-    loop_timer_set(loop, &logs->timer, logstore_process(logs->store), on_store_timer);
+    loop_timer_set(loop, &logs->timer, logstore_run_pending_work(logs->store), on_store_timer);
     if (logs->published.alone_bytes == 0 &&
         logstore_get_counters(logs->store).alone_puts != logs->published_alone_puts) {
         publish_status_and_metrics(logs);
@@ -211,8 +211,8 @@ static enum err make_logs_directory(void *self, struct disk **ret_disk, struct e
 static void on_logs_message(struct lanes_handler *handler, struct lanes_node_thread_address from,
                             struct bytes body)
 {
-    logstore_receive(CONTAINER_OF(handler, struct logstore_controller, handler)->store, from.node,
-                     body);
+    logstore_on_peer_message(CONTAINER_OF(handler, struct logstore_controller, handler)->store,
+                             from.node, body);
 }
 
 static void on_peer_writable(struct lanes_handler *handler, raft_node_id node)

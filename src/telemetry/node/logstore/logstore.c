@@ -1,5 +1,5 @@
-/* Implements the log store's lifecycle, its processing step (logstore_process), and the functions
- * that readers call. See logstore.h. */
+/* Implements the log store's lifecycle, its processing step (logstore_run_pending_work), and the
+ * functions that readers call. See logstore.h. */
 #include "logstore/logstore.h"
 
 #include "log/log.h"
@@ -160,7 +160,7 @@ void logstore_stop(struct logstore *store)
 bool logstore_has_stopped(const struct logstore *store)
 {
     for (size_t i = 0; i < LOGSTORE_SEND_SLOTS; i++) {
-        if (!outgoing_transfer_is_free(&store->outgoing[i])) {
+        if (!outgoing_transfer_slot_is_free(&store->outgoing[i])) {
             return false;
         }
     }
@@ -188,7 +188,7 @@ void logstore_free(struct logstore *store)
     mem_free(store);
 }
 
-clk_ns logstore_process(struct logstore *store)
+clk_ns logstore_run_pending_work(struct logstore *store)
 {
     update_store_clock(store);
     const bool is_round = store->now >= store->round_at;
@@ -212,8 +212,8 @@ clk_ns logstore_process(struct logstore *store)
     logstore_update_peer_status(store, is_round);
     log_files_run_eviction_and_placement(store);
     incoming_transfers_process(store);
-    forwarding_process(store);
-    put_queue_process(store);
+    forwarding_send_puts_and_acks(store);
+    advance_puts_and_open_segment(store);
     outgoing_transfers_process(store);
     log_file_tasks_start_next(store);
     inventory_send_pending(store);
@@ -235,7 +235,7 @@ uint64_t logstore_used_bytes(const struct logstore *store)
     return store->used;
 }
 
-void logstore_receive(struct logstore *store, raft_node_id from, struct bytes message)
+void logstore_on_peer_message(struct logstore *store, raft_node_id from, struct bytes message)
 {
     struct logstore_peer *peer = logstore_find_peer(store, from);
     struct reader reader = reader_of(message);

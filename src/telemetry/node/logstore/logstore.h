@@ -64,7 +64,7 @@ struct logstore_env {
     clk_ns (*now)(void *self);
     clk_ms (*cluster_ms)(void *self);
     enum logstore_age_basis (*aging)(void *self);
-    /* Requests that logstore_process be called soon, but not from inside this callback. */
+    /* Requests that logstore_run_pending_work be called soon, but not from inside this callback. */
     void (*wake)(void *self);
     /* Sends a copy of `message` to node `to`. Messages arrive in order, and any loss is reported
      * with logstore_peer_lost. Returns false if the message was not accepted for sending. */
@@ -145,7 +145,8 @@ struct logstore_counts {
 ERR_CHECKED enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env *env,
                                   struct disk *disk, struct logstore **ret_store,
                                   struct err_note *note);
-/* Begins the shutdown: subsequent calls of logstore_process end the operations in progress. */
+/* Begins the shutdown: subsequent calls of logstore_run_pending_work end the operations in
+ * progress. */
 void logstore_stop(struct logstore *store);
 bool logstore_has_stopped(const struct logstore *store);
 /* Frees the store. Call only after the store has stopped, or when none of the operations that it
@@ -153,7 +154,7 @@ bool logstore_has_stopped(const struct logstore *store);
 void logstore_free(struct logstore *store);
 
 /* Does all pending work, and returns the latest time at which it must be called again. */
-clk_ns logstore_process(struct logstore *store);
+clk_ns logstore_run_pending_work(struct logstore *store);
 
 /* Sets the list of the other cluster members that store logs. Until the first call,
  * logstore_has_all_own_lines returns false. */
@@ -176,7 +177,7 @@ clk_ms logstore_purged_until(const struct logstore *store);
 uint64_t logstore_used_bytes(const struct logstore *store);
 
 /* Handles a message from another node's log store. Malformed messages are dropped. */
-void logstore_receive(struct logstore *store, raft_node_id from, struct bytes message);
+void logstore_on_peer_message(struct logstore *store, raft_node_id from, struct bytes message);
 /* Notifies the store that send() to `node` is worth retrying. */
 void logstore_peer_writable(struct logstore *store, raft_node_id node);
 void logstore_peer_lost(struct logstore *store, raft_node_id node);

@@ -110,8 +110,8 @@ void eviction_free(struct logstore *store)
 
 /* ---- tasks ----------------------------------------------------------------------------------- */
 
-static void queue_task(struct logstore *store, struct stored_log_file *unit,
-                       enum log_file_task_kind kind, bool is_urgent)
+static void queue_eviction_task(struct logstore *store, struct stored_log_file *unit,
+                                enum log_file_task_kind kind, bool is_urgent)
 {
     store->eviction.has_task = true;
     log_file_queue_task(store, unit, kind);
@@ -123,8 +123,8 @@ static void queue_task(struct logstore *store, struct stored_log_file *unit,
 
 /* Returns the oldest part that has lines of the sender and may be rewritten at time `at`, or
  * NULL. */
-static struct stored_log_file *find_oldest_part(const struct logstore *store, uint32_t id,
-                                                clk_ns at)
+static struct stored_log_file *find_oldest_part_of_sender(const struct logstore *store, uint32_t id,
+                                                          clk_ns at)
 {
     for (size_t i = 0; i < store->unit_count; i++) {
         struct stored_log_file *unit = store->units[i];
@@ -150,9 +150,9 @@ void eviction_choose_senders_for_part(struct logstore *store, struct log_file_ta
         const uint32_t id = shares.list[i].id;
         const struct sender_total_disk_usage *usage = find_usage(state, id);
         CHECK(usage != NULL);
-        const bool is_evicted =
-            id == state->largest || (usage->bytes >= state->largest_bytes / 2 &&
-                                     find_oldest_part(store, id, CLK_NEVER) == task->unit);
+        const bool is_evicted = id == state->largest ||
+                                (usage->bytes >= state->largest_bytes / 2 &&
+                                 find_oldest_part_of_sender(store, id, CLK_NEVER) == task->unit);
         task->shares.list[i] =
             (struct sender_part_disk_usage){id, is_evicted ? 0 : shares.list[i].bytes};
     }
@@ -290,7 +290,7 @@ static bool measure_senders_of_next_part(struct logstore *store)
         if (unit->placement.local.is_sealed && unit->shares.list == NULL &&
             !log_file_is_busy(unit)) {
             state->cursor = unit->placement.key;
-            queue_task(store, unit, UNIT_TASK_MEASURE, is_short_of_space(store));
+            queue_eviction_task(store, unit, UNIT_TASK_MEASURE, is_short_of_space(store));
             return true;
         }
     }
@@ -339,7 +339,7 @@ static void evict_corrupt_part(struct logstore *store, uint32_t id)
 }
 
 /* Returns false if no part is measured. */
-static bool evict_largest_sender(struct logstore *store)
+static bool evict_oldest_of_largest_sender(struct logstore *store)
 {
     struct eviction_state *state = &store->eviction;
     state->largest_bytes = 0;
@@ -351,9 +351,9 @@ static bool evict_largest_sender(struct logstore *store)
             state->largest_bytes = usage->bytes;
         }
     }
-    struct stored_log_file *unit = find_oldest_part(store, state->largest, store->now);
+    struct stored_log_file *unit = find_oldest_part_of_sender(store, state->largest, store->now);
     if (unit != NULL && !log_file_is_busy(unit)) {
-        queue_task(store, unit, UNIT_TASK_EVICT, true);
+        queue_eviction_task(store, unit, UNIT_TASK_EVICT, true);
     }
     if (unit == NULL) {
         evict_corrupt_part(store, state->largest);
@@ -361,7 +361,7 @@ static bool evict_largest_sender(struct logstore *store)
     return state->largest_bytes > 0;
 }
 
-void eviction_process(struct logstore *store)
+void eviction_free_space_if_needed(struct logstore *store)
 {
     struct eviction_state *state = &store->eviction;
     size_t from = 0;
@@ -382,7 +382,7 @@ void eviction_process(struct logstore *store)
     if (unsealed_bytes > store->limit / 2 && seal_segments_for_eviction(store)) {
         return;
     }
-    if (!evict_largest_sender(store)) {
+    if (!evict_oldest_of_largest_sender(store)) {
         (void)evict_oldest_log_file(store, &from);
     }
 }

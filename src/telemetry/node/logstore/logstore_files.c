@@ -372,7 +372,7 @@ static enum err purge_deleted_lines_from_part(struct log_file_task *task, struct
     return rename_temp_file_to_part(task);
 }
 
-static enum err purge_part(struct log_file_task *task)
+static enum err open_and_purge_part(struct log_file_task *task)
 {
     struct disk_file *part = NULL;
     struct deletion_filter *filter = NULL;
@@ -422,7 +422,7 @@ static enum err dispatch_task(struct log_file_task *task)
     case UNIT_TASK_CHECK:
         return verify_stored_part(task);
     case UNIT_TASK_PURGE:
-        return purge_part(task);
+        return open_and_purge_part(task);
     case UNIT_TASK_MEASURE:
     case UNIT_TASK_EVICT:
         return measure_or_evict_senders_in_part(task);

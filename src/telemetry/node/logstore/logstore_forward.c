@@ -157,7 +157,7 @@ static void complete_puts(struct list *puts, enum err err)
     }
 }
 
-void forwarding_take_queued_puts(struct logstore *store)
+void forward_or_reject_queued_puts(struct logstore *store)
 {
     struct put_forwarding_state *state = &store->forwarding;
     const bool is_idle = state->to == 0;
@@ -209,7 +209,7 @@ static void send_forwarded_put_pieces(struct logstore *store)
 }
 
 /* Returns the forwarded puts to the front of the queue, in their order. */
-static void requeue_puts(struct logstore *store)
+static void requeue_puts_and_avoid_peer(struct logstore *store)
 {
     struct put_forwarding_state *state = &store->forwarding;
     if (logstore_find_peer(store, state->to) != NULL) {
@@ -235,11 +235,11 @@ void forwarding_on_result(struct logstore *store, raft_node_id node, struct read
         state->to = 0;
         complete_puts(&state->puts, ERR_OK);
     } else {
-        requeue_puts(store);
+        requeue_puts_and_avoid_peer(store);
     }
 }
 
-void forwarding_process(struct logstore *store)
+void forwarding_send_puts_and_acks(struct logstore *store)
 {
     struct put_forwarding_state *state = &store->forwarding;
     acknowledge_forwarded_records(store);
@@ -248,7 +248,7 @@ void forwarding_process(struct logstore *store)
     }
     const struct logstore_peer *peer = logstore_find_peer(store, state->to);
     if (store->is_stopping || peer == NULL || !peer->is_reachable) {
-        requeue_puts(store);
+        requeue_puts_and_avoid_peer(store);
     } else if (store->now >= state->deadline) {
         /* Fail, so that the puts do not circle forever among peers that hang. */
         logstore_avoid_peer(store, state->to);

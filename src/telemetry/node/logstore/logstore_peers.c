@@ -207,8 +207,8 @@ void inventory_announce_change(struct logstore *store, struct log_file_id key)
     }
 }
 
-static void write_inventory_entry(const struct logstore *store, struct writer *to,
-                                  struct inventory_update update)
+static void write_local_replica_state(const struct logstore *store, struct writer *to,
+                                      struct inventory_update update)
 {
     const struct stored_log_file *unit = log_files_find(store, update.key);
     logstore_encode_file_id(to, update.key);
@@ -243,13 +243,13 @@ static void send_inventory_message(struct logstore *store, struct logstore_peer 
     write_raw(&to, bytes_of(self->live_peers, sizeof(self->live_peers)));
     write_u8(&to, end == store->unit_count);
     for (size_t i = from; i < end; i++) {
-        write_inventory_entry(store, &to,
-                              (struct inventory_update){store->units[i]->placement.key, true});
+        write_local_replica_state(store, &to,
+                                  (struct inventory_update){store->units[i]->placement.key, true});
     }
     for (size_t i = 0; i < update_count; i++) {
         struct inventory_update update;
         memcpy(&update, peer->updates.data + i * sizeof(update), sizeof(update));
-        write_inventory_entry(store, &to, update);
+        write_local_replica_state(store, &to, update);
     }
     CHECK(to.err == ERR_OK);
     peer->is_blocked = !logstore_send_message(store, peer->placement.id);
@@ -290,8 +290,8 @@ void inventory_send_pending(struct logstore *store)
 
 /* ---- receiving inventories ------------------------------------------------------------------- */
 
-static void apply_inventory_entry(struct logstore *store, struct logstore_peer *peer,
-                                  struct reader *from)
+static void apply_peer_replica_state(struct logstore *store, struct logstore_peer *peer,
+                                     struct reader *from)
 {
     const struct log_file_id key = logstore_decode_file_id(from);
     const bool wants_reply = read_u8(from) != 0;
@@ -363,6 +363,6 @@ void inventory_receive(struct logstore *store, struct logstore_peer *peer, struc
     placement->is_listed = is_complete;
     memcpy(placement->live_peers, live_peers.data, live_peers.len);
     while (reader_left(from) > 0) {
-        apply_inventory_entry(store, peer, from);
+        apply_peer_replica_state(store, peer, from);
     }
 }

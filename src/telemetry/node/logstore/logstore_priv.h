@@ -1,7 +1,8 @@
 /* Declarations shared by the files of the log store.
  *
- *   logstore.c         lifecycle, the processing step (logstore_process), functions for readers
- *   logstore_units.c   the table of units, the plans that segment_placement.h makes for them, disk
+ *   logstore.c         lifecycle, the processing step (logstore_run_pending_work), functions for
+ *   readers logstore_units.c   the table of units, the plans that segment_placement.h makes for
+ *   them, disk
  *                      space
  *   logstore_files.c   all blocking I/O: loading at startup, and the work of background tasks
  *   logstore_tasks.c   background tasks, one at a time: seal, install, check, remove
@@ -14,8 +15,8 @@
  *   logstore_send.c    outgoing file transfers
  *   logstore_receive.c incoming file transfers
  *
- * Message handlers and completion callbacks only record what has happened; logstore_process acts on
- * it.
+ * Message handlers and completion callbacks only record what has happened;
+ * logstore_run_pending_work acts on it.
  *
  * Messages between nodes:
  *   inventory = 1 | listing u64 | sequence u64 | broken u64 | storage u64 | floor u64 |
@@ -269,7 +270,7 @@ struct eviction_state {
     struct logstore_evictions list;
 };
 
-/* One node's log store. It belongs to the thread that calls logstore_process. */
+/* One node's log store. It belongs to the thread that calls logstore_run_pending_work. */
 struct logstore {
     struct logstore_cfg cfg;
     struct logstore_env env;
@@ -404,14 +405,14 @@ void log_file_tasks_start_next(struct logstore *store);
 bool log_file_awaits_purge(const struct logstore *store, const struct stored_log_file *unit);
 /* Queues UNIT_TASK_PURGE for the next part that needs it, if any. */
 void purge_next_part(struct logstore *store);
-void purge_record_failure(struct logstore *store);
+void purge_mark_pass_failed(struct logstore *store);
 
 /* ---- logstore_evict.c ------------------------------------------------------------------------ */
 /* Updates the accounts of the senders. Call it before the unit's file info becomes `info`. */
 void eviction_track_log_file_change(struct logstore *store, struct stored_log_file *unit,
                                     struct log_file_content_summary info);
 /* Takes the next step towards keeping the files within the disk limit. */
-void eviction_process(struct logstore *store);
+void eviction_free_space_if_needed(struct logstore *store);
 /* Fill in the input of a UNIT_TASK_EVICT, and apply the result of that or a UNIT_TASK_MEASURE. */
 void eviction_choose_senders_for_part(struct logstore *store, struct log_file_task *task);
 void eviction_finish_task(struct logstore *store, struct log_file_task *task);
@@ -434,24 +435,25 @@ ERR_CHECKED enum err senders_evict_from_part(struct log_file_task *task, struct 
 /* ---- logstore_put.c -------------------------------------------------------------------------- */
 void append_init(struct log_file_append *append, struct logstore *store);
 /* Adds a record's size and time range to the totals of the next write. */
-void append_add(struct log_file_append *append, size_t bytes, int64_t oldest, int64_t newest);
+void append_extend_size_and_time_range(struct log_file_append *append, size_t bytes, int64_t oldest,
+                                       int64_t newest);
 void append_start(struct log_file_append *append, struct stored_log_file *unit, struct iovec *iov,
                   int count);
 /* Processes a completed write: extends the unit on success, or puts the store into the failed
  * state. Resets `append` for the next write. */
 enum err append_finish(struct log_file_append *append, struct stored_log_file *unit);
 void put_queue_init(struct logstore *store);
-void put_queue_process(struct logstore *store);
+void advance_puts_and_open_segment(struct logstore *store);
 raft_node_id replica_node_of_open_segment(const struct logstore *store);
 
 /* ---- logstore_forward.c ---------------------------------------------------------------------- */
 /* Forwards the queued puts, or fails those that cannot be forwarded with ERR_NO_SPACE. */
-void forwarding_take_queued_puts(struct logstore *store);
+void forward_or_reject_queued_puts(struct logstore *store);
 /* Returns a node that may be able to store this node's puts, or 0. */
 raft_node_id forwarding_choose_peer(const struct logstore *store);
 void forwarding_on_piece(struct logstore *store, raft_node_id node, struct reader *from);
 void forwarding_on_result(struct logstore *store, raft_node_id node, struct reader *from);
-void forwarding_process(struct logstore *store);
+void forwarding_send_puts_and_acks(struct logstore *store);
 void forwarding_free(struct logstore *store);
 
 /* ---- logstore_peers.c ------------------------------------------------------------------------ */
@@ -465,7 +467,7 @@ void inventory_send_pending(struct logstore *store);
 
 /* ---- logstore_send.c ------------------------------------------------------------------------- */
 void outgoing_transfers_init(struct logstore *store);
-bool outgoing_transfer_is_free(const struct outgoing_transfer *transfer);
+bool outgoing_transfer_slot_is_free(const struct outgoing_transfer *transfer);
 void outgoing_transfer_begin(struct outgoing_transfer *transfer, struct stored_log_file *unit,
                              raft_node_id to);
 void outgoing_transfer_end(struct outgoing_transfer *transfer);

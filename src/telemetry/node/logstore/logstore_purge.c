@@ -43,7 +43,7 @@ bool log_file_awaits_purge(const struct logstore *store, const struct stored_log
                                   unit->placement.local.newest);
 }
 
-void purge_record_failure(struct logstore *store)
+void purge_mark_pass_failed(struct logstore *store)
 {
     store->purging.is_incomplete = true;
     store->purging.has_failed = true;

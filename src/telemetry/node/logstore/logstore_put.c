@@ -41,7 +41,8 @@ void append_init(struct log_file_append *append, struct logstore *store)
     *append = (struct log_file_append){.store = store, .oldest = INT64_MAX};
 }
 
-void append_add(struct log_file_append *append, size_t bytes, int64_t oldest, int64_t newest)
+void append_extend_size_and_time_range(struct log_file_append *append, size_t bytes, int64_t oldest,
+                                       int64_t newest)
 {
     append->bytes += bytes;
     append->oldest = oldest < append->oldest ? oldest : append->oldest;
@@ -82,7 +83,8 @@ enum err append_finish(struct log_file_append *append, struct stored_log_file *u
         logstore_suspend_writes(store, err, &note);
         err = store->refuses;
     } else if (!unit->has_draft) {
-        append_add(append, 0, info.copy.is_present ? info.oldest : INT64_MAX, info.copy.newest);
+        append_extend_size_and_time_range(append, 0, info.copy.is_present ? info.oldest : INT64_MAX,
+                                          info.copy.newest);
         info.oldest = append->oldest;
         info.copy.newest = append->newest;
         info.copy.covers += (uint32_t)append->bytes;
@@ -180,7 +182,7 @@ static void write_queued_puts(struct logstore *store)
         struct segment_record record;
         enum err err = segment_head_read(put->record, &record);
         CHECK(err == ERR_OK && record.size == put->record.len);
-        append_add(append, record.size, record.oldest, record.newest);
+        append_extend_size_and_time_range(append, record.size, record.oldest, record.newest);
         put->end = offset + append->bytes;
         open->iov[count++] = (struct iovec){(void *)(uintptr_t)put->record.data, record.size};
         list_move_to_tail(&open->written, &put->link);
@@ -191,13 +193,13 @@ static void write_queued_puts(struct logstore *store)
     append_start(append, open->unit, open->iov, count);
 }
 
-static void process_queued_puts(struct logstore *store)
+static void write_forward_or_fail_queued_puts(struct logstore *store)
 {
     struct open_segment *open = &store->open;
     enum err writable = logstore_check_writable(store);
     if (writable != ERR_OK) {
         if (writable == ERR_NO_SPACE) {
-            forwarding_take_queued_puts(store);
+            forward_or_reject_queued_puts(store);
         } else if (writable != ERR_FULL) {
             fail_puts(&open->queued, writable);
         }
@@ -255,7 +257,7 @@ static void choose_segment_replica_node(struct logstore *store)
     if (transfer->to != 0 && store->leaves[transfer->to]) {
         outgoing_transfer_end(transfer);
     }
-    raft_node_id to = outgoing_transfer_is_free(transfer) && !store->is_stopping
+    raft_node_id to = outgoing_transfer_slot_is_free(transfer) && !store->is_stopping
                           ? replica_node_of_open_segment(store)
                           : 0;
     if (to != 0 && open->unit->placement.local.is_present &&
@@ -337,7 +339,7 @@ static bool must_close_current_segment(const struct logstore *store)
            store->now >= store->open.since + store->cfg.segment_age;
 }
 
-void put_queue_process(struct logstore *store)
+void advance_puts_and_open_segment(struct logstore *store)
 {
     struct open_segment *open = &store->open;
     if (open->append.has_ended) {
@@ -355,6 +357,6 @@ void put_queue_process(struct logstore *store)
         }
     }
     if (!list_empty(&open->queued)) {
-        process_queued_puts(store);
+        write_forward_or_fail_queued_puts(store);
     }
 }

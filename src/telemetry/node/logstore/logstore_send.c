@@ -18,7 +18,7 @@ void outgoing_transfers_init(struct logstore *store)
     }
 }
 
-bool outgoing_transfer_is_free(const struct outgoing_transfer *transfer)
+bool outgoing_transfer_slot_is_free(const struct outgoing_transfer *transfer)
 {
     return transfer->to == 0 && !transfer->is_reading;
 }
@@ -66,7 +66,7 @@ void outgoing_transfer_begin(struct outgoing_transfer *transfer, struct stored_l
 {
     struct logstore *store = transfer->store;
     struct err_note note;
-    CHECK(outgoing_transfer_is_free(transfer));
+    CHECK(outgoing_transfer_slot_is_free(transfer));
     transfer->to = to;
     transfer->stream = rnd_u64(&store->rnd);
     transfer->key = unit->placement.key;
@@ -178,7 +178,7 @@ static bool is_being_sent(const struct logstore *store, const struct stored_log_
 
 static void send_next_part(struct logstore *store, struct outgoing_transfer *transfer)
 {
-    while (outgoing_transfer_is_free(transfer) && !list_empty(&store->to_send) &&
+    while (outgoing_transfer_slot_is_free(transfer) && !list_empty(&store->to_send) &&
            !store->is_stopping) {
         struct stored_log_file *unit =
             CONTAINER_OF(list_pop_front(&store->to_send), struct stored_log_file, link);

@@ -127,8 +127,8 @@ struct logstore_sender_eviction *evictions_find(struct logstore_evictions *list,
 }
 
 /* Adds the stream's sender. In a full list, it replaces the least recently evicted sender. */
-static struct logstore_sender_eviction *add_eviction(struct logstore_evictions *list,
-                                                     struct bytes labels)
+static struct logstore_sender_eviction *add_sender_to_eviction_list(struct logstore_evictions *list,
+                                                                    struct bytes labels)
 {
     uint32_t at = 0;
     if (list->count < LOGSTORE_EVICTIONS_MAX) {
@@ -158,7 +158,7 @@ void evictions_load(struct disk *disk, struct logstore_evictions *ret_list)
         const int64_t until = (int64_t)read_u64(&from);
         const clk_ms at_ms = read_u64(&from);
         const struct bytes labels = read_blob(&from, SENDER_LABELS_BYTES_MAX);
-        struct logstore_sender_eviction *eviction = add_eviction(ret_list, labels);
+        struct logstore_sender_eviction *eviction = add_sender_to_eviction_list(ret_list, labels);
         eviction->until = until;
         eviction->at_ms = at_ms;
     }
@@ -212,7 +212,7 @@ static bool record_evicted_stream(struct part_scan *scan, const struct part_stre
     }
     struct logstore_evictions *list = self->task->evictions;
     struct logstore_sender_eviction *eviction = evictions_find(list, sender_id(stream->labels));
-    eviction = eviction != NULL ? eviction : add_eviction(list, stream->labels);
+    eviction = eviction != NULL ? eviction : add_sender_to_eviction_list(list, stream->labels);
     eviction->until = stream->newest > eviction->until ? stream->newest : eviction->until;
     eviction->at_ms = self->task->started_ms;
     return false;

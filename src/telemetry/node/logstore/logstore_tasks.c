@@ -17,8 +17,8 @@ void log_file_queue_task(struct logstore *store, struct stored_log_file *unit,
     logstore_wake(store);
 }
 
-static void apply_task_result(struct logstore *store, const struct log_file_task *task,
-                              struct stored_log_file *unit)
+static void handle_task_success(struct logstore *store, const struct log_file_task *task,
+                                struct stored_log_file *unit)
 {
     if (task->kind == UNIT_TASK_REMOVE) {
         store->leaving -= unit->bytes;
@@ -48,7 +48,7 @@ static void apply_purge_result(struct logstore *store, const struct log_file_tas
     if (task->err == ERR_OK) {
         unit->purged = task->generation;
     } else if (!store->is_stopping) {
-        purge_record_failure(store);
+        purge_mark_pass_failed(store);
         logstore_report_disk_error(store, &task->note);
     }
     if (task->err == ERR_CORRUPT) {
@@ -115,7 +115,7 @@ static void on_task_done(struct job *job)
         } else if (task->kind == UNIT_TASK_PURGE) {
             apply_purge_result(store, task, unit);
         } else if (task->err == ERR_OK) {
-            apply_task_result(store, task, unit);
+            handle_task_success(store, task, unit);
         } else if (!store->is_stopping) {
             handle_task_failure(store, task, unit);
         }
@@ -151,7 +151,7 @@ static void start_task(struct logstore *store, struct stored_log_file *unit)
         eviction_choose_senders_for_part(store, task);
     }
     if (store->env.run(store->env.self, &task->job) != ERR_OK) {
-        task->kind = UNIT_TASK_NONE; /* A later call of logstore_process retries. */
+        task->kind = UNIT_TASK_NONE; /* A later call of logstore_run_pending_work retries. */
         task->file = NULL;
     } else if (unit != NULL) {
         list_remove(&unit->link);

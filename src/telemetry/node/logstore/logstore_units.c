@@ -89,7 +89,7 @@ struct log_file_content_summary log_file_get_summary(const struct stored_log_fil
     return (struct log_file_content_summary){unit->placement.local, unit->oldest, unit->bytes};
 }
 
-static bool is_in_same_state(struct log_file_replica a, struct log_file_replica b)
+static bool replicas_have_same_flags(struct log_file_replica a, struct log_file_replica b)
 {
     return a.is_present == b.is_present && a.is_sealed == b.is_sealed && a.is_open == b.is_open &&
            a.is_damaged == b.is_damaged;
@@ -121,7 +121,7 @@ void log_file_set_summary(struct logstore *store, struct stored_log_file *unit,
     }
     /* A segment's growth is not reported here: the peers are notified when writing to the segment
      * ends. */
-    if (!is_in_same_state(was, info.copy) ||
+    if (!replicas_have_same_flags(was, info.copy) ||
         (was.covers != info.copy.covers && info.copy.is_sealed)) {
         inventory_announce_change(store, unit->placement.key);
         log_file_queue_placement_check(store, unit);
@@ -140,7 +140,7 @@ void log_file_set_remote_replica(struct logstore *store, struct stored_log_file 
 {
     struct log_file_replica_set *placement = &unit->placement;
     const struct log_file_replica was = segment_placement_replica_on_node(placement, node);
-    if (is_in_same_state(was, copy) && was.covers == copy.covers) {
+    if (replicas_have_same_flags(was, copy) && was.covers == copy.covers) {
         return;
     }
     uint32_t at = 0;
@@ -294,7 +294,7 @@ static void apply_placement_plan(struct logstore *store, struct stored_log_file 
 
 void log_files_run_eviction_and_placement(struct logstore *store)
 {
-    eviction_process(store);
+    eviction_free_space_if_needed(store);
     reset_eviction_floor_if_space(store);
     for (int i = 0; i < EVALUATIONS_PER_STEP && !list_empty(&store->to_evaluate); i++) {
         apply_placement_plan(

@@ -123,7 +123,7 @@ static void settle(void)
 {
     do {
         rig.is_woken = false;
-        (void)logstore_process(rig.store);
+        (void)logstore_run_pending_work(rig.store);
         assert_true(mem_disk_drain(rig.disk, 100));
         struct job *job = rig.holds_seals ? NULL : rig.job;
         if (job != NULL) {
@@ -218,10 +218,10 @@ static void puts_that_come_during_a_write_share_the_next(void **state)
 {
     (void)state;
     put(10);
-    (void)logstore_process(rig.store);
+    (void)logstore_run_pending_work(rig.store);
     for (int i = 0; i < 20; i++) {
         put(10);
-        (void)logstore_process(rig.store);
+        (void)logstore_run_pending_work(rig.store);
     }
     assert_int_equal(rig.puts[0].outcome, -1);
     settle();
@@ -235,7 +235,7 @@ static void a_crash_at_any_byte_leaves_the_whole_records(void **state)
     assert_int_equal(put_and_wait(300), ERR_OK);
     const size_t size = put(300)->record.len;
     put(300);
-    (void)logstore_process(rig.store);
+    (void)logstore_run_pending_work(rig.store);
     struct mem_disk *before = mem_disk_clone(rig.disk, 1);
     for (size_t bytes = 0; bytes <= 2 * size; bytes++) {
         logstore_free(rig.store);
@@ -520,7 +520,7 @@ static void a_directory_that_is_put_back_does_not_name_new_lines_as_before(void 
 
 static void deliver_message(struct buf *message)
 {
-    logstore_receive(rig.store, PEER, buf_bytes(message));
+    logstore_on_peer_message(rig.store, PEER, buf_bytes(message));
     buf_clear(message);
     settle();
 }
@@ -620,7 +620,7 @@ static void deliver_listing(raft_node_id from, const struct logstore_file_info *
         write_u32(&to, (uint32_t)rig.puts[0].record.len);
         write_u64(&to, 1);
     }
-    logstore_receive(rig.store, from, buf_bytes(&message));
+    logstore_on_peer_message(rig.store, from, buf_bytes(&message));
     buf_done(&message);
     settle();
 }
