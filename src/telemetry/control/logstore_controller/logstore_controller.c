@@ -232,7 +232,7 @@ static bool is_log_storing_peer(const struct node_status *status, raft_node_id n
 
 /* Passes the other members of the AP store to the log store, except for nodes whose version cannot
  * store logs. */
-static void update_store_members(struct logstore_controller *logs, const struct node_status *status)
+static void update_store_peers(struct logstore_controller *logs, const struct node_status *status)
 {
     struct node_soft_status ap_status;
     raft_node_id members[RAFT_PEERS_MAX];
@@ -351,7 +351,7 @@ static void on_periodic_update(struct loop_timer *timer)
 {
     struct logstore_controller *logs = CONTAINER_OF(timer, struct logstore_controller, round);
     node_status_get(logs->controller.edge, &logs->node_status);
-    update_store_members(logs, &logs->node_status);
+    update_store_peers(logs, &logs->node_status);
     update_store_disk_limit(logs, &logs->node_status);
     logstore_allow_forwarding(logs->store, node_level(logs->controller.node) >= LEVEL_FOURTH);
     update_store_deletions(logs);
@@ -373,7 +373,7 @@ static void on_logs_members_changed(struct node_watch *watch, const struct apply
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
 
-static enum err collect_log_problems(struct problem_source *source, struct problem_list *found)
+static enum err collect_eviction_problems(struct problem_source *source, struct problem_list *found)
 {
     evictions_add_problems(
         CONTAINER_OF(source, struct logstore_controller, problems)->controller.edge, found);
@@ -392,7 +392,7 @@ static void on_controller_open(struct controller *controller)
     CHECK_OK(
         node_watch_add(controller->edge, &logs->watch, TABLE_MEMBERS, bytes_of(NULL, 0), true));
     logs->problems =
-        (struct problem_source){.name = "log storage", .collect = collect_log_problems};
+        (struct problem_source){.name = "log storage", .collect = collect_eviction_problems};
     problem_source_register(controller->node, &logs->problems);
     on_periodic_update(&logs->round);
 }
@@ -495,8 +495,8 @@ bool logstore_controller_has_own_lines(const struct logstore_controller *logs)
     return logstore_has_all_own_lines(logs->store);
 }
 
-bool logstore_controller_mark_corrupt(struct logstore_controller *logs,
-                                      const struct logstore_file_info *unit)
+bool logstore_controller_report_corrupt(struct logstore_controller *logs,
+                                        const struct logstore_file_info *unit)
 {
     return logstore_report_corrupt(logs->store, unit);
 }

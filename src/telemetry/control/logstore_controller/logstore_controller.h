@@ -50,8 +50,8 @@ struct logstore_file_info *logstore_controller_list_files(struct logstore_contro
 bool logstore_controller_has_own_lines(const struct logstore_controller *logs);
 /* Reports that a reader found `unit` corrupt or its file missing. Returns false if this node no
  * longer stores the unit. */
-bool logstore_controller_mark_corrupt(struct logstore_controller *logs,
-                                      const struct logstore_file_info *unit);
+bool logstore_controller_report_corrupt(struct logstore_controller *logs,
+                                        const struct logstore_file_info *unit);
 
 /* Returns the list of deletions (deletion.h) in this node's replicated state, or the last known
  * list if the state cannot be read now. The result is valid until the controller thread's next

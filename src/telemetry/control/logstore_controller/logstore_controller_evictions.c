@@ -46,7 +46,7 @@ void evictions_broadcast(struct node_edge *edge, const struct logstore_evictions
     *broadcast = *list;
 }
 
-static void decode_eviction(void *context, const struct news_fact *fact)
+static void decode_and_visit_eviction(void *context, const struct news_fact *fact)
 {
     const struct eviction_visitor *self = context;
     if (fact->value.len >= VALUE_BYTES) {
@@ -61,7 +61,7 @@ static void decode_eviction(void *context, const struct news_fact *fact)
 void evictions_each(struct node_edge *edge, eviction_visit_fn *visit, void *context)
 {
     struct eviction_visitor self = {visit, context};
-    news_each(edge, BROADCAST_EVICTED, decode_eviction, &self);
+    news_each(edge, BROADCAST_EVICTED, decode_and_visit_eviction, &self);
 }
 
 static void add_eviction_problem(void *context, const struct reported_eviction *eviction)

@@ -126,9 +126,9 @@ static void on_log_file_search_done(struct job *job)
     }
     metric_add(&replies->bytes_read, atomic_load(&job->progress.bytes));
     if (reply->damage == ERR_CORRUPT || reply->damage == ERR_IO) {
-        (void)logstore_controller_mark_corrupt(replies->logs, &reply->unit);
+        (void)logstore_controller_report_corrupt(replies->logs, &reply->unit);
     } else if (reply->damage == ERR_NOT_FOUND &&
-               logstore_controller_mark_corrupt(replies->logs, &reply->unit)) {
+               logstore_controller_report_corrupt(replies->logs, &reply->unit)) {
         /* The store still lists the missing file, so retention did not delete it. */
         search_write_open_error(ERR_IO, &reply->response);
     }
