@@ -27,7 +27,8 @@ enum otlp_field_type {
     AS_NUMBER_POINT,
     AS_HISTOGRAM_POINT,
     AS_SUMMARY_POINT,
-    AS_RECORD, /* the last type whose messages are skipped one by one; see translate_item */
+    /* the last type whose messages are skipped one by one; see translate_or_mark_malformed */
+    AS_RECORD,
     AS_EVENT,
     AS_LINK,
     AS_STATUS,
@@ -261,7 +262,8 @@ static void translate_message(struct otlp_json_translator *translator, enum otlp
 /* Translates one message. If a record or one of its enclosing messages has the wrong structure, it
  * is skipped and replaced with a single byte that is not valid protobuf. If the item is not even
  * valid JSON, the scanner stays in the failed state. */
-static void translate_item(struct otlp_json_translator *translator, enum otlp_field_type type)
+static void translate_or_mark_malformed(struct otlp_json_translator *translator,
+                                        enum otlp_field_type type)
 {
     const struct json_scan before = translator->scan;
     const size_t start = translator->out.to->len;
@@ -293,7 +295,7 @@ static void translate_value(struct otlp_json_translator *translator,
     write_varint(&translator->out, member->tag);
     (void)writer_take(&translator->out, OTLP_LENGTH_BYTES);
     const size_t start = to->len;
-    translate_item(translator, member->type);
+    translate_or_mark_malformed(translator, member->type);
     for (size_t i = 0; i < OTLP_LENGTH_BYTES && translator->out.err == ERR_OK; i++) {
         const size_t more = i + 1 < OTLP_LENGTH_BYTES ? 0x80 : 0;
         to->data[start - OTLP_LENGTH_BYTES + i] =

@@ -58,7 +58,7 @@ struct otlp_metrics_decoder {
     struct bucket_bound_text bound_texts[BOUNDS_MAX];
 };
 
-static struct otlp_metrics_decoder *metrics_request_of(struct otlp_request_walker *walk)
+static struct otlp_metrics_decoder *metrics_decoder_of(struct otlp_request_walker *walk)
 {
     return CONTAINER_OF(walk, struct otlp_metrics_decoder, walk);
 }
@@ -332,7 +332,7 @@ static void write_summary(struct otlp_metrics_decoder *request, struct bytes poi
 
 static void read_point(struct otlp_request_walker *walk, struct bytes point)
 {
-    struct otlp_metrics_decoder *request = metrics_request_of(walk);
+    struct otlp_metrics_decoder *request = metrics_decoder_of(walk);
     const bool is_histogram = request->data_tag == OTLP_METRIC_HISTOGRAM;
     uint64_t time = 0;
     reset_point_labels(request);
@@ -368,8 +368,8 @@ static void read_point(struct otlp_request_walker *walk, struct bytes point)
 /* ---- metrics and resources ------------------------------------------------------------------- */
 
 /* Makes the name of the current metric. Returns why the metric is not supported, or NULL. */
-static const char *begin_metric(struct otlp_metrics_decoder *request, struct bytes data,
-                                struct bytes unit)
+static const char *translate_name_if_supported(struct otlp_metrics_decoder *request,
+                                               struct bytes data, struct bytes unit)
 {
     const uint64_t tag = request->data_tag;
     if (tag == OTLP_METRIC_EXPONENTIAL) {
@@ -394,7 +394,7 @@ static const char *begin_metric(struct otlp_metrics_decoder *request, struct byt
 
 static void read_metric(struct otlp_request_walker *walk, struct bytes metric)
 {
-    struct otlp_metrics_decoder *request = metrics_request_of(walk);
+    struct otlp_metrics_decoder *request = metrics_decoder_of(walk);
     struct protobuf_field data = {0};
     struct bytes unit = BYTES_LITERAL("");
     request->metric_name = BYTES_LITERAL("");
@@ -411,7 +411,7 @@ static void read_metric(struct otlp_request_walker *walk, struct bytes metric)
         }
     }
     request->data_tag = data.tag;
-    const char *unsupported = begin_metric(request, data.bytes, unit);
+    const char *unsupported = translate_name_if_supported(request, data.bytes, unit);
     if (unsupported == NULL) {
         otlp_walk_items(walk, data.bytes, OTLP_DATA_POINTS, read_point);
         return;
@@ -515,7 +515,7 @@ static void write_target_info(struct otlp_metrics_decoder *request, struct bytes
 
 static void read_resource_metrics(struct otlp_request_walker *walk, struct bytes group)
 {
-    struct otlp_metrics_decoder *request = metrics_request_of(walk);
+    struct otlp_metrics_decoder *request = metrics_decoder_of(walk);
     const struct bytes resource = otlp_find_bytes(&walk->state, group, OTLP_GROUP_HEAD);
     derive_job_and_instance(request, resource);
     request->newest = -1;

@@ -88,8 +88,8 @@ struct bytes otlp_find_bytes(struct otlp_decode_state *state, struct bytes messa
 /* Returns the field that is set in an AnyValue message. The tag is 0 if the value is empty. */
 struct protobuf_field otlp_read_any_value(struct otlp_decode_state *state, struct bytes any_value);
 /* Writes a value as JSON. Bytes become a base64 string. */
-void otlp_write_value(struct otlp_decode_state *state, struct json_out *out,
-                      struct protobuf_field value);
+void otlp_write_value_as_json(struct otlp_decode_state *state, struct json_out *out,
+                              struct protobuf_field value);
 /* Converts a value to text: a string is unchanged, bytes become base64, and other types become
  * JSON. */
 struct bytes otlp_value_to_text(struct otlp_decode_state *state, struct protobuf_field value);

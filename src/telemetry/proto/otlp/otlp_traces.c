@@ -49,7 +49,7 @@ static void write_attributes(struct otlp_decode_state *state, struct json_out *o
         }
         json_out_key_bytes(out,
                            span_attribute_key(otlp_find_bytes(state, pair.bytes, OTLP_PAIR_KEY)));
-        otlp_write_value(
+        otlp_write_value_as_json(
             state, out,
             otlp_read_any_value(state, otlp_find_bytes(state, pair.bytes, OTLP_PAIR_VALUE)));
     }
@@ -58,8 +58,8 @@ static void write_attributes(struct otlp_decode_state *state, struct json_out *o
     }
 }
 
-static uint64_t find_number(struct otlp_decode_state *state, struct bytes message,
-                            enum otlp_protobuf_tag tag)
+static uint64_t find_numeric_field(struct otlp_decode_state *state, struct bytes message,
+                                   enum otlp_protobuf_tag tag)
 {
     struct protobuf_field field;
     state->is_malformed |= !protobuf_find_field(message, tag, &field);
@@ -68,7 +68,7 @@ static uint64_t find_number(struct otlp_decode_state *state, struct bytes messag
 
 static void write_event(struct otlp_decode_state *state, struct json_out *out, struct bytes event)
 {
-    json_out_field_u64(out, "time_us", find_number(state, event, OTLP_EVENT_TIME) / 1000);
+    json_out_field_u64(out, "time_us", find_numeric_field(state, event, OTLP_EVENT_TIME) / 1000);
     json_out_field_bytes(out, "name", otlp_find_bytes(state, event, OTLP_EVENT_NAME));
     write_attributes(state, out, event, OTLP_EVENT_ATTRIBUTES);
 }
@@ -184,7 +184,7 @@ static void read_span(struct otlp_request_walker *walk, struct bytes message)
     for (struct protobuf_field field; otlp_next_field(state, &from, &field);) {
         read_span_field(field, &fields);
     }
-    const uint64_t code = find_number(state, fields.status, OTLP_STATUS_CODE);
+    const uint64_t code = find_numeric_field(state, fields.status, OTLP_STATUS_CODE);
     const enum err err = build_stored_span_json(request, message, &fields);
     if (state->is_malformed) {
         return;

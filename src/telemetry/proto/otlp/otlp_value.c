@@ -51,8 +51,8 @@ static void write_otlp_double(struct json_out *out, uint64_t bits)
     }
 }
 
-static void write_otlp_list(struct otlp_decode_state *state, struct json_out *out,
-                            struct protobuf_field list)
+static void write_otlp_array_or_map(struct otlp_decode_state *state, struct json_out *out,
+                                    struct protobuf_field list)
 {
     if (out->depth == JSON_DEPTH_MAX) {
         json_out_str(out, "...");
@@ -69,13 +69,13 @@ static void write_otlp_list(struct otlp_decode_state *state, struct json_out *ou
             json_out_key_bytes(out, otlp_find_bytes(state, item.bytes, OTLP_PAIR_KEY));
             item.bytes = otlp_find_bytes(state, item.bytes, OTLP_PAIR_VALUE);
         }
-        otlp_write_value(state, out, otlp_read_any_value(state, item.bytes));
+        otlp_write_value_as_json(state, out, otlp_read_any_value(state, item.bytes));
     }
     (is_map ? json_out_object_end : json_out_array_end)(out);
 }
 
-void otlp_write_value(struct otlp_decode_state *state, struct json_out *out,
-                      struct protobuf_field value)
+void otlp_write_value_as_json(struct otlp_decode_state *state, struct json_out *out,
+                              struct protobuf_field value)
 {
     switch (value.tag) {
     case OTLP_VALUE_STRING:
@@ -95,7 +95,7 @@ void otlp_write_value(struct otlp_decode_state *state, struct json_out *out,
         break;
     case OTLP_VALUE_ARRAY:
     case OTLP_VALUE_MAP:
-        write_otlp_list(state, out, value);
+        write_otlp_array_or_map(state, out, value);
         break;
     default:
         json_out_null(out);
@@ -114,6 +114,6 @@ struct bytes otlp_value_to_text(struct otlp_decode_state *state, struct protobuf
     }
     struct json_out out;
     json_out_init(&out, &state->generated, false);
-    otlp_write_value(state, &out, value);
+    otlp_write_value_as_json(state, &out, value);
     return otlp_scratch_text_since(state, start, out.err);
 }
