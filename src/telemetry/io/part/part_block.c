@@ -71,7 +71,8 @@ static struct part_block_header block_header_from_timestamps(const int64_t *time
     return block;
 }
 
-void part_write_times(const int64_t *times, uint32_t count, struct buf *column, struct buf *table)
+void part_write_times_and_block_header(const int64_t *times, uint32_t count, struct buf *column,
+                                       struct buf *table)
 {
     const struct part_block_header block = block_header_from_timestamps(times, count);
     struct writer deltas = writer_of(column);
@@ -90,7 +91,8 @@ void part_write_times(const int64_t *times, uint32_t count, struct buf *column, 
 
 static void block_flush(struct part_block_writer *blocks)
 {
-    part_write_times(blocks->times, blocks->lines, &blocks->columns[PART_TIMES], &blocks->table);
+    part_write_times_and_block_header(blocks->times, blocks->lines, &blocks->columns[PART_TIMES],
+                                      &blocks->table);
     if (!blocks->is_packed) {
         part_bloom_keys_add_text(blocks->keys[PART_TOKENS], blocks->keys[PART_GRAMS],
                                  buf_bytes(&blocks->columns[PART_TEXT]));
@@ -159,7 +161,7 @@ void part_blocks_end_section(struct part_block_writer *blocks, struct bytes temp
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
-bool part_block_read_table_row(struct reader *table, struct part_block_header *ret_block)
+bool part_read_block_header(struct reader *table, struct part_block_header *ret_block)
 {
     struct part_block_header block;
     block.oldest = (int64_t)read_u64(table);

@@ -178,7 +178,7 @@ static inline size_t dedup_keys_if_due(struct part_bloom_keys *keys, size_t coun
     return count - keys->deduped < PENDING_KEYS ? count : dedup_keys(keys, count);
 }
 
-static void keys_add_grams(struct part_bloom_keys *grams, struct bytes text, size_t start)
+static void add_ngrams_of_long_token(struct part_bloom_keys *grams, struct bytes text, size_t start)
 {
     const size_t end = token_end(text, start + TOKEN_LONG);
     size_t count = grams->count;
@@ -215,7 +215,7 @@ void part_bloom_keys_add_text(struct part_bloom_keys *tokens, struct part_bloom_
             if (len < TOKEN_LONG) {
                 count = keys_add(tokens, count, token_key(view + start, len));
             } else {
-                keys_add_grams(grams, text, at + start);
+                add_ngrams_of_long_token(grams, text, at + start);
             }
         }
         count = dedup_keys_if_due(tokens, count);

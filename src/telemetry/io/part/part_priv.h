@@ -296,9 +296,10 @@ struct part_block_header {
 };
 
 /* Appends `count` timestamps to `column`, and the row that describes them to `table`. */
-void part_write_times(const int64_t *times, uint32_t count, struct buf *column, struct buf *table);
+void part_write_times_and_block_header(const int64_t *times, uint32_t count, struct buf *column,
+                                       struct buf *table);
 /* Reads the next row of the block table. Returns false if the row is malformed. */
-bool part_block_read_table_row(struct reader *table, struct part_block_header *ret_block);
+bool part_read_block_header(struct reader *table, struct part_block_header *ret_block);
 
 /* An iterator over the lines of a block. */
 struct part_block_cursor {
@@ -352,7 +353,7 @@ bool part_matcher_init(struct part_substring_matcher *matcher, const struct part
                        struct bytes all);
 /* True if the line is within the scan's time range and satisfies its hints. */
 bool part_matcher_accepts(struct part_substring_matcher *matcher, const struct part_line *line);
-bool part_labels_have_value(struct bytes labels, struct bytes value);
+bool part_any_label_has_value(struct bytes labels, struct bytes value);
 
 /* Scans a sealed part. If `with_filters` is set, reads all Bloom filters, even those that the scan
  * does not need. */
@@ -422,7 +423,7 @@ void part_samples_finish(struct part_sample_writer *samples);
 ERR_CHECKED enum err part_samples_locate(struct part_reader *reader, uint32_t *ret_first_chunk);
 /* Scans the sections that part_samples_locate has found, and returns errors like part_scan. Always
  * sets `*ret_streams_wanted` to the count of stream numbers that it has used. */
-ERR_CHECKED enum err part_samples_read(struct part_reader *reader, struct part_scan *scan,
+ERR_CHECKED enum err part_scan_samples(struct part_reader *reader, struct part_scan *scan,
                                        bool with_filters, uint32_t first_chunk,
                                        uint32_t *ret_streams_wanted);
 

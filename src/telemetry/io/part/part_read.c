@@ -56,8 +56,8 @@ struct part_read_state {
 
 /* Reads a chunk and returns true on success. Corruption only sets `is_damaged`, so that the scan
  * continues. Any other error is fatal and is stored in `*ret_err`. */
-static bool read_chunk(struct part_read_state *self, uint32_t number, struct buf *to,
-                       enum err *ret_err)
+static bool read_chunk_tolerating_corruption(struct part_read_state *self, uint32_t number,
+                                             struct buf *to, enum err *ret_err)
 {
     const enum err err = part_input_read_chunk(self->input, number, to);
     self->is_damaged |= err == ERR_CORRUPT;
@@ -80,7 +80,8 @@ static uint32_t table_chunk_number(const struct part_read_state *self, enum part
 
 /* ---- streams and templates ------------------------------------------------------------------- */
 
-static bool read_table_row(struct reader *from, size_t name_max, struct part_stream_stats *ret_row)
+static bool read_stream_or_template_stats(struct reader *from, size_t name_max,
+                                          struct part_stream_stats *ret_row)
 {
     ret_row->labels = read_blob(from, name_max);
     const uint64_t oldest = read_varint(from);
@@ -95,10 +96,10 @@ static bool read_table_row(struct reader *from, size_t name_max, struct part_str
 }
 
 /* Reads a row of the stream table, and the number of stored lines or packs of that stream. */
-static bool read_stream_row(struct reader *from, struct part_stream_stats *ret_row,
-                            uint64_t *ret_stored)
+static bool read_stream_stats(struct reader *from, struct part_stream_stats *ret_row,
+                              uint64_t *ret_stored)
 {
-    if (!read_table_row(from, BATCH_LABELS_BYTES_MAX, ret_row)) {
+    if (!read_stream_or_template_stats(from, BATCH_LABELS_BYTES_MAX, ret_row)) {
         return false;
     }
     *ret_stored =
@@ -108,13 +109,13 @@ static bool read_stream_row(struct reader *from, struct part_stream_stats *ret_r
 
 /* Reads the next stream's templates and passes them to the template callback. `labels` is NULL if
  * the stream is not wanted. A malformed row causes the rest of the table to be skipped. */
-static enum err read_templates(struct part_read_state *self, struct reader *from,
-                               const struct bytes *labels)
+static enum err pass_stream_templates_to_scan(struct part_read_state *self, struct reader *from,
+                                              const struct bytes *labels)
 {
     enum err err = ERR_OK;
     for (uint64_t left = read_varint(from); left > 0 && err == ERR_OK; left--) {
         struct part_stream_stats row;
-        if (!read_table_row(from, PART_TEMPLATE_BYTES_MAX, &row)) {
+        if (!read_stream_or_template_stats(from, PART_TEMPLATE_BYTES_MAX, &row)) {
             (void)reader_take(from, SIZE_MAX);
             break;
         }
@@ -129,13 +130,13 @@ static enum err read_templates(struct part_read_state *self, struct reader *from
 
 /* Returns the number of rows in the stream table. Returns 0 if a row is malformed, or if the
  * streams and the blocks disagree on the total number of lines. */
-static uint32_t count_stream_rows(const struct part_read_state *self, struct reader from)
+static uint32_t validate_and_count_streams(const struct part_read_state *self, struct reader from)
 {
     uint32_t count = 0;
     uint64_t lines = 0;
     for (struct part_stream_stats row; reader_left(&from) > 0; count++) {
         uint64_t stored = 0;
-        if (!read_stream_row(&from, &row, &stored)) {
+        if (!read_stream_stats(&from, &row, &stored)) {
             return 0;
         }
         lines += stored;
@@ -148,23 +149,25 @@ static enum err choose_streams(struct part_read_state *self)
     struct part_scan *scan = self->scan;
     struct buf *tables = self->reader->tables;
     enum err err = ERR_OK;
-    if (!read_chunk(self, table_chunk_number(self, PART_STREAMS), &tables[PART_STREAMS], &err)) {
+    if (!read_chunk_tolerating_corruption(self, table_chunk_number(self, PART_STREAMS),
+                                          &tables[PART_STREAMS], &err)) {
         return err;
     }
     struct reader rows = reader_of(buf_bytes(&tables[PART_STREAMS]));
-    const uint32_t count = count_stream_rows(self, rows);
+    const uint32_t count = validate_and_count_streams(self, rows);
     if (count == 0) {
         record_corruption(self, "a table of streams");
         return ERR_OK;
     }
     const bool has_templates =
         scan->template != NULL &&
-        read_chunk(self, table_chunk_number(self, PART_TEMPLATES), &tables[PART_TEMPLATES], &err);
+        read_chunk_tolerating_corruption(self, table_chunk_number(self, PART_TEMPLATES),
+                                         &tables[PART_TEMPLATES], &err);
     struct reader templates = reader_of(buf_bytes(&tables[PART_TEMPLATES]));
     self->streams = mem_alloc_array(count, sizeof(*self->streams));
     struct part_stream_stats row;
     uint64_t stored = 0;
-    for (uint32_t line = 0; err == ERR_OK && read_stream_row(&rows, &row, &stored);
+    for (uint32_t line = 0; err == ERR_OK && read_stream_stats(&rows, &row, &stored);
          line += (uint32_t)stored) {
         const bool is_packed = labels_have_access_log_pack_mark(row.labels);
         row.labels = part_labels_for_scan_callback(scan, row.labels);
@@ -175,7 +178,7 @@ static enum err choose_streams(struct part_read_state *self)
                 row.labels, self->streams_wanted++, line, line + (uint32_t)stored, is_packed};
         }
         if (has_templates) {
-            err = read_templates(self, &templates, is_wanted ? &row.labels : NULL);
+            err = pass_stream_templates_to_scan(self, &templates, is_wanted ? &row.labels : NULL);
         }
     }
     if (has_templates && !reader_ok(&templates)) {
@@ -191,7 +194,7 @@ static bool block_may_have_value(const struct part_read_state *self,
 {
     bool may = part_bloom_may_have_value(buf_bytes(&self->reader->filter), value);
     for (uint32_t i = block->first_stream; !may && i < block->end_stream; i++) {
-        may = part_labels_have_value(self->streams[i].labels, value);
+        may = part_any_label_has_value(self->streams[i].labels, value);
     }
     return may;
 }
@@ -206,15 +209,16 @@ static bool block_uses_bloom_filter(const struct part_read_state *self,
     return kind == PART_VALUES && (self->uses_filter[kind] || self->reader->packs.id.len > 0);
 }
 
-static bool block_passes_filter(struct part_read_state *self,
-                                const struct block_selected_for_scan *block,
-                                enum part_bloom_filter_kind kind, enum err *ret_err)
+static bool block_passes_bloom_filter(struct part_read_state *self,
+                                      const struct block_selected_for_scan *block,
+                                      enum part_bloom_filter_kind kind, enum err *ret_err)
 {
     const struct part_search_hints *hints = &self->scan->hints;
     struct buf *filter = &self->reader->filter;
     const uint32_t chunk =
         self->first_chunk + self->block_count * (PART_COLUMNS + kind) + block->number;
-    if (!block_uses_bloom_filter(self, block, kind) || !read_chunk(self, chunk, filter, ret_err)) {
+    if (!block_uses_bloom_filter(self, block, kind) ||
+        !read_chunk_tolerating_corruption(self, chunk, filter, ret_err)) {
         return true;
     }
     const struct bytes id = self->reader->packs.id;
@@ -238,7 +242,7 @@ static enum err exclude_blocks_by_bloom_filter(struct part_read_state *self)
     for (size_t k = 0; k < PART_FILTERS; k++) {
         uint32_t kept = 0;
         for (uint32_t i = 0; i < self->candidate_count && err == ERR_OK; i++) {
-            if (block_passes_filter(self, &self->blocks[i], kinds[k], &err)) {
+            if (block_passes_bloom_filter(self, &self->blocks[i], kinds[k], &err)) {
                 self->blocks[kept++] = self->blocks[i];
             }
         }
@@ -287,9 +291,10 @@ static int compare_blocks_by_time(const void *left, const void *right, void *sca
 
 /* Reads the needed columns of a block, and initializes `cursor` and `matcher`. Returns false if the
  * block has no line to deliver or cannot be read. */
-static bool open_block(struct part_read_state *self, const struct block_selected_for_scan *block,
-                       struct part_block_cursor *cursor, struct part_substring_matcher *matcher,
-                       enum err *ret_err)
+static bool read_block_columns(struct part_read_state *self,
+                               const struct block_selected_for_scan *block,
+                               struct part_block_cursor *cursor,
+                               struct part_substring_matcher *matcher, enum err *ret_err)
 {
     const struct part_search_hints *hints = &self->scan->hints;
     struct buf *columns = self->reader->columns;
@@ -300,7 +305,8 @@ static bool open_block(struct part_read_state *self, const struct block_selected
         .has_metadata = !hints->no_metadata || hints->label_count > 0};
     buf_clear(&columns[PART_TEXT]);
     buf_clear(&columns[PART_METADATA]);
-    if (cursor->has_text && !read_chunk(self, chunk + PART_TEXT, &columns[PART_TEXT], ret_err)) {
+    if (cursor->has_text &&
+        !read_chunk_tolerating_corruption(self, chunk + PART_TEXT, &columns[PART_TEXT], ret_err)) {
         return false;
     }
     *ret_err = part_report_progress(self->scan->progress, columns[PART_TEXT].len);
@@ -311,14 +317,15 @@ static bool open_block(struct part_read_state *self, const struct block_selected
     }
     for (uint32_t i = 0; i < PART_COLUMNS; i++) {
         const bool is_needed = i != PART_TEXT && (i != PART_METADATA || cursor->has_metadata);
-        if (is_needed && !read_chunk(self, chunk + i, &columns[i], ret_err)) {
+        if (is_needed && !read_chunk_tolerating_corruption(self, chunk + i, &columns[i], ret_err)) {
             return false;
         }
         cursor->columns[i] = reader_of(buf_bytes(&columns[i]));
     }
     if (!self->has_ids) {
         self->has_ids = true;
-        (void)read_chunk(self, self->input->chunk_count - 1, &self->reader->ids, ret_err);
+        (void)read_chunk_tolerating_corruption(self, self->input->chunk_count - 1,
+                                               &self->reader->ids, ret_err);
     }
     return *ret_err == ERR_OK;
 }
@@ -345,7 +352,7 @@ static enum err pass_block_lines_to_scan(struct part_read_state *self,
     struct part_block_cursor cursor;
     struct part_substring_matcher matcher = {.scan = self->scan};
     enum err err = ERR_OK;
-    if (!open_block(self, block, &cursor, &matcher, &err)) {
+    if (!read_block_columns(self, block, &cursor, &matcher, &err)) {
         return err;
     }
     const struct bytes ids = buf_bytes(&self->reader->ids);
@@ -420,7 +427,7 @@ static enum err read_block_table(struct part_read_state *self)
     for (uint32_t i = 0; i < self->block_count && is_sound; i++) {
         self->blocks[i] =
             (struct block_selected_for_scan){.number = i, .first_line = self->line_count};
-        is_sound = part_block_read_table_row(&rows, &self->blocks[i].block);
+        is_sound = part_read_block_header(&rows, &self->blocks[i].block);
         self->line_count += self->blocks[i].block.lines;
     }
     if (!is_sound) {
@@ -430,7 +437,7 @@ static enum err read_block_table(struct part_read_state *self)
     return ERR_OK;
 }
 
-static enum err read_section(struct part_read_state *self)
+static enum err scan_log_line_section(struct part_read_state *self)
 {
     enum err err = read_block_table(self);
     if (err == ERR_OK) {
@@ -450,13 +457,13 @@ static enum err read_section(struct part_read_state *self)
 }
 
 /* Scans the sample sections, and moves `first_chunk` to the end of the sections of lines. */
-static enum err read_samples(struct part_read_state *self, bool with_filters)
+static enum err scan_metric_sample_sections(struct part_read_state *self, bool with_filters)
 {
     TRY(part_samples_locate(self->reader, &self->first_chunk));
     if (self->scan->hints.no_samples) {
         return ERR_OK;
     }
-    const enum err err = part_samples_read(self->reader, self->scan, with_filters,
+    const enum err err = part_scan_samples(self->reader, self->scan, with_filters,
                                            self->first_chunk, &self->streams_wanted);
     self->is_damaged |= err == ERR_CORRUPT;
     return err == ERR_CORRUPT ? ERR_OK : err;
@@ -485,10 +492,10 @@ enum err part_read(struct part_reader *reader, struct disk_file *file, struct pa
     enum err err = part_input_read_directory(self.input);
     self.first_chunk = self.input->chunk_count - 1;
     if (err == ERR_OK && self.input->has_samples) {
-        err = read_samples(&self, with_filters);
+        err = scan_metric_sample_sections(&self, with_filters);
     }
     while (err == ERR_OK && self.first_chunk > 0) {
-        err = read_section(&self);
+        err = scan_log_line_section(&self);
     }
     buf_recycle(&reader->ids, IDS_KEPT_BYTES);
     TRY(err);

@@ -44,8 +44,9 @@ static enum err corrupt_samples_error(const struct sample_read_state *self)
     return ERR_CORRUPT;
 }
 
-static enum err open_chunk(struct sample_read_state *self, enum part_sample_chunk_kind kind,
-                           struct reader *ret_chunk)
+static enum err read_sample_section_chunk(struct sample_read_state *self,
+                                          enum part_sample_chunk_kind kind,
+                                          struct reader *ret_chunk)
 {
     struct buf *chunk = &self->reader->columns[kind];
     TRY(part_input_read_chunk(&self->reader->input, self->first_chunk + kind, chunk));
@@ -80,7 +81,7 @@ static enum err read_sample_times(struct sample_read_state *self)
 {
     const struct part_block_header *block = &self->block;
     struct reader from;
-    TRY(open_chunk(self, PART_SAMPLE_TIMES, &from));
+    TRY(read_sample_section_chunk(self, PART_SAMPLE_TIMES, &from));
     uint64_t time = 0;
     for (uint32_t i = 0; i < block->lines; i++) {
         time += zigzag_decode(read_varint(&from)) * block->unit_ns;
@@ -100,7 +101,7 @@ static enum err read_sample_batch_indexes(struct sample_read_state *self)
         self->has_ids = true;
     }
     struct reader from;
-    TRY(open_chunk(self, PART_SAMPLE_BATCHES, &from));
+    TRY(read_sample_section_chunk(self, PART_SAMPLE_BATCHES, &from));
     uint64_t batch = 0;
     for (uint32_t i = 0; i < self->block.lines; i++) {
         batch += zigzag_decode(read_varint(&from));
@@ -115,7 +116,7 @@ static enum err read_sample_batch_indexes(struct sample_read_state *self)
 static enum err read_sample_values(struct sample_read_state *self)
 {
     struct reader from;
-    TRY(open_chunk(self, PART_SAMPLE_VALUES, &from));
+    TRY(read_sample_section_chunk(self, PART_SAMPLE_VALUES, &from));
     struct reader rows = reader_of(buf_bytes(&self->reader->columns[PART_SAMPLE_SERIES]));
     for (struct series_row row = {0}; next_series_row(self, &rows, &row);) {
         uint64_t last = 0;
@@ -161,7 +162,7 @@ static enum err scan_series_of_section(struct sample_read_state *self)
     struct part_scan *scan = self->scan;
     struct reader rows;
     TRY(read_sample_times(self));
-    TRY(open_chunk(self, PART_SAMPLE_SERIES, &rows));
+    TRY(read_sample_section_chunk(self, PART_SAMPLE_SERIES, &rows));
     struct series_row row = {0};
     uint64_t wanted_bytes = 0;
     while (next_series_row(self, &rows, &row)) {
@@ -184,7 +185,7 @@ static enum err scan_series_of_section(struct sample_read_state *self)
                : corrupt_samples_error(self);
 }
 
-static enum err read_section(struct sample_read_state *self)
+static enum err scan_sample_section_if_wanted(struct sample_read_state *self)
 {
     struct part_scan *scan = self->scan;
     const struct part_search_hints *hints = &scan->hints;
@@ -192,7 +193,7 @@ static enum err read_section(struct sample_read_state *self)
     enum err of_filter = ERR_OK;
     if (is_wanted && (self->with_filters || hints->stream_value_count > 0)) {
         struct reader from = {0};
-        of_filter = open_chunk(self, PART_SAMPLE_FILTER, &from);
+        of_filter = read_sample_section_chunk(self, PART_SAMPLE_FILTER, &from);
         const struct bytes filter = read_blob(&from, PART_FILTER_BYTES_MAX);
         if (of_filter == ERR_OK && !reader_ok(&from)) {
             of_filter = corrupt_samples_error(self);
@@ -225,7 +226,7 @@ enum err part_samples_locate(struct part_reader *reader, uint32_t *ret_first_chu
     return ERR_OK;
 }
 
-enum err part_samples_read(struct part_reader *reader, struct part_scan *scan, bool with_filters,
+enum err part_scan_samples(struct part_reader *reader, struct part_scan *scan, bool with_filters,
                            uint32_t first_chunk, uint32_t *ret_streams_wanted)
 {
     struct sample_read_state *self = mem_resize(NULL, sizeof(*self));
@@ -237,8 +238,8 @@ enum err part_samples_read(struct part_reader *reader, struct part_scan *scan, b
     struct reader table = reader_of(buf_bytes(&reader->sample_table));
     enum err result = ERR_OK;
     while (reader_left(&table) > 0 && (result == ERR_OK || result == ERR_CORRUPT)) {
-        const enum err err = part_block_read_table_row(&table, &self->block)
-                                 ? read_section(self)
+        const enum err err = part_read_block_header(&table, &self->block)
+                                 ? scan_sample_section_if_wanted(self)
                                  : corrupt_samples_error(self);
         if (err != ERR_OK) {
             result = err;

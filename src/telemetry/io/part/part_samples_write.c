@@ -128,7 +128,8 @@ static uint8_t decimal_places_needed(const double *values, size_t count)
     return digits;
 }
 
-static void write_values(struct writer *to, const double *values, size_t count, uint8_t digits)
+static void write_delta_encoded_values(struct writer *to, const double *values, size_t count,
+                                       uint8_t digits)
 {
     uint64_t before = 0;
     for (size_t i = 0; i < count; i++) {
@@ -146,10 +147,11 @@ static void write_values(struct writer *to, const double *values, size_t count, 
 
 /* ---- sections -------------------------------------------------------------------------------- */
 
-static void end_section(struct part_sample_writer *samples)
+static void flush_sample_section(struct part_sample_writer *samples)
 {
     struct buf *chunks = samples->chunks;
-    part_write_times(samples->times, samples->count, &chunks[PART_SAMPLE_TIMES], &samples->table);
+    part_write_times_and_block_header(samples->times, samples->count, &chunks[PART_SAMPLE_TIMES],
+                                      &samples->table);
     struct writer filter = writer_of(&chunks[PART_SAMPLE_FILTER]);
     part_bloom_keys_build_filter(samples->keys, PART_VALUES, &filter);
     for (size_t i = 0; i < PART_SAMPLE_CHUNKS; i++) {
@@ -187,7 +189,7 @@ static uint32_t write_series(struct part_sample_writer *samples, struct bytes la
     }
     const uint8_t digits = decimal_places_needed(samples->values, count);
     const size_t shared = common_prefix_length(labels, samples->last_labels);
-    write_values(&values, samples->values, count, digits);
+    write_delta_encoded_values(&values, samples->values, count, digits);
     write_varint(&series, shared);
     write_blob(&series, bytes_from(labels, shared));
     write_varint(&series, count);
@@ -197,7 +199,7 @@ static uint32_t write_series(struct part_sample_writer *samples, struct bytes la
     samples->last_labels = labels;
     samples->labels_bytes += labels.len;
     if (samples->count == PART_BLOCK_LINES_MAX || samples->labels_bytes >= PART_TABLE_FULL_BYTES) {
-        end_section(samples);
+        flush_sample_section(samples);
     }
     return next;
 }
@@ -221,7 +223,7 @@ static void flush_buffered_samples(struct part_sample_writer *samples)
         }
     }
     if (samples->count > 0) {
-        end_section(samples);
+        flush_sample_section(samples);
     }
     part_string_set_clear(&samples->labels);
     samples->held_count = 0;

@@ -84,7 +84,7 @@ bool part_matcher_init(struct part_substring_matcher *matcher, const struct part
     return contains_all_needles(hints, 1, all);
 }
 
-bool part_labels_have_value(struct bytes labels, struct bytes value)
+bool part_any_label_has_value(struct bytes labels, struct bytes value)
 {
     bool has = value.len == 0;
     struct label label;
@@ -116,8 +116,8 @@ bool part_matcher_accepts(struct part_substring_matcher *matcher, const struct p
         return false;
     }
     for (size_t i = 0; i < hints->label_count; i++) {
-        if (!part_labels_have_value(line->line.metadata, hints->labels[i].value) &&
-            !part_labels_have_value(line->labels, hints->labels[i].value)) {
+        if (!part_any_label_has_value(line->line.metadata, hints->labels[i].value) &&
+            !part_any_label_has_value(line->labels, hints->labels[i].value)) {
             return false;
         }
     }

@@ -121,8 +121,8 @@ static enum err sort_and_write_lines_to_blocks(struct segment_seal_state *self, 
     return part_report_progress(self->progress, stream->text_bytes - before);
 }
 
-static void write_table_row(struct writer *to, struct bytes name,
-                            const struct part_stream_stats *lines)
+static void write_stream_or_template_stats(struct writer *to, struct bytes name,
+                                           const struct part_stream_stats *lines)
 {
     write_blob(to, name);
     write_varint(to, (uint64_t)lines->oldest);
@@ -142,19 +142,20 @@ static void write_section_tables(struct segment_seal_state *self)
     buf_clear(&self->stream_table);
 }
 
-static void write_stream_rows(struct segment_seal_state *self,
-                              const struct part_stream_stats *stream)
+static void write_stream_and_template_stats(struct segment_seal_state *self,
+                                            const struct part_stream_stats *stream)
 {
     struct writer streams = writer_of(&self->stream_table);
     struct writer templates = writer_of(&self->template_table);
     const struct part_string_set *texts = &self->templates.texts;
-    write_table_row(&streams, stream->labels, stream);
+    write_stream_or_template_stats(&streams, stream->labels, stream);
     if (self->pack_ids != NULL) {
         write_varint(&streams, self->packs);
     }
     write_varint(&templates, texts->count);
     for (uint32_t i = 0; i < texts->count; i++) {
-        write_table_row(&templates, part_string_set_get(texts, i), &self->templates.lines[i]);
+        write_stream_or_template_stats(&templates, part_string_set_get(texts, i),
+                                       &self->templates.lines[i]);
     }
     if (streams.to->len >= PART_TABLE_FULL_BYTES || templates.to->len >= PART_TABLE_FULL_BYTES) {
         write_section_tables(self);
@@ -196,7 +197,7 @@ static enum err seal_stream(struct segment_seal_state *self,
     }
     TRY(err);
     TRY(sort_and_write_lines_to_blocks(self, count, &stream));
-    write_stream_rows(self, &stream);
+    write_stream_and_template_stats(self, &stream);
     return ERR_OK;
 }
 

@@ -118,8 +118,8 @@ static enum err walk_batch(struct part_segment_walk *walk, struct part_consecuti
     return ERR_OK;
 }
 
-static enum err walk_record(struct part_segment_walk *walk, const struct segment_record *record,
-                            uint64_t start)
+static enum err verify_and_walk_record(struct part_segment_walk *walk,
+                                       const struct segment_record *record, uint64_t start)
 {
     const uint64_t end = start + record->size;
     uint32_t crc = 0;
@@ -163,7 +163,7 @@ static enum err walk_forward(struct part_segment_walk *walk, uint64_t at, uint64
     while ((err = seek_next_record_header(walk, &at, end, &record)) == ERR_OK && record.size > 0) {
         if (walk->times == NULL ||
             part_scan_overlaps_time_range(walk->times, record.oldest, record.newest)) {
-            err = walk_record(walk, &record, at);
+            err = verify_and_walk_record(walk, &record, at);
         }
         if (err != ERR_OK) {
             break;
