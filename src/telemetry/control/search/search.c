@@ -68,7 +68,7 @@ static void searches_on_writable(struct lanes_handler *handler, raft_node_id nod
     (void)node;
     struct search_service *searches = CONTAINER_OF(handler, struct search_service, handler);
     calls_send_pending(&searches->calls);
-    replies_process(&searches->replies);
+    replies_send_ready_and_start_queued(&searches->replies);
 }
 
 static void searches_on_peer_lost(struct lanes_handler *handler, raft_node_id node)

@@ -307,8 +307,8 @@ enum err top_lines_scan(struct single_file_query_state *search)
 
 /* ---- merging the responses ------------------------------------------------------------------- */
 
-static bool validate_lines_body(const struct prepared_query *query, struct bytes body,
-                                size_t *ret_count)
+static bool validate_and_count_response_lines(const struct prepared_query *query, struct bytes body,
+                                              size_t *ret_count)
 {
     struct reader from = reader_of(body);
     struct ranked_line before = {0};
@@ -341,8 +341,8 @@ struct same_timestamp_lines {
     struct map batches; /* one line of each batch */
 };
 
-static uint64_t hash_line_batch(const struct same_timestamp_lines *tied,
-                                const struct ranked_line *line)
+static uint64_t hash_batch_id_of_line(const struct same_timestamp_lines *tied,
+                                      const struct ranked_line *line)
 {
     return hash_bytes(tied->seed, bytes_of(line->line.batch.bytes, BATCH_HASH_BYTES));
 }
@@ -366,13 +366,13 @@ static bool is_duplicate_line(struct same_timestamp_lines *tied,
         if (last->merges) {
             map_insert(&tied->entries, &last->by_entry, last->by_entry.hash);
         }
-        const uint64_t hash = hash_line_batch(tied, last);
+        const uint64_t hash = hash_batch_id_of_line(tied, last);
         if (map_find_by_hash_only(&tied->batches, hash) == NULL) {
             map_insert(&tied->batches, &last->by_batch, hash);
         }
     }
     const struct map_node *copy =
-        map_find_by_hash_only(&tied->batches, hash_line_batch(tied, next));
+        map_find_by_hash_only(&tied->batches, hash_batch_id_of_line(tied, next));
     return (next->merges && map_find_by_hash_only(&tied->entries, next->by_entry.hash) != NULL) ||
            (copy != NULL &&
             memcmp(&CONTAINER_OF_CONST(copy, struct ranked_line, by_batch)->line.batch,
@@ -383,7 +383,7 @@ enum err top_lines_merge(struct ordered_result_lines *best, const struct prepare
                          struct bytes body, bool is_truncated)
 {
     size_t coming = 0;
-    if (!validate_lines_body(query, body, &coming)) {
+    if (!validate_and_count_response_lines(query, body, &coming)) {
         return ERR_MISMATCH;
     }
     if (coming == 0 && !is_truncated) {

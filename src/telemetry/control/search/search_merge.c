@@ -111,8 +111,8 @@ static enum err merge_response_body(struct result_merger *merger, struct bytes b
 
 /* Saves the response from a corrupt file, to be merged at the end. A response that does not fit is
  * dropped, since the result warns about the corruption anyway. */
-static void defer_corrupt_response(struct result_merger *merger, struct bytes body,
-                                   bool is_truncated, struct search_time_range times)
+static void defer_response_from_corrupt_file(struct result_merger *merger, struct bytes body,
+                                             bool is_truncated, struct search_time_range times)
 {
     size_t before = merger->damaged.len;
     struct writer to = writer_of(&merger->damaged);
@@ -143,7 +143,7 @@ enum err merger_add_response(struct result_merger *merger,
     case UNIT_RESPONSE_OK:
         return merge_response_body(merger, body, is_truncated, input->is_again);
     case UNIT_RESPONSE_CORRUPT:
-        defer_corrupt_response(merger, body, is_truncated, input->times);
+        defer_response_from_corrupt_file(merger, body, is_truncated, input->times);
         return ERR_CORRUPT;
     case UNIT_RESPONSE_GONE:
         return ERR_NOT_FOUND;

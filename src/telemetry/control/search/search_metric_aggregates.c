@@ -371,7 +371,7 @@ static enum err decode_and_merge_aggregate(struct metric_aggregates_decoder *sel
     return err == ERR_BAD_INPUT ? ERR_MISMATCH : err;
 }
 
-static enum err decode_batch_time_range(struct metric_aggregates_decoder *self)
+static enum err decode_and_add_batch_time_range(struct metric_aggregates_decoder *self)
 {
     const uint64_t batch = read_varint(&self->from);
     struct batch_time_range extent = {.stream = read_u32(&self->from) + self->leaf_number};
@@ -391,9 +391,11 @@ static enum err decode_aggregates_response(struct seen_batches *seen,
                                            const struct prepared_query *query, struct bytes body)
 {
     static enum err (*const readers[])(struct metric_aggregates_decoder *) = {
-        [CELLS_LEAF] = decode_query_leaf_record,      [CELLS_BATCH] = decode_and_dedup_batch_record,
-        [CELLS_SERIES] = decode_series_labels_record, [CELLS_CELL] = decode_and_merge_aggregate,
-        [CELLS_EXTENT] = decode_batch_time_range,
+        [CELLS_LEAF] = decode_query_leaf_record,
+        [CELLS_BATCH] = decode_and_dedup_batch_record,
+        [CELLS_SERIES] = decode_series_labels_record,
+        [CELLS_CELL] = decode_and_merge_aggregate,
+        [CELLS_EXTENT] = decode_and_add_batch_time_range,
     };
     struct metric_aggregates_decoder self = {.from = reader_of(body), .query = query, .seen = seen};
     buf_init(&self.series, CELLS_TABLE_BYTES_MAX);

@@ -130,7 +130,8 @@ void read_plan_sort(struct read_plan *plan, const struct prepared_query *query)
     qsort(plan->steps, plan->count, sizeof(*plan->steps), compare_read_steps);
 }
 
-bool read_step_overlaps(const struct log_file_read_step *step, struct search_time_range times)
+bool read_step_overlaps_time_range(const struct log_file_read_step *step,
+                                   struct search_time_range times)
 {
     const struct search_time_range own = {step->unit.oldest, step->unit.newest};
     return !time_range_is_empty(time_range_intersect(own, times));
@@ -144,7 +145,7 @@ struct log_file_read_step *read_plan_start_next(struct read_plan *plan,
         if (step->state != READ_STEP_DUE) {
             continue;
         }
-        if (!read_step_overlaps(step, times) || (plan->lost >> step->holder & 1) != 0) {
+        if (!read_step_overlaps_time_range(step, times) || (plan->lost >> step->holder & 1) != 0) {
             read_plan_finish_step(plan, step, false);
         } else if ((busy >> step->holder & 1) == 0) {
             step->state = READ_STEP_STARTED;

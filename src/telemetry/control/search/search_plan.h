@@ -62,7 +62,8 @@ ERR_CHECKED enum err read_plan_add_node_file_list(struct read_plan *plan, uint8_
  * to start over. */
 void read_plan_sort(struct read_plan *plan, const struct prepared_query *query);
 /* Returns whether the time range of the step's unit overlaps `times`. */
-bool read_step_overlaps(const struct log_file_read_step *step, struct search_time_range times);
+bool read_step_overlaps_time_range(const struct log_file_read_step *step,
+                                   struct search_time_range times);
 /* Marks as taken, and returns, the next due step whose holder (node) has no bit set in `busy`.
  * Returns NULL if no step can start now. */
 struct log_file_read_step *read_plan_start_next(struct read_plan *plan,

@@ -139,7 +139,7 @@ static void on_log_file_search_done(struct job *job)
     } else {
         mark_reply_ready(reply);
     }
-    replies_process(replies);
+    replies_send_ready_and_start_queued(replies);
     replies->on_job_done(replies);
 }
 
@@ -200,7 +200,7 @@ static void reply_send(struct search_incoming_call *reply)
     }
 }
 
-void replies_process(struct search_incoming_calls *replies)
+void replies_send_ready_and_start_queued(struct search_incoming_calls *replies)
 {
     LIST_FOREACH_ENTRY_SAFE (struct search_incoming_call, reply, &replies->all, link) {
         if (reply->state >= REPLY_READY) {
@@ -261,7 +261,7 @@ void replies_on_message(struct search_incoming_calls *replies,
     } else if (reply != NULL && message->kind == WIRE_CANCEL) {
         reply_drop(reply);
     }
-    replies_process(replies);
+    replies_send_ready_and_start_queued(replies);
 }
 
 void replies_drop_for_node(struct search_incoming_calls *replies, raft_node_id node)
@@ -271,7 +271,7 @@ void replies_drop_for_node(struct search_incoming_calls *replies, raft_node_id n
             reply_drop(reply);
         }
     }
-    replies_process(replies);
+    replies_send_ready_and_start_queued(replies);
 }
 
 void replies_send_heartbeats_and_retry(struct search_incoming_calls *replies)
@@ -282,7 +282,7 @@ void replies_send_heartbeats_and_retry(struct search_incoming_calls *replies)
                                                WIRE_HEARTBEAT, reply->request.tag);
         }
     }
-    replies_process(replies);
+    replies_send_ready_and_start_queued(replies);
     while (replies->count == 0 && replies->reader_count > 0) {
         part_reader_free(replies->readers[--replies->reader_count]);
     }

@@ -247,7 +247,7 @@ static void on_response_merged(struct search_coordinator_state *run, enum err er
     run->request.times = merger_remaining_time_range(run->merger);
     LIST_FOREACH_SAFE (link, after, &run->requests) {
         request = CONTAINER_OF(link, struct member_request, link);
-        if (!read_step_overlaps(request->step, run->request.times)) {
+        if (!read_step_overlaps_time_range(request->step, run->request.times)) {
             member_request_finish(request, false);
         }
     }
@@ -288,7 +288,7 @@ static struct bytes overlap_ranges_for_log_file(const struct search_coordinator_
 
 /* Starts the second pass of a metric query that needs one. If the second pass reaches a limit, the
  * result of the first pass is used, with a warning. */
-static void finish_query_pass(struct search_coordinator_state *run)
+static void start_dedup_pass_or_pick_result(struct search_coordinator_state *run)
 {
     const bool is_whole = run->cut.by == ERR_OK && !run->result.is_partial;
     if (run->first.merger != NULL) {
@@ -334,7 +334,7 @@ static void on_search_stage_job_done(struct job *job)
     } else if (run->stage == RUN_SORTING) {
         run->stage = RUN_READING;
     } else if (run->stage == RUN_FINISHING && run->err == ERR_OK) {
-        finish_query_pass(run);
+        start_dedup_pass_or_pick_result(run);
     }
     advance_search(run);
     enforce_memory_limit(searches);

@@ -28,8 +28,8 @@ static char *add_result_warning(struct search_coordinator_state *run)
     return text;
 }
 
-static void warn_about_member(struct search_coordinator_state *run,
-                              const struct queried_member *holder)
+static void warn_if_member_data_is_missing(struct search_coordinator_state *run,
+                                           const struct queried_member *holder)
 {
     if (holder->failure != ERR_OK) {
         (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
@@ -47,14 +47,14 @@ static void warn_about_member(struct search_coordinator_state *run,
     }
 }
 
-static void warn_about_members(struct search_coordinator_state *run)
+static void warn_about_members_and_quorum(struct search_coordinator_state *run)
 {
     const struct queried_members *members = &run->members;
     uint32_t there = members->old_voters_there;
     for (uint8_t i = 0; i < members->count; i++) {
         const struct queried_member *holder = &members->holders[i];
         there += holder->votes && holder->failure == ERR_OK ? 1 : 0;
-        warn_about_member(run, holder);
+        warn_if_member_data_is_missing(run, holder);
     }
     if (members->voters > 0 && 2 * there <= members->voters) {
         (void)snprintf(
@@ -138,7 +138,7 @@ void search_run_add_warnings(struct search_coordinator_state *run)
     bool hit_memory_limit = run->result.is_partial || run->cut.by == ERR_FULL;
     run->result.is_truncated = hit_memory_limit || run->cut.by == ERR_TIMEOUT;
     run->result.is_partial = false;
-    warn_about_members(run);
+    warn_about_members_and_quorum(run);
     warn_about_eviction(run);
     if (run->has_unmerged) {
         const bool was_partial = run->result.is_partial;

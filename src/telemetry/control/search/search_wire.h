@@ -140,7 +140,7 @@ struct search_incoming_calls {
 void replies_on_message(struct search_incoming_calls *replies,
                         const struct search_peer_message *message);
 /* Sends the responses that are ready, and starts waiting requests as far as the limits allow. */
-void replies_process(struct search_incoming_calls *replies);
+void replies_send_ready_and_start_queued(struct search_incoming_calls *replies);
 /* Drops the replies to `node`, or to all nodes if `node` is 0. A reply whose job is running stays
  * in `all` until the job has ended. */
 void replies_drop_for_node(struct search_incoming_calls *replies, raft_node_id node);
