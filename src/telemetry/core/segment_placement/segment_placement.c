@@ -41,8 +41,8 @@ static bool copy_is_expired(const struct segment_placement_node *node, struct lo
     return copy.newest < node->horizon || key.number < node->first_kept;
 }
 
-bool segment_placement_node_retains(const struct segment_placement_node *node,
-                                    struct log_file_id key, struct log_file_replica copy)
+bool segment_placement_node_would_keep(const struct segment_placement_node *node,
+                                       struct log_file_id key, struct log_file_replica copy)
 {
     return key.number > node->floor && (copy.is_open || !copy_is_expired(node, key, copy));
 }
@@ -129,11 +129,11 @@ static bool peer_would_accept_copy(const struct segment_placement_node *peer,
     bool fits = unit->local.is_sealed ? replica_supersedes_old_replica(unit->local, peer_copy)
                                       : !peer_copy.is_sealed && !peer_copy.is_damaged;
     return fits && peer->is_live && !peer->is_avoided &&
-           segment_placement_node_retains(peer, unit->key, unit->local);
+           segment_placement_node_would_keep(peer, unit->key, unit->local);
 }
 
-uint32_t segment_placement_pick_follower(const struct segment_placement_cluster *view,
-                                         const struct log_file_replica_set *unit, uint64_t salt)
+uint32_t segment_placement_pick_replica_node(const struct segment_placement_cluster *view,
+                                             const struct log_file_replica_set *unit, uint64_t salt)
 {
     const struct segment_placement_node *best = NULL;
     uint64_t most = 0;
@@ -182,7 +182,7 @@ static uint32_t choose_second_replica_node(const struct segment_placement_cluste
         }
         can_wait = true;
     }
-    uint32_t to = segment_placement_pick_follower(view, unit, unit->key.number);
+    uint32_t to = segment_placement_pick_replica_node(view, unit, unit->key.number);
     return can_wait && !segment_placement_replica_on_node(unit, to).is_present ? 0 : to;
 }
 
@@ -192,7 +192,8 @@ static uint32_t choose_part_receiver(const struct segment_placement_cluster *vie
     const struct segment_placement_node *origin = find_origin_peer(view, unit);
     if (origin != NULL && !replica_covers_other_replica(
                               segment_placement_replica_on_node(unit, origin->id), unit->local)) {
-        if (!segment_placement_node_retains(origin, unit->key, unit->local) && !view->is_leaving) {
+        if (!segment_placement_node_would_keep(origin, unit->key, unit->local) &&
+            !view->is_leaving) {
             return 0;
         }
         if (peer_would_accept_copy(origin, unit) && is_top_ranked_holder(view, unit)) {
@@ -213,7 +214,7 @@ static bool must_seal_foreign_segment(const struct segment_placement_cluster *vi
     }
     const struct log_file_replica peer_copy = segment_placement_replica_on_node(unit, origin->id);
     return !replica_covers_other_replica(peer_copy, unit->local) ||
-           !segment_placement_node_retains(&view->self, unit->key, peer_copy);
+           !segment_placement_node_would_keep(&view->self, unit->key, peer_copy);
 }
 
 struct segment_placement_decision
@@ -262,7 +263,7 @@ bool segment_placement_lacks_own_lines(const struct segment_placement_cluster *v
         const struct log_file_replica peer_copy = unit->holders[i].copy;
         if (!replica_covers_other_replica(unit->local, peer_copy) &&
             (unit->local.is_present ||
-             segment_placement_node_retains(&view->self, unit->key, peer_copy))) {
+             segment_placement_node_would_keep(&view->self, unit->key, peer_copy))) {
             return true;
         }
     }

@@ -91,8 +91,8 @@ bool replica_supersedes_old_replica(struct log_file_replica part, struct log_fil
 struct log_file_replica segment_placement_replica_on_node(const struct log_file_replica_set *unit,
                                                           uint32_t node);
 /* True if the node would keep this copy, given its retention period and disk space. */
-bool segment_placement_node_retains(const struct segment_placement_node *node,
-                                    struct log_file_id key, struct log_file_replica copy);
+bool segment_placement_node_would_keep(const struct segment_placement_node *node,
+                                       struct log_file_id key, struct log_file_replica copy);
 
 enum segment_placement_action {
     SEGMENT_PLACEMENT_KEEP,
@@ -111,8 +111,9 @@ segment_placement_plan(const struct segment_placement_cluster *view,
                        const struct log_file_replica_set *unit);
 /* Chooses the node that should receive a replica of the unit's open segment. Returns 0 if no node
  * is suitable. `salt` spreads the choices across the nodes. */
-uint32_t segment_placement_pick_follower(const struct segment_placement_cluster *view,
-                                         const struct log_file_replica_set *unit, uint64_t salt);
+uint32_t segment_placement_pick_replica_node(const struct segment_placement_cluster *view,
+                                             const struct log_file_replica_set *unit,
+                                             uint64_t salt);
 /* Returns the longest prefix of the segment, in bytes, that is known to be intact on another node
  * with `is_counted` set. */
 uint32_t segment_placement_replicated_bytes(const struct segment_placement_cluster *view,

@@ -145,7 +145,7 @@ raft_node_id forwarding_choose_peer(const struct logstore *store)
     const struct log_file_replica_set next = {.key = {.number = UINT64_MAX},
                                               .local = {.is_open = true}};
     return store->forwarding.is_allowed
-               ? segment_placement_pick_follower(&store->view, &next, store->open.salt)
+               ? segment_placement_pick_replica_node(&store->view, &next, store->open.salt)
                : 0;
 }
 

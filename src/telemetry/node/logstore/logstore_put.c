@@ -239,8 +239,8 @@ raft_node_id replica_node_of_open_segment(const struct logstore *store)
         return store->outgoing[0].to;
     }
     bool has_begun = open->unit != NULL && open->unit->placement.local.is_present;
-    return segment_placement_pick_follower(&store->view, has_begun ? &open->unit->placement : &next,
-                                           open->salt);
+    return segment_placement_pick_replica_node(
+        &store->view, has_begun ? &open->unit->placement : &next, open->salt);
 }
 
 static void choose_segment_replica_node(struct logstore *store)

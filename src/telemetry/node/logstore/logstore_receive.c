@@ -221,7 +221,7 @@ static void accept_or_reject_offer(struct incoming_transfer *transfer, struct st
     if (transfer->size > store->limit / 2) {
         log_files_raise_eviction_floor(store, transfer->key.number, transfer->size);
     }
-    if (!segment_placement_node_retains(&store->view.self, transfer->key, transfer->offered)) {
+    if (!segment_placement_node_would_keep(&store->view.self, transfer->key, transfer->offered)) {
         end_transfer(transfer, TRANSFER_REJECTED);
     } else if (transfer_may_write(transfer)) {
         store->wants_disk = store->disk == NULL;
