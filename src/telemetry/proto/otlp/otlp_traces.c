@@ -47,8 +47,8 @@ static void write_attributes(struct otlp_decode_state *state, struct json_out *o
             json_out_field_object(out, "attributes");
             is_open = true;
         }
-        json_out_key_bytes(out,
-                           span_attribute_key(otlp_find_bytes(state, pair.bytes, OTLP_PAIR_KEY)));
+        json_out_key_bytes(
+            out, span_truncate_key_at_nul(otlp_find_bytes(state, pair.bytes, OTLP_PAIR_KEY)));
         otlp_write_value_as_json(
             state, out,
             otlp_read_any_value(state, otlp_find_bytes(state, pair.bytes, OTLP_PAIR_VALUE)));

@@ -25,7 +25,7 @@ void span_begin_stream(struct batch_writer *writer, struct bytes service,
     batch_begin_stream_unsanitized(writer, labels, 2 + count);
 }
 
-struct bytes span_attribute_key(struct bytes key)
+struct bytes span_truncate_key_at_nul(struct bytes key)
 {
     const uint8_t *nul = key.len > 0 ? memchr(key.data, 0, key.len) : NULL;
     return nul != NULL ? bytes_of(key.data, (size_t)(nul - key.data)) : key;

@@ -77,7 +77,7 @@ void span_begin_stream(struct batch_writer *writer, struct bytes service,
  * rejected. */
 void span_write(struct batch_writer *writer, const struct span *span);
 /* Returns an attribute's key up to its first NUL, which many JSON parsers reject in a key. */
-struct bytes span_attribute_key(struct bytes key);
+struct bytes span_truncate_key_at_nul(struct bytes key);
 /* Formats a binary ID in lower-case hexadecimal. `dest` needs two bytes for each byte of `id`. */
 struct bytes span_id_text(struct bytes id, uint8_t *dest);
 

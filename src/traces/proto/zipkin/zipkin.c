@@ -123,7 +123,7 @@ static void begin_attribute(struct json_out *out, struct bytes key)
     if (out->depth == 1) {
         json_out_field_object(out, "attributes");
     }
-    json_out_key_bytes(out, span_attribute_key(key));
+    json_out_key_bytes(out, span_truncate_key_at_nul(key));
 }
 
 /* The tag "error" marks a failure, whatever its value. OpenTelemetry's exporters add their status
