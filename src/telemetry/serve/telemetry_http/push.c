@@ -247,7 +247,7 @@ static void start_decoding_push(struct push_request *push)
     push->frontend->decode_queue->is_decoding = true;
 }
 
-static void decode_next_push(struct push_decode_queue *queue)
+static void start_decoding_next_push(struct push_decode_queue *queue)
 {
     while (!queue->is_decoding && !list_empty(&queue->waiting)) {
         start_decoding_push(
@@ -268,7 +268,7 @@ static void on_push_decoded(struct job *job)
         reject_push(push, push->err, push->err == ERR_TOO_LARGE ? PUSH_TOO_LARGE : push->note.text);
     }
     queue->is_decoding = false;
-    decode_next_push(queue);
+    start_decoding_next_push(queue);
 }
 
 static void cancel_push(struct web_op *op)
@@ -285,7 +285,7 @@ static void cancel_push(struct web_op *op)
         ingest_cancel(&push->ingest);
     }
     drop_push_body(push);
-    decode_next_push(push->frontend->decode_queue);
+    start_decoding_next_push(push->frontend->decode_queue);
 }
 
 /* ---- receiving ------------------------------------------------------------------------------- */
@@ -329,7 +329,7 @@ static void on_push_body_chunk(struct http_request *request, struct bytes piece)
         push->state = PUSH_QUEUED;
         push->op.for_client_only = false;
         list_push_back(&push->frontend->decode_queue->waiting, &push->link);
-        decode_next_push(push->frontend->decode_queue);
+        start_decoding_next_push(push->frontend->decode_queue);
     } else if (loop_now(request->server->loop) < push->until) {
         http_request_take(request, on_push_body_chunk);
     } else {

@@ -123,10 +123,10 @@ static void write_query_result(struct query_request *query, struct json_out *out
 static void write_query_labels(struct query_request *query, struct json_out *out)
 {
     write_success_and_data_key(out);
-    telemetry_write_labels(out, query->result, query->name);
+    telemetry_list_label_names_or_values(out, query->result, query->name);
 }
 
-static void write_query_streams(struct query_request *query, struct json_out *out)
+static void write_query_stream_label_sets(struct query_request *query, struct json_out *out)
 {
     write_success_and_data_key(out);
     telemetry_write_stream_label_sets(out, query->result);
@@ -221,7 +221,7 @@ void telemetry_respond_json(struct telemetry_frontend *frontend, struct http_req
     http_respond_lent(request, &head, &answer->loan);
 }
 
-static void on_query_written(struct job *job)
+static void on_response_json_built(struct job *job)
 {
     struct query_request *query = CONTAINER_OF(job, struct query_request, job);
     const bool is_partial = query->result->is_partial || query->is_short;
@@ -249,7 +249,7 @@ static void on_search_done(struct search *search, enum err err, const struct sea
      * worker. */
     query->op.for_client_only = false;
     query->job =
-        (struct job){.work = write_query_response, .done = on_query_written, .rank = JOB_WEB};
+        (struct job){.work = write_query_response, .done = on_response_json_built, .rank = JOB_WEB};
     if (jobs_run(node_jobs(query->op.frontend->web->edge), &query->job) != ERR_OK) {
         search_cancel(search);
         web_op_end(&query->op);
@@ -309,7 +309,8 @@ static void query_start(struct query_request *query, struct telemetry_param_pars
 
 /* Reads and parses the "query" parameter. Returns true if it is a valid query for log lines, as
  * opposed to a metric query. */
-static bool read_query_text(struct query_request *query, struct telemetry_param_parser *params)
+static bool validate_query_and_detect_log_query(struct query_request *query,
+                                                struct telemetry_param_parser *params)
 {
     struct ql_query parsed = {NULL, NULL};
     query->texts[0] = telemetry_param(params, "query");
@@ -332,7 +333,7 @@ void telemetry_handle_query(const struct web_ask *request)
     }
     struct telemetry_param_parser params = telemetry_params_of(request);
     int64_t time = telemetry_param_time(&params, "time", params.now);
-    if (read_query_text(query, &params)) {
+    if (validate_query_and_detect_log_query(query, &params)) {
         telemetry_params_fail(&params,
                               "log queries are not supported as instant queries: use query_range");
     }
@@ -382,7 +383,7 @@ void telemetry_handle_query_range(const struct web_ask *request)
     }
     struct telemetry_param_parser params = telemetry_params_of(request);
     query->search.grid = telemetry_param_range(&params, HOUR);
-    if (read_query_text(query, &params)) {
+    if (validate_query_and_detect_log_query(query, &params)) {
         read_log_query_params(query, &params);
     } else {
         read_step_param(query, &params);
@@ -431,7 +432,7 @@ void telemetry_handle_label_values(const struct web_ask *request)
 
 void telemetry_handle_series(const struct web_ask *request)
 {
-    start_stream_search(request, SEARCH_STREAMS, BYTES_LITERAL(""), write_query_streams);
+    start_stream_search(request, SEARCH_STREAMS, BYTES_LITERAL(""), write_query_stream_label_sets);
 }
 
 void loki_handle_index_stats(const struct web_ask *request)

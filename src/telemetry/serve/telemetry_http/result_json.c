@@ -71,7 +71,8 @@ static void write_label_category(struct json_out *out, const char *name, struct 
     }
 }
 
-static void write_line_value(struct json_out *out, const struct search_line *line, bool categories)
+static void write_loki_log_entry(struct json_out *out, const struct search_line *line,
+                                 bool categories)
 {
     char digits[TEXT_U64_MAX];
     json_out_array(out);
@@ -108,7 +109,7 @@ void loki_write_lines(struct json_out *out, const struct search_line *lines, siz
         json_out_object_end(out);
         json_out_field_array(out, "values");
         for (; i < count && compare_streams(&order, first, places[i]) == 0; i++) {
-            write_line_value(out, &lines[places[i]], categories);
+            write_loki_log_entry(out, &lines[places[i]], categories);
         }
         json_out_array_end(out);
         json_out_object_end(out);
@@ -200,8 +201,8 @@ static size_t sort_unique_strings(struct buf *strings)
     return kept;
 }
 
-void telemetry_write_labels(struct json_out *out, const struct search_result *result,
-                            struct bytes name)
+void telemetry_list_label_names_or_values(struct json_out *out, const struct search_result *result,
+                                          struct bytes name)
 {
     struct buf strings;
     size_t settled = 0;

@@ -185,8 +185,8 @@ void telemetry_write_series(struct json_out *out, const struct metric_eval_resul
 void telemetry_write_stream_label_sets(struct json_out *out, const struct search_result *result);
 /* Writes a JSON array of the values that the result's streams have for the label `name`. If `name`
  * is empty, writes their label names instead. */
-void telemetry_write_labels(struct json_out *out, const struct search_result *result,
-                            struct bytes name);
+void telemetry_list_label_names_or_values(struct json_out *out, const struct search_result *result,
+                                          struct bytes name);
 /* Writes the JSON members of the index/stats response: totals over the result's streams. */
 void loki_write_index_stats(struct json_out *out, const struct search_result *result);
 
