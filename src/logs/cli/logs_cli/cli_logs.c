@@ -151,7 +151,7 @@ static int logs_exit_code(const struct logs_command *logs, int code)
 
 /* If the named service has no recent logs but a similarly named service has, prints that suggestion
  * and returns true. */
-static bool suggest_logged_service(const struct logs_command *logs)
+static bool suggest_similar_service_name(const struct logs_command *logs)
 {
     const struct client *client = &logs->work.client;
     const int64_t age = (int64_t)loop_wall_clock() * CLI_LOGS_MS - logs->start;
@@ -181,7 +181,8 @@ static void explain_empty_result(const struct logs_command *logs)
 {
     const struct client *client = &logs->work.client;
     const char *since = logs_options(&logs->work)->since;
-    if ((logs->service != NULL && suggest_logged_service(logs)) || logs->work.options.follow) {
+    if ((logs->service != NULL && suggest_similar_service_name(logs)) ||
+        logs->work.options.follow) {
         return;
     }
     if (logs->is_recent) {
@@ -419,8 +420,8 @@ static int run_metric_query(struct logs_command *logs, struct bytes query)
     return logs_exit_code(logs, code);
 }
 
-static enum err check_logs_query(struct bytes text, enum ql_dialect dialect, bool *ret_has_lines,
-                                 struct err_note *note)
+static enum err validate_and_classify_query(struct bytes text, enum ql_dialect dialect,
+                                            bool *ret_has_lines, struct err_note *note)
 {
     struct ql_query query = {NULL, NULL};
     struct arena tree;
@@ -442,10 +443,11 @@ int cli_logs_query(const struct cli_call *call)
     struct bytes text = bytes_of_str(logs.work.words.at[0]);
     struct err_note note = {{0}};
     bool has_lines = false;
-    if (check_logs_query(text, options->promql ? QL_DIALECT_PROMQL : QL_DIALECT_LOGQL, &has_lines,
-                         &note) != ERR_OK) {
+    if (validate_and_classify_query(text, options->promql ? QL_DIALECT_PROMQL : QL_DIALECT_LOGQL,
+                                    &has_lines, &note) != ERR_OK) {
         struct err_note other = {{0}};
-        bool is_promql = check_logs_query(text, QL_DIALECT_PROMQL, &has_lines, &other) == ERR_OK;
+        bool is_promql =
+            validate_and_classify_query(text, QL_DIALECT_PROMQL, &has_lines, &other) == ERR_OK;
         return cli_usage(call, "%s%s", note.text,
                          is_promql ? "; for a PromQL query, add --promql" : "");
     }

@@ -92,7 +92,8 @@ void cli_follow_mark_printed(struct log_follower *follow, const struct cli_log_l
 
 /* True if `line` was already printed from an earlier connection. Identical lines that arrive on the
  * same connection are distinct log lines, not duplicates. */
-static bool was_printed(struct log_follower *follow, const struct cli_log_line *line)
+static bool was_printed_before_reconnect(struct log_follower *follow,
+                                         const struct cli_log_line *line)
 {
     for (size_t i = 0; i < PRINTED_MAX && i < follow->count; i++) {
         struct printed_line *one = &follow->printed[i];
@@ -119,7 +120,7 @@ static int print_tail_message(struct log_follower *follow, struct bytes text)
                 client, CLIENT_OK,
                 "warning: log entries from the time of the disconnection may be missing");
         }
-        if (!was_printed(follow, &lines[i])) {
+        if (!was_printed_before_reconnect(follow, &lines[i])) {
             lines[fresh++] = lines[i];
         }
     }
@@ -307,7 +308,7 @@ static int follow_logs_on_node(struct log_follower *follow, const struct client 
 
 /* Fetches the cluster status, whose member list is used for failover. Returns NULL if failover is
  * not possible. Members advertise only their plaintext port, so a TLS client does not fail over. */
-static json_t *fetch_failover_status(const struct client *client)
+static json_t *fetch_status_for_failover(const struct client *client)
 {
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
@@ -329,7 +330,7 @@ int cli_follow_run(struct log_follower *follow, const struct cli_work *work, str
         return client_fail(first, CLIENT_FAILED, "%s", note.text);
     }
     int code = CLIENT_OK;
-    json_t *status = fetch_failover_status(first);
+    json_t *status = fetch_status_for_failover(first);
     const json_t *members = json_object_get(status, "members");
     follow->work = work;
     follow->dialer = dialer_new(MESSAGE_BYTES_MAX);

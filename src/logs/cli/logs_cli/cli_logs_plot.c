@@ -45,7 +45,7 @@ static double value_of_point(const json_t *point)
     return text != NULL ? strtod(text, NULL) : (double)NAN;
 }
 
-static void add_series_cell(struct grid *grid, const json_t *series)
+static void add_series_labels_cell(struct grid *grid, const json_t *series)
 {
     const char *name = NULL;
     json_t *value = NULL;
@@ -75,7 +75,7 @@ int cli_logs_print_table(const struct cli_work *work, const json_t *result)
         const json_t *series = json_array_get(result, i);
         grid_cell(&grid, "%.15g",
                   value_of_point(is_scalar ? result : json_object_get(series, "value")));
-        add_series_cell(&grid, series);
+        add_series_labels_cell(&grid, series);
     }
     return cli_print_grid(work, &grid);
 }
@@ -189,7 +189,7 @@ static int print_plot_legend(const struct cli_work *work, const struct plot_seri
         grid_cell(&grid, "%.6g", has_numbers ? all[i].max : (double)NAN);
         grid_cell(&grid, "%.6g",
                   value_of_point(json_array_get(points, json_array_size(points) - 1)));
-        add_series_cell(&grid, all[i].series);
+        add_series_labels_cell(&grid, all[i].series);
     }
     return cli_print_grid(work, &grid);
 }
