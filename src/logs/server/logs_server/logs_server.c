@@ -92,7 +92,7 @@ static enum err plan_otlp_zipkin_listeners(const struct logs_settings *given,
     return ERR_OK;
 }
 
-static enum err validate_logs_settings(const void *settings, void *dest, struct planner *p)
+static enum err resolve_logs_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct logs_settings *given = settings;
     struct logs_resolved_config *plan = dest;
@@ -233,7 +233,7 @@ static const struct flag FLAGS[] = {
 };
 
 static const struct settings_section SECTIONS[] = {
-    {700, validate_logs_settings, FLAG_TABLE(FLAGS)},
+    {700, resolve_logs_settings, FLAG_TABLE(FLAGS)},
 };
 
 static const struct listener_spec LISTENERS[] = {
