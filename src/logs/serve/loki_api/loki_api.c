@@ -60,7 +60,7 @@ static const struct web_route LOKI_ROUTES[] = {
     QUERY_ROUTE("/loki/api/v1/drilldown-limits", respond_drilldown_limits),
     {"/loki/api/v1/tail", WEB_GET, ACCESS_LOGS, WEB_READS, loki_handle_tail},
     {"/loki/api/v1/delete", WEB_GET | WEB_POST | WEB_PUT | WEB_DELETE, ACCESS_LOGS, WEB_WRITES,
-     loki_handle_delete},
+     loki_handle_deletion_requests},
     {"/loki/api/v1/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, respond_build_info},
     {"/ready", WEB_GET, ACCESS_LOGS, WEB_OPEN, respond_ready},
     {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_serve_metrics},

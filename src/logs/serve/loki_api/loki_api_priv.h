@@ -51,7 +51,7 @@ void loki_handle_detected_values(const struct web_ask *request);
 
 /* ---- loki_delete.c --------------------------------------------------------------------------- */
 
-void loki_handle_delete(const struct web_ask *request);
+void loki_handle_deletion_requests(const struct web_ask *request);
 
 /* ---- loki_tail.c ----------------------------------------------------------------------------- */
 

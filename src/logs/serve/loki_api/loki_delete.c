@@ -169,7 +169,7 @@ static void add_or_cancel_deletion(const struct web_ask *request, struct bytes l
     buf_done(&command);
 }
 
-void loki_handle_delete(const struct web_ask *request)
+void loki_handle_deletion_requests(const struct web_ask *request)
 {
     struct buf list;
     buf_init(&list, DELETION_LIST_BYTES_MAX);

@@ -80,8 +80,8 @@ struct field_finder {
 
 /* Counts the names and values in `fields`. If `is_borrowed`, their memory is temporary, so the
  * table keeps a copy. */
-static void add_found_fields(struct field_finder *finder, struct bytes fields, unsigned flags,
-                             bool is_borrowed)
+static void count_field_names_and_values(struct field_finder *finder, struct bytes fields,
+                                         unsigned flags, bool is_borrowed)
 {
     const bool wants_all = finder->only.len == 0;
     fields = is_borrowed && wants_all ? label_counts_copy_text(finder->counts, fields) : fields;
@@ -97,7 +97,7 @@ static void add_found_fields(struct field_finder *finder, struct bytes fields, u
     }
 }
 
-static void find_fields_of_line(struct field_finder *finder, const struct search_line *found)
+static void count_fields_of_line(struct field_finder *finder, const struct search_line *found)
 {
     const struct log_entry line = {
         .time = found->time, .text = found->text, .metadata = found->metadata};
@@ -108,16 +108,17 @@ static void find_fields_of_line(struct field_finder *finder, const struct search
                 ERR_OK &&
             out.passes && !out.has_error) {
             flags = 1U << parser;
-            add_found_fields(finder, out.parsed, flags, true);
+            count_field_names_and_values(finder, out.parsed, flags, true);
         }
     }
-    add_found_fields(finder, found->parsed, flags, false);
-    add_found_fields(finder, found->metadata, 0, false);
+    count_field_names_and_values(finder, found->parsed, flags, false);
+    count_field_names_and_values(finder, found->metadata, 0, false);
 }
 
 /* Initializes `counts` with the fields of the result's lines, and returns its sorted rows. */
-static const struct label_pair_count *find_fields(const struct search_result *result,
-                                                  struct bytes only, struct label_counts *counts)
+static const struct label_pair_count *count_fields_of_result(const struct search_result *result,
+                                                             struct bytes only,
+                                                             struct label_counts *counts)
 {
     const struct logql_stage stages[DETECTED_PARSERS] = {{.kind = LOGQL_JSON},
                                                          {.kind = LOGQL_LOGFMT}};
@@ -130,7 +131,7 @@ static const struct label_pair_count *find_fields(const struct search_result *re
             logql_pipeline_new(&logs[i], LOGQL_PIPELINE_LINES, NULL, &finder.parsers[i], NULL));
     }
     for (size_t i = 0; i < result->line_count && !counts->is_full; i++) {
-        find_fields_of_line(&finder, &result->lines[i]);
+        count_fields_of_line(&finder, &result->lines[i]);
     }
     for (size_t i = 0; i < DETECTED_PARSERS; i++) {
         logql_pipeline_free(finder.parsers[i]);
@@ -221,7 +222,8 @@ static bool write_detected_fields(const struct telemetry_summary_request *summar
                                   const struct search_result *result, struct json_out *out)
 {
     struct label_counts counts;
-    const struct label_pair_count *rows = find_fields(result, BYTES_LITERAL(""), &counts);
+    const struct label_pair_count *rows =
+        count_fields_of_result(result, BYTES_LITERAL(""), &counts);
     struct label_counts paths;
     label_counts_init(&paths);
     for (size_t i = 0; i < result->line_count && !paths.is_full; i++) {
@@ -248,7 +250,7 @@ static bool write_detected_values(const struct telemetry_summary_request *summar
                                   const struct search_result *result, struct json_out *out)
 {
     struct label_counts counts;
-    const struct label_pair_count *rows = find_fields(result, summary->names, &counts);
+    const struct label_pair_count *rows = count_fields_of_result(result, summary->names, &counts);
     json_out_field_array(out, "values");
     for (size_t i = 0; i < counts.count && i < summary->limit; i++) {
         json_out_bytes(out, rows[i].key.value);

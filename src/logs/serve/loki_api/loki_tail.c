@@ -95,7 +95,7 @@ static void write_dropped_entries(struct json_out *out, struct bytes dropped)
     json_out_array_end(out);
 }
 
-static void encode_tail_notices(const struct live_tail_item *item, struct buf *to)
+static void encode_drop_report_or_warnings(const struct live_tail_item *item, struct buf *to)
 {
     struct json_out out;
     size_t at = begin_tail_message(&out, to);
@@ -168,7 +168,7 @@ static void send_pending_tail_items(struct loki_tail_connection *tail)
          err == ERR_OK && written < TAIL_ROUND_BYTES && tail_next(&tail->tail, &item);) {
         if (item.message.len == 0) {
             buf_clear(&notices);
-            encode_tail_notices(&item, &notices);
+            encode_drop_report_or_warnings(&item, &notices);
             item.message = buf_bytes(&notices);
         }
         err = http_respond_write(tail->op.request, item.message);
