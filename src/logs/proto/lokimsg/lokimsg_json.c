@@ -45,7 +45,7 @@ static bool enter_unless_null(struct json_scan *scan, void (*enter)(struct json_
     return true;
 }
 
-static void read_json_pairs(struct json_scan *scan, struct lokimsg_label_list *pairs)
+static void read_json_labels(struct json_scan *scan, struct lokimsg_label_list *pairs)
 {
     if (enter_unless_null(scan, json_scan_object)) {
         for (struct bytes name; json_scan_key(scan, &name);) {
@@ -54,7 +54,7 @@ static void read_json_pairs(struct json_scan *scan, struct lokimsg_label_list *p
     }
 }
 
-static struct bytes read_required_array_item(struct json_scan *scan)
+static struct bytes read_required_array_string(struct json_scan *scan)
 {
     if (!json_scan_item(scan)) {
         json_scan_fail(scan);
@@ -62,16 +62,16 @@ static struct bytes read_required_array_item(struct json_scan *scan)
     return json_scan_text(scan);
 }
 
-static void read_json_line(struct json_push_decoder *push)
+static void read_json_log_entry(struct json_push_decoder *push)
 {
     struct json_scan *scan = &push->scan;
     uint8_t *scratch = scan->scratch;
     json_scan_array(scan);
-    const struct bytes digits = read_required_array_item(scan);
-    const struct bytes text = read_required_array_item(scan);
+    const struct bytes digits = read_required_array_string(scan);
+    const struct bytes text = read_required_array_string(scan);
     push->pairs.count = 0;
     if (json_scan_item(scan)) {
-        read_json_pairs(scan, &push->pairs);
+        read_json_labels(scan, &push->pairs);
         while (json_scan_item(scan)) {
             (void)json_scan_skip(scan);
         }
@@ -98,7 +98,7 @@ static void open_json_stream(struct json_push_decoder *push)
     push->pairs.count = 0;
     for (struct bytes key; json_scan_key(&ahead, &key);) {
         if (bytes_eq(key, BYTES_LITERAL("stream"))) {
-            read_json_pairs(&ahead, &push->pairs);
+            read_json_labels(&ahead, &push->pairs);
             break;
         }
         (void)json_scan_skip(&ahead);
@@ -129,8 +129,8 @@ static void read_or_skip_json_item(struct json_push_decoder *push,
 
 /* Reads the rest of a JSON object, calling `read_item` for each element of the array under the key
  * `name`. Fails the scanner if the key is missing. */
-static void read_json_list(struct json_push_decoder *push, struct bytes name,
-                           void (*read_item)(struct json_push_decoder *push))
+static void read_array_under_key(struct json_push_decoder *push, struct bytes name,
+                                 void (*read_item)(struct json_push_decoder *push))
 {
     struct json_scan *scan = &push->scan;
     bool is_found = false;
@@ -155,7 +155,7 @@ static void read_json_stream(struct json_push_decoder *push)
 {
     json_scan_object(&push->scan);
     open_json_stream(push);
-    read_json_list(push, BYTES_LITERAL("values"), read_json_line);
+    read_array_under_key(push, BYTES_LITERAL("values"), read_json_log_entry);
 }
 
 enum err lokimsg_read_json(struct bytes body, struct batch_writer *to, struct err_note *note)
@@ -165,7 +165,7 @@ enum err lokimsg_read_json(struct bytes body, struct batch_writer *to, struct er
     CHECK_OK(buf_reserve(&scratch, body.len));
     struct json_push_decoder push = {.scan = json_scan_of(body, scratch.data), .to = to};
     json_scan_object(&push.scan);
-    read_json_list(&push, BYTES_LITERAL("streams"), read_json_stream);
+    read_array_under_key(&push, BYTES_LITERAL("streams"), read_json_stream);
     buf_done(&scratch);
     if (!json_scan_end(&push.scan)) {
         describe_json_error(note, push.scan.at);

@@ -123,7 +123,7 @@ static bool parse_label_name(struct bytes *text, struct buf *unquoted, struct by
     return consume_delimiter(text, '=');
 }
 
-static bool parse_label_string(struct protobuf_push_decoder *push, struct bytes text)
+static bool parse_label_set(struct protobuf_push_decoder *push, struct bytes text)
 {
     text = text_trim(text);
     buf_clear(&push->unquoted);
@@ -161,7 +161,7 @@ static bool read_first_two_fields(struct bytes message, uint64_t first_tag,
     return reader_ok(&from);
 }
 
-static bool read_protobuf_line(struct protobuf_push_decoder *push, struct bytes message)
+static bool read_protobuf_log_entry(struct protobuf_push_decoder *push, struct bytes message)
 {
     struct reader from = reader_of(message);
     struct protobuf_field stamp[2] = {0};
@@ -202,14 +202,14 @@ static bool read_protobuf_stream(struct protobuf_push_decoder *push, struct byte
 {
     struct protobuf_field field;
     const bool is_valid = protobuf_find_field(message, PROTOBUF_BYTES(1), &field);
-    const bool has_labels = parse_label_string(push, field.bytes);
+    const bool has_labels = parse_label_set(push, field.bytes);
     if (has_labels) {
         batch_begin_stream(push->to, push->pairs.list, push->pairs.count);
     }
     for (struct reader from = reader_of(message); protobuf_next_field(&from, &field);) {
         if (field.tag == PROTOBUF_BYTES(2) && !has_labels) {
             batch_reject_lines(push->to, 1, &BAD_LABELS_TEXT);
-        } else if (field.tag == PROTOBUF_BYTES(2) && !read_protobuf_line(push, field.bytes)) {
+        } else if (field.tag == PROTOBUF_BYTES(2) && !read_protobuf_log_entry(push, field.bytes)) {
             reject_protobuf_item(push);
         }
     }
