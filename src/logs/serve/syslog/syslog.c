@@ -36,8 +36,8 @@ static const struct {
 
 /* clang-format on */
 
-void syslog_count_dropped(struct syslog *frontend, enum syslog_counter reason, uint64_t count,
-                          const char *detail)
+void syslog_count_and_log_dropped(struct syslog *frontend, enum syslog_counter reason,
+                                  uint64_t count, const char *detail)
 {
     const clk_ns now = loop_now(frontend->loop);
     clk_ns *logged_at = &frontend->logged_at[reason];
@@ -72,7 +72,7 @@ void syslog_count_denied(struct syslog *frontend, const char *host)
                        "%s is not allowed to send logs: grant logs_intake = \"write\" to the "
                        "anonymous token, or to the token of the sender's certificate",
                        host);
-    syslog_count_dropped(frontend, SYSLOG_DENIED, 1, note.text);
+    syslog_count_and_log_dropped(frontend, SYSLOG_DENIED, 1, note.text);
 }
 
 /* ---- datagrams ------------------------------------------------------------------------------- */
@@ -103,7 +103,7 @@ static void on_syslog_datagrams(struct udp_socket *socket, enum err err,
             syslog_queue_add(frontend, bytes_of_str(host), message);
         }
     }
-    syslog_count_dropped(
+    syslog_count_and_log_dropped(
         frontend, SYSLOG_BUSY, dropped,
         "UDP datagrams arrive faster than they can be stored: use TCP, which makes senders wait");
 }
@@ -137,7 +137,7 @@ static void stop_syslog_frontend(void *self)
             tcp_listener_yield(&frontend->listeners[i].tcp, on_syslog_listener_closed);
         }
     }
-    syslog_conns_stop(frontend);
+    syslog_conns_half_close(frontend);
     syslog_schedule_processing(frontend);
 }
 

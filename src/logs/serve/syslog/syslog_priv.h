@@ -96,8 +96,8 @@ struct syslog {
 
 /* Adds `count` to the counter for `reason`, which must be SYSLOG_BUSY or a later value. Logs each
  * reason at most once a minute. */
-void syslog_count_dropped(struct syslog *frontend, enum syslog_counter reason, uint64_t count,
-                          const char *detail);
+void syslog_count_and_log_dropped(struct syslog *frontend, enum syslog_counter reason,
+                                  uint64_t count, const char *detail);
 /* Checks whether a sender with this TLS session (NULL without TLS) may send logs now. Returns
  * ERR_DENIED if it may not (report that with syslog_count_denied), and ERR_NO_LEADER if the node
  * has not loaded the ACL tokens yet. */
@@ -120,6 +120,6 @@ void syslog_on_accept(struct tcp_listener *listener, int fd);
 /* Resumes the paused connections, as far as the queue has space for their messages. */
 void syslog_conns_resume(struct syslog *frontend);
 /* Begins to shut down all connections. Call after setting `stop_by`. */
-void syslog_conns_stop(struct syslog *frontend);
+void syslog_conns_half_close(struct syslog *frontend);
 
 #endif

@@ -44,9 +44,11 @@ static void on_syslog_batch_stored(struct ingest_push *push, enum err err)
 {
     struct syslog *frontend = CONTAINER_OF(push, struct syslog, push);
     if (err == ERR_OK) {
-        syslog_count_dropped(frontend, SYSLOG_REFUSED, push->writer.refused, push->writer.why.text);
+        syslog_count_and_log_dropped(frontend, SYSLOG_REFUSED, push->writer.refused,
+                                     push->writer.why.text);
     } else if (frontend->stop_by != 0) {
-        syslog_count_dropped(frontend, SYSLOG_NOT_STORED, frontend->sent_count, err_text(err));
+        syslog_count_and_log_dropped(frontend, SYSLOG_NOT_STORED, frontend->sent_count,
+                                     err_text(err));
     } else {
         frontend->sent_bytes = 0;
         schedule_push_retry(frontend, SYSLOG_FAILED_PAUSE);

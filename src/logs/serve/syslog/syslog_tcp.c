@@ -68,8 +68,8 @@ static bool enqueue_buffered_messages(struct syslog_conn *conn)
         if (err == ERR_DENIED) {
             syslog_count_denied(frontend, conn->host);
         } else if (err != ERR_OK) {
-            syslog_count_dropped(frontend, SYSLOG_NOT_STORED, 1,
-                                 "the node is stopping and has not loaded the ACL tokens");
+            syslog_count_and_log_dropped(frontend, SYSLOG_NOT_STORED, 1,
+                                         "the node is stopping and has not loaded the ACL tokens");
         } else {
             metric_add(&frontend->counts[tls != NULL ? SYSLOG_BY_TLS : SYSLOG_BY_TCP], 1);
             metric_add(&frontend->counts[SYSLOG_TRUNCATED], conn->framer.is_truncated);
@@ -85,7 +85,7 @@ static void close_idle_conns(struct loop_timer *timer);
 
 /* Processes a connection's buffered data, and then pauses, closes or continues to read the
  * connection. Returns false if the connection is paused. */
-static bool advance_syslog_conn(struct syslog_conn *conn)
+static bool consume_input_and_update_conn(struct syslog_conn *conn)
 {
     struct syslog *frontend = conn->frontend;
     if (list_linked(&conn->link)) {
@@ -123,7 +123,7 @@ static bool advance_syslog_conn(struct syslog_conn *conn)
 static void end_syslog_conn(struct syslog_conn *conn)
 {
     conn->has_ended = true;
-    (void)advance_syslog_conn(conn);
+    (void)consume_input_and_update_conn(conn);
     syslog_schedule_processing(conn->frontend);
 }
 
@@ -145,11 +145,11 @@ static void on_syslog_recv(struct conn *from, enum err err, struct bytes data)
     if (err != ERR_OK && tls != NULL && !tls_is_open(tls) && tls_reason(tls)[0] != '\0') {
         struct err_note note;
         (void)err_note_set(&note, err, "%s: %s", conn->host, tls_reason(tls));
-        syslog_count_dropped(conn->frontend, SYSLOG_TLS_FAILED, 1, note.text);
+        syslog_count_and_log_dropped(conn->frontend, SYSLOG_TLS_FAILED, 1, note.text);
     }
     conn->is_done = data.len == 0;
     conn->has_ended = conn->is_done || buf_append(&conn->in, data) != ERR_OK;
-    if (!advance_syslog_conn(conn)) {
+    if (!consume_input_and_update_conn(conn)) {
         syslog_schedule_processing(conn->frontend);
     }
 }
@@ -157,7 +157,8 @@ static void on_syslog_recv(struct conn *from, enum err err, struct bytes data)
 void syslog_conns_resume(struct syslog *frontend)
 {
     while (!list_empty(&frontend->waiting) && frontend->queue.len < SYSLOG_TCP_QUEUE_LIMIT &&
-           advance_syslog_conn(CONTAINER_OF(frontend->waiting.next, struct syslog_conn, link))) {
+           consume_input_and_update_conn(
+               CONTAINER_OF(frontend->waiting.next, struct syslog_conn, link))) {
     }
 }
 
@@ -190,7 +191,7 @@ static void close_idle_conns(struct loop_timer *timer)
 
 /* Half-closes all connections. A sender that checks the connection before writing, as rsyslog does,
  * then keeps its next message for a new connection. Data that was already sent is still read. */
-void syslog_conns_stop(struct syslog *frontend)
+void syslog_conns_half_close(struct syslog *frontend)
 {
     struct list *const lists[] = {&frontend->reading, &frontend->waiting};
     for (size_t i = 0; i < 2; i++) {
@@ -202,7 +203,7 @@ void syslog_conns_stop(struct syslog *frontend)
     loop_timer_set(frontend->loop, &frontend->idle_timer, 0, close_idle_conns);
 }
 
-static bool admit_new_conn(struct syslog *frontend)
+static bool admit_conn_evicting_idle(struct syslog *frontend)
 {
     if (frontend->conn_count < SYSLOG_CONNS_MAX) {
         return true;
@@ -210,7 +211,7 @@ static bool admit_new_conn(struct syslog *frontend)
     struct syslog_conn *other = longest_idle_conn(frontend);
     if (frontend->conn_count == SYSLOG_CONNS_MAX + SYSLOG_EVICTED_MAX || other == NULL ||
         loop_now(frontend->loop) < other->last_read_at + SYSLOG_EVICT_IDLE) {
-        syslog_count_dropped(
+        syslog_count_and_log_dropped(
             frontend, SYSLOG_TOO_MANY, 1,
             "all 512 connections are in use: send to several nodes, or through a relay");
         return false;
@@ -223,7 +224,7 @@ void syslog_on_accept(struct tcp_listener *listener, int fd)
 {
     const struct syslog_listener *at = CONTAINER_OF(listener, struct syslog_listener, tcp);
     struct syslog *frontend = at->frontend;
-    if (!admit_new_conn(frontend)) {
+    if (!admit_conn_evicting_idle(frontend)) {
         (void)close(fd);
         return;
     }
@@ -243,5 +244,5 @@ void syslog_on_accept(struct tcp_listener *listener, int fd)
     if (frontend->stop_by != 0) {
         conn_shutdown(&conn->conn);
     }
-    (void)advance_syslog_conn(conn);
+    (void)consume_input_and_update_conn(conn);
 }
