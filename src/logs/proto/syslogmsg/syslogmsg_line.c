@@ -151,7 +151,7 @@ static void write_rfc3164_date(struct bytes stamp, int64_t arrival, char dest[25
 }
 
 /* Returns a timestamp without a zone as if it were in UTC, or -1 if it is invalid. */
-static int64_t parse_local_time(struct bytes stamp, int64_t arrival)
+static int64_t parse_zoneless_time_as_utc(struct bytes stamp, int64_t arrival)
 {
     const size_t date_len = strlen("YYYY-MM-DDT");
     const struct bytes clock = bytes_from(stamp, time_of_day_offset(stamp));
@@ -178,7 +178,7 @@ static int64_t parse_local_time(struct bytes stamp, int64_t arrival)
 static int64_t parse_time_in_zone(struct bytes stamp,
                                   const struct syslogmsg_default_time_and_host *arrival)
 {
-    const int64_t local = parse_local_time(stamp, arrival->time);
+    const int64_t local = parse_zoneless_time_as_utc(stamp, arrival->time);
     int64_t best = -1;
     for (int64_t side = -1; local >= 0 && side <= 1; side += 2) {
         const int64_t offset_s =
@@ -195,8 +195,8 @@ static int64_t parse_time_in_zone(struct bytes stamp,
 /* Returns the time for the log line: the message's timestamp if its zone is known and the store
  * accepts it, otherwise the arrival time. Clears `*stamp` if it adds no information to the returned
  * time. */
-static int64_t time_of_message(struct bytes *stamp,
-                               const struct syslogmsg_default_time_and_host *arrival)
+static int64_t choose_log_entry_time(struct bytes *stamp,
+                                     const struct syslogmsg_default_time_and_host *arrival)
 {
     if (stamp->len == 0) {
         return arrival->time;
@@ -316,7 +316,7 @@ static bool has_digit(struct bytes text)
 
 /* Returns whether `word` has an upper-case letter before a colon, as Python's "ERROR:root:text"
  * has. The name of a Docker image is in lower case. */
-static bool has_level_prefix(struct bytes word)
+static bool has_uppercase_before_colon(struct bytes word)
 {
     const size_t colon = bytes_find(word, ':');
     for (size_t i = 0; colon < word.len && i < colon; i++) {
@@ -337,7 +337,7 @@ static bool parse_app_tag(struct bytes *text, struct syslog_header *head)
     struct bytes procid = {0};
     struct bytes app = consume_word(&rest, '[', '[');
     const bool is_whole_word =
-        head->stamp.len > 0 && starts_with_pattern(rest, "[0") && !has_level_prefix(app);
+        head->stamp.len > 0 && starts_with_pattern(rest, "[0") && !has_uppercase_before_colon(app);
     if (!is_whole_word) {
         rest = *text;
         app = consume_word(&rest, ':', '[');
@@ -406,7 +406,7 @@ void syslogmsg_parse_into_batch(struct bytes message,
             parse_rfc3164_header(&text, &head);
         }
     }
-    const int64_t time = time_of_message(&head.stamp, arrival);
+    const int64_t time = choose_log_entry_time(&head.stamp, arrival);
     struct label labels[] = {
         {BYTES_LITERAL("app"), head.app.len > 0 ? head.app : BYTES_LITERAL("syslog")},
         {BYTES_LITERAL("facility"), head.facility},
