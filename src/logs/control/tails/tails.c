@@ -157,7 +157,7 @@ static void tails_on_tick(struct loop_timer *timer)
 
 /* Frees the working memory once there are no tails on this node and no subscribed peers. Also
  * completes a pending shutdown. */
-static void free_idle_state(struct live_tail_service *tails)
+static void free_filter_and_finish_shutdown(struct live_tail_service *tails)
 {
     tails_batch_messages_free(&tails->waiting);
     tails->waiting_bytes = 0;
@@ -192,7 +192,7 @@ static void tails_update_subscriptions_and_job(struct loop_call *call)
     tail_start_history_searches(tails);
     if (!tails->filter->is_running) {
         if (list_empty(&tails->queries) && tails->subscriber_count == 0) {
-            free_idle_state(tails);
+            free_filter_and_finish_shutdown(tails);
             return;
         }
         start_filter_job(tails, tails->filter);

@@ -292,7 +292,7 @@ static void filter_batch_for_query(struct tail_encoder *encoder,
     }
 }
 
-static void assign_cpu_shares(struct tails_filter_job *filter)
+static void reset_query_cpu_budgets(struct tails_filter_job *filter)
 {
     filter->share = CPU_SHARE_MIN;
     LIST_FOREACH (link, &filter->messages) {
@@ -309,7 +309,7 @@ void tails_filter_batches(struct live_tail_service *tails)
     struct tails_filter_job *filter = tails->filter;
     struct tail_encoder encoder;
     tail_encoder_init(&encoder, tails);
-    assign_cpu_shares(filter);
+    reset_query_cpu_budgets(filter);
     LIST_FOREACH_ENTRY (const struct tails_unfiltered_log_batch, message, &filter->messages, link) {
         for (size_t i = 0; message->from == 0 && i < filter->peer_count; i++) {
             forward_subscribed_streams(tails, filter->peers[i], message);

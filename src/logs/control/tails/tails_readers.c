@@ -540,7 +540,7 @@ static struct bytes take_warnings_or_drop_reports(struct tail_reader *reader, st
 
 /* Takes the reader's next item, and returns false if there is none. Warnings and drop reports
  * alternate with messages of log lines. The caller holds the lock. */
-static bool pop_next_item(struct tail_reader *reader, struct live_tail_item *item)
+static bool pop_message_or_notices(struct tail_reader *reader, struct live_tail_item *item)
 {
     bool has_notices = reader->warnings.len > 0 || reader->dropped_count > 0;
     reader->given = has_notices && !reader->gave_notices ? NULL : pop_message(reader);
@@ -567,7 +567,7 @@ bool tail_next(struct live_tail *tail, struct live_tail_item *ret_item)
         buf_done(&reader->given_notices);
         *ret_item = (struct live_tail_item){.dropped_count = 0};
         mutex_lock(&reader->tails->lock);
-        is_some = pop_next_item(reader, ret_item);
+        is_some = pop_message_or_notices(reader, ret_item);
         mutex_unlock(&reader->tails->lock);
     } while (reader->given != NULL && reader->given->batch != 0 &&
              bsearch(&reader->given->batch, reader->shown, reader->shown_count,
