@@ -167,8 +167,8 @@ static enum err parse_sample_timestamp(struct sample_parser *sample, int64_t *re
 }
 
 /* Writes the sample of one line. Returns the same errors as parse_sample_timestamp. */
-static enum err parse_sample_line(struct bytes line, const struct promtext_target *target,
-                                  double time_unit_ms, struct batch_writer *to)
+static enum err parse_sample_into_batch(struct bytes line, const struct promtext_target *target,
+                                        double time_unit_ms, struct batch_writer *to)
 {
     uint8_t scratch[BATCH_LABELS_BYTES_MAX];
     struct sample_parser sample = {.rest = line,
@@ -228,7 +228,7 @@ enum err promtext_read(struct bytes text, const struct promtext_target *target,
         if (line.len == 0 || line.data[0] == '#') {
             continue;
         }
-        const enum err err = parse_sample_line(line, target, time_unit_ms, to);
+        const enum err err = parse_sample_into_batch(line, target, time_unit_ms, to);
         if (err != ERR_OK) {
             reject_sample(to, err, number);
         }
