@@ -97,7 +97,8 @@ static bool begin_ingest_push(const struct scrape_controller *scrape, struct ing
     return ingest_begin(scrape->ingest, scrape->controller.edge, &sender, push) == ERR_OK;
 }
 
-static void write_scrape_failure(struct concurrent_scrape_slot *slot, int64_t time, const char *why)
+static void write_scrape_failure_log_line(struct concurrent_scrape_slot *slot, int64_t time,
+                                          const char *why)
 {
     const struct node_cfg *cfg = node_config(slot->scrape->controller.node);
     struct label stream[] = {{LABEL_SERVICE, BYTES_LITERAL("flotilla-scrape")},
@@ -148,15 +149,16 @@ static void store_samples(struct concurrent_scrape_slot *slot, enum err err, str
     }
     CHECK_OK(parse_samples(slot, bytes_of_str(err == ERR_OK ? "up 1" : "up 0"), &up, NULL));
     /* `up` goes first, so that it takes precedence over a sample of the same name. */
-    scrape_series_copy_samples(series, &slot->target, buf_bytes(&up), time, &slot->push.writer);
+    scrape_series_copy_new_samples(series, &slot->target, buf_bytes(&up), time, &slot->push.writer);
     if (err == ERR_OK) {
-        scrape_series_copy_samples(series, &slot->target, buf_bytes(&samples), time,
-                                   &slot->push.writer);
+        scrape_series_copy_new_samples(series, &slot->target, buf_bytes(&samples), time,
+                                       &slot->push.writer);
     }
     buf_done(&samples);
     buf_done(&up);
     if (err != ERR_OK || note->text[0] != '\0') {
-        write_scrape_failure(slot, time, note->text[0] != '\0' ? note->text : err_text(err));
+        write_scrape_failure_log_line(slot, time,
+                                      note->text[0] != '\0' ? note->text : err_text(err));
     }
     slot->state = SLOT_STORING;
     ingest_commit(&slot->push);
@@ -306,7 +308,7 @@ static void start_series_lookup(struct scrape_controller *scrape)
 }
 
 /* Lists the other reachable nodes, each of which scrapes itself. */
-static enum err list_other_node_targets(void *context, struct table_txn *txn)
+static enum err register_other_node_targets(void *context, struct table_txn *txn)
 {
     struct scrape_controller *scrape = context;
     const struct controller_live_nodes *reachable = &scrape->reachable;
@@ -331,9 +333,9 @@ static void register_round_targets(struct scrape_controller *scrape, bool is_com
     do {
         scrape_series_register_target(&scrape->series, &target, scrape->reachable.self);
     } while (scrape_target_next(&from, &target));
-    if (node_peek(scrape->controller.edge, 0, list_other_node_targets, scrape) == ERR_OK &&
+    if (node_peek(scrape->controller.edge, 0, register_other_node_targets, scrape) == ERR_OK &&
         is_complete) {
-        scrape_series_end_target_list(&scrape->series, &scrape->reachable);
+        scrape_series_mark_unlisted_targets(&scrape->series, &scrape->reachable);
     }
 }
 

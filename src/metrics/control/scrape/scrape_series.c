@@ -53,8 +53,9 @@ static void *alloc_within_limit(struct scrape_series_tracker *tracker, size_t by
 }
 
 /* Finds a target, or creates it if `adds` is set. Returns NULL if that is not possible. */
-static struct tracked_target *find_or_add_target(struct scrape_series_tracker *tracker,
-                                                 struct bytes job, struct bytes instance, bool adds)
+static struct tracked_target *find_target_or_add_if_allowed(struct scrape_series_tracker *tracker,
+                                                            struct bytes job, struct bytes instance,
+                                                            bool adds)
 {
     uint8_t scratch[BATCH_LABELS_BYTES_MAX];
     struct buf labels = {scratch, 0, sizeof(scratch), sizeof(scratch)};
@@ -152,7 +153,7 @@ void scrape_series_register_target(struct scrape_series_tracker *tracker,
                                    const struct scrape_target *target, raft_node_id self)
 {
     struct tracked_target *tracked =
-        find_or_add_target(tracker, target->job, target->instance, true);
+        find_target_or_add_if_allowed(tracker, target->job, target->instance, true);
     if (tracked == NULL) {
         return;
     }
@@ -167,8 +168,8 @@ void scrape_series_register_target(struct scrape_series_tracker *tracker,
     tracked->is_gone = false;
 }
 
-void scrape_series_end_target_list(struct scrape_series_tracker *tracker,
-                                   const struct controller_live_nodes *reachable)
+void scrape_series_mark_unlisted_targets(struct scrape_series_tracker *tracker,
+                                         const struct controller_live_nodes *reachable)
 {
     for (struct tracked_target *at = next_target(tracker, NULL); at != NULL;
          at = next_target(tracker, at)) {
@@ -198,8 +199,9 @@ static void begin_series_stream(struct batch_writer *to, struct bytes labels)
 }
 
 /* Records a sample, and returns whether it is new. `series` may be NULL. */
-static bool track_sample_if_new(const struct scrape_series_tracker *tracker,
-                                struct tracked_series *series, int64_t time, bool has_own_time)
+static bool track_sample_and_test_if_new(const struct scrape_series_tracker *tracker,
+                                         struct tracked_series *series, int64_t time,
+                                         bool has_own_time)
 {
     if (series == NULL) {
         return true;
@@ -211,12 +213,12 @@ static bool track_sample_if_new(const struct scrape_series_tracker *tracker,
     return is_new;
 }
 
-void scrape_series_copy_samples(struct scrape_series_tracker *tracker,
-                                const struct scrape_target *target, struct bytes batch,
-                                int64_t time, struct batch_writer *to)
+void scrape_series_copy_new_samples(struct scrape_series_tracker *tracker,
+                                    const struct scrape_target *target, struct bytes batch,
+                                    int64_t time, struct batch_writer *to)
 {
     struct tracked_target *tracked =
-        find_or_add_target(tracker, target->job, target->instance, false);
+        find_target_or_add_if_allowed(tracker, target->job, target->instance, false);
     if (tracked != NULL) {
         tracked->scraped = tracker->round;
     }
@@ -225,7 +227,7 @@ void scrape_series_copy_samples(struct scrape_series_tracker *tracker,
             tracked != NULL ? find_or_add_series(tracker, tracked, labels) : NULL;
         begin_series_stream(to, labels);
         for (struct log_entry line; batch_next_line(&lines, &line);) {
-            if (track_sample_if_new(tracker, series, line.time, line.time != time)) {
+            if (track_sample_and_test_if_new(tracker, series, line.time, line.time != time)) {
                 batch_add_line(to, line.time, line.text, NULL, 0);
             }
         }
@@ -295,8 +297,8 @@ void scrape_series_end_stored_lookup(struct scrape_series_tracker *tracker,
     for (size_t i = 0; result != NULL && i < result->tally_count; i++) {
         const struct search_stream_totals *found = &result->tallies[i];
         struct tracked_target *target =
-            find_or_add_target(tracker, labels_get(found->key, SCRAPE_LABEL_JOB),
-                               labels_get(found->key, SCRAPE_LABEL_INSTANCE), false);
+            find_target_or_add_if_allowed(tracker, labels_get(found->key, SCRAPE_LABEL_JOB),
+                                          labels_get(found->key, SCRAPE_LABEL_INSTANCE), false);
         if (target != NULL && found->newest >= tracker->round_time - SCRAPE_LOOKBACK &&
             found->newest < tracker->round_time) {
             (void)find_or_add_series(tracker, target, found->key);

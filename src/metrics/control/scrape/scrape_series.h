@@ -38,14 +38,14 @@ void scrape_series_begin_round(struct scrape_series_tracker *tracker, int64_t ti
 void scrape_series_register_target(struct scrape_series_tracker *tracker,
                                    const struct scrape_target *target, raft_node_id self);
 /* Declares that the list is complete, so that all targets that are not in it have gone. */
-void scrape_series_end_target_list(struct scrape_series_tracker *tracker,
-                                   const struct controller_live_nodes *reachable);
+void scrape_series_mark_unlisted_targets(struct scrape_series_tracker *tracker,
+                                         const struct controller_live_nodes *reachable);
 
 /* Copies the samples of a scrape at `time` from `batch` to `to`. Skips a sample if its series
  * already has a sample with that timestamp, or if it has its own timestamp and is out of order. */
-void scrape_series_copy_samples(struct scrape_series_tracker *tracker,
-                                const struct scrape_target *target, struct bytes batch,
-                                int64_t time, struct batch_writer *to);
+void scrape_series_copy_new_samples(struct scrape_series_tracker *tracker,
+                                    const struct scrape_target *target, struct bytes batch,
+                                    int64_t time, struct batch_writer *to);
 /* Writes the markers of the series that have ended, as far as they fit, and forgets those series.
  * Call only after the last scrape of a round. */
 void scrape_series_mark_stale(struct scrape_series_tracker *tracker, struct batch_writer *to);

@@ -83,13 +83,14 @@ static const char *run_round(raft_node_id scraper_node, const char *page)
     if (scraper_node != NOBODY) {
         scrape_series_register_target(&all, &target, SELF);
     }
-    scrape_series_end_target_list(&all, &(struct controller_live_nodes){SELF, 2, {SELF, OTHER}});
+    scrape_series_mark_unlisted_targets(&all,
+                                        &(struct controller_live_nodes){SELF, 2, {SELF, OTHER}});
     if (page != NULL) {
         assert_int_equal(promtext_read(bytes_of_str(page),
                                        &(struct promtext_target){labels, 2, time}, &writers[0],
                                        NULL),
                          ERR_OK);
-        scrape_series_copy_samples(&all, &target, buf_bytes(&batches[0]), time, &writers[1]);
+        scrape_series_copy_new_samples(&all, &target, buf_bytes(&batches[0]), time, &writers[1]);
     }
     scrape_series_mark_stale(&all, &writers[1]);
     describe_stored_samples(&batches[1]);
