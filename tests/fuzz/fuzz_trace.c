@@ -33,7 +33,7 @@ static void feed_rows(struct trace_lookup *reading, struct bytes rows)
         buf_clear(&set);
         CHECK_OK(labels_encode(labels, COUNT_OF(labels), &set));
         row.labels = row.metadata = buf_bytes(&set);
-        trace_lookup_add_row(reading, &row);
+        trace_lookup_add_query_result(reading, &row);
     }
     buf_done(&set);
 }

@@ -3,8 +3,8 @@
  * A lookup is a short sequence of LogQL and PromQL queries, each of which may depend on the
  * results before it. This module writes the queries and the response, and the caller runs them:
  *
- *   while (trace_lookup_next_query(lookup, &query)) { trace_lookup_add_row() for each row of its
- *   result } trace_lookup_write_json()
+ *   while (trace_lookup_next_query(lookup, &query)) { trace_lookup_add_query_result() for each row
+ *   of its result } trace_lookup_write_json()
  *
  * Spans come from two sources: stored spans (span/span.h), and the gateway's access log, in which
  * each line is a span. Stored data is untrusted.
@@ -88,7 +88,7 @@ size_t trace_lookup_memory_used(const struct trace_lookup *lookup);
 /* Ends the current query, if any. Returns false if no further query is needed. */
 bool trace_lookup_next_query(struct trace_lookup *lookup, struct trace_log_store_query *ret_query);
 /* Adds a row of the current query's result. The row is copied. */
-void trace_lookup_add_row(struct trace_lookup *lookup, const struct trace_result_row *row);
+void trace_lookup_add_query_result(struct trace_lookup *lookup, const struct trace_result_row *row);
 /* Adds a warning to the response, unless the same text is there already. The text is copied. */
 void trace_lookup_warn(struct trace_lookup *lookup, const char *text);
 /* Appends the response as JSON. Call once, after the last query. `is_partial` says that a query may

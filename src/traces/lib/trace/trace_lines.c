@@ -130,7 +130,7 @@ static bool is_hex_id(struct bytes text, size_t digits)
     return at == digits && text.len == digits;
 }
 
-static void add_span(struct trace_lookup *lookup, struct trace_span *span)
+static void add_span_if_ids_are_valid(struct trace_lookup *lookup, struct trace_span *span)
 {
     if (is_hex_id(span->trace_id, TRACE_ID_DIGITS) && is_hex_id(span->id, TRACE_SPAN_ID_DIGITS)) {
         span->service = labels_get(span->process, LABEL_SERVICE);
@@ -159,7 +159,7 @@ void trace_add_stored_span(struct trace_lookup *lookup, const struct trace_resul
     span.kind = labels_get(metadata, SPAN_KIND);
     span.duration_us = parse_number_or_zero(labels_get(metadata, SPAN_DURATION));
     span.is_error = bytes_eq_str(labels_get(metadata, SPAN_STATUS), "error");
-    add_span(lookup, &span);
+    add_span_if_ids_are_valid(lookup, &span);
 }
 
 void trace_add_log_entry(struct trace_lookup *lookup, const struct trace_result_row *row)
@@ -283,6 +283,6 @@ void trace_add_gateway_span(struct trace_lookup *lookup, const struct trace_resu
         trace_arena_copy(lookup, &span.callee) &&
         join_with_spaces(lookup, &line.values[REQUEST_METHOD], 2, &span.name) &&
         build_gateway_span_json(lookup, &line, &span)) {
-        add_span(lookup, &span);
+        add_span_if_ids_are_valid(lookup, &span);
     }
 }

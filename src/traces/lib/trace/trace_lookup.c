@@ -142,7 +142,7 @@ static const struct trace_lookup_step *current_step(const struct trace_lookup *l
     return &STEPS[lookup->request.kind][lookup->step - 1];
 }
 
-static void record_limit_reached(struct trace_lookup *lookup)
+static void mark_result_truncated_or_sampled(struct trace_lookup *lookup)
 {
     const enum row_limit_effect effect = current_step(lookup)->at_limit;
     if (effect == LIMIT_SAMPLES) {
@@ -159,7 +159,7 @@ bool trace_arena_copy(struct trace_lookup *lookup, struct bytes *text)
 {
     const uint8_t *copy = arena_dup(&lookup->arena, *text);
     if (copy == NULL) {
-        record_limit_reached(lookup);
+        mark_result_truncated_or_sampled(lookup);
         return false;
     }
     text->data = copy;
@@ -170,7 +170,7 @@ bool trace_array_append(struct trace_lookup *lookup, struct buf *array, const vo
                         size_t size)
 {
     if (buf_append(array, bytes_of(item, size)) != ERR_OK) {
-        record_limit_reached(lookup);
+        mark_result_truncated_or_sampled(lookup);
         return false;
     }
     return true;
@@ -203,10 +203,10 @@ bool trace_lookup_next_query(struct trace_lookup *lookup, struct trace_log_store
     return false;
 }
 
-void trace_lookup_add_row(struct trace_lookup *lookup, const struct trace_result_row *row)
+void trace_lookup_add_query_result(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
     if (lookup->query.kind == TRACE_QUERY_LINES && lookup->rows++ >= lookup->query.limit) {
-        record_limit_reached(lookup);
+        mark_result_truncated_or_sampled(lookup);
     } else if (row->text.len <= BATCH_TEXT_MAX) {
         current_step(lookup)->add_row(lookup, row);
     }

@@ -269,7 +269,8 @@ static int compare_newest_first(const void *left, const void *right)
 }
 
 /* Returns the index of the span's trace among the first `count` spans, or `count`. */
-static size_t find_trace(const struct trace_span *spans, size_t count, struct bytes id)
+static size_t index_of_span_with_trace_id(const struct trace_span *spans, size_t count,
+                                          struct bytes id)
 {
     size_t at = 0;
     while (at < count && !bytes_eq(spans[at].trace_id, id)) {
@@ -309,7 +310,7 @@ static void choose_newest_traces(struct trace_lookup *lookup)
     trace_array_sort(&lookup->spans, sizeof(struct trace_span), compare_newest_first);
     struct trace_span *spans = TRACE_ITEMS(lookup->spans, struct trace_span);
     for (size_t i = 0; i < TRACE_COUNT(lookup->spans, struct trace_span); i++) {
-        const size_t at = find_trace(spans, count, spans[i].trace_id);
+        const size_t at = index_of_span_with_trace_id(spans, count, spans[i].trace_id);
         if (at == lookup->request.limit) {
             continue;
         }

@@ -66,8 +66,8 @@ void trace_add_call_count(struct trace_lookup *lookup, const struct trace_result
     }
 }
 
-static struct service_map_edge *find_edge_of_row(struct trace_lookup *lookup,
-                                                 const struct trace_result_row *row)
+static struct service_map_edge *find_edge_of_metric_series(struct trace_lookup *lookup,
+                                                           const struct trace_result_row *row)
 {
     const struct service_map_edge named = edge_from_labels(row);
     return find_edge(lookup, named.client, named.server);
@@ -75,7 +75,7 @@ static struct service_map_edge *find_edge_of_row(struct trace_lookup *lookup,
 
 void trace_set_failed_calls(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    struct service_map_edge *edge = find_edge_of_row(lookup, row);
+    struct service_map_edge *edge = find_edge_of_metric_series(lookup, row);
     if (edge != NULL) {
         edge->errors = fmin(sanitize_metric_value(row, 1), edge->requests);
     }
@@ -83,7 +83,7 @@ void trace_set_failed_calls(struct trace_lookup *lookup, const struct trace_resu
 
 void trace_set_p50_latency(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    struct service_map_edge *edge = find_edge_of_row(lookup, row);
+    struct service_map_edge *edge = find_edge_of_metric_series(lookup, row);
     if (edge != NULL) {
         edge->p50_us = sanitize_metric_value(row, 1e6);
     }
@@ -91,7 +91,7 @@ void trace_set_p50_latency(struct trace_lookup *lookup, const struct trace_resul
 
 void trace_set_p95_latency(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    struct service_map_edge *edge = find_edge_of_row(lookup, row);
+    struct service_map_edge *edge = find_edge_of_metric_series(lookup, row);
     if (edge != NULL) {
         edge->p95_us = sanitize_metric_value(row, 1e6);
     }

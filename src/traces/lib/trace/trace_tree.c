@@ -44,7 +44,7 @@ static int compare_span_starts(const void *left, const void *right)
     return order != 0 ? order : compare_span_identities(a, b);
 }
 
-static int compare_traces(const void *left, const void *right)
+static int compare_traces_newest_first(const void *left, const void *right)
 {
     const struct trace *a = left;
     const struct trace *b = right;
@@ -164,7 +164,7 @@ void trace_build_span_trees(struct trace_lookup *lookup)
             build_span_tree(&spans[first], end - first, &lookup->order[first]);
         (void)trace_array_append(lookup, &lookup->traces, &trace, sizeof(trace));
     }
-    trace_array_sort(&lookup->traces, sizeof(struct trace), compare_traces);
+    trace_array_sort(&lookup->traces, sizeof(struct trace), compare_traces_newest_first);
 }
 
 /* ---- log lines ------------------------------------------------------------------------------- */

@@ -32,18 +32,21 @@ static void add_search_result_rows(struct trace_lookup *lookup, const struct sea
 {
     for (size_t i = 0; i < result->line_count; i++) {
         const struct search_line *line = &result->lines[i];
-        trace_lookup_add_row(lookup, &(struct trace_result_row){.labels = line->stream,
-                                                                .time = line->time,
-                                                                .text = line->text,
-                                                                .metadata = line->metadata});
+        trace_lookup_add_query_result(lookup,
+                                      &(struct trace_result_row){.labels = line->stream,
+                                                                 .time = line->time,
+                                                                 .text = line->text,
+                                                                 .metadata = line->metadata});
     }
     for (size_t i = 0; i < result->tally_count; i++) {
-        trace_lookup_add_row(lookup, &(struct trace_result_row){.labels = result->tallies[i].key});
+        trace_lookup_add_query_result(lookup,
+                                      &(struct trace_result_row){.labels = result->tallies[i].key});
     }
     for (size_t i = 0; result->has_series && i < result->series.count; i++) {
         const struct metric_eval_series *series = &result->series.series[i];
-        trace_lookup_add_row(lookup, &(struct trace_result_row){.labels = series->labels,
-                                                                .value = series->points[0].value});
+        trace_lookup_add_query_result(
+            lookup,
+            &(struct trace_result_row){.labels = series->labels, .value = series->points[0].value});
     }
     for (size_t i = 0; i < result->warning_count; i++) {
         trace_lookup_warn(lookup, result->warnings[i]);

@@ -93,7 +93,7 @@ static void feed_row(struct trace_rig *rig, struct trace_result_row row, struct 
     }
     row.labels = bytes_of(rig->text.data, len);
     row.metadata = bytes_from(buf_bytes(&rig->text), len);
-    trace_lookup_add_row(rig->reading, &row);
+    trace_lookup_add_query_result(rig->reading, &row);
 }
 
 static void feed_span(struct trace_rig *rig, struct test_span span)
