@@ -34,8 +34,8 @@ const char *traces_cli_format_duration(uint64_t us, char dest[TRACES_CLI_DURATIO
 }
 
 /* Writes `before` and the escaped member `key` of `object`, unless that member is empty. */
-static void write_json_member(struct waterfall_printer *w, const char *before, const json_t *object,
-                              const char *key)
+static void write_prefixed_member_text(struct waterfall_printer *w, const char *before,
+                                       const json_t *object, const char *key)
 {
     struct bytes text = text_trim(json_in_text(json_object_get(object, key)));
     if (text.len > 0) {
@@ -52,8 +52,9 @@ static size_t bar_column_at_time(const struct waterfall_printer *w, uint64_t tim
 }
 
 /* Writes the columns before a row's text. `duration_us` is NULL for a point in time. */
-static void begin_row(struct waterfall_printer *w, const char *colour, uint64_t time_us,
-                      const uint64_t *duration_us, uint64_t depth)
+static void write_time_columns_and_bar(struct waterfall_printer *w, const char *colour,
+                                       uint64_t time_us, const uint64_t *duration_us,
+                                       uint64_t depth)
 {
     char offset[TRACES_CLI_DURATION_MAX + 1] = "-";
     char duration[TRACES_CLI_DURATION_MAX];
@@ -99,24 +100,25 @@ static void write_span_rows(struct waterfall_printer *w, const json_t *span)
     const uint64_t duration_us = client_number(span, "duration_us");
     const uint64_t depth = client_number(span, "depth");
     const bool is_error = json_is_true(json_object_get(span, "error"));
-    begin_row(w, is_error ? RED : "", client_number(span, "start_us"), &duration_us, depth);
-    write_json_member(w, "", span, "service");
-    write_json_member(w, " -> ", span, "callee");
-    write_json_member(w, ": ", span, "name");
+    write_time_columns_and_bar(w, is_error ? RED : "", client_number(span, "start_us"),
+                               &duration_us, depth);
+    write_prefixed_member_text(w, "", span, "service");
+    write_prefixed_member_text(w, " -> ", span, "callee");
+    write_prefixed_member_text(w, ": ", span, "name");
     if (is_error) {
         write_raw(&w->to, BYTES_LITERAL("  ERROR"));
-        write_json_member(w, " ", span, "message");
+        write_prefixed_member_text(w, " ", span, "message");
     }
     if (json_is_true(json_object_get(span, "parent_missing"))) {
-        write_json_member(w, "  (missing parent ", span, "parent_id");
+        write_prefixed_member_text(w, "  (missing parent ", span, "parent_id");
         write_u8(&w->to, ')');
     }
     write_attributes(w, w->with_attributes ? json_object_get(span, "attributes") : NULL);
     end_row(w);
     const json_t *events = w->with_attributes ? json_object_get(span, "events") : NULL;
     JSON_IN_FOREACH (event, events) {
-        begin_row(w, DIM, client_number(event, "time_us"), NULL, depth + 1);
-        write_json_member(w, "event ", event, "name");
+        write_time_columns_and_bar(w, DIM, client_number(event, "time_us"), NULL, depth + 1);
+        write_prefixed_member_text(w, "event ", event, "name");
         write_attributes(w, json_object_get(event, "attributes"));
         end_row(w);
     }
@@ -124,9 +126,10 @@ static void write_span_rows(struct waterfall_printer *w, const json_t *span)
 
 static void write_log_row(struct waterfall_printer *w, const json_t *log)
 {
-    begin_row(w, DIM, client_number(log, "time_us"), NULL, client_number(log, "depth"));
-    write_json_member(w, "log ", log, "service");
-    write_json_member(w, ": ", log, "text");
+    write_time_columns_and_bar(w, DIM, client_number(log, "time_us"), NULL,
+                               client_number(log, "depth"));
+    write_prefixed_member_text(w, "log ", log, "service");
+    write_prefixed_member_text(w, ": ", log, "text");
     end_row(w);
 }
 
@@ -136,7 +139,7 @@ static void write_waterfall_head(struct waterfall_printer *w, const json_t *trac
     char duration[TRACES_CLI_DURATION_MAX];
     char text[PIECE_BYTES_MAX];
     text_utc(w->start_us / 1000, start);
-    write_json_member(w, "Trace ", trace, "trace_id");
+    write_prefixed_member_text(w, "Trace ", trace, "trace_id");
     (void)snprintf(text, sizeof(text),
                    "  start %s  duration %s  spans %zu  log entries %zu\n\n%8s %8s  %*s  SPAN\n",
                    start, traces_cli_format_duration(w->duration_us, duration),
