@@ -218,8 +218,8 @@ static void rescan_nested_member(struct json_scan *scan, struct bytes member, st
 }
 
 /* Replaces the contents of `text` with the span's text. Returns ERR_FULL if it is too long. */
-static enum err build_span_text(struct json_scan *scan, struct parsed_zipkin_span *parsed,
-                                struct buf *text)
+static enum err build_stored_span_json(struct json_scan *scan, struct parsed_zipkin_span *parsed,
+                                       struct buf *text)
 {
     struct json_out out;
     buf_clear(text);
@@ -251,7 +251,7 @@ static void read_zipkin_span(struct json_scan *scan, int64_t now_ns, struct buf 
         read_span_member(scan, json_scan_peek(scan) == JSON_SCAN_NULL ? BYTES_LITERAL("") : key,
                          &parsed);
     }
-    const enum err err = build_span_text(scan, &parsed, text);
+    const enum err err = build_stored_span_json(scan, &parsed, text);
     if (scan->failed) {
         batch_reject_lines(to, 1, &ZIPKIN_MALFORMED);
         *scan = before;
