@@ -199,8 +199,8 @@ static bool needs_resending(const struct rule_runtime *runtime, const struct rec
 
 /* Returns whether a request is needed. `receiver` is NULL if the rule has none. The caller holds
  * the lock. */
-static bool prepare_delivery(struct rule_runtime *runtime, const struct receiver *receiver,
-                             clk_ms now_ms)
+static bool update_delivery_and_check_if_due(struct rule_runtime *runtime,
+                                             const struct receiver *receiver, clk_ms now_ms)
 {
     struct rule_notification_state *delivery = &runtime->delivery;
     const bool sends = receiver != NULL && (rule_runtime_is_sender(runtime) ||
@@ -217,7 +217,7 @@ static bool prepare_delivery(struct rule_runtime *runtime, const struct receiver
     }
     delivery->destination = destination;
     delivery->is_heartbeat_due = delivery->is_heartbeat_due && sends;
-    const bool is_needed = alerts_need_notification(&runtime->alerts, sends) ||
+    const bool is_needed = alerts_prune_and_check_if_due(&runtime->alerts, sends) ||
                            delivery->is_heartbeat_due ||
                            (sends && needs_resending(runtime, receiver, now_ms));
     if (!is_needed) {
@@ -255,7 +255,8 @@ static enum err apply_silences_and_notify(void *context, struct table_txn *txn)
     const char *problem =
         found == ERR_OK ? alert_rules_decrypt_receiver(runtime->rules, &receiver, &plain) : NULL;
     mutex_lock(&runtime->rules->lock);
-    const bool is_needed = prepare_delivery(runtime, found == ERR_OK ? &receiver : NULL, now_ms);
+    const bool is_needed =
+        update_delivery_and_check_if_due(runtime, found == ERR_OK ? &receiver : NULL, now_ms);
     alert_rules_unlock_and_publish(runtime->rules);
     struct loop *loop = runtime->rules->controller.loop;
     if (delivery->failures > 0 && loop_now(loop) < delivery->retry_at) {

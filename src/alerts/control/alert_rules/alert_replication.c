@@ -48,7 +48,7 @@ static enum err plan_saved_alerts_update(struct next_alert_store_proposal *comma
     return err;
 }
 
-static enum err remove_orphaned_saved_alerts(void *context, const char *name, struct bytes value)
+static enum err plan_orphaned_alerts_removal(void *context, const char *name, struct bytes value)
 {
     (void)value;
     struct next_alert_store_proposal *command = context;
@@ -57,7 +57,7 @@ static enum err remove_orphaned_saved_alerts(void *context, const char *name, st
                : ERR_OK;
 }
 
-static enum err remove_expired_silence(void *context, const char *id, struct bytes value)
+static enum err plan_expired_silence_removal(void *context, const char *id, struct bytes value)
 {
     struct silence silence;
     return silence_decode(value, 0, &silence) && silence.end_ms <= clk_cluster_ms()
@@ -78,14 +78,14 @@ static enum err plan_alert_command(void *context, struct table_txn *txn)
     /* While a change of the rules is unread, a record may belong to a rule that is not loaded. */
     if (command->kind == 0 && rules->must_clean_up && alert_rules_is_sender(rules) &&
         !loop_timer_is_set(&rules->read_timer)) {
-        TRY(alert_store_for_each(txn, ALERT_ITEM_RECORD, remove_orphaned_saved_alerts, command));
-        TRY(alert_store_for_each(txn, ALERT_ITEM_SILENCE, remove_expired_silence, command));
+        TRY(alert_store_for_each(txn, ALERT_ITEM_RECORD, plan_orphaned_alerts_removal, command));
+        TRY(alert_store_for_each(txn, ALERT_ITEM_SILENCE, plan_expired_silence_removal, command));
         rules->must_clean_up = command->kind != 0;
     }
     return ERR_OK;
 }
 
-static enum err reencrypt_receiver_secrets(void *context, const char *name, struct bytes value)
+static enum err plan_rekey_of_one_receiver(void *context, const char *name, struct bytes value)
 {
     struct next_alert_store_proposal *command = context;
     if (command->kind == 0) {
@@ -104,7 +104,7 @@ static enum err plan_receiver_reencryption(void *context, struct table_txn *txn)
     const bool is_leader = status->meta.leader == status->self;
     mem_free(status);
     if (is_leader) {
-        TRY(alert_store_for_each(txn, ALERT_ITEM_RECEIVER, reencrypt_receiver_secrets, command));
+        TRY(alert_store_for_each(txn, ALERT_ITEM_RECEIVER, plan_rekey_of_one_receiver, command));
     }
     command->rules->must_rekey = command->kind != 0;
     return ERR_OK;
@@ -112,7 +112,7 @@ static enum err plan_receiver_reencryption(void *context, struct table_txn *txn)
 
 static void propose_alert_command(struct loop_timer *timer);
 
-static void retry_rekey(struct alert_rules_controller *rules)
+static void schedule_rekey_retry(struct alert_rules_controller *rules)
 {
     if (rules->must_rekey) {
         loop_timer_after_if_unset(rules->controller.loop, &rules->save_timer, REKEY_RETRY_DELAY,
@@ -130,7 +130,7 @@ static void on_alert_command_done(struct controller *controller, enum err err,
     if (err == ERR_OK) {
         alert_rules_save_soon(rules);
     } else {
-        retry_rekey(rules);
+        schedule_rekey_retry(rules);
     }
 }
 
@@ -157,7 +157,7 @@ static void propose_alert_command(struct loop_timer *timer)
     }
     buf_done(&command.body);
     if (!rules->controller.is_proposing) {
-        retry_rekey(rules);
+        schedule_rekey_retry(rules);
     }
 }
 

@@ -89,7 +89,8 @@ static void load_saved_alerts_and_lock(struct rule_runtime *runtime)
 
 /* `error` is "", or describes what went wrong. Releases the lock that load_saved_alerts_and_lock
  * took. */
-static void end_evaluation(struct rule_runtime *runtime, bool has_changed, const char *error)
+static void unlock_and_report_evaluation(struct rule_runtime *runtime, bool has_changed,
+                                         const char *error)
 {
     runtime->is_evaluated = true;
     (void)err_note_set(&runtime->eval_problem, ERR_OK, "%s", error);
@@ -107,7 +108,7 @@ static void apply_evaluation(struct rule_runtime *runtime, const struct metric_e
     const bool has_changed =
         found != NULL &&
         alerts_apply_evaluation(&runtime->alerts, found, &runtime->rule, clk_cluster_ms());
-    end_evaluation(runtime, has_changed, problem);
+    unlock_and_report_evaluation(runtime, has_changed, problem);
 }
 
 /* True if the active built-in rule of `cause` has the same receiver as the rule `context`. */
@@ -121,7 +122,7 @@ static bool cause_rule_has_same_receiver(void *context, const struct problem *ca
            bytes_eq(receiver_name_of_rule(&other->rule), receiver_name_of_rule(&runtime->rule));
 }
 
-static void evaluate_problems(struct rule_runtime *runtime)
+static void evaluate_problem_based_rule(struct rule_runtime *runtime)
 {
     const struct alert_rules_controller *rules = runtime->rules;
     const struct problem_rule_inputs evaluation = {
@@ -134,7 +135,7 @@ static void evaluate_problems(struct rule_runtime *runtime)
     load_saved_alerts_and_lock(runtime);
     const bool has_changed =
         problem_alerts_apply(&runtime->problem_alerts, &evaluation, &runtime->alerts);
-    end_evaluation(runtime, has_changed, "");
+    unlock_and_report_evaluation(runtime, has_changed, "");
 }
 
 static void on_rule_evaluated(struct search *search, enum err err,
@@ -237,7 +238,7 @@ static void evaluate_next_rule(struct loop_timer *timer)
         runtime->delivery.is_heartbeat_due = true;
         apply_evaluation(runtime, &(struct metric_eval_result){0}, "");
     } else if (runtime->rule.source == RULE_SOURCE_PROBLEMS) {
-        evaluate_problems(runtime);
+        evaluate_problem_based_rule(runtime);
     } else {
         start_rule_query(runtime);
     }

@@ -148,7 +148,7 @@ bool rule_runtime_is_fallback_sender(const struct rule_runtime *runtime)
     while (reachable.ids[lower] != reachable.self) {
         lower++;
     }
-    return lower > 0 && problem_alerts_is_unreachable_from(listed, reachable.ids, lower);
+    return lower > 0 && problem_alerts_no_node_can_deliver(listed, reachable.ids, lower);
 }
 
 enum err alert_rules_collect_problems(struct problem_source *source, struct problem_list *found)

@@ -163,7 +163,7 @@ bool alert_is_in_notification(const struct alert *alert)
     return alert->state == ALERT_FIRING && !alert->is_silenced;
 }
 
-bool alerts_need_notification(struct alert_set *alerts, bool is_sender)
+bool alerts_prune_and_check_if_due(struct alert_set *alerts, bool is_sender)
 {
     bool needs_notifying = false;
     for (size_t i = alerts->count; i-- > 0;) {

@@ -75,7 +75,7 @@ size_t alerts_count_firing(const struct alert_set *alerts);
  * silenced alerts that the receiver does not know. Any other node reports only the resolution of
  * unrecorded alerts that it reported as firing. Also discards the resolved alerts that no node has
  * to report. */
-bool alerts_need_notification(struct alert_set *alerts, bool is_sender);
+bool alerts_prune_and_check_if_due(struct alert_set *alerts, bool is_sender);
 /* True if a notification lists this alert. */
 bool alert_is_in_notification(const struct alert *alert);
 /* Call alerts_mark_sent when a notification is sent, and alerts_mark_notified if the receiver

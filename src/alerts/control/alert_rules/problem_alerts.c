@@ -126,9 +126,10 @@ static clk_ms inhibited_until(const struct problem_alert_inhibitions *state,
 }
 
 /* Fills `found`, which has capacity for every problem, and returns the number of series. */
-static size_t select_problems(struct problem_alert_inhibitions *state,
-                              const struct problem_rule_inputs *evaluation,
-                              struct alert_set *alerts, struct problem_alert_series *found)
+static size_t make_series_of_uninhibited_problems(struct problem_alert_inhibitions *state,
+                                                  const struct problem_rule_inputs *evaluation,
+                                                  struct alert_set *alerts,
+                                                  struct problem_alert_series *found)
 {
     const struct problem_list *problems = evaluation->problems;
     struct problem_alert_inhibitions next = {0};
@@ -157,7 +158,7 @@ static size_t select_problems(struct problem_alert_inhibitions *state,
 }
 
 /* True if the node has started so recently that it cannot have listed the rule's problems. */
-static bool is_list_incomplete(const struct problem_rule_inputs *evaluation)
+static bool is_too_soon_after_startup(const struct problem_rule_inputs *evaluation)
 {
     for (enum problem_code code = 0; code < PROBLEM_CODE_COUNT; code++) {
         const uint64_t delay_ms = PROBLEM_KINDS[code].delay_s * UINT64_C(1000);
@@ -173,12 +174,12 @@ static bool is_list_incomplete(const struct problem_rule_inputs *evaluation)
 bool problem_alerts_apply(struct problem_alert_inhibitions *state,
                           const struct problem_rule_inputs *evaluation, struct alert_set *alerts)
 {
-    if (alerts_count_firing(alerts) > 0 && is_list_incomplete(evaluation)) {
+    if (alerts_count_firing(alerts) > 0 && is_too_soon_after_startup(evaluation)) {
         return false;
     }
     const struct problem_list *problems = evaluation->problems;
     struct problem_alert_series *found = mem_alloc_array(problems->count, sizeof(*found));
-    const size_t count = select_problems(state, evaluation, alerts, found);
+    const size_t count = make_series_of_uninhibited_problems(state, evaluation, alerts, found);
     struct metric_eval_series *series = mem_alloc_array(count, sizeof(*series));
     for (size_t i = 0; i < count; i++) {
         series[i] = (struct metric_eval_series){buf_bytes(&found[i].labels), &found[i].point, 1};
@@ -198,7 +199,7 @@ bool problem_alerts_apply(struct problem_alert_inhibitions *state,
     return has_changed;
 }
 
-bool problem_alerts_is_unreachable_from(const struct problem *undelivered, const uint32_t *nodes,
+bool problem_alerts_no_node_can_deliver(const struct problem *undelivered, const uint32_t *nodes,
                                         size_t count)
 {
     const struct problem_param *unreachable =

@@ -39,7 +39,7 @@ bool problem_alerts_apply(struct problem_alert_inhibitions *state,
                           const struct problem_rule_inputs *evaluation, struct alert_set *alerts);
 /* True if each of the nodes got no response from a receiver, according to the receiver's problem
  * notification_undelivered. A receiver that responds with an error would do so to any node. */
-bool problem_alerts_is_unreachable_from(const struct problem *undelivered, const uint32_t *nodes,
+bool problem_alerts_no_node_can_deliver(const struct problem *undelivered, const uint32_t *nodes,
                                         size_t count);
 
 #endif

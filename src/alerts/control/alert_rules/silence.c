@@ -17,9 +17,9 @@ struct silence_matcher {
     struct logql_pipeline *pipeline;
 };
 
-/* The caller must call close_silence_matcher, also after a failure. */
-static enum err open_silence_matcher(struct bytes text, struct silence_matcher *to,
-                                     struct err_note *note)
+/* The caller must call free_silence_matcher, also after a failure. */
+static enum err compile_silence_matcher(struct bytes text, struct silence_matcher *to,
+                                        struct err_note *note)
 {
     struct ql_query query;
     *to = (struct silence_matcher){0};
@@ -32,7 +32,7 @@ static enum err open_silence_matcher(struct bytes text, struct silence_matcher *
     return logql_pipeline_new(&to->selector, LOGQL_PIPELINE_COUNT, NULL, &to->pipeline, note);
 }
 
-static void close_silence_matcher(struct silence_matcher *matcher)
+static void free_silence_matcher(struct silence_matcher *matcher)
 {
     logql_pipeline_free(matcher->pipeline);
     arena_done(&matcher->arena);
@@ -50,8 +50,8 @@ static enum err check_silence(const struct silence *silence, struct err_note *no
         return err_note_set(note, ERR_BAD_INPUT, "the duration must be above 0 and at most 366d");
     }
     struct silence_matcher matcher;
-    const enum err err = open_silence_matcher(silence->matchers, &matcher, note);
-    close_silence_matcher(&matcher);
+    const enum err err = compile_silence_matcher(silence->matchers, &matcher, note);
+    free_silence_matcher(&matcher);
     return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "matchers");
 }
 
@@ -123,7 +123,7 @@ static enum err apply_silence(void *context, const char *id, struct bytes value)
     if (!silence_decode(value, state->now_ms, &silence)) {
         return ERR_OK;
     }
-    const bool is_open = open_silence_matcher(silence.matchers, &matcher, &note) == ERR_OK;
+    const bool is_open = compile_silence_matcher(silence.matchers, &matcher, &note) == ERR_OK;
     for (size_t i = 0; is_open && i < state->alerts->count; i++) {
         struct writer labels = writer_of_cleared_buf(&state->labels);
         bool matches = false;
@@ -132,7 +132,7 @@ static enum err apply_silence(void *context, const char *id, struct bytes value)
             matcher.pipeline, buf_bytes(&state->labels), &matches, &note);
         state->is_silenced[i] = state->is_silenced[i] || (err == ERR_OK && matches);
     }
-    close_silence_matcher(&matcher);
+    free_silence_matcher(&matcher);
     return ERR_OK;
 }
 

@@ -114,7 +114,7 @@ static void assert_notification(struct alert_set *alerts, bool speaks, const cha
 {
     const struct receiver receiver = {.format = RECEIVER_SLACK};
     struct notification_request request;
-    assert_true(alerts_need_notification(alerts, speaks));
+    assert_true(alerts_prune_and_check_if_due(alerts, speaks));
     assert_int_equal(
         notification_build_request(&(struct notification){&receiver, &RULE, alerts, "", NOON},
                                    &request, NULL),
@@ -132,16 +132,16 @@ static void an_alert_fires_after_its_series_has_matched_long_enough(void **state
     assert_false(apply_found_series(&alerts, "ab", 0));
     assert_false(apply_found_series(&alerts, "a", FOR_MS / 2));
     assert_false(apply_found_series(&alerts, "ab", FOR_MS - 1));
-    assert_false(alerts_need_notification(&alerts, true));
+    assert_false(alerts_prune_and_check_if_due(&alerts, true));
     assert_true(apply_found_series(&alerts, "ab", FOR_MS));
     assert_int_equal(alerts_count_firing(&alerts), 1);
     assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
     alerts_mark_notified(&alerts);
-    assert_false(alerts_need_notification(&alerts, true));
+    assert_false(alerts_prune_and_check_if_due(&alerts, true));
     assert_true(apply_found_series(&alerts, "", FOR_MS + 1));
     assert_notification(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
     alerts_mark_notified(&alerts);
-    assert_false(alerts_need_notification(&alerts, true));
+    assert_false(alerts_prune_and_check_if_due(&alerts, true));
     assert_int_equal(alerts.count, 0);
     alert_set_free(&alerts);
 }
@@ -159,7 +159,7 @@ static void a_notification_is_retried_and_later_changes_follow(void **state)
     alerts_mark_notified(&alerts);
     assert_notification(&alerts, true, "resolved: r is 7 `{s=\\\"?\\\"}`");
     alerts_mark_notified(&alerts);
-    assert_false(alerts_need_notification(&alerts, true));
+    assert_false(alerts_prune_and_check_if_due(&alerts, true));
     assert_true(apply_found_series(&alerts, "<", 2 * FOR_MS + 2));
     assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
     alert_set_free(&alerts);
@@ -171,12 +171,12 @@ static void a_former_sender_resolves_only_the_alerts_it_has_notified(void **stat
     struct alert_set alerts = {0};
     (void)apply_found_series(&alerts, "a", 0);
     (void)apply_found_series(&alerts, "ab", FOR_MS);
-    assert_false(alerts_need_notification(&alerts, false));
+    assert_false(alerts_prune_and_check_if_due(&alerts, false));
     assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
     alerts_mark_notified(&alerts);
     (void)apply_found_series(&alerts, "ab", 2 * FOR_MS);
     (void)apply_found_series(&alerts, "a", 2 * FOR_MS + 1);
-    assert_false(alerts_need_notification(&alerts, false));
+    assert_false(alerts_prune_and_check_if_due(&alerts, false));
     (void)apply_found_series(&alerts, "", 2 * FOR_MS + 2);
     assert_notification(&alerts, false, "resolved: r is 7 `{s=\\\"a\\\"}`");
     alert_set_free(&alerts);
@@ -217,10 +217,10 @@ static void a_standby_keeps_a_resolution_until_the_sender_has_delivered_it(void 
     alerts_mark_notified(&sender);
     replicate_record(&sender, &standby);
     assert_int_equal(alerts_count_firing(&standby), 2);
-    assert_false(alerts_need_notification(&standby, true));
+    assert_false(alerts_prune_and_check_if_due(&standby, true));
 
     (void)apply_found_series(&standby, "", FOR_MS + 1);
-    assert_false(alerts_need_notification(&standby, false));
+    assert_false(alerts_prune_and_check_if_due(&standby, false));
     (void)apply_found_series(&sender, "b", FOR_MS + 1);
     alerts_mark_sent(&sender);
     alerts_mark_notified(&sender);

@@ -162,12 +162,12 @@ static void a_node_sends_for_those_that_cannot_reach_the_receiver(void **state)
     static const uint32_t NODES[] = {1, 70};
     struct problem problem = {.params = {PROBLEM_NUMBER("unreachable", 1)}};
     problem_add_involved_node(&problem, 1);
-    assert_true(problem_alerts_is_unreachable_from(&problem, NODES, 1));
-    assert_false(problem_alerts_is_unreachable_from(&problem, NODES, 2));
+    assert_true(problem_alerts_no_node_can_deliver(&problem, NODES, 1));
+    assert_false(problem_alerts_no_node_can_deliver(&problem, NODES, 2));
     problem_add_involved_node(&problem, 70);
-    assert_true(problem_alerts_is_unreachable_from(&problem, NODES, 2));
+    assert_true(problem_alerts_no_node_can_deliver(&problem, NODES, 2));
     problem.params[0].number = 0; /* the receiver responds with an error */
-    assert_false(problem_alerts_is_unreachable_from(&problem, NODES, 1));
+    assert_false(problem_alerts_no_node_can_deliver(&problem, NODES, 1));
 }
 
 int main(void)
