@@ -81,7 +81,7 @@ void alerts_api_list_alerts(const struct web_ask *request)
     api_read_render(request, render_alerts);
 }
 
-static enum err encode_receiver(void *context, struct table_txn *txn)
+static enum err encode_put_receiver_command(void *context, struct table_txn *txn)
 {
     const struct alert_put_request *put = context;
     struct receiver receiver = {.name = put->request->rest};
@@ -97,10 +97,10 @@ static enum err encode_receiver(void *context, struct table_txn *txn)
 
 void alerts_api_change_receiver(const struct web_ask *request)
 {
-    alerts_api_put_or_delete_item(request, ALERT_ITEM_RECEIVER, encode_receiver);
+    alerts_api_put_or_delete_item(request, ALERT_ITEM_RECEIVER, encode_put_receiver_command);
 }
 
-static enum err encode_silence(void *context, struct table_txn *txn)
+static enum err encode_put_silence_command(void *context, struct table_txn *txn)
 {
     const struct alert_put_request *put = context;
     struct silence silence = {.start_ms = clk_cluster_ms(),
@@ -117,7 +117,7 @@ static enum err encode_silence(void *context, struct table_txn *txn)
 
 void alerts_api_change_silence(const struct web_ask *request)
 {
-    alerts_api_put_or_delete_item(request, ALERT_ITEM_SILENCE, encode_silence);
+    alerts_api_put_or_delete_item(request, ALERT_ITEM_SILENCE, encode_put_silence_command);
 }
 
 /* ---- test notifications ---------------------------------------------------------------------- */
@@ -139,7 +139,7 @@ struct test_notification_target {
     struct err_note note;
 };
 
-static enum err write_test_request(void *context, struct table_txn *txn)
+static enum err build_test_notification_request(void *context, struct table_txn *txn)
 {
     struct test_notification_target *target = context;
     struct rule rule = {.receiver = target->receiver};
@@ -211,7 +211,7 @@ void alerts_api_test_notification(const struct web_ask *request)
         err = err_note_set(&target.note, ERR_BAD_INPUT, "name a receiver or a rule, not both");
     }
     if (err == ERR_OK) {
-        err = node_peek(request->frontend->web->edge, 0, write_test_request, &target);
+        err = node_peek(request->frontend->web->edge, 0, build_test_notification_request, &target);
     }
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "%s",

@@ -244,7 +244,7 @@ static enum err keep_rule_webhook(struct table_txn *txn, struct bytes name, stru
     return ERR_OK;
 }
 
-static enum err encode_rule(void *context, struct table_txn *txn)
+static enum err encode_put_rule_command(void *context, struct table_txn *txn)
 {
     const struct alert_put_request *put = context;
     struct rule rule = {.every_ms = RULE_EVERY_DEFAULT_MS};
@@ -288,7 +288,7 @@ static enum err encode_rule(void *context, struct table_txn *txn)
 
 void alerts_api_change_rule(const struct web_ask *request)
 {
-    alerts_api_put_or_delete_item(request, ALERT_ITEM_RULE, encode_rule);
+    alerts_api_put_or_delete_item(request, ALERT_ITEM_RULE, encode_put_rule_command);
 }
 
 static enum err encode_builtin_options(void *context, struct table_txn *txn)
