@@ -64,7 +64,8 @@ struct cli_alerts_json_body_field {
 int cli_alerts_send_json(const struct cli_work *work, enum http1_method method, const char *prefix,
                          const char *name, const struct cli_alerts_json_body_field *fields);
 /* Asks for confirmation, and deletes the path `prefix` followed by the command's argument. */
-int cli_alerts_remove_item(const struct cli_work *work, const char *prefix, const char *noun);
+int cli_alerts_confirm_and_remove(const struct cli_work *work, const char *prefix,
+                                  const char *noun);
 /* Sends a test notification. `key` says what the argument names: "receiver" or "rule". */
 int cli_alerts_send_test(const struct cli_work *work, const char *key);
 

@@ -50,7 +50,7 @@ int cli_alerts_send_json(const struct cli_work *work, enum http1_method method, 
     return code;
 }
 
-int cli_alerts_remove_item(const struct cli_work *work, const char *prefix, const char *noun)
+int cli_alerts_confirm_and_remove(const struct cli_work *work, const char *prefix, const char *noun)
 {
     char target[CLIENT_TARGET_MAX];
     const char *name = work->words.at[0];
@@ -281,7 +281,7 @@ int cli_receivers_set(const struct cli_work *work)
 
 int cli_receivers_rm(const struct cli_work *work)
 {
-    return cli_alerts_remove_item(work, ALERTS_PATH "/receivers/", "receiver");
+    return cli_alerts_confirm_and_remove(work, ALERTS_PATH "/receivers/", "receiver");
 }
 
 int cli_receivers_test(const struct cli_work *work)
@@ -362,5 +362,5 @@ int cli_silences_add(const struct cli_work *work)
 
 int cli_silences_rm(const struct cli_work *work)
 {
-    return cli_alerts_remove_item(work, ALERTS_PATH "/silences/", "silence");
+    return cli_alerts_confirm_and_remove(work, ALERTS_PATH "/silences/", "silence");
 }

@@ -36,7 +36,7 @@ static enum err append_rule_problem(const char *name, const json_t *rule, struct
 }
 
 /* Hides the control characters from offset `at` on, also if writing the line failed with `err`. */
-static enum err end_details_line(struct buf *to, size_t at, enum err err)
+static enum err sanitize_and_end_line(struct buf *to, size_t at, enum err err)
 {
     text_hide_controls(to->data + at, to->len - at);
     TRY(err);
@@ -50,13 +50,13 @@ static enum err append_rule_details(const json_t *rule, struct buf *to)
     const char *name = client_text(rule, "name");
     JSON_IN_FOREACH (alert, json_object_get(rule, "alerts")) {
         const size_t at = to->len;
-        TRY(end_details_line(to, at, append_alert_details(name, alert, to)));
+        TRY(sanitize_and_end_line(to, at, append_alert_details(name, alert, to)));
     }
     if (client_text(rule, "problem")[0] == '\0') {
         return ERR_OK;
     }
     const size_t at = to->len;
-    return end_details_line(to, at, append_rule_problem(name, rule, to));
+    return sanitize_and_end_line(to, at, append_rule_problem(name, rule, to));
 }
 
 static int print_rules(const struct cli_work *work, const json_t *rules)
@@ -144,7 +144,7 @@ int cli_rules_set(const struct cli_work *work)
 
 int cli_rules_rm(const struct cli_work *work)
 {
-    return cli_alerts_remove_item(work, CLI_RULE_TARGET, "alerting rule");
+    return cli_alerts_confirm_and_remove(work, CLI_RULE_TARGET, "alerting rule");
 }
 
 int cli_rules_test(const struct cli_work *work)
