@@ -50,7 +50,7 @@ static int report_write_failure(const struct client *client)
 }
 
 /* Returns the folder of archives, which is created if necessary, or -1 with errno set. */
-static int create_folder(const char *backup_path)
+static int open_or_create_archive_folder(const char *backup_path)
 {
     struct stat parent;
     const int parent_fd = archive_open_parent(backup_path);
@@ -134,7 +134,7 @@ static int download_piece(struct archive_download *download)
 }
 
 /* Verifies the downloaded file, and gives it its final name. */
-static int commit_download(struct archive_download *download, const char *part_name)
+static int verify_and_rename_download(struct archive_download *download, const char *part_name)
 {
     struct progress progress = {0};
     struct artifact_store_op task = {.hash = download->list->entries[download->index].hash,
@@ -177,7 +177,7 @@ static int download_archive(struct archive_download *download)
         code = download_piece(download);
     }
     if (code == CLIENT_OK && download->missing_cause == NULL) {
-        code = commit_download(download, part_name);
+        code = verify_and_rename_download(download, part_name);
     }
     (void)close(download->fd);
     (void)unlinkat(download->folder_fd, part_name, 0);
@@ -217,7 +217,7 @@ int archive_backup_save(const struct client *client, const struct archive_list *
         return CLIENT_OK;
     }
     struct archive_download download = {
-        .client = client, .list = list, .folder_fd = create_folder(backup_path)};
+        .client = client, .list = list, .folder_fd = open_or_create_archive_folder(backup_path)};
     if (download.folder_fd < 0) {
         return report_write_failure(client);
     }
@@ -279,7 +279,7 @@ static enum err mark_archives_used_by_backup(const char *dir_path, const char *n
 }
 
 /* Returns an object whose keys are the names of the archives and partial downloads in `folder`. */
-static json_t *list_folder(DIR *folder)
+static json_t *list_archive_files(DIR *folder)
 {
     json_t *names = json_object();
     for (const struct dirent *file = readdir(folder); file != NULL; file = readdir(folder)) {
@@ -296,7 +296,7 @@ static json_t *list_folder(DIR *folder)
 static void prune_folder(const char *title, const char *dir_path, DIR *dir, DIR *folder)
 {
     struct err_note note = {{0}};
-    json_t *unused = list_folder(folder);
+    json_t *unused = list_archive_files(folder);
     enum err err = ERR_OK;
     size_t deleted = 0;
     while (err == ERR_OK && json_object_size(unused) > 0) {

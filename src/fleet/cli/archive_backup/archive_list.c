@@ -53,7 +53,8 @@ static void add_archives_of_release(struct archive_list_reader *reader, const st
     }
 }
 
-static void add_fleet_row(struct archive_list_reader *reader, const struct fleet_row *row)
+static void collect_archives_from_fleet_row(struct archive_list_reader *reader,
+                                            const struct fleet_row *row)
 {
     char id[FLEET_ID_MAX];
     if (row->kind == FLEET_INSTANCE && row->instance.desired != FLEET_GONE) {
@@ -71,8 +72,8 @@ static void add_fleet_row(struct archive_list_reader *reader, const struct fleet
     }
 }
 
-static enum err read_stored_row(void *context, enum table_id stored, struct bytes key,
-                                struct bytes value)
+static enum err decode_backup_row(void *context, enum table_id stored, struct bytes key,
+                                  struct bytes value)
 {
     struct archive_list_reader *reader = context;
     struct table_applied applied;
@@ -84,7 +85,7 @@ static enum err read_stored_row(void *context, enum table_id stored, struct byte
     } else if (table_in_state(stored, reader->side, &table) && table == TABLE_FLEET &&
                fleet_key_decode(key, &row)) {
         TRY(fleet_value_decode(value, &row));
-        add_fleet_row(reader, &row);
+        collect_archives_from_fleet_row(reader, &row);
     }
     return ERR_OK;
 }
@@ -123,7 +124,7 @@ enum err archive_list_read(const char *backup_path, struct archive_list *list,
     struct snapshot_info info;
     TRY(snapshot_dir_look(directory, &dir, note));
     struct archive_list_reader reader = {.list = list, .running = json_object()};
-    const struct snapshot_rows rows = {.row = read_stored_row, .context = &reader};
+    const struct snapshot_rows rows = {.row = decode_backup_row, .context = &reader};
     cli_progress_step(0, "reading the releases in %s", name);
     enum err err = snapshot_parts_get(dir, name, &parts, note);
     if (err == ERR_OK) {
