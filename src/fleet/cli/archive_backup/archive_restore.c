@@ -41,7 +41,7 @@ static enum err copy_into_store(const struct artifact_store *store,
                                len < 0 ? strerrordesc_np(errno) : "the file has changed");
             break;
         }
-        err = artifact_store_write(&task, offset, bytes_of(piece, (size_t)len));
+        err = artifact_store_write_partial(&task, offset, bytes_of(piece, (size_t)len));
         offset += (uint64_t)len;
         cli_progress_add((uint64_t)len);
     }

@@ -160,7 +160,7 @@ static void run_step_on_worker(struct job *job)
     if (op->step == ARTIFACT_SYNC_VERIFY) {
         op->err = artifact_store_verify(task, &op->offset);
     } else if (op->step == ARTIFACT_SYNC_WRITE) {
-        op->err = artifact_store_write(task, op->offset, buf_bytes(&op->piece));
+        op->err = artifact_store_write_partial(task, op->offset, buf_bytes(&op->piece));
     } else if (op->step == ARTIFACT_SYNC_COMMIT) {
         op->err = artifact_store_commit(task);
     } else if (op->step == ARTIFACT_SYNC_UNPACK) {

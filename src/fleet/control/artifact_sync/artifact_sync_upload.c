@@ -297,7 +297,7 @@ static void write_upload(struct job *job)
     const struct bytes piece = buf_bytes(&upload->buffered);
     upload->err = upload->is_patch
                       ? artifact_store_apply_patch(&upload->task, &upload->patch, piece)
-                      : artifact_store_write(&upload->task, upload->offset, piece);
+                      : artifact_store_write_partial(&upload->task, upload->offset, piece);
     if (upload->err == ERR_OK && upload->is_ended) {
         upload->err = artifact_store_commit(&upload->task);
     }

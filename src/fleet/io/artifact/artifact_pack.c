@@ -222,7 +222,7 @@ static bool is_excluded(struct artifact_packer *p, const char *name, bool is_dir
     return strcmp(name, ".git") == 0 || !is_selected_path(p);
 }
 
-static bool is_data_directory(int fd)
+static bool is_node_data_directory(int fd)
 {
     return faccessat(fd, "identity", F_OK, 0) == 0 && faccessat(fd, "lock", F_OK, 0) == 0 &&
            faccessat(fd, "snapshots", F_OK, 0) == 0;
@@ -326,10 +326,10 @@ static enum err pack_directory(struct artifact_packer *p, int at, const char *na
     }
     enum err err = ERR_OK;
     if (is_top) {
-        err = is_data_directory(fd)
+        err = is_node_data_directory(fd)
                   ? err_note_set(p->note, ERR_BAD_INPUT, "%s is a node's data directory", name)
                   : pack_children(p, dir);
-    } else if (is_data_directory(fd)) {
+    } else if (is_node_data_directory(fd)) {
         warn_about_file(p, "was skipped: it is a node's data directory");
     } else if (p->depth + 1 == ARTIFACT_DEPTH_MAX) {
         err = fail_size_limit(p, "99 directories in a path");

@@ -119,7 +119,7 @@ static enum err append_patch_output(struct artifact_store_op *task,
     if (patch->written + piece.len > ARTIFACT_SMALL_BYTES_MAX) {
         return err_note_set(&task->note, ERR_CORRUPT, "the artifact exceeds the limit of 4 GiB");
     }
-    TRY(artifact_store_write(task, patch->written, piece));
+    TRY(artifact_store_write_partial(task, patch->written, piece));
     patch->written += piece.len;
     return ERR_OK;
 }

@@ -45,7 +45,7 @@ struct artifact_patch_state {
 };
 
 /* Applies the next piece of a patch to the task's partial file. Returns ERR_CORRUPT if the base is
- * missing or the patch does not fit it, and the errors of artifact_store_write. */
+ * missing or the patch does not fit it, and the errors of artifact_store_write_partial. */
 ERR_CHECKED enum err artifact_store_apply_patch(struct artifact_store_op *task,
                                                 struct artifact_patch_state *patch,
                                                 struct bytes piece);

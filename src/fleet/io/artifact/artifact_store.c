@@ -172,7 +172,8 @@ enum err artifact_store_wait_for_space(void *self, uint64_t bytes, struct err_no
 
 /* ---- packed artifacts ------------------------------------------------------------------------ */
 
-enum err artifact_store_write(struct artifact_store_op *task, uint64_t offset, struct bytes piece)
+enum err artifact_store_write_partial(struct artifact_store_op *task, uint64_t offset,
+                                      struct bytes piece)
 {
     char path[ARTIFACT_STORE_PATH_MAX];
     if (offset == 0) {
@@ -218,7 +219,7 @@ enum err artifact_store_check_hash(struct artifact_store_op *task, int fd)
 
 /* Checks the file's SHA-256 against the task's hash, and removes the file if it is corrupt. A valid
  * file is also synced, because a process that died may not have done that. */
-static enum err verify_and_sync_file(struct artifact_store_op *task, const char *path)
+static enum err sync_file_or_delete_if_corrupt(struct artifact_store_op *task, const char *path)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
@@ -240,7 +241,7 @@ static enum err verify_and_sync_file(struct artifact_store_op *task, const char 
 enum err artifact_store_commit(struct artifact_store_op *task)
 {
     char path[ARTIFACT_STORE_PATH_MAX];
-    TRY(verify_and_sync_file(task, artifact_store_path(task, ARTIFACT_PARTIAL, path)));
+    TRY(sync_file_or_delete_if_corrupt(task, artifact_store_path(task, ARTIFACT_PARTIAL, path)));
     return rename_durably(task, path, ARTIFACT_PACKED);
 }
 
@@ -251,7 +252,7 @@ enum err artifact_store_verify(struct artifact_store_op *task, uint64_t *ret_par
     *ret_part_bytes = stat(artifact_store_path(task, ARTIFACT_PARTIAL, path), &part) == 0
                           ? (uint64_t)part.st_size
                           : 0;
-    TRY(verify_and_sync_file(task, artifact_store_path(task, ARTIFACT_PACKED, path)));
+    TRY(sync_file_or_delete_if_corrupt(task, artifact_store_path(task, ARTIFACT_PACKED, path)));
     return rename_durably(task, path, ARTIFACT_PACKED);
 }
 

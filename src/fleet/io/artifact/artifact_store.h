@@ -74,8 +74,8 @@ ERR_CHECKED enum err artifact_store_wait_for_space(void *self, uint64_t bytes,
 ERR_CHECKED enum err artifact_store_check_hash(struct artifact_store_op *task, int fd);
 
 /* Truncates the partial file to `offset` and appends `piece`. */
-ERR_CHECKED enum err artifact_store_write(struct artifact_store_op *task, uint64_t offset,
-                                          struct bytes piece);
+ERR_CHECKED enum err artifact_store_write_partial(struct artifact_store_op *task, uint64_t offset,
+                                                  struct bytes piece);
 /* Verifies the partial file and renames it to the artifact's final name. If its hash is wrong,
  * removes the file and returns ERR_CORRUPT. */
 ERR_CHECKED enum err artifact_store_commit(struct artifact_store_op *task);

@@ -391,17 +391,17 @@ static void only_a_verified_artifact_gets_its_final_name(void **state)
     OK(artifact_store_open(&store, "out", count_found, found, &note));
     struct artifact_store_op task = {.store = &store, .hash = packed.hash, .progress = &progress};
 
-    OK(artifact_store_write(&task, 0, bytes_from(all, 1)));
+    OK(artifact_store_write_partial(&task, 0, bytes_from(all, 1)));
     assert_int_equal(artifact_store_commit(&task), ERR_CORRUPT);
-    OK(artifact_store_write(&task, 0, bytes_of(bytes, 10)));
+    OK(artifact_store_write_partial(&task, 0, bytes_of(bytes, 10)));
     assert_int_equal(artifact_store_verify(&task, &part), ERR_NOT_FOUND);
     assert_int_equal(part, 10);
-    OK(artifact_store_write(&task, part, bytes_from(all, part)));
+    OK(artifact_store_write_partial(&task, part, bytes_from(all, part)));
     OK(artifact_store_commit(&task));
 
     task.min_free_bytes = UINT64_MAX;
     assert_int_equal(artifact_store_unpack(&task), ERR_NO_SPACE);
-    assert_int_equal(artifact_store_write(&task, 0, all), ERR_NO_SPACE);
+    assert_int_equal(artifact_store_write_partial(&task, 0, all), ERR_NO_SPACE);
     assert_int_equal(rmdir("out/releases"), 0);
     task.min_free_bytes = 0;
     OK(artifact_store_unpack(&task));
@@ -409,7 +409,7 @@ static void only_a_verified_artifact_gets_its_final_name(void **state)
     assert_true(is_hash_of(path, packed.hash));
 
     task.part = 7;
-    OK(artifact_store_write(&task, 0, all));
+    OK(artifact_store_write_partial(&task, 0, all));
     OK(artifact_store_open(&store, "out", count_found, found, &note));
     assert_memory_equal(found, ((unsigned[]){0, 1, 1}), sizeof(found));
     assert_int_equal(mode_of(artifact_store_path(&task, ARTIFACT_PARTIAL, path)), 0);
@@ -525,7 +525,7 @@ static void a_patch_has_about_the_changed_files_and_must_give_the_hash(void **st
     (void)snprintf(store.root, sizeof(store.root), "%s", root);
     read_and_close(pack("in", NULL, 0, &old), &packed);
     struct artifact_store_op task = {.store = &store, .hash = old.hash, .progress = &progress};
-    OK(artifact_store_write(&task, 0, buf_bytes(&packed)));
+    OK(artifact_store_write_partial(&task, 0, buf_bytes(&packed)));
     OK(artifact_store_commit(&task));
     buf_done(&packed);
     buf_init(&index, ARTIFACT_INDEX_MAX);
