@@ -21,25 +21,25 @@ enum {
 
 /* ---- items ----------------------------------------------------------------------------------- */
 
-static bool item_has_hash(const struct map_node *node, const void *hash)
+static bool artifact_has_hash(const struct map_node *node, const void *hash)
 {
     const struct tracked_artifact *item =
         CONTAINER_OF_CONST(node, struct tracked_artifact, by_hash);
     return memcmp(&item->hash, hash, sizeof(item->hash)) == 0;
 }
 
-struct tracked_artifact *artifact_sync_find_item(struct artifact_sync *artifacts,
-                                                 const struct artifact_hash *hash)
+struct tracked_artifact *artifact_sync_find_artifact(struct artifact_sync *artifacts,
+                                                     const struct artifact_hash *hash)
 {
     struct map_node *node =
-        map_find(&artifacts->by_hash, get_u64(hash->bytes), item_has_hash, hash);
+        map_find(&artifacts->by_hash, get_u64(hash->bytes), artifact_has_hash, hash);
     return node == NULL ? NULL : CONTAINER_OF(node, struct tracked_artifact, by_hash);
 }
 
-struct tracked_artifact *artifact_sync_ensure_item(struct artifact_sync *artifacts,
-                                                   const struct artifact_hash *hash)
+struct tracked_artifact *artifact_sync_find_or_add_artifact(struct artifact_sync *artifacts,
+                                                            const struct artifact_hash *hash)
 {
-    struct tracked_artifact *item = artifact_sync_find_item(artifacts, hash);
+    struct tracked_artifact *item = artifact_sync_find_artifact(artifacts, hash);
     if (item != NULL) {
         return item;
     }
@@ -56,7 +56,7 @@ struct tracked_artifact *artifact_sync_ensure_item(struct artifact_sync *artifac
     return item;
 }
 
-static void free_item(struct tracked_artifact *item)
+static void free_tracked_artifact(struct tracked_artifact *item)
 {
     loop_call_cancel(&item->step_call);
     list_remove(&item->queued);
@@ -65,10 +65,10 @@ static void free_item(struct tracked_artifact *item)
     mem_free(item);
 }
 
-static void free_items(struct artifact_sync *artifacts)
+static void free_tracked_artifacts(struct artifact_sync *artifacts)
 {
     LIST_FOREACH_SAFE (link, after, &artifacts->items) {
-        free_item(CONTAINER_OF(link, struct tracked_artifact, link));
+        free_tracked_artifact(CONTAINER_OF(link, struct tracked_artifact, link));
     }
     map_done(&artifacts->by_hash);
 }
@@ -84,7 +84,7 @@ bool artifact_sync_has_waiters(const struct tracked_artifact *item)
     return !list_empty(&item->waiting) || item->requester_count > 0;
 }
 
-static bool is_item_in_use(const struct tracked_artifact *item)
+static bool is_artifact_in_use(const struct tracked_artifact *item)
 {
     return item->runs_here || artifact_sync_has_waiters(item) || !list_empty(&item->holding);
 }
@@ -167,7 +167,7 @@ static bool is_storage_form_removable(const struct tracked_artifact *item,
         form >= ARTIFACT_UNPACKED ? ARTIFACT_SYNC_LIVE : ARTIFACT_SYNC_ENDED;
     const clk_ns used = item->used[form == ARTIFACT_PARTIAL ? ARTIFACT_PACKED : form];
     const clk_ns now = loop_now(artifacts->controller.loop);
-    if (!item->has[form] || artifacts->is_stale || is_item_in_use(item)) {
+    if (!item->has[form] || artifacts->is_stale || is_artifact_in_use(item)) {
         return false;
     }
     if (is_disk_low) {
@@ -185,7 +185,7 @@ static void remove_unused_artifact_files(struct tracked_artifact *item)
     char name[ARTIFACT_NAME_MAX];
     for (enum artifact_storage_form form = 0; form < ARTIFACT_FORMS; form++) {
         if (is_storage_form_removable(item, form, item->is_evictable) &&
-            (op != NULL || (op = artifact_sync_op_new(item)) != NULL)) {
+            (op != NULL || (op = artifact_sync_op_new_or_enqueue(item)) != NULL)) {
             op->removes[form] = true;
             op->form = form;
             item->has[form] = false;
@@ -196,11 +196,11 @@ static void remove_unused_artifact_files(struct tracked_artifact *item)
                   artifact_format_name(&item->hash, name), item->is_evictable ? "room" : "unused");
     }
     if (op != NULL) {
-        artifact_sync_op_run(op, ARTIFACT_SYNC_REMOVE);
+        artifact_sync_op_start_step(op, ARTIFACT_SYNC_REMOVE);
     }
 }
 
-static void run_next_step(struct loop_call *call)
+static void reconcile_artifact(struct loop_call *call)
 {
     struct tracked_artifact *item = CONTAINER_OF(call, struct tracked_artifact, step_call);
     const struct artifact_sync *artifacts = item->artifacts;
@@ -216,13 +216,13 @@ static void run_next_step(struct loop_call *call)
                            !item->has[ARTIFACT_PACKED];
     if ((wanted != ARTIFACT_FORMS || item->requester_count > 0 || is_missed) &&
         loop_now(artifacts->controller.loop) >= item->retry_at) {
-        struct artifact_sync_operation *op = artifact_sync_op_new(item);
+        struct artifact_sync_operation *op = artifact_sync_op_new_or_enqueue(item);
         if (op != NULL && wanted != ARTIFACT_FORMS && artifact_sync_is_verified(item)) {
             op->form = wanted;
-            artifact_sync_op_run(op,
-                                 wanted == missing ? ARTIFACT_SYNC_UNPACK : ARTIFACT_SYNC_REPAIR);
+            artifact_sync_op_start_step(op, wanted == missing ? ARTIFACT_SYNC_UNPACK
+                                                              : ARTIFACT_SYNC_REPAIR);
         } else if (op != NULL) {
-            artifact_sync_op_run(op, ARTIFACT_SYNC_VERIFY);
+            artifact_sync_op_start_step(op, ARTIFACT_SYNC_VERIFY);
         }
     } else {
         remove_unused_artifact_files(item);
@@ -242,9 +242,9 @@ static void schedule_periodic_pass(struct artifact_sync *artifacts)
     }
 }
 
-void artifact_sync_schedule_step(struct tracked_artifact *item)
+void artifact_sync_schedule_reconcile(struct tracked_artifact *item)
 {
-    loop_defer(item->artifacts->controller.loop, &item->step_call, run_next_step);
+    loop_defer(item->artifacts->controller.loop, &item->step_call, reconcile_artifact);
     schedule_periodic_pass(item->artifacts);
 }
 
@@ -263,16 +263,16 @@ void artifact_sync_request_local_copy(struct artifact_sync *artifacts,
                                       struct artifact_sync_unpacked_dir_request *request)
 {
     CHECK(request->item == NULL && form != ARTIFACT_PARTIAL);
-    request->item = artifact_sync_ensure_item(artifacts, hash);
+    request->item = artifact_sync_find_or_add_artifact(artifacts, hash);
     request->form = form;
     request->item->retry_at = 0;
     list_push_back(&request->item->waiting, &request->link);
-    artifact_sync_schedule_step(request->item);
+    artifact_sync_schedule_reconcile(request->item);
 }
 
-const char *artifact_sync_file_path(const struct artifact_sync *artifacts,
-                                    const struct artifact_hash *hash,
-                                    char dest[ARTIFACT_STORE_PATH_MAX])
+const char *artifact_sync_packed_file_path(const struct artifact_sync *artifacts,
+                                           const struct artifact_hash *hash,
+                                           char dest[ARTIFACT_STORE_PATH_MAX])
 {
     return artifact_store_path(
         &(struct artifact_store_op){.store = &artifacts->store, .hash = *hash}, ARTIFACT_PACKED,
@@ -314,7 +314,8 @@ static enum err mark_referenced_artifacts(void *context, const struct fleet_row 
     const enum artifact_release_reference_level need = is_live ? ARTIFACT_SYNC_LIVE : ended;
     struct artifact_hash hashes[ARTIFACT_SYNC_LIST_MAX];
     for (size_t i = artifact_sync_hashes_of_release(&of.release, hashes); i-- > 0;) {
-        struct tracked_artifact *item = artifact_sync_ensure_item(scan->artifacts, &hashes[i]);
+        struct tracked_artifact *item =
+            artifact_sync_find_or_add_artifact(scan->artifacts, &hashes[i]);
         item->need = need > item->need ? need : item->need;
         item->runs_here |= runs_here;
     }
@@ -392,7 +393,7 @@ static void update_last_used(struct tracked_artifact *item)
     if (item->need != ARTIFACT_SYNC_UNREFERENCED || artifacts->status.meta.leader == 0) {
         item->referenced_at = now;
     }
-    if (is_item_in_use(item)) {
+    if (is_artifact_in_use(item)) {
         item->used[ARTIFACT_PACKED] = now;
         item->used[ARTIFACT_UNPACKED] = now;
         item->used[ARTIFACT_LAYER] = now;
@@ -403,7 +404,8 @@ static bool is_artifact_absent_and_unneeded(const struct tracked_artifact *item)
 {
     return !item->has[ARTIFACT_PARTIAL] && !item->has[ARTIFACT_PACKED] &&
            !item->has[ARTIFACT_UNPACKED] && !item->has[ARTIFACT_LAYER] &&
-           item->need == ARTIFACT_SYNC_UNREFERENCED && item->op == NULL && !is_item_in_use(item);
+           item->need == ARTIFACT_SYNC_UNREFERENCED && item->op == NULL &&
+           !is_artifact_in_use(item);
 }
 
 static void on_periodic_pass(struct loop_timer *timer)
@@ -421,7 +423,7 @@ static void on_periodic_pass(struct loop_timer *timer)
     }
     LIST_FOREACH_ENTRY_SAFE (struct tracked_artifact, item, &artifacts->items, link) {
         if (is_artifact_absent_and_unneeded(item)) {
-            free_item(item);
+            free_tracked_artifact(item);
             continue;
         }
         update_last_used(item);
@@ -431,7 +433,7 @@ static void on_periodic_pass(struct loop_timer *timer)
         spare += is_storage_form_removable(item, ARTIFACT_PACKED, true) ? item->bytes : 0;
         spare += is_storage_form_removable(item, ARTIFACT_UNPACKED, true) ? item->bytes : 0;
         spare += is_storage_form_removable(item, ARTIFACT_LAYER, true) ? item->bytes : 0;
-        artifact_sync_schedule_step(item);
+        artifact_sync_schedule_reconcile(item);
     }
     atomic_store_explicit(&artifacts->evictable_bytes, spare, memory_order_relaxed);
     artifact_sync_scrub(artifacts);
@@ -460,14 +462,14 @@ static void close_artifact_sync(struct controller *controller)
         artifact_sync_op_free(CONTAINER_OF(link, struct artifact_sync_operation, link));
     }
     loop_timer_cancel(controller->loop, &artifacts->pass_timer);
-    free_items(artifacts);
+    free_tracked_artifacts(artifacts);
     controller_end(controller);
 }
 
 static void on_stored_artifact_found(void *self, const struct artifact_hash *hash,
                                      enum artifact_storage_form form, uint64_t bytes)
 {
-    struct tracked_artifact *item = artifact_sync_ensure_item(self, hash);
+    struct tracked_artifact *item = artifact_sync_find_or_add_artifact(self, hash);
     item->has[form] = true;
     item->bytes = form == ARTIFACT_PACKED ? bytes : item->bytes;
 }
@@ -490,7 +492,7 @@ enum err artifact_sync_start(struct node *node, const struct artifact_sync_cfg *
     enum err err = artifact_store_open(&artifacts->store, node_config(node)->data_dir,
                                        on_stored_artifact_found, artifacts, note);
     if (err != ERR_OK) {
-        free_items(artifacts);
+        free_tracked_artifacts(artifacts);
         mem_free(artifacts);
         return err;
     }

@@ -82,9 +82,9 @@ void artifact_sync_request_local_copy(struct artifact_sync *artifacts,
                                       enum artifact_storage_form form,
                                       struct artifact_sync_unpacked_dir_request *request);
 /* Writes to `dest` the path of an artifact's file, which may not exist, and returns `dest`. */
-const char *artifact_sync_file_path(const struct artifact_sync *artifacts,
-                                    const struct artifact_hash *hash,
-                                    char dest[ARTIFACT_STORE_PATH_MAX]);
+const char *artifact_sync_packed_file_path(const struct artifact_sync *artifacts,
+                                           const struct artifact_hash *hash,
+                                           char dest[ARTIFACT_STORE_PATH_MAX]);
 /* Withdraws a request made with artifact_sync_request_dir; this is also required after a failure.
  * Does nothing if the request is not active. */
 void artifact_sync_cancel_request(struct artifact_sync_unpacked_dir_request *request);

@@ -132,7 +132,7 @@ static void on_piece_received(struct artifact_sync_operation *op, struct bytes r
                        : ERR_OK;
     op->size = size;
     if (err == ERR_OK) {
-        artifact_sync_op_run(op, ARTIFACT_SYNC_WRITE);
+        artifact_sync_op_start_step(op, ARTIFACT_SYNC_WRITE);
     } else {
         artifact_sync_op_end(op, err);
     }
@@ -241,7 +241,7 @@ static void on_store_request(struct tracked_artifact *item, struct lanes_node_th
     }
     item->used[ARTIFACT_PACKED] = loop_now(item->artifacts->controller.loop);
     send_empty_message(item->artifacts, from, ARTIFACT_MSG_BUSY, &item->hash);
-    artifact_sync_schedule_step(item);
+    artifact_sync_schedule_reconcile(item);
 }
 
 /* ---- lane callbacks -------------------------------------------------------------------------- */
@@ -254,7 +254,7 @@ static void on_copy_message(struct lanes_handler *handler, struct lanes_node_thr
     if (!artifact_sync_decode_message(body, &message)) {
         return;
     }
-    struct tracked_artifact *item = artifact_sync_find_item(artifacts, &message.hash);
+    struct tracked_artifact *item = artifact_sync_find_artifact(artifacts, &message.hash);
     const bool is_source = item != NULL && is_fetching_from(item->op, from.node);
     if (message.kind == ARTIFACT_MSG_FETCH) {
         on_piece_requested(artifacts, from, &message);
@@ -263,7 +263,7 @@ static void on_copy_message(struct lanes_handler *handler, struct lanes_node_thr
     } else if (message.kind == ARTIFACT_MSG_MISSING && is_source) {
         try_next_source(item->op);
     } else if (message.kind == ARTIFACT_MSG_STORE) {
-        on_store_request(artifact_sync_ensure_item(artifacts, &message.hash), from);
+        on_store_request(artifact_sync_find_or_add_artifact(artifacts, &message.hash), from);
     } else if (message.kind == ARTIFACT_MSG_VERIFY && item != NULL && item->has[ARTIFACT_PACKED]) {
         item->verified_until = 0;
         on_store_request(item, from);

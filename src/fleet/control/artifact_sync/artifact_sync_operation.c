@@ -68,7 +68,7 @@ enum err artifact_sync_check_space(struct artifact_sync *artifacts, struct node_
 
 /* ---- starting and ending operations ---------------------------------------------------------- */
 
-struct artifact_sync_operation *artifact_sync_op_new(struct tracked_artifact *item)
+struct artifact_sync_operation *artifact_sync_op_new_or_enqueue(struct tracked_artifact *item)
 {
     struct artifact_sync *artifacts = item->artifacts;
     const bool is_awaited = artifact_sync_has_waiters(item);
@@ -105,7 +105,8 @@ void artifact_sync_op_free(struct artifact_sync_operation *op)
     mem_free(op);
 }
 
-static void record_failure(struct tracked_artifact *item, enum err err, const struct err_note *note)
+static void record_artifact_failure(struct tracked_artifact *item, enum err err,
+                                    const struct err_note *note)
 {
     const bool is_layer = item->op->form == ARTIFACT_LAYER;
     const char *text = note->text[0] != '\0' ? note->text : err_text(err);
@@ -139,14 +140,14 @@ void artifact_sync_op_end(struct artifact_sync_operation *op, enum err err)
     struct tracked_artifact *item = op->item;
     struct list *next = list_pop_front(&item->artifacts->queue);
     if (err != ERR_OK) {
-        record_failure(item, err, &op->task.note);
+        record_artifact_failure(item, err, &op->task.note);
     } else if (op->step != ARTIFACT_SYNC_REMOVE) {
         item->retry_delay = 0;
     }
     artifact_sync_op_free(op);
-    artifact_sync_schedule_step(item);
+    artifact_sync_schedule_reconcile(item);
     if (next != NULL) {
-        artifact_sync_schedule_step(CONTAINER_OF(next, struct tracked_artifact, queued));
+        artifact_sync_schedule_reconcile(CONTAINER_OF(next, struct tracked_artifact, queued));
     }
 }
 
@@ -226,7 +227,7 @@ static void on_step_done(struct job *job)
         if (op->offset < op->size) {
             artifact_sync_fetch_piece(op);
         } else {
-            artifact_sync_op_run(op, ARTIFACT_SYNC_COMMIT);
+            artifact_sync_op_start_step(op, ARTIFACT_SYNC_COMMIT);
         }
     } else {
         if (op->step == ARTIFACT_SYNC_UNPACK) {
@@ -281,7 +282,7 @@ static void choose_file_mtime(struct artifact_sync_operation *op)
     }
 }
 
-void artifact_sync_op_run(struct artifact_sync_operation *op, enum artifact_sync_step step)
+void artifact_sync_op_start_step(struct artifact_sync_operation *op, enum artifact_sync_step step)
 {
     op->step = step;
     op->job.work = run_step_on_worker;

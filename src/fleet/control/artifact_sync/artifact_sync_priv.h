@@ -178,12 +178,12 @@ struct artifact_sync {
 /* ---- artifact_sync.c ------------------------------------------------------------------------- */
 
 /* Returns the item for `hash`, or NULL if this node does not know the artifact. */
-struct tracked_artifact *artifact_sync_find_item(struct artifact_sync *artifacts,
-                                                 const struct artifact_hash *hash);
-struct tracked_artifact *artifact_sync_ensure_item(struct artifact_sync *artifacts,
-                                                   const struct artifact_hash *hash);
+struct tracked_artifact *artifact_sync_find_artifact(struct artifact_sync *artifacts,
+                                                     const struct artifact_hash *hash);
+struct tracked_artifact *artifact_sync_find_or_add_artifact(struct artifact_sync *artifacts,
+                                                            const struct artifact_hash *hash);
 /* Schedules the item's next step for the end of the current loop iteration. */
-void artifact_sync_schedule_step(struct tracked_artifact *item);
+void artifact_sync_schedule_reconcile(struct tracked_artifact *item);
 bool artifact_sync_is_verified(const struct tracked_artifact *item);
 bool artifact_sync_has_waiters(const struct tracked_artifact *item);
 /* True if `node` must keep every artifact that a release refers to. */
@@ -200,10 +200,10 @@ void artifact_sync_set_disk_limits(struct node_edge *edge, bool may_evict,
 ERR_CHECKED enum err artifact_sync_check_space(struct artifact_sync *artifacts,
                                                struct node_edge *edge, uint64_t bytes,
                                                struct artifact_store_op *task);
-/* Allocates the operation for `item`, to be started with artifact_sync_op_run. Returns NULL if
- * too many operations are in progress; the item is then queued and evaluated again later. */
-struct artifact_sync_operation *artifact_sync_op_new(struct tracked_artifact *item);
-void artifact_sync_op_run(struct artifact_sync_operation *op, enum artifact_sync_step step);
+/* Allocates the operation for `item`, to be started with artifact_sync_op_start_step. Returns NULL
+ * if too many operations are in progress; the item is then queued and evaluated again later. */
+struct artifact_sync_operation *artifact_sync_op_new_or_enqueue(struct tracked_artifact *item);
+void artifact_sync_op_start_step(struct artifact_sync_operation *op, enum artifact_sync_step step);
 /* Ends and frees the operation. If `err` is a failure, the task's note must describe it. */
 void artifact_sync_op_end(struct artifact_sync_operation *op, enum err err);
 /* Waits for the operation's job to finish and frees the operation, without notifying any

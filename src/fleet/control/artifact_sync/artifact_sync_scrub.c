@@ -23,17 +23,18 @@ static void on_directory_verified(struct job *job)
 {
     struct artifact_sync *artifacts = CONTAINER_OF(job, struct artifact_sync, scrubber.job);
     struct artifact_sync_scrubber *scrubber = &artifacts->scrubber;
-    struct tracked_artifact *item = artifact_sync_find_item(artifacts, &scrubber->task.hash);
+    struct tracked_artifact *item = artifact_sync_find_artifact(artifacts, &scrubber->task.hash);
     scrubber->is_running = false;
     node_add_scrub_stats(artifacts->controller.node, job->progress.bytes, 0, 0);
     if (scrubber->err == ERR_CORRUPT && item != NULL) {
         item->needs_repair[scrubber->form] = true;
-        artifact_sync_schedule_step(item);
+        artifact_sync_schedule_reconcile(item);
     }
     artifact_sync_scrub(artifacts);
 }
 
-static void verify_directory(struct tracked_artifact *item, enum artifact_storage_form form)
+static void start_directory_verification(struct tracked_artifact *item,
+                                         enum artifact_storage_form form)
 {
     struct artifact_sync *artifacts = item->artifacts;
     struct artifact_sync_scrubber *scrubber = &artifacts->scrubber;
@@ -76,7 +77,7 @@ void artifact_sync_scrub(struct artifact_sync *artifacts)
                                 !item->needs_repair[form] && item->op == NULL;
             item->is_unscrubbed[form] = false;
             if (is_due) {
-                verify_directory(item, form);
+                start_directory_verification(item, form);
                 return;
             }
         }

@@ -287,7 +287,7 @@ static enum err suggest_node_with_space(struct node_edge *edge, struct err_note 
                         cause.text, suggested);
 }
 
-static void write_upload(struct job *job)
+static void write_or_discard_upload_on_worker(struct job *job)
 {
     struct artifact_sync_upload *upload = CONTAINER_OF(job, struct artifact_sync_upload, job);
     if (upload->removes) {
@@ -324,7 +324,7 @@ static void on_upload_written(struct job *job)
     }
 }
 
-static void run_upload_job(struct artifact_sync_upload *upload)
+static void start_upload_write_job(struct artifact_sync_upload *upload)
 {
     upload->runs = jobs_run(node_jobs(upload->edge), &upload->job) == ERR_OK;
     if (!upload->runs) {
@@ -360,7 +360,7 @@ bool artifact_sync_put_write(struct artifact_sync_replicated_put *put, struct by
     if (upload->buffered.len < UPLOAD_WRITE) {
         return true;
     }
-    run_upload_job(upload);
+    start_upload_write_job(upload);
     return false;
 }
 
@@ -369,7 +369,7 @@ void artifact_sync_put_end(struct artifact_sync_replicated_put *put)
     struct artifact_sync_upload *upload = put->upload;
     upload->is_ended = true;
     if (upload->offset + upload->buffered.len > 0) {
-        run_upload_job(upload);
+        start_upload_write_job(upload);
     } else {
         start_replication(upload);
     }
@@ -394,17 +394,18 @@ enum err artifact_sync_put_start(struct artifact_sync *artifacts, struct node_ed
         return err_note_set(note, suggest_node_with_space(edge, &task.note), "%s", task.note.text);
     }
     struct artifact_sync_upload *upload = mem_alloc(sizeof(*upload));
-    *upload = (struct artifact_sync_upload){
-        .job = {.work = write_upload, .done = on_upload_written, .rank = JOB_RELEASE},
-        .put = put,
-        .thread = thread,
-        .edge = edge,
-        .node = artifacts->controller.node,
-        .store = artifacts->store,
-        .task = task,
-        .is_patch = info->is_patch,
-        .is_for_this_node = info->is_for_this_node,
-        .patch = {.base = info->base}};
+    *upload = (struct artifact_sync_upload){.job = {.work = write_or_discard_upload_on_worker,
+                                                    .done = on_upload_written,
+                                                    .rank = JOB_RELEASE},
+                                            .put = put,
+                                            .thread = thread,
+                                            .edge = edge,
+                                            .node = artifacts->controller.node,
+                                            .store = artifacts->store,
+                                            .task = task,
+                                            .is_patch = info->is_patch,
+                                            .is_for_this_node = info->is_for_this_node,
+                                            .patch = {.base = info->base}};
     upload->task.store = &upload->store;
     upload->task.progress = &upload->job.progress;
     upload->task.part = 1 + atomic_fetch_add_explicit(&artifacts->uploads, 1, memory_order_relaxed);

@@ -58,8 +58,8 @@ static enum err load_image_config(struct supervised_instance *it, struct err_not
     }
     buf_init(&json, IMAGE_CONFIG_BYTES_MAX);
     arena_reset(&image->arena);
-    enum err err = file_read(artifact_sync_file_path(it->supervisor->deps.artifacts, &hash, path),
-                             &json, note);
+    enum err err = file_read(
+        artifact_sync_packed_file_path(it->supervisor->deps.artifacts, &hash, path), &json, note);
     if (err == ERR_OK) {
         err = image_config_parse(buf_bytes(&json), &image->arena, &image->config, note);
     } else {
