@@ -16,7 +16,7 @@ rows = [
   {'layer': 'io', 'names': ['artifact'], 'timeout': 180,
     'link_args': '-Wl,--wrap=ZSTD_compressStream2,--wrap=EVP_DigestUpdate,--wrap=file_write_fd'},
   {'layer': 'io', 'names': ['container'],
-    'link_args': '-Wl,--wrap=container_bundle_make,--wrap=cgroup_lift_limits,--wrap=cgroup_join'},
+    'link_args': '-Wl,--wrap=container_bundle_make,--wrap=cgroup_lift_memory_and_pid_limits,--wrap=cgroup_join'},
   {'layer': 'io', 'names': ['shim'], 'backends': loop_backends, 'timeout': 120},
   {'layer': 'cli', 'names': ['compose']},
   {'layer': 'control', 'names': ['load_report'], 'with': node_rigs, 'backend': 'epoll', 'timeout': 600},

@@ -128,7 +128,7 @@ bool cgroup_apply_limits(const struct cgroup *group, const struct cgroup_limits 
                               clamp_value(limits->pids, 1, PIDS_MAX)));
 }
 
-void cgroup_lift_limits(const struct cgroup *group)
+void cgroup_lift_memory_and_pid_limits(const struct cgroup *group)
 {
     const char *memory = group->paths[CGROUP_MEMORY];
     if (memory != NULL && group->unified[CGROUP_MEMORY]) {

@@ -46,12 +46,12 @@ struct cgroup {
 
 /* Creates the cgroup `name`, or opens it if it exists, with whichever controllers are available
  * (possibly none). `proc` is the mount point of procfs, normally "/proc". */
-void cgroup_open(struct cgroup *group, const char *proc, const char *name);
+void cgroup_open_or_create(struct cgroup *group, const char *proc, const char *name);
 /* False if cgroup_open_child would keep systemd from restarting the server. In version 2, the unit
  * must disable the controllers of its group after each stop, which the kernel rejects while a child
  * group passes them on. A unit that disables those first sets CGROUP_NESTING_VARIABLE. */
 bool cgroup_allows_nesting(const char *proc);
-/* Like cgroup_open, for a child of `parent`. */
+/* Like cgroup_open_or_create, for a child of `parent`. */
 void cgroup_open_child(struct cgroup *group, const struct cgroup *parent, const char *name);
 /* Frees the handle. The cgroup itself continues to exist. */
 void cgroup_close(struct cgroup *group);
@@ -61,7 +61,7 @@ bool cgroup_has_controller(const struct cgroup *group, enum cgroup_controller pa
  * with errno set if the kernel rejects a write. */
 bool cgroup_apply_limits(const struct cgroup *group, const struct cgroup_limits *limits);
 /* Removes the limits on memory and processes, until the next cgroup_apply_limits. */
-void cgroup_lift_limits(const struct cgroup *group);
+void cgroup_lift_memory_and_pid_limits(const struct cgroup *group);
 /* Moves the calling process, which must have only one thread, into the group. */
 bool cgroup_join(const struct cgroup *group);
 
@@ -82,7 +82,7 @@ uint64_t cgroup_memory_for_services(const struct cgroup *parent, uint64_t machin
 /* Returns the bytes of the group and its children that the kernel cannot reclaim without swap. */
 uint64_t cgroup_unreclaimable_memory(const struct cgroup *group);
 /* Returns the highest cgroup_unreclaimable_memory of the children that have no memory limit. */
-uint64_t cgroup_largest_unlimited_child(const struct cgroup *parent);
+uint64_t cgroup_max_unlimited_child_memory(const struct cgroup *parent);
 
 /* Returns the CPU time that the group has used, or 0 if CPU accounting is unavailable. */
 clk_ns cgroup_cpu_time(const struct cgroup *group);

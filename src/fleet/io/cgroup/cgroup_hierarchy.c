@@ -185,7 +185,7 @@ static void create_group_for_controller(struct cgroup *group,
     }
 }
 
-void cgroup_open(struct cgroup *group, const char *proc, const char *name)
+void cgroup_open_or_create(struct cgroup *group, const char *proc, const char *name)
 {
     struct proc_cgroup_and_mountinfo lists = {.proc = proc};
     *group = (struct cgroup){0};

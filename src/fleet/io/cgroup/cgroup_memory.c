@@ -44,7 +44,7 @@ uint64_t cgroup_unreclaimable_memory(const struct cgroup *group)
     return read_unreclaimable(group->paths[CGROUP_MEMORY], group->unified[CGROUP_MEMORY]);
 }
 
-uint64_t cgroup_largest_unlimited_child(const struct cgroup *parent)
+uint64_t cgroup_max_unlimited_child_memory(const struct cgroup *parent)
 {
     const char *dir = parent->paths[CGROUP_MEMORY];
     const bool unified = parent->unified[CGROUP_MEMORY];

@@ -378,7 +378,7 @@ enum err container_start(const struct container *container,
     struct cgroup_limits early = *container->limits;
     early.pids = 0;
     TRY(container_bundle_make(container, run, note));
-    cgroup_lift_limits(container->cgroup);
+    cgroup_lift_memory_and_pid_limits(container->cgroup);
     TRY(run_runtime(container, run, "create", note));
     TRY(read_init_pid(&init, note));
     TRY(check_program_exists(container, init, run->argv[0], note));

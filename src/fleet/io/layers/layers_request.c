@@ -156,7 +156,7 @@ static void enable_cgroup_controllers_early(void)
     struct cgroup group;
     char name[32];
     (void)snprintf(name, sizeof(name), "flotilla.layer.%d", (int)getpid());
-    cgroup_open(&group, "/proc", name);
+    cgroup_open_or_create(&group, "/proc", name);
     cgroup_remove(&group);
 }
 

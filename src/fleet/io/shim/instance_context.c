@@ -193,7 +193,7 @@ static void open_cgroups(struct cgroup *parent, struct cgroup *group, const char
     if (!cgroup_allows_nesting("/proc")) {
         cgroup_close(parent);
         cgroup_close(group);
-        cgroup_open(group, "/proc", tag);
+        cgroup_open_or_create(group, "/proc", tag);
         return;
     }
     char name[64];
@@ -205,7 +205,7 @@ static void open_cgroups(struct cgroup *parent, struct cgroup *group, const char
     for (int i = 0; i < CGROUP_TRIES && !is_complete; i++) {
         cgroup_close(parent);
         cgroup_close(group);
-        cgroup_open(parent, "/proc", name);
+        cgroup_open_or_create(parent, "/proc", name);
         cgroup_open_child(group, parent, tag);
         is_complete = true;
         for (enum cgroup_controller part = 0; part < CGROUP_CONTROLLERS; part++) {

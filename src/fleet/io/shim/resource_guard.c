@@ -349,7 +349,7 @@ enum err memory_guard_check(const struct instance_context *context, clk_ns *chec
         return ERR_OK;
     }
     /* The total is read again last, because a larger instance may be ending right now. */
-    const uint64_t largest = cgroup_largest_unlimited_child(all);
+    const uint64_t largest = cgroup_max_unlimited_child_memory(all);
     const uint64_t own = cgroup_unreclaimable_memory(&context->cgroup);
     if (own < largest || cgroup_unreclaimable_memory(all) < threshold) {
         return ERR_OK;

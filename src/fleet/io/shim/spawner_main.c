@@ -78,7 +78,7 @@ static _Noreturn void serve_request(const struct wire_message *message, struct w
     }
     /* The cgroup of a shim from before feature version 4 has no parent. */
     struct cgroup earlier;
-    cgroup_open(&earlier, "/proc", tag);
+    cgroup_open_or_create(&earlier, "/proc", tag);
     cgroup_remove(&earlier);
     instance_clean_up(tag);
     _exit(wire_send(fds->fds[WIRE_FD_LISTENER], message, NULL) == ERR_OK ? 0 : 1);

@@ -1012,7 +1012,7 @@ static void cgroup2_has_limits_and_usage_beside_the_leaf(void **state)
     put_file("sys/unit/a/memory.stat", "anon 1\ninactive_file 200\n");
     put_file("sys/unit/a/memory.events", "oom 4\noom_kill 3\n");
     char *proc = mem_strdup(path_of("proc"));
-    cgroup_open(&group, proc, "a");
+    cgroup_open_or_create(&group, proc, "a");
     /* Though they were listed: only a write waits for another process that is giving them. */
     assert_int_equal(text_at(path_of("sys/unit/cgroup.subtree_control"))[0], '+');
     assert_true(cgroup_apply_limits(&group, &(struct cgroup_limits){500, 1500, 1000000, 9}));
@@ -1034,13 +1034,13 @@ static void cgroup2_moves_no_process_of_a_shared_group(void **state)
     char *proc = mem_strdup(path_of("proc"));
     create_fake_cgroup2_tree("0::/box/unit\n", "bash\n");
     put_file("sys/unit/" CGROUP_LEAF "/cgroup.procs", "");
-    cgroup_open(&group, proc, "a");
+    cgroup_open_or_create(&group, proc, "a");
     assert_true(cgroup_has_controller(&group, CGROUP_FREEZER) &&
                 !cgroup_has_controller(&group, CGROUP_MEMORY));
     assert_string_equal(text_at(path_of("sys/unit/" CGROUP_LEAF "/cgroup.procs")), "");
     cgroup_close(&group);
     put_file("proc/8/comm", "flotilla-spawne\n");
-    cgroup_open(&group, proc, "a");
+    cgroup_open_or_create(&group, proc, "a");
     assert_string_equal(text_at(path_of("sys/unit/" CGROUP_LEAF "/cgroup.procs")), "8");
     cgroup_close(&group);
     mem_free(proc);
