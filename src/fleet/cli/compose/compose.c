@@ -130,7 +130,8 @@ void compose_set_output(struct compose_service *service, const char *path, const
     (void)json_object_set_new(parent, dot != NULL ? dot + 1 : path, json_string(text));
 }
 
-void compose_append_output(struct compose_service *service, const char *path, const char *text)
+void compose_append_output_if_new(struct compose_service *service, const char *path,
+                                  const char *text)
 {
     json_t *list = compose_get_or_create_output_key(service, path, JSON_ARRAY);
     JSON_IN_FOREACH (item, list) {
@@ -266,7 +267,7 @@ static void translate_dependencies(struct compose_service *service)
             compose_add_report_message(service, COMPOSE_WARNING, "depends_on: %s is not imported",
                                        name);
         } else {
-            compose_append_output(service, "after", other->name);
+            compose_append_output_if_new(service, "after", other->name);
         }
         (void)json_object_del(dependency, "condition");
         (void)json_object_del(dependency, "required");
@@ -299,7 +300,7 @@ static void report_untranslated_project_keys(struct compose_project *project)
     compose_report_untranslated(&top, "", rest);
 }
 
-static enum err write_result(struct compose_project *project)
+static enum err write_service_file_and_report(struct compose_project *project)
 {
     struct compose_result *result = project->result;
     struct writer w = writer_of(&result->file);
@@ -360,14 +361,15 @@ static enum err translate_project(struct compose_project *project, struct err_no
         compose_report_untranslated(&project->services[i], "", project->services[i].in);
     }
     report_untranslated_project_keys(project);
-    if (write_result(project) != ERR_OK) {
+    if (write_service_file_and_report(project) != ERR_OK) {
         return err_note_set(note, ERR_TOO_LARGE, "the service file would exceed 8 MiB");
     }
     return ERR_OK;
 }
 
 /* Parses the input. Compose doubles every $ in its output, so that it can read the output again. */
-static enum err parse_config(struct bytes config, json_t **ret_root, struct err_note *note)
+static enum err unescape_and_parse_config(struct bytes config, json_t **ret_root,
+                                          struct err_note *note)
 {
     struct buf scratch;
     struct buf plain;
@@ -398,7 +400,7 @@ enum err compose_translate(struct bytes config, const char *dir, const char *hom
     *result = (struct compose_result){.files = json_object()};
     buf_init(&result->file, COMPOSE_BYTES_MAX);
     buf_init(&result->report, COMPOSE_BYTES_MAX);
-    TRY(parse_config(config, &project.in, note));
+    TRY(unescape_and_parse_config(config, &project.in, note));
     project.kept = json_array();
     const enum err err = translate_project(&project, note);
     mem_free(project.services);

@@ -161,9 +161,9 @@ static int run_compose(const struct client *client, const struct flag_words *fil
     return code;
 }
 
-static int read_config(const struct cli_call *call, const struct client *client,
-                       const struct flag_words *files, const struct import_options *options,
-                       struct buf *config)
+static int read_or_generate_compose_config(const struct cli_call *call, const struct client *client,
+                                           const struct flag_words *files,
+                                           const struct import_options *options, struct buf *config)
 {
     struct err_note note = {{0}};
     const char *first = files->count > 0 ? files->at[0] : "";
@@ -288,7 +288,7 @@ static int import_compose(const struct cli_call *call)
         return code;
     }
     buf_init(&config, COMPOSE_BYTES_MAX);
-    code = read_config(call, &client, &files, &options, &config);
+    code = read_or_generate_compose_config(call, &client, &files, &options, &config);
     if (code == CLIENT_OK) {
         code = translate_and_write_project(&client, &options, buf_bytes(&config));
     }

@@ -122,7 +122,7 @@ static void translate_one_to_one_keys(struct compose_service *service)
                 (void)json_array_extend(
                     compose_get_or_create_output_key(service, DIRECT[i].to, JSON_ARRAY), list);
             } else if (list != NULL && strcmp(DIRECT[i].from, "entrypoint") == 0) {
-                compose_append_output(service, DIRECT[i].to, "");
+                compose_append_output_if_new(service, DIRECT[i].to, "");
             }
             continue;
         }
@@ -138,7 +138,7 @@ static void translate_one_to_one_keys(struct compose_service *service)
     }
 }
 
-static void translate_signal(struct compose_service *service)
+static void translate_stop_signal(struct compose_service *service)
 {
     static const char *const SIGNALS[][2] = {{"TERM", "15"}, {"INT", "2"},   {"QUIT", "3"},
                                              {"HUP", "1"},   {"USR1", "10"}, {"USR2", "12"}};
@@ -164,7 +164,7 @@ void compose_translate_process(struct compose_service *service)
     const char *name;
     json_t *limit;
     translate_one_to_one_keys(service);
-    translate_signal(service);
+    translate_stop_signal(service);
     json_t *ulimits = compose_take_key(project, service->in, "ulimits", JSON_OBJECT);
     json_object_foreach(ulimits, name, limit)
     {
@@ -179,10 +179,11 @@ void compose_translate_process(struct compose_service *service)
     JSON_IN_FOREACH (host, hosts) {
         const struct bytes text = json_in_text(host);
         const size_t sign = bytes_find(text, '=');
-        compose_append_output(service, "container.hosts",
-                              sign == text.len ? compose_sprintf(project, "%.*s", BYTES_PRINT(text))
-                                               : compose_sprintf(project, "%.*s:%s", (int)sign,
-                                                                 text.data, text.data + sign + 1));
+        compose_append_output_if_new(
+            service, "container.hosts",
+            sign == text.len
+                ? compose_sprintf(project, "%.*s", BYTES_PRINT(text))
+                : compose_sprintf(project, "%.*s:%s", (int)sign, text.data, text.data + sign + 1));
     }
 }
 
@@ -281,8 +282,8 @@ static void translate_health(struct compose_service *service)
         compose_set_output(service, "health.ready.run", json_string_value(json_array_get(test, 0)));
     } else {
         if (is_shell) {
-            compose_append_output(service, "health.ready.exec", "/bin/sh");
-            compose_append_output(service, "health.ready.exec", "-c");
+            compose_append_output_if_new(service, "health.ready.exec", "/bin/sh");
+            compose_append_output_if_new(service, "health.ready.exec", "-c");
         }
         (void)json_array_extend(
             compose_get_or_create_output_key(service, "health.ready.exec", JSON_ARRAY), test);

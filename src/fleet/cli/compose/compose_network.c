@@ -27,7 +27,7 @@ static bool add_port(struct compose_service *service, unsigned port, const char 
     if (main_port == NULL && suffix[0] == '\0') {
         compose_set_output(service, "port", text);
     } else if (!bytes_eq_str(json_in_text(main_port), text)) {
-        compose_append_output(service, "expose", text);
+        compose_append_output_if_new(service, "expose", text);
     }
     json_t *exposed = json_object_get(service->out, "expose");
     const size_t count = json_array_size(exposed) + (json_object_get(service->out, "port") != NULL);
@@ -70,7 +70,7 @@ static void translate_port(struct compose_service *service, json_t *entry)
             "on every node",
             address);
     } else {
-        compose_append_output(
+        compose_append_output_if_new(
             service, "publish",
             compose_sprintf(project, "%u:%u%s", read_port(published), target, suffix));
         compose_add_report_message(
@@ -283,7 +283,7 @@ static void add_alias(struct compose_service *service, const char *text)
                                    text, owner);
     } else if (strcmp(lower, service->name) != 0) {
         (void)json_object_set_new(project->hosts, lower, json_string(service->original));
-        compose_append_output(service, "aliases", lower);
+        compose_append_output_if_new(service, "aliases", lower);
     }
     mem_free(lower);
 }

@@ -71,7 +71,8 @@ json_t *compose_get_or_create_output_key(struct compose_service *service, const 
 /* Sets a key of the service's output. Does nothing if `text` is NULL. */
 void compose_set_output(struct compose_service *service, const char *path, const char *text);
 /* Appends `text` to a list of the service's output, unless the list already has it. */
-void compose_append_output(struct compose_service *service, const char *path, const char *text);
+void compose_append_output_if_new(struct compose_service *service, const char *path,
+                                  const char *text);
 
 /* ---- the steps ------------------------------------------------------------------------------- */
 

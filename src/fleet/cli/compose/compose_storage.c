@@ -122,7 +122,8 @@ static const char *add_volume(struct compose_service *service, const char *origi
         name = compose_sprintf(project, "%.*s-%u", MANIFEST_NAME_MAX - 5, label, n);
     }
     (void)json_object_set_new(project->volumes, name, json_string(origin));
-    compose_append_output(service, "volumes", compose_sprintf(project, "%s:%s", name, target));
+    compose_append_output_if_new(service, "volumes",
+                                 compose_sprintf(project, "%s:%s", name, target));
     compose_add_report_message(
         service, COMPOSE_WARNING,
         "volumes start without Docker's data, are kept on one node and are not replicated; "
@@ -229,9 +230,9 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
         translate_bind(service, entry, mounts, source, target);
     } else if (strcmp(type, "tmpfs") == 0) {
         const char *size = compose_take_text(project, entry, "tmpfs.size");
-        compose_append_output(service, "container.tmpfs",
-                              size != NULL ? compose_sprintf(project, "%s:size=%s", target, size)
-                                           : target);
+        compose_append_output_if_new(
+            service, "container.tmpfs",
+            size != NULL ? compose_sprintf(project, "%s:size=%s", target, size) : target);
     } else if (strcmp(type, "volume") != 0) {
         compose_add_report_message(service, COMPOSE_WARNING,
                                    "volumes: %s is not imported: the type %s is not supported",
@@ -242,7 +243,7 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
         add_volume(service, name != NULL ? name : source, target);
     } else if (json_integer_value(compose_get_key(service->in, "deploy.replicas")) > 1 ||
                json_integer_value(json_object_get(service->in, "scale")) > 1) {
-        compose_append_output(service, "container.tmpfs", target);
+        compose_append_output_if_new(service, "container.tmpfs", target);
         compose_add_report_message(
             service, COMPOSE_WARNING,
             "volumes: the anonymous volume at %s becomes a tmpfs for each instance", target);
@@ -256,15 +257,15 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
 }
 
 /* Returns a key of the top-level config or secret `name`, and marks the key as translated. */
-static const char *take_top_level_key(struct compose_project *project, const char *kind,
-                                      const char *name, const char *key)
+static const char *take_config_or_secret_key(struct compose_project *project, const char *kind,
+                                             const char *name, const char *key)
 {
     (void)json_object_del(json_object_get(json_object_get(project->in, kind), name), key);
     return json_string_value(
         json_object_get(json_object_get(json_object_get(project->whole, kind), name), key));
 }
 
-static void translate_config(struct compose_service *service, json_t *entry, json_t *mounts)
+static void translate_config_mount(struct compose_service *service, json_t *entry, json_t *mounts)
 {
     struct compose_project *project = service->project;
     const char *name = compose_take_text(project, entry, "source");
@@ -272,8 +273,8 @@ static void translate_config(struct compose_service *service, json_t *entry, jso
     if (name == NULL) {
         return;
     }
-    const char *file = take_top_level_key(project, "configs", name, "file");
-    const char *content = take_top_level_key(project, "configs", name, "content");
+    const char *file = take_config_or_secret_key(project, "configs", name, "file");
+    const char *content = take_config_or_secret_key(project, "configs", name, "content");
     target = target != NULL ? target : name;
     if (file == NULL && content == NULL) {
         compose_add_report_message(
@@ -338,7 +339,7 @@ void compose_translate_storage(struct compose_service *service)
     }
     json_array_foreach(json_object_get(service->in, "configs"), index, entry)
     {
-        translate_config(service, entry, mounts);
+        translate_config_mount(service, entry, mounts);
     }
     report_missing_mount_points(service, mounts);
     /* `dir` is the deepest directory that has all sources below it. */
@@ -358,8 +359,8 @@ void compose_translate_storage(struct compose_service *service)
         json_object_foreach(mounts, target, entry)
         {
             const char *path = compose_relative_path(project, dir, json_string_value(entry));
-            compose_append_output(service, "container.mounts",
-                                  compose_sprintf(project, "%s:%s", path, target));
+            compose_append_output_if_new(service, "container.mounts",
+                                         compose_sprintf(project, "%s:%s", path, target));
         }
     }
     json_decref(mounts);
@@ -371,9 +372,9 @@ static void translate_secret(struct compose_service *service, const char *name, 
     const char *path = compose_sprintf(project, "%s/%s", project->name, name);
     const char *command =
         compose_sprintf(project, "flotilla secret set %s", compose_shell_quote(project, path));
-    const char *file = take_top_level_key(project, "secrets", name, "file");
-    const char *variable = take_top_level_key(project, "secrets", name, "environment");
-    take_top_level_key(project, "secrets", name, "external");
+    const char *file = take_config_or_secret_key(project, "secrets", name, "file");
+    const char *variable = take_config_or_secret_key(project, "secrets", name, "environment");
+    take_config_or_secret_key(project, "secrets", name, "external");
     if (file != NULL) {
         file = file[0] == '/' ? compose_relative_path(project, project->dir, file) : file;
         compose_add_report_message(service, COMPOSE_COMMAND, "%s --from-file %s", command,
