@@ -59,7 +59,7 @@ int container_open_in_root(int root, const char *path, int flags)
     return fd;
 }
 
-const char *container_get_variable(const struct container *container, const char *name)
+const char *container_getenv(const struct container *container, const char *name)
 {
     const size_t len = strlen(name);
     for (char *const *each = container->variables; *each != NULL; each++) {
@@ -133,8 +133,8 @@ void container_remove_files(const char *tag)
 
 /* ---- the description ------------------------------------------------------------------------- */
 
-static enum err set_rlimit(struct container_rlimit *limits, size_t which, uint64_t cur_limit,
-                           uint64_t max_limit, struct err_note *note)
+static enum err resolve_rlimit(struct container_rlimit *limits, size_t which, uint64_t cur_limit,
+                               uint64_t max_limit, struct err_note *note)
 {
     struct rlimit node = {0, 0};
     (void)getrlimit((__rlimit_resource_t)which, &node);
@@ -151,19 +151,19 @@ static enum err set_rlimit(struct container_rlimit *limits, size_t which, uint64
     return ERR_OK;
 }
 
-enum err container_rlimits(const struct container *container,
-                           struct container_rlimit ret_limits[MANIFEST_ULIMITS],
-                           struct err_note *note)
+enum err container_resolve_rlimits(const struct container *container,
+                                   struct container_rlimit ret_limits[MANIFEST_ULIMITS],
+                                   struct err_note *note)
 {
     struct rlimit node = {0, 0};
     (void)getrlimit(RLIMIT_NOFILE, &node);
     const uint64_t files =
         container->files > 0 ? container->files : min_u64(node.rlim_max, FILES_BY_DEFAULT);
     memset(ret_limits, 0, MANIFEST_ULIMITS * sizeof(*ret_limits));
-    TRY(set_rlimit(ret_limits, RLIMIT_NOFILE, files, files, note));
+    TRY(resolve_rlimit(ret_limits, RLIMIT_NOFILE, files, files, note));
     const uint64_t memory = container->limits->memory;
     if (memory > 0 && !cgroup_has_controller(container->cgroup, CGROUP_MEMORY)) {
-        TRY(set_rlimit(ret_limits, RLIMIT_DATA, memory, memory, note));
+        TRY(resolve_rlimit(ret_limits, RLIMIT_DATA, memory, memory, note));
     }
     for (struct bytes list = container->spec->ulimits, word;
          container_next_list_item(&list, &word);) {
@@ -175,7 +175,7 @@ enum err container_rlimits(const struct container *container,
             !manifest_parse_ulimit(pair.second, &cur_limit, &max_limit)) {
             return err_note_set(note, ERR_BAD_INPUT, "invalid ulimit %.*s", BYTES_PRINT(word));
         }
-        TRY(set_rlimit(ret_limits, which, cur_limit, max_limit, note));
+        TRY(resolve_rlimit(ret_limits, which, cur_limit, max_limit, note));
     }
     return ERR_OK;
 }
@@ -348,7 +348,7 @@ static enum err check_program_exists(const struct container *container, pid_t in
     char path[PATH_MAX];
     (void)snprintf(path, sizeof(path), "/proc/%d/root", (int)init);
     const int root = open(path, O_PATH | O_CLOEXEC);
-    const char *search = container_get_variable(container, "PATH");
+    const char *search = container_getenv(container, "PATH");
     bool is_missing = name[0] == '/' && is_missing_in_root(root, name);
     if (strchr(name, '/') == NULL && search != NULL) {
         is_missing = true;

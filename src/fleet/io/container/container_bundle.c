@@ -55,8 +55,8 @@ static enum err add_bind_mount(struct container_oci_bundle *bundle, int dir, con
 
 /* Adds an entry of container.mounts. The source must belong to the server's user, because root can
  * reach files that this user cannot. */
-static enum err mount_release_file(struct container_oci_bundle *bundle, struct bytes entry,
-                                   struct err_note *note)
+static enum err add_release_file_mount(struct container_oci_bundle *bundle, struct bytes entry,
+                                       struct err_note *note)
 {
     const struct container *container = bundle->container;
     const struct manifest_text_pair pair = manifest_split_at_separator(entry, ':');
@@ -90,7 +90,7 @@ static enum err add_configured_mounts(struct container_oci_bundle *bundle, struc
         add_mount(bundle, (struct container_mount){pair.first, pair.second, -1});
     }
     for (struct bytes list = spec->mounts, word; container_next_list_item(&list, &word);) {
-        TRY(mount_release_file(bundle, word, note));
+        TRY(add_release_file_mount(bundle, word, note));
     }
     for (size_t i = 0; i < bundle->container->volume_count; i++) {
         const struct container_volume *volume = &bundle->container->volumes[i];
@@ -197,7 +197,7 @@ static enum err add_etc_files(struct container_oci_bundle *bundle, struct err_no
 }
 
 /* Every user of the container can read its secrets, since entrypoints often switch users. */
-static enum err add_secrets(struct container_oci_bundle *bundle, struct err_note *note)
+static enum err add_secret_files(struct container_oci_bundle *bundle, struct err_note *note)
 {
     const struct container *container = bundle->container;
     if (container->secret_count == 0) {
@@ -219,7 +219,8 @@ static enum err add_secrets(struct container_oci_bundle *bundle, struct err_note
 /* ---- the bundle ------------------------------------------------------------------------------ */
 
 /* Replaces the files of the last run, and mounts the root file system. */
-static enum err make_rootfs(struct container_oci_bundle *bundle, struct err_note *note)
+static enum err recreate_and_mount_rootfs(struct container_oci_bundle *bundle,
+                                          struct err_note *note)
 {
     const struct container *container = bundle->container;
     struct image_layer_fds layers;
@@ -240,7 +241,7 @@ static enum err make_rootfs(struct container_oci_bundle *bundle, struct err_note
     }
     TRY(layers_mount(&layers, upper, work, CONTAINER_ROOTFS, note));
     const int root = open(CONTAINER_ROOTFS, O_PATH | O_CLOEXEC);
-    TRY(container_user_find(root, container->spec->user, &bundle->user, note));
+    TRY(container_user_resolve(root, container->spec->user, &bundle->user, note));
     if (chown("../state", ROOT_ID + bundle->user.uid, ROOT_ID + bundle->user.gid) != 0) {
         return container_errno_error(note, "create $STATE_DIRECTORY");
     }
@@ -281,11 +282,11 @@ static enum err fill_bundle(struct container_oci_bundle *bundle, struct err_note
         mount("tmpfs", CONTAINER_BUNDLE, "tmpfs", MS_NOSUID | MS_NODEV, "mode=711") != 0) {
         return container_errno_error(note, "mount " CONTAINER_BUNDLE);
     }
-    TRY(make_rootfs(bundle, note));
+    TRY(recreate_and_mount_rootfs(bundle, note));
     if (chdir(CONTAINER_BUNDLE) != 0) {
         return container_errno_error(note, "enter " CONTAINER_BUNDLE);
     }
-    TRY(add_secrets(bundle, note));
+    TRY(add_secret_files(bundle, note));
     for (size_t i = 0; i < bundle->mount_count; i++) {
         if (bundle->mounts[i].tree >= 0 && !attach_detached_mount(bundle->mounts[i].tree)) {
             return container_errno_error(note, "attach a mount of the container");

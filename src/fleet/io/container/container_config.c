@@ -19,7 +19,7 @@ enum {
 #define CLOSED          "nosuid,nodev,noexec"
 
 /* Writes the items of a comma-separated text as strings. */
-static void write_split_strings(struct json_out *out, struct bytes items)
+static void write_comma_list_as_strings(struct json_out *out, struct bytes items)
 {
     for (struct manifest_text_pair pair = {.second = items}; pair.second.len > 0;) {
         pair = manifest_split_at_separator(pair.second, ',');
@@ -30,7 +30,7 @@ static void write_split_strings(struct json_out *out, struct bytes items)
 static void write_string_array(struct json_out *out, const char *key, struct bytes items)
 {
     json_out_field_array(out, key);
-    write_split_strings(out, items);
+    write_comma_list_as_strings(out, items);
     json_out_array_end(out);
 }
 
@@ -41,8 +41,9 @@ static void write_command(struct json_out *out, const struct container_oci_bundl
     const struct container *container = bundle->container;
     char text[sizeof("HOME=") + PATH_MAX]; /* container_open limits the working directory */
     json_out_field_array(out, "args");
-    write_split_strings(out, bundle->run->signals_group ? BYTES_LITERAL(CONTAINER_INIT_AT ",-g,--")
-                                                        : BYTES_LITERAL(CONTAINER_INIT_AT ",--"));
+    write_comma_list_as_strings(out, bundle->run->signals_group
+                                         ? BYTES_LITERAL(CONTAINER_INIT_AT ",-g,--")
+                                         : BYTES_LITERAL(CONTAINER_INIT_AT ",--"));
     for (char *const *each = bundle->run->argv; *each != NULL; each++) {
         json_out_str(out, *each);
     }
@@ -51,7 +52,7 @@ static void write_command(struct json_out *out, const struct container_oci_bundl
     for (char *const *each = container->variables; *each != NULL; each++) {
         json_out_str(out, *each);
     }
-    if (container_get_variable(container, "HOME") == NULL) {
+    if (container_getenv(container, "HOME") == NULL) {
         (void)snprintf(text, sizeof(text), "HOME=%s", bundle->user.home);
         json_out_str(out, text);
     }
@@ -117,8 +118,8 @@ static void write_mount(struct json_out *out, struct bytes target, const char *t
     json_out_field_str(out, "type", type[0] == '/' ? "bind" : type);
     json_out_field_str(out, "source", type);
     json_out_field_array(out, "options");
-    write_split_strings(out, bytes_of_str(options));
-    write_split_strings(out, more_options);
+    write_comma_list_as_strings(out, bytes_of_str(options));
+    write_comma_list_as_strings(out, more_options);
     json_out_array_end(out);
     json_out_object_end(out);
 }
@@ -188,7 +189,7 @@ enum err container_config_write(const struct container_oci_bundle *bundle, struc
     const struct container *container = bundle->container;
     struct container_rlimit limits[MANIFEST_ULIMITS];
     struct json_out out;
-    TRY(container_rlimits(container, limits, note));
+    TRY(container_resolve_rlimits(container, limits, note));
     json_out_init(&out, to, false);
     json_out_object(&out);
     json_out_field_str(&out, "ociVersion", "1.0.2");

@@ -76,7 +76,7 @@ static _Noreturn void exec_in_container(const struct container *container, int i
     struct container_user user;
     struct err_note note = {{0}};
     sigset_t none;
-    exit_on_error(container_rlimits(container, limits, &note), &note);
+    exit_on_error(container_resolve_rlimits(container, limits, &note), &note);
     /* A shell cannot give the terminal back to a process group outside its PID namespace. */
     exit_unless(!isatty(STDIN_FILENO) ||
                     (setpgid(0, 0) == 0 && tcsetpgrp(STDIN_FILENO, getpid()) == 0),
@@ -87,7 +87,7 @@ static _Noreturn void exec_in_container(const struct container *container, int i
                     syscall(SYS_setresuid, 0, 0, 0) == 0,
                 "enter the container");
     const int root = open("/", O_PATH | O_CLOEXEC);
-    exit_on_error(container_user_find(root, container->spec->user, &user, &note), &note);
+    exit_on_error(container_user_resolve(root, container->spec->user, &user, &note), &note);
     for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
         /* Lets the container's user open /dev/stdout. The call fails for a probe's streams, but
          * every user can open those anyway. */

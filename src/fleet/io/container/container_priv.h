@@ -59,7 +59,7 @@ bool container_find_program(const char *name, char dest[PATH_MAX]);
 /* Opens `path` as if `root` were the root directory. Returns -1 and sets errno on failure. */
 int container_open_in_root(int root, const char *path, int flags);
 /* Returns the value of one of the container's environment variables, or NULL. */
-const char *container_get_variable(const struct container *container, const char *name);
+const char *container_getenv(const struct container *container, const char *name);
 /* Removes a directory tree. Only root may be able to change the directories above it. */
 void container_remove_tree(const char *path);
 /* Opens the container's layers. `home` is the shims' directory. */
@@ -67,9 +67,9 @@ ERR_CHECKED enum err container_open_layers(const struct container *container, in
                                            struct image_layer_fds *ret_layers,
                                            struct err_note *note);
 /* Computes the container's resource limits, indexed by their number. */
-ERR_CHECKED enum err container_rlimits(const struct container *container,
-                                       struct container_rlimit ret_limits[MANIFEST_ULIMITS],
-                                       struct err_note *note);
+ERR_CHECKED enum err container_resolve_rlimits(const struct container *container,
+                                               struct container_rlimit ret_limits[MANIFEST_ULIMITS],
+                                               struct err_note *note);
 
 /* container_bundle.c: moves the caller to a new mount namespace, and prepares CONTAINER_BUNDLE. */
 ERR_CHECKED enum err container_bundle_make(const struct container *container,
@@ -81,8 +81,8 @@ ERR_CHECKED enum err container_config_write(const struct container_oci_bundle *b
                                             struct buf *to, struct err_note *note);
 
 /* container_user.c: resolves "USER" or "USER:GROUP" in the files below `root`, as Docker does. */
-ERR_CHECKED enum err container_user_find(int root, struct bytes wanted,
-                                         struct container_user *ret_user, struct err_note *note);
+ERR_CHECKED enum err container_user_resolve(int root, struct bytes wanted,
+                                            struct container_user *ret_user, struct err_note *note);
 
 /* container_seccomp.c: the system call filter, as the "seccomp" member of config.json, and applied
  * to the calling process. container_seccomp_apply returns false and sets errno on failure. */

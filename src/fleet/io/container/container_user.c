@@ -136,8 +136,8 @@ static enum err resolve_user(struct bytes users, struct bytes groups,
                : ERR_OK;
 }
 
-enum err container_user_find(int root, struct bytes wanted, struct container_user *ret_user,
-                             struct err_note *note)
+enum err container_user_resolve(int root, struct bytes wanted, struct container_user *ret_user,
+                                struct err_note *note)
 {
     struct buf users;
     struct buf groups;
