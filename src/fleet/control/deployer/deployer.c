@@ -93,7 +93,7 @@ static void schedule_evaluation(struct deployer *deployer, clk_ns time)
                      evaluate_stale_services);
 }
 
-static void schedule_all_services(struct deployer *deployer, clk_ns time)
+static void schedule_evaluation_of_all(struct deployer *deployer, clk_ns time)
 {
     deployer->all_are_stale = true;
     schedule_evaluation(deployer, time);
@@ -153,7 +153,7 @@ static void queue_service_for_evaluation(struct tracked_service *service)
     list_move_to_tail(&service->deployer->stale, &service->stale);
 }
 
-static void schedule_service(void *self, struct bytes name)
+static void schedule_service_evaluation(void *self, struct bytes name)
 {
     queue_service_for_evaluation(find_or_add_service(self, name));
     schedule_evaluation(self, 0);
@@ -162,7 +162,7 @@ static void schedule_service(void *self, struct bytes name)
 static void on_service_due(struct loop_timer *timer)
 {
     struct tracked_service *service = CONTAINER_OF(timer, struct tracked_service, timer);
-    schedule_service(service->deployer, service->name);
+    schedule_service_evaluation(service->deployer, service->name);
 }
 
 static void set_service_timer(void *self, struct bytes name, clk_ms when_ms)
@@ -221,7 +221,7 @@ static void log_release_or_job_event(const struct fleet_row *row)
               BYTES_PRINT(release->reason));
 }
 
-static void log_changed_rows(struct deployer *deployer, struct table_txn *txn)
+static void log_events_for_changed_rows(struct deployer *deployer, struct table_txn *txn)
 {
     struct reader r = reader_of(buf_bytes(&deployer->unlogged_keys));
     struct fleet_row row;
@@ -284,7 +284,7 @@ static clk_ms silence_due_to_own_lag_ms(const struct deployer *deployer, raft_no
     return silent_ms > counted_ms ? silent_ms - counted_ms : 0;
 }
 
-static enum err add_rollout_member(void *context, const struct member *member)
+static enum err add_node_status_for_planning(void *context, const struct member *member)
 {
     struct deployer *deployer = context;
     if (!member_is_gone(member) && deployer->member_count < MEMBER_COUNT_MAX) {
@@ -303,7 +303,7 @@ static enum err add_rollout_member(void *context, const struct member *member)
     return ERR_OK;
 }
 
-static enum err mark_service_row_stale(void *context, const struct fleet_row *row)
+static enum err queue_service_of_row(void *context, const struct fleet_row *row)
 {
     queue_service_for_evaluation(find_or_add_service(context, row->name));
     return ERR_OK;
@@ -321,7 +321,7 @@ static enum err queue_services_to_reevaluate(struct deployer *deployer, struct t
         }
     }
     return deployer->all_are_stale ? fleet_each_row(txn, FLEET_SERVICE, bytes_of(NULL, 0),
-                                                    mark_service_row_stale, deployer)
+                                                    queue_service_of_row, deployer)
                                    : ERR_OK;
 }
 
@@ -330,7 +330,7 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
     enum err err = queue_services_to_reevaluate(deployer, txn);
     deployer->member_count = 0;
     if (err == ERR_OK) {
-        err = member_each_row(txn, add_rollout_member, deployer);
+        err = member_each_row(txn, add_node_status_for_planning, deployer);
     }
     if (err == ERR_OK) {
         err = setting_u64(txn, SETTING_FLEET_LOST_MS, &deployer->lost_ms);
@@ -379,12 +379,12 @@ static void on_fleet_snapshot(struct node_reading *reading, enum err err,
         return;
     }
     if (err == ERR_OK) {
-        log_changed_rows(deployer, snapshot->txn);
+        log_events_for_changed_rows(deployer, snapshot->txn);
         err = make_fleet_plan(deployer, snapshot->txn);
     }
     if (err != ERR_OK) {
         buf_clear(&deployer->plan);
-        schedule_all_services(deployer, DEPLOYER_TICK);
+        schedule_evaluation_of_all(deployer, DEPLOYER_TICK);
     }
 }
 
@@ -393,7 +393,7 @@ static void on_plan_applied(struct controller *controller, enum err err,
 {
     struct deployer *deployer = CONTAINER_OF(controller, struct deployer, controller);
     if (err != ERR_OK || result->verdict.err != ERR_OK) {
-        schedule_all_services(deployer, DEPLOYER_RETRY_DELAY);
+        schedule_evaluation_of_all(deployer, DEPLOYER_RETRY_DELAY);
         return;
     }
     deployer->notified_index =
@@ -464,7 +464,7 @@ static void evaluate_stale_services(struct loop_timer *timer)
     }
     buf_recycle(&deployer->plan, UNLOGGED_KEYS_MAX);
     if (err != ERR_OK) {
-        schedule_all_services(deployer, DEPLOYER_RETRY_DELAY);
+        schedule_evaluation_of_all(deployer, DEPLOYER_RETRY_DELAY);
     }
 }
 
@@ -482,7 +482,7 @@ static void on_deployer_tick(struct loop_timer *timer)
         bool is_lost = silence >= limit_ms;
         if ((silence >= SILENT_MS || before >= SILENT_MS || member->silent_ms >= SILENT_MS) &&
             !(was_lost && is_lost)) {
-            schedule_all_services(deployer, 0);
+            schedule_evaluation_of_all(deployer, 0);
         }
         all_nodes_up =
             all_nodes_up &&
@@ -493,7 +493,7 @@ static void on_deployer_tick(struct loop_timer *timer)
     if (llabs(wall_clock_offset_ms(deployer) - deployer->date_offset_ms) > DATE_STEP_MS) {
         deployer->date_offset_ms = wall_clock_offset_ms(deployer);
         /* the wall clock has stepped, so job schedules are due at different times */
-        schedule_all_services(deployer, 0);
+        schedule_evaluation_of_all(deployer, 0);
     }
     if (deployer->services.count > 0) {
         loop_timer_after(deployer->controller.loop, timer, DEPLOYER_TICK, on_deployer_tick);
@@ -508,7 +508,7 @@ static void on_fleet_change(struct controller *controller, const struct apply_ch
     deployer->notified_index = change->index;
     if (deployer->analysis == NULL || !fleet_key_decode(change->key, &row) ||
         row.kind == FLEET_NODE || row.kind == FLEET_VOLUME) {
-        schedule_all_services(deployer, 0);
+        schedule_evaluation_of_all(deployer, 0);
         return;
     }
     if ((row.kind == FLEET_RELEASE || row.kind == FLEET_RUN || row.kind == FLEET_INSTANCE) &&
@@ -518,7 +518,7 @@ static void on_fleet_change(struct controller *controller, const struct apply_ch
         write_blob(&w, change->key);
     }
     deployer->capacity_changed |= row.kind == FLEET_INSTANCE || row.kind == FLEET_REPORT;
-    schedule_service(deployer, row.name);
+    schedule_service_evaluation(deployer, row.name);
 }
 
 /* Evaluates all services again after a change to the cluster members or to the fleet settings. */
@@ -527,7 +527,7 @@ static void on_members_or_settings_change(struct controller *controller,
 {
     struct deployer *deployer = CONTAINER_OF(controller, struct deployer, controller);
     deployer->notified_index = change->index;
-    schedule_all_services(deployer, 0);
+    schedule_evaluation_of_all(deployer, 0);
 }
 
 static void on_node_event(struct controller *controller, enum node_event event)
@@ -539,7 +539,7 @@ static void on_node_event(struct controller *controller, enum node_event event)
         discard_leader_state(deployer);
         deployer->may_be_elected = true;
     }
-    schedule_all_services(deployer, 0);
+    schedule_evaluation_of_all(deployer, 0);
 }
 
 static void on_queue_backlog(void *self, struct bytes service, const struct backlog_counts *backlog)
@@ -563,7 +563,7 @@ static void open_deployer(struct controller *controller)
                      on_members_or_settings_change);
     controller_watch(controller, 0, TABLE_SETTINGS, BYTES_LITERAL("fleet."),
                      on_members_or_settings_change);
-    schedule_all_services(deployer, 0);
+    schedule_evaluation_of_all(deployer, 0);
 }
 
 static void close_deployer(struct controller *controller)
@@ -580,8 +580,11 @@ enum err deployer_start(struct node *node, struct load_report *reporter,
 {
     static const struct controller_kind kind = {open_deployer, on_node_event, close_deployer};
     struct deployer *deployer = mem_alloc(sizeof(*deployer));
-    deployer->release_analysis_cfg = (struct release_analysis_cfg){
-        .reporter = reporter, .searches = searches, .changed = schedule_service, .self = deployer};
+    deployer->release_analysis_cfg =
+        (struct release_analysis_cfg){.reporter = reporter,
+                                      .searches = searches,
+                                      .changed = schedule_service_evaluation,
+                                      .self = deployer};
     deployer->may_be_elected = true;
     deployer->reading.done = on_fleet_snapshot;
     process_random(&deployer->seed, sizeof(deployer->seed));
