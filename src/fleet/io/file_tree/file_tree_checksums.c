@@ -132,7 +132,7 @@ static enum err stat_and_checksum_entry(struct checksum_pass_state *pass, int pa
     return S_ISREG(status.st_mode) ? compute_file_crc(pass, parent, record) : ERR_OK;
 }
 
-static void write_record(FILE *to, const struct entry_checksum_record *record)
+static void write_checksum_record(FILE *to, const struct entry_checksum_record *record)
 {
     uint8_t head[HEAD_BYTES] = {(uint8_t)strlen(record->name), (uint8_t)record->depth};
     put_u32(head + AT_MODE, record->mode);
@@ -142,7 +142,7 @@ static void write_record(FILE *to, const struct entry_checksum_record *record)
     (void)fwrite(record->name, 1, head[0], to);
 }
 
-static bool read_record(FILE *from, struct entry_checksum_record *record)
+static bool read_checksum_record(FILE *from, struct entry_checksum_record *record)
 {
     uint8_t head[HEAD_BYTES];
     if (fread(head, 1, sizeof(head), from) != sizeof(head) ||
@@ -201,8 +201,8 @@ static void end_pass(struct checksum_pass_state *pass)
     mem_free(pass);
 }
 
-static enum err record_entries(struct checksum_pass_state *pass,
-                               const struct file_tree_with_checksums *tree)
+static enum err write_entry_checksums(struct checksum_pass_state *pass,
+                                      const struct file_tree_with_checksums *tree)
 {
     if (pass->checksums == NULL || !file_tree_enter(&pass->walk, tree->parent, tree->directory)) {
         return fail_with_errno(pass, tree->checksums);
@@ -214,13 +214,13 @@ static enum err record_entries(struct checksum_pass_state *pass,
         if (err != ERR_OK) {
             return err == ERR_CANCELED ? err : fail_with_errno(pass, entry.name);
         }
-        write_record(pass->checksums, &record);
+        write_checksum_record(pass->checksums, &record);
         if (S_ISDIR(record.mode) && entry.depth + 1 < FILE_TREE_DEPTH_MAX &&
             !file_tree_enter(&pass->walk, entry.parent, entry.name)) {
             return fail_with_errno(pass, entry.name);
         }
     }
-    write_record(pass->checksums, &(struct entry_checksum_record){0});
+    write_checksum_record(pass->checksums, &(struct entry_checksum_record){0});
     return fflush(pass->checksums) == 0 && ferror(pass->checksums) == 0
                ? ERR_OK
                : fail_with_errno(pass, tree->checksums);
@@ -230,15 +230,16 @@ enum err file_tree_write_checksums(const struct file_tree_with_checksums *tree,
                                    const struct file_tree_scan_options *scan)
 {
     struct checksum_pass_state *pass = begin_pass(tree, scan, true);
-    const enum err err = record_entries(pass, tree);
+    const enum err err = write_entry_checksums(pass, tree);
     end_pass(pass);
     return err;
 }
 
 /* Puts the fresh entry in the place of the corrupt entry. An entry of another type is exchanged,
  * because rename cannot replace it. */
-static enum err replace_entry(struct checksum_pass_state *pass,
-                              const struct entry_checksum_record *wanted, uint32_t found_mode)
+static enum err replace_corrupt_entry(struct checksum_pass_state *pass,
+                                      const struct entry_checksum_record *wanted,
+                                      uint32_t found_mode)
 {
     const char *name = wanted->name;
     const int to = pass->tree.fds[wanted->depth];
@@ -274,7 +275,7 @@ static enum err verify_or_repair_entry(struct checksum_pass_state *pass,
         err = ERR_CORRUPT;
     }
     if (err == ERR_CORRUPT && pass->fresh.count > 0) {
-        err = replace_entry(pass, wanted, found.mode);
+        err = replace_corrupt_entry(pass, wanted, found.mode);
     }
     if (err != ERR_OK || !S_ISDIR(wanted->mode)) {
         return err;
@@ -294,7 +295,7 @@ static enum err verify_or_repair_entries(struct checksum_pass_state *pass,
     if (pass->checksums == NULL || !push_directory(&pass->tree, tree->parent, tree->directory)) {
         return classify_failed_read();
     }
-    for (struct entry_checksum_record wanted; read_record(pass->checksums, &wanted);) {
+    for (struct entry_checksum_record wanted; read_checksum_record(pass->checksums, &wanted);) {
         if (wanted.name[0] == '\0') {
             return ERR_OK;
         }
