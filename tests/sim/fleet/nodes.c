@@ -247,7 +247,7 @@ void host_sync(struct fleet_simulation *w, struct sim_node *host)
             if (command == NULL) {
                 command = propose(w, FLEET_CMD_REPORT);
                 command->host = host;
-                MUST(fleet_report_begin(&command->body));
+                MUST(fleet_report_encode_begin(&command->body));
             }
             const struct fleet_row row = {FLEET_REPORT, p->app->name, p->number, .report = p->is};
             MUST(fleet_append_row(&row, &command->body));

@@ -177,7 +177,7 @@ static void propose_reports(struct loop_timer *timer)
     const struct node_call call = {.principal = SUPERVISOR_PRINCIPAL};
     struct buf body;
     buf_init(&body, REPORT_BYTES_MAX + ROW_BYTES_MAX);
-    enum err err = fleet_report_begin(&body);
+    enum err err = fleet_report_encode_begin(&body);
     CHECK(err == ERR_OK);
     struct list *link = NULL;
     while (body.len < REPORT_BYTES_MAX && (link = list_pop_front(&s->unreported)) != NULL) {

@@ -76,7 +76,7 @@ enum err fleet_totals_get(struct table_txn *txn, struct fleet_table_counters *re
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-enum err fleet_count_plans(struct table_txn *txn, uint64_t *ret_plans)
+enum err fleet_applied_plan_count(struct table_txn *txn, uint64_t *ret_plans)
 {
     struct fleet_table_counters totals;
     enum err err = fleet_totals_get(txn, &totals);
@@ -191,7 +191,7 @@ static enum err apply_node_offer(struct apply *a, struct reader *r)
     return fleet_store_row(a, &row);
 }
 
-enum err fleet_report_begin(struct buf *to)
+enum err fleet_report_encode_begin(struct buf *to)
 {
     return apply_body_begin(to).err;
 }

@@ -366,7 +366,7 @@ typedef enum err fleet_visit_fn(void *context, const struct fleet_row *row);
 ERR_CHECKED enum err fleet_each_row(struct table_txn *txn, enum fleet_row_kind kind,
                                     struct bytes name, fleet_visit_fn *visit, void *context);
 /* Reads the number of plans that have been applied. */
-ERR_CHECKED enum err fleet_count_plans(struct table_txn *txn, uint64_t *ret_plans);
+ERR_CHECKED enum err fleet_applied_plan_count(struct table_txn *txn, uint64_t *ret_plans);
 /* Reads the total number of services and jobs. */
 ERR_CHECKED enum err fleet_count_services(struct table_txn *txn, uint32_t *ret_services);
 /* Reads the index of the last log entry that changed a fleet row (at least 1), for blocking
@@ -427,12 +427,13 @@ ERR_CHECKED enum err fleet_node_offer_encode(uint32_t node, const struct fleet_n
 /* Starts a REPORT command; append FLEET_REPORT rows to it with fleet_append_row. When the command
  * is applied, a row is skipped if its instance does not exist, has a different `created_index`, or
  * has already ended. */
-ERR_CHECKED enum err fleet_report_begin(struct buf *to);
+ERR_CHECKED enum err fleet_report_encode_begin(struct buf *to);
 /* Starts a PLAN command. Follow it with one section per service (fleet_plan_begin_service_section),
- * each with rows to write (fleet_append_row) and to delete (fleet_plan_delete_row).
+ * each with rows to write (fleet_append_row) and to delete (fleet_plan_add_row_deletion).
  *
  * Rules for applying a plan:
- *   - The plan is rejected with ERR_CONFLICT unless fleet_count_plans() still equals `plans`.
+ *   - The plan is rejected with ERR_CONFLICT unless fleet_applied_plan_count() still equals
+ *     `plans`.
  *   - A section is skipped unless its service still has the section's `revision`.
  *   - For a release, only phase, phase_ms and reason are written; other fields may be empty.
  *   - Writing a run with a number above last_run updates last_run.
@@ -443,8 +444,8 @@ ERR_CHECKED enum err fleet_plan_begin_service_section(struct bytes name, uint64_
                                                       struct buf *to);
 /* Appends a row to a PLAN or REPORT command. Strings are truncated to FLEET_TEXT_MAX bytes. */
 ERR_CHECKED enum err fleet_append_row(const struct fleet_row *row, struct buf *to);
-ERR_CHECKED enum err fleet_plan_delete_row(enum fleet_row_kind kind, uint32_t number,
-                                           struct buf *to);
+ERR_CHECKED enum err fleet_plan_add_row_deletion(enum fleet_row_kind kind, uint32_t number,
+                                                 struct buf *to);
 
 /* Encodes the command that recreates a row when a backup is restored. Returns ERR_CORRUPT if no
  * command could have written this key and value. */

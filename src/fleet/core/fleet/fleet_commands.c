@@ -116,7 +116,7 @@ struct rolled_back_release_search {
     bool rolled_back; /* true if the latest outcome of a release with this hash was a rollback */
 };
 
-static enum err check_release_hash_rolled_back(void *context, const struct fleet_row *row)
+static enum err track_last_outcome_of_hash(void *context, const struct fleet_row *row)
 {
     struct rolled_back_release_search *verdict = context;
     uint32_t phase = row->release.phase;
@@ -131,8 +131,7 @@ static enum err was_rolled_back(struct table_txn *txn, struct bytes name, struct
                                 bool *ret_was)
 {
     struct rolled_back_release_search verdict = {hash, false};
-    enum err err =
-        fleet_each_row(txn, FLEET_RELEASE, name, check_release_hash_rolled_back, &verdict);
+    enum err err = fleet_each_row(txn, FLEET_RELEASE, name, track_last_outcome_of_hash, &verdict);
     *ret_was = verdict.rolled_back;
     return err;
 }

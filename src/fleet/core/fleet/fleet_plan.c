@@ -38,7 +38,7 @@ enum err fleet_plan_begin_service_section(struct bytes name, uint64_t revision, 
     return w.err;
 }
 
-enum err fleet_plan_delete_row(enum fleet_row_kind kind, uint32_t number, struct buf *to)
+enum err fleet_plan_add_row_deletion(enum fleet_row_kind kind, uint32_t number, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_u8(&w, STEP_DROP);
@@ -47,7 +47,7 @@ enum err fleet_plan_delete_row(enum fleet_row_kind kind, uint32_t number, struct
     return w.err;
 }
 
-enum err fleet_plan_assign_volume_node(struct bytes name, uint32_t node, struct buf *to)
+enum err fleet_plan_add_volume_assignment(struct bytes name, uint32_t node, struct buf *to)
 {
     struct writer w = writer_of(to);
     write_u8(&w, STEP_VOLUME);
@@ -159,8 +159,8 @@ static enum err apply_planned_write(struct apply *a, struct fleet_row row)
 
 /* Sets `*ret_is_current` to true if no user command has changed the section's service since the
  * plan was made. */
-static enum err check_section_revision(struct apply *a, const struct plan_step *step,
-                                       bool *ret_is_current)
+static enum err check_service_unchanged_since_plan(struct apply *a, const struct plan_step *step,
+                                                   bool *ret_is_current)
 {
     struct fleet_row row;
     enum err err = fleet_get_row(a->txn, FLEET_SERVICE, step->row.name, 0, &row);
@@ -182,7 +182,7 @@ enum err fleet_apply_plan(struct apply *a, struct reader *r)
     if (!is_valid) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
-    TRY(fleet_count_plans(a->txn, &plans));
+    TRY(fleet_applied_plan_count(a->txn, &plans));
     if (plans != seen) {
         return apply_refuse(a, ERR_CONFLICT, "another plan has come first");
     }
@@ -191,7 +191,7 @@ enum err fleet_apply_plan(struct apply *a, struct reader *r)
     step = (struct plan_step){0};
     while (err == ERR_OK && reader_left(r) > 0 && read_plan_step(r, &step)) {
         if (step.type == STEP_SECTION) {
-            err = check_section_revision(a, &step, &is_current);
+            err = check_service_unchanged_since_plan(a, &step, &is_current);
         } else if (is_current && step.type == STEP_DROP) {
             err = apply_planned_delete(a, &step.row);
             is_current = step.row.kind != FLEET_SERVICE;

@@ -48,7 +48,7 @@ ERR_CHECKED enum err fleet_delete_row(struct apply *a, enum fleet_row_kind kind,
  * release has changed. `name` must not be borrowed from the transaction. */
 ERR_CHECKED enum err fleet_update_route(struct apply *a, struct bytes name);
 
-/* Applies fleet_plan_assign_volume_node: pins a new volume to `node`, and cancels a restore or a
+/* Applies fleet_plan_add_volume_assignment: pins a new volume to `node`, and cancels a restore or a
  * move in progress. `name` must not be borrowed from the transaction. */
 ERR_CHECKED enum err fleet_assign_volume(struct apply *a, struct bytes name, uint32_t node);
 

@@ -18,7 +18,7 @@ struct volume_claim_scan {
     bool is_running;
 };
 
-static enum err check_instance_running(void *context, const struct fleet_row *row)
+static enum err detect_instance_using_volumes(void *context, const struct fleet_row *row)
 {
     struct volume_claim_scan *walk = context;
     struct fleet_row node;
@@ -49,7 +49,7 @@ static enum err visit_release_volumes(void *context, const struct fleet_row *row
     }
     walk->release = row->number;
     walk->is_running = false;
-    TRY(fleet_each_row(walk->txn, FLEET_INSTANCE, row->name, check_instance_running, walk));
+    TRY(fleet_each_row(walk->txn, FLEET_INSTANCE, row->name, detect_instance_using_volumes, walk));
     const bool is_current = row->release.phase <= FLEET_STABLE;
     for (uint32_t i = 0; i < walk->manifest.volumes.count && (is_current || walk->is_running);
          i++) {
@@ -229,8 +229,8 @@ static bool is_same_directory(struct fleet_volume_directory a, struct fleet_volu
     return a.node == b.node && a.id == b.id;
 }
 
-static enum err change_volume(struct apply *a, enum fleet_volume_operation operation,
-                              struct fleet_row *row, struct fleet_volume_directory given)
+static enum err apply_volume_operation(struct apply *a, enum fleet_volume_operation operation,
+                                       struct fleet_row *row, struct fleet_volume_directory given)
 {
     struct fleet_volume *volume = &row->volume;
     const bool is_next = is_same_directory(given, volume->next);
@@ -285,7 +285,7 @@ enum err fleet_apply_volume(struct apply *a, struct reader *r)
     }
     /* The row of a volume that does not exist is all zeros. */
     TRY(err_ignore(fleet_get_row(a->txn, FLEET_VOLUME, name, 0, &row), ERR_NOT_FOUND));
-    return change_volume(a, operation, &row, given);
+    return apply_volume_operation(a, operation, &row, given);
 }
 
 /* ---- restoring a snapshot -------------------------------------------------------------------- */

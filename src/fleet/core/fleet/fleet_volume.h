@@ -51,8 +51,8 @@ fleet_volume_directory_for(const struct manifest *manifest, struct bytes name,
 ERR_CHECKED enum err fleet_volume_encode(enum fleet_volume_operation operation, struct bytes name,
                                          struct fleet_volume_directory directory, struct buf *to);
 /* Appends to a section of a plan that an instance on `node` is given the volume `name`. */
-ERR_CHECKED enum err fleet_plan_assign_volume_node(struct bytes name, uint32_t node,
-                                                   struct buf *to);
+ERR_CHECKED enum err fleet_plan_add_volume_assignment(struct bytes name, uint32_t node,
+                                                      struct buf *to);
 
 /* The `keep` hook (machine_hooks.h). A snapshot does not contain the data of volumes, so restoring
  * it must not undo their creation or their moves. */

@@ -62,7 +62,7 @@ static enum err has_ever_deployed(struct table_txn *txn, bool *ret_has)
 {
     uint64_t plans = 0;
     uint32_t services = 0;
-    TRY(fleet_count_plans(txn, &plans));
+    TRY(fleet_applied_plan_count(txn, &plans));
     TRY(fleet_count_services(txn, &services));
     *ret_has = plans > 0 || services > 0;
     return ERR_OK;

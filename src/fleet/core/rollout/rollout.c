@@ -120,7 +120,7 @@ static enum err append_changed_rows(const struct rollout_service_evaluation *eva
         struct fleet_row row = {FLEET_INSTANCE, eval->name, at->number, .instance = at->row};
         TRY(rollout_append_volumes(at, to));
         if (at->is_dropped) {
-            TRY(fleet_plan_delete_row(row.kind, row.number, to));
+            TRY(fleet_plan_add_row_deletion(row.kind, row.number, to));
         } else if (at->is_changed) {
             TRY(fleet_append_row(&row, to));
         }
@@ -128,7 +128,7 @@ static enum err append_changed_rows(const struct rollout_service_evaluation *eva
     for (const struct rollout_job_run *at = eval->runs; at != NULL; at = at->next) {
         struct fleet_row row = {FLEET_RUN, eval->name, at->number, .run = at->row};
         if (at->is_dropped) {
-            TRY(fleet_plan_delete_row(row.kind, row.number, to));
+            TRY(fleet_plan_add_row_deletion(row.kind, row.number, to));
         } else if (at->is_changed) {
             TRY(fleet_append_row(&row, to));
         }
@@ -143,7 +143,7 @@ static enum err append_changed_rows(const struct rollout_service_evaluation *eva
                         .reason = at->row.reason},
         };
         if (at->is_dropped) {
-            TRY(fleet_plan_delete_row(row.kind, row.number, to));
+            TRY(fleet_plan_add_row_deletion(row.kind, row.number, to));
         } else if (at->is_changed) {
             TRY(fleet_append_row(&row, to));
         }
@@ -182,7 +182,7 @@ static void write_service_section(struct rollout_plan_builder *p,
     enum err err = fleet_plan_begin_service_section(eval->name, eval->service.revision, p->to);
     size_t rows = p->to->len;
     if (err == ERR_OK && is_service_deletable(eval)) {
-        err = fleet_plan_delete_row(FLEET_SERVICE, 0, p->to);
+        err = fleet_plan_add_row_deletion(FLEET_SERVICE, 0, p->to);
     } else if (err == ERR_OK) {
         err = append_deployment_change(eval, was, p->to);
         if (err == ERR_OK) {
@@ -280,7 +280,7 @@ static enum err delete_departed_node(void *context, const struct fleet_row *row)
         size_t begin = p->to->len;
         enum err err = fleet_plan_begin_service_section(BYTES_LITERAL(""), 0, p->to);
         if (err == ERR_OK) {
-            err = fleet_plan_delete_row(FLEET_NODE, row->number, p->to);
+            err = fleet_plan_add_row_deletion(FLEET_NODE, row->number, p->to);
         }
         end_plan_section(p, begin, err);
     }
@@ -292,7 +292,7 @@ static void write_plan_sections(struct rollout_plan_builder *p)
     struct rollout_planning_round *round = &p->round;
     struct table_txn *txn = round->input->txn;
     uint64_t plans = 0;
-    if (!rollout_record_error(round, fleet_count_plans(txn, &plans)) ||
+    if (!rollout_record_error(round, fleet_applied_plan_count(txn, &plans)) ||
         !rollout_record_error(round, fleet_plan_begin(plans, p->to))) {
         return;
     }

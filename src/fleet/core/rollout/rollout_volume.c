@@ -121,7 +121,7 @@ enum err rollout_append_volumes(const struct rollout_instance *instance, struct 
     for (uint32_t i = 0; is_new && i < manifest->volumes.count; i++) {
         const struct bytes name = manifest_volume_at(manifest, i).name;
         if (!manifest_is_volume_staged(manifest, name)) { /* an assignment cancels the copy */
-            TRY(fleet_plan_assign_volume_node(name, instance->row.node, to));
+            TRY(fleet_plan_add_volume_assignment(name, instance->row.node, to));
         }
     }
     return ERR_OK;

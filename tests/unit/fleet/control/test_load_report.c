@@ -268,7 +268,7 @@ static enum err write_plan(void *context, struct table_txn *txn)
     struct fleet_row service;
     uint64_t plans = 0;
     TRY(fleet_get_row(txn, FLEET_SERVICE, SHOP, 0, &service));
-    TRY(fleet_count_plans(txn, &plans));
+    TRY(fleet_applied_plan_count(txn, &plans));
     TRY(fleet_plan_begin(plans, context));
     TRY(fleet_plan_begin_service_section(SHOP, service.service.revision, context));
     return fleet_append_row(&(struct fleet_row){.kind = FLEET_DEPLOYMENT, .name = SHOP}, context);

@@ -38,7 +38,7 @@ static struct fleet_row read_row(struct world *w, enum fleet_row_kind kind, uint
 static void begin_plan(struct world *w)
 {
     uint64_t plans = 0;
-    OK(fleet_count_plans(&w->txn, &plans));
+    OK(fleet_applied_plan_count(&w->txn, &plans));
     OK(fleet_plan_begin(plans, &w->body));
     OK(fleet_plan_begin_service_section(SHOP, read_row(w, FLEET_SERVICE, 0).service.revision,
                                         &w->body));
@@ -62,7 +62,7 @@ static void end_release(struct world *w, uint32_t number, enum fleet_release_pha
 
 static void send_report(struct world *w, uint64_t born, enum fleet_instance_state state)
 {
-    OK(fleet_report_begin(&w->body));
+    OK(fleet_report_encode_begin(&w->body));
     const struct fleet_row row = {FLEET_REPORT, SHOP, 1,
                                   .report = {.created_index = born, .state = state}};
     OK(fleet_append_row(&row, &w->body));
@@ -140,7 +140,7 @@ static void reports_match_one_instance_and_stop_at_its_end(void **state)
     send_report(w, born, FLEET_READY);
     assert_int_equal(read_row(w, FLEET_REPORT, 1).report.state, FLEET_ENDED);
     begin_plan(w);
-    OK(fleet_plan_delete_row(FLEET_SERVICE, 0, &w->body));
+    OK(fleet_plan_add_row_deletion(FLEET_SERVICE, 0, &w->body));
     OK(world_run(w, FLEET_CMD_PLAN));
     assert_int_equal(w->change_count, 4);
     assert_int_equal(fleet_get_row(&w->txn, FLEET_REPORT, SHOP, 1, &row), ERR_NOT_FOUND);

@@ -201,7 +201,7 @@ static bool simulate_node_reports(void)
     buf_clear(&s.reports);
     OK(fleet_each_row(&s.w->txn, FLEET_INSTANCE, BYTES_LITERAL(""), simulate_instance, NULL));
     if (s.reports.len > 0) {
-        OK(fleet_report_begin(&s.w->body));
+        OK(fleet_report_encode_begin(&s.w->body));
         OK(buf_append(&s.w->body, buf_bytes(&s.reports)));
         OK(world_run(s.w, FLEET_CMD_REPORT));
     }
@@ -313,7 +313,7 @@ static void report_given_up(uint32_t number)
     const struct fleet_instance_report report = {
         read_row(SHOP, FLEET_INSTANCE, number).instance.created_index, FLEET_GIVEN_UP,
         .restarts = 10, .cause = FLEET_OUT_OF_MEMORY};
-    OK(fleet_report_begin(&s.w->body));
+    OK(fleet_report_encode_begin(&s.w->body));
     OK(fleet_append_row(&(struct fleet_row){FLEET_REPORT, SHOP, number, .report = report},
                         &s.w->body));
     run_now(FLEET_CMD_REPORT);
