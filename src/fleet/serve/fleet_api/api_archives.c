@@ -67,8 +67,8 @@ static void respond_with_artifact_chunk(struct api_look *job)
     buf_done(&piece);
 }
 
-static void start_read(const struct web_ask *request, const struct artifact_hash *hash,
-                       uint64_t offset)
+static void start_reading_artifact_chunk(const struct web_ask *request,
+                                         const struct artifact_hash *hash, uint64_t offset)
 {
     const struct fleet_api *api = api_context(request);
     struct archive_chunk_request *self =
@@ -97,7 +97,7 @@ static void on_archive_fetched(struct artifact_sync_replicated_put *put, enum er
     const struct artifact_hash hash = self->hash;
     web_op_end(&self->op);
     if (err == ERR_OK) {
-        start_read(&request, &hash, 0);
+        start_reading_artifact_chunk(&request, &hash, 0);
     } else {
         web_refuse(request.frontend, request.http, err, "%s",
                    err == ERR_NOT_FOUND ? "no reachable node has this archive" : text);
@@ -109,7 +109,7 @@ static void cancel_fetch(struct web_op *op)
     artifact_sync_put_cancel(&CONTAINER_OF(op, struct artifact_fetch_from_peers, op)->put);
 }
 
-static void start_fetch(const struct web_ask *request, const struct artifact_hash *hash)
+static void start_fetch_from_peers(const struct web_ask *request, const struct artifact_hash *hash)
 {
     const struct fleet_api *api = api_context(request);
     const struct artifact_sync_upload_info info = {.hash = *hash, .is_for_this_node = true};
@@ -151,8 +151,8 @@ void api_archive_download(const struct web_ask *request)
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "offset must be a position in the archive, in bytes");
     } else if (offset == 0) {
-        start_fetch(request, &hash);
+        start_fetch_from_peers(request, &hash);
     } else {
-        start_read(request, &hash, offset);
+        start_reading_artifact_chunk(request, &hash, offset);
     }
 }

@@ -158,7 +158,7 @@ static enum err check_port_count(const struct manifest *m, struct err_note *note
                               count, MANIFEST_CONTAINER_PORTS_MAX);
 }
 
-static enum err read_service_file(struct api_look *read_job, struct table_txn *txn)
+static enum err parse_and_validate_service_file(struct api_look *read_job, struct table_txn *txn)
 {
     struct deploy_request *self = CONTAINER_OF(read_job, struct deploy_request, job);
     struct http_request *http = read_job->ask.http;
@@ -301,7 +301,7 @@ void api_fleet_deploy(const struct web_ask *request)
     self->admitted = web_admitted_as(request);
     self->job.ask = *request;
     self->job.consistency = NODE_CONSISTENT;
-    self->job.work = read_service_file;
+    self->job.work = parse_and_validate_service_file;
     self->job.answer = propose_release;
     self->job.lasts = true;
     api_look_start(&self->job);
@@ -377,7 +377,7 @@ struct rollback_request {
 /* Finds the target release of a rollback and the hashes of its files. Returns ERR_NOT_FOUND if
  * there is nothing to check: the rollback needs only files that are already in use, or it will be
  * rejected anyway. */
-static enum err find_rollback_files(void *context, struct table_txn *txn)
+static enum err find_artifacts_needed_by_rollback(void *context, struct table_txn *txn)
 {
     struct rollback_request *self = context;
     struct fleet_row row;
@@ -454,7 +454,7 @@ static void begin_fleet_rollback(const struct web_ask *request, const struct ser
     self->request = *request;
     self->order = *order;
     self->put.done = on_rollback_file_searched;
-    if (node_peek(web->edge, 0, find_rollback_files, self) != ERR_OK ||
+    if (node_peek(web->edge, 0, find_artifacts_needed_by_rollback, self) != ERR_OK ||
         !start_search_for_next_artifact(self)) {
         propose_service_action(request, order);
         return;

@@ -164,7 +164,7 @@ static enum err render_fleet_instance(void *context, const struct fleet_row *row
     return ERR_OK;
 }
 
-static enum err count_fleet_instance(void *context, const struct fleet_row *row)
+static enum err add_instance_to_state_counts(void *context, const struct fleet_row *row)
 {
     struct render_context *s = context;
     struct instance_status status;
@@ -297,7 +297,7 @@ static const char *problem_of_service(const struct render_context *s, uint32_t p
     return run->state == FLEET_RUN_FAILED ? "run_failed" : "";
 }
 
-static void render_deployment(const struct render_context *s)
+static void render_deployment_fields(const struct render_context *s)
 {
     const struct fleet_rollout_state *deployment = &s->deployment.deployment;
     struct json_out *out = s->page.out;
@@ -349,13 +349,13 @@ static enum err render_service_summary(struct render_context *s, const struct fl
     TRY(get_row_or_zero(txn, FLEET_DEPLOYMENT, name, 0, &s->deployment));
     TRY(get_row_or_zero(txn, FLEET_RELEASE, name, service->service.last_release, &newest));
     TRY(get_row_or_zero(txn, FLEET_RUN, name, service->service.last_run, &run));
-    TRY(fleet_each_row(txn, FLEET_INSTANCE, name, count_fleet_instance, s));
+    TRY(fleet_each_row(txn, FLEET_INSTANCE, name, add_instance_to_state_counts, s));
     load_manifest_to_render(s, &newest.release);
     json_out_field_bytes(out, "name", name);
     json_out_field_str(out, "kind", s->manifest.job.given ? "job" : "service");
     json_out_field_str(out, "state", state_of_service(s, newest.release.phase));
     json_out_field_str(out, "problem", problem_of_service(s, newest.release.phase, &run.run));
-    render_deployment(s);
+    render_deployment_fields(s);
     render_rollout_progress(s, &newest.release);
     json_out_field_bytes(out, "schedule", s->manifest.job.schedule);
     json_out_field_bytes(out, "timezone", s->manifest.job.timezone);
@@ -557,7 +557,7 @@ static void render_node_usage(const struct api_fleet_render_params *page, raft_n
     }
 }
 
-static void render_warning(struct json_out *out, struct bytes warning)
+static void render_warning_and_isolation_gap(struct json_out *out, struct bytes warning)
 {
     const struct bytes sign = BYTES_LITERAL(FLEET_NOT_ISOLATED);
     const uint8_t *found =
@@ -586,7 +586,7 @@ static enum err render_fleet_node(void *context, const struct member *member)
     json_out_field_bool(out, "draining", row.node.draining);
     json_out_field_bytes(out, "labels", row.node.labels);
     json_out_field_bytes(out, "refusal", row.node.refusal);
-    render_warning(out, row.node.warning);
+    render_warning_and_isolation_gap(out, row.node.warning);
     if (err == ERR_OK) {
         render_resources(out, "offers", &row.node);
     }

@@ -37,7 +37,7 @@ static void close_secret_json_object(const struct secret_listing *listing)
     }
 }
 
-static enum err list_secret_version(void *context, const struct encrypted_secret *sealed)
+static enum err render_secret_version(void *context, const struct encrypted_secret *sealed)
 {
     struct secret_listing *listing = context;
     struct json_out *out = listing->out;
@@ -70,7 +70,7 @@ static enum err render_secrets(struct api_read *read, struct json_out *out,
     json_out_object(out);
     json_out_field_array(out, "secrets");
     enum err err = secret_store_each(snapshot->txn, (struct secret_reference){.version = 0},
-                                     list_secret_version, &listing);
+                                     render_secret_version, &listing);
     close_secret_json_object(&listing);
     json_out_array_end(out);
     json_out_object_end(out);
@@ -106,7 +106,7 @@ struct secret_set_request {
     struct json_out out;
 };
 
-static void start_next_secret_read(struct secret_set_request *set);
+static void read_state_for_next_step(struct secret_set_request *set);
 
 static void cancel_secret_request(struct web_op *op)
 {
@@ -163,8 +163,8 @@ static void add_redeploy_result(struct secret_set_request *set, uint64_t release
     set->tries = 0;
 }
 
-static void on_secret_written(struct node_proposal *proposal, enum err err,
-                              const struct node_result *result)
+static void on_secret_or_redeploy_committed(struct node_proposal *proposal, enum err err,
+                                            const struct node_result *result)
 {
     struct secret_set_request *set = CONTAINER_OF(proposal, struct secret_set_request, proposal);
     set->proposes = false;
@@ -188,7 +188,7 @@ static void on_secret_written(struct node_proposal *proposal, enum err err,
         reject_secret_request(set, verdict->err, reason);
         return;
     }
-    start_next_secret_read(set);
+    read_state_for_next_step(set);
 }
 
 /* Proposes `command` unless it is empty, and frees it. Returns ERR_INCOMPLETE if the proposal is in
@@ -246,8 +246,8 @@ static enum err redeploy_dependent_service(void *context, const struct fleet_row
     return propose_secret_command(set, kind, &command);
 }
 
-static void on_secret_read(struct node_reading *reading, enum err err,
-                           const struct node_snapshot *snapshot)
+static void store_secret_or_redeploy_next(struct node_reading *reading, enum err err,
+                                          const struct node_snapshot *snapshot)
 {
     struct secret_set_request *set = CONTAINER_OF(reading, struct secret_set_request, reading);
     set->reads = false;
@@ -270,7 +270,7 @@ static void on_secret_read(struct node_reading *reading, enum err err,
     }
 }
 
-static void start_next_secret_read(struct secret_set_request *set)
+static void read_state_for_next_step(struct secret_set_request *set)
 {
     set->reads = true;
     enum err err =
@@ -301,11 +301,11 @@ static void set_secret(const struct web_ask *request)
     if (set != NULL) {
         set->request = *request;
         set->call = web_call(request->http);
-        set->reading.done = on_secret_read;
-        set->proposal.done = on_secret_written;
+        set->reading.done = store_secret_or_redeploy_next;
+        set->proposal.done = on_secret_or_redeploy_committed;
         set->op.cancel = cancel_secret_request;
         web_op_begin(&set->op);
-        start_next_secret_read(set);
+        read_state_for_next_step(set);
     }
 }
 
