@@ -63,7 +63,7 @@ int cli_deploy_request_body(const struct deploy_command *d,
 }
 
 /* Returns the keys that a row of MANIFEST_SHAPE sets, or NULL if they are too large. */
-static json_t *json_of_fields(struct bytes fields)
+static json_t *manifest_fields_to_json(struct bytes fields)
 {
     struct json_out out;
     struct buf text;
@@ -153,8 +153,8 @@ static int merge_env_files(struct deploy_command *d, struct deploy_service_defin
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-static void set_up_service(const struct deploy_command *d, const struct doc_service *read,
-                           struct deploy_service_definition *s)
+static void init_service_definition(const struct deploy_command *d, const struct doc_service *read,
+                                    struct deploy_service_definition *s)
 {
     (void)snprintf(s->name, sizeof(s->name), "%.*s", BYTES_PRINT(read->manifest.name));
     s->fields = read->fields;
@@ -242,7 +242,7 @@ int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const
     d->count = file.count;
     d->is_several = file.is_several;
     for (size_t i = 0; i < file.count; i++) {
-        set_up_service(d, &file.at[i], &d->services[i]);
+        init_service_definition(d, &file.at[i], &d->services[i]);
         if (fleet_options(work)->check) {
             CLIENT_TRY(check_time_zone(d, &d->services[i]));
         }
@@ -252,7 +252,7 @@ int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const
     }
     for (size_t i = 0; i < file.count; i++) {
         struct deploy_service_definition *s = &d->services[i];
-        s->json = json_of_fields(s->fields);
+        s->json = manifest_fields_to_json(s->fields);
         if (s->json == NULL) {
             return client_fail(&s->work.client, CLIENT_FAILED, "the service is too large");
         }

@@ -256,8 +256,8 @@ int cli_fleet_remove(const struct cli_work *work)
 
 /* Returns the number of live instances on `node`, except for the services in `tied`. If one of
  * their services is failing or waiting for capacity, stores that service in `*ret_waiting`. */
-static unsigned count_instances_on_node(const json_t *services, uint64_t node, const json_t *tied,
-                                        const json_t **ret_waiting)
+static unsigned count_instances_left_to_drain(const json_t *services, uint64_t node,
+                                              const json_t *tied, const json_t **ret_waiting)
 {
     unsigned left = 0;
     JSON_IN_FOREACH (service, services) {
@@ -288,8 +288,8 @@ static int wait_until_drained(struct cli_api_resource_watch *watch, uint64_t nod
     while ((code = cli_watch_next(watch, CLI_FLEET_SERVICES "?instances", ORDER_WAIT_MS)) ==
            CLIENT_OK) {
         const json_t *waiting = NULL;
-        const unsigned left =
-            count_instances_on_node(json_object_get(watch->now, "services"), node, tied, &waiting);
+        const unsigned left = count_instances_left_to_drain(json_object_get(watch->now, "services"),
+                                                            node, tied, &waiting);
         if (left == 0) {
             cli_fleet_print(
                 work,

@@ -9,7 +9,7 @@
 
 #include <stdio.h>
 
-static int check_node_version(const struct deploy_service_definition *s)
+static int check_node_supports_service_keys(const struct deploy_service_definition *s)
 {
     char key[MANIFEST_KEY_MAX];
     return manifest_find_unsupported_key(s->fields, LEVEL_SECOND, key)
@@ -35,7 +35,7 @@ static int validate_service_on_node(const struct deploy_command *d,
             &d->work->client, CLIENT_OK,
             "warning: the file was only checked locally, because no node responded: %s", note.text);
     } else if (code == CLIENT_OK && reply.status != 200) {
-        code = check_node_version(s);
+        code = check_node_supports_service_keys(s);
         if (code == CLIENT_OK) {
             code = client_refused(&s->work.client, &reply);
         }
@@ -45,7 +45,7 @@ static int validate_service_on_node(const struct deploy_command *d,
     return code;
 }
 
-static int check_services(const struct deploy_command *d)
+static int print_and_validate_services(const struct deploy_command *d)
 {
     bool is_reachable = true;
     CLIENT_TRY(cli_deploy_print_resolved_file(d));
@@ -57,10 +57,11 @@ static int check_services(const struct deploy_command *d)
     return CLIENT_OK;
 }
 
-static int try_dry_run(const struct deploy_command *d, const struct deploy_service_definition *s)
+static int precheck_service_on_node(const struct deploy_command *d,
+                                    const struct deploy_service_definition *s)
 {
     json_t *answer = NULL;
-    CLIENT_TRY(check_node_version(s));
+    CLIENT_TRY(check_node_supports_service_keys(s));
     const bool is_only_step =
         !d->is_several && s->manifest.dir.len == 0 && !manifest_is_container(&s->manifest);
     const int code = is_only_step ? CLIENT_OK : cli_deploy_post(d, s, "&dry-run", &answer);
@@ -146,7 +147,7 @@ static int deploy_services(struct deploy_command *d)
 {
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
-            CLIENT_TRY(try_dry_run(d, &d->services[i]));
+            CLIENT_TRY(precheck_service_on_node(d, &d->services[i]));
         }
     }
     for (size_t i = 0; i < d->count; i++) {
@@ -169,7 +170,7 @@ static int deploy_loaded_file(struct deploy_command *d)
         }
     }
     if (fleet_options(d->work)->check) {
-        CLIENT_TRY(check_services(d));
+        CLIENT_TRY(print_and_validate_services(d));
     } else {
         CLIENT_TRY(deploy_services(d));
     }

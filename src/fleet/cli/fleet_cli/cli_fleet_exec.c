@@ -44,8 +44,8 @@ static int score_instance_for_exec(const json_t *instance)
 
 /* Fetches the service that `name` refers to. Sets `*ret_is_instance` if `name` is an instance ID:
  * the name of a service and a number, and not itself the name of a service. */
-static int fetch_service(const struct cli_work *work, const char *name, json_t **ret_service,
-                         bool *ret_is_instance)
+static int fetch_service_by_name_or_instance(const struct cli_work *work, const char *name,
+                                             json_t **ret_service, bool *ret_is_instance)
 {
     char path[CLI_FLEET_PATH_MAX];
     char service[CLI_FLEET_PATH_MAX];
@@ -73,7 +73,7 @@ static int choose_instance(const struct cli_work *work, struct writer *w, uint32
     json_t *service = NULL;
     const json_t *best = NULL;
     bool is_instance = false;
-    CLIENT_TRY(fetch_service(work, name, &service, &is_instance));
+    CLIENT_TRY(fetch_service_by_name_or_instance(work, name, &service, &is_instance));
     const json_t *instances = json_object_get(service, "instances");
     for (size_t i = 0; i < json_array_size(instances); i++) {
         const json_t *instance = json_array_get(instances, i);
@@ -131,7 +131,7 @@ static void on_stdin_readable(struct exec_relay *relay)
     }
 }
 
-static void handle_frames(struct exec_relay *relay)
+static void relay_output_and_exit_frames(struct exec_relay *relay)
 {
     struct exec_frame frame;
     while (relay->exit_code < 0 && exec_frame_peek(buf_bytes(&relay->in), &frame)) {
@@ -170,7 +170,7 @@ static void run_relay(struct exec_relay *relay)
             relay->input = -1;
         }
         is_open = exec_receive(relay->socket, &relay->in);
-        handle_frames(relay);
+        relay_output_and_exit_frames(relay);
     }
 }
 
@@ -196,8 +196,8 @@ static void run_relay_on_terminal(struct exec_relay *relay)
     (void)close(relay->signals);
 }
 
-static int relay_command(const struct cli_work *work, struct tunnel_client *tunnel,
-                         bool has_terminal)
+static int relay_io_until_command_exits(const struct cli_work *work, struct tunnel_client *tunnel,
+                                        bool has_terminal)
 {
     struct exec_relay relay = {
         .socket = tunnel_client_fd(tunnel), .input = STDIN_FILENO, .signals = -1, .exit_code = -1};
@@ -247,7 +247,7 @@ static int exec_command(const struct cli_work *work, char *const *argv, int argc
     }
     buf_done(&argument);
     CLIENT_TRY(code);
-    return relay_command(work, tunnel, has_terminal);
+    return relay_io_until_command_exits(work, tunnel, has_terminal);
 }
 
 /* Returns the number of arguments that are meant for Flotilla: all before "--" or before the second

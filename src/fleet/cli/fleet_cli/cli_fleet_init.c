@@ -16,7 +16,7 @@ enum {
 };
 
 /* Writes the line "key: value", with the value in quotes if YAML would read it differently. */
-static void write_init_field(struct writer *w, const char *key, const char *value)
+static void write_yaml_key_and_value(struct writer *w, const char *key, const char *value)
 {
     static const char PLAIN[] =
         "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789 ./_-$=:*";
@@ -47,7 +47,7 @@ static void write_run_command_section(struct writer *w, const struct cli_detecte
         CLI_WRITE(w, "# For a single-page application, set spa to true.\nstatic: {spa: false}\n");
     } else {
         CLI_WRITE(w, "%s", project->is_worker ? "" : "# The service must listen on $HOST:$PORT.\n");
-        write_init_field(w, "run", project->run);
+        write_yaml_key_and_value(w, "run", project->run);
     }
     CLI_WRITE(w, "# This directory is uploaded. Instances run in a read-only copy.\ndir: .\n");
     if (project->ignore != NULL) {
@@ -64,7 +64,7 @@ static enum err format_starter_service_file(const struct cli_detected_project *p
 {
     struct writer w = writer_of(to);
     CLI_WRITE(&w, "# Flotilla service file. For all keys, run: flotilla help service-file\n");
-    write_init_field(&w, "name", project->name);
+    write_yaml_key_and_value(&w, "name", project->name);
     if (is_dockerfile_only_project(project)) {
         CLI_WRITE(&w,
                   "# The image is built from the %s by buildah, podman or docker.\nbuild: .\n"
@@ -97,8 +97,8 @@ static enum err validate_starter_service_file(struct bytes text, struct err_note
 }
 
 /* Creates the file `path`. Fails if anything exists there, even a dangling symbolic link. */
-static int create_init_file(const struct client *client, const char *path, const char *shown,
-                            struct bytes text)
+static int create_starter_service_file(const struct client *client, const char *path,
+                                       const char *shown, struct bytes text)
 {
     const int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0666);
     if (fd < 0 && errno == EEXIST) {
@@ -175,7 +175,7 @@ int cli_fleet_init(const struct cli_call *call)
     buf_init(&text, INIT_TEXT_MAX);
     CHECK_OK(format_starter_service_file(&project, &text));
     if (validate_starter_service_file(buf_bytes(&text), &note) == ERR_OK) {
-        code = create_init_file(&client, path, shown, buf_bytes(&text));
+        code = create_starter_service_file(&client, path, shown, buf_bytes(&text));
     } else {
         code = client_fail(&client, CLIENT_FAILED,
                            "the detected command cannot be used in a service file: %s", note.text);

@@ -140,7 +140,7 @@ bool cli_fleet_is_unhealthy(const json_t *instance)
 }
 
 /* Returns the verb to print between an instance's name and its state: "has", "was" or "is". */
-static const char *verb_of_state(const json_t *instance)
+static const char *auxiliary_verb_for_state(const json_t *instance)
 {
     return cli_fleet_field_is(instance, "state", "ended")      ? "has"
            : cli_fleet_field_is(instance, "state", "given_up") ? "was"
@@ -160,7 +160,7 @@ void cli_fleet_print_instance_state(const struct cli_work *work, const json_t *i
     cli_fleet_print(work, "  %s on %s%s %s %s%s%s%s", client_text(instance, "id"),
                     client_text(instance, "node"),
                     cli_fleet_field_is(instance, "node_state", "alive") ? "" : " (unreachable)",
-                    verb_of_state(instance), underscores_to_spaces(state),
+                    auxiliary_verb_for_state(instance), underscores_to_spaces(state),
                     cli_fleet_field_is_truthy(instance, "cause") ? "; last exit: " : "",
                     cli_fleet_describe_exit(instance, end), restarts);
     cli_fleet_print_prefixed_lines(work, "    | ", json_in_text(json_object_get(instance, "text")));

@@ -83,7 +83,7 @@ static void print_service_summary(const struct cli_work *work, const json_t *ser
 
 /* True if the instance should be listed. Healthy instances, and instances that completed or were
  * stopped normally, are omitted. */
-static bool should_list_instance(const json_t *instance)
+static bool is_problem_instance(const json_t *instance)
 {
     const bool serves = cli_fleet_field_is(instance, "role", "server");
     if (cli_fleet_field_is_truthy(instance, "alive")) {
@@ -101,7 +101,7 @@ static bool should_list_instance(const json_t *instance)
 
 /* True if the instance has exited, is not a job task, and belongs to neither the newest nor the
  * stable release. Such instances are not listed. */
-static bool is_from_old_release(const json_t *service, const json_t *instance)
+static bool is_exited_instance_of_old_release(const json_t *service, const json_t *instance)
 {
     const unsigned release = cli_fleet_uint_field(instance, "release");
     return !cli_fleet_field_is_truthy(instance, "alive") &&
@@ -117,7 +117,7 @@ static void print_problem_instances(const struct cli_work *work, const json_t *s
     /* iterate from the newest instance to the oldest */
     for (size_t i = json_array_size(instances); i > 0; i--) {
         const json_t *one = json_array_get(instances, i - 1);
-        if (should_list_instance(one) && !is_from_old_release(service, one) &&
+        if (is_problem_instance(one) && !is_exited_instance_of_old_release(service, one) &&
             count++ < WHY_INSTANCES_SHOWN) {
             cli_fleet_print_instance_state(work, one);
         }
@@ -129,7 +129,7 @@ static void print_problem_instances(const struct cli_work *work, const json_t *s
 
 /* Returns the service's circuit breakers that are not closed, with one entry per instance and
  * state. */
-static json_t *breakers_of_service(const struct client *client, const char *name)
+static json_t *fetch_tripped_breakers(const struct client *client, const char *name)
 {
     json_t *answer = cli_fleet_try_get(client, "/v1/flotilla/breakers");
     const json_t *rows = json_object_get(answer, "breakers");
@@ -194,7 +194,7 @@ static json_t *gather_diagnostics(const struct cli_work *work, json_t *service)
     json_t *all =
         json_pack("{sOsO*so*soso*}", "service", service, "nodes", json_object_get(nodes, "nodes"),
                   "run", number > 0 ? cli_fleet_try_get(client, path) : NULL, "breakers",
-                  breakers_of_service(client, name), "lines",
+                  fetch_tripped_breakers(client, name), "lines",
                   cli_fleet_fetch_recent_logs(client, name, failed_release_number(service)));
     json_decref(nodes);
     return all;

@@ -27,7 +27,7 @@ static bool find_project_file(const struct cli_detected_project *p, const char *
            S_ISREG(found.st_mode);
 }
 
-static bool project_has(const struct cli_detected_project *p, const char *name)
+static bool project_has_file(const struct cli_detected_project *p, const char *name)
 {
     char path[PATH_MAX];
     return find_project_file(p, name, path);
@@ -37,7 +37,7 @@ static bool project_has(const struct cli_detected_project *p, const char *name)
 static const char *first_project_file(const struct cli_detected_project *p,
                                       const char *const *names)
 {
-    while (*names != NULL && !project_has(p, *names)) {
+    while (*names != NULL && !project_has_file(p, *names)) {
         names++;
     }
     return *names;
@@ -135,7 +135,7 @@ static bool detect_procfile(struct cli_detected_project *p, struct buf *scratch)
 static bool detect_nodejs_project(struct cli_detected_project *p, struct buf *scratch)
 {
     static const char *const ENTRIES[] = {"server.js", "index.js", "app.js", "main.js", NULL};
-    if (!project_has(p, "package.json")) {
+    if (!project_has_file(p, "package.json")) {
         return false;
     }
     json_t *package = NULL;
@@ -145,7 +145,7 @@ static bool detect_nodejs_project(struct cli_detected_project *p, struct buf *sc
     }
     const json_t *scripts = json_object_get(package, "scripts");
     const char *entry = client_text(package, "main");
-    if (!is_shell_safe_word(bytes_of_str(entry)) || !project_has(p, entry)) {
+    if (!is_shell_safe_word(bytes_of_str(entry)) || !project_has_file(p, entry)) {
         entry = first_project_file(p, ENTRIES);
     }
     if (client_text(scripts, "start")[0] != '\0') {
@@ -196,24 +196,24 @@ static bool detect_python(struct cli_detected_project *p, struct buf *scratch)
 
 static bool detect_java(struct cli_detected_project *p)
 {
-    if (project_has(p, "pom.xml")) {
+    if (project_has_file(p, "pom.xml")) {
         p->kind = "a Maven project";
         SET_TEXT(p->run, JAVA_RUN "target/*.jar");
         SET_TEXT(p->prepare, "Build an executable JAR: %s package",
-                 project_has(p, "mvnw") ? "./mvnw" : "mvn");
-    } else if (project_has(p, "build.gradle") || project_has(p, "build.gradle.kts")) {
+                 project_has_file(p, "mvnw") ? "./mvnw" : "mvn");
+    } else if (project_has_file(p, "build.gradle") || project_has_file(p, "build.gradle.kts")) {
         p->kind = "a Gradle project";
         p->ignore = "[.gradle, '*-plain.jar']";
         SET_TEXT(p->run, JAVA_RUN "build/libs/*.jar");
         SET_TEXT(p->prepare, "Build an executable JAR: %s build",
-                 project_has(p, "gradlew") ? "./gradlew" : "gradle");
+                 project_has_file(p, "gradlew") ? "./gradlew" : "gradle");
     }
     return p->kind != NULL;
 }
 
 static bool detect_go(struct cli_detected_project *p)
 {
-    if (!project_has(p, "go.mod")) {
+    if (!project_has_file(p, "go.mod")) {
         return false;
     }
     p->kind = "a Go project";
@@ -249,7 +249,7 @@ static struct bytes find_cargo_binary_name(struct bytes toml)
 
 static bool detect_cargo(struct cli_detected_project *p, struct buf *scratch)
 {
-    if (!project_has(p, "Cargo.toml")) {
+    if (!project_has_file(p, "Cargo.toml")) {
         return false;
     }
     struct bytes binary = find_cargo_binary_name(read_project_file(p, "Cargo.toml", scratch));
@@ -263,7 +263,7 @@ static bool detect_cargo(struct cli_detected_project *p, struct buf *scratch)
 
 static bool detect_static_site(struct cli_detected_project *p)
 {
-    if (!project_has(p, "index.html")) {
+    if (!project_has_file(p, "index.html")) {
         return false;
     }
     p->kind = "a static site";

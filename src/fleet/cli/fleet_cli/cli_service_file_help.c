@@ -221,7 +221,7 @@ static void write_nested_keys(struct writer *w, const char *above, const struct 
     }
 }
 
-static void write_keys(struct writer *w)
+static void write_help_for_all_keys(struct writer *w)
 {
     json_t *of_service = default_service_file_settings(false);
     json_t *of_job = default_service_file_settings(true);
@@ -251,4 +251,4 @@ const struct cli_topic CLI_TOPIC_SERVICE_FILE = {
             "receives $SERVICE, $INSTANCE, $RELEASE, $NODE, and a writable $STATE_DIRECTORY.\n"
             "  flotilla deploy --check           Print a service file with all defaults\n"
             "\n",
-    .write_table = write_keys};
+    .write_table = write_help_for_all_keys};

@@ -61,7 +61,7 @@ static void catch_interrupts(void)
     }
 }
 
-static int check_interrupt(const struct volume_copy *c)
+static int fail_if_interrupted(const struct volume_copy *c)
 {
     return is_interrupted ? client_fail(&c->work->client, CLIENT_FAILED, "interrupted") : CLIENT_OK;
 }
@@ -81,7 +81,7 @@ static int refresh_volume_list(struct volume_copy *c)
     return CLIENT_OK;
 }
 
-static const json_t *volume_at(const struct volume_copy *c, size_t place)
+static const json_t *volume_named_by_argument(const struct volume_copy *c, size_t place)
 {
     return cli_volume_find(c->answer, c->work->words.at[place]);
 }
@@ -92,7 +92,7 @@ static const json_t *volume_at(const struct volume_copy *c, size_t place)
 static const char *find_service_with_flag(const struct volume_copy *c, const char *key)
 {
     for (size_t i = 0; i < c->count; i++) {
-        const json_t *services = json_object_get(volume_at(c, i), "services");
+        const json_t *services = json_object_get(volume_named_by_argument(c, i), "services");
         JSON_IN_FOREACH (service, services) {
             if (json_is_true(json_object_get(service, key))) {
                 return client_text(service, "name");
@@ -114,7 +114,7 @@ static int stop_services(struct volume_copy *c)
 {
     catch_interrupts();
     for (const char *name = NULL; (name = find_service_with_flag(c, "enabled")) != NULL;) {
-        if (cli_fleet_field_is(volume_at(c, 0), "state", "node_unreachable") &&
+        if (cli_fleet_field_is(volume_named_by_argument(c, 0), "state", "node_unreachable") &&
             find_service_with_flag(c, "running") != NULL) {
             break; /* the next loop fails, so nothing should be stopped */
         }
@@ -125,8 +125,8 @@ static int stop_services(struct volume_copy *c)
     }
     for (const char *name = NULL; (name = find_service_with_flag(c, "running")) != NULL;) {
         for (size_t i = 0; i < c->count; i++) {
-            if (cli_fleet_field_is(volume_at(c, i), "state", "node_unreachable")) {
-                const char *node = client_text(volume_at(c, i), "node");
+            if (cli_fleet_field_is(volume_named_by_argument(c, i), "state", "node_unreachable")) {
+                const char *node = client_text(volume_named_by_argument(c, i), "node");
                 (void)client_fail(&c->work->client, CLIENT_FAILED,
                                   "%s may still be running on %s, which is unreachable", name,
                                   node);
@@ -139,7 +139,7 @@ static int stop_services(struct volume_copy *c)
             return client_fail(&c->work->client, CLIENT_FAILED, "a service was started meanwhile");
         }
         cli_pause_ms(STOP_POLL_MS);
-        CLIENT_TRY(check_interrupt(c));
+        CLIENT_TRY(fail_if_interrupted(c));
         CLIENT_TRY(refresh_volume_list(c));
     }
     return CLIENT_OK;
@@ -159,7 +159,7 @@ static int open_tunnel(const struct volume_copy *c, uint64_t node, const char *a
 static int open_backup_tunnel(const struct volume_copy *c, size_t place,
                               struct tunnel_client **ret_tunnel)
 {
-    const json_t *volume = volume_at(c, place);
+    const json_t *volume = volume_named_by_argument(c, place);
     return open_tunnel(c, client_number(volume, "node_id"), "backup",
                        client_text(volume, "directory"), ret_tunnel);
 }
@@ -299,7 +299,7 @@ static int check_volume_not_in_use(const struct volume_copy *c)
                                       "the files as they are, which is not safe for a database");
 }
 
-static int download_volume(struct volume_copy *c, int to)
+static int download_volume_to_fd(struct volume_copy *c, int to)
 {
     struct tunnel_client *tunnel = NULL;
     if (fleet_options(c->work)->stop) {
@@ -328,7 +328,7 @@ static int download_volume(struct volume_copy *c, int to)
 }
 
 /* Downloads into a temporary file, which replaces `path` only when it is complete and synced. */
-static int download_file(struct volume_copy *c, const char *path)
+static int download_volume_to_file(struct volume_copy *c, const char *path)
 {
     char partial[PATH_MAX];
     (void)snprintf(partial, sizeof(partial), "%s.partial-XXXXXX", path);
@@ -337,7 +337,7 @@ static int download_file(struct volume_copy *c, const char *path)
     if (fd < 0) {
         return print_file_error(c, "create", path);
     }
-    int code = download_volume(c, fd);
+    int code = download_volume_to_fd(c, fd);
     if (code == CLIENT_OK && (fsync(fd) != 0 || rename(partial, path) != 0)) {
         code = print_file_error(c, "write", path);
     }
@@ -362,7 +362,8 @@ static int back_up_volume(struct volume_copy *c)
     const json_t *volume = NULL;
     CLIENT_TRY(cli_volume_find_or_fail(c->work, c->answer, c->work->words.at[0], &volume));
     CLIENT_TRY(check_node_has_volume_directory(c, volume, client_number(volume, "node_id")));
-    return strcmp(path, "-") == 0 ? download_volume(c, STDOUT_FILENO) : download_file(c, path);
+    return strcmp(path, "-") == 0 ? download_volume_to_fd(c, STDOUT_FILENO)
+                                  : download_volume_to_file(c, path);
 }
 
 int cli_volume_backup(const struct cli_work *work)
@@ -384,7 +385,7 @@ static int restore_from_fd(struct volume_copy *c, int from)
 {
     const struct cli_work *work = c->work;
     const char *node = fleet_options(work)->node;
-    const json_t *volume = volume_at(c, 0);
+    const json_t *volume = volume_named_by_argument(c, 0);
     c->node = client_number(volume, "node_id");
     if (node != NULL) {
         CLIENT_TRY(cli_member_id(work, node, &c->node));
@@ -447,7 +448,7 @@ static int check_no_volume_left_behind(const struct volume_copy *c, const json_t
     JSON_IN_FOREACH (other, volumes) {
         bool follows = client_number(other, "node_id") == c->node;
         for (size_t i = 0; i < c->count; i++) {
-            follows = follows || other == volume_at(c, i);
+            follows = follows || other == volume_named_by_argument(c, i);
         }
         if (!follows && volumes_share_service(volume, other)) {
             return client_fail(&c->work->client, CLIENT_FAILED,
@@ -463,7 +464,7 @@ static int move_volume(struct volume_copy *c, size_t place)
     struct tunnel_client *source = NULL;
     if (fleet_options(c->work)->no_copy) {
         (void)snprintf(c->targets[place], VOLUME_DIRECTORY_MAX, "%s",
-                       client_text(volume_at(c, place), "directory"));
+                       client_text(volume_named_by_argument(c, place), "directory"));
         return post_volume_action(c, place, "begin");
     }
     CLIENT_TRY(reserve_target_directory(c, place));
@@ -503,7 +504,7 @@ static int move_volumes(struct volume_copy *c)
     CLIENT_TRY(cli_confirm(work, "Stop the services, and move their data to %s?", node));
     CLIENT_TRY(stop_services(c));
     for (size_t i = 0; i < c->count; i++) {
-        const bool is_there = client_number(volume_at(c, i), "node_id") == c->node;
+        const bool is_there = client_number(volume_named_by_argument(c, i), "node_id") == c->node;
         if (!is_there) {
             CLIENT_TRY(move_volume(c, i));
         }
