@@ -84,7 +84,7 @@ static enum err apply_deployment_to_proxy(void *context, const struct fleet_row 
 
 /* True if the service has a deployment row. If it has none, also schedules a re-read of the
  * registry, which decides whether the service stays in the proxy's tables. */
-static bool is_deployed(void *context, struct bytes name)
+static bool is_deployed_else_reread_registry(void *context, struct bytes name)
 {
     const struct deployment_read_context *reader = context;
     struct fleet_row row;
@@ -95,7 +95,7 @@ static bool is_deployed(void *context, struct bytes name)
     return false;
 }
 
-static enum err read_deployments(void *context, struct table_txn *txn)
+static enum err apply_due_deployments_to_proxy(void *context, struct table_txn *txn)
 {
     struct gateway_deployment_watcher *fleet = context;
     struct reader due = reader_of(buf_bytes(&fleet->due));
@@ -110,7 +110,8 @@ static enum err read_deployments(void *context, struct table_txn *txn)
     if (!all) {
         return ERR_OK;
     }
-    gateway_edge_sweep_deployments(fleet->follower->proxy, is_deployed, &reader);
+    gateway_edge_sweep_deployments(fleet->follower->proxy, is_deployed_else_reread_registry,
+                                   &reader);
     return fleet_each_row(txn, FLEET_DEPLOYMENT, (struct bytes){NULL, 0}, apply_deployment_to_proxy,
                           &reader);
 }
@@ -125,7 +126,8 @@ static void on_read_retry(struct loop_timer *timer)
 static void reread_changed_deployments(struct gateway_deployment_watcher *fleet)
 {
     struct loop *loop = node_edge_loop(fleet->follower->edge);
-    fleet->all_due = node_peek(fleet->follower->edge, 0, read_deployments, fleet) != ERR_OK;
+    fleet->all_due =
+        node_peek(fleet->follower->edge, 0, apply_due_deployments_to_proxy, fleet) != ERR_OK;
     buf_clear(&fleet->due);
     if (fleet->all_due) {
         loop_timer_after(loop, &fleet->again, READ_AGAIN, on_read_retry);
