@@ -95,7 +95,7 @@ static enum err parse_port_range(const char *ports, struct supervisor_cfg *cfg, 
     return ERR_OK;
 }
 
-static enum err check_fleet_settings(const void *settings, void *dest, struct planner *p)
+static enum err resolve_fleet_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct fleet_settings *given = settings;
     struct fleet_resolved_config *plan = dest;
@@ -227,7 +227,7 @@ static const struct flag USER_FLAGS[] = {
 };
 
 static const struct settings_section SECTIONS[] = {
-    {800, check_fleet_settings, FLAG_TABLE(FLAGS)},
+    {800, resolve_fleet_settings, FLAG_TABLE(FLAGS)},
     {930, .flags = FLAG_TABLE(USER_FLAGS)},
 };
 
