@@ -119,7 +119,7 @@ static int reject_image(const struct image *image, struct err_note *note)
                        "check that \"image\" names a container image, or rebuild it");
 }
 
-static int copy_image(struct image *image, const struct image_source *source)
+static int copy_image_to_temp_dir(struct image *image, const struct image_source *source)
 {
     char to[IMAGE_PATH_MAX];
     struct err_note note = {{0}};
@@ -142,7 +142,7 @@ static int copy_image(struct image *image, const struct image_source *source)
 /* ---- skipping the download ------------------------------------------------------------------- */
 
 /* Adds a layer to the image's blobs, and clears `*has_all` unless the cluster has the layer. */
-static int check_cluster_has_layer(struct image *image, const json_t *digest, bool *has_all)
+static int add_layer_and_check_stored(struct image *image, const json_t *digest, bool *has_all)
 {
     struct image_blob_digests *blobs = &image->blobs;
     struct artifact_hash hash;
@@ -192,7 +192,7 @@ static __attribute__((noinline)) int pull_image(struct image *image,
     int code = CLIENT_OK;
     JSON_IN_FOREACH (layer, json_object_get(found, "Layers")) {
         if (code == CLIENT_OK) {
-            code = check_cluster_has_layer(image, layer, &has_all);
+            code = add_layer_and_check_stored(image, layer, &has_all);
         }
     }
     image->has_layers = code == CLIENT_OK && has_all && image->blobs.count > 1 &&
@@ -201,7 +201,7 @@ static __attribute__((noinline)) int pull_image(struct image *image,
     if (code != CLIENT_OK || image->has_layers) {
         return code;
     }
-    return copy_image(image, source);
+    return copy_image_to_temp_dir(image, source);
 }
 
 /* ---- fetching and uploading ------------------------------------------------------------------ */
@@ -259,7 +259,7 @@ int image_fetch(struct image *image)
     if (source.registry.len > 0) {
         CLIENT_TRY(pull_image(image, &source));
     } else {
-        CLIENT_TRY(copy_image(image, &source));
+        CLIENT_TRY(copy_image_to_temp_dir(image, &source));
     }
     (void)snprintf(name, sizeof(name), BLOBS "/%s", image->blobs.digests[0]);
     char path[IMAGE_PATH_MAX];
