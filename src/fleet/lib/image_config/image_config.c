@@ -48,8 +48,8 @@ static struct bytes read_config_text(struct config_reader *r, const json_t *obje
 
 /* Reads the strings of an array, or the keys of an object. `*ret_items` has one spare item before
  * it. */
-static size_t read_config_items(struct config_reader *r, const json_t *object, const char *key,
-                                struct bytes **ret_items)
+static size_t read_array_strings_or_object_keys(struct config_reader *r, const json_t *object,
+                                                const char *key, struct bytes **ret_items)
 {
     json_t *value = json_object_get(object, key);
     const size_t count = json_array_size(value) + json_object_size(value);
@@ -78,7 +78,7 @@ static struct image_string_list read_config_list(struct config_reader *r, const 
                                                  const char *key)
 {
     struct bytes *items = NULL;
-    const size_t count = read_config_items(r, object, key, &items);
+    const size_t count = read_array_strings_or_object_keys(r, object, key, &items);
     return (struct image_string_list){items, count};
 }
 
@@ -91,7 +91,8 @@ static uint64_t read_config_number(struct config_reader *r, const json_t *object
     return (uint64_t)json_integer_value(value);
 }
 
-static struct image_healthcheck read_config_health(struct config_reader *r, const json_t *object)
+static struct image_healthcheck read_config_healthcheck(struct config_reader *r,
+                                                        const json_t *object)
 {
     struct image_healthcheck health = {
         .interval = read_config_number(r, object, "Interval"),
@@ -99,7 +100,7 @@ static struct image_healthcheck read_config_health(struct config_reader *r, cons
         .start_period = read_config_number(r, object, "StartPeriod"),
         .retries = (uint32_t)min_u64(read_config_number(r, object, "Retries"), UINT32_MAX)};
     struct bytes *test = NULL;
-    const size_t count = read_config_items(r, object, "Test", &test);
+    const size_t count = read_array_strings_or_object_keys(r, object, "Test", &test);
     if (count > 1 && bytes_eq_str(test[0], "CMD")) {
         health.command = (struct image_string_list){test + 1, count - 1};
     } else if (count > 1 && bytes_eq_str(test[0], "CMD-SHELL")) {
@@ -134,7 +135,7 @@ enum err image_config_parse(struct bytes json, struct arena *arena, struct image
     config.stop_signal = read_config_text(&r, settings, "StopSignal");
     config.ports = read_config_list(&r, settings, "ExposedPorts");
     config.volumes = read_config_list(&r, settings, "Volumes");
-    config.health = read_config_health(&r, json_object_get(settings, "Healthcheck"));
+    config.health = read_config_healthcheck(&r, json_object_get(settings, "Healthcheck"));
     for (size_t i = 0; i < config.env.count; i++) {
         const size_t equals = bytes_find(config.env.items[i], '=');
         if (equals == 0 || equals == config.env.items[i].len) {
