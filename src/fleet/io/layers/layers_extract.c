@@ -157,7 +157,7 @@ static bool read_bsdtar_output(struct layer_extraction *self)
 }
 
 /* Returns how many bytes a process has written, or 0 if the kernel does not count them. */
-static uint64_t count_bytes_written(pid_t child)
+static uint64_t read_process_bytes_written(pid_t child)
 {
     static const char KEY[] = "wchar: ";
     char path[32];
@@ -177,7 +177,7 @@ static uint64_t count_bytes_written(pid_t child)
     return written;
 }
 
-static enum err check_disk_limits(const struct layer_extraction *self)
+static enum err enforce_disk_limits_on_bsdtar(const struct layer_extraction *self)
 {
     struct artifact_store_op *task = self->task;
     struct artifact_store_op at_once = *task;
@@ -192,7 +192,7 @@ static enum err check_disk_limits(const struct layer_extraction *self)
     if (statvfs(".", &fs) == 0 && fs.f_files > 0 && fs.f_favail < SPARE_INODES) {
         return err_note_set(&task->note, ERR_NO_SPACE, "the disk has no free inodes (df -i)");
     }
-    if (count_bytes_written(self->child) >> 30 >= LAYER_GIB_MAX) {
+    if (read_process_bytes_written(self->child) >> 30 >= LAYER_GIB_MAX) {
         return err_note_set(&task->note, ERR_BAD_INPUT,
                             "the layer exceeds %d GiB when unpacked. Split it", LAYER_GIB_MAX);
     }
@@ -208,7 +208,7 @@ static enum err watch_bsdtar(struct layer_extraction *self, int server)
             return ERR_CANCELED;
         }
         is_running = polls[0].revents == 0 || read_bsdtar_output(self);
-        TRY(check_disk_limits(self));
+        TRY(enforce_disk_limits_on_bsdtar(self));
     }
     return ERR_OK;
 }
