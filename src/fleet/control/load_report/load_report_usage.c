@@ -177,7 +177,8 @@ bool load_report_usage_of_instance(struct load_report *reporter, raft_node_id no
 
 /* ---- metrics --------------------------------------------------------------------------------- */
 
-static enum err print_metric(const struct buf *instances, enum metric_id id, struct buf *to)
+static enum err print_metric_for_each_instance(const struct buf *instances, enum metric_id id,
+                                               struct buf *to)
 {
     const struct metric_entry entry = metric_of(id);
     const struct instance_usage *all = (const void *)instances->data;
@@ -212,7 +213,7 @@ static enum err print_usage_metrics(struct metrics_source *source, struct buf *t
         find_node_usage(reporter, node_config(reporter->controller.node)->id);
     const bool has_instances = usage != NULL && usage->instances.len > 0;
     for (size_t i = 0; has_instances && err == ERR_OK && i < COUNT_OF(IDS); i++) {
-        err = print_metric(&usage->instances, IDS[i], to);
+        err = print_metric_for_each_instance(&usage->instances, IDS[i], to);
     }
     mutex_unlock(&reporter->usage_lock);
     return err;
