@@ -122,7 +122,7 @@ const char *manifest_validate_ulimit(struct bytes text)
 }
 
 /* True if `path` has no zero byte and no component "..". */
-static bool is_contained_path(struct bytes path)
+static bool is_path_without_dot_dot(struct bytes path)
 {
     for (struct manifest_text_pair step = {.second = path}; step.second.len > 0;) {
         step = manifest_split_at_separator(step.second, '/');
@@ -135,12 +135,13 @@ static bool is_contained_path(struct bytes path)
 
 static bool is_valid_mount_target(struct bytes path)
 {
-    return is_contained_path(path) && path.data[0] == '/' && !consists_of(path, "/.");
+    return is_path_without_dot_dot(path) && path.data[0] == '/' && !consists_of(path, "/.");
 }
 
 const char *manifest_validate_workdir(struct bytes text)
 {
-    return is_contained_path(text) && text.data[0] == '/' ? NULL : "expected an absolute path";
+    return is_path_without_dot_dot(text) && text.data[0] == '/' ? NULL
+                                                                : "expected an absolute path";
 }
 
 static bool is_tmpfs_option(struct bytes option)
@@ -181,14 +182,14 @@ const char *manifest_validate_hosts(struct bytes text)
 const char *manifest_validate_mount(struct bytes text)
 {
     const struct manifest_text_pair pair = manifest_split_at_separator(text, ':');
-    return is_contained_path(pair.first) && pair.first.data[0] != '/' &&
+    return is_path_without_dot_dot(pair.first) && pair.first.data[0] != '/' &&
                    is_valid_mount_target(pair.second) &&
                    bytes_find(pair.second, ':') == pair.second.len
                ? NULL
                : "expected PATH:/TARGET, with a PATH below \"dir\"; mounts are always read-only";
 }
 
-static bool fits_probe_limit(const struct shape_list *args)
+static bool fits_probe_command_size_limit(const struct shape_list *args)
 {
     size_t size = 0;
     for (uint32_t i = 0; i < args->count; i++) {
@@ -222,7 +223,8 @@ const char *manifest_validate_container(const struct manifest *m)
     if (m->limit.memory != 0 && m->limit.memory < MEMORY_MIN) {
         return "\"limit.memory\" of a container must be at least 8MiB";
     }
-    return fits_probe_limit(&health->ready.exec) && fits_probe_limit(&health->live.exec)
+    return fits_probe_command_size_limit(&health->ready.exec) &&
+                   fits_probe_command_size_limit(&health->live.exec)
                ? NULL
                : "a probe's \"exec\" exceeds the limit of 8192 bytes";
 }

@@ -24,7 +24,7 @@ bool manifest_is_volume_staged(const struct manifest *manifest, struct bytes nam
     return false;
 }
 
-static bool is_plain_path(struct bytes path)
+static bool is_normalized_path(struct bytes path)
 {
     for (size_t i = 0; i < path.len; i++) {
         if (path.data[i] < ' ' || path.data[i] == ':') {
@@ -51,7 +51,7 @@ const char *manifest_validate_volume(struct bytes text)
         return "expected NAME or NAME:PATH, with a name of a-z, 0-9 and hyphens (directories of "
                "the host cannot be mounted)";
     }
-    return volume.name.len == text.len || is_plain_path(volume.path)
+    return volume.name.len == text.len || is_normalized_path(volume.path)
                ? NULL
                : "expected a path such as /var/lib/data, without \".\", \"..\", a trailing slash "
                  "or options such as :ro";
@@ -59,7 +59,7 @@ const char *manifest_validate_volume(struct bytes text)
 
 const char *manifest_validate_writable(struct bytes text)
 {
-    return is_plain_path(text) && text.data[0] != '/'
+    return is_normalized_path(text) && text.data[0] != '/'
                ? NULL
                : "expected a relative path such as tmp or .next/cache, without \".\", \"..\" or a "
                  "trailing slash";
