@@ -34,7 +34,7 @@ void netplan_write_entry(struct writer *w, const struct netplan_entry *entry)
 
 /* A valid entry affects only the traffic of the node's own containers, or a port that the router
  * has bound. So a plan cannot divert the traffic of other programs. */
-static bool is_valid_entry(const struct netplan_entry *entry)
+static bool affects_only_own_traffic(const struct netplan_entry *entry)
 {
     const size_t count = netplan_target_count(entry->targets);
     const bool has_slot = entry->slot >= NETPLAN_SLOT_MIN;
@@ -71,7 +71,7 @@ bool netplan_read_entry(struct reader *r, struct netplan_entry *ret_entry)
     ret_entry->name = read_blob(r, NETPLAN_NAME_MAX);
     ret_entry->targets = read_blob(r, NETPLAN_BYTES_MAX);
     r->failed = r->failed || ret_entry->targets.len % NETPLAN_TARGET_BYTES != 0 ||
-                !is_valid_entry(ret_entry);
+                !affects_only_own_traffic(ret_entry);
     return reader_ok(r);
 }
 
