@@ -95,7 +95,7 @@ static void add_upstream_dns_server(void *context, struct bytes text)
     }
 }
 
-static size_t count_targets(struct router *router, const struct router_port *port)
+static size_t refresh_and_count_targets(struct router *router, const struct router_port *port)
 {
     if (port->use != PORT_DNS) {
         return netplan_target_count(buf_bytes(&port->targets));
@@ -122,7 +122,7 @@ static void warn_of_refusal(struct router *router, const struct router_port *por
 static int connect_to_next_target(struct router *router, struct router_port *port,
                                   struct net_addr *ret_target)
 {
-    const size_t count = count_targets(router, port);
+    const size_t count = refresh_and_count_targets(router, port);
     if (count == 0) {
         return -1;
     }
@@ -351,7 +351,7 @@ static void handle_client_datagram(struct router *router, struct router_fd_watch
 }
 
 /* True if the flow's target is still one of its port's targets. */
-static bool has_current_target(const struct udp_client_session *flow)
+static bool is_flow_target_still_listed(const struct udp_client_session *flow)
 {
     const struct bytes targets = buf_bytes(&flow->port->targets);
     for (size_t i = 0; i < netplan_target_count(targets); i++) {
@@ -372,8 +372,9 @@ void router_relay_tick(struct router *router)
     }
     LIST_FOREACH_ENTRY_SAFE (struct udp_client_session, flow, &router->flows, link) {
         const clk_ns idle = router->now - flow->used_at;
-        if (flow->port->use == PORT_DNS ? idle >= DNS_TIME
-                                        : idle >= FLOW_IDLE_TIME || !has_current_target(flow)) {
+        if (flow->port->use == PORT_DNS
+                ? idle >= DNS_TIME
+                : idle >= FLOW_IDLE_TIME || !is_flow_target_still_listed(flow)) {
             close_flow(router, flow);
         }
     }
