@@ -41,7 +41,7 @@ void autoscale_end(struct service_analysis_state *service)
     struct autoscale_state *state = service->autoscale;
     if (state != NULL) {
         autoscaler_free(state->scaler);
-        release_analysis_query_end(&state->query);
+        release_analysis_query_destroy(&state->query);
         buf_done(&state->queue);
         buf_done(&state->reason);
         mem_free(state->loads);

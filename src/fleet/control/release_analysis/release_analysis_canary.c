@@ -74,8 +74,8 @@ void canary_analysis_end(struct service_analysis_state *service)
 {
     struct canary_analysis *canary = service->canary;
     if (canary != NULL) {
-        release_analysis_query_end(&canary->query);
-        release_analysis_query_end(&canary->log_errors.query);
+        release_analysis_query_destroy(&canary->query);
+        release_analysis_query_destroy(&canary->log_errors.query);
         buf_done(&canary->reason);
         mem_free(canary->stable_alike);
         mem_free(canary);

@@ -260,7 +260,7 @@ void log_error_analysis_tick(struct service_analysis_state *service)
                         BYTES_PRINT(LABEL_SERVICE), BYTES_PRINT(service->name),
                         BYTES_PRINT(releases), of_templates ? "" : ONLY_ERRORS));
     const int64_t start = of_stable ? now - (int64_t)LINES_BACK : lines->since;
-    release_analysis_query_start(
+    release_analysis_query_enqueue(
         &lines->query, (struct search){.kind = of_templates ? SEARCH_TEMPLATES : SEARCH_QUERY,
                                        .grid = {start, now + (int64_t)LINES_LATE, 0},
                                        .limit = of_stable ? STABLE_LINES_MAX : CANDIDATE_LINES_MAX,

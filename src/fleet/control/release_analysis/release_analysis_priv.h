@@ -176,12 +176,12 @@ void release_analysis_query_init(struct release_analysis_periodic_query *query,
                                  struct service_analysis_state *service,
                                  void (*done)(struct service_analysis_state *service,
                                               const struct search_result *result));
-void release_analysis_query_end(struct release_analysis_periodic_query *query);
+void release_analysis_query_destroy(struct release_analysis_periodic_query *query);
 bool release_analysis_query_is_due(const struct release_analysis_periodic_query *query);
 /* Queues a search for query->text, which starts when a slot is free. Only `kind`, `dialect`,
  * `grid`, `limit` and `backward` of `search` are used. */
-void release_analysis_query_start(struct release_analysis_periodic_query *query,
-                                  struct search search);
+void release_analysis_query_enqueue(struct release_analysis_periodic_query *query,
+                                    struct search search);
 /* Queues query->text as a query with a numeric result, if the text is not empty and the query is
  * due. */
 void release_analysis_run_metric_if_due(struct release_analysis_periodic_query *query);

@@ -25,7 +25,7 @@ void release_analysis_query_init(struct release_analysis_periodic_query *query,
     buf_init(&query->text, QUERY_TEXT_MAX);
 }
 
-void release_analysis_query_end(struct release_analysis_periodic_query *query)
+void release_analysis_query_destroy(struct release_analysis_periodic_query *query)
 {
     query->service->analysis->searches -= query->runs;
     list_remove(&query->queue_link);
@@ -82,8 +82,8 @@ void release_analysis_start_queued(struct release_analysis *analysis)
     }
 }
 
-void release_analysis_query_start(struct release_analysis_periodic_query *query,
-                                  struct search search)
+void release_analysis_query_enqueue(struct release_analysis_periodic_query *query,
+                                    struct search search)
 {
     query->search_text = buf_bytes(&query->text);
     query->search = search;
@@ -103,7 +103,7 @@ void release_analysis_run_metric_if_due(struct release_analysis_periodic_query *
     struct search search = {.kind = SEARCH_QUERY, .grid = {now, now, 0}, .limit = 1};
     struct err_note note = {{0}};
     if (rule_detect_dialect(buf_bytes(&query->text), &search.dialect, &note) == ERR_OK) {
-        release_analysis_query_start(query, search);
+        release_analysis_query_enqueue(query, search);
     } else {
         query->began = loop_now(analyzed_service_loop(query->service));
         finish_query(query, ERR_BAD_INPUT, NULL, note.text);
