@@ -65,7 +65,7 @@ static enum err load_instance_into_evaluation(void *context, const struct fleet_
         .row = row->instance,
         .report = report.report,
         .release = rollout_find_release(eval, row->instance.release),
-        .machine = rollout_find_node_capacity(eval->round, row->instance.node),
+        .machine = rollout_find_node_state(eval->round, row->instance.node),
         .old_desired = row->instance.desired,
         .scopes = rollout_usage_scopes_of_instance(&row->instance, report.report.state,
                                                    eval->deployment.stable),
@@ -99,8 +99,9 @@ static bool load_service_rows(struct rollout_service_evaluation *eval)
 
 /* Appends the deployment row to the plan if it differs from `was`. The rows are compared in encoded
  * form, after long strings have been truncated. */
-static enum err append_deployment_change(const struct rollout_service_evaluation *eval,
-                                         const struct fleet_rollout_state *was, struct buf *to)
+static enum err append_deployment_row_if_changed(const struct rollout_service_evaluation *eval,
+                                                 const struct fleet_rollout_state *was,
+                                                 struct buf *to)
 {
     size_t begin = to->len;
     struct fleet_row row = {
@@ -118,7 +119,7 @@ static enum err append_changed_rows(const struct rollout_service_evaluation *eva
 {
     for (const struct rollout_instance *at = eval->instances; at != NULL; at = at->next) {
         struct fleet_row row = {FLEET_INSTANCE, eval->name, at->number, .instance = at->row};
-        TRY(rollout_append_volumes(at, to));
+        TRY(rollout_append_volume_assignments(at, to));
         if (at->is_dropped) {
             TRY(fleet_plan_add_row_deletion(row.kind, row.number, to));
         } else if (at->is_changed) {
@@ -184,7 +185,7 @@ static void write_service_section(struct rollout_plan_builder *p,
     if (err == ERR_OK && is_service_deletable(eval)) {
         err = fleet_plan_add_row_deletion(FLEET_SERVICE, 0, p->to);
     } else if (err == ERR_OK) {
-        err = append_deployment_change(eval, was, p->to);
+        err = append_deployment_row_if_changed(eval, was, p->to);
         if (err == ERR_OK) {
             err = append_changed_rows(eval, p->to);
         }
@@ -276,7 +277,7 @@ static void write_standby_eviction(struct rollout_plan_builder *p,
 static enum err delete_departed_node(void *context, const struct fleet_row *row)
 {
     struct rollout_plan_builder *p = context;
-    if (!p->is_full && rollout_find_node_capacity(&p->round, row->number) == NULL) {
+    if (!p->is_full && rollout_find_node_state(&p->round, row->number) == NULL) {
         size_t begin = p->to->len;
         enum err err = fleet_plan_begin_service_section(BYTES_LITERAL(""), 0, p->to);
         if (err == ERR_OK) {
@@ -297,7 +298,7 @@ static void write_plan_sections(struct rollout_plan_builder *p)
         return;
     }
     p->body = p->to->len;
-    rollout_load_node_capacities(round);
+    rollout_load_node_states(round);
     rollout_record_error(
         round, fleet_each_row(txn, FLEET_NODE, BYTES_LITERAL(""), delete_departed_node, p));
     if (round->input->names == NULL) {

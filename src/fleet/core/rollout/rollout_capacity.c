@@ -14,8 +14,8 @@ enum {
     AVOIDED_MS = 30 * 60000, /* how long a node is avoided after an instance has failed on it */
 };
 
-struct rollout_node_state *rollout_find_node_capacity(const struct rollout_planning_round *round,
-                                                      uint32_t id)
+struct rollout_node_state *rollout_find_node_state(const struct rollout_planning_round *round,
+                                                   uint32_t id)
 {
     for (size_t i = 0; i < round->machine_count; i++) {
         if (round->machines[i].id == id) {
@@ -25,7 +25,7 @@ struct rollout_node_state *rollout_find_node_capacity(const struct rollout_plann
     return NULL;
 }
 
-void rollout_load_node_capacities(struct rollout_planning_round *round)
+void rollout_load_node_states(struct rollout_planning_round *round)
 {
     const struct rollout_planner_input *input = round->input;
     size_t count = input->member_count;
@@ -62,7 +62,7 @@ bool rollout_awaits_node_offers(struct rollout_service_evaluation *eval,
         const struct rollout_node_state *machine = &eval->round->machines[i];
         if (!machine->has_offer && !machine->is_unreachable) {
             clk_ms since_ms = min_u64(release->row.created_ms, release->row.phase_ms);
-            return !rollout_is_due(eval, since_ms + OFFERS_AWAITED_MS);
+            return !rollout_is_due_else_schedule(eval, since_ms + OFFERS_AWAITED_MS);
         }
     }
     return false;
@@ -129,7 +129,7 @@ static enum err add_instance_usage(void *context, const struct fleet_row *row)
 {
     struct usage_counter *c = context;
     struct rollout_planning_round *round = c->round;
-    struct rollout_node_state *machine = rollout_find_node_capacity(round, row->instance.node);
+    struct rollout_node_state *machine = rollout_find_node_state(round, row->instance.node);
     struct fleet_row report = {.report = {.created_index = 0}};
     enum err err = fleet_get_row(round->input->txn, FLEET_REPORT, c->name, row->number, &report);
     uint32_t scopes =
@@ -176,8 +176,8 @@ static void count_cluster_usage(struct rollout_planning_round *round)
 
 /* Updates the machine's usage totals with the changes that this evaluation has made to the
  * instance. */
-static void update_instance_usage(const struct rollout_service_evaluation *eval,
-                                  struct rollout_instance *instance)
+static void sync_node_usage_with_instance(const struct rollout_service_evaluation *eval,
+                                          struct rollout_instance *instance)
 {
     uint32_t scopes = rollout_usage_scopes_of_instance(&instance->row, instance->report.state,
                                                        eval->deployment.stable);
@@ -239,7 +239,7 @@ void rollout_prepare_placement(struct rollout_service_evaluation *eval,
     for (struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
         if (instance->machine != NULL) {
-            update_instance_usage(eval, instance);
+            sync_node_usage_with_instance(eval, instance);
         }
     }
     for (size_t i = 0; i < round->machine_count; i++) {
@@ -280,7 +280,7 @@ void rollout_explain_rejections(struct rollout_service_evaluation *eval,
                                 const struct rollout_release *release)
 {
     struct rollout_planning_round *round = eval->round;
-    rollout_is_due(eval, eval->now_ms + CAPACITY_RETRY_MS);
+    rollout_is_due_else_schedule(eval, eval->now_ms + CAPACITY_RETRY_MS);
     if (eval->waiting.len > 0) {
         return;
     }

@@ -20,7 +20,7 @@ bool rollout_record_error(struct rollout_planning_round *round, enum err err)
     return round->err == ERR_OK;
 }
 
-bool rollout_is_due(struct rollout_service_evaluation *eval, clk_ms when_ms)
+bool rollout_is_due_else_schedule(struct rollout_service_evaluation *eval, clk_ms when_ms)
 {
     if (when_ms > eval->now_ms && (eval->due_ms == 0 || when_ms < eval->due_ms)) {
         eval->due_ms = when_ms;

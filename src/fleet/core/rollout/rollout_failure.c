@@ -82,7 +82,7 @@ clk_ns rollout_step_duration(const struct rollout_service_evaluation *eval)
     return manifest_canary_step_at(manifest, eval->deployment.step, &step) ? step.hold : 0;
 }
 
-static bool is_step_running(const struct rollout_service_evaluation *eval)
+static bool is_canary_step_running(const struct rollout_service_evaluation *eval)
 {
     return eval->candidate->row.phase == FLEET_CANARY && eval->deployment.step_ms != 0;
 }
@@ -97,7 +97,7 @@ bool rollout_has_step_reached_max_duration(struct rollout_service_evaluation *ev
 {
     clk_ns longest =
         max_u64(rollout_step_duration(eval), eval->candidate->manifest->rollout.hold_max);
-    return rollout_is_due(eval, eval->deployment.step_ms + rollout_ns_to_ms(longest));
+    return rollout_is_due_else_schedule(eval, eval->deployment.step_ms + rollout_ns_to_ms(longest));
 }
 
 static struct bytes find_traffic_failure(struct rollout_service_evaluation *eval)
@@ -109,24 +109,25 @@ static struct bytes find_traffic_failure(struct rollout_service_evaluation *eval
                    : BYTES_LITERAL("requests to the release are failing");
     }
     /* A new leader counts requests from zero, so also wait for hold_max after the election. */
-    if (is_step_running(eval) && rollout_has_low_traffic(eval) &&
+    if (is_canary_step_running(eval) && rollout_has_low_traffic(eval) &&
         rollout->low_traffic == MANIFEST_ROLLBACK && rollout_has_step_reached_max_duration(eval) &&
-        rollout_is_due(eval, eval->round->input->led_ms + rollout_ns_to_ms(rollout->hold_max))) {
+        rollout_is_due_else_schedule(eval, eval->round->input->led_ms +
+                                               rollout_ns_to_ms(rollout->hold_max))) {
         return BYTES_LITERAL("too few requests to evaluate the canary within rollout.hold_max, and "
                              "rollout.low_traffic is rollback");
     }
     return BYTES_LITERAL("");
 }
 
-bool rollout_is_overdue(struct rollout_service_evaluation *eval)
+bool rollout_is_past_progress_deadline(struct rollout_service_evaluation *eval)
 {
     const struct manifest *manifest = eval->candidate->manifest;
     const struct fleet_rollout_state *deployment = &eval->deployment;
     clk_ms since_ms = max_u64(deployment->progress_ms, eval->round->input->led_ms);
     clk_ms waits_ms = 0;
-    if (is_step_running(eval) || eval->candidate->row.phase == FLEET_WATCHING) {
+    if (is_canary_step_running(eval) || eval->candidate->row.phase == FLEET_WATCHING) {
         clk_ns hold = rollout_step_duration(eval);
-        if (is_step_running(eval) && rollout_has_low_traffic(eval) &&
+        if (is_canary_step_running(eval) && rollout_has_low_traffic(eval) &&
             manifest->rollout.low_traffic != MANIFEST_WAIT) {
             hold = max_u64(hold, manifest->rollout.hold_max);
         }
@@ -142,7 +143,8 @@ bool rollout_is_overdue(struct rollout_service_evaluation *eval)
             waits_ms = max_u64(waits_ms, rollout_ns_to_ms(own));
         }
     }
-    return rollout_is_due(eval, since_ms + waits_ms + rollout_ns_to_ms(manifest->rollout.deadline));
+    return rollout_is_due_else_schedule(eval, since_ms + waits_ms +
+                                                  rollout_ns_to_ms(manifest->rollout.deadline));
 }
 
 static struct bytes describe_stall(struct rollout_service_evaluation *eval)
@@ -154,7 +156,7 @@ static struct bytes describe_stall(struct rollout_service_evaluation *eval)
             return rollout_describe_instance(eval, instance);
         }
     }
-    if (is_step_running(eval) && eval->analysis.verdict != ROLLOUT_PASS) {
+    if (is_canary_step_running(eval) && eval->analysis.verdict != ROLLOUT_PASS) {
         return rollout_has_low_traffic(eval)
                    ? BYTES_LITERAL("too few requests to evaluate the canary")
                    : BYTES_LITERAL("no request metrics are available for the canary");
@@ -166,7 +168,7 @@ static struct bytes describe_stall(struct rollout_service_evaluation *eval)
 
 static struct bytes find_deadline_failure(struct rollout_service_evaluation *eval)
 {
-    if (eval->candidate->row.phase == FLEET_WATCHING || !rollout_is_overdue(eval)) {
+    if (eval->candidate->row.phase == FLEET_WATCHING || !rollout_is_past_progress_deadline(eval)) {
         return BYTES_LITERAL("");
     }
     struct bytes what = describe_stall(eval);

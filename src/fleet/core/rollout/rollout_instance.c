@@ -90,7 +90,7 @@ bool rollout_may_be_running(struct rollout_service_evaluation *eval,
     clk_ms lease_ms = rollout_ns_to_ms(instance->release->manifest->lease);
     clk_ms since_ms = max_u64(instance->row.revoked_ms, eval->round->input->led_ms);
     return instance->row.revoked_ms == 0 ||
-           !rollout_is_due(eval, since_ms + lease_ms + lease_ms / 10);
+           !rollout_is_due_else_schedule(eval, since_ms + lease_ms + lease_ms / 10);
 }
 
 /* Returns the instance's ID and node name, e.g. "shop-3 on n2". */
@@ -253,8 +253,9 @@ static void clean_up_instance(struct rollout_service_evaluation *eval,
             (rollout_is_release_command(instance) && instance->release == eval->releases);
         instance->is_dropped = !is_shown || (++*failures > FAILURES_KEPT && !is_awaited);
     } else if (rollout_is_lost(instance) && !rollout_may_be_running(eval, instance)) {
-        instance->is_dropped = instance->machine == NULL ||
-                               rollout_is_due(eval, instance->row.desired_ms + LOST_KEPT_MS);
+        instance->is_dropped =
+            instance->machine == NULL ||
+            rollout_is_due_else_schedule(eval, instance->row.desired_ms + LOST_KEPT_MS);
     }
 }
 
@@ -285,7 +286,7 @@ void rollout_clean_up_rows(struct rollout_service_evaluation *eval)
             instance->is_changed = true;
         }
         if (rollout_is_alive(instance) && instance->machine->is_unreachable) {
-            rollout_is_due(eval, eval->now_ms + UNREACHABLE_POLL_MS);
+            rollout_is_due_else_schedule(eval, eval->now_ms + UNREACHABLE_POLL_MS);
         }
         rollout_explain_lost_volumes(eval, instance);
         clean_up_instance(eval, instance, &failures);

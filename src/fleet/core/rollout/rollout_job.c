@@ -84,7 +84,8 @@ void rollout_schedule_job_run(struct rollout_service_evaluation *eval)
     }
     const clk_ms next_ms = cron_next_local_run(schedule, eval->stable->manifest->timezone_rules,
                                                deployment->scheduled_ms);
-    if (!rollout_is_due(eval, eval->now_ms + (next_ms > date_ms ? next_ms - date_ms : 0))) {
+    if (!rollout_is_due_else_schedule(eval,
+                                      eval->now_ms + (next_ms > date_ms ? next_ms - date_ms : 0))) {
         return;
     }
     /* All missed scheduled times result in a single run, or in no run if another run is in
@@ -104,8 +105,8 @@ void rollout_schedule_job_run(struct rollout_service_evaluation *eval)
 
 /* For a job with `each_node`: true if the machine should get a task, now or once it has capacity.
  * Call rollout_prepare_placement first. */
-static bool is_eligible_for_tasks(const struct rollout_planning_round *round,
-                                  const struct rollout_node_state *machine)
+static bool is_eligible_for_per_node_task(const struct rollout_planning_round *round,
+                                          const struct rollout_node_state *machine)
 {
     return machine != NULL && machine->has_offer && !machine->is_lost && !machine->is_draining &&
            machine->offer.refusal.len == 0 &&
@@ -142,15 +143,16 @@ static void collect_task_attempts(struct job_run_progress *r)
 /* For a job with `each_node`: returns the machine of the task's last attempt or, for a first
  * attempt, a machine that has no task yet. Returns NULL if no eligible machine is left for the
  * task. */
-static const struct rollout_node_state *machine_for_task(struct job_run_progress *r,
-                                                         const struct job_task_attempts *task)
+static const struct rollout_node_state *
+choose_node_for_per_node_task(struct job_run_progress *r, const struct job_task_attempts *task)
 {
     const struct rollout_planning_round *round = r->eval->round;
     if (task->last != NULL) {
-        return is_eligible_for_tasks(round, task->last->machine) ? task->last->machine : NULL;
+        return is_eligible_for_per_node_task(round, task->last->machine) ? task->last->machine
+                                                                         : NULL;
     }
     for (size_t i = 0; i < round->machine_count; i++) {
-        if (!r->has_task[i] && is_eligible_for_tasks(round, &round->machines[i])) {
+        if (!r->has_task[i] && is_eligible_for_per_node_task(round, &round->machines[i])) {
             r->has_task[i] = true;
             return &round->machines[i];
         }
@@ -166,8 +168,8 @@ static bool is_attempt_due(struct rollout_service_evaluation *eval,
     }
     const uint64_t doublings = min_u64(task->tries - 1, RETRY_DOUBLINGS_MAX);
     clk_ms wait_ms = min_u64((clk_ms)RETRY_FIRST_MS << doublings, RETRY_LONGEST_MS);
-    return rollout_is_due(eval, max_u64(task->last->row.desired_ms, task->last->report.state_ms) +
-                                    wait_ms);
+    return rollout_is_due_else_schedule(
+        eval, max_u64(task->last->row.desired_ms, task->last->report.state_ms) + wait_ms);
 }
 
 /* Starts the task's next attempt if that is due. Returns false if the task has no attempts left, or
@@ -183,7 +185,8 @@ static bool start_task_attempt(struct job_run_progress *r, uint32_t number)
         rollout_prepare_placement(r->eval, r->release, FLEET_TASK);
         r->is_prepared = true;
     }
-    const struct rollout_node_state *only = job->each_node ? machine_for_task(r, task) : NULL;
+    const struct rollout_node_state *only =
+        job->each_node ? choose_node_for_per_node_task(r, task) : NULL;
     if (job->each_node && only == NULL) {
         return false;
     }
@@ -221,8 +224,8 @@ static void fail_run_if_overdue(struct job_run_progress *r, const struct job_tas
     bool is_alive = open->last != NULL && rollout_is_alive(open->last);
     clk_ms waits_ms = is_alive ? rollout_ns_to_ms(manifest->job.timeout)
                                : (clk_ms)(open->last != NULL) * RETRY_LONGEST_MS;
-    if (rollout_is_due(eval,
-                       r->progress_ms + waits_ms + rollout_ns_to_ms(manifest->rollout.deadline))) {
+    if (rollout_is_due_else_schedule(eval, r->progress_ms + waits_ms +
+                                               rollout_ns_to_ms(manifest->rollout.deadline))) {
         struct bytes what = is_alive ? rollout_describe_instance(eval, open->last) : eval->waiting;
         set_run_state(eval, r->run, FLEET_RUN_FAILED,
                       ROLLOUT_FORMAT(eval, "no progress for %s (rollout.deadline): %.*s",
@@ -284,7 +287,7 @@ static void begin_run(struct rollout_service_evaluation *eval, struct rollout_jo
         rollout_prepare_placement(eval, eval->stable, FLEET_TASK);
         run->row.tasks = 0;
         for (size_t i = 0; i < round->machine_count; i++) {
-            run->row.tasks += is_eligible_for_tasks(round, &round->machines[i]);
+            run->row.tasks += is_eligible_for_per_node_task(round, &round->machines[i]);
         }
     }
     if (run->row.tasks > 0) {

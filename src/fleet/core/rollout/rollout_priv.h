@@ -173,7 +173,7 @@ void *rollout_alloc(struct arena *arena, size_t size);
 bool rollout_record_error(struct rollout_planning_round *round, enum err err);
 /* Returns whether `when_ms` has been reached. If not, schedules another evaluation of the service
  * for that time. */
-bool rollout_is_due(struct rollout_service_evaluation *eval, clk_ms when_ms);
+bool rollout_is_due_else_schedule(struct rollout_service_evaluation *eval, clk_ms when_ms);
 /* Formats text like printf. The result is valid until the evaluation of this service ends. */
 #define ROLLOUT_FORMAT(eval, ...)                                                                  \
     rollout_copy_formatted_text(eval, buf_printf(&(eval)->round->text, __VA_ARGS__))
@@ -229,10 +229,10 @@ void rollout_clean_up_rows(struct rollout_service_evaluation *eval);
 
 /* ---- rollout_capacity.c ---------------------------------------------------------------------- */
 
-void rollout_load_node_capacities(struct rollout_planning_round *round);
+void rollout_load_node_states(struct rollout_planning_round *round);
 /* Returns the machine with this node ID, or NULL if that node is not a cluster member. */
-struct rollout_node_state *rollout_find_node_capacity(const struct rollout_planning_round *round,
-                                                      uint32_t id);
+struct rollout_node_state *rollout_find_node_state(const struct rollout_planning_round *round,
+                                                   uint32_t id);
 /* Returns a human-readable reason why the machine accepts no instances, or an empty string if it
  * accepts them. */
 struct bytes rollout_ineligibility_reason(const struct rollout_node_state *machine);
@@ -279,8 +279,8 @@ void rollout_pin_volumes(struct rollout_service_evaluation *eval,
 void rollout_explain_lost_volumes(struct rollout_service_evaluation *eval,
                                   const struct rollout_instance *instance);
 /* Appends the volumes of a new instance to the plan. */
-ERR_CHECKED enum err rollout_append_volumes(const struct rollout_instance *instance,
-                                            struct buf *to);
+ERR_CHECKED enum err rollout_append_volume_assignments(const struct rollout_instance *instance,
+                                                       struct buf *to);
 
 /* ---- rollout_failure.c ----------------------------------------------------------------------- */
 
@@ -297,7 +297,7 @@ bool rollout_has_low_traffic(const struct rollout_service_evaluation *eval);
 bool rollout_has_step_reached_max_duration(struct rollout_service_evaluation *eval);
 /* True if the candidate has made no progress for rollout.deadline. Waits that the manifest requires
  * do not count, nor does the time before this leader's election. */
-bool rollout_is_overdue(struct rollout_service_evaluation *eval);
+bool rollout_is_past_progress_deadline(struct rollout_service_evaluation *eval);
 /* Returns why the candidate has failed, or an empty string. */
 struct bytes rollout_find_candidate_failure(struct rollout_service_evaluation *eval);
 

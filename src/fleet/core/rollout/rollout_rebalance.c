@@ -83,8 +83,8 @@ static bool may_rebalance(const struct rollout_service_evaluation *eval,
 
 /* True if the instance is a live instance of the stable release, and no drain or restart is about
  * to replace it. */
-static bool is_staying_in_place(const struct rollout_service_evaluation *eval,
-                                const struct rollout_instance *instance)
+static bool is_stable_instance_staying(const struct rollout_service_evaluation *eval,
+                                       const struct rollout_instance *instance)
 {
     return instance->release == eval->stable && rollout_is_alive(instance) &&
            !instance->machine->is_draining &&
@@ -101,7 +101,7 @@ static bool has_stayed_healthy(struct rollout_service_evaluation *eval,
 {
     const clk_ms healthy_ms = rollout_ns_to_ms(instance->release->manifest->rollout.healthy);
     return rollout_is_serving(instance) &&
-           rollout_is_due(eval, instance->report.state_ms + healthy_ms);
+           rollout_is_due_else_schedule(eval, instance->report.state_ms + healthy_ms);
 }
 
 /* ---- a move in progress ---------------------------------------------------------------------- */
@@ -114,11 +114,12 @@ static bool has_move_failed(struct rollout_service_evaluation *eval,
     return !rollout_is_serving(instance) &&
            (!rollout_is_alive(instance) || rollout_exited_by_own_fault(instance) ||
             instance->report.restarts > 0 ||
-            rollout_is_due(eval, since_ms + rollout_ns_to_ms(manifest->rollout.deadline)));
+            rollout_is_due_else_schedule(eval,
+                                         since_ms + rollout_ns_to_ms(manifest->rollout.deadline)));
 }
 
 /* Ends a move by turning the replacement into an ordinary instance. */
-static void end_move(struct rollout_instance *replacement)
+static void clear_replacement_mark(struct rollout_instance *replacement)
 {
     replacement->row.task = 0;
     replacement->row.run = 0;
@@ -142,14 +143,14 @@ static void advance_replacement(struct rollout_service_evaluation *eval,
         if (is_server_not_marked_for_stop(instance)) {
             old = instance->number == replacement->row.task ? instance : old;
             others += instance != replacement;
-            are_in_place = are_in_place && is_staying_in_place(eval, instance);
+            are_in_place = are_in_place && is_stable_instance_staying(eval, instance);
             are_up = are_up && rollout_is_serving(instance);
         }
     }
     if (!may_rebalance(eval, group) || old == NULL || others != group->count || !are_in_place) {
-        end_move(replacement);
+        clear_replacement_mark(replacement);
     } else if (has_stayed_healthy(eval, replacement)) {
-        end_move(replacement);
+        clear_replacement_mark(replacement);
         /* If some instance is not up, keep the old instance: rollout_reconcile_group then stops an
          * instance that is not up instead. */
         if (are_up) {
@@ -211,7 +212,7 @@ static bool is_spread_uneven(struct rollout_service_evaluation *eval,
                                               .closed = rollout_ineligibility_reason(machine)};
         /* poll, because no event signals that the node is reachable again */
         if (machine->is_unreachable && !machine->is_lost) {
-            rollout_is_due(eval, eval->now_ms + BUSY_RETRY_MS);
+            rollout_is_due_else_schedule(eval, eval->now_ms + BUSY_RETRY_MS);
         }
     }
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
@@ -226,7 +227,7 @@ static bool is_spread_uneven(struct rollout_service_evaluation *eval,
     }
     for (size_t i = 0; i < round->machine_count; i++) {
         if (round->nodes[i].closed.len == 0 &&
-            !rollout_is_due(eval, earliest_move_ms(eval, &round->machines[i]))) {
+            !rollout_is_due_else_schedule(eval, earliest_move_ms(eval, &round->machines[i]))) {
             round->nodes[i].closed = BYTES_LITERAL("temporarily excluded from rebalancing");
         }
     }
@@ -270,7 +271,7 @@ static bool is_service_steady(struct rollout_service_evaluation *eval,
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
         if (is_server_not_marked_for_stop(instance) &&
-            !(is_staying_in_place(eval, instance) && is_healthy(eval, instance))) {
+            !(is_stable_instance_staying(eval, instance) && is_healthy(eval, instance))) {
             return false;
         }
         count += is_server_not_marked_for_stop(instance);
@@ -299,6 +300,7 @@ void rollout_start_move(struct rollout_service_evaluation *eval,
     if (place_choose_move(round->nodes, round->machine_count, group->release->manifest, &move)) {
         start_replacement(eval, &move);
     } else {
-        rollout_is_due(eval, eval->now_ms + (is_any_busy ? BUSY_RETRY_MS : FULL_RETRY_MS));
+        rollout_is_due_else_schedule(eval,
+                                     eval->now_ms + (is_any_busy ? BUSY_RETRY_MS : FULL_RETRY_MS));
     }
 }

@@ -178,11 +178,11 @@ static uint32_t count_instances_ready_long_enough(const struct group_reconciliat
     uint32_t settled = 0;
     for (const struct rollout_instance *instance = k->eval->instances; instance != NULL;
          instance = instance->next) {
-        settled +=
-            instance->kind == SERVER_FRESH &&
-            (group->desired == FLEET_SERVING ? rollout_is_serving(instance)
-                                             : rollout_is_ready(instance)) &&
-            (settle_ms == 0 || rollout_is_due(k->eval, instance->report.state_ms + settle_ms));
+        settled += instance->kind == SERVER_FRESH &&
+                   (group->desired == FLEET_SERVING ? rollout_is_serving(instance)
+                                                    : rollout_is_ready(instance)) &&
+                   (settle_ms == 0 ||
+                    rollout_is_due_else_schedule(k->eval, instance->report.state_ms + settle_ms));
     }
     return settled;
 }
@@ -216,7 +216,7 @@ static bool reschedule_when_due(struct group_reconciliation *k, struct rollout_i
     clk_ms wait_ms = first_ms << min_u64(is_next ? moves : moves - 1, 10);
     clk_ms when_ms = max_u64(instance->report.state_ms, is_trial ? deployment->rescheduled_ms : 0) +
                      min_u64(wait_ms, RESCHEDULE_MAX_MS);
-    if (!rollout_is_due(k->eval, when_ms)) {
+    if (!rollout_is_due_else_schedule(k->eval, when_ms)) {
         if (k->eval->waiting.len == 0) {
             char when[25];
             text_utc(when_ms + (clk_ms)k->eval->round->input->date_offset_ms, when);
@@ -250,7 +250,7 @@ static void reschedule_failed_instances(struct group_reconciliation *k)
          instance = instance->next) {
         clk_ms healthy_ms = rollout_ns_to_ms(instance->release->manifest->rollout.healthy);
         if (instance->kind == SERVER_FRESH && rollout_is_ready(instance) &&
-            rollout_is_due(k->eval, instance->report.state_ms + healthy_ms)) {
+            rollout_is_due_else_schedule(k->eval, instance->report.state_ms + healthy_ms)) {
             ready_ms = max_u64(ready_ms, instance->report.state_ms);
         }
     }

@@ -58,8 +58,8 @@ static void retire_stable(struct rollout_service_evaluation *eval)
     }
 }
 
-static void end_candidate(struct rollout_service_evaluation *eval, enum fleet_release_phase phase,
-                          struct bytes reason)
+static void end_candidate_rollout(struct rollout_service_evaluation *eval,
+                                  enum fleet_release_phase phase, struct bytes reason)
 {
     if (phase == FLEET_STABLE) {
         if (eval->stable != NULL) {
@@ -90,7 +90,7 @@ static void end_candidate_if_failed(struct rollout_service_evaluation *eval)
     }
     bool has_served = eval->candidate->row.phase >= FLEET_CANARY && eval->stable != NULL &&
                       !rollout_has_run_before(eval, eval->candidate);
-    end_candidate(eval, has_served ? FLEET_ROLLED_BACK : FLEET_FAILED, reason);
+    end_candidate_rollout(eval, has_served ? FLEET_ROLLED_BACK : FLEET_FAILED, reason);
 }
 
 /* ---- a new release --------------------------------------------------------------------------- */
@@ -98,7 +98,7 @@ static void end_candidate_if_failed(struct rollout_service_evaluation *eval)
 static void finish_testing(struct rollout_service_evaluation *eval, struct bytes reason)
 {
     if (eval->candidate->manifest->job.given) {
-        end_candidate(eval, FLEET_STABLE, reason);
+        end_candidate_rollout(eval, FLEET_STABLE, reason);
     } else {
         bool is_known = rollout_has_run_before(eval, eval->candidate);
         enter_phase(eval, eval->candidate, is_known ? FLEET_PROMOTING : FLEET_PLACING, reason);
@@ -113,15 +113,16 @@ static void supersede_candidate(struct rollout_service_evaluation *eval,
 {
     const struct rollout_release *old = eval->candidate;
     if (is_rolled_back_by(old, newer) && !rollout_has_run_before(eval, old)) {
-        end_candidate(eval, FLEET_ROLLED_BACK, describe_rollback(eval, newer));
+        end_candidate_rollout(eval, FLEET_ROLLED_BACK, describe_rollback(eval, newer));
     } else if (old->row.phase == FLEET_WATCHING) {
-        end_candidate(
+        end_candidate_rollout(
             eval, FLEET_STABLE,
             ROLLOUT_FORMAT(eval, "monitored until release %u was deployed", newer->number));
     } else {
-        end_candidate(eval, FLEET_SUPERSEDED,
-                      ROLLOUT_FORMAT(eval, "release %u was deployed before this rollout finished",
-                                     newer->number));
+        end_candidate_rollout(eval, FLEET_SUPERSEDED,
+                              ROLLOUT_FORMAT(eval,
+                                             "release %u was deployed before this rollout finished",
+                                             newer->number));
     }
 }
 
@@ -216,7 +217,7 @@ static struct bytes list_releases_identical_to_stable(struct rollout_service_eva
     return numbers;
 }
 
-static void request_analysis(struct rollout_service_evaluation *eval)
+static void analyze_load_and_candidate(struct rollout_service_evaluation *eval)
 {
     const struct rollout_planner_input *input = eval->round->input;
     struct fleet_rollout_state *deployment = &eval->deployment;
@@ -244,8 +245,8 @@ static void request_analysis(struct rollout_service_evaluation *eval)
     }
 }
 
-static void update_instance_count(struct rollout_service_evaluation *eval,
-                                  const struct manifest *manifest)
+static void update_desired_instance_count(struct rollout_service_evaluation *eval,
+                                          const struct manifest *manifest)
 {
     struct fleet_rollout_state *deployment = &eval->deployment;
     const struct rollout_analysis_result *analysis = &eval->analysis;
@@ -293,7 +294,7 @@ static bool is_instance_number_ready(const struct rollout_service_evaluation *ev
 
 /* Discards test attempts that prove nothing: the test's node was lost, or the instance that a smoke
  * test called is no longer ready. */
-static void discard_lost_tests(struct rollout_service_evaluation *eval)
+static void discard_inconclusive_tests(struct rollout_service_evaluation *eval)
 {
     for (struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
@@ -429,7 +430,8 @@ static void advance_canary_step(struct rollout_service_evaluation *eval,
             deployment->step_ms = eval->now_ms;
             deployment->progress_ms = eval->now_ms;
         }
-    } else if (!rollout_is_due(eval, deployment->step_ms + rollout_ns_to_ms(step.hold)) ||
+    } else if (!rollout_is_due_else_schedule(eval,
+                                             deployment->step_ms + rollout_ns_to_ms(step.hold)) ||
                group->settled == 0 || eval->analysis.verdict == ROLLOUT_NO_DATA) {
         return;
     } else if (!rollout_has_low_traffic(eval)) {
@@ -457,7 +459,7 @@ static void advance_promotion(struct rollout_service_evaluation *eval,
                            rollout_duration_text(eval, eval->candidate->manifest->rollout.watch)));
         eval->deployment.step_ms = eval->now_ms;
     } else {
-        end_candidate(
+        end_candidate_rollout(
             eval, FLEET_STABLE,
             ROLLOUT_FORMAT(eval, "%u of %u instances became ready", group->settled, group->count));
     }
@@ -466,15 +468,16 @@ static void advance_promotion(struct rollout_service_evaluation *eval,
 static void advance_monitoring(struct rollout_service_evaluation *eval)
 {
     if (!needs_monitoring(eval)) {
-        end_candidate(eval, FLEET_STABLE, BYTES_LITERAL("monitoring was ended manually"));
-    } else if (!rollout_is_due(eval, eval->deployment.step_ms +
-                                         rollout_ns_to_ms(rollout_step_duration(eval)))) {
+        end_candidate_rollout(eval, FLEET_STABLE, BYTES_LITERAL("monitoring was ended manually"));
+    } else if (!rollout_is_due_else_schedule(eval,
+                                             eval->deployment.step_ms +
+                                                 rollout_ns_to_ms(rollout_step_duration(eval)))) {
         return;
     } else if (eval->analysis.verdict != ROLLOUT_NO_DATA) {
-        end_candidate(eval, FLEET_STABLE,
-                      BYTES_LITERAL("no failures during the monitoring period"));
-    } else if (rollout_is_overdue(eval)) {
-        end_candidate(
+        end_candidate_rollout(eval, FLEET_STABLE,
+                              BYTES_LITERAL("no failures during the monitoring period"));
+    } else if (rollout_is_past_progress_deadline(eval)) {
+        end_candidate_rollout(
             eval, FLEET_STABLE,
             BYTES_LITERAL(
                 "no crashes during the monitoring period; request metrics were unavailable"));
@@ -588,18 +591,18 @@ void rollout_advance_releases(struct rollout_service_evaluation *eval)
     if (eval->candidate != NULL && eval->service.stopped) {
         bool is_done = eval->candidate->row.phase == FLEET_WATCHING ||
                        rollout_has_run_before(eval, eval->candidate);
-        end_candidate(eval, is_done ? FLEET_STABLE : FLEET_FAILED,
-                      BYTES_LITERAL("the service was stopped before the rollout finished"));
+        end_candidate_rollout(eval, is_done ? FLEET_STABLE : FLEET_FAILED,
+                              BYTES_LITERAL("the service was stopped before the rollout finished"));
     }
     if (main_release(eval) != NULL && !eval->service.stopped) {
-        request_analysis(eval);
+        analyze_load_and_candidate(eval);
     }
     if (eval->candidate != NULL) {
-        discard_lost_tests(eval);
+        discard_inconclusive_tests(eval);
         end_candidate_if_failed(eval);
     }
     if (main_release(eval) != NULL) {
-        update_instance_count(eval, main_release(eval)->manifest);
+        update_desired_instance_count(eval, main_release(eval)->manifest);
     }
     struct rollout_instance_group leading = desired_main_group(eval);
     struct rollout_instance_group canary = {0};

@@ -75,7 +75,7 @@ void rollout_restrict_to_volume_node(struct rollout_service_evaluation *eval,
     if (home == 0) {
         return;
     }
-    explain_volume_node_wait(eval, first, rollout_find_node_capacity(round, home));
+    explain_volume_node_wait(eval, first, rollout_find_node_state(round, home));
     for (size_t i = 0; i < round->machine_count; i++) {
         struct rollout_node_state machine = round->machines[i];
         /* A draining node stays open, because the service can run nowhere else. */
@@ -113,7 +113,7 @@ void rollout_explain_lost_volumes(struct rollout_service_evaluation *eval,
     }
 }
 
-enum err rollout_append_volumes(const struct rollout_instance *instance, struct buf *to)
+enum err rollout_append_volume_assignments(const struct rollout_instance *instance, struct buf *to)
 {
     const struct manifest *manifest = instance->release->manifest;
     const bool is_new =
