@@ -109,7 +109,7 @@ bool autoscaler_reconfigure(struct autoscaler *scaler, const struct scale_cfg *c
 /* ---- load history ---------------------------------------------------------------------------- */
 
 /* Returns the number of samples available in the last 1/`parts` of the window; at least one. */
-static uint32_t samples_in_window(const struct autoscaler *scaler, uint32_t parts)
+static uint32_t sample_count_in_window_fraction(const struct autoscaler *scaler, uint32_t parts)
 {
     uint32_t span = larger_count(scaler->cfg.window_s / parts, 1);
     return scaler->now < span ? (uint32_t)scaler->now : span;
@@ -129,7 +129,7 @@ static void estimate_instance_message_rate(struct autoscaler *scaler,
 {
     double working = 0;
     double done = 0;
-    for (uint32_t i = 0; i < samples_in_window(scaler, 1); i++) {
+    for (uint32_t i = 0; i < sample_count_in_window_fraction(scaler, 1); i++) {
         working += history_entry_at(scaler, i)->working;
         done += (double)history_entry_at(scaler, i)->done;
     }
@@ -215,19 +215,19 @@ static uint32_t recommend_instance_count(const struct autoscaler *scaler,
 
 /* ---- limits on scaling (rules 3 to 5) -------------------------------------------------------- */
 
-static uint32_t scale_up_limit(const struct autoscaler *scaler)
+static uint32_t highest_count_after_scale_up(const struct autoscaler *scaler)
 {
     uint32_t min = UINT32_MAX;
-    for (uint32_t i = 0; i < samples_in_window(scaler, UP_PARTS); i++) {
+    for (uint32_t i = 0; i < sample_count_in_window_fraction(scaler, UP_PARTS); i++) {
         min = smaller_count(min, history_entry_at(scaler, i)->count);
     }
     return min + larger_count(min, UP_LEAST);
 }
 
-static uint32_t scale_down_limit(const struct autoscaler *scaler)
+static uint32_t lowest_count_after_scale_down(const struct autoscaler *scaler)
 {
     uint32_t min = 0;
-    for (uint32_t i = 0; i < samples_in_window(scaler, 1); i++) {
+    for (uint32_t i = 0; i < sample_count_in_window_fraction(scaler, 1); i++) {
         min = larger_count(min, (history_entry_at(scaler, i)->count + 1) / 2);
     }
     for (uint32_t i = 0; i <= scaler->cfg.stabilization_s; i++) {
@@ -261,10 +261,10 @@ static uint32_t apply_scaling_limits(const struct autoscaler *scaler,
     if (sample->failing > 1 && sample->failing > count / 2) {
         desired = count;
     } else if (desired > count) {
-        desired = larger_count(count, smaller_count(desired, scale_up_limit(scaler)));
+        desired = larger_count(count, smaller_count(desired, highest_count_after_scale_up(scaler)));
     } else {
         bool stays = has_no_data || scaler->now < scaler->panic_until;
-        desired = stays ? count : smaller_count(count, scale_down_limit(scaler));
+        desired = stays ? count : smaller_count(count, lowest_count_after_scale_down(scaler));
     }
     return smaller_count(larger_count(desired, larger_count(cfg->min, 1)), cfg->max);
 }
@@ -316,10 +316,10 @@ uint32_t autoscaler_step(struct autoscaler *scaler, const struct scale_sample *s
     struct per_metric_recommendation stable[SCALE_SIGNALS];
     struct per_metric_recommendation panic[SCALE_SIGNALS];
     record_sample(scaler, sample);
-    uint32_t desired =
-        recommend_instance_count(scaler, sample, samples_in_window(scaler, 1), stable);
-    uint32_t panic_desired =
-        recommend_instance_count(scaler, sample, samples_in_window(scaler, PANIC_PARTS), panic);
+    uint32_t desired = recommend_instance_count(scaler, sample,
+                                                sample_count_in_window_fraction(scaler, 1), stable);
+    uint32_t panic_desired = recommend_instance_count(
+        scaler, sample, sample_count_in_window_fraction(scaler, PANIC_PARTS), panic);
     if (panic_desired >= 2 * larger_count(sample->ready, 1)) {
         scaler->panic_until = scaler->now + scaler->cfg.window_s;
     }
