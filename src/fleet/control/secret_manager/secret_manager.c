@@ -83,8 +83,8 @@ static enum err encrypt_secret(struct secret_manager *secrets, struct secret_ref
     return err;
 }
 
-static enum secret_box_key_status check_encryption_keys(struct secret_manager *secrets,
-                                                        const struct encrypted_secret *stored)
+static enum secret_box_key_status key_status_of_secret(struct secret_manager *secrets,
+                                                       const struct encrypted_secret *stored)
 {
     mutex_lock(&secrets->lock);
     const enum secret_box_key_status fit =
@@ -104,7 +104,7 @@ static const char *missing_key_message(struct secret_manager *secrets)
 const char *secret_manager_key_problem(struct secret_manager *secrets,
                                        const struct encrypted_secret *stored)
 {
-    const enum secret_box_key_status fit = check_encryption_keys(secrets, stored);
+    const enum secret_box_key_status fit = key_status_of_secret(secrets, stored);
     return fit == SECRET_BOX_FOREIGN    ? missing_key_message(secrets)
            : fit == SECRET_BOX_OUTDATED ? SECRET_MANAGER_OUTDATED
                                         : NULL;
@@ -225,7 +225,7 @@ static enum err reencrypt_secret(void *context, const struct encrypted_secret *s
         }
         return ERR_INCOMPLETE;
     }
-    if (check_encryption_keys(secrets, stored) == SECRET_BOX_CURRENT) {
+    if (key_status_of_secret(secrets, stored) == SECRET_BOX_CURRENT) {
         return ERR_OK;
     }
     buf_init(&value, SECRET_STORE_VALUE_MAX);
