@@ -39,8 +39,8 @@ static const char *user_message_for_reason(const char *reason)
     return reason;
 }
 
-static enum err read_manifest_row(const struct doc *root, struct arena *arena,
-                                  struct bytes *ret_fields, struct err_note *note)
+static enum err encode_tree_as_manifest_row(const struct doc *root, struct arena *arena,
+                                            struct bytes *ret_fields, struct err_note *note)
 {
     struct buf row;
     buf_init(&row, SHAPE_BYTES_MAX);
@@ -94,7 +94,7 @@ static enum err read_manifest(struct doc *root, struct arena *arena, struct byte
     TRY(doc_manifest_reject_other_tool_keys(root, note));
     TRY(doc_normalize_service_file(root, arena, note));
     TRY(doc_manifest_rename_window_key(root, arena, note));
-    TRY(read_manifest_row(root, arena, ret_fields, note));
+    TRY(encode_tree_as_manifest_row(root, arena, ret_fields, note));
     enum err err = manifest_load(*ret_fields, arena, ret_manifest, &reason);
     if (err == ERR_BAD_INPUT && !manifest_is_container(ret_manifest)) {
         TRY(reject_container_only_var_names(root, "env", note));
