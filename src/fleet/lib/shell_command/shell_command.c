@@ -126,7 +126,8 @@ static size_t consume_token(struct shell_command_list_scan *last, struct bytes t
     return has_setup && is_builtin_or_keyword(last->program) ? 0 : word.len;
 }
 
-static enum shell_exec_mode find_last_program(struct bytes command, struct bytes *ret_program)
+static enum shell_exec_mode find_exec_mode_and_last_program(struct bytes command,
+                                                            struct bytes *ret_program)
 {
     struct shell_command_list_scan last = {.is_over = true};
     for (size_t len = 0; command.len > 0; command = bytes_from(command, len)) {
@@ -152,7 +153,7 @@ enum shell_exec_mode shell_command_build_script(struct bytes command, struct buf
 {
     struct bytes program = command;
     struct writer w = writer_of(script);
-    const enum shell_exec_mode mode = find_last_program(command, &program);
+    const enum shell_exec_mode mode = find_exec_mode_and_last_program(command, &program);
     const size_t index = mode == SHELL_STAYS ? 0 : (size_t)(program.data - command.data);
     write_raw(&w, bytes_of(command.data, index));
     if (mode == SHELL_IS_REPLACED) {
