@@ -259,7 +259,7 @@ static void request_or_publish_instance_usage(struct supervisor *s)
             continue;
         }
         if (round == 0) {
-            shim_measure_usage(it->shim);
+            shim_request_usage_measurement(it->shim);
         } else if (status->measured != 0) {
             all[count++] = usage_of_shim(it, status);
         }
@@ -290,7 +290,7 @@ void supervisor_measure_usage(void *supervisor)
                            ? status->measured
                            : 0;
         it->cpu = status->cpu;
-        shim_measure_usage(it->shim);
+        shim_request_usage_measurement(it->shim);
     }
 }
 

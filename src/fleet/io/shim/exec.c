@@ -236,7 +236,7 @@ static void start_command(struct exec_session *s, const struct instance_runner *
 }
 
 /* Handles the caller's frames. Returns false if the command must first read more of its input. */
-static bool handle_frames(struct exec_session *s)
+static bool handle_input_and_resize_frames(struct exec_session *s)
 {
     struct exec_frame frame;
     while (exec_frame_peek(buf_bytes(&s->in), &frame)) {
@@ -265,7 +265,7 @@ static bool handle_frames(struct exec_session *s)
 
 /* Queues the command's next output. Once the command has exited and its output has been read,
  * queues the exit code. */
-static void collect_output(struct exec_session *s)
+static void queue_output_or_exit_code(struct exec_session *s)
 {
     for (int i = SESSION_STDOUT; i <= SESSION_STDERR; i++) {
         const enum exec_frame_type type = i == SESSION_STDOUT ? EXEC_STDOUT : EXEC_STDERR;
@@ -302,9 +302,9 @@ static void reap_children(struct exec_session *s)
 /* Moves the data that can be moved, and then waits for an event. */
 static void relay_session_io(struct exec_session *s)
 {
-    const bool wants_frames = handle_frames(s);
+    const bool wants_frames = handle_input_and_resize_frames(s);
     if (s->out.len == 0) {
-        collect_output(s);
+        queue_output_or_exit_code(s);
     }
     const bool is_sending = s->out.len > 0;
     struct pollfd polls[SESSION_FDS] = {

@@ -82,9 +82,9 @@ static void copy_passwd_entry(struct instance_user *user, const struct passwd *e
     user->group_count = found > 0 ? (size_t)found : 0;
 }
 
-static enum err find_user(struct instance_context *context,
-                          const struct spawner_user_and_runtime_options *privileges,
-                          struct err_note *note)
+static enum err resolve_or_allocate_user(struct instance_context *context,
+                                         const struct spawner_user_and_runtime_options *privileges,
+                                         struct err_note *note)
 {
     struct bytes wanted = context->spec.user;
     char name[LOGIN_NAME_MAX];
@@ -273,7 +273,7 @@ enum err instance_context_init(struct instance_context *context,
         TRY(volumes_attach(context, privileges->owner, note));
         return instance_context_apply_limits(context, note);
     }
-    TRY(find_user(context, privileges, note));
+    TRY(resolve_or_allocate_user(context, privileges, note));
     TRY(write_secret_files(context, note));
     state_directory_create(context);
     TRY(volumes_attach(context, privileges->owner, note));

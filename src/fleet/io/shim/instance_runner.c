@@ -42,7 +42,7 @@ static bool is_container(const struct instance_runner *runner)
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
-static void on_stream_line(struct line_splitter *lines, struct bytes text)
+static void spool_output_line(struct line_splitter *lines, struct bytes text)
 {
     struct output_stream *stream = CONTAINER_OF(lines, struct output_stream, lines);
     struct instance_runner *runner = stream->runner;
@@ -304,7 +304,7 @@ void runner_apply_server_request(struct instance_runner *runner,
 
 /* ---- runs ------------------------------------------------------------------------------------ */
 
-static void finish_instance(struct instance_runner *runner, enum shim_state state)
+static void clean_up_and_enter_final_state(struct instance_runner *runner, enum shim_state state)
 {
     measure_usage(runner);
     runner->status.memory = 0;
@@ -328,7 +328,7 @@ static void give_up_instance(struct instance_runner *runner, const char *why)
 {
     buf_clear(&runner->text);
     output_tail_append(&runner->text, bytes_of_str(why));
-    finish_instance(runner, SHIM_GIVEN_UP);
+    clean_up_and_enter_final_state(runner, SHIM_GIVEN_UP);
 }
 
 /* Adds a line to the instance's output, where its owner looks for the cause of an exit. */
@@ -336,7 +336,7 @@ static void log_kill_reason_to_output(struct instance_runner *runner, const char
 {
     char line[sizeof("flotilla: ") + ERR_NOTE_MAX];
     (void)snprintf(line, sizeof(line), "flotilla: %s", text);
-    on_stream_line(&runner->streams[SHIM_STDERR].lines, bytes_of_str(line));
+    spool_output_line(&runner->streams[SHIM_STDERR].lines, bytes_of_str(line));
     spool_flush(&runner->spool);
 }
 
@@ -346,7 +346,7 @@ static void evict_instance(struct instance_runner *runner)
     (void)launch_leave_pid_namespace();
     state_remove_temporary_files(&runner->context.user);
     runner->status.is_evicted = true;
-    finish_instance(runner, SHIM_GIVEN_UP);
+    clean_up_and_enter_final_state(runner, SHIM_GIVEN_UP);
     int home = open(".", FILE_TREE_DIR_FLAGS);
     disk_guard_free_spare_file_if_low(home);
     wire_close_fd(&home);
@@ -488,7 +488,7 @@ static void on_run_finished(struct instance_runner *runner)
     bool succeeded = status->cause == SHIM_EXITED && status->exit_code == 0;
     if (runner->control.stop || spec->when == SHIM_NEVER ||
         (spec->when == SHIM_ON_FAILURE && succeeded)) {
-        finish_instance(runner, SHIM_ENDED);
+        clean_up_and_enter_final_state(runner, SHIM_ENDED);
         return;
     }
     if (status->cause == SHIM_LEASE_OVER) {
@@ -498,7 +498,7 @@ static void on_run_finished(struct instance_runner *runner)
     runner->until = backoff_next_restart(&runner->backoff, spec->budget, status->started,
                                          shim_time_since_boot(), &runner->rnd);
     if (runner->until == CLK_NEVER) {
-        finish_instance(runner, SHIM_GIVEN_UP);
+        clean_up_and_enter_final_state(runner, SHIM_GIVEN_UP);
         return;
     }
     status->restarts++;
@@ -588,7 +588,7 @@ static clk_ns step_stopping(struct instance_runner *runner, clk_ns now)
 static clk_ns step_without_processes(struct instance_runner *runner, clk_ns now)
 {
     if (runner->control.stop) {
-        finish_instance(runner, SHIM_ENDED);
+        clean_up_and_enter_final_state(runner, SHIM_ENDED);
     } else if (runner->status.state == SHIM_BACKING_OFF && now < runner->until) {
         return runner->until;
     } else if (now < lease_stop_time(runner)) {
@@ -639,7 +639,7 @@ void runner_init(struct instance_runner *runner,
     bool ok = err == ERR_OK;
     for (int i = 0; i < RUNNER_STREAMS; i++) {
         runner->streams[i] = (struct output_stream){.runner = runner, .pipe = {-1, -1}};
-        line_splitter_init(&runner->streams[i].lines, &runner->redactor, on_stream_line);
+        line_splitter_init(&runner->streams[i].lines, &runner->redactor, spool_output_line);
         ok = ok && open_output_pipe(runner, runner->streams[i].pipe);
     }
     ok = ok && ((!spec->notify && spec->watchdog == 0) || open_notify_socket(runner));

@@ -235,7 +235,7 @@ static bool set_up_environment(const struct instance_context *context, bool is_m
     for (size_t i = 0; i < COUNT_OF(first); i++) {
         ok = ok && (first[i][1] == NULL || setenv(first[i][0], first[i][1], 0) == 0);
     }
-    return ok && volumes_set_variables(context) && (!is_main || set_systemd_variables(context));
+    return ok && volumes_set_env_variables(context) && (!is_main || set_systemd_variables(context));
 }
 
 const char *launch_build_shell_script(struct bytes command, bool *ret_is_direct)

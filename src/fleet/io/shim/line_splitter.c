@@ -15,7 +15,7 @@ void line_splitter_init(struct line_splitter *lines, const struct secret_redacto
 
 /* Passes `text` to on_line, splitting it if necessary: replacing secrets with `***` can make a line
  * too long. */
-static void emit_lines(struct line_splitter *lines, struct bytes text)
+static void emit_split_at_max_length(struct line_splitter *lines, struct bytes text)
 {
     for (; text.len > SHIM_LINE_MAX; text = bytes_from(text, SHIM_LINE_MAX)) {
         lines->on_line(lines, bytes_of(text.data, SHIM_LINE_MAX));
@@ -30,7 +30,7 @@ static void emit_redacted(struct line_splitter *lines, struct bytes text, size_t
     bool *flags = redactor_find_secrets(lines->redactor, text);
     const size_t hidden = lines->hidden;
     if (flags == NULL && hidden == 0) {
-        emit_lines(lines, bytes_of(text.data, len));
+        emit_split_at_max_length(lines, bytes_of(text.data, len));
         return;
     }
     struct buf masked;
@@ -52,7 +52,7 @@ static void emit_redacted(struct line_splitter *lines, struct bytes text, size_t
     }
     lines->hidden = at - len;
     CHECK(w.err == ERR_OK);
-    emit_lines(lines, buf_bytes(&masked));
+    emit_split_at_max_length(lines, buf_bytes(&masked));
     buf_done(&masked);
     mem_free(flags);
 }

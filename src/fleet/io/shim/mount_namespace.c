@@ -107,7 +107,7 @@ static bool remount_private(int tree, unsigned long flags)
 
 /* Mounts `tree` over `dir`. The new mount is private, so that the mounts below it stay in this
  * namespace: elsewhere, removing a writable directory would also empty a volume inside it. */
-static bool mount_private(int tree, int dir, bool is_writable)
+static bool mount_with_private_propagation(int tree, int dir, bool is_writable)
 {
     struct mount_attr attr = {.attr_set = MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV |
                                           (is_writable ? 0 : MOUNT_ATTR_RDONLY),
@@ -173,10 +173,10 @@ static bool build_mount_namespace(const struct instance_context *context,
     if (!has_dir) {
         return true;
     }
-    bool ok = mount_private(tree, make_workdir_reachable(context, own), false);
+    bool ok = mount_with_private_propagation(tree, make_workdir_reachable(context, own), false);
     for (size_t i = 0; i < mount_count; i++) {
-        ok = ok && mount_private(mounts[i].tree,
-                                 writable_open_directory(tree, mounts[i].path, false), true);
+        ok = ok && mount_with_private_propagation(
+                       mounts[i].tree, writable_open_directory(tree, mounts[i].path, false), true);
     }
     return ok;
 }

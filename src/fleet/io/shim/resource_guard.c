@@ -99,7 +99,7 @@ static bool is_link_to_deleted_file(const struct file_tree_entry *link)
 }
 
 /* Counts the files that the instance has deleted but keeps open, such as a rotated log. */
-static void count_deleted_files(struct instance_disk_usage_monitor *guard)
+static void add_deleted_open_files_to_usage(struct instance_disk_usage_monitor *guard)
 {
     ino_t seen[DELETED_FILES_MAX];
     size_t count = 0;
@@ -207,9 +207,9 @@ void disk_guard_free_spare_file_if_low(int shims)
     }
 }
 
-static void begin_measurement(struct instance_disk_usage_monitor *guard,
-                              const struct instance_context *context,
-                              const struct eviction_free_disk_space space[GUARD_UNITS])
+static void begin_measuring_disk_usage(struct instance_disk_usage_monitor *guard,
+                                       const struct instance_context *context,
+                                       const struct eviction_free_disk_space space[GUARD_UNITS])
 {
     struct stat home = {0};
     (void)stat(".", &home);
@@ -225,7 +225,7 @@ static void begin_measurement(struct instance_disk_usage_monitor *guard,
         guard->measured_free[unit] = space[unit].free;
     }
     /* Also with plenty of space: a file that is missing from the baseline would count as growth. */
-    count_deleted_files(guard);
+    add_deleted_open_files_to_usage(guard);
 }
 
 static bool is_eviction_due(struct instance_disk_usage_monitor *guard,
@@ -242,8 +242,9 @@ static bool is_eviction_due(struct instance_disk_usage_monitor *guard,
     return eviction_is_due_with_siblings(history, space, usage, siblings);
 }
 
-static enum err finish_measurement(struct instance_disk_usage_monitor *guard,
-                                   const struct instance_context *context, struct err_note *note)
+static enum err finish_measuring_and_check_limits(struct instance_disk_usage_monitor *guard,
+                                                  const struct instance_context *context,
+                                                  struct err_note *note)
 {
     const uint64_t limit = context->spec.disk_limit;
     const clk_ns now = shim_time_since_boot();
@@ -305,11 +306,12 @@ enum err disk_guard_step(struct instance_disk_usage_monitor *guard,
                 min_u64(next_check_time(min_ms_until_headroom_used(space)), guard->latest_at);
             return ERR_OK;
         }
-        begin_measurement(guard, context, space);
+        begin_measuring_disk_usage(guard, context, space);
     }
     guard->check_at = now;
-    return measure_next_batch_of_files(guard, context) ? finish_measurement(guard, context, note)
-                                                       : ERR_OK;
+    return measure_next_batch_of_files(guard, context)
+               ? finish_measuring_and_check_limits(guard, context, note)
+               : ERR_OK;
 }
 
 enum err disk_guard_check_before_start(struct instance_disk_usage_monitor *guard,
@@ -319,11 +321,11 @@ enum err disk_guard_check_before_start(struct instance_disk_usage_monitor *guard
     struct eviction_free_disk_space space[GUARD_UNITS];
     read_free_space(context, space);
     const bool may_forbid = context->spec.disk_limit > 0 || min_ms_until_headroom_used(space) == 0;
-    begin_measurement(guard, context, space);
+    begin_measuring_disk_usage(guard, context, space);
     guard->check_at = 0;
     do {
         if (measure_next_batch_of_files(guard, context)) {
-            return finish_measurement(guard, context, note);
+            return finish_measuring_and_check_limits(guard, context, note);
         }
     } while (may_forbid);
     return ERR_OK;

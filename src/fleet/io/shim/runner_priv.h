@@ -267,7 +267,7 @@ ERR_CHECKED enum err volumes_attach(struct instance_context *context, uid_t owne
 void volumes_detach(struct instance_context *context);
 /* Both functions return false and set errno on failure. */
 bool volumes_exist(const struct instance_context *context);
-bool volumes_set_variables(const struct instance_context *context);
+bool volumes_set_env_variables(const struct instance_context *context);
 
 /* ---- launch.c -------------------------------------------------------------------------------- */
 

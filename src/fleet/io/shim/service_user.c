@@ -79,7 +79,8 @@ enum err service_user_allocate(struct instance_user *ret_user, uid_t owner, stru
 
 /* Bind-mounts over the file `database` (/etc/passwd or /etc/group) a copy that has `line`
  * appended. */
-static void extend_account_file(const char *database, const char *tag, const char *line)
+static void mount_account_file_with_extra_line(const char *database, const char *tag,
+                                               const char *line)
 {
     char path[PATH_MAX];
     struct buf text;
@@ -103,9 +104,9 @@ void service_user_add_to_passwd(const struct instance_context *context)
     char line[2 * RUNNER_TAG_MAX + 128];
     (void)snprintf(line, sizeof(line), "%s:x:%u:%u::%s:/bin/sh", user->name, user->uid, user->gid,
                    context->state != NULL ? context->state : "/");
-    extend_account_file("/etc/passwd", context->tag, line);
+    mount_account_file_with_extra_line("/etc/passwd", context->tag, line);
     (void)snprintf(line, sizeof(line), "%s:x:%u:", user->name, user->gid);
-    extend_account_file("/etc/group", context->tag, line);
+    mount_account_file_with_extra_line("/etc/group", context->tag, line);
 }
 
 /* Tests the steps that running a service as its own user requires. These include mounting, which an

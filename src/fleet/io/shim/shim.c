@@ -267,9 +267,10 @@ static bool prepare_start_request(struct shim *shim, const struct shim_spec *spe
            listen(fds[WIRE_FD_LISTENER], LISTENER_WAITING_MAX) == 0 && link_connect(shim);
 }
 
-static enum err make_shim(struct shim_manager *shims, const struct shim_spec *spec,
-                          struct bytes encoded, const char *dir, struct shim **ret_shim,
-                          struct err_note *note)
+static enum err create_shim_and_start_request(struct shim_manager *shims,
+                                              const struct shim_spec *spec, struct bytes encoded,
+                                              const char *dir, struct shim **ret_shim,
+                                              struct err_note *note)
 {
     if (shims->dir < 0) {
         bool is_there = mkdir(shims->path, 0700) == 0 || errno == EEXIST;
@@ -300,7 +301,7 @@ static enum err make_shim(struct shim_manager *shims, const struct shim_spec *sp
 }
 
 /* Rejects a spec that a shim cannot decode, or whose environment execve(2) would reject. */
-static enum err check_spec(const struct shim_spec *spec, struct err_note *note)
+static enum err check_spec_limits(const struct shim_spec *spec, struct err_note *note)
 {
     if (!wire_name_is_valid(spec->name) || spec->metadata.len > SHIM_METADATA_MAX ||
         spec->socket_count > SHIM_SOCKETS_MAX || spec->command.len > SHIM_STRING_MAX ||
@@ -381,7 +382,7 @@ enum err shim_start(struct shim_manager *shims, const struct shim_spec *spec,
     char given[PATH_MAX];
     char dir[PATH_MAX] = "/";
     struct shim_spec real = *spec;
-    TRY(check_spec(spec, note));
+    TRY(check_spec_limits(spec, note));
     if (spec->dir.len > 0) {
         errno = ENAMETOOLONG;
         if (bytes_to_cstr(spec->dir, given, sizeof(given)) != ERR_OK ||
@@ -405,7 +406,7 @@ enum err shim_start(struct shim_manager *shims, const struct shim_spec *spec,
                   "the environment is too large: the limit is %d bytes, including the command",
                   WIRE_SPEC_MAX);
     if (err == ERR_OK) {
-        err = make_shim(shims, spec, buf_bytes(&encoded), dir, ret_shim, note);
+        err = create_shim_and_start_request(shims, spec, buf_bytes(&encoded), dir, ret_shim, note);
     }
     buf_done(&encoded);
     return err;
@@ -468,7 +469,7 @@ void shim_request_status(struct shim *shim)
     mark_control_request_dirty(shim)->status_request = shim_time_since_boot();
 }
 
-void shim_measure_usage(struct shim *shim)
+void shim_request_usage_measurement(struct shim *shim)
 {
     mark_control_request_dirty(shim)->measure = shim_time_since_boot();
 }
@@ -490,7 +491,7 @@ void shim_run_probe(struct shim *shim, uint32_t probe, struct bytes command, clk
 
 /* If the reader has reached the end of the spool, notifies the shim, so that the shim reports
  * further output. Returns `offset`. */
-static uint64_t report_read_offset(struct shim *shim, uint64_t offset)
+static uint64_t notify_shim_if_output_drained(struct shim *shim, uint64_t offset)
 {
     if (offset >= shim->status.spooled && offset > shim->control.read) {
         mark_control_request_dirty(shim)->read = offset;
@@ -503,7 +504,7 @@ uint64_t shim_read_output(struct shim *shim, uint64_t from, shim_line_fn *visit,
     const struct shim_status *status = &shim->status;
     from = from > status->acknowledged ? from : status->acknowledged;
     if (from >= status->spooled) {
-        return report_read_offset(shim, from);
+        return notify_shim_if_output_drained(shim, from);
     }
     struct spool spool;
     int fd = shim_open_file_with_suffix(shim, CLIENT_SPOOL, O_RDONLY);
@@ -519,7 +520,7 @@ uint64_t shim_read_output(struct shim *shim, uint64_t from, shim_line_fn *visit,
         from = status->spooled;
     }
     wire_close_fd(&fd);
-    return report_read_offset(shim, from);
+    return notify_shim_if_output_drained(shim, from);
 }
 
 void shim_acknowledge_output(struct shim *shim, uint64_t offset)

@@ -274,7 +274,7 @@ void shim_renew_lease(struct shim *shim, clk_ns from);
 void shim_request_status(struct shim *shim);
 /* Requests a measurement of resource usage. on_change is then called with new values of `measured`,
  * `cpu` and `memory`. */
-void shim_measure_usage(struct shim *shim);
+void shim_request_usage_measurement(struct shim *shim);
 /* Runs a health probe command in the same environment as the instance. `probe` must be below
  * SHIM_PROBES. on_probed is called once, unless the run ends or the same probe is requested again
  * first. Does nothing unless the state is SHIM_RUNNING. For a container, `command` may also be a

@@ -59,7 +59,7 @@ void link_close(struct shim_connection **link)
     }
 }
 
-static void on_deferred_callback(struct loop_call *call)
+static void report_warning_or_finish_closing(struct loop_call *call)
 {
     struct shim_manager *shims = CONTAINER_OF(call, struct shim_manager, call);
     void (*on_closed)(void *self) = shims->on_closed;
@@ -76,7 +76,7 @@ static void on_deferred_callback(struct loop_call *call)
 
 void link_defer_manager_callback(struct shim_manager *shims)
 {
-    loop_defer(shims->cfg.loop, &shims->call, on_deferred_callback);
+    loop_defer(shims->cfg.loop, &shims->call, report_warning_or_finish_closing);
 }
 
 /* ---- the spawner ----------------------------------------------------------------------------- */
@@ -235,7 +235,7 @@ bool link_connect(struct shim *shim)
     return true;
 }
 
-static enum err send_to_shim(struct shim *shim)
+static enum err send_pending_control_and_probes(struct shim *shim)
 {
     struct wire_message message = {.kind = WIRE_CONTROL, .control = shim->control};
     message.control.node_memory = shim->shims->cfg.node_memory;
@@ -272,7 +272,7 @@ static void on_shim_io_timer(struct loop_timer *timer)
         err = send_spawner_request(shim);
     }
     if (err == ERR_OK && shim->link != NULL && shim->cleanups == 0) {
-        err = send_to_shim(shim);
+        err = send_pending_control_and_probes(shim);
     }
     if (err != ERR_OK) {
         link_schedule_retry(shim);
@@ -357,7 +357,7 @@ static void handle_probe_result(struct shim *shim, const struct wire_probe_messa
     }
 }
 
-static void on_link_ended(struct shim *shim)
+static void close_link_and_schedule_retry(struct shim *shim)
 {
     link_close(&shim->link);
     shim->is_control_dirty = true;
@@ -381,10 +381,10 @@ static void receive_messages(struct shim_connection *link)
         if (shim == NULL) {
             on_spawner_gone(link->shims);
         } else if (err != ERR_OK) {
-            on_link_ended(shim);
+            close_link_and_schedule_retry(shim);
         } else if (message.kind == WIRE_CLEANUP) {
             mark_shim_lost(shim);
-            on_link_ended(shim);
+            close_link_and_schedule_retry(shim);
         } else if (message.kind == WIRE_STATUS) {
             handle_shim_status(shim, &message.status);
         } else if (message.kind == WIRE_PROBED) {
@@ -403,7 +403,7 @@ static void on_link_ready(struct loop_watch *watch, enum err err)
     }
     link->has_failed = true;
     if (!link->is_dropped && link->shim != NULL) {
-        on_link_ended(link->shim);
+        close_link_and_schedule_retry(link->shim);
     } else if (!link->is_dropped) {
         link_close(&shims->spawner);
     }

@@ -155,7 +155,7 @@ static void receive_server_messages(struct shim_process *self)
     }
 }
 
-static enum err send_status(struct shim_process *self)
+static enum err send_status_if_changed(struct shim_process *self)
 {
     struct instance_runner *runner = &self->runner;
     const struct spool *spool = &runner->spool;
@@ -186,7 +186,7 @@ static bool send_pending_reports(struct shim_process *self)
     if (self->server < 0 || self->is_leaving) {
         return true;
     }
-    enum err err = send_status(self);
+    enum err err = send_status_if_changed(self);
     for (uint32_t i = 0; i < SHIM_PROBES && err == ERR_OK; i++) {
         struct running_probe *probe = &self->runner.probes[i];
         const struct wire_message message = {.kind = WIRE_PROBED,

@@ -45,7 +45,8 @@ static void set_process_title(const char *name, struct bytes detail)
 /* Serves a START, CLEANUP, VOLUME or LAYER request in a forked child. The tag that names the shim's
  * resources includes the inode of the spool file. No other shim can have that inode while this shim
  * lives or its file exists, and the server can only pass files that it owns. */
-static _Noreturn void serve_request(const struct wire_message *message, struct wire_passed_fds *fds)
+static _Noreturn void serve_request_in_child(const struct wire_message *message,
+                                             struct wire_passed_fds *fds)
 {
     char tag[RUNNER_TAG_MAX];
     struct stat spool;
@@ -118,7 +119,7 @@ static bool receive_request(void)
         buf_reserve(&spawning.children, sizeof(pid_t)) == ERR_OK) {
         pid_t child = fork();
         if (child == 0) {
-            serve_request(&message, &fds);
+            serve_request_in_child(&message, &fds);
         }
         struct writer w = writer_of(&spawning.children);
         write_raw(&w, bytes_of(&child, child > 0 ? sizeof(child) : 0));

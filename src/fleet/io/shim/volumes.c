@@ -134,8 +134,8 @@ static enum err create_scratch_volume(const struct instance_context *context, si
     return ERR_OK;
 }
 
-static enum err attach_volume(struct instance_context *context, uid_t owner, size_t index,
-                              struct err_note *note)
+static enum err open_real_or_scratch_volume(struct instance_context *context, uid_t owner,
+                                            size_t index, struct err_note *note)
 {
     const struct shim_spec *spec = &context->spec;
     const struct volume_owner_options user = {context->user.uid, context->user.gid,
@@ -153,7 +153,7 @@ static enum err attach_volume(struct instance_context *context, uid_t owner, siz
 enum err volumes_attach(struct instance_context *context, uid_t owner, struct err_note *note)
 {
     for (size_t i = 0; i < context->spec.volume_count; i++) {
-        enum err err = attach_volume(context, owner, i, note);
+        enum err err = open_real_or_scratch_volume(context, owner, i, note);
         if (err != ERR_OK) {
             return err_note_wrap(note, err, "volume %.*s",
                                  BYTES_PRINT(context->spec.volumes[i].name));
@@ -179,7 +179,7 @@ bool volumes_exist(const struct instance_context *context)
     return true;
 }
 
-bool volumes_set_variables(const struct instance_context *context)
+bool volumes_set_env_variables(const struct instance_context *context)
 {
     bool ok = true;
     for (size_t i = 0; i < context->spec.volume_count; i++) {

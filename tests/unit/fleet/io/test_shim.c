@@ -754,7 +754,8 @@ static void usage_is_measured(void **state)
     (void)state;
     struct shim *shim = start_shim("while :; do :; done", (struct shim_spec){0});
     const struct shim_status *status = shim_status(shim);
-    LOOP_UNTIL(rig.loop, (shim_measure_usage(shim), status->cpu > 0 && status->memory > 0));
+    LOOP_UNTIL(rig.loop,
+               (shim_request_usage_measurement(shim), status->cpu > 0 && status->memory > 0));
 }
 
 /* ---- the parts ------------------------------------------------------------------------------- */
