@@ -117,8 +117,8 @@ static enum err open_path(const struct site_release *release, struct bytes path,
     return len < PATH_MAX ? open_in_release(file, "") : ERR_NOT_FOUND;
 }
 
-static enum err open_page(const struct site_server *site, struct bytes path, const char *ending,
-                          struct site_file *file)
+static enum err open_in_current_release(const struct site_server *site, struct bytes path,
+                                        const char *ending, struct site_file *file)
 {
     const enum err err = open_path(&site->releases[0], path, ending, file);
     return err == ERR_MISMATCH ? ERR_NOT_FOUND : err;
@@ -144,15 +144,15 @@ static enum static_site_name_hashing classify_name_hash(const struct site_server
 static enum err find_file(const struct site_server *site, struct bytes path, struct site_file *file)
 {
     if (path.len > 0 && static_site_file_name(path).len == 0) {
-        return open_page(site, path, "index.html", file);
+        return open_in_current_release(site, path, "index.html", file);
     }
     enum err err = open_path(&site->releases[0], path, "", file);
-    if (err == ERR_MISMATCH && open_page(site, path, "/index.html", file) == ERR_OK) {
+    if (err == ERR_MISMATCH && open_in_current_release(site, path, "/index.html", file) == ERR_OK) {
         (void)close(file->fd);
         return ERR_MISMATCH;
     }
     if (err == ERR_MISMATCH || err == ERR_NOT_FOUND) {
-        err = open_page(site, path, ".html", file);
+        err = open_in_current_release(site, path, ".html", file);
     }
     if (err != ERR_NOT_FOUND || classify_name_hash(site, path) == STATIC_SITE_UNHASHED) {
         return err;
@@ -360,10 +360,10 @@ static void on_site_request(struct http_request *request)
     const bool is_public = err == ERR_OK && !bytes_eq_str(path, SERVICE_FILE);
     err = is_public ? find_file(site, path, &file) : ERR_NOT_FOUND;
     if (err == ERR_NOT_FOUND && is_public && site->is_spa && is_page_request(request, path)) {
-        err = open_page(site, BYTES_LITERAL("/"), "index.html", &file);
+        err = open_in_current_release(site, BYTES_LITERAL("/"), "index.html", &file);
     }
     const bool is_missing = err == ERR_NOT_FOUND;
-    err = is_missing ? open_page(site, BYTES_LITERAL("/"), "404.html", &file) : err;
+    err = is_missing ? open_in_current_release(site, BYTES_LITERAL("/"), "404.html", &file) : err;
     if (err == ERR_OK) {
         select_precompressed_file(request, &file);
         send_file(site, request, &file, is_missing);
