@@ -69,7 +69,7 @@ static void open_supervisor(struct controller *controller)
     s->exec = (struct tunnel_handler){.kind = EXEC_TUNNEL_KIND, .open = supervisor_exec_open};
     tunnel_handler_add(s->deps.tunnels, &s->exec);
     s->problem_source =
-        (struct problem_source){.name = "evictions", .collect = supervisor_collect_evictions};
+        (struct problem_source){.name = "evictions", .collect = supervisor_list_eviction_problems};
     problem_source_register(controller->node, &s->problem_source);
     supervisor_shims_open(s);
     supervisor_network_open(s);

@@ -219,7 +219,7 @@ void supervisor_detect_container_runtime(struct supervisor *s)
                         : state;
 }
 
-static enum err stop_if_waiting_for_runtime(void *context, const struct fleet_row *row)
+static enum err stop_scan_if_waiting_for_runtime(void *context, const struct fleet_row *row)
 {
     const char *advice = PLACE_CONTAINERS[((const struct supervisor *)context)->containers].advice;
     const struct bytes waiting = row->deployment.waiting;
@@ -230,8 +230,8 @@ static enum err stop_if_waiting_for_runtime(void *context, const struct fleet_ro
 
 static enum err find_deployment_needing_runtime(void *context, struct table_txn *txn)
 {
-    return fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), stop_if_waiting_for_runtime,
-                          context);
+    return fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0),
+                          stop_scan_if_waiting_for_runtime, context);
 }
 
 bool supervisor_deploy_waits_for_runtime(struct supervisor *s)

@@ -50,9 +50,9 @@ struct instance_assignment_and_report {
     struct fleet_instance_report report;
 };
 
-static enum err read_instance_rows(const struct supervisor *s, struct table_txn *txn,
-                                   const struct supervised_instance_key *key,
-                                   struct instance_assignment_and_report *ret_rows)
+static enum err read_assignment_and_report(const struct supervisor *s, struct table_txn *txn,
+                                           const struct supervised_instance_key *key,
+                                           struct instance_assignment_and_report *ret_rows)
 {
     struct fleet_row row;
     *ret_rows = (struct instance_assignment_and_report){.is_here = false};
@@ -117,8 +117,9 @@ static void set_desired_state(struct supervised_instance *it, enum fleet_desired
     }
 }
 
-static void apply_instance_rows(struct supervised_instance *it, struct table_txn *txn,
-                                uint64_t index, const struct instance_assignment_and_report *rows)
+static void apply_assignment_and_report(struct supervised_instance *it, struct table_txn *txn,
+                                        uint64_t index,
+                                        const struct instance_assignment_and_report *rows)
 {
     const struct fleet_instance *instance = &rows->instance;
     it->lifecycle.freshness = it->supervisor->trust;
@@ -152,20 +153,20 @@ struct desired_state_scan {
     uint64_t index;
 };
 
-static enum err sync_instance_with_rows(const struct desired_state_scan *scan,
-                                        const struct supervised_instance_key *key)
+static enum err sync_instance_with_assignment(const struct desired_state_scan *scan,
+                                              const struct supervised_instance_key *key)
 {
     struct supervisor *s = scan->supervisor;
     struct supervised_instance *it = supervised_find(s, key);
     struct instance_assignment_and_report rows;
-    enum err err = read_instance_rows(s, scan->txn, key, &rows);
+    enum err err = read_assignment_and_report(s, scan->txn, key, &rows);
     if (err != ERR_OK || (it == NULL && is_instance_ended_or_absent(&rows))) {
         return err;
     }
     it = it != NULL ? it : supervised_add(s, key);
     if (s->trust == LIFECYCLE_CONFIRMED || s->removal.is_removed ||
         (s->trust == LIFECYCLE_NO_QUORUM && scan->index >= it->memo.seen)) {
-        apply_instance_rows(it, scan->txn, scan->index, &rows);
+        apply_assignment_and_report(it, scan->txn, scan->index, &rows);
     }
     return ERR_OK;
 }
@@ -185,7 +186,7 @@ static enum err add_instance_if_new(void *context, const struct fleet_row *row)
     const bool is_new = row->instance.node == node_config(scan->supervisor->controller.node)->id &&
                         key_of_fleet_row(row, &key) &&
                         supervised_find(scan->supervisor, &key) == NULL;
-    return is_new ? sync_instance_with_rows(scan, &key) : ERR_OK;
+    return is_new ? sync_instance_with_assignment(scan, &key) : ERR_OK;
 }
 
 /* Reads the rows of the instances that have changed. Returns ERR_INCOMPLETE if the snapshot is too
@@ -202,14 +203,14 @@ static enum err sync_changed_instances(void *context, struct table_txn *txn)
         MAP_FOREACH (node, &s->instances) {
             const struct supervised_instance *it =
                 CONTAINER_OF(node, struct supervised_instance, by_key);
-            TRY(sync_instance_with_rows(&scan, &it->key));
+            TRY(sync_instance_with_assignment(&scan, &it->key));
         }
         return fleet_each_row(txn, FLEET_INSTANCE, bytes_of(NULL, 0), add_instance_if_new, &scan);
     }
     struct supervised_instance_key key;
     for (size_t at = 0; at < s->rows.list.len; at += sizeof(key)) {
         memcpy(&key, s->rows.list.data + at, sizeof(key));
-        TRY(sync_instance_with_rows(&scan, &key));
+        TRY(sync_instance_with_assignment(&scan, &key));
     }
     return ERR_OK;
 }
@@ -263,7 +264,7 @@ void supervisor_on_fleet_change(struct controller *controller, const struct appl
 
 /* ---- confirmation by a quorum ---------------------------------------------------------------- */
 
-static bool needs_lease(const struct supervised_instance *it)
+static bool needs_exclusive_lease(const struct supervised_instance *it)
 {
     return it->shim != NULL && it->lifecycle.manifest != NULL && it->manifest.exclusive &&
            !it->lifecycle.runs_once && it->lifecycle.desired != FLEET_GONE &&
@@ -280,7 +281,7 @@ static void renew_instance_lease(struct supervised_instance *it, struct table_tx
     const bool may_have_successor = s->restored != 0 &&
                                     it->lifecycle.process != LIFECYCLE_RUNNING &&
                                     supervised_loop_time(it) < s->restored_at + lease + lease / 10;
-    if (read_instance_rows(s, txn, &it->key, &rows) == ERR_OK &&
+    if (read_assignment_and_report(s, txn, &it->key, &rows) == ERR_OK &&
         !is_instance_ended_or_absent(&rows) && rows.instance.created_index == it->memo.born &&
         rows.instance.desired != FLEET_GONE && !may_have_successor) {
         shim_renew_lease(it->shim, s->read_from);
@@ -339,11 +340,11 @@ static void on_quorum_read_done(struct node_reading *reading, enum err err,
     MAP_FOREACH (node, &s->instances) {
         struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
         clk_ns pause = s->trust != LIFECYCLE_CONFIRMED ? READ_PAUSE : CLK_NEVER - now;
-        if (needs_lease(it)) {
+        if (needs_exclusive_lease(it)) {
             pause = it->manifest.lease / RENEWALS_PER_LEASE;
             pause = err != ERR_OK && READ_PAUSE < pause ? READ_PAUSE : pause;
         }
-        if (needs_lease(it) && err == ERR_OK) {
+        if (needs_exclusive_lease(it) && err == ERR_OK) {
             renew_instance_lease(it, snapshot->txn);
         }
         s->read_at = now + pause < s->read_at ? now + pause : s->read_at;

@@ -25,7 +25,7 @@ void supervised_record_eviction(struct supervised_instance *it, struct bytes rea
               slot->reason.text);
 }
 
-static enum err forget_removed_services(void *context, struct table_txn *txn)
+static enum err forget_removed_services_evictions(void *context, struct table_txn *txn)
 {
     struct supervisor *s = context;
     for (size_t i = 0; i < SUPERVISOR_EVICTIONS_KEPT; i++) {
@@ -40,14 +40,15 @@ static enum err forget_removed_services(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-enum err supervisor_collect_evictions(struct problem_source *source, struct problem_list *found)
+enum err supervisor_list_eviction_problems(struct problem_source *source,
+                                           struct problem_list *found)
 {
     struct supervisor *s = CONTAINER_OF(source, struct supervisor, problem_source);
     const char *node = node_config(s->controller.node)->name;
     for (size_t i = 0; i < SUPERVISOR_EVICTIONS_KEPT; i++) {
         const struct recent_eviction *eviction = &s->evictions[i];
         if (loop_now(s->controller.loop) < eviction->until) {
-            TRY(node_peek(s->controller.edge, 0, forget_removed_services, s));
+            TRY(node_peek(s->controller.edge, 0, forget_removed_services_evictions, s));
         }
         if (loop_now(s->controller.loop) < eviction->until) {
             problem_add(found, &(struct problem){

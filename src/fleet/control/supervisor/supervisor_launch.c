@@ -54,8 +54,8 @@ static size_t count_instance_ports(const struct supervised_instance *it)
 
 /* Handles a failed start. A transient error schedules a retry; any other error makes this node give
  * up on the instance. */
-static void handle_launch_failure(struct supervised_instance *it, enum err err,
-                                  const struct err_note *note)
+static void retry_launch_or_give_up(struct supervised_instance *it, enum err err,
+                                    const struct err_note *note)
 {
     if (err == ERR_FULL || err == ERR_IN_USE || err == ERR_EXISTS || err == ERR_INCOMPLETE) {
         it->retry_at = supervised_loop_time(it) + SUPERVISOR_RETRY_DELAY;
@@ -99,7 +99,7 @@ void supervised_acquire_resources(struct supervised_instance *it)
                            ? ports_allocate(&s->ports, &s->host, &it->ports[i], &note)
                            : ERR_OK;
         if (err != ERR_OK) {
-            handle_launch_failure(it, err, &note);
+            retry_launch_or_give_up(it, err, &note);
             return;
         }
     }
@@ -284,7 +284,7 @@ static void add_dependency_urls(struct launch_context *launch, uint32_t level)
     }
 }
 
-static enum err copy_run_arguments(struct launch_context *launch, struct table_txn *txn)
+static enum err load_job_run_arguments(struct launch_context *launch, struct table_txn *txn)
 {
     const struct supervised_instance *it = launch->it;
     struct fleet_row row;
@@ -320,7 +320,7 @@ static enum err add_role_variables(struct launch_context *launch, struct table_t
         add_formatted_variable(launch, "RUN=%u", it->memo.run);
         add_formatted_variable(launch, "TASK=%u", it->memo.task);
         add_formatted_variable(launch, "TASKS=%u", row.run.tasks);
-        return copy_run_arguments(launch, txn);
+        return load_job_run_arguments(launch, txn);
     }
     return ERR_OK;
 }
@@ -545,7 +545,7 @@ void supervised_launch(struct supervised_instance *it)
     const enum err err = start_shim(launch);
     free_launch_context(launch);
     if (err != ERR_OK) {
-        handle_launch_failure(it, err, &note);
+        retry_launch_or_give_up(it, err, &note);
         return;
     }
     /* limits the restart rate if the instance's shims keep dying */

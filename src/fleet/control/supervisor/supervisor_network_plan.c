@@ -163,8 +163,8 @@ static void add_backend_port(struct network_plan_builder *p, struct service_back
 
 /* Only deployed instances count. Anybody who may register an instance could otherwise open a
  * loopback port to containers. */
-static enum err add_backend(void *context, const struct registry_instance *instance,
-                            enum registry_status status)
+static enum err add_backend_if_deployed(void *context, const struct registry_instance *instance,
+                                        enum registry_status status)
 {
     struct network_plan_builder *p = context;
     struct registry_pair pair;
@@ -232,7 +232,7 @@ static enum err find_backends(struct network_plan_builder *p, struct bytes name)
 {
     buf_clear(&p->backends);
     buf_clear(&p->ports);
-    return registry_service_instances(p->catalog, name, false, add_backend, p);
+    return registry_service_instances(p->catalog, name, false, add_backend_if_deployed, p);
 }
 
 /* ---- services -------------------------------------------------------------------------------- */

@@ -114,7 +114,7 @@ static void on_batch_stored(struct ingest_push *push, enum err err)
     }
     output->moved_at = loop_now(output->supervisor->controller.loop);
     shim_acknowledge_output(output->shim, output->stored);
-    supervised_output_changed(output);
+    supervised_output_on_shim_change(output);
 }
 
 /* Describes the lines that will form the next batch. */
@@ -165,7 +165,8 @@ static bool write_batch_line(void *context, const struct shim_output_line *line)
 
 /* Adds the lines of one output stream to the batch. Returns false if the spool cannot be read at
  * the moment. */
-static bool write_batch_stream(struct instance_log_batch *batch, enum shim_output_stream stream)
+static bool add_stream_lines_to_batch(struct instance_log_batch *batch,
+                                      enum shim_output_stream stream)
 {
     const struct instance_log_forwarder *output = batch->output;
     const struct bytes service = bytes_of_str(output->key.name);
@@ -230,8 +231,8 @@ static bool push_output_batch(struct instance_log_forwarder *output,
     batch->end = end;
     batch->skew_ns = clock_skew_of_slot(output, extent->slot);
     batch->push.done = on_batch_stored;
-    if ((extent->has[0] && !write_batch_stream(batch, SHIM_STDOUT)) ||
-        (extent->has[1] && !write_batch_stream(batch, SHIM_STDERR))) {
+    if ((extent->has[0] && !add_stream_lines_to_batch(batch, SHIM_STDOUT)) ||
+        (extent->has[1] && !add_stream_lines_to_batch(batch, SHIM_STDERR))) {
         ingest_cancel(&batch->push);
         mem_free(batch);
         return false;
@@ -315,7 +316,7 @@ static void forward_output(struct loop_timer *timer)
     }
 }
 
-void supervised_output_changed(struct instance_log_forwarder *output)
+void supervised_output_on_shim_change(struct instance_log_forwarder *output)
 {
     const struct shim_status *status = shim_status(output->shim);
     const clk_ns now = loop_now(output->supervisor->controller.loop);
@@ -360,7 +361,7 @@ void supervised_output_set_instance(struct instance_log_forwarder *output,
     output->instance = it;
 }
 
-void supervised_output_retire(struct instance_log_forwarder *output)
+void supervised_output_stop_and_drain(struct instance_log_forwarder *output)
 {
     output->instance = NULL;
     output->moved_at = loop_now(output->supervisor->controller.loop);

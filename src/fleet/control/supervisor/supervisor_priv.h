@@ -401,7 +401,8 @@ void supervisor_measure_usage(void *supervisor);
 
 /* supervisor_eviction.c */
 void supervised_record_eviction(struct supervised_instance *it, struct bytes reason);
-enum err supervisor_collect_evictions(struct problem_source *source, struct problem_list *found);
+enum err supervisor_list_eviction_problems(struct problem_source *source,
+                                           struct problem_list *found);
 
 /* supervisor_probe.c */
 /* Marks a running instance as ready if that needs no active probe: either nothing has to be probed,
@@ -445,9 +446,9 @@ struct instance_log_forwarder *supervised_output_new(struct supervisor *s, struc
 struct supervised_instance *supervised_output_instance(const struct instance_log_forwarder *output);
 void supervised_output_set_instance(struct instance_log_forwarder *output,
                                     struct supervised_instance *it);
-void supervised_output_changed(struct instance_log_forwarder *output);
+void supervised_output_on_shim_change(struct instance_log_forwarder *output);
 /* Stops the shim, and calls shim_remove once all its output has been stored. */
-void supervised_output_retire(struct instance_log_forwarder *output);
+void supervised_output_stop_and_drain(struct instance_log_forwarder *output);
 void supervisor_outputs_close(struct supervisor *s);
 
 #endif

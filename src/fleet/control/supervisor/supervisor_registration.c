@@ -95,7 +95,7 @@ static void cache_registry_entry(struct supervised_instance *it,
                               on_heartbeat_due);
 }
 
-static enum err read_registration(void *context, struct table_txn *txn)
+static enum err refresh_cached_registration(void *context, struct table_txn *txn)
 {
     struct supervised_instance *it = context;
     uint8_t id[REGISTRY_CHECK_ID_MAX];
@@ -130,17 +130,17 @@ static enum err adopt_stray_registration(void *context, const struct registry_in
         return ERR_OK;
     }
     supervisor_reread_desired_state(scan->supervisor, &key);
-    return read_registration(supervised_add(scan->supervisor, &key), scan->txn);
+    return refresh_cached_registration(supervised_add(scan->supervisor, &key), scan->txn);
 }
 
-static enum err read_changed_registration(struct registry_scan *scan,
-                                          const struct supervised_instance_key *key)
+static enum err refresh_or_adopt_registration(struct registry_scan *scan,
+                                              const struct supervised_instance_key *key)
 {
     char text[FLEET_ID_MAX];
     struct registry_instance instance;
     struct supervised_instance *it = supervised_find(scan->supervisor, key);
     if (it != NULL) {
-        return read_registration(it, scan->txn);
+        return refresh_cached_registration(it, scan->txn);
     }
     const struct bytes id = fleet_instance_id(bytes_of_str(key->name), key->number, text);
     enum err err = registry_instance_on(
@@ -151,14 +151,14 @@ static enum err read_changed_registration(struct registry_scan *scan,
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
 
-static enum err read_changed_registrations(void *context, struct table_txn *txn)
+static enum err refresh_changed_registrations(void *context, struct table_txn *txn)
 {
     struct supervisor *s = context;
     struct registry_scan scan = {s, txn};
     if (s->catalog.all) {
         MAP_FOREACH (node, &s->instances) {
             struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
-            TRY(read_registration(it, txn));
+            TRY(refresh_cached_registration(it, txn));
         }
         return registry_node_instances(txn, node_config(s->controller.node)->id,
                                        adopt_stray_registration, &scan);
@@ -166,7 +166,7 @@ static enum err read_changed_registrations(void *context, struct table_txn *txn)
     struct supervised_instance_key key;
     for (size_t at = 0; at < s->catalog.list.len; at += sizeof(key)) {
         memcpy(&key, s->catalog.list.data + at, sizeof(key));
-        TRY(read_changed_registration(&scan, &key));
+        TRY(refresh_or_adopt_registration(&scan, &key));
     }
     return ERR_OK;
 }
@@ -174,7 +174,7 @@ static enum err read_changed_registrations(void *context, struct table_txn *txn)
 static void on_registry_read_due(struct loop_timer *timer)
 {
     struct supervisor *s = CONTAINER_OF(timer, struct supervisor, catalog.timer);
-    if (node_peek(s->controller.edge, CATALOG_GROUP, read_changed_registrations, s) == ERR_OK) {
+    if (node_peek(s->controller.edge, CATALOG_GROUP, refresh_changed_registrations, s) == ERR_OK) {
         changed_keys_clear(s, &s->catalog);
     } else {
         loop_timer_after(s->controller.loop, timer, WRITE_PAUSE, on_registry_read_due);
@@ -264,7 +264,8 @@ static void on_registration_written(struct discovery_pending_write *write, enum 
     struct supervised_instance *it = CONTAINER_OF(write, struct supervised_instance, write);
     (void)result;
     it->is_writing = false;
-    err = node_peek(it->supervisor->controller.edge, CATALOG_GROUP, read_registration, it);
+    err =
+        node_peek(it->supervisor->controller.edge, CATALOG_GROUP, refresh_cached_registration, it);
     if (err != ERR_OK) {
         supervisor_reread_registry(it->supervisor);
     }

@@ -110,7 +110,7 @@ receive_monitor_verdict(struct supervisor_node_removal_watch *removal)
     return (enum membership_check_result)verdict;
 }
 
-static enum err check_own_membership(void *context, struct table_txn *txn)
+static enum err fail_if_node_has_left(void *context, struct table_txn *txn)
 {
     const struct supervisor *s = context;
     struct member member;
@@ -162,7 +162,7 @@ static void check_node_removal(struct loop_timer *timer)
         removal->is_querying = removal->monitor != 0 &&
                                send(removal->socket, "?", 1, MSG_DONTWAIT | MSG_NOSIGNAL) == 1;
         set_node_removed(s,
-                         node_peek(s->controller.edge, 0, check_own_membership, s) == ERR_DENIED);
+                         node_peek(s->controller.edge, 0, fail_if_node_has_left, s) == ERR_DENIED);
     }
     if (s->instances.count > 0 || removal->is_removed) {
         loop_timer_set(s->controller.loop, timer,

@@ -59,7 +59,7 @@ static void start_sending_plan(struct supervisor_network *network)
     network->sent_at = loop_now(network->supervisor->controller.loop);
 }
 
-static void handle_router_loss(struct supervisor_network *network)
+static void resend_plan_or_give_up(struct supervisor_network *network)
 {
     disconnect_router(network);
     if (++network->losses < LOSSES_MAX) {
@@ -101,7 +101,7 @@ static void exchange_with_router(struct supervisor_network *network)
         }
     }
     if (network->is_sending && (network->router < 0 || !send_plan(network))) {
-        handle_router_loss(network);
+        resend_plan_or_give_up(network);
         return;
     }
     if (network->router < 0) {
@@ -120,7 +120,7 @@ static void exchange_with_router(struct supervisor_network *network)
     } else if (got == 0 || errno != EAGAIN ||
                (network->is_sending &&
                 loop_now(s->controller.loop) > network->sent_at + REPLY_TIME)) {
-        handle_router_loss(network);
+        resend_plan_or_give_up(network);
     }
 }
 

@@ -149,7 +149,7 @@ void supervised_detach_and_stop_shim(struct supervised_instance *it)
 {
     refresh_isolation_warning(it);
     if (it->output != NULL) {
-        supervised_output_retire(it->output);
+        supervised_output_stop_and_drain(it->output);
     }
     it->output = NULL;
     it->shim = NULL;
@@ -301,7 +301,7 @@ static void on_shim_changed(void *self, struct shim *shim)
     supervisor_removal_start_monitor(self);
     struct instance_log_forwarder *output = shim_user_data(shim);
     struct supervised_instance *it = supervised_output_instance(output);
-    supervised_output_changed(output);
+    supervised_output_on_shim_change(output);
     if (it != NULL) {
         apply_shim_status(it);
     }
@@ -337,7 +337,7 @@ static void adopt_shim(struct supervisor *s, struct shim *shim)
     struct instance_log_forwarder *output = supervised_output_new(s, shim, &key, &memo);
     struct supervised_instance *it = is_named ? supervised_find(s, &key) : NULL;
     if (!is_named || memo.generation <= (it != NULL ? it->memo.generation : 0)) {
-        supervised_output_retire(output);
+        supervised_output_stop_and_drain(output);
         return;
     }
     it = it != NULL ? it : supervised_add(s, &key);

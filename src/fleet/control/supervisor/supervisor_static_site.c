@@ -27,7 +27,7 @@ struct earlier_site_release_set {
     clk_ns deadline;
 };
 
-static bool is_file_server(const struct supervised_instance *it)
+static bool is_static_site_server(const struct supervised_instance *it)
 {
     return it->manifest.site.given && it->memo.role == FLEET_SERVER;
 }
@@ -106,14 +106,14 @@ static void request_earlier_releases(struct supervised_instance *it)
 
 void supervised_static_pin_old_releases(struct supervised_instance *it)
 {
-    if (is_file_server(it) && it->site == NULL) {
+    if (is_static_site_server(it) && it->site == NULL) {
         request_earlier_releases(it);
     }
 }
 
 bool supervised_static_await_old_releases(struct supervised_instance *it)
 {
-    if (!is_file_server(it)) {
+    if (!is_static_site_server(it)) {
         return true;
     }
     supervised_static_pin_old_releases(it);
@@ -168,7 +168,7 @@ enum err supervised_static_fill_spec(const struct supervised_instance *it, struc
                                      struct shim_inherited_socket *sockets, struct shim_spec *spec,
                                      struct err_note *note)
 {
-    if (!is_file_server(it)) {
+    if (!is_static_site_server(it)) {
         return ERR_OK;
     }
     if (it->artifact.len == 0) {

@@ -158,7 +158,7 @@ static enum err start_volume_job(struct supervisor *s, struct shim_volume_job re
 
 static void on_directory_task_due(struct loop_timer *timer);
 
-static void schedule_directory_task(struct volume_create_delete_task *task, clk_ns pause)
+static void schedule_create_or_delete_task(struct volume_create_delete_task *task, clk_ns pause)
 {
     loop_timer_after(task->supervisor->controller.loop, &task->timer, pause, on_directory_task_due);
 }
@@ -172,7 +172,7 @@ static void finish_directory_job(struct volume_create_delete_task *task, enum er
     }
     task->failures += err != ERR_OK;
     task->state = err == ERR_OK ? DIRECTORY_TASK_DONE : DIRECTORY_TASK_IDLE;
-    schedule_directory_task(task, err == ERR_OK ? 0 : SUPERVISOR_RETRY_DELAY);
+    schedule_create_or_delete_task(task, err == ERR_OK ? 0 : SUPERVISOR_RETRY_DELAY);
 }
 
 static void on_directory_result_applied(struct node_proposal *proposal, enum err err,
@@ -185,7 +185,7 @@ static void on_directory_result_applied(struct node_proposal *proposal, enum err
         task->index = result->index;
         task->failure.text[0] = '\0';
     }
-    schedule_directory_task(task, err == ERR_OK ? 0 : SUPERVISOR_RETRY_DELAY);
+    schedule_create_or_delete_task(task, err == ERR_OK ? 0 : SUPERVISOR_RETRY_DELAY);
 }
 
 static void propose_directory_result(struct volume_create_delete_task *task)
@@ -233,7 +233,7 @@ static enum err find_directory_to_create_or_delete(void *context, struct table_t
                                 BYTES_LITERAL(""), select_pending_create_or_delete, task);
 }
 
-static void start_directory_task(struct volume_create_delete_task *task)
+static void start_directory_create_or_delete(struct volume_create_delete_task *task)
 {
     char name[VOLUME_DIRECTORY_MAX];
     struct err_note note = {{0}};
@@ -265,18 +265,18 @@ static void on_directory_task_due(struct loop_timer *timer)
         enum err err = node_peek(task->supervisor->controller.edge, 0,
                                  find_directory_to_create_or_delete, task);
         if (err != ERR_OK) {
-            schedule_directory_task(task,
-                                    err == ERR_INCOMPLETE ? CLK_MS(1) : SUPERVISOR_RETRY_DELAY);
+            schedule_create_or_delete_task(task, err == ERR_INCOMPLETE ? CLK_MS(1)
+                                                                       : SUPERVISOR_RETRY_DELAY);
         } else if (task->seen > 0) {
-            start_directory_task(task);
+            start_directory_create_or_delete(task);
         }
     }
 }
 
 void supervisor_reread_volumes(struct supervisor *s)
 {
-    schedule_directory_task(&s->volumes->creation, 0);
-    schedule_directory_task(&s->volumes->deletion, 0);
+    schedule_create_or_delete_task(&s->volumes->creation, 0);
+    schedule_create_or_delete_task(&s->volumes->deletion, 0);
 }
 
 /* ---- backups and restores -------------------------------------------------------------------- */
