@@ -60,7 +60,7 @@ struct tunnel_client {
 
 static void on_fetch_done(struct http_fetch *fetch, enum err err);
 
-static void start_fetch(struct tunnel_http_request *own)
+static void start_tunnel_request(struct tunnel_http_request *own)
 {
     const struct tunnel_client *tunnel = own->tunnel;
     const bool writes = own->verb == TUNNEL_WRITE;
@@ -98,11 +98,11 @@ static void start_fetch(struct tunnel_http_request *own)
 
 static void on_retry_due(struct loop_timer *timer)
 {
-    start_fetch(CONTAINER_OF(timer, struct tunnel_http_request, retry));
+    start_tunnel_request(CONTAINER_OF(timer, struct tunnel_http_request, retry));
 }
 
 /* Records the outcome and ends the thread. Only the first outcome counts. */
-static void end_stream(struct tunnel_client *tunnel, enum err result, const char *text)
+static void stop_tunnel_with_result(struct tunnel_client *tunnel, enum err result, const char *text)
 {
     if (!tunnel->is_over) {
         tunnel->is_over = true;
@@ -126,7 +126,7 @@ static void send_next_input(struct tunnel_client *tunnel)
     buf_clear(&writer->piece);
     CHECK_OK(buf_append(&writer->piece, piece));
     buf_consume(&tunnel->input, piece.len);
-    start_fetch(writer);
+    start_tunnel_request(writer);
     if (!tunnel->has_input_ended) {
         tcp_recv_start(&tunnel->conn, on_local_data);
     }
@@ -136,7 +136,7 @@ static void on_local_data(struct tcp_conn *conn, enum err err, struct bytes data
 {
     struct tunnel_client *tunnel = CONTAINER_OF(conn, struct tunnel_client, conn);
     if (err != ERR_OK) {
-        end_stream(tunnel, err, "cannot read from the local socket");
+        stop_tunnel_with_result(tunnel, err, "cannot read from the local socket");
         return;
     }
     CHECK_OK(buf_append(&tunnel->input, data)); /* has space for one piece beyond the limit */
@@ -151,9 +151,9 @@ static void on_local_written(struct tcp_send_req *req, enum err err)
 {
     struct tunnel_client *tunnel = CONTAINER_OF(req, struct tunnel_client, send);
     if (err != ERR_OK) {
-        end_stream(tunnel, err, "cannot write to the local socket");
+        stop_tunnel_with_result(tunnel, err, "cannot write to the local socket");
     } else if (!tunnel->is_over) {
-        start_fetch(&tunnel->fetches[TUNNEL_READ]);
+        start_tunnel_request(&tunnel->fetches[TUNNEL_READ]);
     }
 }
 
@@ -176,7 +176,8 @@ static void on_error_response(struct tunnel_http_request *own)
         (void)shutdown(tunnel->fd, SHUT_WR);
     } else {
         const bool is_json = client_parse(own->fetch.answer, &json) == ERR_OK;
-        end_stream(tunnel, ERR_IO, is_json ? client_text(json, "error") : "unexpected response");
+        stop_tunnel_with_result(tunnel, ERR_IO,
+                                is_json ? client_text(json, "error") : "unexpected response");
         json_decref(json);
     }
 }
@@ -187,17 +188,17 @@ static void on_fetch_done(struct http_fetch *fetch, enum err err)
     struct tunnel_client *tunnel = own->tunnel;
     own->is_active = false;
     if (err != ERR_OK || tunnel->is_over) {
-        end_stream(tunnel, ERR_CLOSED, err_text(err));
+        stop_tunnel_with_result(tunnel, ERR_CLOSED, err_text(err));
     } else if (fetch->status != 200) {
         on_error_response(own);
     } else if (own->verb == TUNNEL_WATCH) {
-        start_fetch(own);
+        start_tunnel_request(own);
     } else if (own->verb == TUNNEL_WRITE) {
         own->offset += own->piece.len;
         tunnel->is_writing = own->piece.len == 0; /* nothing follows the end of the input */
         send_next_input(tunnel);
     } else if (fetch->answer.len == 0) {
-        end_stream(tunnel, ERR_OK, "");
+        stop_tunnel_with_result(tunnel, ERR_OK, "");
     } else {
         buf_clear(&own->piece);
         CHECK_OK(buf_append(&own->piece, fetch->answer));
@@ -222,8 +223,8 @@ static void on_http_closed(struct http_client *http)
 static void *run_tunnel_thread(void *self)
 {
     struct tunnel_client *tunnel = self;
-    start_fetch(&tunnel->fetches[TUNNEL_WATCH]);
-    start_fetch(&tunnel->fetches[TUNNEL_READ]);
+    start_tunnel_request(&tunnel->fetches[TUNNEL_WATCH]);
+    start_tunnel_request(&tunnel->fetches[TUNNEL_READ]);
     tcp_recv_start(&tunnel->conn, on_local_data);
     loop_run(tunnel->loop);
     tunnel->is_over = true;
