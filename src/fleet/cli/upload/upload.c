@@ -196,7 +196,7 @@ int upload_file(const struct client *client, int fd, const struct artifact_hash 
 }
 
 /* Older nodes would accept the upload, and then fail to unpack it. */
-static int check_file_count(const struct client *client, uint32_t entries)
+static int check_cluster_allows_file_count(const struct client *client, uint32_t entries)
 {
     json_t *status = NULL;
     if (entries <= ARTIFACT_SMALL_ENTRIES_MAX) {
@@ -235,7 +235,7 @@ int upload_directory(const struct client *client, const struct upload_source *so
     const enum err err = artifact_pack(&files, fd, &upload.packed, &note);
     upload_review_print_warnings(&packing.review, client);
     if (err == ERR_OK) {
-        code = check_file_count(client, upload.packed.entries);
+        code = check_cluster_allows_file_count(client, upload.packed.entries);
         if (code == CLIENT_OK) {
             code = upload_unless_stored(client, fd, source->service, &upload);
         }
