@@ -58,7 +58,7 @@ static enum err push_directory(struct walk_stack *stack, int parent, const char 
     return ERR_OK;
 }
 
-static enum err leave_entry(struct walk_stack *stack, struct volume_tree_visitor *walk)
+static enum err call_leave_callback(struct walk_stack *stack, struct volume_tree_visitor *walk)
 {
     return walk->leave != NULL && stack->depth > 0
                ? walk->leave(walk, &stack->levels[stack->depth - 1].entry)
@@ -78,7 +78,7 @@ static enum err walk_step(struct walk_stack *stack, struct volume_tree_visitor *
             return volume_errno_error(walk->note, "list", stack->path);
         }
         (void)closedir(stack->levels[--stack->depth].list);
-        return leave_entry(stack, walk);
+        return call_leave_callback(stack, walk);
     }
     if (strcmp(found->d_name, ".") == 0 || strcmp(found->d_name, "..") == 0) {
         return ERR_OK;
@@ -93,7 +93,7 @@ static enum err walk_step(struct walk_stack *stack, struct volume_tree_visitor *
     }
     return S_ISDIR(entry->status.st_mode)
                ? push_directory(stack, entry->parent, entry->name, walk->note)
-               : leave_entry(stack, walk);
+               : call_leave_callback(stack, walk);
 }
 
 enum err volume_walk_tree(int dir, struct volume_tree_visitor *walk)

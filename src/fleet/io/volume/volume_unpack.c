@@ -329,7 +329,7 @@ static enum err apply_directory_attributes(struct volume_unpacker *u)
 }
 
 /* A compressed file can be shorter than one header. RFC 1952 defines the first bytes of gzip. */
-static enum err read_first_block(struct volume_unpacker *u)
+static enum err read_and_check_first_tar_header(struct volume_unpacker *u)
 {
     struct tar_header head;
     const enum err err = read_chunk(u, TAR_BLOCK);
@@ -360,7 +360,7 @@ static enum err unpack_all(struct volume_unpacker *u)
 {
     struct tar_header head;
     enum err err = ERR_OK;
-    TRY(read_first_block(u));
+    TRY(read_and_check_first_tar_header(u));
     while ((err = tar_header_decode(u->chunk, &head)) == ERR_OK) {
         const bool extends = head.type == TAR_LONG_NAME || head.type == TAR_LONG_TARGET ||
                              head.type == TAR_PAX || head.type == TAR_PAX_GLOBAL;
