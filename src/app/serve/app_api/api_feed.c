@@ -158,7 +158,7 @@ static void parse_cursor(struct changed_topics_long_poll *poll, struct bytes tex
 
 /* Returns an ID for this server process. It is derived from the process's random key, because a
  * restored data directory repeats its boot counts. */
-static uint64_t server_process_id(const struct web *web)
+static uint64_t server_run_random_id(const struct web *web)
 {
     const uint8_t *key = node_key(node_edge_node(web->edge));
     const struct hash_seed seed = {get_u64(key), get_u64(key + sizeof(uint64_t))};
@@ -302,7 +302,7 @@ void api_long_poll_changed_topics(const struct web_ask *request)
     }
     poll->request = *request;
     poll->requested = requested;
-    poll->process = server_process_id(request->frontend->web);
+    poll->process = server_run_random_id(request->frontend->web);
     const bool has_cursor = web_param(request, "after", &after) && after.len > 0;
     if (has_cursor) {
         parse_cursor(poll, after);

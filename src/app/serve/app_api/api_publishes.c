@@ -76,7 +76,7 @@ static void keep_newest_full_stream_report(void *context, const struct news_fact
 }
 
 /* Returns ERR_NO_SPACE if the group rejects publishes. `context` is the node. */
-static enum err check_group_space(void *context, const struct group *group)
+static enum err check_group_accepts_publishes(void *context, const struct group *group)
 {
     raft_node_id voters[GROUP_MEMBERS_MAX];
     const uint32_t count = group_list_voters(group, voters);
@@ -90,7 +90,7 @@ void api_write_rejected_publishes(struct json_out *out, struct node_edge *edge,
         .out = out, .txn = txn, .status = status, .full_age = CLK_NEVER};
     json_out_key(out, "publishes_rejected");
     json_out_array(out);
-    if (group_each(txn, check_group_space, node_edge_node(edge)) != ERR_OK) {
+    if (group_each(txn, check_group_accepts_publishes, node_edge_node(edge)) != ERR_OK) {
         if (status->room.budget.owes[BUDGET_STREAMS] > 0) {
             write_own_low_disk_cause(&causes);
         }
