@@ -96,7 +96,7 @@ static void finish_shutdown_if_idle(struct controller *controller)
     }
 }
 
-static void end_backup(struct backup_scheduler *s, struct bytes error)
+static void store_and_log_backup_outcome(struct backup_scheduler *s, struct bytes error)
 {
     s->phase = BACKUP_ENDED;
     (void)snprintf(s->error, sizeof(s->error), "%.*s", BYTES_PRINT(error));
@@ -112,13 +112,13 @@ static void on_child_done(void *self)
     struct backup_scheduler *s = self;
     const struct bytes output = last_child_output_lines(s, ERROR_LINES);
     if (s->child.exit_code == 0) {
-        end_backup(s, bytes_of(NULL, 0));
+        store_and_log_backup_outcome(s, bytes_of(NULL, 0));
     } else if (s->child.timed_out) {
-        end_backup(s, BYTES_LITERAL("the backup did not finish within 24 hours"));
+        store_and_log_backup_outcome(s, BYTES_LITERAL("the backup did not finish within 24 hours"));
     } else {
-        end_backup(s, s->child.exit_code > 0 && output.len > 0
-                          ? output
-                          : BYTES_LITERAL("the backup's process was killed"));
+        store_and_log_backup_outcome(s, s->child.exit_code > 0 && output.len > 0
+                                            ? output
+                                            : BYTES_LITERAL("the backup's process was killed"));
     }
     finish_shutdown_if_idle(&s->controller);
 }
@@ -170,7 +170,7 @@ static void start_child(struct backup_scheduler *s, struct table_txn *txn)
         s->phase = BACKUP_RUNNING;
         s->progress_due = loop_now(s->controller.loop);
     } else {
-        end_backup(s, bytes_of_str(note.text));
+        store_and_log_backup_outcome(s, bytes_of_str(note.text));
     }
     json_decref(schedule);
     buf_done(&variables);
@@ -237,7 +237,7 @@ static enum err continue_own_backup(struct backup_scheduler *s, struct backup_ti
                                       : record_backup_end(s, view, s->error);
 }
 
-static enum err decide_next_step(void *context, struct table_txn *txn)
+static enum err claim_or_supervise_backup(void *context, struct table_txn *txn)
 {
     struct backup_scheduler *s = context;
     const struct node *node = s->controller.node;
@@ -282,7 +282,8 @@ static void on_tick(struct loop_timer *timer)
     loop_timer_after(s->controller.loop, &s->timer, TICK, on_tick);
     buf_init(&s->command, COMMAND_MAX);
     if (!s->controller.is_proposing &&
-        node_peek(s->controller.edge, 0, decide_next_step, s) == ERR_OK && s->command.len > 0) {
+        node_peek(s->controller.edge, 0, claim_or_supervise_backup, s) == ERR_OK &&
+        s->command.len > 0) {
         const enum err err = controller_propose(&s->controller, &call, SETTING_CMD_PUT,
                                                 buf_bytes(&s->command), ignore_proposal_result);
         (void)err; /* the next tick tries again */
