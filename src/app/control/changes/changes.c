@@ -28,7 +28,7 @@ static const struct node_call SYSTEM_CALLER = {
 
 static void start_first_scan(struct loop_timer *timer);
 
-static void notify_feed_topics(struct changes *c)
+static void notify_feed_of_new_changes(struct changes *c)
 {
     if (c->notified_entry != c->store.next) {
         c->notified_entry = c->store.next;
@@ -57,7 +57,7 @@ static void run_first_full_scan(struct node_reading *reading, enum err err,
     } else {
         loop_timer_after(loop, &c->first_scan_timer, FIRST_SCAN_RETRY, start_first_scan);
     }
-    notify_feed_topics(c);
+    notify_feed_of_new_changes(c);
 }
 
 static void start_first_scan(struct loop_timer *timer)
@@ -80,13 +80,13 @@ static void on_scan_timer(struct loop_timer *timer)
     struct changes *c = CONTAINER_OF(timer, struct changes, timer);
     c->is_scan_scheduled = false;
     c->visited_count = 0;
-    changes_collect_key_writes(c);
+    changes_record_pending_key_writes(c);
     c->reports_services =
         c->reports_services || (c->has_services && node_is_cut_off(c->controller.node));
     enum err err = node_peek(c->controller.edge, 0, scan_for_changes, c);
     c->all_changed = c->all_changed || err != ERR_OK; /* the next change triggers a retry */
     c->next_scan_at = loop_now(c->controller.loop) + c->visited_count * PAUSE_PER_INSTANCE;
-    notify_feed_topics(c);
+    notify_feed_of_new_changes(c);
 }
 
 static void schedule_scan(struct changes *c)
@@ -100,9 +100,9 @@ static void schedule_scan(struct changes *c)
 static void poll_key_writes_and_conditions(struct loop_timer *timer)
 {
     struct changes *c = CONTAINER_OF(timer, struct changes, tick);
-    changes_collect_key_writes(c);
+    changes_record_pending_key_writes(c);
     changes_scan_conditions(c);
-    notify_feed_topics(c);
+    notify_feed_of_new_changes(c);
     loop_timer_after(c->controller.loop, timer, CLK_S(1), poll_key_writes_and_conditions);
 }
 
@@ -210,7 +210,7 @@ static void close_changes(struct controller *controller)
     loop_timer_cancel(controller->loop, &c->timer);
     loop_timer_cancel(controller->loop, &c->first_scan_timer);
     loop_timer_cancel(controller->loop, &c->tick);
-    changes_collect_key_writes(c);
+    changes_record_pending_key_writes(c);
     (void)pthread_mutex_destroy(&c->keys.lock);
     if (c->is_reading) {
         node_read_cancel(controller->edge, &c->reading);
@@ -248,7 +248,7 @@ enum err changes_read(struct node *node, const struct changes_filter *filter, st
     return c == NULL ? ERR_OK : changes_store_read(&c->store, filter, to, ret_has_evicted);
 }
 
-struct service_summary_table *changes_service_summary(struct node *node)
+struct service_summary_table *changes_service_summary_table(struct node *node)
 {
     return node_changes(node_duties(node))->service_summary;
 }

@@ -72,6 +72,6 @@ struct service_summary_table;
 
 /* Returns the summary of each service's state at the last scan. May be called from any thread. The
  * change history must be open, and the result is valid until it is closed. */
-struct service_summary_table *changes_service_summary(struct node *node);
+struct service_summary_table *changes_service_summary_table(struct node *node);
 
 #endif

@@ -159,7 +159,7 @@ static void record_key_write(struct changes *c, const struct changes_key_write *
     const struct changes_event_to_record event = {
         series->last_ms, row->deleted ? LOG_KEY_DELETED : LOG_KEY_WRITTEN, fields,
         FIELD_COUNT(fields) - (series->count == 1 ? 2 : 0)};
-    changes_store_put_key(&c->store, slot, &event);
+    changes_store_put_key_write(&c->store, slot, &event);
 }
 
 static int compare_writes_by_index(const void *a, const void *b)
@@ -169,7 +169,7 @@ static int compare_writes_by_index(const void *a, const void *b)
     return (one > other) - (one < other);
 }
 
-void changes_collect_key_writes(struct changes *c)
+void changes_record_pending_key_writes(struct changes *c)
 {
     struct changes_key_write_collector *keys = &c->keys;
     mutex_lock(&keys->lock);

@@ -80,8 +80,8 @@ void changes_store_add(struct changes_store *store, const struct changes_event_t
  * evicted. */
 size_t changes_store_allocate_key_slot(struct changes_store *store);
 /* Replaces the entry in a slot for key writes. The entry becomes the newest of the history. */
-void changes_store_put_key(struct changes_store *store, size_t slot,
-                           const struct changes_event_to_record *event);
+void changes_store_put_key_write(struct changes_store *store, size_t slot,
+                                 const struct changes_event_to_record *event);
 ERR_CHECKED enum err changes_store_read(struct changes_store *store,
                                         const struct changes_filter *filter, struct buf *to,
                                         bool *ret_has_evicted);
@@ -137,7 +137,7 @@ struct changes_key_write_collector {
 /* Returns the first path segment of a key with its slash, or an empty slice if it has no slash. */
 struct bytes changes_key_first_segment(struct bytes key);
 /* Moves the writes that the edge thread has seen into the history. */
-void changes_collect_key_writes(struct changes *changes);
+void changes_record_pending_key_writes(struct changes *changes);
 
 /* ---- the state at the last scan (changes_scan.c) --------------------------------------------- */
 

@@ -312,8 +312,8 @@ void changes_store_add(struct changes_store *store, const struct changes_event_t
     store_entry(store, entry, event);
 }
 
-void changes_store_put_key(struct changes_store *store, size_t slot,
-                           const struct changes_event_to_record *event)
+void changes_store_put_key_write(struct changes_store *store, size_t slot,
+                                 const struct changes_event_to_record *event)
 {
     store_entry(store, &store->at[CHANGES_ENTRIES + slot], event);
 }

@@ -73,7 +73,8 @@ static enum err add_failing_service(const struct problem_scan *scan,
 
 enum err problem_scan_failing_health_checks(struct problem_scan *scan)
 {
-    struct service_summary_table *summary = changes_service_summary(scan->sources->controller.node);
+    struct service_summary_table *summary =
+        changes_service_summary_table(scan->sources->controller.node);
     struct service_summary_query query = {.states = 1u << SERVICE_SUMMARY_FAILING |
                                                     1u << SERVICE_SUMMARY_DEGRADED};
     const uint64_t matching = service_summary_read(summary, &query, NULL).matching;

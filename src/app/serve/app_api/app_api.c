@@ -39,5 +39,5 @@ void app_api_mount(struct web *web, struct app_api *app)
 {
     api_add(web, ROUTES, COUNT_OF(ROUTES), app);
     web->api->answer_changes = api_respond_changes;
-    web->api->summary = changes_service_summary;
+    web->api->summary = changes_service_summary_table;
 }
