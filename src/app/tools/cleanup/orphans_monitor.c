@@ -67,7 +67,7 @@ static enum membership_check_result evaluate_membership(const struct identity *o
 
 /* Reads the node's identity, peers and cluster secret. Called before each query, because addresses
  * and secrets can change. */
-static bool read_node_files(struct node_removal_monitor *m)
+static bool read_identity_peers_and_secret(struct node_removal_monitor *m)
 {
     struct disk_loop *disk = NULL;
     long holder = 0;
@@ -86,7 +86,7 @@ static bool read_node_files(struct node_removal_monitor *m)
 static enum membership_check_result query_peers_for_membership(struct node_removal_monitor *m)
 {
     enum membership_check_result verdict = MONITOR_UNKNOWN;
-    const uint32_t count = read_node_files(m) ? m->peers.count : 0;
+    const uint32_t count = read_identity_peers_and_secret(m) ? m->peers.count : 0;
     for (uint32_t i = 0; i < count && verdict != MONITOR_MEMBER; i++) {
         const struct node_peer_cfg *peer = &m->peers.list[i];
         struct err_note note = {{0}};
@@ -170,7 +170,8 @@ static bool has_newer_monitor(DIR *shims)
     return is_locked;
 }
 
-static void watch_stopped_node(struct node_removal_monitor *m, DIR *shims, const char *path)
+static void stop_services_if_node_is_removed(struct node_removal_monitor *m, DIR *shims,
+                                             const char *path)
 {
     (void)flock(dirfd(shims), LOCK_UN);
     for (uint32_t step = 1;
@@ -214,7 +215,7 @@ void orphans_monitor_main(int argc, char **argv)
         (void)send(MONITOR_FD, &byte, 1, MSG_NOSIGNAL);
     }
     if (shims != NULL) {
-        watch_stopped_node(m, shims, path);
+        stop_services_if_node_is_removed(m, shims, path);
         (void)closedir(shims);
     }
     _exit(0);

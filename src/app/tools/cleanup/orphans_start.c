@@ -67,7 +67,7 @@ enum err orphans_note_predecessor(struct disk *disk, const struct raft_config *m
 
 /* Reads a data directory's identity, peers and predecessor into `ret_dir`. Fields that cannot be
  * read stay zero. */
-static void read_data_dir(const char *path, struct data_dir_info *ret_dir)
+static void read_data_dir_identity_and_peers(const char *path, struct data_dir_info *ret_dir)
 {
     struct disk_loop *opened = NULL;
     long holder = 0;
@@ -142,7 +142,7 @@ static bool is_shim_in_former_data_dir(struct orphaned_shim_search *search, pid_
     const struct identity *other = &search->other.identity;
     char path[PROC_PATH_MAX];
     (void)snprintf(path, sizeof(path), "/proc/%d/cwd/..", (int)pid);
-    read_data_dir(path, &search->other);
+    read_data_dir_identity_and_peers(path, &search->other);
     if (search->other.is_held || other->node_id == 0) {
         return false;
     }
@@ -319,7 +319,7 @@ void orphans_stop(const struct node_cfg *cfg)
     search->cfg = cfg;
     search->owner = stat(cfg->data_dir, &data) == 0 ? data.st_uid : geteuid();
     buf_init(&search->found, ORPHANS_MAX * sizeof(int));
-    read_data_dir(cfg->data_dir, &search->own);
+    read_data_dir_identity_and_peers(cfg->data_dir, &search->own);
     if (!search->own.is_held &&
         resolve_shims_path(cfg->data_dir, search->shims, sizeof(search->shims))) {
         find_and_stop_orphans(search);
