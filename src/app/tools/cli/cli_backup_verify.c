@@ -116,8 +116,9 @@ static enum err copy_snapshot_part_to_file(struct backup_verification *self,
     return err;
 }
 
-static enum err load_part(struct backup_verification *self, const struct snapshot_part *part,
-                          const struct snapshot_info *info)
+static enum err load_part_into_temporary_store(struct backup_verification *self,
+                                               const struct snapshot_part *part,
+                                               const struct snapshot_info *info)
 {
     char name[SNAPSHOT_NAME_MAX];
     char path[SCRATCH_PATH_MAX + SNAPSHOT_NAME_MAX];
@@ -132,8 +133,8 @@ static enum err load_part(struct backup_verification *self, const struct snapsho
 
 /* ---- the state ------------------------------------------------------------------------------- */
 
-static enum err decode_row(void *context, enum table_id stored, struct bytes key,
-                           struct bytes value)
+static enum err check_row_is_restorable(void *context, enum table_id stored, struct bytes key,
+                                        struct bytes value)
 {
     struct backup_verification *self = context;
     cli_progress_add(key.len + value.len);
@@ -144,7 +145,7 @@ static enum err decode_row(void *context, enum table_id stored, struct bytes key
 static enum err verify_part(struct backup_verification *self,
                             const struct payloads_backup_part *from, uint32_t number)
 {
-    const struct snapshot_rows rows = {.row = decode_row, .context = self};
+    const struct snapshot_rows rows = {.row = check_row_is_restorable, .context = self};
     struct snapshot_info info;
     cli_progress_step(0, "verifying part %u of %u of the backup", number + 1, self->parts.count);
     restore_rows_init(&self->rows, &APP_MACHINE);
@@ -159,10 +160,10 @@ static enum err verify_part(struct backup_verification *self,
     self->groups[number] = info.group;
     self->row_count += info.rows;
     cli_progress_step(0, "loading part %u of %u of the backup", number + 1, self->parts.count);
-    return load_part(self, from->part, &info);
+    return load_part_into_temporary_store(self, from->part, &info);
 }
 
-static enum err check_data_group(void *context, const struct group *group)
+static enum err count_group_streams_and_missing(void *context, const struct group *group)
 {
     struct backup_verification *self = context;
     uint32_t streams = 0;
@@ -182,11 +183,11 @@ static enum err check_data_group(void *context, const struct group *group)
     return ERR_OK;
 }
 
-static enum err check_data_groups(void *context, struct table_txn *txn)
+static enum err find_data_groups_missing_in_backup(void *context, struct table_txn *txn)
 {
     struct backup_verification *self = context;
     self->txn = txn;
-    return group_each(txn, check_data_group, self);
+    return group_each(txn, count_group_streams_and_missing, self);
 }
 
 static enum err verify_state(struct backup_verification *self)
@@ -207,7 +208,7 @@ static enum err verify_state(struct backup_verification *self)
         err = verify_part(self, &(struct payloads_backup_part){dir, name, &self->parts.list[i]}, i);
     }
     if (err == ERR_OK) {
-        err = store_look(self->store, META_GROUP, check_data_groups, self);
+        err = store_look(self->store, META_GROUP, find_data_groups_missing_in_backup, self);
     }
     remove_temporary_store(self);
     snapshot_dir_close(dir);

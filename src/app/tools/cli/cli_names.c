@@ -4,9 +4,10 @@
 #include "fleet_cli/fleet_cli.h"
 
 /* Returns the first row of `table` that applies to the placeholder in the command's usage line. */
-static const struct cli_names *find_placeholder_row(const struct cli_table *table, bool is_own,
-                                                    const struct cli_command *command,
-                                                    struct bytes placeholder)
+static const struct cli_names *find_name_source_for_placeholder(const struct cli_table *table,
+                                                                bool is_own,
+                                                                const struct cli_command *command,
+                                                                struct bytes placeholder)
 {
     for (size_t i = 0; i < table->name_count; i++) {
         const char *family = table->names[i].family;
@@ -23,9 +24,9 @@ static const struct cli_names *find_placeholder_row(const struct cli_table *tabl
 const struct cli_names *cli_names_of(const struct cli_command *command, struct bytes placeholder)
 {
     const struct cli_names *names =
-        find_placeholder_row(cli_table_of(command), true, command, placeholder);
+        find_name_source_for_placeholder(cli_table_of(command), true, command, placeholder);
     for (size_t i = 0; names == NULL && cli_table_at(i) != NULL; i++) {
-        names = find_placeholder_row(cli_table_at(i), false, command, placeholder);
+        names = find_name_source_for_placeholder(cli_table_at(i), false, command, placeholder);
     }
     return names;
 }

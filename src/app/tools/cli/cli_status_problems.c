@@ -12,7 +12,7 @@ static const char *severity_label(const json_t *problem)
     return strcmp(client_text(problem, "severity"), "critical") == 0 ? "CRITICAL" : "WARNING";
 }
 
-static enum err add_problem(const json_t *problem, struct buf *to)
+static enum err append_problem_text(const json_t *problem, struct buf *to)
 {
     char age[TEXT_DURATION_MAX];
     TRY(buf_printf(to, "%-8s  %s (%s, for %s)\n", severity_label(problem),
@@ -28,7 +28,7 @@ static enum err add_problem(const json_t *problem, struct buf *to)
     return buf_printf(to, "%10sNext: %s\n", "", client_text(problem, "next_step"));
 }
 
-static enum err add_problem_list(const json_t *list, struct buf *to)
+static enum err append_problem_list_text(const json_t *list, struct buf *to)
 {
     const json_t *problems = json_object_get(list, "problems");
     const json_t *unchecked = json_object_get(list, "unchecked");
@@ -37,7 +37,7 @@ static enum err add_problem_list(const json_t *list, struct buf *to)
     const unsigned long long warnings = client_number(hidden, "warning");
     const unsigned long long omitted = client_number(list, "omitted");
     JSON_IN_FOREACH (problem, problems) {
-        TRY(add_problem(problem, to));
+        TRY(append_problem_text(problem, to));
     }
     if (omitted > 0) {
         TRY(buf_printf(to, "not listed: %llu more problems with the same codes\n", omitted));
@@ -60,7 +60,7 @@ static enum err add_problem_list(const json_t *list, struct buf *to)
 enum err cli_add_problems(const json_t *list, struct buf *to)
 {
     return json_is_array(json_object_get(list, "problems"))
-               ? add_problem_list(list, to)
+               ? append_problem_list_text(list, to)
                : buf_printf(to, "not checked: the node gave no list of problems; if it runs an "
                                 "older version, see flotilla ps, services and rules ls\n");
 }
