@@ -134,8 +134,8 @@ void dev_cuts_close(struct dev *dev)
 
 /* ---- the command ----------------------------------------------------------------------------- */
 
-static enum err read_cluster_info(uint64_t port_base, struct dev_cluster_info *info,
-                                  struct err_note *note)
+static enum err query_running_dev_cluster(uint64_t port_base, struct dev_cluster_info *info,
+                                          struct err_note *note)
 {
     const struct sockaddr_un addr = info_socket_address(port_base);
     const struct timeval limit = {.tv_sec = ANSWER_S};
@@ -198,7 +198,7 @@ enum err dev_cut(uint64_t port_base, const struct flag_words *names, struct err_
     struct dev_cluster_info info = {0};
     uint8_t sides[PEERS_SIDES];
     uint32_t nodes = 0;
-    TRY(read_cluster_info(port_base, &info, note));
+    TRY(query_running_dev_cluster(port_base, &info, note));
     TRY(parse_node_names(names, info.node_count, &nodes, note));
     TRY(dev_write_network_partition(info.dir, nodes, sides, note));
     print_partition_sides(sides, info.node_count);

@@ -163,7 +163,7 @@ static bool all_orders_are_pending(struct order_queue_demo_state *orders)
     return get_stream_state_field(orders, "ORDERS", "messages") == orders->placed;
 }
 
-static struct order_queue_demo_state make_order_demo(struct dev *dev, uint32_t node)
+static struct order_queue_demo_state new_order_demo_state(struct dev *dev, uint32_t node)
 {
     return (struct order_queue_demo_state){
         .dev = dev, .gateway = dev->places[node].gateway, .run = dev_now()};
@@ -172,7 +172,7 @@ static struct order_queue_demo_state make_order_demo(struct dev *dev, uint32_t n
 bool dev_queue_kill_worker(struct dev *dev)
 {
     char text[ORDERS_LINE_MAX];
-    struct order_queue_demo_state orders = make_order_demo(dev, 0);
+    struct order_queue_demo_state orders = new_order_demo_state(dev, 0);
     bool ok = wait_for_condition(&orders, reset_counts_if_billed) &&
               place_orders(&orders, "slow", 1) && wait_for_condition(&orders, is_order_in_progress);
     ok = ok && place_orders(&orders, "tour", ORDERS_OF_A_STEP) &&
@@ -221,7 +221,7 @@ static bool killed_node_is_back(struct order_queue_demo_state *orders)
 bool dev_queue_kill_node(struct dev *dev)
 {
     char text[ORDERS_LINE_MAX];
-    struct order_queue_demo_state orders = make_order_demo(dev, 0);
+    struct order_queue_demo_state orders = new_order_demo_state(dev, 0);
     if (!wait_for_condition(&orders, reset_counts_if_billed) ||
         !place_orders(&orders, "tour", ORDERS_OF_A_STEP) ||
         !wait_for_condition(&orders, stream_has_leader)) {

@@ -90,7 +90,7 @@ static bool all_instances_are_passing(struct shop_partition_demo_state *shop)
 }
 
 /* Makes each instance call the other two services. Returns false if any instance failed. */
-static bool call_all_instances(struct shop_partition_demo_state *shop)
+static bool make_instances_call_each_other(struct shop_partition_demo_state *shop)
 {
     char answer[256];
     bool all = true;
@@ -118,7 +118,7 @@ static bool wait_for_condition(struct shop_partition_demo_state *shop,
             return false;
         }
         if (shop->keeps_calling) {
-            (void)call_all_instances(shop);
+            (void)make_instances_call_each_other(shop);
         }
     }
     return true;
@@ -127,7 +127,7 @@ static bool wait_for_condition(struct shop_partition_demo_state *shop,
 static bool shop_is_ready(struct shop_partition_demo_state *shop)
 {
     return locate_shop_instances(shop) && all_instances_are_passing(shop) &&
-           call_all_instances(shop);
+           make_instances_call_each_other(shop);
 }
 
 bool dev_shop_wait_ready(struct dev *dev)
@@ -206,7 +206,7 @@ static bool demo_calls_during_partition(struct shop_partition_demo_state *shop)
     char text[SHOP_LINE_MAX];
     clk_ns until = dev_now() + CLK_MS(SHOP_CALLS_MS);
     while (dev_now() < until && dev_sleep(shop->dev, SHOP_POLL_MS)) {
-        (void)call_all_instances(shop);
+        (void)make_instances_call_each_other(shop);
     }
     (void)snprintf(text, sizeof(text),
                    "the shop stays available: %u calls on the quorum side, %u failed; %u at n%u, "
