@@ -41,7 +41,8 @@ static enum err match_own_storage_id(void *context, enum table_id table, struct 
 
 /* Returns ERR_EXISTS if the file `name` is a backup of this cluster. Reads only the beginning and
  * the end of the file. */
-static enum err check_backup_ownership(struct newest_backup_search *search, const char *name)
+static enum err check_backup_is_of_this_cluster(struct newest_backup_search *search,
+                                                const char *name)
 {
     const struct snapshot_rows rows = {.row = match_own_storage_id, .context = search};
     struct snapshot_parts parts = {0};
@@ -75,7 +76,7 @@ static void on_backup_dir_entry(void *context, const char *name)
     if (backups->err == ERR_OK && backups->age_s <= age_s) {
         return;
     }
-    enum err err = check_backup_ownership(search, name);
+    enum err err = check_backup_is_of_this_cluster(search, name);
     if (err == ERR_EXISTS) {
         backups->err = ERR_OK;
         backups->age_s = age_s;

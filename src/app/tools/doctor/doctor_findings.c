@@ -98,8 +98,8 @@ static const char *own_node_name(const struct findings_builder *j)
 }
 
 /* Returns the listed problem that explains why this machine cannot reach the member, or NULL. */
-static const struct doctor_problem *listed_loss_of(const struct findings_builder *j,
-                                                   const struct doctor_member *member)
+static const struct doctor_problem *
+listed_unreachability_problem(const struct findings_builder *j, const struct doctor_member *member)
 {
     const char *own = own_node_name(j);
     const struct doctor_problem *problem =
@@ -444,7 +444,7 @@ static void check_peer_reachability(struct findings_builder *j)
                        "run flotilla doctor on that machine, and check that firewalls allow "
                        "connections to %s",
                        member->addr);
-            set_duplicate_of(j, listed_loss_of(j, member));
+            set_duplicate_of(j, listed_unreachability_problem(j, member));
         }
     }
     if (others > 0 && reached == others) {
@@ -493,7 +493,7 @@ static void check_voters_and_fault_tolerance(struct findings_builder *j)
         const struct doctor_member *member = &cluster->members[i];
         voters += member->votes ? 1 : 0;
         if (member->votes && member->err != ERR_OK) {
-            loss = away == 0 || loss != NULL ? listed_loss_of(j, member) : NULL;
+            loss = away == 0 || loss != NULL ? listed_unreachability_problem(j, member) : NULL;
             away++;
         }
     }
@@ -672,7 +672,8 @@ static const char *port_holder_of(const struct findings_builder *j,
     return "";
 }
 
-static void add_problem(struct findings_builder *j, const struct doctor_problem *problem)
+static void add_finding_for_problem(struct findings_builder *j,
+                                    const struct doctor_problem *problem)
 {
     /* A cluster that has a quorum tolerates a lost node, and only --strict fails for it. */
     const bool fails = problem->is_critical && strcmp(problem->code, "node_unreachable") != 0;
@@ -684,11 +685,11 @@ static void add_problem(struct findings_builder *j, const struct doctor_problem 
     j->report->at[j->report->count - 1].problem = problem;
 }
 
-static void check_problems(struct findings_builder *j)
+static void add_findings_for_server_problems(struct findings_builder *j)
 {
     const struct doctor_server_problem_list *problems = &j->facts->problems;
     for (size_t i = 0; i < problems->count; i++) {
-        add_problem(j, &problems->at[i]);
+        add_finding_for_problem(j, &problems->at[i]);
     }
     if (!problems->is_known) {
         add_finding(j, DOCTOR_SKIPPED, "problems_unknown",
@@ -745,7 +746,7 @@ void doctor_evaluate(const struct doctor_measurements *facts, struct doctor_repo
                   {"tls", check_certificates, true},
                   {"tokens", check_unauthenticated_exposure, true},
                   {"backup", check_backups, false},
-                  {"cluster", check_problems, false}};
+                  {"cluster", add_findings_for_server_problems, false}};
 
     ret_report->count = 0;
     for (size_t i = 0; i < COUNT_OF(TOPICS); i++) {

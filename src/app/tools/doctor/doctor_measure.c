@@ -119,8 +119,9 @@ static bool is_reported_up(const json_t *row)
            strcmp(client_text(row, "state"), "unseen") != 0;
 }
 
-/* Lists the members. Their `err` is the node's view, until measure_members contacts them. */
-static void list_members(struct measurement_context *e)
+/* Lists the members. Their `err` is the node's view, until probe_member_reachability contacts
+ * them. */
+static void read_members_from_status(struct measurement_context *e)
 {
     struct doctor_cluster *cluster = &e->facts->cluster;
     const json_t *rows = json_object_get(e->status, "members");
@@ -202,10 +203,10 @@ static enum err query_member(struct measurement_context *e, const struct net_add
     return ERR_OK;
 }
 
-static void measure_members(struct measurement_context *e)
+static void probe_member_reachability(struct measurement_context *e)
 {
     bool may_query = e->ring.count > 0 || e->node->config.cluster.secret_file == NULL;
-    list_members(e);
+    read_members_from_status(e);
     for (size_t i = 0; i < e->facts->cluster.count; i++) {
         struct doctor_member *member = &e->facts->cluster.members[i];
         struct net_addr addr;
@@ -330,9 +331,10 @@ static void read_container_support(const struct measurement_context *e)
                                                                : DOCTOR_UNKNOWN;
 }
 
-static void measure_problems(const struct measurement_context *e, const struct net_addr *api)
+static void fetch_or_derive_problems(const struct measurement_context *e,
+                                     const struct net_addr *api)
 {
-    doctor_measure_problems(api, &e->facts->problems);
+    doctor_fetch_server_problems(api, &e->facts->problems);
     if (!e->facts->problems.is_known) {
         doctor_find_status_problems(e->status, &e->facts->problems);
     }
@@ -360,14 +362,14 @@ static void measure_node(struct measurement_context *e)
     measure_certificates(e);
     probe_whether_api_requires_tokens(e);
     if (facts->answers) {
-        measure_problems(e, &node->plan.cluster.http);
+        fetch_or_derive_problems(e, &node->plan.cluster.http);
     }
     if (process_become_owner(node->config.cluster.data, PROCESS_KEEP_NOTHING, &note) == ERR_OK &&
         geteuid() == node->owner) {
         measure_as_server_user(e);
     }
     doctor_measure_disk(node->config.cluster.data, &facts->disk);
-    measure_members(e);
+    probe_member_reachability(e);
 }
 
 /* Checks the cluster through the node that other commands use by default. The cluster secret is
@@ -386,8 +388,8 @@ static void measure_without_settings(struct measurement_context *e)
         json_is_object(json_object_get(e->status, "node"))) {
         e->facts->answers = true;
         COPY_TEXT(e->facts->api, client.addr_text);
-        list_members(e);
-        measure_problems(e, NULL);
+        read_members_from_status(e);
+        fetch_or_derive_problems(e, NULL);
     }
     http_reply_done(&reply);
 }

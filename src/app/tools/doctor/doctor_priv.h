@@ -16,7 +16,7 @@ void doctor_measure_backups(const char *path, uint64_t storage_id,
 struct net_addr;
 /* Reads the server's list of problems, with the token in FLOTILLA_TOKEN if there is one. If `api`
  * is NULL, queries the node that other commands use by default. */
-void doctor_measure_problems(const struct net_addr *api,
-                             struct doctor_server_problem_list *problems);
+void doctor_fetch_server_problems(const struct net_addr *api,
+                                  struct doctor_server_problem_list *problems);
 
 #endif

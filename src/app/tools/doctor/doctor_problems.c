@@ -93,8 +93,8 @@ void doctor_find_status_problems(const json_t *status, struct doctor_server_prob
     }
 }
 
-void doctor_measure_problems(const struct net_addr *api,
-                             struct doctor_server_problem_list *problems)
+void doctor_fetch_server_problems(const struct net_addr *api,
+                                  struct doctor_server_problem_list *problems)
 {
     struct client client;
     struct http_reply reply;
