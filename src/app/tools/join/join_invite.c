@@ -13,7 +13,8 @@
 
 /* Collects the interface addresses of `family` that other machines may be able to reach, and
  * returns their count. `ret_addrs` has space for every entry of `all`. */
-static size_t list_addresses(const struct ifaddrs *all, int family, struct net_addr *ret_addrs)
+static size_t list_external_interface_addresses(const struct ifaddrs *all, int family,
+                                                struct net_addr *ret_addrs)
 {
     size_t count = 0;
     for (const struct ifaddrs *at = all; at != NULL; at = at->ifa_next) {
@@ -42,8 +43,8 @@ static int find_only_address(const struct join_context *ctx, struct net_addr *re
             count++;
         }
         addrs = mem_alloc_array(count, sizeof(*addrs));
-        count = list_addresses(all, AF_INET, addrs);
-        count = count > 0 ? count : list_addresses(all, AF_INET6, addrs);
+        count = list_external_interface_addresses(all, AF_INET, addrs);
+        count = count > 0 ? count : list_external_interface_addresses(all, AF_INET6, addrs);
         freeifaddrs(all);
     }
     if (count == 1) {
