@@ -88,8 +88,9 @@ static bool save_secret_with_node(const struct local_node *node, const struct se
 
 /* Moves the node's files out of `dir`, resuming an interrupted move if there is one. `ring` is NULL
  * if the node has no cluster secret. Returns false with errno set on failure. */
-static bool clear_node(const struct local_node *node, int dir, const struct secret_ring *ring,
-                       bool keep, char ret_kept[PATH_MAX])
+static bool move_node_files_aside(const struct local_node *node, int dir,
+                                  const struct secret_ring *ring, bool keep,
+                                  char ret_kept[PATH_MAX])
 {
     bool has_node = exists_in_dir(dir, IDENTITY_NAME);
     bool was_cut = exists_in_dir(dir, MOVING "/" IDENTITY_NAME);
@@ -135,7 +136,7 @@ static enum err clear_locked_data_dir(const struct local_node *node, const struc
     (void)snprintf(unused, sizeof(unused), "%s/" UNUSED, node->config.cluster.data);
     cleanup_remove_directory(unused);
     int dir = open(node->config.cluster.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    enum err err = dir >= 0 && clear_node(node, dir, ring, keep, ret_kept)
+    enum err err = dir >= 0 && move_node_files_aside(node, dir, ring, keep, ret_kept)
                        ? ERR_OK
                        : err_note_set(note, err_from_errno(errno), "%s: %s",
                                       node->config.cluster.data, strerrordesc_np(errno));

@@ -80,7 +80,7 @@ static bool is_membership_command(const struct machine_command *command, struct 
             !bytes_has_prefix(name, BYTES_LITERAL("stream_")));
 }
 
-static const char *user_data_in_entry(const struct wal_seen *seen, bool ignores_members)
+static const char *user_data_in_raft_entry(const struct wal_seen *seen, bool ignores_members)
 {
     struct machine_command command;
     struct raft_config config;
@@ -119,7 +119,7 @@ static void check_wal_record_for_user_data(void *context, const struct wal_seen 
 {
     struct wal_user_data_scan *log = context;
     if (log->use == NULL && seen->state == WAL_SEEN_WHOLE && wal_record_is_entry(&seen->record)) {
-        log->use = user_data_in_entry(seen, log->ignores_members);
+        log->use = user_data_in_raft_entry(seen, log->ignores_members);
         log->has_beginning =
             log->has_beginning || (seen->record.group == META_GROUP && seen->record.index == 1);
     }
