@@ -61,7 +61,8 @@ static int add_cluster_secret(struct backup_run *run)
     buf_init(&text, SECRET_FILE_BYTES_MAX);
     const bool is_read = file_read(path, &text, &note) == ERR_OK &&
                          secret_ring_parse(buf_bytes(&text), &run->ring, &note) == ERR_OK;
-    const int code = is_read ? offsite_write_file(o, o->secret_file, buf_bytes(&text)) : CLIENT_OK;
+    const int code =
+        is_read ? offsite_create_private_file(o, o->secret_file, buf_bytes(&text)) : CLIENT_OK;
     buf_done(&text);
     CLIENT_TRY(code);
     if (is_read) {
@@ -80,8 +81,8 @@ static int add_cluster_secret(struct backup_run *run)
 /* ---- volumes --------------------------------------------------------------------------------- */
 
 /* Stores the producer's output as `part`, or prints that output if `part` is NULL. */
-static int run_producer(struct offsite_command_context *o, const char *label,
-                        struct offsite_child_process_spec producer, json_t *part)
+static int run_and_store_or_print_output(struct offsite_command_context *o, const char *label,
+                                         struct offsite_child_process_spec producer, json_t *part)
 {
     int ends[2];
     if (pipe2(ends, O_CLOEXEC) != 0) {
@@ -92,7 +93,7 @@ static int run_producer(struct offsite_command_context *o, const char *label,
     (void)close(ends[1]);
     uint64_t bytes = 0;
     const bool is_copied =
-        part != NULL ? offsite_store_stream(o, label, ends[0], part) == CLIENT_OK
+        part != NULL ? offsite_store_part_from_fd(o, label, ends[0], part) == CLIENT_OK
                      : offsite_copy_fd_with_progress(o, label, ends[0], STDOUT_FILENO, &bytes);
     if (!is_copied && pid > 0) {
         (void)kill(pid, SIGKILL); /* it may hang */
@@ -101,8 +102,8 @@ static int run_producer(struct offsite_command_context *o, const char *label,
     return offsite_wait_for_child(pid) == CLIENT_OK && is_copied ? CLIENT_OK : CLIENT_FAILED;
 }
 
-static struct offsite_child_process_spec exec_in_service(struct offsite_command_context *o,
-                                                         const char *service, const char *command)
+static struct offsite_child_process_spec
+service_exec_child_spec(struct offsite_command_context *o, const char *service, const char *command)
 {
     return offsite_flotilla_child_spec(
         o, OFFSITE_ARGS("exec", service, "--", "/bin/sh", "-c", command), true);
@@ -118,7 +119,8 @@ static int run_service_backup_prepare_hook(struct offsite_command_context *o, co
     const json_t *file = json_object_get(release, "file");
     json_t *commands = json_object_get(file, "backup");
     const char *prepare = client_text(commands, "prepare");
-    if (client_text(commands, "dump")[0] != '\0' && offsite_is_first_volume(file, volume)) {
+    if (client_text(commands, "dump")[0] != '\0' &&
+        offsite_is_first_volume_of_service(file, volume)) {
         (void)json_object_update(part, commands);
         (void)json_object_set_new(part, "service", json_string(service));
     }
@@ -127,7 +129,8 @@ static int run_service_backup_prepare_hook(struct offsite_command_context *o, co
         return CLIENT_OK;
     }
     const char *label = offsite_sprintf(o, "backup.prepare of %s", service);
-    return run_producer(o, label, exec_in_service(o, service, prepare), NULL) == CLIENT_OK
+    return run_and_store_or_print_output(o, label, service_exec_child_spec(o, service, prepare),
+                                         NULL) == CLIENT_OK
                ? CLIENT_OK
                : client_fail(o->client, CLIENT_FAILED, "%s has failed", label);
 }
@@ -136,8 +139,8 @@ static int store_service_dump_output(struct offsite_command_context *o, const ch
                                      json_t *part)
 {
     const char *service = client_text(part, "service");
-    const int code =
-        run_producer(o, label, exec_in_service(o, service, client_text(part, "dump")), part);
+    const int code = run_and_store_or_print_output(
+        o, label, service_exec_child_spec(o, service, client_text(part, "dump")), part);
     (void)json_object_set_new(part, "consistent", json_true());
     if (code != CLIENT_OK || client_number(part, "bytes") == 0) {
         return client_fail(o->client, CLIENT_FAILED,
@@ -174,10 +177,11 @@ static int store_volume(struct offsite_command_context *o, const json_t *volume,
         return store_service_dump_output(o, label, part);
     }
     (void)json_object_set_new(part, "consistent", json_boolean(is_consistent));
-    return run_producer(o, label,
-                        offsite_flotilla_child_spec(
-                            o, OFFSITE_ARGS("volume", "backup", name, "-", "--force"), true),
-                        part);
+    return run_and_store_or_print_output(
+        o, label,
+        offsite_flotilla_child_spec(o, OFFSITE_ARGS("volume", "backup", name, "-", "--force"),
+                                    true),
+        part);
 }
 
 /* Returns the index of this cluster's newest backup, or an empty object. */
@@ -204,7 +208,8 @@ static json_t *volume_part_in_previous_backup(struct backup_run *run, const json
     return cli_fleet_field_is(part, "made", client_text(volume, "made")) ? part : NULL;
 }
 
-static void print_part(struct offsite_command_context *o, const char *label, const json_t *part)
+static void print_stored_part_size(struct offsite_command_context *o, const char *label,
+                                   const json_t *part)
 {
     offsite_print("%s: stored %s, of which %s is new%s", label,
                   offsite_format_size(o, client_number(part, "bytes")),
@@ -213,7 +218,7 @@ static void print_part(struct offsite_command_context *o, const char *label, con
 }
 
 /* `known` lists the volumes from before the state was saved. The state may lack newer ones. */
-static int add_volumes(struct backup_run *run, const json_t *known)
+static int back_up_volumes(struct backup_run *run, const json_t *known)
 {
     struct offsite_command_context *o = run->o;
     const json_t *volumes = json_object_get(known, "volumes");
@@ -230,7 +235,7 @@ static int add_volumes(struct backup_run *run, const json_t *known)
             o, json_pack("{s:s,s:s}", "node", client_text(volume, "node"), "made",
                          client_text(volume, "made")));
         if (store_volume(o, volume, part) == CLIENT_OK) {
-            print_part(o, offsite_sprintf(o, "volume %s", name), part);
+            print_stored_part_size(o, offsite_sprintf(o, "volume %s", name), part);
         } else {
             run->failed = offsite_sprintf(o, "%s, volume %s", run->failed, name);
             part = volume_part_in_previous_backup(run, volume);
@@ -242,7 +247,8 @@ static int add_volumes(struct backup_run *run, const json_t *known)
 
 /* ---- logs, metrics and traces ---------------------------------------------------------------- */
 
-static int store_logs(struct backup_run *run, const char *label, uint32_t node, json_t *part)
+static int store_logs_of_node(struct backup_run *run, const char *label, uint32_t node,
+                              json_t *part)
 {
     struct tunnel_client *tunnel = NULL;
     char proof[TOKEN_CACHE_PROOF_MAX] = "";
@@ -251,7 +257,7 @@ static int store_logs(struct backup_run *run, const char *label, uint32_t node, 
     }
     CLIENT_TRY(
         tunnel_client_open(run->o->client, node, BACKUP_LOGS_TUNNEL, bytes_of_str(proof), &tunnel));
-    const int code = offsite_store_stream(run->o, label, tunnel_client_fd(tunnel), part);
+    const int code = offsite_store_part_from_fd(run->o, label, tunnel_client_fd(tunnel), part);
     if (code != CLIENT_OK) {
         tunnel_client_abort(tunnel);
         return code;
@@ -259,13 +265,14 @@ static int store_logs(struct backup_run *run, const char *label, uint32_t node, 
     return tunnel_client_finish(tunnel);
 }
 
-static void add_logs(struct backup_run *run, const json_t *members)
+static void back_up_logs_of_all_nodes(struct backup_run *run, const json_t *members)
 {
     JSON_IN_FOREACH (member, members) {
         const char *label = offsite_sprintf(run->o, "logs of %s", client_text(member, "name"));
         json_t *part = offsite_keep_json_until_exit(run->o, json_object());
-        if (store_logs(run, label, (uint32_t)client_number(member, "id"), part) == CLIENT_OK) {
-            print_part(run->o, label, part);
+        if (store_logs_of_node(run, label, (uint32_t)client_number(member, "id"), part) ==
+            CLIENT_OK) {
+            print_stored_part_size(run->o, label, part);
             (void)json_object_set(json_object_get(run->index, "logs"), client_text(member, "name"),
                                   part);
         } else {
@@ -307,7 +314,8 @@ static int store_main_snapshot(struct backup_run *run, const char **ret_id)
         o, OFFSITE_ARGS("backup", "--json", "--quiet", "--tag", tags, "."), run->stage, ret_id);
 }
 
-static bool is_own_snapshot(const struct offsite_command_context *o, const json_t *snapshot)
+static bool is_snapshot_of_this_cluster(const struct offsite_command_context *o,
+                                        const json_t *snapshot)
 {
     return strcmp(offsite_cluster_of(snapshot), o->cluster_id) == 0;
 }
@@ -321,8 +329,8 @@ static json_t *select_expired(struct backup_run *run, json_t *backups, const cha
     uint64_t count = 1;
     for (size_t i = 0; i < json_array_size(backups); i++) {
         json_t *backup = json_array_get(backups, i);
-        const bool may_expire =
-            is_own_snapshot(run->o, backup) && !cli_fleet_field_is(backup, "short_id", new_id);
+        const bool may_expire = is_snapshot_of_this_cluster(run->o, backup) &&
+                                !cli_fleet_field_is(backup, "short_id", new_id);
         (void)json_array_append(may_expire && count >= keep ? expired : kept, backup);
         count += may_expire && !offsite_has_tag(backup, "incomplete");
     }
@@ -369,7 +377,7 @@ static int delete_old_backups(struct backup_run *run, const char *new_id, uint64
         args[count++] = client_text(backup, "id");
     }
     JSON_IN_FOREACH (part, parts) {
-        if (is_own_snapshot(o, part) && !is_part_referenced_by_backups(o, part, kept) &&
+        if (is_snapshot_of_this_cluster(o, part) && !is_part_referenced_by_backups(o, part, kept) &&
             (is_part_referenced_by_backups(o, part, expired) || is_older_than_orphan_age(part))) {
             args[count++] = client_text(part, "id");
         }
@@ -425,9 +433,9 @@ static int take_backup(struct backup_run *run)
      * after a restore, instead of missing from both the stream and the database. */
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &known));
     CLIENT_TRY(stage_cluster_state_snapshot(run));
-    CLIENT_TRY(add_volumes(run, known));
+    CLIENT_TRY(back_up_volumes(run, known));
     if (o->options->logs || json_is_true(json_object_get(o->repository, "logs"))) {
-        add_logs(run, members);
+        back_up_logs_of_all_nodes(run, members);
     }
     CLIENT_TRY(store_main_snapshot(run, &id));
     if (run->failed[0] != '\0') {

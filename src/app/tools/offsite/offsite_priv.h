@@ -108,8 +108,8 @@ int offsite_api_get_json(struct offsite_command_context *o, const char *target, 
 int offsite_make_temp_dir(struct offsite_command_context *o);
 void offsite_remove_temp_dir(struct offsite_command_context *o);
 /* Creates a file with mode 0600, which must not exist. */
-int offsite_write_file(const struct offsite_command_context *o, const char *path,
-                       struct bytes contents);
+int offsite_create_private_file(const struct offsite_command_context *o, const char *path,
+                                struct bytes contents);
 
 /* Returns the child's PID, or 0 after printing an error. */
 pid_t offsite_spawn_child(const struct offsite_command_context *o,
@@ -160,8 +160,8 @@ const json_t *offsite_newest_of_cluster(const json_t *list, const char *cluster)
 int offsite_run_restic_backup(struct offsite_command_context *o, const char *const *args,
                               const char *cwd, const char **ret_id);
 /* Stores everything that can be read from `from` as a part, and describes it in `part`. */
-int offsite_store_stream(struct offsite_command_context *o, const char *label, int from,
-                         json_t *part);
+int offsite_store_part_from_fd(struct offsite_command_context *o, const char *label, int from,
+                               json_t *part);
 /* Writes the contents of a part to `to`, and fails unless they are complete. */
 int offsite_fetch_part(struct offsite_command_context *o, const char *label, const json_t *part,
                        int to);
@@ -192,7 +192,7 @@ int offsite_download_cluster_state(struct offsite_command_context *o, const json
 /* Returns the service's release that runs, or that would run, with its `file`. */
 int offsite_current_release(struct offsite_command_context *o, const char *service,
                             json_t **ret_release);
-bool offsite_is_first_volume(const json_t *file, const char *volume);
+bool offsite_is_first_volume_of_service(const json_t *file, const char *volume);
 /* Posts `action`, such as "stop", for each service that is a key of `names`. */
 int offsite_post_action_to_services(struct offsite_command_context *o, json_t *names,
                                     const char *action);

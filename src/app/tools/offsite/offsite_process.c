@@ -201,7 +201,8 @@ struct offsite_child_process_spec offsite_flotilla_child_spec(struct offsite_com
 }
 
 /* Reads like read(2), but fails with ETIME if nothing arrives within the idle timeout. */
-static ssize_t read_unless_idle(const struct offsite_command_context *o, int from, uint8_t *chunk)
+static ssize_t read_with_idle_timeout(const struct offsite_command_context *o, int from,
+                                      uint8_t *chunk)
 {
     const struct timespec timeout = {.tv_sec = (time_t)o->options->idle_timeout_s};
     struct pollfd input = {.fd = from, .events = POLLIN};
@@ -219,7 +220,7 @@ bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char
     clk_ns report_at = loop_clock() + PROGRESS_EVERY;
     ssize_t got = 0;
     *ret_bytes = 0;
-    while ((got = read_unless_idle(o, from, chunk)) > 0 &&
+    while ((got = read_with_idle_timeout(o, from, chunk)) > 0 &&
            file_write_fd(to, bytes_of(chunk, (size_t)got)) == ERR_OK) {
         *ret_bytes += (uint64_t)got;
         if (loop_clock() >= report_at) {
@@ -283,8 +284,8 @@ void offsite_remove_temp_dir(struct offsite_command_context *o)
     }
 }
 
-int offsite_write_file(const struct offsite_command_context *o, const char *path,
-                       struct bytes contents)
+int offsite_create_private_file(const struct offsite_command_context *o, const char *path,
+                                struct bytes contents)
 {
     const int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     const bool is_written = fd >= 0 && file_write_fd(fd, contents) == ERR_OK && fsync(fd) == 0;

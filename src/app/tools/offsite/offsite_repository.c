@@ -225,8 +225,8 @@ int offsite_write_ssh_files(struct offsite_command_context *o)
     static const char *const FIELDS[] = {"ssh_key", "known_hosts"};
     for (size_t i = 0; i < COUNT_OF(FIELDS) && is_sftp(o); i++) {
         const char *text = offsite_sprintf(o, "%s\n", client_text(o->repository, FIELDS[i]));
-        CLIENT_TRY(offsite_write_file(o, offsite_sprintf(o, "%s/%s", o->dir, FIELDS[i]),
-                                      bytes_of_str(text)));
+        CLIENT_TRY(offsite_create_private_file(o, offsite_sprintf(o, "%s/%s", o->dir, FIELDS[i]),
+                                               bytes_of_str(text)));
     }
     return CLIENT_OK;
 }
@@ -244,7 +244,7 @@ static const char *restic_sftp_command_option(struct offsite_command_context *o)
         o->dir, o->dir, (unsigned)target.port, BYTES_PRINT(target.user), BYTES_PRINT(target.host));
 }
 
-static const char *encode_credential(struct offsite_command_context *o, const char *name)
+static const char *percent_encoded_credential(struct offsite_command_context *o, const char *name)
 {
     const char *value = client_text(json_object_get(o->repository, "credentials"), name);
     struct buf encoded;
@@ -260,11 +260,11 @@ static const char *restic_location(struct offsite_command_context *o)
 {
     const char *location = location_of(o);
     const char *host = parse_rest(location);
-    const char *user = encode_credential(o, "RESTIC_REST_USERNAME");
+    const char *user = percent_encoded_credential(o, "RESTIC_REST_USERNAME");
     return host == NULL || user[0] == '\0'
                ? location
                : offsite_sprintf(o, "%.*s%s:%s@%s", (int)(host - location), location, user,
-                                 encode_credential(o, "RESTIC_REST_PASSWORD"), host);
+                                 percent_encoded_credential(o, "RESTIC_REST_PASSWORD"), host);
 }
 
 static const char *const *restic_environment(struct offsite_command_context *o)
@@ -368,7 +368,7 @@ int offsite_init_repository(struct offsite_command_context *o)
     CLIENT_TRY(build_repository_json(o, existing != NULL ? existing : new_password(o)));
     CLIENT_TRY(offsite_write_ssh_files(o));
     /* The password is on disk before any repository depends on it. */
-    CLIENT_TRY(offsite_write_file(o, path, offsite_json_text(o, o->repository)));
+    CLIENT_TRY(offsite_create_private_file(o, path, offsite_json_text(o, o->repository)));
     const struct offsite_child_process_spec restic = offsite_restic_child_spec(
         o, existing != NULL ? OFFSITE_ARGS("cat", "config", "--no-lock") : OFFSITE_ARGS("init"));
     if (offsite_run_child(o, &restic) != CLIENT_OK) {

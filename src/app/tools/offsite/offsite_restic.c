@@ -170,8 +170,8 @@ int offsite_run_restic_backup(struct offsite_command_context *o, const char *con
     return read_snapshot_id(o, run_child_for_json_output(o, restic), ret_id);
 }
 
-int offsite_store_stream(struct offsite_command_context *o, const char *label, int from,
-                         json_t *part)
+int offsite_store_part_from_fd(struct offsite_command_context *o, const char *label, int from,
+                               json_t *part)
 {
     const char *tags = offsite_sprintf(o, OFFSITE_PART_TAG ",cluster:%s", o->cluster_id);
     struct offsite_child_process_spec restic = offsite_restic_child_spec(
@@ -262,7 +262,7 @@ static bool has_several_clusters(const json_t *backups)
     return false;
 }
 
-static int fail_with_clusters(struct offsite_command_context *o, const json_t *backups)
+static int fail_listing_clusters_to_choose(struct offsite_command_context *o, const json_t *backups)
 {
     JSON_IN_FOREACH (backup, backups) {
         const char *cluster = offsite_cluster_of(backup);
@@ -296,13 +296,13 @@ int offsite_choose_backup(struct offsite_command_context *o, const char *own_clu
     if (cluster == NULL && has_several_clusters(backups)) {
         (void)client_fail(o->client, CLIENT_FAILED,
                           "the repository has backups of several clusters");
-        return fail_with_clusters(o, backups);
+        return fail_listing_clusters_to_choose(o, backups);
     }
     newest = cluster != NULL ? offsite_newest_of_cluster(backups, cluster) : newest;
     if (newest == NULL) {
         (void)client_fail(o->client, CLIENT_FAILED, "the repository has no backup of cluster %s",
                           cluster);
-        return fail_with_clusters(o, backups);
+        return fail_listing_clusters_to_choose(o, backups);
     }
     *ret_id = client_text(newest, "short_id");
     return CLIENT_OK;

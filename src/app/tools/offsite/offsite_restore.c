@@ -33,7 +33,7 @@ static int save_journal(const struct cluster_restore *r)
 {
     const char *temporary = offsite_sprintf(r->o, "%s.new", r->journal_path);
     (void)unlink(temporary);
-    CLIENT_TRY(offsite_write_file(r->o, temporary, offsite_json_text(r->o, r->journal)));
+    CLIENT_TRY(offsite_create_private_file(r->o, temporary, offsite_json_text(r->o, r->journal)));
     return rename(temporary, r->journal_path) == 0
                ? CLIENT_OK
                : cli_backup_unwritten(r->o->client, r->journal_path, strerrordesc_np(errno));
@@ -44,7 +44,7 @@ static bool is_step_done(const struct cluster_restore *r, const char *step)
     return json_object_get(json_object_get(r->journal, "done"), step) != NULL;
 }
 
-static int finish_step(const struct cluster_restore *r, const char *step)
+static int mark_step_done_in_journal(const struct cluster_restore *r, const char *step)
 {
     (void)json_object_set(json_object_get(r->journal, "done"), step, json_true());
     return save_journal(r);
@@ -126,7 +126,7 @@ static int restore_state(const struct cluster_restore *r)
         _exit(replace_local_node(r, state));
     }
     CLIENT_TRY(offsite_wait_for_child(pid));
-    return finish_step(r, "state");
+    return mark_step_done_in_journal(r, "state");
 }
 
 /* All logs go to this node, which passes second copies to the nodes that join. */
@@ -143,7 +143,7 @@ static int restore_logs(const struct cluster_restore *r)
         offsite_print("Restoring the %s", label);
         CLIENT_TRY(offsite_pipe_part_to_command(r->o, label, json_object_iter_value(at), tar));
     }
-    return finish_step(r, "logs");
+    return mark_step_done_in_journal(r, "logs");
 }
 
 /* ---- starting the node ----------------------------------------------------------------------- */
@@ -169,7 +169,7 @@ static int authenticate_as_node(const struct cluster_restore *r)
     return CLIENT_OK;
 }
 
-static int start_node(const struct cluster_restore *r)
+static int start_node_and_authenticate(const struct cluster_restore *r)
 {
     struct offsite_command_context *o = r->o;
     const char *address = o->options->peer_listen;
@@ -220,7 +220,7 @@ static int stop_services_and_backups(const struct cluster_restore *r)
                              BYTES_LITERAL("/v1/fleet/secrets/" SECRET_STORE_BACKUP_PATH),
                              bytes_of(NULL, 0)));
     }
-    return finish_step(r, "paused");
+    return mark_step_done_in_journal(r, "paused");
 }
 
 static bool is_old_member(const struct cluster_restore *r, const json_t *member)
@@ -240,7 +240,7 @@ static int remove_old_members(const struct cluster_restore *r)
             CLIENT_TRY(offsite_remove_member(r->o, client_number(member, "id")));
         }
     }
-    return finish_step(r, "members");
+    return mark_step_done_in_journal(r, "members");
 }
 
 static bool has_enough_members(const json_t *table, const void *wanted)
@@ -315,7 +315,7 @@ static int restore_volumes(const struct cluster_restore *r, bool dumps)
         if (offsite_replace_volumes(
                 o, offsite_keep_json_until_exit(o, json_pack("{s:O}", name, part)),
                 offsite_keep_json_until_exit(o, json_pack("{s:s}", name, node))) == CLIENT_OK) {
-            CLIENT_TRY(finish_step(r, step));
+            CLIENT_TRY(mark_step_done_in_journal(r, step));
         }
     }
     return CLIENT_OK;
@@ -394,7 +394,7 @@ static int run_restore(const struct cluster_restore *r)
     struct offsite_command_context *o = r->o;
     CLIENT_TRY(is_step_done(r, "state") ? CLIENT_OK : restore_state(r));
     CLIENT_TRY(is_step_done(r, "logs") ? CLIENT_OK : restore_logs(r));
-    CLIENT_TRY(start_node(r));
+    CLIENT_TRY(start_node_and_authenticate(r));
     CLIENT_TRY(is_step_done(r, "paused") ? CLIENT_OK : stop_services_and_backups(r));
     CLIENT_TRY(is_step_done(r, "members") ? CLIENT_OK : remove_old_members(r));
     if (o->options->nodes > 1) {

@@ -44,7 +44,7 @@ int offsite_current_release(struct offsite_command_context *o, const char *servi
         o, offsite_sprintf(o, "%s/releases/%u", service_api_path(o, service), number), ret_release);
 }
 
-bool offsite_is_first_volume(const json_t *file, const char *volume)
+bool offsite_is_first_volume_of_service(const json_t *file, const char *volume)
 {
     const char *first = json_string_value(json_array_get(json_object_get(file, "volumes"), 0));
     return first != NULL && bytes_eq_str(bytes_of(first, strcspn(first, ":")), volume);
@@ -187,7 +187,7 @@ static int run_dump_loader(struct offsite_command_context *o, const char *volume
     CLIENT_TRY(offsite_current_release(o, service, &release));
     const json_t *file = json_object_get(release, "file");
     /* Otherwise the dump would be loaded into a volume that is not being restored. */
-    if (!offsite_is_first_volume(file, volume)) {
+    if (!offsite_is_first_volume_of_service(file, volume)) {
         return client_fail(o->client, CLIENT_FAILED,
                            "%s: %s must list it first in \"volumes\" to load its dump", label,
                            service);
@@ -249,8 +249,9 @@ static int post_volume_action(struct offsite_command_context *o, const json_t *q
 }
 
 /* Unpacks the files of `part` into a new directory, which stays empty for a dump. */
-static int fill_directory(struct offsite_command_context *o, const char *label, const json_t *part,
-                          uint32_t node, const char *directory)
+static int unpack_part_into_volume_directory(struct offsite_command_context *o, const char *label,
+                                             const json_t *part, uint32_t node,
+                                             const char *directory)
 {
     struct tunnel_client *tunnel = NULL;
     CLIENT_TRY(tunnel_client_open(o->client, node, "volume",
@@ -288,7 +289,7 @@ static int stage_volume(struct offsite_command_context *o, const char *volume, c
         queries, volume,
         json_string(offsite_sprintf(o, "node=%u&directory=%s", (unsigned)node_id, directory)));
     CLIENT_TRY(post_volume_action(o, queries, volume, "begin"));
-    return fill_directory(o, label, part, (uint32_t)node_id, directory);
+    return unpack_part_into_volume_directory(o, label, part, (uint32_t)node_id, directory);
 }
 
 /* Loads the dumps last, because a loader needs all volumes of its service. */
@@ -362,8 +363,9 @@ static void add_volume_services_to_plan(struct offsite_command_context *o,
     }
 }
 
-static int plan_volume(struct offsite_command_context *o, struct volume_restore_plan *plan,
-                       const char *name, json_t *part, const json_t *volume)
+static int add_volume_to_restore_plan(struct offsite_command_context *o,
+                                      struct volume_restore_plan *plan, const char *name,
+                                      json_t *part, const json_t *volume)
 {
     const bool is_unreachable = cli_fleet_field_is(volume, "state", "node_unreachable");
     const char *node = o->options->node != NULL ? o->options->node : client_text(volume, "node");
@@ -408,8 +410,8 @@ static int confirm_plan(const struct offsite_command_context *o,
 
 /* A removal cannot be undone, so it requires that the backup is readable, and that the nodes are
  * still unreachable after the prompt and the download. */
-static int check_before_removal(struct offsite_command_context *o,
-                                const struct volume_restore_plan *plan)
+static int check_node_removal_is_safe(struct offsite_command_context *o,
+                                      const struct volume_restore_plan *plan)
 {
     json_t *table = NULL;
     if (json_object_size(plan->lost) == 0) {
@@ -499,12 +501,12 @@ int offsite_restore_volumes(struct offsite_command_context *o)
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
     for (size_t i = 1; i < o->work->words.count; i++) {
         const char *name = o->work->words.at[i];
-        CLIENT_TRY(plan_volume(o, &plan, name,
-                               json_object_get(json_object_get(index, "volumes"), name),
-                               cli_volume_find(volumes, name)));
+        CLIENT_TRY(add_volume_to_restore_plan(
+            o, &plan, name, json_object_get(json_object_get(index, "volumes"), name),
+            cli_volume_find(volumes, name)));
     }
     CLIENT_TRY(confirm_plan(o, &plan));
-    CLIENT_TRY(check_before_removal(o, &plan));
+    CLIENT_TRY(check_node_removal_is_safe(o, &plan));
     CLIENT_TRY(offsite_post_action_to_services(o, plan.services, "stop"));
     for (void *at = json_object_iter(plan.lost); at != NULL;
          at = json_object_iter_next(plan.lost, at)) {
