@@ -80,9 +80,9 @@ static bool is_same_hash(const struct map_node *node, const void *key)
     return node->hash == *(const uint64_t *)key;
 }
 
-static const struct restart_history *record_restarts(const struct deployment_problem_scan *of,
-                                                     const struct fleet_row *row,
-                                                     const struct fleet_instance_report *report)
+static const struct restart_history *
+update_restart_history(const struct deployment_problem_scan *of, const struct fleet_row *row,
+                       const struct fleet_instance_report *report)
 {
     struct problem_sources *sources = of->scan->sources;
     const uint64_t hash = hash_bytes(sources->seed, row->name) ^
@@ -112,7 +112,7 @@ static void count_restarts(struct deployment_problem_scan *of, const struct flee
     const bool is_down = report->state == FLEET_BACKING_OFF || report->state == FLEET_GIVEN_UP;
     clk_ms last_ms = is_down ? report->state_ms : 0;
     if (report->restarts > 0) {
-        const struct restart_history *history = record_restarts(of, row, report);
+        const struct restart_history *history = update_restart_history(of, row, report);
         for (size_t i = 0; i < RESTARTS_KEPT; i++) {
             of->restarts += happened_recently(of, history->times_ms[i], RESTART_WINDOW_MS) ? 1 : 0;
             last_ms = max_u64(last_ms, history->times_ms[i]);
@@ -187,13 +187,13 @@ static bool is_starting_normally(const struct fleet_instance_report *report)
 }
 
 /* True if the problem `code` must be found now, to be listed START_LIMIT_MS after `since_ms`. */
-static bool is_late(const struct deployment_problem_scan *of, clk_ms since_ms,
-                    enum problem_code code)
+static bool is_start_limit_problem_due(const struct deployment_problem_scan *of, clk_ms since_ms,
+                                       enum problem_code code)
 {
     return !happened_recently(of, since_ms, START_LIMIT_MS - 1000 * PROBLEM_KINDS[code].delay_s);
 }
 
-static enum err examine_instance(void *context, const struct fleet_row *row)
+static enum err tally_instance_health(void *context, const struct fleet_row *row)
 {
     struct deployment_problem_scan *of = context;
     const struct fleet_instance *instance = &row->instance;
@@ -221,8 +221,9 @@ static enum err examine_instance(void *context, const struct fleet_row *row)
     } else if (is_gone ? report->state == FLEET_STOPPING : is_starting_normally(report)) {
         const clk_ms since_ms = max_u64(instance->desired_ms, report->state_ms);
         of->changing++;
-        of->late_for_down += is_late(of, since_ms, PROBLEM_SERVICE_DOWN) ? 1 : 0;
-        of->late_for_degraded += is_late(of, since_ms, PROBLEM_SERVICE_DEGRADED) ? 1 : 0;
+        of->late_for_down += is_start_limit_problem_due(of, since_ms, PROBLEM_SERVICE_DOWN) ? 1 : 0;
+        of->late_for_degraded +=
+            is_start_limit_problem_due(of, since_ms, PROBLEM_SERVICE_DEGRADED) ? 1 : 0;
         if (!is_gone && report->state == FLEET_STARTING) {
             of->start_status = report->text;
         }
@@ -341,7 +342,7 @@ static enum err find_failed_job_run(const struct deployment_problem_scan *of)
 
 /* ---- services -------------------------------------------------------------------------------- */
 
-static enum err examine_service(void *context, const struct fleet_row *row)
+static enum err find_deployed_service_problems(void *context, const struct fleet_row *row)
 {
     const struct deployment_problem_scan *all = context;
     struct deployment_problem_scan of = {
@@ -352,7 +353,7 @@ static enum err examine_service(void *context, const struct fleet_row *row)
     }
     TRY(read_row_or_zero(&of, FLEET_DEPLOYMENT, 0, &other));
     of.deployment = other.deployment;
-    TRY(fleet_each_row(of.scan->txn, FLEET_INSTANCE, of.name, examine_instance, &of));
+    TRY(fleet_each_row(of.scan->txn, FLEET_INSTANCE, of.name, tally_instance_health, &of));
     TRY(read_row_or_zero(&of, FLEET_RELEASE, of.service.last_release, &other));
     if (of.deployment.waiting.len > 0) {
         add_service_problem(
@@ -374,8 +375,8 @@ enum err problem_scan_deployments(struct problem_scan *scan)
     struct cluster_clock *clock = node_clock(scan->sources->controller.node);
     struct deployment_problem_scan all = {.scan = scan,
                                           .now_ms = cluster_clock_now_ms(clock, META_GROUP)};
-    const enum err err =
-        fleet_each_row(scan->txn, FLEET_SERVICE, bytes_of(NULL, 0), examine_service, &all);
+    const enum err err = fleet_each_row(scan->txn, FLEET_SERVICE, bytes_of(NULL, 0),
+                                        find_deployed_service_problems, &all);
     free_stale_restart_histories(scan->sources);
     return err;
 }

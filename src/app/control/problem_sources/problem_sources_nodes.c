@@ -100,8 +100,8 @@ static void add_link_problem(const struct member_problem_scan *members, const st
     problem_add(members->scan->found, problem);
 }
 
-static void find_peer_link_problems(const struct member_problem_scan *members,
-                                    const struct member *other)
+static void find_slow_peer_link(const struct member_problem_scan *members,
+                                const struct member *other)
 {
     const struct node_peer_status *peer =
         node_status_peer(&members->scan->sources->status, other->node);
@@ -136,7 +136,8 @@ static void add_node_problem(const struct problem_scan *scan, const struct membe
     problem_add(scan->found, problem);
 }
 
-static void examine_reachable_node(const struct problem_scan *scan, const struct member *member)
+static void find_reachable_node_problems(const struct problem_scan *scan,
+                                         const struct member *member)
 {
     const struct node *node = scan->sources->controller.node;
     const struct node_skew skew = cluster_clock_skew(node_clock(node), member->node);
@@ -187,7 +188,7 @@ static void find_flapping_node(const struct problem_scan *scan, const struct mem
     }
 }
 
-static enum err examine_member(void *context, const struct member *member)
+static enum err find_member_problems(void *context, const struct member *member)
 {
     struct member_problem_scan *members = context;
     const struct problem_sources *sources = members->scan->sources;
@@ -209,8 +210,8 @@ static enum err examine_member(void *context, const struct member *member)
     } else if (!is_peer_reachable(&sources->status, member->node)) {
         add_unreachable_node(members->scan, member);
     } else {
-        find_peer_link_problems(members, member);
-        examine_reachable_node(members->scan, member);
+        find_slow_peer_link(members, member);
+        find_reachable_node_problems(members->scan, member);
     }
     return ERR_OK;
 }
@@ -238,7 +239,7 @@ static enum err find_unavailable_groups(struct member_problem_scan *members)
     return ERR_OK;
 }
 
-static void examine_own_node(const struct member_problem_scan *members)
+static void find_own_node_problems(const struct member_problem_scan *members)
 {
     const struct problem_scan *scan = members->scan;
     const struct node_cfg *cfg = node_config(scan->sources->controller.node);
@@ -279,7 +280,7 @@ enum err problem_scan_nodes(struct problem_scan *scan)
         return ERR_OK;
     }
     find_lost_quorum(scan);
-    examine_own_node(&members);
-    TRY(member_each(scan->txn, examine_member, &members));
+    find_own_node_problems(&members);
+    TRY(member_each(scan->txn, find_member_problems, &members));
     return find_unavailable_groups(&members);
 }
