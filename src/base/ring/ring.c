@@ -51,7 +51,7 @@ bool ring_is_producer_blocked(const struct spsc_byte_ring *ring)
 /* Returns whether `need` bytes are free, and sets the `producer_blocked` flag if not. The final
  * check and the consumer's ring_release_consumed_records use sequentially consistent atomics, so
  * either the producer sees the freed space or the consumer sees the flag. */
-static bool check_free_space(struct spsc_byte_ring *ring, size_t need)
+static bool check_space_or_mark_blocked(struct spsc_byte_ring *ring, size_t need)
 {
     if (has_free_bytes(ring, need)) {
         return true;
@@ -72,7 +72,7 @@ uint8_t *ring_reserve(struct spsc_byte_ring *ring, size_t len)
     size_t at = ring->write & ring->mask;
     size_t rest = ring->mask + 1 - at;
     size_t skipped = rest < need ? rest : 0;
-    if (!check_free_space(ring, need + skipped)) {
+    if (!check_space_or_mark_blocked(ring, need + skipped)) {
         return NULL;
     }
     if (skipped > 0) {
