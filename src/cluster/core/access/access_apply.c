@@ -208,7 +208,7 @@ static bool has_secret(const struct access_object *object)
 }
 
 /* Writes the object's row and, for a token, the row that indexes it by the hash of its secret. */
-static enum err object_put(struct apply *a, const struct access_object *object)
+static enum err write_object_and_secret_index(struct apply *a, const struct access_object *object)
 {
     uint8_t key[ACCESS_KEY_BYTES];
     uint8_t hash[ACCESS_HASH_KEY_BYTES];
@@ -227,8 +227,8 @@ static enum err object_put(struct apply *a, const struct access_object *object)
                      buf_bytes(a->record));
 }
 
-/* Writes the command's reply: the object's key, followed by the row that object_put left in
- * a->record. */
+/* Writes the command's reply: the object's key, followed by the row that
+ * write_object_and_secret_index left in a->record. */
 static enum err write_object_reply(struct apply *a, const struct access_object *object)
 {
     uint8_t key[ACCESS_KEY_BYTES];
@@ -343,7 +343,7 @@ static void keep_immutable_fields(struct acl_put_command *put)
     }
 }
 
-static enum err store_object(struct acl_put_command *put)
+static enum err store_object_within_limit(struct acl_put_command *put)
 {
     struct apply *a = put->a;
     uint32_t *count = counter_for_object_kind(&put->state, put->object->kind);
@@ -356,7 +356,7 @@ static enum err store_object(struct acl_put_command *put)
         return apply_refuse(a, ERR_FULL, "there are as many as there can be: remove some first");
     }
     a->result->value = 1;
-    TRY(object_put(a, put->object));
+    TRY(write_object_and_secret_index(a, put->object));
     if (put->mode != ACCESS_AGAIN) {
         TRY(write_object_reply(a, put->object));
     }
@@ -392,11 +392,12 @@ static enum err check_and_store_object(struct acl_put_command *put)
         return apply_refuse(put->a, ERR_EXISTS, fault);
     }
     TRY(access_state_get(put->a->txn, &put->state));
-    return store_object(put);
+    return store_object_within_limit(put);
 }
 
-static enum err put_object(struct apply *a, uint8_t version, enum access_put_mode mode,
-                           struct access_object *object)
+static enum err resolve_grants_and_put_object(struct apply *a, uint8_t version,
+                                              enum access_put_mode mode,
+                                              struct access_object *object)
 {
     struct acl_put_command put = {.a = a, .version = version, .mode = mode, .object = object};
     struct buf grants;
@@ -429,7 +430,7 @@ static enum err apply_login(struct apply *a, struct access_object *token, uint64
     if (state.tokens >= ACCESS_LOGINS_UP_TO) {
         return apply_refuse(a, ERR_FULL, ACCESS_LOGINS_FULL);
     }
-    return put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, token);
+    return resolve_grants_and_put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, token);
 }
 
 /* State of the scan that removes an auth method's binding rules and tokens. They are removed in the
@@ -521,7 +522,7 @@ static enum err put_builtins(struct apply *a)
                                       .id = ACCESS_ANONYMOUS,
                                       .description = BYTES_LITERAL("Anonymous Token"),
                                       .created_ms = a->time_ms};
-    TRY(put_object(a, APPLY_BODY_VERSION, ACCESS_AGAIN, &management));
+    TRY(resolve_grants_and_put_object(a, APPLY_BODY_VERSION, ACCESS_AGAIN, &management));
     if (a->result->err != ERR_OK) {
         return ERR_OK;
     }
@@ -529,7 +530,7 @@ static enum err put_builtins(struct apply *a)
     if (err != ERR_NOT_FOUND) {
         return err;
     }
-    return put_object(a, APPLY_BODY_VERSION, ACCESS_AGAIN, &anonymous);
+    return resolve_grants_and_put_object(a, APPLY_BODY_VERSION, ACCESS_AGAIN, &anonymous);
 }
 
 static enum err apply_bootstrap(struct apply *a, struct access_object *token, bool allow,
@@ -576,7 +577,7 @@ static enum err apply_bootstrap(struct apply *a, struct access_object *token, bo
     state.since = a->index;
     state.proof = proof > state.proof ? proof : state.proof;
     TRY(store_acl_state(a, &state));
-    return put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, &granted);
+    return resolve_grants_and_put_object(a, APPLY_BODY_VERSION, ACCESS_CREATE, &granted);
 }
 
 static enum err apply_set_state(struct apply *a, const struct access_state *wanted)
@@ -633,7 +634,7 @@ static enum err apply_object_command(struct apply *a, uint16_t kind, uint8_t ver
     if (kind == ACCESS_CMD_LOGIN) {
         return apply_login(a, &object, method_index);
     }
-    return kind == ACCESS_CMD_PUT ? put_object(a, version, mode, &object)
+    return kind == ACCESS_CMD_PUT ? resolve_grants_and_put_object(a, version, mode, &object)
                                   : apply_bootstrap(a, &object, allow, proof);
 }
 

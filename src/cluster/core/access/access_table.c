@@ -150,7 +150,8 @@ static bool begins_with(struct bytes name, struct bytes prefix, bool no_case)
            name_cmp(bytes_of(name.data, prefix.len), prefix, no_case) == 0;
 }
 
-static int entry_cmp(const struct compiled_rule *entry, const struct access_rule *rule)
+static int compare_compiled_rule_to_rule(const struct compiled_rule *entry,
+                                         const struct access_rule *rule)
 {
     if (entry->resource != rule->resource) {
         return (int)entry->resource - (int)rule->resource;
@@ -168,7 +169,7 @@ static uint32_t rule_upper_bound(const struct access_policy *policy, const struc
     uint32_t high = policy->count;
     while (low < high) {
         uint32_t middle = low + (high - low) / 2;
-        if (entry_cmp(&policy->entries[middle], rule) <= 0) {
+        if (compare_compiled_rule_to_rule(&policy->entries[middle], rule) <= 0) {
             low = middle + 1;
         } else {
             high = middle;
@@ -223,26 +224,26 @@ static uint32_t find_longest_prefix(const struct access_policy *policy, uint32_t
     return from;
 }
 
-static int compare_entries(const void *a, const void *b)
+static int compare_compiled_rules(const void *a, const void *b)
 {
     const struct compiled_rule *other = b;
     const struct access_rule rule = {.resource = (enum access_resource)other->resource,
                                      .is_prefix = other->is_prefix,
                                      .name = other->name};
-    return entry_cmp(a, &rule);
+    return compare_compiled_rule_to_rule(a, &rule);
 }
 
 /* Sorts the rules. Of several rules for one name, the highest level remains. */
-static void sort_rules(struct access_policy *policy)
+static void sort_and_deduplicate_rules(struct access_policy *policy)
 {
     if (policy->count < 2) {
         return;
     }
-    qsort(policy->entries, policy->count, sizeof(*policy->entries), compare_entries);
+    qsort(policy->entries, policy->count, sizeof(*policy->entries), compare_compiled_rules);
     struct compiled_rule *last = policy->entries;
     for (uint32_t i = 1; i < policy->count; i++) {
         const struct compiled_rule *entry = &policy->entries[i];
-        if (compare_entries(last, entry) != 0) {
+        if (compare_compiled_rules(last, entry) != 0) {
             *++last = *entry;
         } else if (entry->level > last->level) {
             last->level = entry->level;
@@ -254,7 +255,7 @@ static void sort_rules(struct access_policy *policy)
 /* Prepares the policy for lookups, after its last rule has been added. */
 static void sort_and_link_prefix_rules(struct access_policy *policy)
 {
-    sort_rules(policy);
+    sort_and_deduplicate_rules(policy);
     for (uint32_t i = 0; i < policy->count; i++) {
         struct compiled_rule *entry = &policy->entries[i];
         const struct compiled_rule *before = i == 0 ? NULL : entry - 1;
@@ -362,9 +363,9 @@ static struct access_policy *compile_template(struct access_table *table,
 
 /* Returns the policies of the role that `grant` refers to. The result is empty for other kinds of
  * grant, and if `object` is itself a role, since roles cannot contain roles. */
-static const struct access_holder *granted_role(const struct access_table *table,
-                                                const struct access_object *object,
-                                                const struct access_grant *grant)
+static const struct access_holder *policies_of_granted_role(const struct access_table *table,
+                                                            const struct access_object *object,
+                                                            const struct access_grant *grant)
 {
     static const struct access_holder nothing = {.policy_count = 0};
     const struct map_node *node = grant->kind == ACCESS_GRANT_ROLE && object->kind == ACCESS_TOKEN
@@ -401,12 +402,12 @@ static enum err add_granted_policies(struct access_table *table, struct access_h
     struct access_grant grant;
     size_t count = 0;
     for (struct bytes left = object->grants; access_grant_next(&left, &grant);) {
-        count += 1 + (size_t)granted_role(table, object, &grant)->policy_count;
+        count += 1 + (size_t)policies_of_granted_role(table, object, &grant)->policy_count;
     }
     holder->policies = arena_alloc(&table->arena, (count + 1) * sizeof(void *));
     enum err err = holder->policies == NULL ? ERR_FULL : ERR_OK;
     for (struct bytes left = object->grants; err == ERR_OK && access_grant_next(&left, &grant);) {
-        const struct access_holder *role = granted_role(table, object, &grant);
+        const struct access_holder *role = policies_of_granted_role(table, object, &grant);
         for (uint32_t i = 0; i < role->policy_count; i++) {
             holder->policies[holder->policy_count++] = role->policies[i];
         }
@@ -516,7 +517,7 @@ bool access_allows_rest(const struct access_holder *who)
     return who->table->state.allow;
 }
 
-static bool has_secret(const struct map_node *node, const void *key)
+static bool token_has_secret_hash(const struct map_node *node, const void *key)
 {
     return memcmp(CONTAINER_OF_CONST(node, struct compiled_token, by_secret)->secret, key,
                   ACCESS_HASH_BYTES) == 0;
@@ -537,7 +538,8 @@ static const struct access_holder *holder_if_unexpired(const struct compiled_tok
 const struct access_holder *access_by_secret(const struct access_table *table,
                                              const uint8_t hash[ACCESS_HASH_BYTES], clk_ms now_ms)
 {
-    const struct map_node *node = map_find(&table->by_secret, hash_id(hash), has_secret, hash);
+    const struct map_node *node =
+        map_find(&table->by_secret, hash_id(hash), token_has_secret_hash, hash);
     return node == NULL ? NULL
                         : holder_if_unexpired(
                               CONTAINER_OF_CONST(node, struct compiled_token, by_secret), now_ms);
@@ -575,7 +577,7 @@ static void update_best_match(const struct access_policy *policy, const struct a
     uint32_t place = about->is_prefix ? 0 : rule_upper_bound(policy, &rule);
     const struct compiled_rule *found = NULL;
     size_t len = SIZE_MAX;
-    if (place > 0 && entry_cmp(&policy->entries[place - 1], &rule) == 0) {
+    if (place > 0 && compare_compiled_rule_to_rule(&policy->entries[place - 1], &rule) == 0) {
         found = &policy->entries[place - 1];
     } else {
         rule.is_prefix = true;
@@ -645,7 +647,8 @@ static bool allows_all_under_prefix(const struct access_holder *who,
         for (uint32_t j = 0; j < who->policy_count; j++) {
             const struct access_policy *other = who->policies[j];
             uint32_t place = rule_upper_bound(other, &same);
-            if (place > 0 && entry_cmp(&other->entries[place - 1], &same) == 0 &&
+            if (place > 0 &&
+                compare_compiled_rule_to_rule(&other->entries[place - 1], &same) == 0 &&
                 other->entries[place - 1].level > level) {
                 level = (enum access_level)other->entries[place - 1].level;
             }
