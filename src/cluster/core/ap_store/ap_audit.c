@@ -44,7 +44,8 @@ void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
         const struct ap_version_vector_entry *line = &store->vector.lines[i];
         if (!ap_node_set_has(differing, line->owner)) {
             ap_node_set_add(&peer->agreed, line->owner);
-        } else if (ap_vector_entry_covers(ap_vector_get_owner(&peer->vector, line->owner), line)) {
+        } else if (ap_vector_entry_covers(ap_vector_entry_of_owner(&peer->vector, line->owner),
+                                          line)) {
             ap_node_set_add(&mismatched, line->owner);
             again |= ap_node_set_has(&peer->mismatched, line->owner);
         }
@@ -56,7 +57,7 @@ void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
          !ap_vector_covers(&peer->vector, &store->vector))) {
         return;
     }
-    if (!ap_try_start_repair(store, &store->audit_after)) {
+    if (!ap_repair_rate_limit_allows(store, &store->audit_after)) {
         return;
     }
     store->counts.audits++;
@@ -68,7 +69,8 @@ void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
 
 /* Reads the next (dot, key) pair of an audit message. Returns false at the end of the list, or if
  * the reader has failed. */
-static bool read_audit_item(struct reader *r, struct ap_write_id *ret_dot, struct bytes *ret_key)
+static bool read_audited_write_id_and_key(struct reader *r, struct ap_write_id *ret_dot,
+                                          struct bytes *ret_key)
 {
     if (reader_left(r) == 0 || *r->at == 0) {
         (void)read_u8(r);
@@ -89,7 +91,7 @@ bool ap_receive_audit(struct ap_store *store, struct ap_peer *peer, struct reade
         return false;
     }
     struct writer w = ap_message_begin(store, &store->message, AP_MSG_AUDIT_REPLY);
-    while (read_audit_item(r, &dot, &key)) {
+    while (read_audited_write_id_and_key(r, &dot, &key)) {
         const struct ap_stored_record *entry = ap_index_find(store, key);
         if (ap_vector_has_write(&store->vector, dot) &&
             (entry == NULL || !ap_write_id_eq(entry->record.dot, dot))) {
@@ -112,7 +114,7 @@ bool ap_receive_audit_reply(struct ap_store *store, struct ap_peer *peer, struct
     struct ap_write_id dot;
     struct ap_write_id instead;
     struct bytes key;
-    while (read_audit_item(r, &dot, &key)) {
+    while (read_audited_write_id_and_key(r, &dot, &key)) {
         if (!ap_write_id_decode(r, &instead)) {
             return false;
         }

@@ -170,8 +170,9 @@ static void update_reachability(struct ap_store *store)
         schedule_silence_check(store, peer->received_at);
         schedule_silence_check(store, peer->since);
     }
-    if (!ap_is_slow(store) && (memcmp(&reachable, &store->reachable, sizeof(reachable)) != 0 ||
-                               memcmp(&unsure, &store->unsure, sizeof(unsure)) != 0)) {
+    if (!ap_is_node_overloaded(store) &&
+        (memcmp(&reachable, &store->reachable, sizeof(reachable)) != 0 ||
+         memcmp(&unsure, &store->unsure, sizeof(unsure)) != 0)) {
         store->beat_at = 0;
     }
     store->reachable = reachable;
@@ -202,7 +203,7 @@ static uint64_t hash_of_full_heartbeat(const struct ap_store *store)
     }
     for (uint32_t i = 0; i < store->vector.count; i++) {
         const struct ap_version_vector_entry *line = &store->vector.lines[i];
-        sum += hash_u64(ap_owner_hash(line) ^ store->index.digests[line->owner]);
+        sum += hash_u64(ap_vector_entry_hash(line) ^ store->index.digests[line->owner]);
     }
     return sum;
 }
@@ -257,7 +258,7 @@ static void send_heartbeats(struct ap_store *store)
     send_heartbeat(store, &w, summary, false);
 }
 
-static void record_liveness(struct ap_store *store, uint32_t node, clk_ms clock)
+static void note_node_clock_advance(struct ap_store *store, uint32_t node, clk_ms clock)
 {
     if (clock > store->liveness[node].clock) {
         store->liveness[node] = (struct ap_node_last_seen){clock, store->now};
@@ -295,7 +296,8 @@ static struct ap_heartbeat read_heartbeat_head(struct reader *r)
     return beat;
 }
 
-static bool read_heartbeat_rest(struct ap_store *store, struct reader *r, struct ap_heartbeat *beat)
+static bool read_heartbeat_vector_and_digests(struct ap_store *store, struct reader *r,
+                                              struct ap_heartbeat *beat)
 {
     if (!ap_vector_read(r, &store->received_vector)) {
         return false;
@@ -310,13 +312,13 @@ static bool read_heartbeat_rest(struct ap_store *store, struct reader *r, struct
     }
     while (reader_left(r) > 0) {
         const uint32_t node = read_u8(r);
-        record_liveness(store, node, read_varint(r));
+        note_node_clock_advance(store, node, read_varint(r));
     }
     return reader_ok(r);
 }
 
-static void record_peer_reachability(struct ap_store *store, struct ap_peer *peer,
-                                     const struct ap_heartbeat *beat)
+static void store_reachability_reported_by_peer(struct ap_store *store, struct ap_peer *peer,
+                                                const struct ap_heartbeat *beat)
 {
     if (!peer->has_heartbeat ||
         memcmp(&beat->reachable, &peer->reachable, sizeof(peer->reachable)) != 0 ||
@@ -330,7 +332,7 @@ static void record_peer_reachability(struct ap_store *store, struct ap_peer *pee
 static void apply_heartbeat(struct ap_store *store, struct ap_peer *peer,
                             const struct ap_heartbeat *beat)
 {
-    record_peer_reachability(store, peer, beat);
+    store_reachability_reported_by_peer(store, peer, beat);
     update_peer_synced_position(store, peer, beat->mark);
     const struct ap_version_vector before = peer->vector;
     peer->vector = store->received_vector;
@@ -346,7 +348,7 @@ static void apply_heartbeat(struct ap_store *store, struct ap_peer *peer,
 bool ap_receive_heartbeat(struct ap_store *store, struct ap_peer *peer, struct reader *r)
 {
     struct ap_heartbeat beat = read_heartbeat_head(r);
-    if (!read_heartbeat_rest(store, r, &beat)) {
+    if (!read_heartbeat_vector_and_digests(store, r, &beat)) {
         return false;
     }
     apply_heartbeat(store, peer, &beat);
@@ -359,11 +361,12 @@ bool ap_receive_short_heartbeat(struct ap_store *store, struct ap_peer *peer, cl
     const uint64_t summary = read_u64(r);
     struct ap_heartbeat beat = read_heartbeat_head(r);
     const bool is_full = reader_left(r) > 0;
-    if (is_full ? !read_heartbeat_rest(store, r, &beat) : !reader_ok(r) || summary == 0) {
+    if (is_full ? !read_heartbeat_vector_and_digests(store, r, &beat)
+                : !reader_ok(r) || summary == 0) {
         return false;
     }
     peer->summary = summary;
-    record_liveness(store, peer->node, clock);
+    note_node_clock_advance(store, peer->node, clock);
     if (is_full) {
         apply_heartbeat(store, peer, &beat);
     } else if (summary == hash_of_full_heartbeat(store)) {
@@ -374,7 +377,7 @@ bool ap_receive_short_heartbeat(struct ap_store *store, struct ap_peer *peer, cl
         apply_heartbeat(store, peer, &beat);
     } else if (peer->has_heartbeat) {
         /* This node has changed since its last heartbeat, so the next heartbeats are full. */
-        record_peer_reachability(store, peer, &beat);
+        store_reachability_reported_by_peer(store, peer, &beat);
     }
     return true;
 }

@@ -71,26 +71,26 @@ static void assign_arrival_slot(struct ap_index *records, struct ap_stored_recor
 
 /* ---- inserting and dropping records ---------------------------------------------------------- */
 
-static uint64_t record_bytes(const struct soft_record *record)
+static uint64_t record_size_in_bytes(const struct soft_record *record)
 {
     return record->key.len + record->value.len;
 }
 
 /* Adds the record to the counts and digests if `sign` is 1, or subtracts it if `sign` is UINT64_MAX
  * (unsigned -1). */
-static void adjust_record_counts(struct ap_store *store, const struct soft_record *record,
-                                 uint64_t sign)
+static void adjust_record_counts_and_digests(struct ap_store *store,
+                                             const struct soft_record *record, uint64_t sign)
 {
     struct ap_store_stats *counts = &store->counts;
     if (record->gone) {
         counts->removals += sign;
-        counts->removal_bytes += sign * record_bytes(record);
+        counts->removal_bytes += sign * record_size_in_bytes(record);
         return;
     }
     const struct ap_write_id *dot = &record->dot;
     uint64_t hash = hash_u64(hash_u64(hash_u64(dot->owner) + dot->incarnation) + dot->counter);
     counts->records += sign;
-    counts->bytes += sign * record_bytes(record);
+    counts->bytes += sign * record_size_in_bytes(record);
     counts->digest += sign * hash;
     store->index.digests[dot->owner] += sign * hash;
 }
@@ -105,7 +105,7 @@ static void unlink_entry(struct ap_store *store, struct ap_stored_record *entry)
     map_remove(&records->by_key, &entry->by_key);
     heap_remove(&records->timers, &entry->timer);
     list_remove(&entry->removal);
-    adjust_record_counts(store, &entry->record, UINT64_MAX);
+    adjust_record_counts_and_digests(store, &entry->record, UINT64_MAX);
 }
 
 static void notify_if_changed(struct ap_store *store, const struct soft_record *is,
@@ -141,17 +141,18 @@ bool ap_index_has_capacity(const struct ap_store *store, const struct ap_stored_
                            const struct soft_record *record, uint32_t times)
 {
     bool replaces = old != NULL && !old->record.gone;
-    uint64_t freed = replaces ? record_bytes(&old->record) : 0;
-    if (record->gone || (replaces && record_bytes(record) <= freed)) {
+    uint64_t freed = replaces ? record_size_in_bytes(&old->record) : 0;
+    if (record->gone || (replaces && record_size_in_bytes(record) <= freed)) {
         return true;
     }
     return (replaces || store->counts.records < (uint64_t)times * store->cfg.records_max) &&
-           store->counts.bytes - freed + record_bytes(record) <= times * store->cfg.bytes_max;
+           store->counts.bytes - freed + record_size_in_bytes(record) <=
+               times * store->cfg.bytes_max;
 }
 
 static struct ap_stored_record *entry_new(const struct soft_record *record)
 {
-    struct ap_stored_record *entry = mem_alloc(sizeof(*entry) + record_bytes(record));
+    struct ap_stored_record *entry = mem_alloc(sizeof(*entry) + record_size_in_bytes(record));
     entry->record = *record;
     entry->record.key.data = entry->bytes;
     entry->record.value.data = entry->bytes + record->key.len;
@@ -174,7 +175,7 @@ void ap_index_insert_or_replace(struct ap_store *store, struct ap_stored_record 
     map_insert(&records->by_key, &entry->by_key, hash);
     assign_arrival_slot(records, entry);
     (void)ap_vector_add_out_of_order(&store->vector, record->origin);
-    adjust_record_counts(store, record, 1);
+    adjust_record_counts_and_digests(store, record, 1);
     entry->until = until;
     if (record->gone) {
         list_push_back(&records->removals, &entry->removal);

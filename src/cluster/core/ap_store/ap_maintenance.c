@@ -82,7 +82,7 @@ static void reconfirm_own_records(struct maintenance_work_budget *step)
     struct ap_store *store = step->store;
     struct ap_maintenance *maintenance = &store->maintenance;
     if (maintenance->confirmed == 0 && maintenance->confirm_end > 0 &&
-        !ap_try_start_repair(store, &maintenance->confirm_after)) {
+        !ap_repair_rate_limit_allows(store, &maintenance->confirm_after)) {
         return;
     }
     while (maintenance->confirmed < maintenance->confirm_end && step_has_budget(step)) {
@@ -137,7 +137,8 @@ static bool is_orphan(const struct ap_store *store, const struct soft_record *re
          !ap_node_set_has(&store->maintenance.dead_owners, dot->owner))) {
         return false;
     }
-    const struct ap_version_vector_entry *line = ap_vector_get_owner(&store->vector, dot->owner);
+    const struct ap_version_vector_entry *line =
+        ap_vector_entry_of_owner(&store->vector, dot->owner);
     return record->lease_ms != 0 || dot->incarnation <= line->floor ||
            (line->count > AP_INCARNATIONS / 2 &&
             dot->incarnation < line->spans[line->count - AP_INCARNATIONS / 2].incarnation);
@@ -216,11 +217,11 @@ static bool has_all_earlier_writes(const struct ap_store *store, uint32_t owner,
 {
     for (uint32_t i = 0; i < store->member_count; i++) {
         struct ap_version_vector_entry line =
-            *ap_vector_get_owner(&store->peers[store->members[i]]->vector, owner);
+            *ap_vector_entry_of_owner(&store->peers[store->members[i]]->vector, owner);
         while (line.count > 0 && line.spans[line.count - 1].incarnation >= incarnation) {
             line.count--;
         }
-        if (!ap_vector_entry_covers(ap_vector_get_owner(&store->vector, owner), &line)) {
+        if (!ap_vector_entry_covers(ap_vector_entry_of_owner(&store->vector, owner), &line)) {
             return false;
         }
     }

@@ -34,7 +34,7 @@ static bool is_mass_member_failure(const struct ap_store *store)
     return lost >= LOST_MEMBERS_MIN && 2 * reachable > store->member_count + 1;
 }
 
-static void count_leases(struct ap_store *store)
+static void estimate_active_and_suspect_leases(struct ap_store *store)
 {
     const struct heap *timers = &store->index.timers;
     struct ap_active_and_suspect_lease_counts *counts = &store->maintenance.lease_counts;
@@ -56,7 +56,7 @@ static bool is_mass_lease_expiry(struct ap_store *store, const struct ap_stored_
 {
     const struct ap_active_and_suspect_lease_counts *counts = &store->maintenance.lease_counts;
     if (store->now >= counts->valid_until) {
-        count_leases(store);
+        estimate_active_and_suspect_leases(store);
     }
     return suspicion_is_mass_failure(counts->suspects[lease_duration_bucket(entry)],
                                      counts->leases[lease_duration_bucket(entry)], SUSPECTS_MIN);

@@ -270,7 +270,7 @@ static void request_page(struct ap_store *store, struct ap_peer *peer)
 static void pull_only_from(struct ap_store *store, const struct ap_peer *peer)
 {
     store->paging_from = peer->node;
-    store->paging_until = store->now + (ap_is_slow(store) ? AP_SILENCE : AP_ROUND);
+    store->paging_until = store->now + (ap_is_node_overloaded(store) ? AP_SILENCE : AP_ROUND);
 }
 
 /* Starts a pull from `peer`, unless pulls from that peer are postponed. */
@@ -281,7 +281,8 @@ static void begin_pull(struct ap_store *store, struct ap_peer *peer)
         return;
     }
     /* A peer that does not receive the request must not delay the pulls from others. */
-    if (ap_is_slow(store) && !is_pulling && ap_node_set_has(&peer->reachable, store->cfg.node)) {
+    if (ap_is_node_overloaded(store) && !is_pulling &&
+        ap_node_set_has(&peer->reachable, store->cfg.node)) {
         pull_only_from(store, peer);
     }
     store->counts.pulls++;
@@ -304,7 +305,7 @@ void ap_pull_if_behind(struct ap_store *store, struct ap_peer *peer,
                                           line.owner, line.spans[line.count - 1].incarnation, 0})) {
             line.count--;
         }
-        if (!ap_vector_entry_covers(ap_vector_get_owner(&store->vector, line.owner), &line)) {
+        if (!ap_vector_entry_covers(ap_vector_entry_of_owner(&store->vector, line.owner), &line)) {
             begin_pull(store, peer);
             return;
         }
@@ -381,7 +382,8 @@ static bool receive_page(struct ap_store *store, struct ap_peer *peer, struct re
  * remaining writes of the evicted incarnation. */
 static bool is_next_write_id(const struct ap_store *store, struct ap_write_id dot)
 {
-    const struct ap_version_vector_entry *line = ap_vector_get_owner(&store->vector, dot.owner);
+    const struct ap_version_vector_entry *line =
+        ap_vector_entry_of_owner(&store->vector, dot.owner);
     return ap_owner_counter_of_incarnation(line, dot.incarnation) == dot.counter - 1 &&
            (dot.counter > 1 || line->count < AP_INCARNATIONS);
 }

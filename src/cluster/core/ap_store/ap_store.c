@@ -58,14 +58,14 @@ void ap_advance_clocks(struct ap_store *store, struct ap_clock_readings now)
     ap_advance_write_timestamp(store, min_u64(now.wall, WALL_MAX));
 }
 
-bool ap_is_slow(const struct ap_store *store)
+bool ap_is_node_overloaded(const struct ap_store *store)
 {
     return store->now < store->slow_until;
 }
 
-bool ap_try_start_repair(const struct ap_store *store, clk_ns *after)
+bool ap_repair_rate_limit_allows(const struct ap_store *store, clk_ns *after)
 {
-    if (ap_is_slow(store) && store->lease_now < *after) {
+    if (ap_is_node_overloaded(store) && store->lease_now < *after) {
         return false;
     }
     *after = store->lease_now + AP_SILENCE;
@@ -137,8 +137,10 @@ void ap_rewrite_record_as_alive(struct ap_store *store, struct ap_stored_record 
     write_with_next_id(store, old, record, until);
 }
 
-static enum err prepare_write(const struct ap_store *store, const struct ap_write_request *write,
-                              struct ap_stored_record **ret_old, struct soft_record *ret_record)
+static enum err validate_write_and_build_record(const struct ap_store *store,
+                                                const struct ap_write_request *write,
+                                                struct ap_stored_record **ret_old,
+                                                struct soft_record *ret_record)
 {
     if (write->key.len > AP_KEY_MAX || write->value.len > AP_VALUE_MAX) {
         return ERR_TOO_LARGE;
@@ -155,7 +157,7 @@ enum err ap_store_put(struct ap_store *store, struct ap_clock_readings now,
     struct ap_stored_record *old;
     struct soft_record record;
     ap_advance_clocks(store, now);
-    TRY(prepare_write(store, write, &old, &record));
+    TRY(validate_write_and_build_record(store, write, &old, &record));
     record.stamp = next_stamp(store, old != NULL ? &old->record : NULL);
     write_with_next_id(store, old, record, store->lease_now + ap_lease_ms_to_ns(record.lease_ms));
     store->index.slots[store->index.slot_count - 1].entry->renewed = store->real;
@@ -181,7 +183,7 @@ enum err ap_store_put_keeping_stamp(struct ap_store *store, struct ap_clock_read
     struct ap_stored_record *old;
     struct soft_record record;
     ap_advance_clocks(store, now);
-    TRY(prepare_write(store, write, &old, &record));
+    TRY(validate_write_and_build_record(store, write, &old, &record));
     if (old != NULL) {
         record.stamp = old->record.stamp;
         record.seen = old->record.seen;
@@ -289,7 +291,7 @@ void ap_new_incarnation_if_vector_ahead(struct ap_store *store,
                                         const struct ap_version_vector *vector)
 {
     ap_new_incarnation_if_write_ahead(
-        store, ap_owner_newest_write(ap_vector_get_owner(vector, store->cfg.node)));
+        store, ap_owner_newest_write(ap_vector_entry_of_owner(vector, store->cfg.node)));
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */

@@ -203,10 +203,10 @@ struct ap_store {
 
 void ap_advance_clocks(struct ap_store *store, struct ap_clock_readings now);
 /* True if the suspicion clock has recently lagged (rule 10 in ap_store.h). */
-bool ap_is_slow(const struct ap_store *store);
+bool ap_is_node_overloaded(const struct ap_store *store);
 /* Returns whether a kind of repair may start now, and if so sets *after to the time before which a
  * slow node does not start it again. */
-bool ap_try_start_repair(const struct ap_store *store, clk_ns *after);
+bool ap_repair_rate_limit_allows(const struct ap_store *store, clk_ns *after);
 clk_ms ap_current_write_timestamp(const struct ap_store *store);
 void ap_advance_write_timestamp(struct ap_store *store, clk_ms clock);
 /* Call before accepting a dot or vector from a peer or from the file. If it shows a write by this

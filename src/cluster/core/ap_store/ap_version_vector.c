@@ -46,15 +46,15 @@ void ap_vector_copy(struct ap_version_vector *vector, const struct ap_version_ve
     }
 }
 
-const struct ap_version_vector_entry *ap_vector_get_owner(const struct ap_version_vector *vector,
-                                                          uint32_t owner)
+const struct ap_version_vector_entry *
+ap_vector_entry_of_owner(const struct ap_version_vector *vector, uint32_t owner)
 {
     static const struct ap_version_vector_entry empty;
     return vector->place[owner] != 0 ? &vector->lines[vector->place[owner] - 1] : &empty;
 }
 
-static struct ap_version_vector_entry *get_or_add_owner(struct ap_version_vector *vector,
-                                                        uint32_t owner)
+static struct ap_version_vector_entry *get_or_add_owner_entry(struct ap_version_vector *vector,
+                                                              uint32_t owner)
 {
     CHECK(owner >= 1 && owner <= AP_NODE_MAX);
     if (vector->place[owner] == 0) {
@@ -105,14 +105,14 @@ bool ap_vector_entry_covers(const struct ap_version_vector_entry *line,
 
 bool ap_vector_has_write(const struct ap_version_vector *vector, struct ap_write_id dot)
 {
-    return ap_owner_counter_of_incarnation(ap_vector_get_owner(vector, dot.owner),
+    return ap_owner_counter_of_incarnation(ap_vector_entry_of_owner(vector, dot.owner),
                                            dot.incarnation) >= dot.counter;
 }
 
 bool ap_vector_covers(const struct ap_version_vector *vector, const struct ap_version_vector *other)
 {
     for (uint32_t i = 0; i < other->count; i++) {
-        if (!ap_vector_entry_covers(ap_vector_get_owner(vector, other->lines[i].owner),
+        if (!ap_vector_entry_covers(ap_vector_entry_of_owner(vector, other->lines[i].owner),
                                     &other->lines[i])) {
             return false;
         }
@@ -137,7 +137,7 @@ static void raise_incarnation_floor(struct ap_version_vector_entry *line, uint64
 bool ap_vector_cover_older_incarnations(struct ap_version_vector *vector, uint32_t owner,
                                         uint64_t incarnation)
 {
-    struct ap_version_vector_entry *line = get_or_add_owner(vector, owner);
+    struct ap_version_vector_entry *line = get_or_add_owner_entry(vector, owner);
     const bool grows = line->floor < incarnation - 1;
     raise_incarnation_floor(line, incarnation - 1);
     return grows;
@@ -146,10 +146,10 @@ bool ap_vector_cover_older_incarnations(struct ap_version_vector *vector, uint32
 bool ap_vector_add_write(struct ap_version_vector *vector, struct ap_write_id dot)
 {
     if (ap_vector_has_write(vector, dot) ||
-        is_incarnation_too_old(ap_vector_get_owner(vector, dot.owner), dot.incarnation)) {
+        is_incarnation_too_old(ap_vector_entry_of_owner(vector, dot.owner), dot.incarnation)) {
         return false;
     }
-    struct ap_version_vector_entry *line = get_or_add_owner(vector, dot.owner);
+    struct ap_version_vector_entry *line = get_or_add_owner_entry(vector, dot.owner);
     uint32_t at = line->count;
     while (at > 0 && line->spans[at - 1].incarnation > dot.incarnation) {
         at--;
@@ -193,7 +193,7 @@ static uint64_t hash_span(uint64_t hash, struct ap_incarnation_span span)
     return hash_u64(hash_u64(hash ^ span.incarnation) ^ span.counter);
 }
 
-uint64_t ap_owner_hash(const struct ap_version_vector_entry *line)
+uint64_t ap_vector_entry_hash(const struct ap_version_vector_entry *line)
 {
     uint64_t hash = hash_u64(hash_u64(line->owner | line->count << 8) ^ line->floor);
     for (uint32_t i = 0; i < line->count; i++) {
@@ -206,10 +206,10 @@ bool ap_vector_add_out_of_order(struct ap_version_vector *vector, struct ap_writ
 {
     const struct ap_incarnation_span span = {dot.incarnation, dot.counter};
     if (ap_vector_has_write(vector, dot) ||
-        !is_later_span(span, ap_vector_get_owner(vector, dot.owner)->past_gap)) {
+        !is_later_span(span, ap_vector_entry_of_owner(vector, dot.owner)->past_gap)) {
         return false;
     }
-    get_or_add_owner(vector, dot.owner)->past_gap = span;
+    get_or_add_owner_entry(vector, dot.owner)->past_gap = span;
     return true;
 }
 
@@ -238,7 +238,7 @@ bool ap_vector_merge(struct ap_version_vector *vector, const struct ap_version_v
     bool grew = false;
     for (uint32_t i = 0; i < other->count; i++) {
         const struct ap_version_vector_entry *line = &other->lines[i];
-        raise_incarnation_floor(get_or_add_owner(vector, line->owner), line->floor);
+        raise_incarnation_floor(get_or_add_owner_entry(vector, line->owner), line->floor);
         for (uint32_t j = 0; j < line->count; j++) {
             grew |= ap_vector_add_write(vector, last_write_id_of_span(line, line->spans[j]));
         }
@@ -304,7 +304,7 @@ bool ap_vector_read(struct reader *r, struct ap_version_vector *vector)
     for (uint32_t left = read_u8(r); left > 0; left--) {
         uint32_t owner = read_u8(r);
         if (owner == 0 || vector->place[owner] != 0 ||
-            !read_owner_versions(r, get_or_add_owner(vector, owner))) {
+            !read_owner_versions(r, get_or_add_owner_entry(vector, owner))) {
             return false;
         }
     }

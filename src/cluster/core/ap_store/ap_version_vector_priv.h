@@ -59,10 +59,10 @@ void ap_vector_clear(struct ap_version_vector *vector);
 /* Replaces the contents of `vector` with those of `other`. */
 void ap_vector_copy(struct ap_version_vector *vector, const struct ap_version_vector *other);
 /* Returns a hash of everything that ap_vector_write would write of the line. */
-uint64_t ap_owner_hash(const struct ap_version_vector_entry *line);
+uint64_t ap_vector_entry_hash(const struct ap_version_vector_entry *line);
 /* Returns the vector's line for `owner`, or an empty line if there is none. Never returns NULL. */
-const struct ap_version_vector_entry *ap_vector_get_owner(const struct ap_version_vector *vector,
-                                                          uint32_t owner);
+const struct ap_version_vector_entry *
+ap_vector_entry_of_owner(const struct ap_version_vector *vector, uint32_t owner);
 /* Returns the counter up to which the line covers `incarnation`, or UINT64_MAX if it covers the
  * whole incarnation. */
 uint64_t ap_owner_counter_of_incarnation(const struct ap_version_vector_entry *line,
