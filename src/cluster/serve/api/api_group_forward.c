@@ -94,7 +94,8 @@ static void on_remote_response(struct node_ask *remote, enum err err, uint16_t s
 
 /* Builds the target of the forwarded request: the path, the query, and the caller's identity, which
  * the other node authorizes again. */
-static enum err build_forward_target(const struct forwarded_read *read, clk_ns wait, struct buf *to)
+static enum err build_forwarded_request_target(const struct forwarded_read *read, clk_ns wait,
+                                               struct buf *to)
 {
     const struct http_request *http = read->op.request;
     enum err err = buf_printf(to, "%.*s?", BYTES_PRINT(http->path));
@@ -122,7 +123,7 @@ static void send_forwarded_read(struct forwarded_read *read)
     wait = wait > WAIT_MAX ? WAIT_MAX : wait;
     struct buf target;
     buf_init(&target, NODE_RELAY_TARGET_MAX);
-    enum err err = build_forward_target(read, wait, &target);
+    enum err err = build_forwarded_request_target(read, wait, &target);
     read->remote.done = on_remote_response;
     read->remote.time = read->is_verbatim ? VERBATIM_TIMEOUT : NODE_ASK_TIME + wait;
     if (err == ERR_OK) {
