@@ -224,8 +224,8 @@ static bool respond_if_changed(struct changed_topics_long_poll *poll, bool in_an
 {
     topic_set changed = 0;
     poll->wait.wanted = allowed_topics(poll);
-    enum err err = change_notify_poll(poll->request.frontend->web->edge, poll->wait.wanted,
-                                      &poll->cursor, &changed);
+    enum err err = change_notify_watch_and_poll(poll->request.frontend->web->edge,
+                                                poll->wait.wanted, &poll->cursor, &changed);
     if (err != ERR_OK) {
         reject_too_many_pollers(poll, err);
     } else if (changed != 0 || in_any_case) {

@@ -216,8 +216,8 @@ static void unwatch_idle_topics(struct loop_timer *timer)
     }
 }
 
-enum err change_notify_poll(struct node_edge *edge, topic_set wanted,
-                            struct change_notify_cursor *cursor, topic_set *ret_changed)
+enum err change_notify_watch_and_poll(struct node_edge *edge, topic_set wanted,
+                                      struct change_notify_cursor *cursor, topic_set *ret_changed)
 {
     struct topics *t = node_topics(edge);
     loop_timer_after_if_unset(t->loop, &t->idle_timer, WATCH_IDLE_TIME, unwatch_idle_topics);

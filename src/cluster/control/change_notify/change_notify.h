@@ -74,9 +74,9 @@ void change_notify_close(struct node_edge *edge);
 /* Starts watching the topics in `wanted`, and returns in `*ret_changed` the topics that have
  * changed since `cursor`. Advances the cursor for the changed topics only. Returns ERR_FULL if the
  * edge has too many watches. */
-ERR_CHECKED enum err change_notify_poll(struct node_edge *edge, topic_set wanted,
-                                        struct change_notify_cursor *cursor,
-                                        topic_set *ret_changed);
+ERR_CHECKED enum err change_notify_watch_and_poll(struct node_edge *edge, topic_set wanted,
+                                                  struct change_notify_cursor *cursor,
+                                                  topic_set *ret_changed);
 
 struct change_notify_wait {
     topic_set wanted;
@@ -86,8 +86,9 @@ struct change_notify_wait {
     struct list link; /* private */
 };
 
-/* Starts waiting for a change. Call immediately after change_notify_poll found none of the wanted
- * topics changed. Returns ERR_FULL if the edge already has CHANGE_NOTIFY_WAITS_MAX waits. */
+/* Starts waiting for a change. Call immediately after change_notify_watch_and_poll found none of
+ * the wanted topics changed. Returns ERR_FULL if the edge already has CHANGE_NOTIFY_WAITS_MAX
+ * waits. */
 ERR_CHECKED enum err change_notify_wait(struct node_edge *edge, struct change_notify_wait *wait);
 /* Cancels a wait that has not ended yet. */
 void change_notify_cancel(struct node_edge *edge, struct change_notify_wait *wait);
