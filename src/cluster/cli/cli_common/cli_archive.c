@@ -61,7 +61,7 @@ enum err cli_unpack_archive(const char *path, enum err (*take)(void *context, st
     return err;
 }
 
-static enum err unpack_to_file(void *fd, struct bytes piece)
+static enum err write_unpacked_piece(void *fd, struct bytes piece)
 {
     return file_write_fd(*(int *)fd, piece);
 }
@@ -79,7 +79,7 @@ int cli_with_bare_file(const struct cli_call *call, const char *path,
     (void)snprintf(bare, sizeof(bare), "%s/state.bin-XXXXXX", folder != NULL ? folder : "/tmp");
     int fd = mkostemp(bare, O_CLOEXEC);
     enum err err =
-        fd < 0 ? note_errno(&note) : cli_unpack_archive(path, unpack_to_file, &fd, &note);
+        fd < 0 ? note_errno(&note) : cli_unpack_archive(path, write_unpacked_piece, &fd, &note);
     if (err == ERR_OK && (pread(fd, magic, sizeof(magic), 0) < 0 ||
                           !bytes_eq(bytes_of(magic, sizeof(magic)), SNAPSHOT_MAGIC))) {
         err = err_note_set(&note, ERR_MISMATCH,
