@@ -228,7 +228,7 @@ static void log_clock_skew_and_offset(struct cluster_clock *self)
 
 /* ---- updating -------------------------------------------------------------------------------- */
 
-static void note_applied_time(void *context, raft_group_id group)
+static void init_group_offset_from_applied_time(void *context, raft_group_id group)
 {
     struct cluster_clock *self = context;
     (void)cluster_clock_update_group_offset(self, group,
@@ -249,7 +249,7 @@ static void update_clocks(struct cluster_clock *self, struct clocks_uptime_and_w
     mutex_unlock(&self->lock);
     publish_clocks(self);
     if (self->clocks.is_confirmed && !was_confirmed) {
-        engine_each_group(self->env.engine, note_applied_time, self);
+        engine_each_group(self->env.engine, init_group_offset_from_applied_time, self);
     }
     if (clocks_are_usable(&self->clocks) != was_usable) {
         self->env.usable_changed(self->env.self);
@@ -322,7 +322,7 @@ void cluster_clock_start(struct cluster_clock *self, const struct cluster_clock_
         mutex_unlock(&self->lock);
         self->reported_offset_ms = offset_ms;
     }
-    engine_each_group(self->env.engine, note_applied_time, self);
+    engine_each_group(self->env.engine, init_group_offset_from_applied_time, self);
     update_clocks(self, read_machine_clocks());
     loop_timer_set(self->loop, &self->timer, loop_now(self->loop), on_clock_tick);
 }
