@@ -182,7 +182,7 @@ static void open_web(const struct frontend_instance *at)
 }
 
 /* Completes the HTTP server once the early frontends are mounted. */
-static void finish_web_setup(const struct frontend_instance *at)
+static void attach_metrics_and_extension(const struct frontend_instance *at)
 {
     const struct cluster_server *self = at->self;
     web_metrics(at->web, node_metrics(self->node));
@@ -243,7 +243,7 @@ static const struct frontend_spec FRONTENDS[] = {
     {30, open_token_cache, .close = close_token_cache},
     {100, .open = open_web}, /* frontends that mount paths have higher ranks */
     {110, mount_api, .state_size = sizeof(struct api)},
-    {190, finish_web_setup, .close = close_extension},
+    {190, attach_metrics_and_extension, .close = close_extension},
 };
 /* clang-format on */
 

@@ -104,7 +104,7 @@ enum err config_parse_address_flag(const char *flag, const char *text, struct ne
     return ERR_OK;
 }
 
-enum err planner_check_listen_address(struct planner *p, const char *flag, const char *text,
+enum err planner_parse_listen_address(struct planner *p, const char *flag, const char *text,
                                       enum listener_auth_method guard, struct net_addr *ret_addr)
 {
     TRY(config_parse_listener_address(&p->given, flag, text, ret_addr, p->note));
@@ -130,22 +130,22 @@ enum err planner_require_certificate(struct planner *p, const char *flag)
                : PLANNER_REJECT(p, "--%s requires --tls-certificate and --tls-key", flag);
 }
 
-enum err planner_check_tls_listener(struct planner *p, const char *flag, const char *text,
+enum err planner_parse_tls_listener(struct planner *p, const char *flag, const char *text,
                                     const char *credentials, struct net_addr *ret_addr)
 {
     if (text == NULL) {
         return ERR_OK;
     }
     TRY(planner_require_certificate(p, flag));
-    return planner_check_listen_address(
+    return planner_parse_listen_address(
         p, flag, text, credentials != NULL ? PLANNER_CERTIFICATES : PLANNER_UNGUARDED, ret_addr);
 }
 
-enum err planner_check_tls_api_listener(struct planner *p, const char *flag, const char *text,
+enum err planner_parse_tls_api_listener(struct planner *p, const char *flag, const char *text,
                                         struct net_addr *ret_addr)
 {
     const char *clients = p->given.tls_clients;
-    return planner_check_tls_listener(p, flag, text,
+    return planner_parse_tls_listener(p, flag, text,
                                       clients != NULL ? clients : p->given.secret_file, ret_addr);
 }
 
@@ -345,7 +345,7 @@ static enum err plan_advertised_host(const char *text, struct node_cfg *node, st
     return copy_flag_text("advertise", text, node->advertised, sizeof(node->advertised), p->note);
 }
 
-static enum err check_node_settings(const void *settings, void *dest, struct planner *p)
+static enum err plan_node_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct raw_cluster_settings *given = &p->given;
     struct validated_cluster_settings *plan = dest;
@@ -372,7 +372,7 @@ static enum err check_node_settings(const void *settings, void *dest, struct pla
     plan->tls_servers = given->tls_servers;
     TRY(copy_data_dir_and_names(given, node, p));
     TRY(parse_tuning_settings(given, plan, p));
-    TRY(planner_check_listen_address(p, "http", given->http, PLANNER_TOKENS, &plan->http));
+    TRY(planner_parse_listen_address(p, "http", given->http, PLANNER_TOKENS, &plan->http));
     const char *names = given->http_names;
     if (names != NULL && names[strspn(names, NAME_CHARS ",* :/")] != '\0') {
         return PLANNER_REJECT(p,
@@ -383,15 +383,15 @@ static enum err check_node_settings(const void *settings, void *dest, struct pla
     return given->advertise != NULL ? plan_advertised_host(given->advertise, node, p) : ERR_OK;
 }
 
-static enum err check_http_tls(const void *settings, void *plan, struct planner *p)
+static enum err plan_https_listener(const void *settings, void *plan, struct planner *p)
 {
-    return planner_check_tls_api_listener(p, "http-tls",
+    return planner_parse_tls_api_listener(p, "http-tls",
                                           ((const struct raw_cluster_settings *)settings)->http_tls,
                                           &((struct validated_cluster_settings *)plan)->http_tls);
 }
 
 /* Runs after the steps that set the addresses of listeners. */
-static enum err check_listeners(const void *settings, void *plan, struct planner *p)
+static enum err resolve_listener_conflicts(const void *settings, void *plan, struct planner *p)
 {
     (void)settings;
     (void)plan;
@@ -399,7 +399,7 @@ static enum err check_listeners(const void *settings, void *plan, struct planner
     return listeners_resolve_conflicts(p);
 }
 
-static enum err check_peers(const void *settings, void *dest, struct planner *p)
+static enum err plan_peers_or_join(const void *settings, void *dest, struct planner *p)
 {
     const struct raw_cluster_settings *given = settings;
     struct validated_cluster_settings *plan = dest;
@@ -411,8 +411,8 @@ static enum err check_peers(const void *settings, void *dest, struct planner *p)
 }
 
 const struct settings_section CLUSTER_SECTIONS[] = {
-    {100, check_node_settings, FLAG_TABLE(NODE_FLAGS)},
-    {400, .check = check_http_tls},
-    {900, check_listeners, FLAG_TABLE(TUNING_FLAGS)},
-    {990, check_peers, FLAG_TABLE(PROCESS_FLAGS)},
+    {100, plan_node_settings, FLAG_TABLE(NODE_FLAGS)},
+    {400, .check = plan_https_listener},
+    {900, resolve_listener_conflicts, FLAG_TABLE(TUNING_FLAGS)},
+    {990, plan_peers_or_join, FLAG_TABLE(PROCESS_FLAGS)},
 };

@@ -129,16 +129,16 @@ enum listener_auth_method {
 #define PLANNER_REJECT(planner, ...) err_note_set((planner)->note, ERR_BAD_INPUT, __VA_ARGS__)
 
 /* Parses the address of a listener. */
-ERR_CHECKED enum err planner_check_listen_address(struct planner *p, const char *flag,
+ERR_CHECKED enum err planner_parse_listen_address(struct planner *p, const char *flag,
                                                   const char *text, enum listener_auth_method guard,
                                                   struct net_addr *ret_addr);
 /* Parses the address of a TLS listener; `text` is NULL if the listener is disabled. The address
  * must be on loopback unless the file `credentials` (client CAs or the cluster secret) is set. */
-ERR_CHECKED enum err planner_check_tls_listener(struct planner *p, const char *flag,
+ERR_CHECKED enum err planner_parse_tls_listener(struct planner *p, const char *flag,
                                                 const char *text, const char *credentials,
                                                 struct net_addr *ret_addr);
-/* Like planner_check_tls_listener, for a listener that checks tokens or --tls-clients. */
-ERR_CHECKED enum err planner_check_tls_api_listener(struct planner *p, const char *flag,
+/* Like planner_parse_tls_listener, for a listener that checks tokens or --tls-clients. */
+ERR_CHECKED enum err planner_parse_tls_api_listener(struct planner *p, const char *flag,
                                                     const char *text, struct net_addr *ret_addr);
 /* Checks that there is a certificate for the TLS that `flag` enables, and has it loaded. */
 ERR_CHECKED enum err planner_require_certificate(struct planner *p, const char *flag);

@@ -10,8 +10,8 @@
 
 /* Validates another node's address in `text` and normalizes it in place. A host name is not
  * resolved here; the node resolves it later. */
-static enum err check_peer_address(const struct raw_cluster_settings *config, const char *flag,
-                                   char text[NODE_HOST_PORT_MAX], struct err_note *note)
+static enum err normalize_peer_address(const struct raw_cluster_settings *config, const char *flag,
+                                       char text[NODE_HOST_PORT_MAX], struct err_note *note)
 {
     char host[NODE_HOST_PORT_MAX];
     struct net_addr addr;
@@ -38,7 +38,7 @@ static enum err parse_initial_member(const struct raw_cluster_settings *config, 
                             "--peers: \"%.*s\" is not an entry like 1=127.0.0.1:8300",
                             BYTES_PRINT(text));
     }
-    TRY(check_peer_address(config, "peers", peer, note));
+    TRY(normalize_peer_address(config, "peers", peer, note));
     if (cfg->peer_count == NODE_PEERS_MAX) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "--peers: a new cluster must have 1, 3 or 5 nodes");
@@ -113,7 +113,7 @@ static enum err parse_join_addresses(const struct raw_cluster_settings *config,
                                 "--join: an address is too long: the limit is %zu bytes",
                                 sizeof(text) - 1);
         }
-        TRY(check_peer_address(config, "join", text, note));
+        TRY(normalize_peer_address(config, "join", text, note));
         if (strcmp(text, cfg->peer_addr) == 0 && config_member_id(cfg->data_dir) == 0) {
             return err_note_set(note, ERR_BAD_INPUT,
                                 "--join: %s is this node's own peer address: set a different one "

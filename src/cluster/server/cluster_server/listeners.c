@@ -74,7 +74,8 @@ static enum err probe_listener(const struct configured_listener *it, struct node
     return ERR_OK;
 }
 
-static enum err probe_peer_port(struct validated_cluster_settings *plan, struct err_note *note)
+static enum err probe_or_replace_peer_port(struct validated_cluster_settings *plan,
+                                           struct err_note *note)
 {
     struct node_cfg *node = &plan->node;
     struct net_addr addr;
@@ -112,7 +113,7 @@ enum err listeners_probe(const struct subsystem_entry *subsystems, void *plans,
             it.row->probed(it.plan, &cluster->node);
         }
     }
-    return probe_peer_port(cluster, note);
+    return probe_or_replace_peer_port(cluster, note);
 }
 
 uint32_t listeners_count_inherited_sockets(const struct subsystem_entry *subsystems, void *plans)

@@ -33,9 +33,9 @@ static enum err resolve_eureka_settings(const void *settings, void *dest, struct
     p->cluster->node.catalog = &CATALOG_HOOKS; /* needed whether or not Eureka is enabled */
     plan->eureka.peers = given->eureka_peers;
     plan->eureka_unnamed = given->eureka == NULL && given->eureka_peers == NULL;
-    TRY(planner_check_tls_api_listener(p, "eureka-tls", given->eureka_tls, &plan->eureka.secure));
+    TRY(planner_parse_tls_api_listener(p, "eureka-tls", given->eureka_tls, &plan->eureka.secure));
     if (!text_is_off(bytes_of_str(text))) {
-        TRY(planner_check_listen_address(p, "eureka", text, PLANNER_TOKENS, &plan->eureka.addr));
+        TRY(planner_parse_listen_address(p, "eureka", text, PLANNER_TOKENS, &plan->eureka.addr));
     }
     if (given->eureka_peers == NULL) {
         return ERR_OK;
@@ -102,7 +102,7 @@ static enum err resolve_dns_settings(const void *settings, void *dest, struct pl
      * it must not be skipped when its port is in use. */
     plan->dns_unnamed = given->addr == NULL && given->recursors == NULL;
     if (!text_is_off(bytes_of_str(text))) {
-        TRY(planner_check_listen_address(p, "dns", text, PLANNER_TOKENS, &plan->dns.addr));
+        TRY(planner_parse_listen_address(p, "dns", text, PLANNER_TOKENS, &plan->dns.addr));
     }
     TRY(validate_dns_numeric_settings(given, &plan->dns, p));
     return parse_dns_list_settings(given, &plan->dns, p);

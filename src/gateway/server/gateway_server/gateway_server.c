@@ -35,10 +35,10 @@ static enum err plan_public_listeners(struct gateway_resolved_config *plan, stru
     struct net_addr local;
     cfg->is_public = true;
     if (net_addr_is_loopback(&cfg->addr)) {
-        return planner_check_listen_address(p, "public", PUBLIC_HTTP, PLANNER_PUBLIC,
+        return planner_parse_listen_address(p, "public", PUBLIC_HTTP, PLANNER_PUBLIC,
                                             &cfg->public_addr);
     }
-    TRY(planner_check_listen_address(p, "gateway", GATEWAY_DEFAULT, PLANNER_UNGUARDED, &local));
+    TRY(planner_parse_listen_address(p, "gateway", GATEWAY_DEFAULT, PLANNER_UNGUARDED, &local));
     if (!net_addr_is_any(&cfg->addr) || net_addr_port(&cfg->addr) != net_addr_port(&local)) {
         cfg->public_addr = cfg->addr;
         cfg->addr = local;
@@ -63,7 +63,7 @@ static enum err check_gateway_settings(const void *settings, void *dest, struct 
                                        .trusted = given->trusted_proxies,
                                        .callers = given->callers,
                                        .need_certificates = given->tls_clients != NULL};
-    TRY(planner_check_listen_address(
+    TRY(planner_parse_listen_address(
         p, "gateway", given->addr != NULL ? given->addr : GATEWAY_DEFAULT,
         given->is_public ? PLANNER_PUBLIC : PLANNER_UNGUARDED, &plan->cfg.addr));
     return given->is_public ? plan_public_listeners(plan, p) : ERR_OK;
@@ -85,7 +85,7 @@ static enum err check_tls_settings(const void *settings, void *plan, struct plan
     enum listener_auth_method guard = given->is_public             ? PLANNER_PUBLIC
                                       : given->tls_clients != NULL ? PLANNER_CERTIFICATES
                                                                    : PLANNER_UNGUARDED;
-    return planner_check_listen_address(p, "gateway-tls", addr, guard,
+    return planner_parse_listen_address(p, "gateway-tls", addr, guard,
                                         &((struct gateway_resolved_config *)plan)->cfg.secure);
 }
 

@@ -85,7 +85,7 @@ static enum err plan_otlp_zipkin_listeners(const struct logs_settings *given,
         const char *addr = given->receivers[i] != NULL ? given->receivers[i] : fallback;
         plan->receivers_unnamed[i] = given->receivers[i] == NULL;
         if (!text_is_off(bytes_of_str(addr))) {
-            TRY(planner_check_listen_address(p, RECEIVERS[i].flag, addr, PLANNER_TOKENS,
+            TRY(planner_parse_listen_address(p, RECEIVERS[i].flag, addr, PLANNER_TOKENS,
                                              &plan->receivers[i]));
         }
     }
@@ -106,14 +106,14 @@ static enum err resolve_logs_settings(const void *settings, void *dest, struct p
                        given->syslog_timezone);
     }
     if (!text_is_off(bytes_of_str(loki))) {
-        TRY(planner_check_listen_address(p, "loki", loki, PLANNER_TOKENS, &plan->loki));
+        TRY(planner_parse_listen_address(p, "loki", loki, PLANNER_TOKENS, &plan->loki));
     }
     if (!text_is_off(bytes_of_str(syslog))) { /* syslog messages cannot carry a token */
-        TRY(planner_check_listen_address(p, "syslog", syslog, PLANNER_UNGUARDED, &plan->syslog));
+        TRY(planner_parse_listen_address(p, "syslog", syslog, PLANNER_UNGUARDED, &plan->syslog));
     }
     TRY(plan_otlp_zipkin_listeners(given, plan, p));
-    TRY(planner_check_tls_api_listener(p, "loki-tls", given->loki_tls, &plan->loki_tls));
-    return planner_check_tls_listener(p, "syslog-tls", given->syslog_tls, p->given.tls_clients,
+    TRY(planner_parse_tls_api_listener(p, "loki-tls", given->loki_tls, &plan->loki_tls));
+    return planner_parse_tls_listener(p, "syslog-tls", given->syslog_tls, p->given.tls_clients,
                                       &plan->syslog_tls);
 }
 

@@ -111,7 +111,7 @@ static enum err plan_nats_websocket(const struct queue_settings *given, struct n
     }
     cfg->websocket_tls = given->websocket_tls;
     cfg->origins = given->origins;
-    return planner_check_listen_address(p, "nats-websocket", given->websocket,
+    return planner_parse_listen_address(p, "nats-websocket", given->websocket,
                                         listener_auth_kind(cfg), &cfg->websocket);
 }
 
@@ -143,11 +143,11 @@ static enum err plan_nats_listeners(const void *settings, void *dest, struct pla
     cfg->limits = given->limits;
     TRY(check_nats_limits(&cfg->limits, p));
     TRY(plan_nats_tls(given, cfg, p));
-    TRY(planner_check_listen_address(p, "nats", text, listener_auth_kind(cfg), &cfg->addr));
+    TRY(planner_parse_listen_address(p, "nats", text, listener_auth_kind(cfg), &cfg->addr));
     /* The default monitoring port is opened only if the NATS listener also uses its default
      * address. */
     if (has_monitor && (given->monitor != NULL || given->addr == NULL)) {
-        TRY(planner_check_listen_address(p, "nats-monitor", monitor, PLANNER_TOKENS,
+        TRY(planner_parse_listen_address(p, "nats-monitor", monitor, PLANNER_TOKENS,
                                          &cfg->monitor));
     }
     plan->has_tls = cfg->tls != NATS_TLS_OFF;

@@ -48,20 +48,20 @@ static enum err plan_zookeeper_settings(const void *settings, void *dest, struct
     plan->limits.clients_per_address = (uint32_t)given->clients;
     plan->cfg = (struct zookeeper_cfg){
         .super_digest = given->super, .users_file = given->users, .words = given->words};
-    TRY(planner_check_listen_address(p, "zookeeper", text, PLANNER_UNGUARDED, &plan->cfg.addr));
+    TRY(planner_parse_listen_address(p, "zookeeper", text, PLANNER_UNGUARDED, &plan->cfg.addr));
     if (given->advertise != NULL) {
         TRY(planner_check_advertised_address(p, "zookeeper-advertise", given->advertise,
                                              p->cluster->node.zookeeper_advertised));
     }
     return given->commands != NULL
-               ? planner_check_listen_address(p, "zookeeper-commands", given->commands,
+               ? planner_parse_listen_address(p, "zookeeper-commands", given->commands,
                                               PLANNER_UNGUARDED, &plan->cfg.commands)
                : ERR_OK;
 }
 
 static enum err plan_tls_listener(const void *settings, void *plan, struct planner *p)
 {
-    return planner_check_tls_listener(
+    return planner_parse_tls_listener(
         p, "zookeeper-tls", ((const struct zookeeper_settings *)settings)->tls,
         p->given.tls_clients, &((struct zookeeper_resolved_config *)plan)->cfg.secure);
 }
