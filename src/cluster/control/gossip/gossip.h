@@ -64,6 +64,6 @@ struct gossip_wait {
     clk_ns deadline;
 };
 
-void gossip_wait(struct gossip *gossip, struct gossip_wait *wait);
+void gossip_wait_for_write_acks(struct gossip *gossip, struct gossip_wait *wait);
 
 #endif

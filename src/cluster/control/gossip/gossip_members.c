@@ -24,7 +24,7 @@ struct member_table_read {
     bool is_whole;
 };
 
-static enum err collect_member(void *context, const struct member *member)
+static enum err mark_node_as_member(void *context, const struct member *member)
 {
     struct member_table_read *call = context;
     if (member->node <= NODE_ID_MAX) {
@@ -37,7 +37,8 @@ static void on_member_table_read(struct node_reading *reading, enum err err,
                                  const struct node_snapshot *snapshot)
 {
     struct member_table_read *call = CONTAINER_OF(reading, struct member_table_read, reading);
-    call->is_whole = err == ERR_OK && member_each(snapshot->txn, collect_member, call) == ERR_OK;
+    call->is_whole =
+        err == ERR_OK && member_each(snapshot->txn, mark_node_as_member, call) == ERR_OK;
 }
 
 static void refresh_member_list(struct gossip *gossip)

@@ -203,7 +203,7 @@ void gossip_process_ack_waits(struct gossip *gossip, bool again)
     }
 }
 
-void gossip_wait(struct gossip *gossip, struct gossip_wait *wait)
+void gossip_wait_for_write_acks(struct gossip *gossip, struct gossip_wait *wait)
 {
     reset_on_new_incarnation(gossip);
     wait->number = ap_store_last_local_write_id(gossip->store).counter;

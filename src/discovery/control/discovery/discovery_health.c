@@ -141,5 +141,5 @@ void discovery_wait(struct node *node, struct gossip_wait *wait)
 {
     struct discovery *d = node_discovery(node);
     CHECK(d != NULL);
-    gossip_wait(d->gossip, wait);
+    gossip_wait_for_write_acks(d->gossip, wait);
 }

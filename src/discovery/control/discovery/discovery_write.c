@@ -155,7 +155,7 @@ static void apply_ap_step(void *self)
         d == NULL ? ERR_STOPPING : discovery_apply_to_ap_store(d, &run->command, &run->result);
     run->wait.done = finish_ap_step_on_io_thread;
     if (run->err == ERR_OK) {
-        gossip_wait(d->gossip, &run->wait);
+        gossip_wait_for_write_acks(d->gossip, &run->wait);
     } else {
         finish_ap_step_on_io_thread(&run->wait);
     }

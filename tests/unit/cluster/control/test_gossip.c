@@ -70,7 +70,7 @@ static void do_write(struct controller_call *call)
         CHECK(err == ERR_OK);
     }
     call->wait.done = on_waited;
-    gossip_wait(call->gossip, &call->wait);
+    gossip_wait_for_write_acks(call->gossip, &call->wait);
 }
 
 static void write_and_wait(uint32_t node, uint32_t first, uint32_t count)
