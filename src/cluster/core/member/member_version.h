@@ -11,7 +11,7 @@ static inline struct bytes member_version_number(struct bytes version)
 }
 
 /* Returns an empty slice if the version has no commit. */
-static inline struct bytes member_version_commit(struct bytes version)
+static inline struct bytes member_version_git_commit(struct bytes version)
 {
     const size_t plus = bytes_find(version, '+');
     return bytes_from(version, plus < version.len ? plus + 1 : plus);

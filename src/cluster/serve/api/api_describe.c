@@ -44,7 +44,7 @@ static struct bytes member_build_commit(const struct member *member,
         peer->level < COUNT_OF(RELEASED)) {
         return bytes_of_str(RELEASED[peer->level]);
     }
-    return member_version_commit(member->version);
+    return member_version_git_commit(member->version);
 }
 
 void api_write_member(struct json_out *out, const struct member *member,
