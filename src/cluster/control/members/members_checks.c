@@ -16,7 +16,7 @@ bool members_owns_checks(const struct members *members, struct table_txn *txn, u
     return false;
 }
 
-static void queue_member_action(struct members *members, const struct judged *judged)
+static void queue_check_reassignment(struct members *members, const struct judged *judged)
 {
     if (members->found_count < MEMBERS_JUDGED_MAX) {
         members->found[members->found_count++] = *judged;
@@ -33,7 +33,8 @@ void members_checks_look(struct members *members, struct table_txn *txn)
             if (member_get(txn, owner, &member) == ERR_NOT_FOUND) {
                 /* This owner was never a member of this cluster: its checks came from a restored
                  * backup. */
-                queue_member_action(members, &(struct judged){.node = owner, .reassign = true});
+                queue_check_reassignment(members,
+                                         &(struct judged){.node = owner, .reassign = true});
             }
         }
     }
