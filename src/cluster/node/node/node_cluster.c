@@ -14,7 +14,7 @@ uint16_t node_kind(const struct node *node, uint16_t newer, uint16_t older)
     return machine_kind_level(node->cfg.machine, newer) <= node_level(node) ? newer : older;
 }
 
-static enum err read_level(void *context, struct table_txn *txn)
+static enum err read_active_feature_level(void *context, struct table_txn *txn)
 {
     return level_read_active(txn, context);
 }
@@ -22,7 +22,7 @@ static enum err read_level(void *context, struct table_txn *txn)
 enum err node_level_look(struct node *node, struct err_note *note)
 {
     uint32_t level = 0;
-    enum err err = store_look(node->store, META_GROUP, read_level, &level);
+    enum err err = store_look(node->store, META_GROUP, read_active_feature_level, &level);
     if (err == ERR_OK && level > LEVEL_NEWEST) {
         return err_note_set(note, ERR_MISMATCH,
                             "the cluster is at feature version %u, but this binary supports only "
