@@ -179,8 +179,9 @@ static void find_flapping_node(const struct problem_scan *scan, const struct mem
     /* A node that loses all its peers at once is probably at fault itself. */
     if (sources->status.peer_count > 1 && !is_any_peer_reachable(&sources->status)) {
         *history = (struct flapping_history){0};
-    } else if (flapping_observe(history, is_peer_reachable(&sources->status, member->node),
-                                loop_now(sources->controller.loop))) {
+    } else if (flapping_update_and_detect(history,
+                                          is_peer_reachable(&sources->status, member->node),
+                                          loop_now(sources->controller.loop))) {
         add_node_problem(
             scan, member,
             &(struct problem){.code = PROBLEM_NODE_FLAPPING,

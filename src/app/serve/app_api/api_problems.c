@@ -104,7 +104,7 @@ static void write_problem_fields(struct problem_list_response_builder *response,
     json_out_field_str(out, "id", id);
     json_out_field_str(out, "code", kind->name);
     json_out_field_str(out, "severity", problem_severity_name(problem->group_severity));
-    json_out_field_str(out, "kind", problem_subject_name(kind->subject));
+    json_out_field_str(out, "kind", problem_subject_kind_name(kind->subject));
     json_out_field_bytes(out, "subject", problem->subject);
     json_out_field_bytes(out, "part", problem->part);
     json_out_field_str(out, "since", since);

@@ -9,7 +9,7 @@ enum {
     FLAPPING_OUTAGES = 4 /* more than an upgrade and its rollback cause */
 };
 
-bool flapping_observe(struct flapping_history *history, bool is_reachable, clk_ns now)
+bool flapping_update_and_detect(struct flapping_history *history, bool is_reachable, clk_ns now)
 {
     if (is_reachable != history->was_reachable) {
         history->outages += history->is_in_outage ? 1 : 0;

@@ -16,6 +16,6 @@ struct flapping_history {
 };
 
 /* Records whether the node is reachable now. Returns true if the node is flapping. */
-bool flapping_observe(struct flapping_history *history, bool is_reachable, clk_ns now);
+bool flapping_update_and_detect(struct flapping_history *history, bool is_reachable, clk_ns now);
 
 #endif

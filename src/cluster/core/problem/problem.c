@@ -16,7 +16,7 @@ const char *problem_severity_name(enum problem_severity severity)
     return severity == PROBLEM_CRITICAL ? "critical" : "warning";
 }
 
-const char *problem_subject_name(enum problem_subject_kind subject)
+const char *problem_subject_kind_name(enum problem_subject_kind subject)
 {
     static const char *const NAMES[] = {"cluster", "node",        "service",
                                         "stream",  "certificate", "alerting"};

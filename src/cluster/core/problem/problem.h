@@ -125,7 +125,7 @@ problem_definition_of(const struct problem *problem)
 /* Returns "warning" or "critical". */
 const char *problem_severity_name(enum problem_severity severity);
 /* Returns "cluster", "node", "service", "stream", "certificate" or "alerting". */
-const char *problem_subject_name(enum problem_subject_kind subject);
+const char *problem_subject_kind_name(enum problem_subject_kind subject);
 /* Returns the parameter with this name, or NULL. */
 const struct problem_param *problem_param(const struct problem *problem, struct bytes name);
 /* Returns a hash of the code's name, the subject and the part. It is the same on all nodes. */

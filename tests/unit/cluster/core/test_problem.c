@@ -199,7 +199,7 @@ static bool is_flapping_after(const char *states)
     struct flapping_history history = {0};
     bool is_flapping = false;
     for (size_t i = 0; states[i] != '\0'; i++) {
-        is_flapping = flapping_observe(&history, states[i] == '-', CLK_S(5 * i));
+        is_flapping = flapping_update_and_detect(&history, states[i] == '-', CLK_S(5 * i));
     }
     return is_flapping;
 }
