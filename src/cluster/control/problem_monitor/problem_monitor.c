@@ -187,7 +187,7 @@ static void merge_problems_of_all_nodes(struct problem_monitor *monitor, clk_ns 
     problem_list_group_by_root_cause(listed);
 }
 
-static void publish_list(struct problem_monitor *monitor, const struct problem_list *listed)
+static void publish_problem_list(struct problem_monitor *monitor, const struct problem_list *listed)
 {
     mutex_lock(&monitor->lock);
     problem_list_clear(&monitor->listed);
@@ -203,7 +203,7 @@ static void publish_list(struct problem_monitor *monitor, const struct problem_l
     mutex_unlock(&monitor->lock);
 }
 
-static void run_round(struct loop_timer *timer)
+static void collect_and_publish_problems(struct loop_timer *timer)
 {
     struct problem_monitor *monitor = CONTAINER_OF(timer, struct problem_monitor, timer);
     const clk_ns now = loop_now(monitor->controller.loop);
@@ -212,9 +212,10 @@ static void run_round(struct loop_timer *timer)
     collect_problems(monitor, now);
     send_report(monitor, now);
     merge_problems_of_all_nodes(monitor, now, &listed);
-    publish_list(monitor, &listed);
+    publish_problem_list(monitor, &listed);
     loop_timer_after(monitor->controller.loop, timer,
-                     clk_until_next_period(clk_wall_ms(), PROBLEM_ROUND), run_round);
+                     clk_until_next_period(clk_wall_ms(), PROBLEM_ROUND),
+                     collect_and_publish_problems);
 }
 
 const struct problem_list *problems_current(const struct node *node)
@@ -248,7 +249,7 @@ static void open_monitor(struct controller *controller)
     monitor->handler.frame = on_report;
     node_frame_handler_set(controller->node, PEERS_FRAME_PROBLEMS, &monitor->handler);
     node_problem_monitor_set(controller->node, monitor);
-    loop_timer_after(controller->loop, &monitor->timer, 0, run_round);
+    loop_timer_after(controller->loop, &monitor->timer, 0, collect_and_publish_problems);
 }
 
 static void close_monitor(struct controller *controller)
