@@ -137,7 +137,7 @@ static void format_key_path(const struct node *node, char dest[KEY_PATH_MAX])
     (void)snprintf(dest, KEY_PATH_MAX, "%s/" TOKEN_CACHE_KEY_FILE, node_config(node)->data_dir);
 }
 
-static enum err create_key_file(const char *path, struct err_note *note)
+static enum err create_key_file_if_missing(const char *path, struct err_note *note)
 {
     struct secret_ring ring = {0};
     enum err err = secret_file_read(path, &ring, note);
@@ -168,7 +168,7 @@ enum err token_cache_ensure_node_key_file(const struct node *node, struct err_no
 {
     char path[KEY_PATH_MAX];
     format_key_path(node, path);
-    return create_key_file(path, note);
+    return create_key_file_if_missing(path, note);
 }
 
 bool token_cache_matches_node_key(const struct node *node, struct bytes field)
@@ -186,7 +186,7 @@ enum err token_cache_offsite_token(const char *data_dir, char dest[SECRET_TEXT_M
     char path[PATH_MAX];
     struct secret_ring ring = {0};
     (void)snprintf(path, sizeof(path), "%s/" OFFSITE_TOKEN_FILE, data_dir);
-    TRY(create_key_file(path, note));
+    TRY(create_key_file_if_missing(path, note));
     TRY(secret_file_read(path, &ring, note));
     secret_format(&ring.at[0], dest);
     secret_forget(&ring);
@@ -229,7 +229,7 @@ enum err token_cache_service_telemetry_key(const struct node *node, struct bytes
     return derive_service_telemetry_key(node, service, dest);
 }
 
-struct bytes token_cache_telemetry_key_service(const struct node *node, struct bytes key)
+struct bytes token_cache_service_of_telemetry_key(const struct node *node, struct bytes key)
 {
     const struct bytes service = bytes_of(key.data, bytes_find(key, '.'));
     char wanted[TOKEN_CACHE_SENDER_MAX];

@@ -22,6 +22,6 @@ ERR_CHECKED enum err token_cache_service_telemetry_key(const struct node *node,
                                                        char dest[TOKEN_CACHE_SENDER_MAX]);
 /* Returns the service's name, borrowed from `key`, or an empty slice if `key` is not a sender key
  * of this node. Reads the node's key file unless `key` is empty. */
-struct bytes token_cache_telemetry_key_service(const struct node *node, struct bytes key);
+struct bytes token_cache_service_of_telemetry_key(const struct node *node, struct bytes key);
 
 #endif

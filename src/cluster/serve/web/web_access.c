@@ -448,7 +448,7 @@ static bool has_valid_telemetry_key(const struct web_ask *request)
         return false;
     }
     const struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
-    return token_cache_telemetry_key_service(request->frontend->web->node, key).len > 0;
+    return token_cache_service_of_telemetry_key(request->frontend->web->node, key).len > 0;
 }
 
 void web_admit(const struct web_ask *request)

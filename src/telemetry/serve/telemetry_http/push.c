@@ -382,7 +382,7 @@ static struct bytes sender_name_for_quota(const struct web_ask *request)
 {
     const struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
     const struct bytes service =
-        token_cache_telemetry_key_service(request->frontend->web->node, key);
+        token_cache_service_of_telemetry_key(request->frontend->web->node, key);
     return service.len > 0 ? service : web_registrar(request->http).principal;
 }
 
