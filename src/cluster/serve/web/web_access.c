@@ -432,7 +432,7 @@ static bool refuse_before_body(const struct web_ask *request)
     return true;
 }
 
-static void run_handler(const struct web_ask *request)
+static void run_handler_or_read_body(const struct web_ask *request)
 {
     if (!request->http->head_only) {
         request->route->handle(request);
@@ -459,17 +459,17 @@ void web_admit(const struct web_ask *request)
         return;
     }
     if (has_valid_telemetry_key(request)) {
-        run_handler(request);
+        run_handler_or_read_body(request);
         return;
     }
     if (table != NULL && (!access_is_on(table) ||
                           (is_open && token_cache_unmet(request->frontend->web->edge) != NULL))) {
         if (!web_refuse_remote_caller(request) &&
             (request->route->resource != ACCESS_FLEET || !reject_if_route_not_permitted(request))) {
-            run_handler(request);
+            run_handler_or_read_body(request);
         }
     } else if (is_open && (table != NULL || !is_unauthenticated_remote(request))) {
-        run_handler(request);
+        run_handler_or_read_body(request);
     } else if (table == NULL || web_caller(request->http) == NULL) {
         if (!request->caught_up) {
             web_catch_up(request); /* another node may have created the token a moment ago */
@@ -479,6 +479,6 @@ void web_admit(const struct web_ask *request)
             refuse_unknown_token(request);
         }
     } else if (!reject_if_route_not_permitted(request)) {
-        run_handler(request);
+        run_handler_or_read_body(request);
     }
 }

@@ -26,7 +26,7 @@ static void on_ever_deployed_read(struct node_reading *reading, enum err err,
 
 /* Returns ERR_EXISTS if a service was ever deployed, ERR_OK if not, or another error if the state
  * cannot be read. */
-static enum err check_ever_deployed(const struct web_ask *request)
+static enum err fail_if_ever_deployed(const struct web_ask *request)
 {
     const struct node_call call = web_call(request->http);
     struct has_ever_deployed_lookup use = {.reading.done = on_ever_deployed_read,
@@ -53,7 +53,7 @@ bool web_has_offsite_token(const struct http_request *request)
            token_cache_offsite_token_matches(web->node, token);
 }
 
-static bool has_node_key(const struct web_ask *request)
+static bool has_node_key_or_offsite_token(const struct web_ask *request)
 {
     struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_KEY));
     return token_cache_matches_node_key(request->frontend->web->node, key) ||
@@ -62,7 +62,7 @@ static bool has_node_key(const struct web_ask *request)
 
 bool web_has_node_key_or_cluster_secret(const struct web_ask *request)
 {
-    return has_node_key(request) || web_has_cluster_secret(request);
+    return has_node_key_or_offsite_token(request) || web_has_cluster_secret(request);
 }
 
 bool web_is_backup_with_node_key(const struct web_ask *request)
@@ -74,7 +74,7 @@ bool web_is_backup_with_node_key(const struct web_ask *request)
             strcmp(route, "/v1/fleet/archives/*") == 0 ||
             (strcmp(route, "/v1/flotilla/groups/*") == 0 &&
              bytes_eq_str(behind_id, "/snapshot"))) &&
-           has_node_key(request);
+           has_node_key_or_offsite_token(request);
 }
 
 enum admit_who web_admitted_as(const struct web_ask *request)
@@ -87,13 +87,13 @@ enum admit_who web_admitted_as(const struct web_ask *request)
 bool web_may_bring_services(const struct web_ask *request)
 {
     return web_has_node_key_or_cluster_secret(request) ||
-           (web_asks(request) && check_ever_deployed(request) == ERR_EXISTS);
+           (web_asks(request) && fail_if_ever_deployed(request) == ERR_EXISTS);
 }
 
 bool web_refuse_takeover(const struct web_ask *request)
 {
     const enum err err =
-        web_admitted_as(request) == ADMIT_STRANGER ? check_ever_deployed(request) : ERR_OK;
+        web_admitted_as(request) == ADMIT_STRANGER ? fail_if_ever_deployed(request) : ERR_OK;
     if (err == ERR_EXISTS) {
         web_refuse_status(request->frontend, request->http, 403, "may_not_deploy",
                           "this operation controls which code runs on the nodes: " WEB_AS_OWNER);

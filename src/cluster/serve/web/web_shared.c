@@ -205,7 +205,7 @@ static void send_body(struct web_shared *shared, struct web_cached_body *body)
 
 /* ---- building a body ------------------------------------------------------------------------- */
 
-enum err web_shared_set_sort_key(struct web_shared *shared, size_t from, double rank)
+enum err web_shared_add_sortable_item(struct web_shared *shared, size_t from, double rank)
 {
     const struct buf *text = &shared->body->text;
     from += text->data[from] == ',' ? 1 : 0;

@@ -64,7 +64,8 @@ void web_shared_answer(struct web_shared *shared, const struct web_ask *request,
 /* Sets the sort rank of the array item that was just written; `from` is the buffer length before
  * the item. The finished body lists its items in order of rank. Call from write() after each item,
  * and only if the body is a single array. Can fail with ERR_TOO_LARGE. */
-ERR_CHECKED enum err web_shared_set_sort_key(struct web_shared *shared, size_t from, double rank);
+ERR_CHECKED enum err web_shared_add_sortable_item(struct web_shared *shared, size_t from,
+                                                  double rank);
 /* Adds a header to every response that uses this body. Call from write(). The strings of `field`
  * must stay valid forever. */
 void web_shared_remark(struct web_shared *shared, struct http_field field);

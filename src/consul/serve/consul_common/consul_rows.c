@@ -183,8 +183,8 @@ enum err consul_row_end(struct consul_read *read, struct consul_view *view,
         *view->out = row->before;
         view->out->to->len = row->from;
     } else if (err == ERR_OK && read->is_ordered) {
-        err = web_shared_set_sort_key(read->shared, row->from,
-                                      distance_to_near_node(read, view->txn, member));
+        err = web_shared_add_sortable_item(read->shared, row->from,
+                                           distance_to_near_node(read, view->txn, member));
     }
     return err;
 }
