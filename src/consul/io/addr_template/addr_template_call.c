@@ -224,7 +224,7 @@ static enum err call_unique(struct function_call *call)
 }
 
 /* Adds `number` to an address, wrapping around at the ends of the address space. */
-static void add_to_address(struct addr_interface_address *entry, int64_t number)
+static void add_offset_to_address(struct addr_interface_address *entry, int64_t number)
 {
     unsigned carry = 0;
     for (size_t i = 0; i < entry->len; i++) {
@@ -241,7 +241,7 @@ static void add_to_address(struct addr_interface_address *entry, int64_t number)
 static void set_host_part(struct addr_interface_address *entry, int64_t number)
 {
     struct addr_interface_address host = {.len = entry->len};
-    add_to_address(&host, number);
+    add_offset_to_address(&host, number);
     struct addr_interface_address overflow = host;
     addr_clear_host_bits(&overflow, entry->bits);
     addr_clear_host_bits(entry, entry->bits);
@@ -259,7 +259,7 @@ static enum err call_address_arithmetic(struct function_call *call)
     for (size_t i = 0; i < call->list.count; i++) {
         struct addr_interface_address *entry = &call->list.at[i];
         if (bytes_eq_nocase(operation, BYTES_LITERAL("address"))) {
-            add_to_address(entry, number);
+            add_offset_to_address(entry, number);
         } else if (bytes_eq_nocase(operation, BYTES_LITERAL("network"))) {
             set_host_part(entry, number);
         } else if (bytes_eq_nocase(operation, BYTES_LITERAL("mask")) &&
