@@ -29,7 +29,8 @@ static void check_round_trip(json_t *entries)
     json_t *again = json_object();
     buf_init(&text, 1024 * 1024);
     if (json_in_write(root, &text) == ERR_OK) {
-        CHECK(agent_entries_parse(again, buf_bytes(&text), &is_complete, &note) == ERR_OK);
+        CHECK(agent_entries_parse_store_file(again, buf_bytes(&text), &is_complete, &note) ==
+              ERR_OK);
         CHECK(is_complete && json_equal(entries, again));
     }
     buf_done(&text);
@@ -46,8 +47,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     const char *key = NULL;
     json_t *entry = NULL;
     json_t *entries = json_object();
-    enum err err =
-        agent_entries_parse(entries, bytes_of(data, bytes_find(input, 0)), &is_complete, &note);
+    enum err err = agent_entries_parse_store_file(entries, bytes_of(data, bytes_find(input, 0)),
+                                                  &is_complete, &note);
     CHECK(err == ERR_OK || (note.text[0] != '\0' && !is_complete));
     json_object_foreach(entries, key, entry)
     {

@@ -17,9 +17,9 @@ static void import_catalog_entries_to_store(struct agent *agent, json_t *entries
         struct bytes service = agent_entry_text(entry, "service");
         const json_t *parent = agent_store_find(agent, false, service);
         /* The files define all checks of their services, except for maintenance. */
-        bool is_orphan =
-            service.len > 0 && (parent == NULL || (agent_entry_has_flag(parent, "file") &&
-                                                   !agent_is_maintenance(agent_key_id(key))));
+        bool is_orphan = service.len > 0 &&
+                         (parent == NULL || (agent_entry_has_flag(parent, "file") &&
+                                             !agent_is_maintenance_check_id(agent_key_id(key))));
         if (is_orphan || agent_key_id(key).len == 0 ||
             json_object_get(agent->store.entries, key) != NULL ||
             agent_sync_was_defined_at_start(agent->syncer, key)) {
@@ -45,7 +45,7 @@ static void adopt_check(json_t *to, json_t *row)
     } else if (bytes_eq_str(type, "ttl") || bytes_eq_str(type, "alias")) {
         json_t *body = json_copy(json_object_get(row, "Definition"));
         (void)json_object_update_missing(body, row);
-        enum err err = agent_entries_decode(to, body, true, &note);
+        enum err err = agent_entries_add_from_json(to, body, true, &note);
         (void)err; /* the check stays in the catalog without a copy */
         json_decref(body);
     }
@@ -64,7 +64,7 @@ static void adopt_services_or_checks(struct agent *agent, struct bytes answer, b
         if (of_checks) {
             adopt_check(entries, row);
         } else {
-            err = agent_entries_decode(entries, row, false, &note);
+            err = agent_entries_add_from_json(entries, row, false, &note);
         }
     }
     /* import_checks_from_catalog_list keeps the name of whatever could not be read here */

@@ -81,7 +81,8 @@ static bool catalog_has_entry(const json_t *listed, const char *key, const json_
     char parent[AGENT_KEY_MAX];
     bool is_probed =
         json_object_get(body, "Interval") != NULL && json_object_get(body, "TTL") == NULL;
-    bool is_omitted = service.len > 0 && !is_probed && !agent_is_maintenance(agent_key_id(key));
+    bool is_omitted =
+        service.len > 0 && !is_probed && !agent_is_maintenance_check_id(agent_key_id(key));
     return json_object_get(listed, is_omitted ? agent_store_key(false, service, parent) : key) !=
            NULL;
 }
@@ -104,7 +105,8 @@ static bool was_service_reaped(const struct agent *agent, struct bytes id, struc
 }
 
 /* Handles an entry that the catalog lacks. */
-static void handle_missing_entry(struct agent *agent, const char *key, struct arena *arena)
+static void reregister_or_drop_missing_entry(struct agent *agent, const char *key,
+                                             struct arena *arena)
 {
     json_t *entry = agent_store_find(agent, agent_key_is_check(key), agent_key_id(key));
     if (entry == NULL) {
@@ -166,7 +168,7 @@ void agent_reconcile_with_catalog(struct agent *agent, struct bytes listing)
         }
     }
     JSON_IN_FOREACH (name, missing) {
-        handle_missing_entry(agent, json_string_value(name), &arena);
+        reregister_or_drop_missing_entry(agent, json_string_value(name), &arena);
         arena_reset(&arena);
     }
     if (agent->store.is_complete && agent_now_ms(agent) >= agent->store.sweep_ms) {
@@ -255,7 +257,8 @@ static json_t *catalog_service_body(struct agent_store *store, struct bytes id, 
     json_t *body = json_copy(json_object_get(service, "body"));
     json_t *checks = json_array();
     AGENT_STORE_FOREACH (store, key, entry) {
-        if (agent_entry_is_check_of(entry, id) && !agent_is_maintenance(agent_key_id(key)) &&
+        if (agent_entry_is_check_of(entry, id) &&
+            !agent_is_maintenance_check_id(agent_key_id(key)) &&
             json_array_size(checks) < REGISTRY_CHECKS_MAX) {
             (void)json_array_append(checks, json_object_get(entry, "body"));
             (void)json_array_append(store->sent, entry);
@@ -304,7 +307,7 @@ static void catalog_send_entry(struct agent *agent, const char *key, json_t *ent
         body = json_pack("{ss so}", "Node", agent->conf->config.cluster.name,
                          is_check ? "CheckID" : "ServiceID",
                          agent_json_string_from_bytes(agent_key_id(key)));
-    } else if (is_check && agent_is_maintenance(agent_key_id(key))) {
+    } else if (is_check && agent_is_maintenance_check_id(agent_key_id(key))) {
         text->len = build_maintenance_request_url(entry, text) == ERR_OK ? text->len : 0;
     } else {
         CHECK_OK(buf_printf(text, "/v1/agent/%s/register", is_check ? "check" : "service"));

@@ -61,7 +61,7 @@ static void tcp_client_send_response(struct dns_tcp_client *client, struct bytes
 
 /* ---- queries --------------------------------------------------------------------------------- */
 
-static void finish_lookup(struct agent_dns_query *lookup, struct bytes answer)
+static void respond_to_dns_query(struct agent_dns_query *lookup, struct bytes answer)
 {
     struct udp_socket *udp = &lookup->agent->dns.udp;
     if (lookup->client != NULL) {
@@ -74,16 +74,16 @@ static void finish_lookup(struct agent_dns_query *lookup, struct bytes answer)
     mem_free(lookup);
 }
 
-static void finish_lookup_with_code(struct agent_dns_query *lookup, enum dnsmsg_rcode code,
-                                    uint16_t flags)
+static void respond_to_dns_query_with_rcode(struct agent_dns_query *lookup, enum dnsmsg_rcode code,
+                                            uint16_t flags)
 {
     uint8_t message[DNSMSG_PLAIN_MAX];
-    finish_lookup(lookup, dns_relay_empty_response(&lookup->query, code, flags, message));
+    respond_to_dns_query(lookup, dns_relay_empty_response(&lookup->query, code, flags, message));
 }
 
 static void on_recursor_response(struct dns_forward_request *forward, struct bytes response)
 {
-    finish_lookup(CONTAINER_OF(forward, struct agent_dns_query, forward), response);
+    respond_to_dns_query(CONTAINER_OF(forward, struct agent_dns_query, forward), response);
 }
 
 static void on_server_dns_response(struct agent_rpc *rpc, enum err err)
@@ -98,18 +98,18 @@ static void on_server_dns_response(struct agent_rpc *rpc, enum err err)
         return;
     }
     if (!has_answer) {
-        finish_lookup_with_code(
+        respond_to_dns_query_with_rcode(
             lookup, err == ERR_OK && rpc->fetch.status == 403 ? DNSMSG_REFUSED : DNSMSG_SERVFAIL,
             0);
     } else if (answer.len > lookup->max) {
-        finish_lookup_with_code(lookup, DNSMSG_NOERROR, DNSMSG_TC);
+        respond_to_dns_query_with_rcode(lookup, DNSMSG_NOERROR, DNSMSG_TC);
     } else {
-        finish_lookup(lookup, answer);
+        respond_to_dns_query(lookup, answer);
     }
 }
 
 /* Sends a valid query to the agent's recursors or to a server. */
-static void forward_lookup(struct agent_dns_query *lookup, struct bytes message)
+static void forward_dns_query(struct agent_dns_query *lookup, struct bytes message)
 {
     struct agent *agent = lookup->agent;
     lookup->forward = (struct dns_forward_request){
@@ -171,15 +171,15 @@ static bool handle_dns_query(struct agent *agent, struct bytes message,
     bool is_full = ++agent->dns.lookup_count > LOOKUPS_MAX;
     if (code != DNSMSG_NOERROR || is_full ||
         (!is_known && !net_set_has(&agent->dns.private_networks, &peer))) {
-        finish_lookup_with_code(lookup,
-                                code != DNSMSG_NOERROR ? code
-                                : is_full              ? DNSMSG_SERVFAIL
-                                                       : DNSMSG_REFUSED,
-                                0);
+        respond_to_dns_query_with_rcode(lookup,
+                                        code != DNSMSG_NOERROR ? code
+                                        : is_full              ? DNSMSG_SERVFAIL
+                                                               : DNSMSG_REFUSED,
+                                        0);
         return true;
     }
     lookup->is_admitted = is_near || agent->conf->config.cluster.insecure_clients;
-    forward_lookup(lookup, message);
+    forward_dns_query(lookup, message);
     return true;
 }
 

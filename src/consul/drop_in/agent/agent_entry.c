@@ -141,8 +141,8 @@ void agent_entries_add_check(json_t *to, const struct registry_check *check)
     (void)json_object_set_new(to, agent_store_key(true, check->id, key), entry);
 }
 
-static enum err entries_decode_check(json_t *to, const json_t *body, struct arena *arena,
-                                     struct err_note *note)
+static enum err entries_add_check_from_json(json_t *to, const json_t *body, struct arena *arena,
+                                            struct err_note *note)
 {
     struct registry_check check;
     const char *reason = NULL;
@@ -160,8 +160,8 @@ static enum err entries_decode_check(json_t *to, const json_t *body, struct aren
     return ERR_OK;
 }
 
-static enum err entries_decode_service(json_t *to, const json_t *body, struct arena *arena,
-                                       struct err_note *note)
+static enum err entries_add_service_from_json(json_t *to, const json_t *body, struct arena *arena,
+                                              struct err_note *note)
 {
     struct consul_registration found = {.arena = arena, .level = LEVEL_NEWEST};
     char key[AGENT_KEY_MAX];
@@ -193,12 +193,13 @@ static enum err entries_decode_service(json_t *to, const json_t *body, struct ar
     return ERR_OK;
 }
 
-enum err agent_entries_decode(json_t *to, const json_t *body, bool is_check, struct err_note *note)
+enum err agent_entries_add_from_json(json_t *to, const json_t *body, bool is_check,
+                                     struct err_note *note)
 {
     struct arena arena;
     arena_init(&arena, 4096, AGENT_DECODED_MAX);
-    enum err err = is_check ? entries_decode_check(to, body, &arena, note)
-                            : entries_decode_service(to, body, &arena, note);
+    enum err err = is_check ? entries_add_check_from_json(to, body, &arena, note)
+                            : entries_add_service_from_json(to, body, &arena, note);
     arena_done(&arena);
     return err;
 }
@@ -212,8 +213,8 @@ static bool entry_key_is_valid(const char *key)
            strcmp(key, agent_store_key(agent_key_is_check(key), agent_key_id(key), valid)) == 0;
 }
 
-enum err agent_entries_parse(json_t *to, struct bytes text, bool *ret_complete,
-                             struct err_note *note)
+enum err agent_entries_parse_store_file(json_t *to, struct bytes text, bool *ret_complete,
+                                        struct err_note *note)
 {
     static const char *const DISCARDED[] = {"tell", "seen", "since_ms", "refused", "retry_ms"};
     json_t *root = NULL;
@@ -263,7 +264,7 @@ bool agent_entry_decode_check(const json_t *entry, struct arena *arena,
     struct err_note note = {{0}};
     const char *reason = NULL;
     const json_t *body = json_object_get(entry, "body");
-    bool runs = !agent_is_maintenance(agent_entry_text(body, "CheckID"));
+    bool runs = !agent_is_maintenance_check_id(agent_entry_text(body, "CheckID"));
     if (body == NULL || consul_decode_check(body, runs, arena, &check, &note) != ERR_OK) {
         return false;
     }

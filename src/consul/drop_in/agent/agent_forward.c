@@ -78,7 +78,7 @@ static bool is_handled_by_agent_itself(const struct http_request *request)
 
 /* Sets the agent token or the default token, for the lifetime of the process. The default token
  * also serves as the agent token if no agent token is set. */
-static enum err set_agent_token(struct agent *agent, const struct http_request *request)
+static enum err set_agent_or_default_token(struct agent *agent, const struct http_request *request)
 {
     struct bytes which = bytes_from(request->path, TOKEN_PATH.len);
     bool is_default = is_name_in_list(which, "default,acl_token");
@@ -113,7 +113,7 @@ static enum err set_agent_token(struct agent *agent, const struct http_request *
 
 /* Returns whether a join request can be answered. Waits for the node's registration, so that the
  * client finds the agent in the member list afterwards. */
-static bool has_agent_joined(void *self)
+static bool has_joined_or_is_stopping(void *self)
 {
     const struct agent *agent = self;
     return agent->step == AGENT_JOINED || agent->stopping;
@@ -124,7 +124,7 @@ static enum err handle_join_request(struct agent *agent, struct http_request *re
     struct bytes address = {NULL, 0};
     TRY(http_percent_decode(bytes_from(request->path, JOIN_PATH.len), HTTP_PLUS_IS_PLUS,
                             request->arena, &address));
-    return agent_sync_handle_join(agent->syncer, request, address, has_agent_joined);
+    return agent_sync_handle_join(agent->syncer, request, address, has_joined_or_is_stopping);
 }
 
 static void run_local_command(struct agent *agent, struct http_request *request)
@@ -140,7 +140,7 @@ static void run_local_command(struct agent *agent, struct http_request *request)
             return;
         }
     } else if (bytes_has_prefix(request->path, TOKEN_PATH)) {
-        err = set_agent_token(agent, request);
+        err = set_agent_or_default_token(agent, request);
     } else {
         agent_stop(agent, true);
         if (agent->leave_request == NULL) {
@@ -250,7 +250,7 @@ static void on_client_disconnected(struct http_request *request)
 
 /* Returns how long a blocking query may wait for a change, or 0 if the request is not a blocking
  * query. */
-static clk_ns blocking_query_wait(const struct http_request *request)
+static clk_ns blocking_query_timeout(const struct http_request *request)
 {
     struct bytes text = {NULL, 0};
     uint64_t ms = 0;
@@ -319,7 +319,7 @@ void agent_forward(struct agent *agent, struct http_request *request)
         }
         return;
     }
-    clk_ns wait = blocking_query_wait(request);
+    clk_ns wait = blocking_query_timeout(request);
     size_t count = add_agent_headers(agent, request, fields);
     /* Setting a token requires the same permission as a reload, so the server is sent a reload
      * request to authorize. */

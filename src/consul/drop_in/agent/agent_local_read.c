@@ -130,7 +130,7 @@ static void write_service_health(struct local_read_request *read,
              agent_entry_is_check_of(entry, BYTES_LITERAL(""))) &&
             agent_entry_decode_check(entry, &read->arena, &check)) {
             status = check.status > status ? check.status : status;
-            in_maintenance = in_maintenance || agent_is_maintenance(check.id);
+            in_maintenance = in_maintenance || agent_is_maintenance_check_id(check.id);
             write_check_json(read, &check);
         }
     }

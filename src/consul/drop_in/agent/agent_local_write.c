@@ -139,8 +139,8 @@ static enum err authorize_change(const struct agent *agent, struct http_request 
 }
 
 /* Responds with an error and returns true, unless `err` is ERR_DENIED. */
-static bool respond_unless_denied(struct http_request *request, enum err err,
-                                  const struct err_note *note)
+static bool respond_with_error_unless_denied(struct http_request *request, enum err err,
+                                             const struct err_note *note)
 {
     if (err != ERR_DENIED) {
         uint16_t status = err == ERR_NOT_FOUND ? 404 : err == ERR_TOO_LARGE ? 413 : 400;
@@ -189,7 +189,7 @@ static enum err parse_registration_request(struct http_request *request,
     if (err != ERR_OK) {
         return err_note_wrap(note, err, "Request decode failed");
     }
-    err = agent_entries_decode(change->entries, body, is_check, note);
+    err = agent_entries_add_from_json(change->entries, body, is_check, note);
     json_decref(body);
     void *first = json_object_iter(change->entries);
     if (first != NULL && is_check) {
@@ -256,7 +256,7 @@ static void apply_local_change(struct agent *agent, struct http_request *request
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
         if (change->replaces.len > 0 && agent_entry_is_check_of(entry, change->replaces) &&
             json_object_get(change->entries, key) == NULL &&
-            !agent_is_maintenance(agent_key_id(key))) {
+            !agent_is_maintenance_check_id(agent_key_id(key))) {
             agent_store_remove(agent, key, from_catalog);
         }
     }
@@ -285,7 +285,7 @@ static bool commit_local_write(struct agent *agent, struct http_request *request
         agent_store_save(agent);
     }
     json_decref(change.entries);
-    return err == ERR_OK || respond_unless_denied(request, err, &note);
+    return err == ERR_OK || respond_with_error_unless_denied(request, err, &note);
 }
 
 /* True if the agent should not wait for a server. An agent that has yet to adopt its registrations
@@ -296,7 +296,7 @@ static bool has_no_server(const struct agent *agent)
            (agent->store.is_complete && (!agent->is_known || agent->server.len == 0));
 }
 
-void agent_local_write(struct agent *agent, struct http_request *request)
+void agent_forward_or_write_locally(struct agent *agent, struct http_request *request)
 {
     if (is_register_request(request) && !agent_store_has_capacity(agent, request->body.len)) {
         agent_sync_respond_error(request, 429, err_name(ERR_FULL),
@@ -357,7 +357,7 @@ static bool apply_ttl_update_locally(struct agent *agent, struct http_request *r
     }
     enum err err = authorize_service_or_check_id(agent, request, true, update.id, &note);
     if (err != ERR_OK) {
-        return respond_unless_denied(request, err, &note);
+        return respond_with_error_unless_denied(request, err, &note);
     }
     json_t *entry = agent_store_find(agent, true, update.id);
     if (json_object_get(json_object_get(entry, "body"), "TTL") == NULL) {

@@ -110,8 +110,8 @@ void agent_store_load_definitions(struct agent *agent)
     {
         struct err_note note = {{0}};
         json_t *entries = json_object();
-        if (agent_entries_decode(entries, json_object_get(entry, "body"), agent_key_is_check(key),
-                                 &note) == ERR_OK) {
+        if (agent_entries_add_from_json(entries, json_object_get(entry, "body"),
+                                        agent_key_is_check(key), &note) == ERR_OK) {
             agent_store_put(agent, entries, agent_entry_text(entry, "token"), "file");
         }
         json_decref(entries);
@@ -210,7 +210,8 @@ void agent_store_save(struct agent *agent)
 static enum err store_read(struct agent_store *store, const char *path, struct err_note *note)
 {
     TRY(file_read(path, &store->text, note));
-    return agent_entries_parse(store->entries, buf_bytes(&store->text), &store->is_complete, note);
+    return agent_entries_parse_store_file(store->entries, buf_bytes(&store->text),
+                                          &store->is_complete, note);
 }
 
 /* ---- operations ------------------------------------------------------------------------------ */
@@ -229,7 +230,8 @@ void agent_store_run_pending_work(struct agent *agent)
     agent_store_load_definitions(agent);
     while (!store_is_busy(store) && !list_empty(&store->writes)) {
         struct list *first = list_pop_front(&store->writes);
-        agent_local_write(agent, CONTAINER_OF(first, struct agent_queued_write, link)->request);
+        agent_forward_or_write_locally(
+            agent, CONTAINER_OF(first, struct agent_queued_write, link)->request);
     }
     if (agent->is_disconnected && store->probes_due) {
         store->probes_due = false;

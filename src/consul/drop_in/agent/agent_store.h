@@ -92,7 +92,7 @@ static inline struct bytes agent_key_id(const char *key)
     return bytes_of_str(strchr(key, '/') + 1);
 }
 
-static inline bool agent_is_maintenance(struct bytes check_id)
+static inline bool agent_is_maintenance_check_id(struct bytes check_id)
 {
     return registry_is_maintenance(check_id) || bytes_eq(check_id, REGISTRY_NODE_MAINTENANCE);
 }
@@ -117,12 +117,12 @@ const char *agent_key_from_listing(struct bytes name, char key[AGENT_KEY_MAX]);
 /* These functions add entries to the JSON object `to`. A service brings its checks. The decoding
  * function fails like consul_decode_service. */
 void agent_entries_add_check(json_t *to, const struct registry_check *check);
-ERR_CHECKED enum err agent_entries_decode(json_t *to, const json_t *body, bool is_check,
-                                          struct err_note *note);
+ERR_CHECKED enum err agent_entries_add_from_json(json_t *to, const json_t *body, bool is_check,
+                                                 struct err_note *note);
 /* Adds the entries in the text of the store's file to `to`. Fails with a note that names the first
  * fault, but still adds the entries that are well formed. */
-ERR_CHECKED enum err agent_entries_parse(json_t *to, struct bytes text, bool *ret_complete,
-                                         struct err_note *note);
+ERR_CHECKED enum err agent_entries_parse_store_file(json_t *to, struct bytes text,
+                                                    bool *ret_complete, struct err_note *note);
 /* These functions decode an entry, which may be NULL. They return false if the entry has no valid
  * body. The result borrows from the entry and `arena`. A check has its current status. */
 bool agent_entry_decode_service(const json_t *entry, struct arena *arena,
@@ -155,7 +155,7 @@ void agent_store_save(struct agent *agent);
 /* ---- clients: agent_local_write.c, agent_local_read.c ---------------------------------------- */
 
 /* Starts a write that has waited for its turn. */
-void agent_local_write(struct agent *agent, struct http_request *request);
+void agent_forward_or_write_locally(struct agent *agent, struct http_request *request);
 /* True if the request may use `entry` without a decision by the servers. */
 bool agent_request_may_use_entry(const struct agent *agent, struct http_request *request,
                                  const json_t *entry);
