@@ -22,7 +22,7 @@ enum {
 
 #define NAME_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_."
 
-void agent_conf_record_location(struct agent_conf *conf, const char *key, uint32_t line)
+void agent_conf_record_source_line(struct agent_conf *conf, const char *key, uint32_t line)
 {
     json_t *place = line > 0 ? json_sprintf("%s:%u", conf->source, line) : json_string("flags");
     /* A path that is not UTF-8 cannot be stored, but the line still can. */

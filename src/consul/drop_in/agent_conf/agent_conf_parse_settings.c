@@ -244,7 +244,7 @@ static enum err setting_apply(struct agent_conf *conf, const struct setting_spec
                               struct bytes text, uint32_t line, struct err_note *note)
 {
     const char *key = row->key != NULL ? row->key : row->flag;
-    agent_conf_record_location(conf, key, line);
+    agent_conf_record_source_line(conf, key, line);
     TRY(parse_setting_value(conf, row, text, note));
     agent_conf_clamp_value(conf, key);
     return ERR_OK;
@@ -350,7 +350,7 @@ static enum err apply_file_setting(struct agent_conf *conf, const struct setting
     }
     if (row->kind == AS_PAIRS) {
         void *field = (uint8_t *)conf + row->offset;
-        agent_conf_record_location(conf, row->key, value->line);
+        agent_conf_record_source_line(conf, row->key, value->line);
         TRY(agent_conf_read_string_map(value, *(json_t **)field, note));
         agent_conf_clamp_value(conf, row->key);
         return ERR_OK;
@@ -393,8 +393,8 @@ static enum err apply_flotilla_block(struct agent_conf *conf, const struct doc *
 
 /* Handles an unknown key. Consul has hundreds of keys and adds more in each version, so the key is
  * ignored with a warning, unless it is one typo away from a supported key. */
-static enum err handle_unknown_key(struct agent_conf *conf, const struct doc *value,
-                                   const char *path, struct err_note *note)
+static enum err ignore_key_or_reject_typo(struct agent_conf *conf, const struct doc *value,
+                                          const char *path, struct err_note *note)
 {
     for (size_t i = 0; i < SETTING_COUNT; i++) {
         const char *known = SETTINGS[i].key;
@@ -451,7 +451,7 @@ static enum err apply_settings_block(struct agent_conf *conf, const struct doc *
         err = value->null.len > 0 ? ERR_OK
               : row != NULL       ? apply_file_setting(conf, row, value, note)
               : is_block          ? apply_settings_block(conf, value, path, note)
-                                  : handle_unknown_key(conf, value, path, note);
+                                  : ignore_key_or_reject_typo(conf, value, path, note);
     }
     return err;
 }

@@ -468,7 +468,8 @@ static enum err agent_conf_plan_tls(struct agent_conf *conf, struct err_note *no
 
 /* Copies the contents of `list`, without the leading comma, to `*ret_text` and clears `list`. An
  * empty list leaves `*ret_text` unchanged. */
-static void move_list_to_setting(struct agent_conf *conf, struct buf *list, const char **ret_text)
+static void move_comma_list_to_setting(struct agent_conf *conf, struct buf *list,
+                                       const char **ret_text)
 {
     *ret_text =
         list->len > 0 ? agent_conf_copy_string(conf, bytes_from(buf_bytes(list), 1)) : *ret_text;
@@ -486,17 +487,17 @@ static enum err agent_conf_plan_dns(struct agent_conf *conf, struct err_note *no
                          conf->alt_domain != NULL ? "," : "",
                          conf->alt_domain != NULL ? conf->alt_domain : "");
     }
-    move_list_to_setting(conf, &list, &dns->domains);
+    move_comma_list_to_setting(conf, &list, &dns->domains);
     for (size_t i = 0; i < conf->recursors.count && err == ERR_OK; i++) {
         err = buf_printf(&list, ",%s", conf->recursors.at[i]);
     }
-    move_list_to_setting(conf, &list, &dns->recursors);
+    move_comma_list_to_setting(conf, &list, &dns->recursors);
     for (void *at = json_object_iter(conf->service_ttls); at != NULL && err == ERR_OK;
          at = json_object_iter_next(conf->service_ttls, at)) {
         err = buf_printf(&list, ",%s=%s", json_object_iter_key(at),
                          json_string_value(json_object_iter_value(at)));
     }
-    move_list_to_setting(conf, &list, &dns->service_ttls);
+    move_comma_list_to_setting(conf, &list, &dns->service_ttls);
     buf_done(&list);
     conf->has_dns_settings = conf->has_dns_settings || conf->domain != NULL ||
                              conf->alt_domain != NULL || dns->recursors != NULL ||

@@ -41,7 +41,7 @@ ERR_CHECKED enum err agent_conf_read_string_map(const struct doc *value, json_t 
 
 /* Records that `key` is set at `line` of conf->source, or by a flag if `line` is 0. This function
  * and the next four are defined in agent_conf_limits.c. */
-void agent_conf_record_location(struct agent_conf *conf, const char *key, uint32_t line);
+void agent_conf_record_source_line(struct agent_conf *conf, const char *key, uint32_t line);
 /* Adds a warning about the value of `key`, with the place that was recorded last for the key. */
 void agent_conf_warn(struct agent_conf *conf, const char *key, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

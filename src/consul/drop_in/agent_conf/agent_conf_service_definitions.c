@@ -171,13 +171,13 @@ static void clamp_check_field(struct agent_conf *conf, const struct definition_f
     uint64_t ms = 0;
     if (field->kind == FIELD_DURATION && text_parse_duration_ms(value->text, &ms) == ERR_OK &&
         ms > DURATION_MAX_H * UINT64_C(3600000)) {
-        agent_conf_record_location(conf, field->name, value->line);
+        agent_conf_record_source_line(conf, field->name, value->line);
         agent_conf_warn(conf, field->name, "%.*s is above the limit; using %dh",
                         BYTES_PRINT(value->text), DURATION_MAX_H);
         (void)json_object_set_new(to, field->name, json_sprintf("%dh", DURATION_MAX_H));
     } else if (field->kind == FIELD_NOTES && value->text.len > REGISTRY_NOTES_MAX) {
         struct bytes kept = text_truncate(value->text, REGISTRY_NOTES_MAX);
-        agent_conf_record_location(conf, field->name, value->line);
+        agent_conf_record_source_line(conf, field->name, value->line);
         agent_conf_warn(conf, field->name, "only the first %d bytes are used", REGISTRY_NOTES_MAX);
         (void)json_string_setn(json_object_get(to, field->name), (const char *)kept.data, kept.len);
     }
@@ -344,7 +344,7 @@ enum err agent_conf_add_definitions(struct agent_conf *conf, const struct doc *v
         enum err kept = err == ERR_OK ? store_definition(&self, body, is_check) : ERR_OK;
         if (kept == ERR_TOO_LARGE) {
             const char *key = is_check ? "check" : "service";
-            agent_conf_record_location(conf, key, one->line);
+            agent_conf_record_source_line(conf, key, one->line);
             agent_conf_warn(conf, key, "the definition is ignored: %s", note->text);
             note->text[0] = '\0';
         } else if (kept != ERR_OK) {
@@ -363,7 +363,7 @@ void agent_conf_define_watches(struct agent_conf *conf, const struct doc *value)
         json_t *watch = json_object();
         if (convert_block(&self, one, WATCH_FIELDS, watch) != ERR_OK ||
             agent_conf_watch_add(conf, watch, &note) != ERR_OK) {
-            agent_conf_record_location(conf, "watches", one->line);
+            agent_conf_record_source_line(conf, "watches", one->line);
             agent_conf_warn(conf, "watches", "the watch is ignored: %s", note.text);
         }
         json_decref(watch);

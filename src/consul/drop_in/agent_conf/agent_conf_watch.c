@@ -40,7 +40,7 @@ static struct bytes watch_string_field(const json_t *watch, const char *key)
     return json_in_text(json_object_get(watch, key));
 }
 
-static bool watch_list_has(const char *list, struct bytes name)
+static bool comma_list_contains(const char *list, struct bytes name)
 {
     struct bytes rest = bytes_of_str(list);
     for (struct bytes one; text_next_item(&rest, &one);) {
@@ -56,7 +56,7 @@ static enum err validate_watch_fields(json_t *watch, const struct watch_type *ty
 {
     for (void *at = json_object_iter(watch); at != NULL; at = json_object_iter_next(watch, at)) {
         struct bytes key = bytes_of_str(json_object_iter_key(at));
-        if (!watch_list_has(COMMON_KEYS, key) && !watch_list_has(type->keys, key)) {
+        if (!comma_list_contains(COMMON_KEYS, key) && !comma_list_contains(type->keys, key)) {
             return err_note_set(note, ERR_BAD_INPUT,
                                 "a watch of type %s does not accept \"%.*s\": remove the key",
                                 type->name, BYTES_PRINT(key));
@@ -169,7 +169,7 @@ enum err agent_conf_watch_add(struct agent_conf *conf, json_t *watch, struct err
 {
     struct bytes name = watch_string_field(watch, "type");
     size_t row = 0;
-    if (watch_list_has("connect_roots,connect_leaf,agent_service", name)) {
+    if (comma_list_contains("connect_roots,connect_leaf,agent_service", name)) {
         agent_conf_note_ignored(conf, name, "this type of watch is not supported");
         return ERR_OK;
     }
