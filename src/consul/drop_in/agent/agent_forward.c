@@ -374,8 +374,8 @@ void agent_on_request(struct http_request *request)
     } else if (path_has_prefix(request, "/v1/agent/monitor")) {
         agent_sync_respond_error(request, 404, "not_built",
                                  "an agent logs only to its standard error");
-    } else if (is_plain && !agent->reached_server && agent_sync_is_self_request(request)) {
-        agent_sync_describe_self(agent->conf, agent->plan, request);
+    } else if (is_plain && !agent->reached_server && agent_sync_is_self_or_members_get(request)) {
+        agent_sync_serve_self_or_members(agent->conf, agent->plan, request);
     } else if (is_plain && is_handled_by_agent_itself(request) &&
                agent_sync_authorize_locally(agent->conf, request) &&
                (!agent->reached_server || agent->conf->acl == AGENT_CONF_YES)) {

@@ -145,8 +145,8 @@ static void serve_request_before_cluster(struct http_request *request)
                      &(struct http_answer){.status = 200,
                                            .content_type = BYTES_LITERAL("application/json"),
                                            .body = bytes_of_str(leader ? "\"\"" : "[]")});
-    } else if (near && agent_sync_is_self_request(request)) {
-        agent_sync_describe_self(self->conf, self->plan, request);
+    } else if (near && agent_sync_is_self_or_members_get(request)) {
+        agent_sync_serve_self_or_members(self->conf, self->plan, request);
     } else if (near && request->method == HTTP1_METHOD_PUT &&
                bytes_has_prefix(path, BYTES_LITERAL(JOIN_PATH)) &&
                http_request_header(request, BYTES_LITERAL("Origin")).len == 0 &&
@@ -280,7 +280,7 @@ static enum err read_bootstrap_file(struct consul_server_mode_state *self, bool 
     bool has_node = access(node_file_path(self, "identity", path), F_OK) == 0;
     *ret_moved = has_node && strcmp(own, self->conf->config.cluster.peer_listen) != 0;
     if (err == ERR_OK || has_node) {
-        server_list_restore_cluster(&self->servers, &self->cluster);
+        server_list_set_running_cluster(&self->servers, &self->cluster);
         server_list_load(&self->servers, self->conf->config.cluster.data, &self->saved_servers);
         atomic_store(&self->runs, true);
     }

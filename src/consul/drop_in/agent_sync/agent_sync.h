@@ -83,12 +83,12 @@ bool agent_sync_authorize_locally(const struct agent_conf *conf,
                                   const struct http_request *request);
 /* Returns whether the request is a GET of /v1/agent/self or /v1/agent/members, which applications
  * poll to wait for an agent to start. */
-bool agent_sync_is_self_request(const struct http_request *request);
+bool agent_sync_is_self_or_members_get(const struct http_request *request);
 /* Responds to a request for /v1/agent/self or /v1/agent/members while no cluster is known, showing
  * this process as the only member. */
-void agent_sync_describe_self(const struct agent_conf *conf,
-                              const struct agent_conf_addresses_and_keys *plan,
-                              struct http_request *request);
+void agent_sync_serve_self_or_members(const struct agent_conf *conf,
+                                      const struct agent_conf_addresses_and_keys *plan,
+                                      struct http_request *request);
 
 enum {
     AGENT_SYNC_SETTINGS_MAX = 64 * 1024

@@ -24,7 +24,8 @@ enum {
 
 /* Writes the path of the file that lists the registered definitions. Returns false if the process
  * has no data directory. */
-static bool definitions_path(const struct agent_sync_thread_state *syncer, char path[PATH_MAX])
+static bool registered_definitions_file_path(const struct agent_sync_thread_state *syncer,
+                                             char path[PATH_MAX])
 {
     const char *dir = syncer->cfg.conf->data_dir;
     (void)snprintf(path, PATH_MAX, "%s/flotilla.defined", dir != NULL ? dir : "");
@@ -37,7 +38,8 @@ static void save_registered_definitions(const struct agent_sync_thread_state *sy
     struct err_note note = {{0}};
     struct buf text;
     buf_init(&text, REGISTERED_FILE_MAX);
-    if (definitions_path(syncer, path) && json_in_write(syncer->registered, &text) == ERR_OK &&
+    if (registered_definitions_file_path(syncer, path) &&
+        json_in_write(syncer->registered, &text) == ERR_OK &&
         agent_sync_replace_file_atomically(path, buf_bytes(&text), &note) != ERR_OK) {
         log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
     }
@@ -87,7 +89,8 @@ void agent_sync_definitions_open(struct agent_sync_thread_state *syncer)
     char path[PATH_MAX];
     struct buf text;
     buf_init(&text, REGISTERED_FILE_MAX);
-    if (!definitions_path(syncer, path) || file_read(path, &text, &syncer->last_error) != ERR_OK ||
+    if (!registered_definitions_file_path(syncer, path) ||
+        file_read(path, &text, &syncer->last_error) != ERR_OK ||
         json_in_parse(buf_bytes(&text), 1, &syncer->registered, &syncer->last_error) != ERR_OK ||
         !json_is_object(syncer->registered)) {
         json_decref(syncer->registered);
@@ -322,8 +325,8 @@ static enum err register_definition(struct agent_sync_thread_state *syncer, cons
 
 /* Registers the pending definitions whose keys start with `first` ('s' for services, 'c' for
  * checks). A rejected definition is logged once and does not stop the others. */
-static enum err register_all_definitions(struct agent_sync_thread_state *syncer, char first,
-                                         struct err_note *note)
+static enum err register_pending_definitions(struct agent_sync_thread_state *syncer, char first,
+                                             struct err_note *note)
 {
     enum err err = ERR_OK;
     for (void *at = json_object_iter(syncer->pending); at != NULL && err == ERR_OK;) {
@@ -383,10 +386,10 @@ bool agent_sync_apply_definitions(struct agent_sync_thread_state *syncer, struct
     }
     enum err err = syncer->first_token_due ? bootstrap_initial_token(syncer) : ERR_OK;
     if (err == ERR_OK) {
-        err = register_all_definitions(syncer, 's', note);
+        err = register_pending_definitions(syncer, 's', note);
     }
     if (err == ERR_OK) {
-        err = register_all_definitions(syncer, 'c', note);
+        err = register_pending_definitions(syncer, 'c', note);
     }
     if (err == ERR_OK) {
         err = deregister_obsolete(syncer, note);

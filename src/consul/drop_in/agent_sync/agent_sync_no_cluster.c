@@ -12,7 +12,7 @@ enum {
     SERF_PROTOCOL = 2
 };
 
-bool agent_sync_is_self_request(const struct http_request *request)
+bool agent_sync_is_self_or_members_get(const struct http_request *request)
 {
     /* Accept only localhost or an IP address as Host, to block DNS rebinding by web pages. */
     struct bytes host = text_host_of(http1_span_bytes(request->head->host, request->head_data));
@@ -49,9 +49,9 @@ static json_t *build_self_json(const struct agent_conf *conf,
                      "Meta", json_deep_copy(conf->meta));
 }
 
-void agent_sync_describe_self(const struct agent_conf *conf,
-                              const struct agent_conf_addresses_and_keys *plan,
-                              struct http_request *request)
+void agent_sync_serve_self_or_members(const struct agent_conf *conf,
+                                      const struct agent_conf_addresses_and_keys *plan,
+                                      struct http_request *request)
 {
     if (!agent_sync_authorize_locally(conf, request)) {
         agent_sync_respond_error(request, 403, err_name(ERR_DENIED), AGENT_SYNC_NOT_ADMITTED);

@@ -371,8 +371,8 @@ bool server_list_join_or_bootstrap(struct server_list *servers, clk_ns now,
     return decided;
 }
 
-void server_list_restore_cluster(struct server_list *servers,
-                                 const struct cluster_seed_addresses *cluster)
+void server_list_set_running_cluster(struct server_list *servers,
+                                     const struct cluster_seed_addresses *cluster)
 {
     (void)pthread_mutex_lock(&servers->lock);
     servers->cluster = *cluster;

@@ -116,7 +116,7 @@ uint32_t server_list_initial_member_id(struct bytes founders, const struct net_a
 bool server_list_join_or_bootstrap(struct server_list *servers, clk_ns now,
                                    struct cluster_seed_addresses *ret_cluster);
 /* Restores the cluster that a previous run decided on, and marks this server as running. */
-void server_list_restore_cluster(struct server_list *servers,
-                                 const struct cluster_seed_addresses *cluster);
+void server_list_set_running_cluster(struct server_list *servers,
+                                     const struct cluster_seed_addresses *cluster);
 
 #endif

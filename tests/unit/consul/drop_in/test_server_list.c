@@ -145,7 +145,7 @@ static void an_agent_learns_all_servers_from_one(void **state)
     struct server_list *agent = &rosters[SERVERS - 1];
     open_server_lists(3);
     server_list_init(agent, &(struct known_server){.expects = 0}, "dc1");
-    server_list_restore_cluster(&rosters[0], &(struct cluster_seed_addresses){"", ""});
+    server_list_set_running_cluster(&rosters[0], &(struct cluster_seed_addresses){"", ""});
     server_list_add(agent, &frontend, 1);
     for (size_t turn = 0; turn < 3; turn++) {
         greet_first_server(turn == 1 ? &rosters[1] : agent, &three, 1 + turn * CLK_S(5));
@@ -164,7 +164,7 @@ static void an_agent_also_learns_unreachable_servers(void **state)
     struct server_list *agent = &rosters[SERVERS - 1];
     open_server_lists(3);
     server_list_init(agent, &(struct known_server){.expects = 0}, "dc1");
-    server_list_restore_cluster(&rosters[0], &(struct cluster_seed_addresses){"", ""});
+    server_list_set_running_cluster(&rosters[0], &(struct cluster_seed_addresses){"", ""});
     server_list_add(&rosters[0], &other, 1);
     assert_int_equal(
         server_list_apply_discovery_reply(&rosters[0], &other, BYTES_LITERAL(""), 1, NULL), ERR_OK);
