@@ -70,7 +70,7 @@ static enum err write_handler_input(struct agent_watch *watch, struct bytes text
                                                     : buf_append(to, text);
 }
 
-enum err agent_watch_update_data(struct agent_watch *watch, struct bytes body)
+enum err agent_watch_update_handler_input(struct agent_watch *watch, struct bytes body)
 {
     struct buf data;
     buf_init(&data, AGENT_WATCH_DATA_MAX);

@@ -53,7 +53,7 @@ void agent_watch_run_handler(struct agent_watch *watch);
 /* Converts a response body into the handler's input, and stores that input in watch->data. `body`
  * is empty if the key or prefix does not exist. Returns ERR_NOT_FOUND if the handler has nothing
  * new to see, and ERR_BAD_INPUT or ERR_FULL if the body is unusable. */
-ERR_CHECKED enum err agent_watch_update_data(struct agent_watch *watch, struct bytes body);
+ERR_CHECKED enum err agent_watch_update_handler_input(struct agent_watch *watch, struct bytes body);
 
 static inline bool agent_watch_has_type(const struct agent_watch *watch, const char *type)
 {

@@ -80,7 +80,7 @@ static void watch_on_response(struct url_fetch *fetch, enum err err, struct byte
     bool has_moved = !bytes_eq_str(index, watch->index) && !bytes_eq_str(index, "0");
     err = index.len > 0 ? bytes_to_cstr(index, watch->index, sizeof(watch->index)) : ERR_BAD_INPUT;
     if (err == ERR_OK) {
-        err = agent_watch_update_data(watch, body);
+        err = agent_watch_update_handler_input(watch, body);
     }
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         (void)err_note_set(note, err, "cannot use the response: %s", err_text(err));
