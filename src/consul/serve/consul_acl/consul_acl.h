@@ -23,14 +23,14 @@ void consul_acl_write_json(struct json_out *out, struct table_txn *txn,
 /* Returns the name of an object kind as a static string, such as "token" or "auth_method". */
 const char *consul_acl_kind_name(enum access_object_kind kind);
 /* Responds with the ACL object that the request path names. */
-void consul_acl_get(const struct web_ask *request, enum access_object_kind kind);
+void consul_acl_respond_with_object(const struct web_ask *request, enum access_object_kind kind);
 
 void consul_acl_bootstrap(const struct web_ask *request);
 void consul_acl_self(const struct web_ask *request);
 void consul_acl_replication(const struct web_ask *request);
 /* Starts a read, possibly blocking, of objects of kind `read->acl_kind`. If `by_id` is set, the
  * read concerns only the object whose ID is `ask.rest`. */
-void consul_acl_read_start(struct consul_read *read, bool by_id);
+void consul_acl_watch_and_start_read(struct consul_read *read, bool by_id);
 
 /* Handle GET, PUT and DELETE of one token, policy or role by ID. A PUT without an ID creates the
  * object. */
@@ -78,7 +78,7 @@ void consul_acl_templates(const struct web_ask *request);
 void consul_acl_template(const struct web_ask *request);
 void consul_acl_template_preview(const struct web_ask *request);
 /* Appends `rule` as one line of policy text. Returns ERR_FULL if the buffer is full. */
-ERR_CHECKED enum err consul_acl_rule_text(const struct access_rule *rule, struct buf *to);
+ERR_CHECKED enum err consul_acl_append_rule_text(const struct access_rule *rule, struct buf *to);
 
 #define CONSUL_TEMPLATE_NEEDS_NAME                                                                 \
     "validation error for templated policy \"%.*s\": its Name has small letters and digits, with " \

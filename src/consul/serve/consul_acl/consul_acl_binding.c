@@ -426,7 +426,7 @@ void consul_acl_binding(const struct web_ask *request)
     } else if (request->http->method == HTTP1_METHOD_DELETE) {
         consul_acl_handle_write_request(request, ACCESS_BINDING);
     } else {
-        consul_acl_get(request, ACCESS_BINDING);
+        consul_acl_respond_with_object(request, ACCESS_BINDING);
     }
 }
 

@@ -301,7 +301,7 @@ static void keep_accessor_id_case(struct access_object *token, struct bytes give
 }
 
 /* Decodes the fields of a token, policy or role. */
-static enum err decode_body(struct acl_request_body *body, struct arena *arena)
+static enum err decode_token_policy_or_role(struct acl_request_body *body, struct arena *arena)
 {
     enum access_object_kind kind = body->object.kind;
     const struct web_field fields[] = {
@@ -335,14 +335,14 @@ static enum err decode_body(struct acl_request_body *body, struct arena *arena)
 
 /* Parses the request body into `*body`. Returns false if the request was rejected; `*body` is then
  * already freed. */
-static bool read_body(const struct web_ask *request, enum access_object_kind kind,
-                      struct acl_request_body *body)
+static bool parse_acl_body_or_reject(const struct web_ask *request, enum access_object_kind kind,
+                                     struct acl_request_body *body)
 {
     *body = (struct acl_request_body){.object = {.kind = kind}};
     buf_init(&body->grants, ACCESS_GRANTS_BYTES_MAX);
     enum err err = web_json_parse(request->http->body, &body->root, &body->note);
     if (err == ERR_OK) {
-        err = decode_body(body, request->http->arena);
+        err = decode_token_policy_or_role(body, request->http->arena);
     }
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "Request decode failed: %s",
@@ -368,7 +368,7 @@ enum err consul_acl_encode_restore(const json_t *root, enum access_object_kind k
     struct access_object *object = &body.object;
     struct bytes created = json_in_text(json_object_get(root, "CreateTime"));
     buf_init(&body.grants, ACCESS_GRANTS_BYTES_MAX);
-    enum err err = decode_body(&body, arena);
+    enum err err = decode_token_policy_or_role(&body, arena);
     if (err == ERR_OK && !access_id_parse(body.id, &object->id)) {
         err = ERR_BAD_INPUT;
     }
@@ -461,7 +461,7 @@ static void create_acl_object(const struct web_ask *request, enum access_object_
 {
     struct acl_request_body body;
     struct access_id secret;
-    if (!read_body(request, kind, &body)) {
+    if (!parse_acl_body_or_reject(request, kind, &body)) {
         return;
     }
     /* Only a token imported from Consul may name an auth method; it stays linked to that method. */
@@ -509,7 +509,7 @@ static void update_acl_object(const struct web_ask *request, enum access_object_
                               const struct access_id *id)
 {
     struct acl_request_body body;
-    if (read_body(request, kind, &body)) {
+    if (parse_acl_body_or_reject(request, kind, &body)) {
         body.object.id = *id;
         keep_accessor_id_case(&body.object, body.id.len > 0 ? body.id : request->rest);
         consul_acl_propose_put(request, ACCESS_UPDATE, &body.object);
@@ -608,7 +608,7 @@ static void clone_token(const struct web_ask *request, const struct access_id *i
         .reading = {.done = create_clone_of_read_token}, .request = request, .id = *id};
     struct node_call call = web_call(request->http);
     struct acl_request_body body = {.root = NULL};
-    if (request->http->body.len > 0 && !read_body(request, ACCESS_TOKEN, &body)) {
+    if (request->http->body.len > 0 && !parse_acl_body_or_reject(request, ACCESS_TOKEN, &body)) {
         return;
     }
     cloning.description = body.object.description;

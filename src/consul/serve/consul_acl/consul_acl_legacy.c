@@ -139,7 +139,7 @@ struct legacy_token_list_writer {
 
 /* Writes a token to the list if the legacy format can represent it. Only the caller's own secret is
  * known, so other secrets are hidden. */
-static enum err write_legacy_row(void *context, const struct access_object *token)
+static enum err write_listed_legacy_token(void *context, const struct access_object *token)
 {
     struct legacy_token_list_writer *rows = context;
     const struct http_request *request = rows->read->ask.http;
@@ -165,7 +165,7 @@ static enum err render_legacy_list(struct consul_read *read, struct consul_view 
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
-    enum err err = access_each(view->txn, ACCESS_TOKEN, write_legacy_row, &rows);
+    enum err err = access_each(view->txn, ACCESS_TOKEN, write_listed_legacy_token, &rows);
     if (err == ERR_OK) {
         json_out_array_end(view->out);
     }
@@ -183,7 +183,7 @@ void consul_acl_legacy_read(const struct web_ask *request)
         if (lists) {
             consul_read_scans(read, TABLE_ACCESS);
         }
-        consul_acl_read_start(read, false);
+        consul_acl_watch_and_start_read(read, false);
     }
 }
 
@@ -256,7 +256,7 @@ static enum err write_as_prefix_rule(void *context, const struct access_rule *ru
 {
     struct access_rule about_all = *rule;
     about_all.is_prefix = true;
-    return consul_acl_rule_text(&about_all, context);
+    return consul_acl_append_rule_text(&about_all, context);
 }
 
 static void put_legacy_policy(struct legacy_request *call)
@@ -327,7 +327,7 @@ static void remove_legacy_policy(struct web_write *write, const struct node_resu
 
 /* ---- requests -------------------------------------------------------------------------------- */
 
-static void make_legacy_token(struct legacy_request *call)
+static void start_creating_legacy_token(struct legacy_request *call)
 {
     if (call->wanted.secret.len == 0) {
         const struct access_id secret = consul_acl_random_id();
@@ -355,7 +355,7 @@ static void start_legacy_change_after_read(struct web_read *read,
     if (err == ERR_NOT_FOUND && destroys) {
         respond_destroyed(&call->write, NULL);
     } else if (err == ERR_NOT_FOUND && request->rest.len == 0) {
-        make_legacy_token(call);
+        start_creating_legacy_token(call);
     } else if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err == ERR_NOT_FOUND ? ERR_DENIED : err,
                    err == ERR_NOT_FOUND ? "ACL not found" : NULL);
@@ -364,7 +364,7 @@ static void start_legacy_change_after_read(struct web_read *read,
         propose_legacy_object_removal(call, ACCESS_TOKEN, remove_legacy_policy);
     } else if (request->rest.len > 0) {
         call->wanted = found;
-        make_legacy_token(call);
+        start_creating_legacy_token(call);
     } else {
         call->wanted.token = found.token;
         call->wanted.has_policy = found.has_policy;
@@ -373,7 +373,7 @@ static void start_legacy_change_after_read(struct web_read *read,
 }
 
 /* Decodes a legacy token from the request body. Returns false if the request was rejected. */
-static bool read_legacy_body(const struct web_ask *request, struct legacy_token *wanted)
+static bool parse_legacy_body_or_reject(const struct web_ask *request, struct legacy_token *wanted)
 {
     struct bytes type = {NULL, 0};
     const struct web_field fields[] = {
@@ -421,7 +421,7 @@ void consul_acl_legacy_change(const struct web_ask *request)
         return;
     }
     struct legacy_request *call = web_op_new(request->frontend, request->http, sizeof(*call));
-    if (call != NULL && (!has_body || read_legacy_body(request, &call->wanted))) {
+    if (call != NULL && (!has_body || parse_legacy_body_or_reject(request, &call->wanted))) {
         call->request = *request;
         call->read.consistency = NODE_CONSISTENT;
         call->read.answer = start_legacy_change_after_read;

@@ -135,8 +135,9 @@ static bool copy_into_request(const struct login_request *login, struct bytes te
     return ret_kept->data != NULL;
 }
 
-static void make_login_token(const struct login_request *login,
-                             const struct consul_auth_method *method, struct table_txn *txn)
+static void apply_bindings_and_create_token(const struct login_request *login,
+                                            const struct consul_auth_method *method,
+                                            struct table_txn *txn)
 {
     const struct web_ask *request = &login->request;
     struct access_state state = {.on = false};
@@ -198,7 +199,7 @@ static void create_login_token_after_read(struct web_read *read,
     struct consul_auth_method method;
     (void)index;
     if (decode_login_method(login, &method)) {
-        make_login_token(login, &method, snapshot->txn);
+        apply_bindings_and_create_token(login, &method, snapshot->txn);
     }
     json_decref(method.root);
 }
@@ -222,7 +223,8 @@ static void continue_with_identity(struct login_request *login, const struct jso
 
 /* ---- requests to external servers ------------------------------------------------------------ */
 
-static void find_signing_keys(struct login_request *login, const struct consul_auth_method *method);
+static void fetch_keys_and_verify_jwt(struct login_request *login,
+                                      const struct consul_auth_method *method);
 
 /* Restarts the key lookup with fresh data if the login used a cached response and has not retried
  * yet. Otherwise returns false, and the caller must reject the login. */
@@ -233,7 +235,7 @@ static bool retry_without_cache(struct login_request *login,
         return false;
     }
     login->is_retry = true;
-    find_signing_keys(login, method);
+    fetch_keys_and_verify_jwt(login, method);
     return true;
 }
 
@@ -525,7 +527,8 @@ static void on_oidc_discovery_document(struct login_request *login,
     }
 }
 
-static void find_signing_keys(struct login_request *login, const struct consul_auth_method *method)
+static void fetch_keys_and_verify_jwt(struct login_request *login,
+                                      const struct consul_auth_method *method)
 {
     if (method->discovers) {
         login->next = on_oidc_discovery_document;
@@ -552,7 +555,7 @@ static void verify_bearer_token(struct login_request *login,
     } else if (!method->is_jwt) {
         request_token_review(login, method);
     } else {
-        find_signing_keys(login, method);
+        fetch_keys_and_verify_jwt(login, method);
     }
 }
 

@@ -163,7 +163,7 @@ static enum err read_jwt_config(struct consul_auth_method *method, struct err_no
     return ERR_OK;
 }
 
-static enum err read_config(struct consul_auth_method *method, struct err_note *note)
+static enum err decode_auth_method_config(struct consul_auth_method *method, struct err_note *note)
 {
     const struct web_field fields[] = {{"host", WEB_STRING, &method->url},
                                        {"cacert", WEB_STRING, &method->authorities},
@@ -213,7 +213,7 @@ enum err consul_method_decode(struct bytes text, struct consul_auth_method *meth
                               struct err_note *note)
 {
     TRY(parse_top_level_fields(text, method, note));
-    return read_config(method, note);
+    return decode_auth_method_config(method, note);
 }
 
 /* ---- validating a new auth method ------------------------------------------------------------ */
@@ -320,7 +320,7 @@ static enum err validate_auth_method(struct consul_auth_method *method, struct e
         fault = "no Name is set";
     } else if (!access_name_ok(method->name)) {
         fault = "invalid Name. Only alphanumeric characters, '-' and '_' are allowed";
-    } else if (read_config(method, note) != ERR_OK) {
+    } else if (decode_auth_method_config(method, note) != ERR_OK) {
         return err_note_wrap(note, ERR_BAD_INPUT, "Invalid Auth Method");
     } else if (method->locality.len > 0 && !bytes_eq_str(method->locality, "local") &&
                !bytes_eq_str(method->locality, "global")) {
@@ -436,14 +436,14 @@ void consul_acl_method(const struct web_ask *request)
     } else if (request->http->method == HTTP1_METHOD_DELETE) {
         consul_auth_with_consistent_read(request, remove_method);
     } else {
-        consul_acl_get(request, ACCESS_METHOD);
+        consul_acl_respond_with_object(request, ACCESS_METHOD);
     }
 }
 
 /* ---- writing an auth method as JSON ---------------------------------------------------------- */
 
-static void write_config(struct json_out *out, const struct consul_auth_method *method,
-                         enum consul_acl_detail_level detail)
+static void write_auth_method_config(struct json_out *out, const struct consul_auth_method *method,
+                                     enum consul_acl_detail_level detail)
 {
     json_out_key(out, "Config");
     if (!method->is_jwt) {
@@ -487,7 +487,7 @@ void consul_method_write_json(struct json_out *out, const struct access_object *
         json_out_field_bytes(out, "TokenLocality", method.locality);
     }
     if (detail != CONSUL_ACL_BRIEF && out->err == ERR_OK) {
-        write_config(out, &method, detail);
+        write_auth_method_config(out, &method, detail);
     }
     json_decref(method.root);
 }

@@ -33,7 +33,7 @@ static enum err acl_blocking_index(struct web_read *read, struct table_txn *txn,
 
 /* Also watches the linked object kinds, because a token shows the names of its roles, and tokens
  * and roles show the names of their policies. */
-void consul_acl_read_start(struct consul_read *read, bool by_id)
+void consul_acl_watch_and_start_read(struct consul_read *read, bool by_id)
 {
     static const uint8_t kinds[] = {ACCESS_POLICY, ACCESS_ROLE, ACCESS_TOKEN, ACCESS_METHOD,
                                     ACCESS_BINDING};
@@ -68,11 +68,11 @@ static void start_acl_read(const struct web_ask *request, enum access_object_kin
         if (render != render_acl_object) {
             consul_read_scans(read, TABLE_ACCESS);
         }
-        consul_acl_read_start(read, render == render_acl_object && !is_name);
+        consul_acl_watch_and_start_read(read, render == render_acl_object && !is_name);
     }
 }
 
-void consul_acl_get(const struct web_ask *request, enum access_object_kind kind)
+void consul_acl_respond_with_object(const struct web_ask *request, enum access_object_kind kind)
 {
     start_acl_read(request, kind, render_acl_object, kind == ACCESS_METHOD);
 }
@@ -88,7 +88,7 @@ static void get_or_change_acl_object(const struct web_ask *request, enum access_
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "Missing %s ID: a UUID is expected", consul_acl_kind_name(kind));
     } else if (web_asks(request)) {
-        consul_acl_get(request, kind);
+        consul_acl_respond_with_object(request, kind);
     }
 }
 
@@ -132,7 +132,7 @@ void consul_acl_self(const struct web_ask *request)
         read->render = render_acl_object;
         read->missing = "ACL not found: there is no token ";
         read->missing_is_denied = true;
-        consul_acl_read_start(read, true);
+        consul_acl_watch_and_start_read(read, true);
     }
 }
 
@@ -147,7 +147,8 @@ struct acl_list_filter {
     struct bytes method;
 };
 
-static bool has_grant(struct bytes grants, enum access_grant_kind kind, struct bytes id_text)
+static bool matches_grant_filter(struct bytes grants, enum access_grant_kind kind,
+                                 struct bytes id_text)
 {
     struct access_grant grant;
     struct access_id id;
@@ -162,21 +163,22 @@ static bool has_grant(struct bytes grants, enum access_grant_kind kind, struct b
     return false;
 }
 
-static enum err write_row(void *context, const struct access_object *object)
+static enum err write_acl_object_if_matching(void *context, const struct access_object *object)
 {
     const struct acl_list_filter *list = context;
     clk_ms now_ms = clk_cluster_ms();
     bool gone = object->expires_ms > 0 && object->expires_ms <= now_ms;
     bool of_method = list->method.len == 0 || bytes_eq_nocase(list->method, object->name);
-    if (!gone && of_method && has_grant(object->grants, ACCESS_GRANT_POLICY, list->policy) &&
-        has_grant(object->grants, ACCESS_GRANT_ROLE, list->role)) {
+    if (!gone && of_method &&
+        matches_grant_filter(object->grants, ACCESS_GRANT_POLICY, list->policy) &&
+        matches_grant_filter(object->grants, ACCESS_GRANT_ROLE, list->role)) {
         consul_acl_write_json(list->view->out, list->view->txn, object, bytes_of(NULL, 0),
                               CONSUL_ACL_BRIEF);
     }
     return list->view->out->err;
 }
 
-static enum err render_list(struct consul_read *read, struct consul_view *view)
+static enum err render_acl_object_list(struct consul_read *read, struct consul_view *view)
 {
     struct acl_list_filter list = {.read = read, .view = view};
     if (read->acl_kind == ACCESS_TOKEN || read->acl_kind == ACCESS_ROLE) {
@@ -191,34 +193,34 @@ static enum err render_list(struct consul_read *read, struct consul_view *view)
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
-    TRY(access_each(view->txn, read->acl_kind, write_row, &list));
+    TRY(access_each(view->txn, read->acl_kind, write_acl_object_if_matching, &list));
     json_out_array_end(view->out);
     return ERR_OK;
 }
 
 void consul_acl_tokens(const struct web_ask *request)
 {
-    start_acl_read(request, ACCESS_TOKEN, render_list, false);
+    start_acl_read(request, ACCESS_TOKEN, render_acl_object_list, false);
 }
 
 void consul_acl_policies(const struct web_ask *request)
 {
-    start_acl_read(request, ACCESS_POLICY, render_list, false);
+    start_acl_read(request, ACCESS_POLICY, render_acl_object_list, false);
 }
 
 void consul_acl_roles(const struct web_ask *request)
 {
-    start_acl_read(request, ACCESS_ROLE, render_list, false);
+    start_acl_read(request, ACCESS_ROLE, render_acl_object_list, false);
 }
 
 void consul_acl_methods(const struct web_ask *request)
 {
-    start_acl_read(request, ACCESS_METHOD, render_list, false);
+    start_acl_read(request, ACCESS_METHOD, render_acl_object_list, false);
 }
 
 void consul_acl_bindings(const struct web_ask *request)
 {
-    start_acl_read(request, ACCESS_BINDING, render_list, false);
+    start_acl_read(request, ACCESS_BINDING, render_acl_object_list, false);
 }
 
 /* Reports that ACL replication is disabled, because there is only one data center. */

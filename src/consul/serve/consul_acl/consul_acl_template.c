@@ -9,7 +9,7 @@
     "{\"type\":\"object\",\"properties\":{\"name\":{\"type\":\"string\",\"minLength\":1}},"        \
     "\"required\":[\"name\"]}"
 
-enum err consul_acl_rule_text(const struct access_rule *rule, struct buf *to)
+enum err consul_acl_append_rule_text(const struct access_rule *rule, struct buf *to)
 {
     struct json_out name;
     const char *resource = access_resource_name(rule->resource);
@@ -33,7 +33,7 @@ static void write_template_rules(struct json_out *out, const char *key,
     size_t count = access_template_rules(template, name, rules);
     buf_init(&text, ACCESS_RULES_MAX);
     for (size_t i = 0; i < count && out->err == ERR_OK; i++) {
-        out->err = consul_acl_rule_text(&rules[i], &text);
+        out->err = consul_acl_append_rule_text(&rules[i], &text);
     }
     json_out_field_bytes(out, key, buf_bytes(&text));
     buf_done(&text);
