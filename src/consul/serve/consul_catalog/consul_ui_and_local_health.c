@@ -387,8 +387,8 @@ static enum err add_node_to_ui_batch(void *context, const struct member *member)
 
 /* Returns the progress of the node list, allocating it on the first call. Returns NULL if out of
  * memory. */
-static struct ui_node_list_progress *get_ui_node_list(struct consul_read *read,
-                                                      struct consul_view *view)
+static struct ui_node_list_progress *get_or_create_node_list_progress(struct consul_read *read,
+                                                                      struct consul_view *view)
 {
     struct ui_node_list_progress *rows = read->progress;
     if (rows == NULL && (rows = arena_alloc(view->arena, sizeof(*rows))) != NULL) {
@@ -403,7 +403,7 @@ static struct ui_node_list_progress *get_ui_node_list(struct consul_read *read,
 
 static enum err render_ui_nodes(struct consul_read *read, struct consul_view *view)
 {
-    struct ui_node_list_progress *rows = get_ui_node_list(read, view);
+    struct ui_node_list_progress *rows = get_or_create_node_list_progress(read, view);
     if (rows == NULL) {
         return ERR_FULL;
     }
@@ -434,7 +434,7 @@ void consul_ui_nodes(const struct web_ask *request)
 
 static enum err render_ui_node(struct consul_read *read, struct consul_view *view)
 {
-    struct ui_node_list_progress *rows = get_ui_node_list(read, view);
+    struct ui_node_list_progress *rows = get_or_create_node_list_progress(read, view);
     struct member member;
     if (rows == NULL) {
         return ERR_FULL;
