@@ -69,7 +69,7 @@ static void report_incomplete_category(struct consul_import *self,
 /* Restarts the import after the source has gone back to older data. Items that the source now lacks
  * were not deliberately deleted, so the import forgets what it has copied and therefore never
  * removes those items. */
-static void restart_import(struct consul_import *self)
+static void restart_import_after_rollback(struct consul_import *self)
 {
     (void)client_fail(&self->import.work.client, CLIENT_OK,
                       "%s has older data than before, or is another cluster; everything copied so "
@@ -148,7 +148,7 @@ static enum err import_running_consul(struct cli_import *import, struct err_note
         err =
             migration_read_category(&self->live, (enum migration_data_category)area, &wanted, note);
         if (self->live.was_rolled_back) {
-            restart_import(self);
+            restart_import_after_rollback(self);
         }
         if (err == ERR_OK) {
             err = migration_confirm_deletions(&self->live, (enum migration_data_category)area,
