@@ -304,8 +304,8 @@ static void copy_owner_name(struct registration_acl_owner_lookup *read, struct b
 }
 
 /* Records the service or node whose ACL rules apply to the check. */
-static enum err record_check_owner(struct registration_acl_owner_lookup *read,
-                                   struct table_txn *txn, const struct registry_check *check)
+static enum err record_acl_owner_of_check(struct registration_acl_owner_lookup *read,
+                                          struct table_txn *txn, const struct registry_check *check)
 {
     struct member member;
     if (check->instance_id.len > 0) {
@@ -334,7 +334,7 @@ static enum err find_acl_owner_of_check(struct registration_acl_owner_lookup *re
         return ERR_NOT_FOUND;
     }
     TRY(err);
-    return record_check_owner(read, txn, &check);
+    return record_acl_owner_of_check(read, txn, &check);
 }
 
 static void find_acl_owner_in_snapshot(struct node_reading *reading, enum err err,
@@ -442,7 +442,7 @@ static void find_owner_of_replaced_check(struct node_reading *reading, enum err 
         err = registry_check_get(snapshot->txn, read->node, read->id, &check);
     }
     if (err == ERR_OK) {
-        err = record_check_owner(read, snapshot->txn, &check);
+        err = record_acl_owner_of_check(read, snapshot->txn, &check);
     }
     if (err != ERR_OK && err != ERR_NOT_FOUND) {
         read->err = err;
