@@ -462,8 +462,9 @@ static enum err parse_behavior_and_ttl(const struct web_ask *request,
                         (uint64_t)CLK_MS(session->ttl_ms), least);
 }
 
-static enum err bind_to_node(struct table_txn *catalog, struct session_create_body *input,
-                             struct err_note *note)
+static enum err resolve_and_validate_session_node(struct table_txn *catalog,
+                                                  struct session_create_body *input,
+                                                  struct err_note *note)
 {
     struct member member;
     struct lock_session_validity verdict = {.fault = LOCK_NO_NODE};
@@ -538,7 +539,7 @@ static void create_session(struct web_read *read, const struct node_snapshot *sn
             err = parse_behavior_and_ttl(request, &input, &note);
         }
         if (err == ERR_OK) {
-            err = bind_to_node(snapshot->txn, &input, &note);
+            err = resolve_and_validate_session_node(snapshot->txn, &input, &note);
         }
         if (err == ERR_OK) {
             propose_session(op, &input.session);
