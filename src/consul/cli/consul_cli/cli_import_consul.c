@@ -46,7 +46,7 @@ static void on_object_skipped(struct migration_report *report, const char *what,
 
 static void report_skipped_sessions(struct consul_import *self, size_t count)
 {
-    migration_report_skipped(
+    migration_report_skipped_count(
         &self->report, "sessions", count,
         "their locks are not held in this cluster; use consul snapshot restore to "
         "keep sessions and locks");
@@ -98,7 +98,7 @@ static enum err import_data_category(struct consul_import *self, enum migration_
     report_incomplete_category(self, area, gap);
     enum err err = migration_import_category(&here, area, &move, note);
     if (err == ERR_OK && !self->import.work.options.follow) {
-        err = migration_verify(&here, area, &self->copied, &self->report, note);
+        err = migration_report_missing_copies(&here, area, &self->copied, &self->report, note);
     }
     self->import.round.found += migration_count_objects(wanted, area) - self->area_counts[area];
     self->area_counts[area] = migration_count_objects(wanted, area);

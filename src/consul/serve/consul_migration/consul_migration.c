@@ -94,8 +94,8 @@ void migration_flag_duplicate_names(const struct migration_object_set *migration
     }
 }
 
-void migration_report_skipped(struct migration_report *report, const char *what, size_t count,
-                              const char *why)
+void migration_report_skipped_count(struct migration_report *report, const char *what, size_t count,
+                                    const char *why)
 {
     char number[TEXT_U64_MAX + 16];
     (void)snprintf(number, sizeof(number), "(%zu of them)", count);
@@ -104,7 +104,7 @@ void migration_report_skipped(struct migration_report *report, const char *what,
     }
 }
 
-json_t *migration_copy_fields(enum migration_object_kind kind, const json_t *object)
+json_t *migration_copy_migrated_fields(enum migration_object_kind kind, const json_t *object)
 {
     json_t *picked = json_object();
     struct bytes rest = bytes_of_str(MIGRATION_FIELDS[kind]);
@@ -139,7 +139,7 @@ void migration_add(struct migration_object_set *migration, enum migration_object
     static const char *const NAMED_BY[MIGRATION_KINDS] = {
         "Key", "Node", "ID", "CheckID", "Name", "Name", "Name", "ID", "AccessorID", "ID"};
     json_t *name = json_incref(json_object_get(object, NAMED_BY[kind]));
-    json_t *body = migration_copy_fields(kind, object);
+    json_t *body = migration_copy_migrated_fields(kind, object);
     if (kind == MIGRATION_QUERY && json_object_get(body, "Session") == NULL) {
         json_decref(name); /* quote the name: the catch-all template's name is empty */
         name = json_sprintf("\"%s\"", migration_string_field(object, "Name"));

@@ -70,8 +70,8 @@ void migration_flag_duplicate_names(const struct migration_object_set *migration
                                     enum migration_data_category area, struct err_note *gap);
 /* Reports `count` skipped objects of one kind in a single entry, "WHAT (COUNT of them)". Does
  * nothing if `count` is 0. */
-void migration_report_skipped(struct migration_report *report, const char *what, size_t count,
-                              const char *why);
+void migration_report_skipped_count(struct migration_report *report, const char *what, size_t count,
+                                    const char *why);
 
 /* ---- incremental parsing of Consul's state.bin ----------------------------------------------- */
 
@@ -159,10 +159,11 @@ ERR_CHECKED enum err migration_report_namespaces(const struct http_call *api,
                                                  struct err_note *note);
 /* Reports each key, node, service and check of the area that is in `copied` but is not listed by
  * the cluster at `api`. Returns the same errors as migration_read_category. */
-ERR_CHECKED enum err migration_verify(const struct http_call *api,
-                                      enum migration_data_category area,
-                                      const struct migration_object_set *copied,
-                                      struct migration_report *report, struct err_note *note);
+ERR_CHECKED enum err migration_report_missing_copies(const struct http_call *api,
+                                                     enum migration_data_category area,
+                                                     const struct migration_object_set *copied,
+                                                     struct migration_report *report,
+                                                     struct err_note *note);
 
 struct migration_import_params {
     const struct migration_object_set *wanted;

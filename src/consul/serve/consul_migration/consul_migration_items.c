@@ -42,7 +42,7 @@ static enum err encode_catalog_item(struct migration_items *self,
 {
     const struct txn_op op = {.verb = TXN_SET,
                               .node = json_in_text(json_object_get(record->node, "Node"))};
-    json_t *body = migration_copy_fields(record->kind, record->object);
+    json_t *body = migration_copy_migrated_fields(record->kind, record->object);
     struct consul_ops ops;
     struct external_node_node node;
     struct consul_registration registration;
@@ -92,7 +92,7 @@ static enum err encode_acl_item(struct migration_items *self,
                                    : record->kind == MIGRATION_POLICY ? ACCESS_POLICY
                                                                       : ACCESS_ROLE;
     const char *obstacle = NULL;
-    json_t *picked = migration_copy_fields(record->kind, record->object);
+    json_t *picked = migration_copy_migrated_fields(record->kind, record->object);
     json_t *body = migration_convert_acl_object(record->kind, picked, self->datacenter, &obstacle);
     (void)json_object_set(body, "CreateTime", json_object_get(record->object, "CreateTime"));
     item->thing = RESTORE_ACCESS;

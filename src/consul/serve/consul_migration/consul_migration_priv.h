@@ -28,7 +28,7 @@ const char *migration_string_field(const json_t *object, const char *field);
 bool migration_is_builtin(enum migration_object_kind kind, const json_t *object);
 /* Returns a new JSON object with the fields of `object` that are migrated, omitting empty and zero
  * values. The caller owns the result. */
-json_t *migration_copy_fields(enum migration_object_kind kind, const json_t *object);
+json_t *migration_copy_migrated_fields(enum migration_object_kind kind, const json_t *object);
 /* Returns whether a policy or identity applies in `datacenter`. */
 bool migration_applies_in_dc(const json_t *object, const char *datacenter);
 /* Sets the policy's "Idle" field to whether the policy did not apply in its source data center.

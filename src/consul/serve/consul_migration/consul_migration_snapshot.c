@@ -314,8 +314,8 @@ enum err migration_reader_end(struct migration_snapshot_parser *reader,
         return fail_invalid_snapshot(reader, note);
     }
     for (size_t i = 0; i < RECORD_TYPES; i++) {
-        migration_report_skipped(report, RECORDS[i].left, reader->counts[i],
-                                 "this type of data is not migrated");
+        migration_report_skipped_count(report, RECORDS[i].left, reader->counts[i],
+                                       "this type of data is not migrated");
     }
     return ERR_OK;
 }

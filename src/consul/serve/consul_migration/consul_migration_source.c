@@ -309,8 +309,8 @@ static json_t *service_names(const struct migration_object_set *migration)
 
 /* Counts the keys or service names that were read, for comparison with
  * fetch_count_for_cross_check. */
-static size_t count_entries_read(const struct migration_object_set *migration,
-                                 enum migration_data_category area)
+static size_t count_keys_or_services_read(const struct migration_object_set *migration,
+                                          enum migration_data_category area)
 {
     json_t *names = service_names(migration);
     size_t count = area == MIGRATION_CATALOG ? json_object_size(names)
@@ -333,7 +333,7 @@ static enum err read_and_verify_count(struct migration_source *source,
         migration_init(migration);
         err = source_read_category(source, area, migration, note);
         migration_flag_duplicate_names(migration, area, &source->gap);
-        found = count_entries_read(migration, area);
+        found = count_keys_or_services_read(migration, area);
         if (err == ERR_OK && found < count) {
             err = fetch_count_for_cross_check(source, area, &count, note);
         }
@@ -382,10 +382,10 @@ static enum err source_read_by_service(struct migration_source *source,
 
 /* Removes from `shown` every object that is in `listed`. Sets `source->gap` if a remaining object
  * is also in `before`. */
-static void find_unlisted_objects(struct migration_source *source,
-                                  struct migration_object_set *shown,
-                                  const struct migration_object_set *listed,
-                                  const struct migration_object_set *before)
+static void keep_only_unlisted_objects(struct migration_source *source,
+                                       struct migration_object_set *shown,
+                                       const struct migration_object_set *listed,
+                                       const struct migration_object_set *before)
 {
     for (size_t kind = 0; kind < MIGRATION_KINDS; kind++) {
         json_t *objects = shown->of[kind];
@@ -424,7 +424,7 @@ static enum err read_and_cross_check(struct migration_source *source,
         if (err == ERR_OK) {
             err = source_read_by_service(source, migration, &shown, note);
         }
-        find_unlisted_objects(source, &shown, migration, &unlisted);
+        keep_only_unlisted_objects(source, &shown, migration, &unlisted);
         migration_done(&unlisted);
         unlisted = shown;
         if (err != ERR_OK || migration_count_objects(&unlisted, area) == 0 ||
@@ -512,17 +512,17 @@ enum err migration_confirm_deletions(struct migration_source *source,
                                       note);
         json_decref(unlisted);
     }
-    find_unlisted_objects(source, &shown, listed, copied);
+    keep_only_unlisted_objects(source, &shown, listed, copied);
     migration_done(&shown);
     return err;
 }
 
 /* ---- verifying the result -------------------------------------------------------------------- */
 
-static void report_copies_missing_at_source(const struct migration_object_set *copied,
-                                            const struct migration_object_set *listed,
-                                            enum migration_object_kind kind,
-                                            struct migration_report *report)
+static void report_missing_copies_of_kind(const struct migration_object_set *copied,
+                                          const struct migration_object_set *listed,
+                                          enum migration_object_kind kind,
+                                          struct migration_report *report)
 {
     json_t *objects = copied->of[kind];
     for (void *at = json_object_iter(objects); at != NULL;
@@ -540,9 +540,10 @@ static void report_copies_missing_at_source(const struct migration_object_set *c
     }
 }
 
-enum err migration_verify(const struct http_call *api, enum migration_data_category area,
-                          const struct migration_object_set *copied,
-                          struct migration_report *report, struct err_note *note)
+enum err migration_report_missing_copies(const struct http_call *api,
+                                         enum migration_data_category area,
+                                         const struct migration_object_set *copied,
+                                         struct migration_report *report, struct err_note *note)
 {
     if (area > MIGRATION_CATALOG || migration_count_objects(copied, area) == 0) {
         return ERR_OK;
@@ -562,7 +563,7 @@ enum err migration_verify(const struct http_call *api, enum migration_data_categ
     }
     for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1] && err == ERR_OK;
          kind++) {
-        report_copies_missing_at_source(copied, &listed, (enum migration_object_kind)kind, report);
+        report_missing_copies_of_kind(copied, &listed, (enum migration_object_kind)kind, report);
     }
     json_decref(keys);
     migration_done(&listed);

@@ -43,7 +43,7 @@ static enum err permissions_add_rule(void *context, const struct access_rule *ru
 }
 
 /* Adds the rules of `holder`, which is a policy or a legacy token. */
-static void permissions_add(struct token_permissions *self, const json_t *holder)
+static void permissions_add_policy_rules(struct token_permissions *self, const json_t *holder)
 {
     struct arena arena;
     struct err_note why = {{0}};
@@ -106,9 +106,9 @@ static enum err token_read_permissions(const struct http_call *api, const json_t
     if (err == ERR_OK) {
         err = migration_mark_other_dc_policies(api, policies, note);
     }
-    permissions_add(permissions, token);
+    permissions_add_policy_rules(permissions, token);
     for (size_t i = 0; i < json_array_size(policies); i++) {
-        permissions_add(permissions, json_array_get(policies, i));
+        permissions_add_policy_rules(permissions, json_array_get(policies, i));
     }
     json_decref(policies);
     json_decref(roles);
@@ -132,9 +132,9 @@ static enum err token_default_allows(const struct http_call *api,
     return err == ERR_DENIED ? ERR_OK : err;
 }
 
-static enum err token_check_resource(struct migration_source *source,
-                                     const struct token_permissions *permissions,
-                                     enum access_resource resource, struct err_note *note)
+static enum err token_check_can_read_all(struct migration_source *source,
+                                         const struct token_permissions *permissions,
+                                         enum access_resource resource, struct err_note *note)
 {
     bool allows = permissions->of[resource].reads_all;
     enum err err = allows ? ERR_OK : token_default_allows(&source->api, permissions, &allows, note);
@@ -187,13 +187,14 @@ enum err migration_check_token(struct migration_source *source, enum migration_d
     json_decref(token);
     TRY(err);
     if (area == MIGRATION_KEYS) {
-        return token_check_resource(source, &permissions, ACCESS_KEY, note);
+        return token_check_can_read_all(source, &permissions, ACCESS_KEY, note);
     }
     if (area == MIGRATION_CATALOG) {
-        TRY(token_check_resource(source, &permissions, ACCESS_NODE, note));
-        return token_check_resource(source, &permissions, ACCESS_SERVICE, note);
+        TRY(token_check_can_read_all(source, &permissions, ACCESS_NODE, note));
+        return token_check_can_read_all(source, &permissions, ACCESS_SERVICE, note);
     }
     /* A token with acl = "write" sees all prepared queries. */
-    return permissions.writes_acl ? ERR_OK
-                                  : token_check_resource(source, &permissions, ACCESS_QUERY, note);
+    return permissions.writes_acl
+               ? ERR_OK
+               : token_check_can_read_all(source, &permissions, ACCESS_QUERY, note);
 }

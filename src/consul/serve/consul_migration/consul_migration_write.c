@@ -27,7 +27,7 @@ struct category_import_state {
     json_t *caller; /* ACL area: the caller's token */
 };
 
-static void remove_recorded_object(const struct category_import_state *self,
+static void remove_object_from_set(const struct category_import_state *self,
                                    struct migration_object_set *from, struct bytes name)
 {
     (void)json_object_deln(from->of[self->kind], (const char *)name.data, name.len);
@@ -35,8 +35,8 @@ static void remove_recorded_object(const struct category_import_state *self,
 
 /* Copies the wanted object `name` into `to`. Returns whether `to` already had an identical
  * object. */
-static bool remember_source_object(const struct category_import_state *self,
-                                   struct migration_object_set *to, struct bytes name)
+static bool copy_source_object_to_set(const struct category_import_state *self,
+                                      struct migration_object_set *to, struct bytes name)
 {
     const char *key = (const char *)name.data;
     json_t *body = json_object_getn(self->move->wanted->of[self->kind], key, name.len);
@@ -48,7 +48,7 @@ static bool remember_source_object(const struct category_import_state *self,
 static void report_skipped_object(struct category_import_state *self, struct bytes name,
                                   struct bytes why)
 {
-    if (self->removes || !remember_source_object(self, self->move->reported, name)) {
+    if (self->removes || !copy_source_object_to_set(self, self->move->reported, name)) {
         self->move->report->left_out(self->move->report, migration_kind_name(self->kind), name,
                                      why);
     }
@@ -98,21 +98,22 @@ static enum err on_write_response(struct migration_http_batch *batch, struct byt
         report_skipped_object(self, about, buf_bytes(&reply->body));
     }
     if (self->removes) {
-        remove_recorded_object(self, self->move->copied, about);
+        remove_object_from_set(self, self->move->copied, about);
     } else if (reply->status == 200) {
         if (self->kind == MIGRATION_POLICY || self->kind == MIGRATION_ROLE) {
             mark_dependents_stale(self, about, MIGRATION_ROLE);
             mark_dependents_stale(self, about, MIGRATION_TOKEN);
         }
-        (void)remember_source_object(self, self->move->copied, about);
-        remove_recorded_object(self, self->move->reported, about);
+        (void)copy_source_object_to_set(self, self->move->copied, about);
+        remove_object_from_set(self, self->move->reported, about);
     }
     return ERR_OK;
 }
 
 /* ---- keys and the catalog -------------------------------------------------------------------- */
 
-static void import_key(struct category_import_state *self, struct bytes name, const json_t *body)
+static void put_or_delete_key(struct category_import_state *self, struct bytes name,
+                              const json_t *body)
 {
     char query[48];
     (void)snprintf(query, sizeof(query), "?flags=%llu",
@@ -130,8 +131,8 @@ static void import_key(struct category_import_state *self, struct bytes name, co
 /* Registers or deregisters a node, service or check. Entries on this cluster's members are skipped
  * and no longer tracked: a member publishes its own address and health, and owns anything copied
  * for it earlier. */
-static void import_catalog_entry(struct category_import_state *self, struct bytes name,
-                                 const json_t *body)
+static void put_or_delete_catalog_entry(struct category_import_state *self, struct bytes name,
+                                        const json_t *body)
 {
     const char *node = migration_string_field(body, "Node");
     const char *check = migration_string_field(json_object_get(body, "Check"), "CheckID");
@@ -142,7 +143,7 @@ static void import_catalog_entry(struct category_import_state *self, struct byte
                 BYTES_LITERAL("its node is a member of this cluster: the node's applications "
                               "must register with Flotilla"));
         }
-        remove_recorded_object(self, self->move->copied, name);
+        remove_object_from_set(self, self->move->copied, name);
         return;
     }
     json_t *gone =
@@ -219,8 +220,8 @@ static bool lacks_restricting_policy_or_role(const struct category_import_state 
     return is_missing;
 }
 
-static void import_acl_object(struct category_import_state *self, struct bytes name,
-                              const json_t *body)
+static void put_or_delete_acl_object(struct category_import_state *self, struct bytes name,
+                                     const json_t *body)
 {
     char path[32];
     const char *why = NULL;
@@ -267,7 +268,7 @@ static void import_acl_object(struct category_import_state *self, struct bytes n
                                                    .json = self->removes ? NULL : made,
                                                    .about = name};
     if (self->removes && stays) {
-        remove_recorded_object(self, self->move->copied, name);
+        remove_object_from_set(self, self->move->copied, name);
     } else if (!self->removes && why != NULL) {
         report_skipped_object(self, name, bytes_of_str(why));
     } else {
@@ -278,8 +279,8 @@ static void import_acl_object(struct category_import_state *self, struct bytes n
 
 /* ---- prepared queries ------------------------------------------------------------------------ */
 
-static void import_prepared_query(struct category_import_state *self, struct bytes name,
-                                  const json_t *body)
+static void put_or_delete_prepared_query(struct category_import_state *self, struct bytes name,
+                                         const json_t *body)
 {
     struct bytes id = json_in_text(
         json_object_get(self->ids[MIGRATION_QUERY], migration_string_field(body, "Name")));
@@ -291,7 +292,7 @@ static void import_prepared_query(struct category_import_state *self, struct byt
                                                    .json = self->removes ? NULL : body,
                                                    .about = name};
     if (self->removes && id.len == 0) {
-        remove_recorded_object(self, self->move->copied, name);
+        remove_object_from_set(self, self->move->copied, name);
     } else if (json_object_get(body, "Session") != NULL) {
         report_skipped_object(
             self, name, BYTES_LITERAL("it is bound to a session, and sessions are not imported"));
@@ -366,8 +367,8 @@ static bool is_converted_policy_name(const struct category_import_state *self, c
     return found;
 }
 
-static enum err import_objects_of_kind(struct category_import_state *self,
-                                       enum migration_object_kind kind, bool removes)
+static enum err put_or_delete_objects_of_kind(struct category_import_state *self,
+                                              enum migration_object_kind kind, bool removes)
 {
     /* Iterate over a copy when removing, because responses modify `copied` while the batch still
      * borrows its names. */
@@ -386,10 +387,10 @@ static enum err import_objects_of_kind(struct category_import_state *self,
                     : json_equal(body, other)) {
             continue;
         }
-        (kind == MIGRATION_KEY     ? import_key
-         : kind < MIGRATION_POLICY ? import_catalog_entry
-         : kind < MIGRATION_QUERY  ? import_acl_object
-                                   : import_prepared_query)(self, name, body);
+        (kind == MIGRATION_KEY     ? put_or_delete_key
+         : kind < MIGRATION_POLICY ? put_or_delete_catalog_entry
+         : kind < MIGRATION_QUERY  ? put_or_delete_acl_object
+                                   : put_or_delete_prepared_query)(self, name, body);
     }
     enum err err = migration_batch_send_all(&self->batch);
     json_decref(these);
@@ -429,11 +430,11 @@ enum err migration_import_category(const struct http_call *api, enum migration_d
     for (size_t kind = MIGRATION_FIRST[area]; kind < MIGRATION_FIRST[area + 1] && err == ERR_OK;
          kind++) {
         prune_reported_objects(import, (enum migration_object_kind)kind);
-        err = import_objects_of_kind(self, (enum migration_object_kind)kind, false);
+        err = put_or_delete_objects_of_kind(self, (enum migration_object_kind)kind, false);
     }
     for (size_t kind = MIGRATION_FIRST[area + 1];
          kind > MIGRATION_FIRST[area] && err == ERR_OK && !import->is_partial; kind--) {
-        err = import_objects_of_kind(self, (enum migration_object_kind)(kind - 1), true);
+        err = put_or_delete_objects_of_kind(self, (enum migration_object_kind)(kind - 1), true);
     }
     for (size_t i = 0; i < MIGRATION_KINDS; i++) {
         json_decref(self->ids[i]);
