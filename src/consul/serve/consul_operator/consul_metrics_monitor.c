@@ -238,7 +238,7 @@ static void end_monitor(struct web_op *op)
 }
 
 /* Converts a log line of the form "TIMESTAMP LEVEL message\n" to JSON. */
-static enum err put_line_as_json(struct bytes line, struct buf *to)
+static enum err convert_log_line_to_json(struct bytes line, struct buf *to)
 {
     struct json_out out;
     char level[8];
@@ -273,7 +273,7 @@ static bool fetch_log_line(struct monitor_log_stream *monitor)
     } else {
         line = log_tap_read_line(&monitor->tap, text);
     }
-    CHECK_OK(monitor->as_json && line.len > 0 ? put_line_as_json(line, &monitor->line)
+    CHECK_OK(monitor->as_json && line.len > 0 ? convert_log_line_to_json(line, &monitor->line)
                                               : buf_append(&monitor->line, line));
     return line.len > 0;
 }

@@ -109,7 +109,7 @@ enum err consul_autopilot_get(struct node_edge *edge,
     return err;
 }
 
-static void respond_with_server_health(
+static void read_server_health_and_call(
     const struct web_ask *request,
     void (*answer)(const struct web_ask *request, const struct raft_server_health_list *servers))
 {
@@ -150,7 +150,7 @@ static void respond_raft_configuration(const struct web_ask *request,
 
 void consul_raft_configuration(const struct web_ask *request)
 {
-    respond_with_server_health(request, respond_raft_configuration);
+    read_server_health_and_call(request, respond_raft_configuration);
 }
 
 /* Finds a server by ID or address. If there is no such server, rejects the request as Consul does
@@ -190,8 +190,8 @@ static void remove_server(const struct web_ask *request, uint32_t node)
     }
 }
 
-static void remove_peer(const struct web_ask *request,
-                        const struct raft_server_health_list *servers)
+static void remove_peer_by_id_or_address(const struct web_ask *request,
+                                         const struct raft_server_health_list *servers)
 {
     struct bytes id = {NULL, 0};
     struct bytes address = {NULL, 0};
@@ -212,7 +212,7 @@ static void remove_peer(const struct web_ask *request,
 
 void consul_raft_peer(const struct web_ask *request)
 {
-    respond_with_server_health(request, remove_peer);
+    read_server_health_and_call(request, remove_peer_by_id_or_address);
 }
 
 /* Redirects the client to the leader, which may not accept a forwarded transfer below feature level
@@ -264,7 +264,7 @@ static void transfer_leadership(const struct web_ask *request,
 
 void consul_raft_transfer(const struct web_ask *request)
 {
-    respond_with_server_health(request, transfer_leadership);
+    read_server_health_and_call(request, transfer_leadership);
 }
 
 /* ---- autopilot ------------------------------------------------------------------------------- */
@@ -424,7 +424,7 @@ static void respond_autopilot_health(const struct web_ask *request,
 
 void consul_autopilot_health(const struct web_ask *request)
 {
-    respond_with_server_health(request, respond_autopilot_health);
+    read_server_health_and_call(request, respond_autopilot_health);
 }
 
 static void respond_autopilot_state(const struct web_ask *request,
@@ -463,7 +463,7 @@ static void respond_autopilot_state(const struct web_ask *request,
 
 void consul_autopilot_state(const struct web_ask *request)
 {
-    respond_with_server_health(request, respond_autopilot_state);
+    read_server_health_and_call(request, respond_autopilot_state);
 }
 
 /* ---- the keyring ----------------------------------------------------------------------------- */
@@ -535,7 +535,7 @@ void consul_keyring(const struct web_ask *request)
 {
     bool is_local = false;
     if (!consul_reject_bad_keyring_request(request, &is_local)) {
-        respond_with_server_health(request, respond_no_keyring);
+        read_server_health_and_call(request, respond_no_keyring);
     }
 }
 
@@ -570,7 +570,7 @@ static void respond_to_join(const struct web_ask *request,
 void consul_agent_join(const struct web_ask *request)
 {
     if (!consul_refuse_name(request, "address")) {
-        respond_with_server_health(request, respond_to_join);
+        read_server_health_and_call(request, respond_to_join);
     }
 }
 
@@ -671,7 +671,7 @@ static void force_leave(const struct web_ask *request,
 void consul_agent_force_leave(const struct web_ask *request)
 {
     if (!consul_refuse_name(request, "node name")) {
-        respond_with_server_health(request, force_leave);
+        read_server_health_and_call(request, force_leave);
     }
 }
 
