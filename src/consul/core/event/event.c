@@ -87,7 +87,7 @@ static struct bytes key_of_event(uint64_t number, uint8_t dest[EVENT_KEY_BYTES])
     return bytes_of(dest, EVENT_KEY_BYTES);
 }
 
-static enum err next_event_number(struct table_txn *txn, uint64_t *ret_number)
+static enum err allocate_event_number(struct table_txn *txn, uint64_t *ret_number)
 {
     struct bytes row = {NULL, 0};
     uint8_t number[sizeof(uint64_t)];
@@ -112,7 +112,7 @@ enum err event_apply(struct apply *a, uint16_t kind, struct bytes body)
     if (!decode_event(&r, &event)) {
         return apply_refuse(a, ERR_BAD_INPUT, "the event is malformed");
     }
-    err = next_event_number(a->txn, &event.number);
+    err = allocate_event_number(a->txn, &event.number);
     if (err == ERR_OK && event.number > EVENT_KEPT) {
         err = table_delete(a->txn, TABLE_EVENTS, key_of_event(event.number - EVENT_KEPT, key));
     }
