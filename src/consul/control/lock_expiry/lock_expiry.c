@@ -221,7 +221,7 @@ static enum err track_member_reachability(void *context, const struct member *me
     return ERR_OK;
 }
 
-static enum err require_applied_index(struct table_txn *txn, uint64_t index)
+static enum err check_index_is_applied(struct table_txn *txn, uint64_t index)
 {
     uint64_t applied = 0;
     enum err err = table_applied(txn, &applied);
@@ -271,7 +271,7 @@ static enum err scan_queued_sessions(void *context, struct table_txn *catalog)
     struct session_expiry_controller *locks = context;
     const clk_ns until = loop_clock() + SCAN_TIME_SLICE;
     locks->catalog = catalog;
-    enum err err = require_applied_index(catalog, locks->catalog_index);
+    enum err err = check_index_is_applied(catalog, locks->catalog_index);
     if (err == ERR_OK) {
         err = member_each(catalog, track_member_reachability, locks);
     }
@@ -291,7 +291,7 @@ static enum err scan_as_leader(void *context, struct table_txn *strong)
     struct lock_session_lease_manager manager;
     uint64_t count = 0;
     locks->replicated = strong;
-    TRY(require_applied_index(strong, locks->notified_index));
+    TRY(check_index_is_applied(strong, locks->notified_index));
     TRY(lock_session_expiry_node_get(strong, &manager));
     TRY(lock_session_count(strong, &count));
     if (locks->epoch != 0 && locks->epoch == manager.epoch) {
