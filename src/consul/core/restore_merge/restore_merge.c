@@ -356,17 +356,17 @@ static enum err merge_acl_item(struct restore_merge_state *self, const struct re
     return err;
 }
 
-static enum err check_required_acl_item(struct restore_merge_state *self,
-                                        const struct restore_item *item)
+static enum err record_required_acl_if_missing(struct restore_merge_state *self,
+                                               const struct restore_item *item)
 {
     struct access_id id;
     if (item->body.len != 1 + sizeof(id.bytes)) {
         return report_skipped_item(self, item, BYTES_LITERAL("the item is malformed"));
     }
     memcpy(id.bytes, item->body.data + 1, sizeof(id.bytes));
-    return restore_note_if_missing(&self->missing, self->a.txn,
-                                   item->body.data[0] == ACCESS_ROLE ? ACCESS_ROLE : ACCESS_POLICY,
-                                   &id);
+    return restore_record_acl_if_missing(
+        &self->missing, self->a.txn,
+        item->body.data[0] == ACCESS_ROLE ? ACCESS_ROLE : ACCESS_POLICY, &id);
 }
 
 /* Removes the grants of the anonymous token, which cannot itself be deleted. If the default policy
@@ -397,8 +397,9 @@ static enum err revoke_role_or_token(struct restore_merge_state *self, enum acce
     }
     TRY(apply_nested_command(self, access_remove_encode(kind, id, &self->body), access_apply,
                              ACCESS_CMD_REMOVE));
-    return kind == ACCESS_ROLE ? restore_note_if_missing(&self->missing, self->a.txn, kind, id)
-                               : ERR_OK;
+    return kind == ACCESS_ROLE
+               ? restore_record_acl_if_missing(&self->missing, self->a.txn, kind, id)
+               : ERR_OK;
 }
 
 static enum err revoke_holders_of_missing_acls(struct restore_merge_state *self,
@@ -505,7 +506,7 @@ static enum err merge_item(struct restore_merge_state *self, struct bytes text)
     case RESTORE_ACCESS:
         return merge_acl_item(self, &item);
     case RESTORE_NEEDED:
-        return check_required_acl_item(self, &item);
+        return record_required_acl_if_missing(self, &item);
     default:
         return report_skipped_item(self, &item, BYTES_LITERAL("the item is malformed"));
     }

@@ -5,8 +5,8 @@
 #include "external_node/external_node_departed.h"
 #include "restore_merge/restore_priv.h"
 
-enum err restore_note_if_missing(struct restore_missing_acls *missing, struct table_txn *txn,
-                                 enum access_object_kind kind, const struct access_id *id)
+enum err restore_record_acl_if_missing(struct restore_missing_acls *missing, struct table_txn *txn,
+                                       enum access_object_kind kind, const struct access_id *id)
 {
     struct access_object object;
     enum err err = access_get(txn, kind, id, &object);
@@ -31,7 +31,7 @@ static bool is_id_missing(const struct restore_missing_acls *missing, const stru
     return is;
 }
 
-static enum err collect_if_dependent(void *context, const struct access_object *holder)
+static enum err collect_if_linked_to_missing_acl(void *context, const struct access_object *holder)
 {
     const struct dependent_acl_search *search = context;
     struct access_grant grant;
@@ -58,7 +58,8 @@ enum err restore_find_users_of_missing_acls(const struct restore_missing_acls *m
                                             struct buf *ids)
 {
     struct dependent_acl_search search = {missing, txn, ids};
-    return missing->count > 0 ? access_each(txn, kind, collect_if_dependent, &search) : ERR_OK;
+    return missing->count > 0 ? access_each(txn, kind, collect_if_linked_to_missing_acl, &search)
+                              : ERR_OK;
 }
 
 static enum err count_removal(uint32_t *count)

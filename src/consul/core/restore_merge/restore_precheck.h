@@ -18,9 +18,10 @@ struct restore_missing_acls {
 };
 
 /* Adds `id` to `missing` if no such policy or role exists in the state. */
-ERR_CHECKED enum err restore_note_if_missing(struct restore_missing_acls *missing,
-                                             struct table_txn *txn, enum access_object_kind kind,
-                                             const struct access_id *id);
+ERR_CHECKED enum err restore_record_acl_if_missing(struct restore_missing_acls *missing,
+                                                   struct table_txn *txn,
+                                                   enum access_object_kind kind,
+                                                   const struct access_id *id);
 /* Appends to `ids` the ids of the roles or tokens (selected by `kind`) that link to an object in
  * `missing`. */
 ERR_CHECKED enum err restore_find_users_of_missing_acls(const struct restore_missing_acls *missing,
