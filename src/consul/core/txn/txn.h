@@ -87,7 +87,7 @@ struct txn_op {
 
 bool txn_op_is_read(const struct txn_op *op);
 
-static inline bool txn_op_is_set_or_cas(const struct txn_op *op)
+static inline bool txn_op_is_set_cas_or_ensure(const struct txn_op *op)
 {
     return op->verb == TXN_SET || op->verb == TXN_CAS || op->verb == TXN_ENSURE;
 }

@@ -89,7 +89,7 @@ static enum err check_lock_holder(struct txn_execution *run, const struct txn_op
                           BYTES_PRINT(op->key), BYTES_PRINT(holder), BYTES_PRINT(op->session));
 }
 
-static enum err read_key(struct txn_execution *run, const struct txn_op *op)
+static enum err get_or_check_key(struct txn_execution *run, const struct txn_op *op)
 {
     struct kv_record record;
     enum err err = kv_get(run->a.txn, op->key, &record);
@@ -115,9 +115,9 @@ static enum err read_key(struct txn_execution *run, const struct txn_op *op)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static enum err change_key(struct txn_execution *run, const struct txn_op *op)
+static enum err set_or_delete_key(struct txn_execution *run, const struct txn_op *op)
 {
-    bool sets = txn_op_is_set_or_cas(op);
+    bool sets = txn_op_is_set_cas_or_ensure(op);
     bool has_cas = op->verb == TXN_CAS || op->verb == TXN_DELETE_CAS;
     const struct kv_put put = {op->key, op->value, op->flags, has_cas, op->index};
     const struct kv_delete del = {op->key, has_cas, op->index};
@@ -171,9 +171,10 @@ static enum err delete_keys_written_in_txn(struct txn_execution *run, struct byt
     struct reader r = run->ops;
     struct txn_op op;
     for (uint32_t i = 0; i < run->at && txn_op_next(&r, &op); i++) {
-        bool writes = txn_op_is_set_or_cas(&op) || op.verb == TXN_LOCK || op.verb == TXN_UNLOCK;
+        bool writes =
+            txn_op_is_set_cas_or_ensure(&op) || op.verb == TXN_LOCK || op.verb == TXN_UNLOCK;
         if (op.what == TXN_KEY && writes && bytes_has_prefix(op.key, prefix)) {
-            TRY(change_key(run, &(struct txn_op){TXN_KEY, TXN_DELETE, .key = op.key}));
+            TRY(set_or_delete_key(run, &(struct txn_op){TXN_KEY, TXN_DELETE, .key = op.key}));
         }
     }
     return ERR_OK;
@@ -204,10 +205,10 @@ enum err txn_run_key_op(struct txn_execution *run, const struct txn_op *op)
         return run->failed ? ERR_OK : reply_with_subtree(run, op->key);
     }
     if (txn_op_is_read(op)) {
-        return read_key(run, op);
+        return get_or_check_key(run, op);
     }
     if (op->verb == TXN_LOCK || op->verb == TXN_UNLOCK) {
         return lock_or_unlock_key(run, op);
     }
-    return op->verb == TXN_DELETE_TREE ? delete_subtree(run, op->key) : change_key(run, op);
+    return op->verb == TXN_DELETE_TREE ? delete_subtree(run, op->key) : set_or_delete_key(run, op);
 }

@@ -163,7 +163,7 @@ static enum err delete_node(struct txn_execution *run, const struct txn_op *op, 
 enum err txn_run_node_op(struct txn_execution *run, const struct txn_op *op)
 {
     struct member old;
-    bool sets = txn_op_is_set_or_cas(op);
+    bool sets = txn_op_is_set_cas_or_ensure(op);
     enum err err =
         op->verb == TXN_ENSURE ? external_node_any_find(run->a.txn, op->node, &old) : ERR_NOT_FOUND;
     if (err == ERR_OK) {
@@ -204,7 +204,7 @@ enum err txn_op_command(const struct txn_op *op, uint32_t node, struct buf *to, 
 {
     bool of_service = op->what == TXN_SERVICE;
     CHECK((of_service || op->what == TXN_CHECK) && op->verb != TXN_GET && to->len == 0);
-    if (!txn_op_is_set_or_cas(op)) {
+    if (!txn_op_is_set_cas_or_ensure(op)) {
         *ret_kind = of_service ? REGISTRY_CMD_SERVICE_DEREGISTER : REGISTRY_CMD_CHECK_DEREGISTER;
         return of_service ? registry_deregister_encode(node, op->key, to)
                           : registry_check_deregister_encode(node, op->key, to);
@@ -294,8 +294,8 @@ static enum err validate_registration(struct txn_execution *run, const struct tx
     return err;
 }
 
-static enum err change_registration(struct txn_execution *run, const struct txn_op *op,
-                                    uint32_t node)
+static enum err set_or_delete_registration(struct txn_execution *run, const struct txn_op *op,
+                                           uint32_t node)
 {
     uint16_t kind = 0;
     buf_clear(&run->scratch);
@@ -307,14 +307,14 @@ static enum err change_registration(struct txn_execution *run, const struct txn_
     if (run->verdict.err != ERR_OK) {
         return TXN_FAIL(run, "%s", run->verdict.reason);
     }
-    return txn_op_is_set_or_cas(op) ? reply_with_registration(run, op, node) : ERR_OK;
+    return txn_op_is_set_cas_or_ensure(op) ? reply_with_registration(run, op, node) : ERR_OK;
 }
 
 enum err txn_run_service_or_check_op(struct txn_execution *run, const struct txn_op *op)
 {
     struct member member;
     uint64_t index = 0;
-    bool sets = txn_op_is_set_or_cas(op);
+    bool sets = txn_op_is_set_cas_or_ensure(op);
     TRY(find_node(run, op, &member));
     if (op->verb == TXN_GET) {
 
@@ -331,7 +331,7 @@ enum err txn_run_service_or_check_op(struct txn_execution *run, const struct txn
         err = validate_registration(run, op, member.node, &changes);
     }
     if (err == ERR_OK && changes) {
-        return change_registration(run, op, member.node);
+        return set_or_delete_registration(run, op, member.node);
     }
     return err;
 }

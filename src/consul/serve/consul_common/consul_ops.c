@@ -248,7 +248,7 @@ static bool is_instance_set_in_txn(const struct permission_check *auth, struct b
     bool found = false;
     enum err err = txn_open(buf_bytes(&auth->ops->body), &r);
     while (err == ERR_OK && !found && txn_op_next(&r, &op)) {
-        found = op.what == TXN_SERVICE && txn_op_is_set_or_cas(&op) &&
+        found = op.what == TXN_SERVICE && txn_op_is_set_cas_or_ensure(&op) &&
                 bytes_eq(op.key, instance_id) && bytes_eq_nocase(op.node, auth->op->node);
     }
     return found;
@@ -311,7 +311,7 @@ bool consul_ops_may(const struct consul_ops *ops, struct table_txn *catalog,
     }
     if (op->what == TXN_NODE) {
         err = op->verb == TXN_ENSURE && auth.node != 0 ? ERR_OK : require_node_write(&auth);
-    } else if (txn_op_is_set_or_cas(op)) {
+    } else if (txn_op_is_set_cas_or_ensure(op)) {
         err = authorize_set_op(&auth);
     } else {
         err = op->what == TXN_SERVICE ? require_instance_write(&auth, op->key)

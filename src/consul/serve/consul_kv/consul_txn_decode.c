@@ -108,8 +108,8 @@ static enum err add_node_op(struct consul_txn *txn, const json_t *object, struct
     TRY(consul_ops_decode_node(&txn->ops, object, "meta", &node));
     op->node = node.name;
     op->key = node.id;
-    return txn_op_is_set_or_cas(op) ? consul_ops_set_node(&txn->ops, *op, &node)
-                                    : txn_op_add(op, &txn->ops.body);
+    return txn_op_is_set_cas_or_ensure(op) ? consul_ops_set_node(&txn->ops, *op, &node)
+                                           : txn_op_add(op, &txn->ops.body);
 }
 
 static enum err validate_op_names(struct consul_ops *ops, const struct txn_op *op)
@@ -140,7 +140,7 @@ static enum err add_service_op(struct consul_txn *txn, json_t *object, struct tx
         err = validate_op_names(ops, op);
     }
     TRY(err);
-    if (!txn_op_is_set_or_cas(op)) {
+    if (!txn_op_is_set_cas_or_ensure(op)) {
         return txn_op_add(op, &ops->body);
     }
     err = consul_ops_decode_service(ops, object, &registration);
@@ -160,8 +160,8 @@ static enum err add_check_op(struct consul_txn *txn, const json_t *object, struc
     op->key = err == ERR_OK ? check.id : op->key;
     TRY(err);
     TRY(validate_op_names(&txn->ops, op));
-    return txn_op_is_set_or_cas(op) ? consul_ops_set_check(&txn->ops, *op, &check)
-                                    : txn_op_add(op, &txn->ops.body);
+    return txn_op_is_set_cas_or_ensure(op) ? consul_ops_set_check(&txn->ops, *op, &check)
+                                           : txn_op_add(op, &txn->ops.body);
 }
 
 /* Decodes one operation and adds it to the transaction. `object` contains the verb and, except for
@@ -186,7 +186,7 @@ static enum err add_op(struct consul_txn *txn, const json_t *object, struct txn_
     }
     txn->writes = txn->writes || !txn_op_is_read(op);
     txn->writes_registry = txn->writes_registry || (op->what != TXN_KEY && !txn_op_is_read(op));
-    txn->adds_data = txn->adds_data || txn_op_is_set_or_cas(op) || op->verb == TXN_LOCK;
+    txn->adds_data = txn->adds_data || txn_op_is_set_cas_or_ensure(op) || op->verb == TXN_LOCK;
     if (op->what == TXN_KEY) {
         return add_key_op(txn, object, op);
     }
@@ -236,7 +236,7 @@ static enum err reject_ap_instance(struct consul_ops *ops, struct table_txn *cat
     struct registry_check check;
     struct catalog_where where;
     TRY(member_find(catalog, op->node, &member));
-    if (op->what == TXN_CHECK && txn_op_is_set_or_cas(op)) {
+    if (op->what == TXN_CHECK && txn_op_is_set_cas_or_ensure(op)) {
         TRY(registry_subject_of(REGISTRY_CMD_CHECK_REGISTER, op->value, &subject));
     } else if (op->what == TXN_CHECK) {
         TRY(registry_check_get(catalog, member.node, op->key, &check));
