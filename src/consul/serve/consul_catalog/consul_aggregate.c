@@ -176,7 +176,7 @@ static enum err aggregate_in_service_order(void *context, const struct registry_
 enum err consul_sum_services(struct consul_sums *sums)
 {
     const struct catalog_ask query = {.visit = aggregate_in_service_order, .context = sums};
-    TRY(catalog_all_instances(sums->view->txn, &query));
+    TRY(catalog_each_visible_instance(sums->view->txn, &query));
     finish_service_aggregate(sums);
     return ERR_OK;
 }

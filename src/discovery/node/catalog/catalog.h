@@ -88,7 +88,8 @@ struct catalog_ask {
  * has a table_mark for TABLE_INSTANCES. */
 ERR_CHECKED enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *query);
 /* Like catalog_instances, but for all services in turn. query->service is ignored. */
-ERR_CHECKED enum err catalog_all_instances(struct table_txn *txn, const struct catalog_ask *query);
+ERR_CHECKED enum err catalog_each_visible_instance(struct table_txn *txn,
+                                                   const struct catalog_ask *query);
 /* Visits all instances of the service that have the same address and port as `instance`, including
  * `instance` itself. */
 ERR_CHECKED enum err catalog_doubles(struct table_txn *txn,

@@ -119,7 +119,7 @@ static struct bytes address_key_prefix(const struct instance_location_row *row, 
     return bytes_of(row->place.data, row->place.len > tail ? row->place.len - tail : 0);
 }
 
-static enum err set_index_row(struct table_txn *txn, struct bytes key, bool is_present)
+static enum err put_or_delete_index_row(struct table_txn *txn, struct bytes key, bool is_present)
 {
     if (is_present) {
         return table_put(txn, TABLE_PLACES, key, bytes_of(NULL, 0));
@@ -139,12 +139,12 @@ static enum err update_counts_and_address_index(struct catalog *c, struct bytes 
     TRY(adjust_instance_count(txn, row.service, row.where.source, more));
     TRY(adjust_instance_count(txn, nothing, row.where.source, more));
     if (row.shared.len > 0) {
-        TRY(set_index_row(txn, row.shared, more));
+        TRY(put_or_delete_index_row(txn, row.shared, more));
     }
     if (row.place.len == 0) {
         return ERR_OK;
     }
-    TRY(set_index_row(txn, row.place, more));
+    TRY(put_or_delete_index_row(txn, row.place, more));
     return catalog_notify_duplicates_changed(c, address_key_prefix(&row, id));
 }
 

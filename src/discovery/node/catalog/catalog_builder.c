@@ -161,7 +161,7 @@ static enum err sync_dubbo_znode(struct catalog *c, struct bytes key)
     return catalog_sync_znode(c, CATALOG_DUBBO, key);
 }
 
-static enum err sync_ap_record(struct catalog *c, struct bytes key)
+static enum err rebuild_subject_of_ap_record(struct catalog *c, struct bytes key)
 {
     struct catalog_about record_id;
     bool is_ours = catalog_key_parse(key, &record_id);
@@ -210,7 +210,7 @@ static const struct rebuild_phase {
     [PHASE_CURATOR] = {true, TABLE_ZNODES, 0,            sync_curator_znode},
     [PHASE_DUBBO]   = {true, TABLE_ZNODES, 0,            sync_dubbo_znode},
     {true,  TABLE_INDEXES, APPLY_INDEX_INSTANCE_BY_NODE, resync_instance},
-    {false, TABLE_SOURCES, CATALOG_RECORD_INSTANCE,      sync_ap_record},
+    {false, TABLE_SOURCES, CATALOG_RECORD_INSTANCE,      rebuild_subject_of_ap_record},
     [PHASE_MEMBERS] = {false, TABLE_PLACES, CATALOG_WHERE, resync_instance},
     {false, TABLE_INDEXES, APPLY_INDEX_CHECK_OF_NODE,    resync_node_check},
     {true,  TABLE_INDEXES, APPLY_INDEX_CHECK_OF_NODE,    resync_node_check},
@@ -272,7 +272,7 @@ static enum err continue_rebuild_pass(struct catalog *c)
 
 /* ---- settings and members -------------------------------------------------------------------- */
 
-static enum err read_settings(struct catalog *c)
+static enum err sync_level_and_znode_roots(struct catalog *c)
 {
     static const enum setting_id ids[] = {SETTING_INSTANCES_ROOT, SETTING_PROVIDERS_ROOT};
 
@@ -299,7 +299,7 @@ static enum err read_settings(struct catalog *c)
     return err;
 }
 
-static enum err copy_member(struct catalog *c, uint32_t node)
+static enum err sync_member_with_liveness(struct catalog *c, uint32_t node)
 {
     struct member member;
     enum err err = member_get(c->replicated, node, &member);
@@ -314,12 +314,12 @@ static enum err copy_member(struct catalog *c, uint32_t node)
     return member_set(&c->a, &member);
 }
 
-static enum err copy_members(struct catalog *c)
+static enum err sync_members_with_liveness(struct catalog *c)
 {
     enum err err = ERR_OK;
     c->result.value = 0;
     for (uint32_t node = 1; node <= MEMBER_COUNT_MAX && err == ERR_OK; node++) {
-        err = copy_member(c, node);
+        err = sync_member_with_liveness(c, node);
     }
     if (c->result.value != 0 || c->level == LEVEL_FIRST) {
         begin_rebuild_pass(c, PHASE_MEMBERS);
@@ -441,7 +441,7 @@ static enum err process_queued_changes(struct catalog *c)
     static sync_key_fn *const follow[] = {
         [QUEUED_INSTANCE] = sync_instance,  [QUEUED_CHECK] = sync_check,
         [QUEUED_MODE] = sync_service_mode,  [QUEUED_CURATOR] = sync_curator_znode,
-        [QUEUED_DUBBO] = sync_dubbo_znode,  [QUEUED_RECORD] = sync_ap_record,
+        [QUEUED_DUBBO] = sync_dubbo_znode,  [QUEUED_RECORD] = rebuild_subject_of_ap_record,
         [QUEUED_NODE] = sync_external_node, [QUEUED_LEFT] = sync_departed_agent};
     struct reader notes = reader_of(buf_bytes(&c->queued_changes));
     while (reader_left(&notes) > 0) {
@@ -497,7 +497,7 @@ static enum err choose_next_modify_index(struct catalog *c, clk_ms now_ms)
 static enum err apply_pending_changes(struct catalog *c, const struct catalog_work *work)
 {
     if (c->settings_due) {
-        TRY(read_settings(c));
+        TRY(sync_level_and_znode_roots(c));
     }
     TRY(choose_next_modify_index(c, work->now_ms));
     if (c->all_at_once || c->is_new_level) {
@@ -509,7 +509,7 @@ static enum err apply_pending_changes(struct catalog *c, const struct catalog_wo
         TRY(apply_area_bump(&c->a, APPLY_AREA_CHECKS));
     }
     if (c->members_due) {
-        TRY(copy_members(c));
+        TRY(sync_members_with_liveness(c));
     }
     TRY(process_queued_changes(c));
     TRY(continue_rebuild_pass(c));

@@ -209,7 +209,7 @@ struct system_check_merge_context {
     bool has_maintenance; /* the source entry already has a maintenance check */
 };
 
-static enum err add_system_check(void *context, struct bytes key, struct bytes row)
+static enum err add_check_from_ap_record(void *context, struct bytes key, struct bytes row)
 {
     const struct system_check_merge_context *system_checks = context;
     uint8_t id[REGISTRY_CHECK_ID_MAX];
@@ -266,7 +266,7 @@ static enum err build_catalog_entry(struct catalog *c, struct registry_instance_
         TRY(add_eureka_check(c, instance, lease, has_override_up));
     }
     return table_each(c->a.txn, TABLE_SOURCES, catalog_record_key(&record_id, prefix),
-                      add_system_check, &system_checks);
+                      add_check_from_ap_record, &system_checks);
 }
 
 /* ---- sources --------------------------------------------------------------------------------- */
@@ -274,35 +274,37 @@ static enum err build_catalog_entry(struct catalog *c, struct registry_instance_
 /* Each open function in this section copies an entry to c->source and opens the copy. It returns
  * ERR_NOT_FOUND if its source does not have the instance. */
 
-static enum err copy_and_open_entry(struct catalog *c, struct bytes entry,
-                                    struct registry_instance_with_checks *ret_entry)
+static enum err copy_and_decode_entry(struct catalog *c, struct bytes entry,
+                                      struct registry_instance_with_checks *ret_entry)
 {
     buf_clear(&c->source);
     TRY(buf_append(&c->source, entry));
     return registry_entry_decode(buf_bytes(&c->source), ret_entry);
 }
 
-static enum err open_znode_entry(struct catalog *c, struct bytes id,
-                                 struct registry_instance_with_checks *ret_entry)
+static enum err load_instance_from_znode(struct catalog *c, struct bytes id,
+                                         struct registry_instance_with_checks *ret_entry)
 {
     uint8_t key[1 + REGISTRY_ID_MAX];
     struct bytes entry;
     TRY(table_get(c->a.txn, TABLE_SOURCES, catalog_znode_entry_key(id, key), &entry));
-    return copy_and_open_entry(c, entry, ret_entry);
+    return copy_and_decode_entry(c, entry, ret_entry);
 }
 
 /* Opens the entry in an AP store record. Records come from other nodes, so a malformed or
  * inconsistent record is treated as missing. */
-static enum err open_ap_entry(struct catalog *c, const struct catalog_about *record_id,
-                              struct bytes row, struct registry_instance_with_checks *ret_entry,
-                              enum catalog_lease_state *ret_lease)
+static enum err load_instance_from_ap_record(struct catalog *c,
+                                             const struct catalog_about *record_id,
+                                             struct bytes row,
+                                             struct registry_instance_with_checks *ret_entry,
+                                             enum catalog_lease_state *ret_lease)
 {
     if (row.len == 0) {
         return ERR_NOT_FOUND;
     }
     *ret_lease = row.data[0] != 0 ? CATALOG_LEASE_KEPT : CATALOG_LEASE_ACTIVE;
-    enum err err =
-        copy_and_open_entry(c, catalog_instance_record_parse(bytes_from(row, 1)).entry, ret_entry);
+    enum err err = copy_and_decode_entry(c, catalog_instance_record_parse(bytes_from(row, 1)).entry,
+                                         ret_entry);
     if (err == ERR_OK && record_id->node >= CATALOG_EUREKA_NODES) {
         ret_entry->instance.node = record_id->node;
     }
@@ -312,9 +314,9 @@ static enum err open_ap_entry(struct catalog *c, const struct catalog_about *rec
                : ERR_NOT_FOUND;
 }
 
-static enum err open_cp_entry(struct catalog *c, struct catalog_about record_id,
-                              struct registry_instance_with_checks *ret_entry,
-                              enum catalog_lease_state *ret_lease)
+static enum err load_instance_from_raft_state(struct catalog *c, struct catalog_about record_id,
+                                              struct registry_instance_with_checks *ret_entry,
+                                              enum catalog_lease_state *ret_lease)
 {
     struct ap_record_row lease = {.lapsed = false};
     TRY(registry_entry_encode_from_table(c->replicated, record_id.node, record_id.id, &c->source));
@@ -347,10 +349,10 @@ static enum err load_instance_from_source_store(struct catalog *c, uint32_t node
     enum registry_mode mode = REGISTRY_AP;
     *ret_where = (struct catalog_where){.source = CATALOG_ZNODE};
     if (node == CATALOG_ZOOKEEPER_NODE) {
-        return open_znode_entry(c, id, ret_entry);
+        return load_instance_from_znode(c, id, ret_entry);
     }
     ret_where->source = CATALOG_SOFT;
-    enum err err = open_ap_entry(c, &record_id, row, ret_entry, &ret_where->lease);
+    enum err err = load_instance_from_ap_record(c, &record_id, row, ret_entry, &ret_where->lease);
     if (err == ERR_OK) {
         const struct registry_instance *ap_instance = &ret_entry->instance;
         ret_where->in_both = registry_instance_on(c->replicated, node, id, &other) == ERR_OK;
@@ -365,7 +367,7 @@ static enum err load_instance_from_source_store(struct catalog *c, uint32_t node
         return err;
     }
     ret_where->source = CATALOG_STRONG;
-    return open_cp_entry(c, record_id, ret_entry, &ret_where->lease);
+    return load_instance_from_raft_state(c, record_id, ret_entry, &ret_where->lease);
 }
 
 /* ---- rebuilding instances -------------------------------------------------------------------- */

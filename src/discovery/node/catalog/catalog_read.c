@@ -121,7 +121,7 @@ enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *quer
     return registry_service_instances(txn, query->service, false, visit_unless_hidden, &filter);
 }
 
-enum err catalog_all_instances(struct table_txn *txn, const struct catalog_ask *query)
+enum err catalog_each_visible_instance(struct table_txn *txn, const struct catalog_ask *query)
 {
     struct duplicate_instance_filter filter = make_duplicate_filter(txn, query);
     return registry_instances(txn, visit_unless_hidden, &filter);
@@ -170,7 +170,7 @@ bool catalog_is_remark(const struct registry_check *check, struct bytes name)
 
 /* Returns ERR_EXISTS if this instance check has no node to run it, or is the synthetic check that
  * says that no live node is on the instance's machine. */
-static enum err find_unmonitored_check(void *context, const struct registry_check *check)
+static enum err stop_if_check_is_unmonitored(void *context, const struct registry_check *check)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
     (void)context;
@@ -194,7 +194,7 @@ enum err catalog_is_watched(struct table_txn *txn, const struct registry_instanc
     enum err err =
         registry_instance_get(txn, instance->service, instance->node, instance->id, &registered);
     if (err == ERR_OK) {
-        err = registry_instance_checks(txn, instance, find_unmonitored_check, NULL);
+        err = registry_instance_checks(txn, instance, stop_if_check_is_unmonitored, NULL);
     }
     *ret_watched = err == ERR_OK;
     return err == ERR_EXISTS || err == ERR_NOT_FOUND ? ERR_OK : err;

@@ -53,8 +53,8 @@ static enum err check_dubbo_provider_access(const struct access_holder *who, str
     return err;
 }
 
-static enum err read_instance_root_paths(struct table_txn *txn, struct bytes *ret_curator,
-                                         struct bytes *ret_dubbo)
+static enum err read_curator_and_dubbo_roots(struct table_txn *txn, struct bytes *ret_curator,
+                                             struct bytes *ret_dubbo)
 {
     TRY(setting_path(txn, SETTING_INSTANCES_ROOT, ret_curator));
     return setting_path(txn, SETTING_PROVIDERS_ROOT, ret_dubbo);
@@ -71,7 +71,7 @@ enum err instance_access_check_znode_op(struct table_txn *txn, const struct acce
 {
     struct bytes curator;
     struct bytes dubbo;
-    enum err err = read_instance_root_paths(txn, &curator, &dubbo);
+    enum err err = read_curator_and_dubbo_roots(txn, &curator, &dubbo);
     if (err != ERR_OK || op->kind == TREE_OP_CHECK ||
         !(is_path_below_root(op->path, curator) || is_path_below_root(op->path, dubbo))) {
         return err;
@@ -101,7 +101,7 @@ enum err instance_access_check_subtree(struct table_txn *txn, const struct acces
                                        struct bytes prefix, struct err_note *note)
 {
     struct bytes roots[2];
-    enum err err = read_instance_root_paths(txn, &roots[0], &roots[1]);
+    enum err err = read_curator_and_dubbo_roots(txn, &roots[0], &roots[1]);
     for (size_t i = 0; i < 2 && err == ERR_OK; i++) {
         if ((is_path_below_root(prefix, roots[i]) || bytes_has_prefix(roots[i], prefix)) &&
             !access_allows_whole_prefix(who, ACCESS_SERVICE, ACCESS_WRITE, bytes_of(NULL, 0))) {
@@ -190,7 +190,7 @@ enum err instance_access_check_keys_below(struct table_txn *txn, const struct ac
     struct bytes roots[2];
     struct bytes list = {NULL, 0};
     struct bytes shared;
-    TRY(read_instance_root_paths(txn, &roots[0], &roots[1]));
+    TRY(read_curator_and_dubbo_roots(txn, &roots[0], &roots[1]));
     TRY(shared_config_get_prefixes(txn, &list));
     for (struct reader r = reader_of(list); shared_config_next_name(&r, &shared);) {
         for (size_t i = 0; i < 2; i++) {
