@@ -40,8 +40,8 @@ struct coordinate_controller {
 
 /* ---- measuring ------------------------------------------------------------------------------- */
 
-static void send_ping(struct coordinate_controller *c, raft_node_id to, uint8_t what,
-                      clk_ns sent_at)
+static void send_ping_or_pong(struct coordinate_controller *c, raft_node_id to, uint8_t what,
+                              clk_ns sent_at)
 {
     struct buf body;
     buf_init(&body, 1 + sizeof(sent_at) + COORDINATE_BYTES);
@@ -85,7 +85,7 @@ static void on_ping_or_pong_message(struct lanes_handler *handler,
     }
     catalog_coordinate_set(node_catalog(c->controller.node), from.node, &other);
     if (what == PING) {
-        send_ping(c, from.node, PONG, sent_at);
+        send_ping_or_pong(c, from.node, PONG, sent_at);
     } else if (trip < RTT_MAX) {
         record_rtt_sample(c, from.node, &other, trip);
     }
@@ -100,7 +100,7 @@ static void on_ping_round(struct loop_timer *timer)
         c->last_pinged = (c->last_pinged + 1) % c->status.peer_count;
         const struct node_peer_status *peer = &c->status.peers[c->last_pinged];
         if (peer->connected && peer->id != c->status.self) {
-            send_ping(c, peer->id, PING, loop_clock());
+            send_ping_or_pong(c, peer->id, PING, loop_clock());
             c->rounds += c->rounds < FIRST_ROUNDS ? 1 : 0;
             break;
         }
