@@ -335,8 +335,8 @@ static void update_system_checks(const struct service_flap_scan *s)
 
 /* Finds or creates the tracking state of a service. Returns NULL if no state exists and this node
  * is not responsible for the service. */
-static struct monitored_service *get_monitored_service(struct discovery_flap_monitor *w,
-                                                       struct bytes key)
+static struct monitored_service *get_or_create_monitored_service(struct discovery_flap_monitor *w,
+                                                                 struct bytes key)
 {
     uint64_t hash = hash_bytes(w->discovery->seed, key);
     struct map_node *node = map_find(&w->services, hash, monitored_service_has_key, &key);
@@ -361,7 +361,7 @@ static void queue_service_scan(struct discovery_flap_monitor *w, struct monitore
 
 static enum err queue_catalog_service(void *context, const struct registry_service *service)
 {
-    struct monitored_service *watched = get_monitored_service(context, service->key);
+    struct monitored_service *watched = get_or_create_monitored_service(context, service->key);
     if (watched != NULL) {
         queue_service_scan(context, watched);
     }
@@ -381,7 +381,7 @@ static enum err scan_changed_instances(struct service_flap_scan *s)
     for (struct list *link = due.next; link != &due && err == ERR_OK; link = link->next) {
         const struct catalog_instance_key *instance_key =
             &CONTAINER_OF(link, struct catalog_watch_due, link)->instance_key;
-        s->service = get_monitored_service(w, instance_key->service);
+        s->service = get_or_create_monitored_service(w, instance_key->service);
         s->flagged = 0;
         if (s->service == NULL) {
             continue;
@@ -456,7 +456,7 @@ static void rescan_service_on_ejection(struct discovery_ejections *ejections,
 {
     struct discovery_flap_monitor *w =
         CONTAINER_OF(ejections, struct discovery_flap_monitor, ejections);
-    struct monitored_service *service = get_monitored_service(w, service_key);
+    struct monitored_service *service = get_or_create_monitored_service(w, service_key);
     if (service != NULL) {
         request_service_scan(w, service);
     }
@@ -501,7 +501,7 @@ static enum err read_live_members(void *context, struct table_txn *catalog)
     return member_each(catalog, add_live_member, w);
 }
 
-static void refresh_monitored_service(struct discovery_flap_monitor *w,
+static void rescan_or_untrack_service(struct discovery_flap_monitor *w,
                                       struct monitored_service *service, bool closing)
 {
     clk_ns now = loop_now(w->discovery->loop);
@@ -520,13 +520,13 @@ static void refresh_monitored_service(struct discovery_flap_monitor *w,
     free_service_if_idle(w, service);
 }
 
-static void refresh_monitored_services(struct discovery_flap_monitor *w, bool closing)
+static void rescan_or_untrack_all_services(struct discovery_flap_monitor *w, bool closing)
 {
     struct map_node *next = map_next(&w->services, NULL);
     while (next != NULL) {
         struct monitored_service *service = CONTAINER_OF(next, struct monitored_service, by_key);
         next = map_next(&w->services, next);
-        refresh_monitored_service(w, service, closing);
+        rescan_or_untrack_service(w, service, closing);
     }
 }
 
@@ -541,7 +541,7 @@ void discovery_watch_tick(struct discovery *d)
     if (err == ERR_OK && w->reports_ejections) {
         discovery_ejections_collect(&w->ejections, d->edge);
     }
-    refresh_monitored_services(w, false);
+    rescan_or_untrack_all_services(w, false);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -564,7 +564,7 @@ void discovery_watch_close(struct discovery *d)
     struct discovery_flap_monitor *w = d->flap_monitor;
     loop_timer_cancel(d->loop, &w->timer);
     catalog_watch_close(&w->catalog_watch);
-    refresh_monitored_services(w, true);
+    rescan_or_untrack_all_services(w, true);
     discovery_ejections_clear(&w->ejections);
     map_done(&w->services);
     map_done(&w->unstable);

@@ -10,8 +10,8 @@ struct check_result_ap_write {
     struct ap_write_request write;
 };
 
-static void make_health_record(const struct registry_check *check,
-                               struct check_result_ap_write *record)
+static void build_check_result_ap_write(const struct registry_check *check,
+                                        struct check_result_ap_write *record)
 {
     const struct catalog_about record_key = catalog_health_record_id(check);
     const struct catalog_check_result verdict = {check->status, check->output};
@@ -51,7 +51,7 @@ bool discovery_is_renewal(struct node *node, const struct registry_check *check)
 {
     struct check_result_ap_write record;
     struct discovery *d = node_discovery(node);
-    make_health_record(check, &record);
+    build_check_result_ap_write(check, &record);
     return d != NULL && is_unchanged_record_write(gossip_ap_store(d->gossip), &record.write);
 }
 
@@ -72,7 +72,7 @@ enum err discovery_judge(struct node *node, const struct registry_check *check)
         return ERR_STOPPING;
     }
     struct ap_store *map = gossip_ap_store(d->gossip);
-    make_health_record(check, &record);
+    build_check_result_ap_write(check, &record);
     if (ap_queue_is_behind(node_ap_queue(node)) && !is_unchanged_record_write(map, &record.write)) {
         return ERR_FULL;
     }
@@ -101,7 +101,7 @@ enum err discovery_start_check_ttl(struct node *node, const struct registry_chec
     if (d == NULL) {
         return ERR_STOPPING;
     }
-    make_health_record(check, &record);
+    build_check_result_ap_write(check, &record);
     const struct soft_record *old = ap_store_get(gossip_ap_store(d->gossip), record.write.key);
     if (old != NULL && (old->lapsed || old->lease_ms == record.write.lease_ms)) {
         return ERR_OK;

@@ -163,7 +163,7 @@ static enum err add_removal_steps(struct write_plan_builder *p,
 
 /* Plans the removal of a conflicting check with this id. Check ids are unique per node, regardless
  * of which store or record holds the check. */
-static enum err remove_conflicting_check(void *context, struct bytes check_id)
+static enum err plan_conflicting_check_removal(void *context, struct bytes check_id)
 {
     struct write_plan_builder *p = context;
     struct registry_check check;
@@ -190,8 +190,8 @@ static enum err add_client_command_steps(struct write_plan_builder *p,
                                          const struct discovery_instance_storage *placement)
 {
     p->is_cp_only = stays_in_cp_store(placement);
-    TRY(registry_each_command_check_id(p->command.kind, p->command.body, remove_conflicting_check,
-                                       p));
+    TRY(registry_each_command_check_id(p->command.kind, p->command.body,
+                                       plan_conflicting_check_removal, p));
     return add_steps_for_instance(p, &p->command, placement);
 }
 

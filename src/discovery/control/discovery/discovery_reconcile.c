@@ -81,7 +81,7 @@ static bool all_members_applied_modes(const struct discovery *d)
            ap_store_find_lagging_member(gossip_ap_store(d->gossip), d->modes_index) == 0;
 }
 
-static void check_members_applied_modes(struct loop_timer *timer)
+static void poll_until_members_applied_modes(struct loop_timer *timer)
 {
     struct discovery *d = CONTAINER_OF(timer, struct discovery, mode_wait_timer);
     const struct ap_store *map = gossip_ap_store(d->gossip);
@@ -95,7 +95,7 @@ static void check_members_applied_modes(struct loop_timer *timer)
         d->has_logged_wait = true;
         log_event(LOG_MODE_WAITS, "peer=%u", member);
     }
-    loop_timer_after(d->loop, timer, HOLD_EVERY, check_members_applied_modes);
+    loop_timer_after(d->loop, timer, HOLD_EVERY, poll_until_members_applied_modes);
 }
 
 /* ---- instances ------------------------------------------------------------------------------- */
@@ -157,7 +157,8 @@ static enum err copy_instance_to_cp_store(struct reconcile_context *t)
         return ap_store_remove(gossip_ap_store(d->gossip), gossip_read_clocks(d->gossip), t->key);
     }
     if (!all_members_applied_modes(d)) {
-        loop_timer_after(d->loop, &d->mode_wait_timer, HOLD_EVERY, check_members_applied_modes);
+        loop_timer_after(d->loop, &d->mode_wait_timer, HOLD_EVERY,
+                         poll_until_members_applied_modes);
         return ERR_INCOMPLETE;
     }
     TRY(encode_registration(t, catalog_instance_record_parse(record->value).entry));
