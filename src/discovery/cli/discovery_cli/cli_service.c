@@ -204,7 +204,8 @@ static int report_service_not_found(const struct cli_work *work, const char *nam
     return client_next_list(&work->client);
 }
 
-static int show_service(const struct cli_work *work, const json_t *services, const char *name)
+static int print_instances_of_named_service(const struct cli_work *work, const json_t *services,
+                                            const char *name)
 {
     JSON_IN_FOREACH (service, services) {
         if (strcasecmp(client_text(service, "name"), name) == 0) {
@@ -244,7 +245,7 @@ int cli_services(const struct cli_work *work)
     const json_t *services = json_object_get(answer, "services");
     if (code == CLIENT_OK) {
         const bool is_named = work->words.count > 0 && !is_list_argument(work);
-        code = is_named             ? show_service(work, services, work->words.at[0])
+        code = is_named ? print_instances_of_named_service(work, services, work->words.at[0])
                : work->options.json ? client_print_json(&work->client, services)
                                     : print_services(work, services);
     }
@@ -273,7 +274,7 @@ static int build_service_url(const struct cli_work *work, const char *end,
                                      work->words.at[0]);
 }
 
-int cli_service_mode(const struct cli_work *work)
+int cli_service_set_mode(const struct cli_work *work)
 {
     char target[CLIENT_TARGET_MAX];
     char body[BODY_MAX] = "";

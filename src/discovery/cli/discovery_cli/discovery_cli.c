@@ -23,7 +23,7 @@ static const struct cli_command SERVICES_COMMANDS[] = {
      "once. By default, Eureka registrations are AP and Consul registrations are CP. Znodes are always\n"
      "CP. Instances stay registered while the mode changes. See docs/concepts/cap.md.\n",
      "  flotilla service mode orders ap\n",
-     FLAGS_OF(FLAGS_COMMON), CLI_ACTION(cli_service_mode, 2, 2)},
+     FLAGS_OF(FLAGS_COMMON), CLI_ACTION(cli_service_set_mode, 2, 2)},
     {"service deregister", "NAME [INSTANCE]", "Remove an instance and its checks from the registry",
      "INSTANCE is the instance ID, and may be omitted if the service has only one instance. The command\n"
      "applies to Consul and Eureka registrations, and asks for confirmation on a terminal. An\n"

@@ -18,6 +18,6 @@ int cli_services(const struct cli_work *work);
 int cli_service(const struct cli_work *work);
 int cli_service_deregister(const struct cli_work *work);
 int cli_service_history(const struct cli_work *work);
-int cli_service_mode(const struct cli_work *work);
+int cli_service_set_mode(const struct cli_work *work);
 
 #endif
