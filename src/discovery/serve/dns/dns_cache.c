@@ -29,7 +29,7 @@ struct bytes dns_cache_key(const struct dns_request *request, uint8_t dest[DNS_K
     return bytes_of(dest, 5u + name.len);
 }
 
-uint32_t dns_cache_ttl_s(const struct dnsmsg_record *record)
+uint32_t dns_cache_capped_record_ttl_s(const struct dnsmsg_record *record)
 {
     uint32_t ttl_s = record->ttl_s > INT32_MAX ? 0 : record->ttl_s;
     uint32_t most_s = KEEP_MAX_S;
@@ -72,7 +72,8 @@ static enum err compute_cache_ttl(struct bytes message, uint32_t *ret_ttl_s)
         if (record.type == DNSMSG_OPT && record.ttl_s >> 24 != 0) {
             return ERR_BAD_INPUT; /* the upper bits of an extended response code are set */
         }
-        uint32_t ttl_s = record.type == DNSMSG_OPT ? least_s : dns_cache_ttl_s(&record);
+        uint32_t ttl_s =
+            record.type == DNSMSG_OPT ? least_s : dns_cache_capped_record_ttl_s(&record);
         least_s = ttl_s < least_s ? ttl_s : least_s;
         says = says || record.type == DNSMSG_SOA ||
                (record.section == DNSMSG_ANSWER && record.type == question.type);

@@ -216,7 +216,7 @@ bool dns_respond_from_cache(struct dns_request *request, struct bytes key);
  * cannot be parsed. */
 bool dns_cache_put(struct dns_thread_state *edge, struct bytes key, struct bytes message);
 /* Returns how many seconds a record from a recursor may be cached, here or by clients. */
-uint32_t dns_cache_ttl_s(const struct dnsmsg_record *record);
+uint32_t dns_cache_capped_record_ttl_s(const struct dnsmsg_record *record);
 
 /* Resolves a query from the cache or through a recursor, and responds now or later. `request` is
  * copied. */

@@ -134,9 +134,9 @@ static bool write_address_record(struct dns_response_builder *reply,
                                                     .before = bytes_of(ip->bytes, ip->len)});
 }
 
-static bool write_name_record(struct dns_response_builder *reply,
-                              const struct dns_record_name_and_section *owner, uint16_t type,
-                              const struct dns_cname *to)
+static bool write_record_pointing_to_name(struct dns_response_builder *reply,
+                                          const struct dns_record_name_and_section *owner,
+                                          uint16_t type, const struct dns_cname *to)
 {
     return dnsmsg_write_record(
         &reply->w, &(struct dnsmsg_record_to_write){.section = owner->section,
@@ -347,8 +347,8 @@ static uint32_t answer_ttl_s(const struct dns_answer_section_builder *answer,
                                             : name);
 }
 
-static enum err open_answer_builder(struct dns_answer_section_builder *answer,
-                                    enum dns_name_kind kind, struct bytes name)
+static enum err authorize_and_load_targets(struct dns_answer_section_builder *answer,
+                                           enum dns_name_kind kind, struct bytes name)
 {
     const struct dns_request *request = answer->reply->request;
     answer->who = answer->reply->who;
@@ -446,7 +446,7 @@ static enum err write_ptr_record(struct dns_answer_section_builder *answer, cons
             continue;
         }
         if ((type == DNSMSG_PTR || type == DNSMSG_ANY) &&
-            !write_name_record(answer->reply, answer->owner, DNSMSG_PTR, &to)) {
+            !write_record_pointing_to_name(answer->reply, answer->owner, DNSMSG_PTR, &to)) {
             mark_response_truncated(answer);
         }
         return ERR_OK;
@@ -472,7 +472,7 @@ enum err dns_records_write(struct dns_response_builder *reply,
     if (subject->kind == DNS_FOREIGN || subject->kind == DNS_NOTHING) {
         return ERR_NOT_FOUND;
     }
-    TRY(open_answer_builder(&answer, subject->kind, subject->name));
+    TRY(authorize_and_load_targets(&answer, subject->kind, subject->name));
     if (subject->kind == DNS_REVERSE) {
         return write_ptr_record(&answer, &subject->ip, type);
     }
@@ -516,7 +516,7 @@ void dns_records_write_ns(struct dns_response_builder *reply, enum dnsmsg_sectio
     struct dns_answer_section_builder answer = {.reply = reply, .owner = &owner, .domain = domain};
     struct dns_srv_target picked[SERVERS_MAX];
     size_t count = 0;
-    if (open_answer_builder(&answer, DNS_SERVICE, BYTES_LITERAL("consul")) != ERR_OK) {
+    if (authorize_and_load_targets(&answer, DNS_SERVICE, BYTES_LITERAL("consul")) != ERR_OK) {
         return;
     }
     for (struct dns_target_index_list list = filtered_targets(&answer, DNS_SRV_TARGETS);
@@ -524,7 +524,7 @@ void dns_records_write_ns(struct dns_response_builder *reply, enum dnsmsg_sectio
         uint32_t number = pop_next_target(&answer, &list);
         struct dns_cname to = {.ttl_s = reply->cfg->node_ttl_s};
         if (build_target_name(&answer, &answer.set->targets[number], &to.name) &&
-            write_name_record(reply, &owner, DNSMSG_NS, &to)) {
+            write_record_pointing_to_name(reply, &owner, DNSMSG_NS, &to)) {
             picked[count++] = (struct dns_srv_target){number, 0};
         }
     }

@@ -92,7 +92,7 @@ static void respond_to_waiting_queries(struct recursor_lookup *lookup, struct by
 
 /* Ends a failed attempt and selects the next recursor. `why` is the reason to log; it is NULL if
  * the recursor works but could not resolve this query. */
-static void attempt_failed(struct recursor_lookup *lookup, const char *why)
+static void fail_over_to_next_recursor(struct recursor_lookup *lookup, const char *why)
 {
     struct dns_thread_state *edge = lookup->edge;
     clk_ns *named_at = &edge->failure_logged_at[lookup->recursor];
@@ -132,9 +132,9 @@ static bool handle_recursor_response(struct recursor_lookup *lookup, struct byte
         lookup->query.has_edns = false;
         end_attempt(lookup);
     } else if (code != DNSMSG_NOERROR && code != DNSMSG_NXDOMAIN) {
-        attempt_failed(lookup, code == DNSMSG_SERVFAIL ? NULL : "denied");
+        fail_over_to_next_recursor(lookup, code == DNSMSG_SERVFAIL ? NULL : "denied");
     } else if (!dns_cache_put(lookup->edge, lookup->key, message)) {
-        attempt_failed(lookup, "bad_input");
+        fail_over_to_next_recursor(lookup, "bad_input");
     } else {
         lookup->edge->recursor = lookup->recursor;
         respond_to_waiting_queries(lookup, message);
@@ -148,7 +148,7 @@ static void on_lookup_datagram(struct udp_socket *udp, enum err err,
 {
     struct recursor_lookup *lookup = CONTAINER_OF(udp, struct recursor_lookup, udp);
     if (count == 0) {
-        attempt_failed(lookup, err_name(err));
+        fail_over_to_next_recursor(lookup, err_name(err));
     } else {
         (void)handle_recursor_response(lookup, datagrams[0].data);
     }
@@ -165,11 +165,11 @@ static void on_lookup_bytes(struct tcp_conn *tcp, enum err err, struct bytes dat
     }
     struct bytes all = buf_bytes(&lookup->in);
     if (err != ERR_OK) {
-        attempt_failed(lookup, err_name(err));
+        fail_over_to_next_recursor(lookup, err_name(err));
     } else if (all.len >= LENGTH_BYTES && all.len - LENGTH_BYTES >= dnsmsg_get_u16(all.data) &&
                !handle_recursor_response(
                    lookup, bytes_of(all.data + LENGTH_BYTES, dnsmsg_get_u16(all.data)))) {
-        attempt_failed(lookup, "bad_input");
+        fail_over_to_next_recursor(lookup, "bad_input");
     }
 }
 
@@ -177,7 +177,7 @@ static void on_lookup_connect(struct tcp_conn *tcp, enum err err)
 {
     struct recursor_lookup *lookup = CONTAINER_OF(tcp, struct recursor_lookup, tcp);
     if (err != ERR_OK && lookup->transport == LOOKUP_TCP) {
-        attempt_failed(lookup, err_name(err));
+        fail_over_to_next_recursor(lookup, err_name(err));
     }
 }
 
@@ -190,7 +190,8 @@ static void on_lookup_sent(struct tcp_send_req *req, enum err err)
 
 static void on_lookup_timeout(struct loop_timer *timer)
 {
-    attempt_failed(CONTAINER_OF(timer, struct recursor_lookup, timer), err_name(ERR_TIMEOUT));
+    fail_over_to_next_recursor(CONTAINER_OF(timer, struct recursor_lookup, timer),
+                               err_name(ERR_TIMEOUT));
 }
 
 static enum err begin_attempt(struct recursor_lookup *lookup)
@@ -232,7 +233,7 @@ static void continue_lookup(struct recursor_lookup *lookup)
         if (err == ERR_OK) {
             return;
         }
-        attempt_failed(lookup, err_name(err));
+        fail_over_to_next_recursor(lookup, err_name(err));
     }
     respond_to_waiting_queries(lookup, bytes_of(NULL, 0));
     buf_done(&lookup->in);

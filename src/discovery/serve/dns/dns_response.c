@@ -53,7 +53,7 @@ static bool can_recurse(const struct dns_request *request)
 }
 
 /* Starts writing a response. May be called again to discard a partly written response. */
-static void reply_begin(struct dns_response_builder *reply, struct dns_request *request)
+static void begin_response(struct dns_response_builder *reply, struct dns_request *request)
 {
     reply->request = request;
     reply->is_for_subnet = false;
@@ -61,7 +61,7 @@ static void reply_begin(struct dns_response_builder *reply, struct dns_request *
     dnsmsg_write_begin(&reply->w, dns_response_buffer(request), request->max, &request->query);
 }
 
-static void reply_end(struct dns_response_builder *reply, enum dns_outcome outcome)
+static void finish_and_send_response(struct dns_response_builder *reply, enum dns_outcome outcome)
 {
     struct dns_stats *stats = &reply->request->edge->stats;
     uint16_t why = OUTCOMES[outcome].why;
@@ -79,9 +79,9 @@ static void reply_end(struct dns_response_builder *reply, enum dns_outcome outco
 void dns_respond_with_status_only(struct dns_request *request, enum dns_outcome outcome)
 {
     struct dns_response_builder reply;
-    reply_begin(&reply, request);
+    begin_response(&reply, request);
     reply.flags |= outcome == DNS_SENT_TO_TCP ? DNSMSG_TC : 0;
-    reply_end(&reply, outcome);
+    finish_and_send_response(&reply, outcome);
 }
 
 static void write_cname_record(struct dns_response_builder *reply, uint32_t number)
@@ -108,7 +108,7 @@ static void copy_recursor_records(struct dns_response_builder *reply, struct dns
 {
     struct dnsmsg_record record;
     while ((reply->flags & DNSMSG_TC) == 0 && dnsmsg_read_record(reader, &record) == ERR_OK) {
-        uint32_t ttl_s = dns_cache_ttl_s(&record);
+        uint32_t ttl_s = dns_cache_capped_record_ttl_s(&record);
         record.ttl_s = ttl_s > age_s ? ttl_s - age_s : 0;
         if (record.type != DNSMSG_OPT && !dnsmsg_copy_record(&reply->w, &record)) {
             reply->flags |= record.section == DNSMSG_ADDITIONAL ? 0 : DNSMSG_TC;
@@ -123,7 +123,7 @@ void dns_respond_from_recursor(struct dns_request *request, struct bytes message
     struct dnsmsg_reader reader;
     struct dnsmsg_question question;
     enum dns_outcome outcome = request->alias_count > 0 ? DNS_ANSWERED : DNS_RECURSORS_FAILED;
-    reply_begin(&reply, request);
+    begin_response(&reply, request);
     for (uint32_t i = 0; i < request->alias_count; i++) {
         reply.flags |= DNSMSG_AA;
         write_cname_record(&reply, i);
@@ -132,7 +132,7 @@ void dns_respond_from_recursor(struct dns_request *request, struct bytes message
         outcome = (reader.flags & DNSMSG_RCODE) == DNSMSG_NXDOMAIN ? DNS_NO_NAME : DNS_ANSWERED;
         copy_recursor_records(&reply, &reader, age_s);
     }
-    reply_end(&reply, outcome);
+    finish_and_send_response(&reply, outcome);
 }
 
 /* Sets `*ret_who` to the ACL token whose permissions apply to this query. Returns DNS_ANSWERED if
@@ -164,9 +164,9 @@ static void forward_or_reject(struct dns_response_builder *reply,
     if (can_recurse(request)) {
         dns_lookup_start(request);
     } else if (request->alias_count > 0) {
-        reply_end(reply, DNS_ANSWERED);
+        finish_and_send_response(reply, DNS_ANSWERED);
     } else if (subject->kind == DNS_REVERSE) {
-        reply_end(reply, DNS_NO_NAME);
+        finish_and_send_response(reply, DNS_NO_NAME);
     } else {
         dns_respond_with_status_only(
             request, request->edge->cfg->recursor_count > 0 ? DNS_NO_RECURSION : DNS_NO_RECURSORS);
@@ -199,7 +199,7 @@ static void answer_soa_or_ns_query(struct dns_response_builder *reply, struct by
         dns_records_write_soa(reply, DNSMSG_ANSWER, domain);
     }
     dns_records_write_ns(reply, is_soa ? DNSMSG_AUTHORITY : DNSMSG_ANSWER, domain);
-    reply_end(reply, DNS_ANSWERED);
+    finish_and_send_response(reply, DNS_ANSWERED);
 }
 
 /* Resolves the query's current name and responds. Returns false, without responding, if that name
@@ -245,7 +245,7 @@ static bool resolve_current_name(struct dns_response_builder *reply)
         if (is_own && err != ERR_INCOMPLETE && reply->w.counts[DNSMSG_ANSWER] == count) {
             dns_records_write_soa(reply, DNSMSG_AUTHORITY, subject.domain);
         }
-        reply_end(reply, err == ERR_NOT_FOUND ? DNS_NO_NAME : DNS_ANSWERED);
+        finish_and_send_response(reply, err == ERR_NOT_FOUND ? DNS_NO_NAME : DNS_ANSWERED);
     }
     return true;
 }
@@ -279,7 +279,7 @@ void dns_respond(struct dns_request *request, struct bytes message, enum dnsmsg_
     request->agent_recurses = is_relayed && override.agent_recurses;
     uint64_t made = edge->zone.sets_built;
     request->alias_count = 0;
-    reply_begin(&reply, request);
+    begin_response(&reply, request);
     reply.flags |= DNSMSG_AA;
     while (!resolve_current_name(&reply)) {
         /* Each iteration follows one alias, at most DNS_ALIASES_MAX in total. */

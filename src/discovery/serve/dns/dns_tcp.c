@@ -171,7 +171,7 @@ static void answer_buffered_queries(void *self)
     }
 }
 
-static void process_dns_conn(struct loop_call *call);
+static void answer_queries_and_flush(struct loop_call *call);
 
 static void on_dns_conn_sent(struct tcp_send_req *req, enum err err)
 {
@@ -180,7 +180,7 @@ static void on_dns_conn_sent(struct tcp_send_req *req, enum err err)
     if (err != ERR_OK) {
         close_dns_conn(conn);
     }
-    loop_defer(conn->edge->loop, &conn->work, process_dns_conn);
+    loop_defer(conn->edge->loop, &conn->work, answer_queries_and_flush);
 }
 
 static void on_dns_conn_recv(struct tcp_conn *tcp, enum err err, struct bytes data)
@@ -194,10 +194,10 @@ static void on_dns_conn_recv(struct tcp_conn *tcp, enum err err, struct bytes da
     if (data.len == PREFIX) {
         tcp_recv_awaits_more(tcp);
     }
-    process_dns_conn(&conn->work);
+    answer_queries_and_flush(&conn->work);
 }
 
-static void process_dns_conn(struct loop_call *call)
+static void answer_queries_and_flush(struct loop_call *call)
 {
     struct dns_conn *conn = CONTAINER_OF(call, struct dns_conn, work);
     if (!list_linked(&conn->link)) {
@@ -235,7 +235,7 @@ void dns_conn_add_pending_query(struct dns_conn *conn)
 void dns_conn_end_pending_query(struct dns_conn *conn)
 {
     conn->waiting--;
-    loop_defer(conn->edge->loop, &conn->work, process_dns_conn);
+    loop_defer(conn->edge->loop, &conn->work, answer_queries_and_flush);
     free_conn_if_done(conn);
 }
 

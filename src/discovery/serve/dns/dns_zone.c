@@ -366,8 +366,8 @@ void dns_set_filter_targets(struct dns_target_set *set, enum dns_target_address_
 
 /* Creates a cached set from the builder, as a single allocation that holds the set, its targets,
  * its index lists and its texts. */
-static struct dns_target_set *finish_target_set(struct target_set_builder *builder,
-                                                struct bytes key)
+static struct dns_target_set *pack_and_cache_target_set(struct target_set_builder *builder,
+                                                        struct bytes key)
 {
     struct bytes targets = buf_bytes(builder->targets.to);
     struct bytes texts = buf_bytes(builder->texts.to);
@@ -416,7 +416,7 @@ static enum err build_target_set(struct dns_zone_cache *zone, struct bytes key, 
         err = ERR_NOT_FOUND;
     }
     if (err == ERR_OK) {
-        struct dns_target_set *set = finish_target_set(&builder, key);
+        struct dns_target_set *set = pack_and_cache_target_set(&builder, key);
         clk_ns now = loop_clock();
         set->built_from_index = zone->snapshot->index;
         set->changed_index = zone->changed_index;
