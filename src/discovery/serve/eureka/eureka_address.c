@@ -26,8 +26,9 @@ struct shared_ip_host_name_check {
 
 /* Visitor for the instances at one address, of which the newest come first. Returns ERR_EXISTS to
  * stop at the first Eureka instance. */
-static enum err compare_newest_host_name(void *context, const struct registry_instance *other,
-                                         enum registry_status status)
+static enum err compare_host_of_newest_instance(void *context,
+                                                const struct registry_instance *other,
+                                                enum registry_status status)
 {
     struct shared_ip_host_name_check *search = context;
     struct eureka_instance newest;
@@ -50,7 +51,7 @@ enum err eureka_must_list_by_host_name(struct table_txn *txn,
     if (is_valid_address_text(host)) {
         TRY(catalog_ip_is_shared(txn, instance, &is_shared));
         if (!is_shared && has_renewed) {
-            TRY(err_ignore(catalog_doubles(txn, instance, compare_newest_host_name, &search),
+            TRY(err_ignore(catalog_doubles(txn, instance, compare_host_of_newest_instance, &search),
                            ERR_EXISTS));
         }
     }

@@ -217,7 +217,7 @@ void eureka_handle_batch(const struct web_ask *request)
     json_t *tree = NULL;
     if ((!web_allows_whole_prefix(request, ACCESS_SERVICE, ACCESS_WRITE, bytes_of(NULL, 0)) &&
          web_send_basic_auth_challenge(request)) ||
-        !eureka_request_body(request, &body)) {
+        !eureka_decompressed_request_body(request, &body)) {
         return;
     }
     enum err err = json_in_parse(body, EUREKA_DEPTH_MAX, &tree, &note);

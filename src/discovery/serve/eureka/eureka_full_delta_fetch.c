@@ -121,7 +121,7 @@ static void collect_changed_keys(struct eureka_registry_fetch_server *lists)
 
 /* ---- following the catalog ------------------------------------------------------------------- */
 
-static enum err queue_new_service(void *context, const struct registry_service *service)
+static enum err queue_service_if_not_in_view(void *context, const struct registry_service *service)
 {
     struct eureka_registry_fetch_server *lists = context;
     size_t at = eureka_view_app_lower_bound(&lists->view, service->key);
@@ -218,8 +218,9 @@ static enum err update_view_step(struct eureka_registry_fetch_server *lists,
                                  const struct node_snapshot *snapshot)
 {
     snapshot->txn->mark = &lists->mark;
-    enum err err = lists->gathers ? registry_services(snapshot->txn, queue_new_service, lists)
-                                  : scan_next_changed_key(lists, snapshot);
+    enum err err = lists->gathers
+                       ? registry_services(snapshot->txn, queue_service_if_not_in_view, lists)
+                       : scan_next_changed_key(lists, snapshot);
     snapshot->txn->mark = NULL; /* other readers share this transaction */
     lists->gathers = lists->gathers && err != ERR_OK;
     return err == ERR_OK ? ERR_INCOMPLETE : err;
@@ -393,8 +394,8 @@ static enum err add_page_to_response(struct eureka_registry_fetch_server *lists,
 
 /* Adds pages to the response, and yields after STEPS_AT_ONCE steps or after rendering one page.
  * Returns ERR_INCOMPLETE if more pages remain. */
-static enum err add_next_pages(struct eureka_registry_fetch_server *lists,
-                               struct registry_fetch_request *reader)
+static enum err add_next_pages_to_response(struct eureka_registry_fetch_server *lists,
+                                           struct registry_fetch_request *reader)
 {
     const struct eureka_registry_cache *view = &lists->view;
     uint64_t rendered = view->rendered;
@@ -482,7 +483,7 @@ static void continue_list_response(struct eureka_registry_fetch_server *lists,
     if (reader->body == NULL && enforce_response_memory_limit(lists)) {
         begin_body(lists, reader);
     }
-    enum err err = reader->body == NULL ? ERR_FULL : add_next_pages(lists, reader);
+    enum err err = reader->body == NULL ? ERR_FULL : add_next_pages_to_response(lists, reader);
     if (err == ERR_INCOMPLETE) {
         return;
     }
@@ -507,7 +508,8 @@ static void continue_list_response(struct eureka_registry_fetch_server *lists,
 
 /* ---- rounds ---------------------------------------------------------------------------------- */
 
-static enum err run_round_step(struct web_slice *slice, const struct node_snapshot *snapshot)
+static enum err update_view_or_serve_next_reader(struct web_slice *slice,
+                                                 const struct node_snapshot *snapshot)
 {
     struct eureka_registry_fetch_server *lists =
         CONTAINER_OF(slice, struct eureka_registry_fetch_server, slice);
@@ -649,7 +651,8 @@ struct eureka_registry_fetch_server *eureka_fetch_server_new(struct eureka_front
     list_init(&lists->due);
     list_init(&lists->readers);
     list_init(&lists->lent);
-    lists->slice = (struct web_slice){.part = run_round_step, .done = on_round_done};
+    lists->slice =
+        (struct web_slice){.part = update_view_or_serve_next_reader, .done = on_round_done};
     lists->catalog_watch.due = schedule_view_update;
     /* cannot fail, because no client has added a watch yet */
     CHECK_OK(catalog_watch_open(&lists->catalog_watch, web->edge));

@@ -85,7 +85,7 @@ enum err eureka_set_instance_body(const struct web_ask *request,
     return w.err;
 }
 
-bool eureka_request_body(const struct web_ask *web_request, struct bytes *ret_body)
+bool eureka_decompressed_request_body(const struct web_ask *web_request, struct bytes *ret_body)
 {
     struct http_request *request = web_request->http;
     if (!bytes_eq_nocase(http_request_header(request, BYTES_LITERAL("Content-Encoding")),

@@ -279,7 +279,7 @@ static void read_data_center_info(struct instance_parser *r, const json_t *cente
 
 /* Chooses an ID for an instance without an instanceId: Amazon's "instance-id" if present, otherwise
  * the host name. */
-static void default_instance_id(struct eureka_instance *instance)
+static void fill_in_missing_instance_id(struct eureka_instance *instance)
 {
     struct bytes *id = &instance->texts[EUREKA_ID];
     struct registry_list pairs = instance->center_meta;
@@ -356,7 +356,7 @@ static enum err read_instance_object(json_t *object, bool xml, struct bytes app,
     if (get_nonblank_member(center, "name") != NULL) {
         read_data_center_info(&r, center, scratch, &instance);
     }
-    default_instance_id(&instance);
+    fill_in_missing_instance_id(&instance);
     TRY(r.err);
     TRY(check_required_fields(&instance, center, app, note));
     *ret_instance = instance;

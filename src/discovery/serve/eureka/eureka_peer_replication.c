@@ -150,8 +150,8 @@ static void free_tasks(struct list *tasks)
 
 /* Writes the task as one item of a batch. Returns false, and writes nothing, if the task is
  * obsolete. */
-static bool write_task(struct json_out *out, struct table_txn *txn,
-                       const struct replication_task *task)
+static bool write_task_unless_obsolete(struct json_out *out, struct table_txn *txn,
+                                       const struct replication_task *task)
 {
     struct eureka_instance instance;
     enum eureka_instance_op_kind action = task->action;
@@ -194,7 +194,7 @@ static enum err write_batch(void *self, struct table_txn *txn)
         }
         struct replication_task *task = CONTAINER_OF(link, struct replication_task, link);
         map_remove(&peer->by_name, &task->by_name);
-        if (write_task(&out, txn, task)) {
+        if (write_task_unless_obsolete(&out, txn, task)) {
             list_push_back(&peer->sent, link);
         } else {
             mem_free(task);
@@ -230,7 +230,7 @@ static void end_batch(struct replication_peer *peer, const char *trouble)
  * does not know. Returns false if the response is not a valid batch response. A conflict needs no
  * action: a peer with a newer copy of the instance has still renewed the lease, and the instance's
  * next heartbeat here updates our copy. */
-static bool handle_batch_response(struct replication_peer *peer, struct bytes answer)
+static bool reregister_instances_peer_lacks(struct replication_peer *peer, struct bytes answer)
 {
     struct err_note note;
     json_t *tree = NULL;
@@ -266,7 +266,7 @@ static void on_batch_response(struct http_fetch *fetch, enum err err)
         close_client_if_idle(peer->all);
     } else if (err != ERR_OK) {
         end_batch(peer, fetch->refusal[0] != '\0' ? fetch->refusal : net_error_text(err));
-    } else if (fetch->status != 200 || !handle_batch_response(peer, fetch->answer)) {
+    } else if (fetch->status != 200 || !reregister_instances_peer_lacks(peer, fetch->answer)) {
         (void)snprintf(trouble, sizeof(trouble), "status %u without a valid batch response",
                        fetch->status);
         end_batch(peer, trouble);

@@ -75,7 +75,7 @@ ERR_CHECKED enum err eureka_set_instance_body(const struct web_ask *request,
                                               struct eureka_response *answer);
 /* Gets the request body, decompressed if it is gzip-encoded; the result may be stored in
  * `request->out`. Returns false if decoding failed and an error response has been sent. */
-bool eureka_request_body(const struct web_ask *web_request, struct bytes *ret_body);
+bool eureka_decompressed_request_body(const struct web_ask *web_request, struct bytes *ret_body);
 /* Returns the first of the instance's virtual addresses (VIPs) for which the caller lacks write
  * access, or an empty slice if there is none. An instance is listed under each of its VIPs, so it
  * needs write access to the services with these names. */

@@ -118,11 +118,11 @@ static enum err encode_override(const struct eureka_instance_operation *change, 
 }
 
 /* Converts `instance` for the registry, at the address that other protocols must see. */
-static enum err convert_instance(const struct planned_registry_command *planned,
-                                 struct eureka_instance *instance,
-                                 struct eureka_scratch_buffers *scratch,
-                                 struct registry_instance *ret_made,
-                                 struct eureka_omitted_metadata *ret_omitted)
+static enum err convert_to_registry_instance(const struct planned_registry_command *planned,
+                                             struct eureka_instance *instance,
+                                             struct eureka_scratch_buffers *scratch,
+                                             struct registry_instance *ret_made,
+                                             struct eureka_omitted_metadata *ret_omitted)
 {
     const uint32_t level = node_level(node_edge_node(planned->edge));
     TRY(eureka_to_registry(instance, level, scratch, ret_made, ret_omitted));
@@ -165,7 +165,7 @@ static enum err encode_registration(struct planned_registry_command *planned,
     struct registry_instance made;
     struct eureka_omitted_metadata omitted = {.count = 0};
     eureka_scratch_init(&scratch);
-    enum err err = convert_instance(planned, instance, &scratch, &made, &omitted);
+    enum err err = convert_to_registry_instance(planned, instance, &scratch, &made, &omitted);
     made.service = change->app;
     made.node = change->node;
     if (err != ERR_OK) {
@@ -477,7 +477,8 @@ static enum err plan_change(void *self, struct table_txn *txn)
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static void finish_change(struct eureka_instance_operation *change, enum err err)
+static void set_result_and_replicate_to_peers(struct eureka_instance_operation *change,
+                                              enum err err)
 {
     change->err = err;
     if (err == ERR_NO_LEADER) {
@@ -543,7 +544,7 @@ static void on_change_written(struct discovery_pending_write *write, enum err er
         buf_done(&planned.body);
     }
     if (!change->writes) {
-        finish_change(change, ignore_heartbeat_write_error(change, err));
+        set_result_and_replicate_to_peers(change, ignore_heartbeat_write_error(change, err));
         change->done(change);
     }
 }
@@ -557,7 +558,7 @@ bool eureka_change_start(struct eureka_instance_operation *change)
     }
     buf_done(&planned.body);
     if (!change->writes) {
-        finish_change(change, err);
+        set_result_and_replicate_to_peers(change, err);
     }
     return !change->writes;
 }

@@ -98,8 +98,8 @@ static struct eureka_instance_operation change_from_request(const struct web_ask
 }
 
 /* Starts a copy of `change`, and responds to the request when the change ends. */
-static void run_change(const struct web_ask *request,
-                       const struct eureka_instance_operation *change)
+static void start_change_and_respond(const struct web_ask *request,
+                                     const struct eureka_instance_operation *change)
 {
     struct instance_operation_request *pending =
         web_op_new(request->frontend, request->http, sizeof(*pending));
@@ -135,7 +135,7 @@ static void put_heartbeat(const struct web_ask *request, const struct path_param
 {
     struct eureka_instance_operation change = change_from_request(request, names, EUREKA_HEARTBEAT);
     change.dirty_ms = parse_last_dirty_timestamp(request);
-    run_change(request, &change);
+    start_change_and_respond(request, &change);
 }
 
 static void post_instance(const struct web_ask *request, const struct path_params *names)
@@ -145,7 +145,7 @@ static void post_instance(const struct web_ask *request, const struct path_param
     struct eureka_instance instance;
     struct err_note note = {{0}};
     struct bytes body;
-    if (!eureka_request_body(request, &body)) {
+    if (!eureka_decompressed_request_body(request, &body)) {
         return;
     }
     eureka_scratch_init(&scratch);
@@ -162,7 +162,7 @@ static void post_instance(const struct web_ask *request, const struct path_param
     if (err != ERR_OK) {
         eureka_respond_error(request, err, "%s", note.text);
     } else if (vip.len == 0 || !web_refuse_access(request, ACCESS_SERVICE, ACCESS_WRITE, vip)) {
-        run_change(request, &change);
+        start_change_and_respond(request, &change);
     }
     eureka_scratch_done(&scratch);
 }
@@ -170,12 +170,13 @@ static void post_instance(const struct web_ask *request, const struct path_param
 static void delete_instance(const struct web_ask *request, const struct path_params *names)
 {
     struct eureka_instance_operation change = change_from_request(request, names, EUREKA_CANCEL);
-    run_change(request, &change);
+    start_change_and_respond(request, &change);
 }
 
 /* Sets or removes a status override. The `value` parameter is optional only for a removal. */
-static void change_status(const struct web_ask *request, const struct path_params *names,
-                          enum eureka_instance_op_kind action)
+static void set_or_remove_status_override(const struct web_ask *request,
+                                          const struct path_params *names,
+                                          enum eureka_instance_op_kind action)
 {
     struct eureka_instance_operation change = change_from_request(request, names, action);
     struct bytes value;
@@ -186,17 +187,17 @@ static void change_status(const struct web_ask *request, const struct path_param
         return;
     }
     change.dirty_ms = parse_last_dirty_timestamp(request);
-    run_change(request, &change);
+    start_change_and_respond(request, &change);
 }
 
 static void put_status(const struct web_ask *request, const struct path_params *names)
 {
-    change_status(request, names, EUREKA_OVERRIDE);
+    set_or_remove_status_override(request, names, EUREKA_OVERRIDE);
 }
 
 static void delete_status(const struct web_ask *request, const struct path_params *names)
 {
-    change_status(request, names, EUREKA_RELEASE);
+    set_or_remove_status_override(request, names, EUREKA_RELEASE);
 }
 
 static enum err parse_metadata_query(const struct http_request *request,
@@ -223,7 +224,7 @@ static void put_metadata(const struct web_ask *request, const struct path_params
     struct eureka_instance_operation change = change_from_request(request, names, EUREKA_METADATA);
     enum err err = parse_metadata_query(request->http, &change.metadata, request->http->out);
     if (err == ERR_OK) {
-        run_change(request, &change);
+        start_change_and_respond(request, &change);
     } else {
         eureka_respond_error(
             request, err,

@@ -40,8 +40,8 @@ static void drop_cached_fragment(struct eureka_registry_cache *view,
     }
 }
 
-static bool is_in_subset(const struct eureka_cached_instance *entry,
-                         enum eureka_full_or_delta_subset part)
+static bool is_in_full_or_delta_subset(const struct eureka_cached_instance *entry,
+                                       enum eureka_full_or_delta_subset part)
 {
     bool gone = entry->state.action_type == EUREKA_DELETED;
     return part == EUREKA_GONE ? gone
@@ -65,7 +65,7 @@ uint64_t eureka_page_select_entries(const struct eureka_cached_instance_page *pa
     uint64_t chosen = 0;
     for (uint32_t i = 0; i < page->count; i++) {
         const struct eureka_cached_instance *entry = page->entries[i];
-        if (is_in_subset(entry, choice->part) &&
+        if (is_in_full_or_delta_subset(entry, choice->part) &&
             (choice->vip.len == 0 ||
              has_virtual_address(choice->secure ? entry->secure_vip : entry->vip, choice->vip))) {
             chosen |= UINT64_C(1) << i;
@@ -276,9 +276,9 @@ void eureka_counts_add(struct eureka_status_counts *counts,
 
 /* Counts the entry into (`step` 1) or out of (`step` -1) one subset of its page, and invalidates
  * the cached pieces of that subset. */
-static void update_subset_counts(struct eureka_registry_cache *view,
-                                 const struct eureka_cached_instance *entry,
-                                 enum eureka_full_or_delta_subset part, int step)
+static void count_entry_and_drop_fragments(struct eureka_registry_cache *view,
+                                           const struct eureka_cached_instance *entry,
+                                           enum eureka_full_or_delta_subset part, int step)
 {
     struct eureka_cached_instance_page *page = entry->page;
     page->in_part[part] += (uint32_t)step;
@@ -289,17 +289,17 @@ static void update_subset_counts(struct eureka_registry_cache *view,
     }
 }
 
-/* Calls update_subset_counts for every subset that contains the entry, and updates the instance
- * counts or the count of deleted entries. */
+/* Calls count_entry_and_drop_fragments for every subset that contains the entry, and updates the
+ * instance counts or the count of deleted entries. */
 static void update_entry_counts(struct eureka_registry_cache *view,
                                 const struct eureka_cached_instance *entry, int step)
 {
     for (enum eureka_full_or_delta_subset part = 0; part < EUREKA_PARTS; part++) {
-        if (is_in_subset(entry, part)) {
-            update_subset_counts(view, entry, part, step);
+        if (is_in_full_or_delta_subset(entry, part)) {
+            count_entry_and_drop_fragments(view, entry, part, step);
         }
     }
-    if (is_in_subset(entry, EUREKA_GONE)) {
+    if (is_in_full_or_delta_subset(entry, EUREKA_GONE)) {
         view->gone_count += (size_t)step;
     } else {
         eureka_counts_add(&entry->page->app->counts, &entry->state, step);
@@ -325,9 +325,9 @@ static void entry_free(struct eureka_registry_cache *view, struct eureka_cached_
     mem_free(entry);
 }
 
-static void record_entry_change(const struct eureka_cache_update_scan *scan,
-                                struct eureka_cached_instance *entry,
-                                enum eureka_action_type action_type)
+static void add_entry_to_delta(const struct eureka_cache_update_scan *scan,
+                               struct eureka_cached_instance *entry,
+                               enum eureka_action_type action_type)
 {
     entry->state.action_type = action_type;
     entry->state.updated_ms = scan->wall_ms;
@@ -350,7 +350,7 @@ static bool entry_matches_lookup(const struct map_node *node, const void *key)
         CONTAINER_OF_CONST(node, struct eureka_cached_instance, by_id);
     const struct cached_instance_lookup *wanted = key;
     return bytes_eq(entry->id, wanted->id) &&
-           (wanted->also_gone || is_in_subset(entry, EUREKA_ALL)) &&
+           (wanted->also_gone || is_in_full_or_delta_subset(entry, EUREKA_ALL)) &&
            wanted->fits(wanted->self, entry->page->app->key);
 }
 
@@ -453,7 +453,7 @@ bool eureka_scan_upsert_instance(const struct eureka_cache_update_scan *scan,
     const struct cached_instance_lookup wanted = {shown.texts[EUREKA_ID], true, app_key_equals,
                                                   &key};
     struct eureka_cached_instance *entry = find_entry(view, &wanted);
-    bool is_there = entry != NULL && is_in_subset(entry, EUREKA_ALL);
+    bool is_there = entry != NULL && is_in_full_or_delta_subset(entry, EUREKA_ALL);
     bool is_its = is_there && entry_has_instance_key(entry, instance->id, catalog_apart(instance));
     if (is_there && !is_its && (entry->seen == view->scans || scan->at.id.len > 0)) {
         entry->page->app->has_duplicate_ids = true;
@@ -481,14 +481,14 @@ bool eureka_scan_upsert_instance(const struct eureka_cache_update_scan *scan,
     entry->seen = view->scans;
     /* Report a listed instance as MODIFIED, because eureka-js-client ignores ADDED for an instance
      * that it already has. */
-    record_entry_change(scan, entry, is_there ? EUREKA_MODIFIED : EUREKA_ADDED);
+    add_entry_to_delta(scan, entry, is_there ? EUREKA_MODIFIED : EUREKA_ADDED);
     return true;
 }
 
 static bool was_missed_by_scan(const struct eureka_registry_cache *view,
                                const struct eureka_cached_instance *entry)
 {
-    return entry->seen != view->scans && is_in_subset(entry, EUREKA_ALL);
+    return entry->seen != view->scans && is_in_full_or_delta_subset(entry, EUREKA_ALL);
 }
 
 /* Marks an entry as deleted, or frees it if EUREKA_GONE_MAX deleted entries are already kept. The
@@ -502,7 +502,7 @@ static void mark_entry_deleted(const struct eureka_cache_update_scan *scan,
         view->version = scan->index;
     } else {
         update_entry_counts(view, entry, -1);
-        record_entry_change(scan, entry, EUREKA_DELETED);
+        add_entry_to_delta(scan, entry, EUREKA_DELETED);
     }
 }
 
@@ -569,11 +569,11 @@ bool eureka_view_expire_delta_entries(struct eureka_registry_cache *view, clk_ns
         if (now - entry->changed_at < EUREKA_DELTA_TIME) {
             break;
         }
-        if (is_in_subset(entry, EUREKA_GONE)) {
+        if (is_in_full_or_delta_subset(entry, EUREKA_GONE)) {
             entry_free(view, entry);
             free_page_if_empty(view, page);
         } else {
-            update_subset_counts(view, entry, EUREKA_CHANGED, -1);
+            count_entry_and_drop_fragments(view, entry, EUREKA_CHANGED, -1);
             list_remove(&entry->recent);
         }
     }
