@@ -35,7 +35,8 @@ static const struct machine_kind LOCKS[] = {
 };
 
 static const struct machine_kind NODES[] = {
-    {EXTERNAL_NODE_CMD_AGAIN, 2, "outside_again", external_node_apply, external_node_apply},
+    {EXTERNAL_NODE_CMD_AGAIN, 2, "outside_again", external_node_apply_restore,
+     external_node_apply_restore},
 };
 
 static const struct machine_kind QUERIES[] = {

@@ -308,7 +308,7 @@ enum err external_node_remove(struct apply *a, uint32_t node)
     return apply_delete(a, TABLE_NODES, node_row_key(node, key));
 }
 
-enum err external_node_apply(struct apply *a, uint16_t kind, struct bytes body)
+enum err external_node_apply_restore(struct apply *a, uint16_t kind, struct bytes body)
 {
     struct reader r;
     struct external_node_node node;

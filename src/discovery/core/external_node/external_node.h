@@ -72,7 +72,7 @@ ERR_CHECKED enum err external_node_store(struct apply *a, const struct external_
 ERR_CHECKED enum err external_node_remove(struct apply *a, uint32_t node);
 /* Applies the command that restores an external node from a backup. Can reject it with
  * ERR_BAD_INPUT or ERR_EXISTS. */
-ERR_CHECKED enum err external_node_apply(struct apply *a, uint16_t kind, struct bytes body);
+ERR_CHECKED enum err external_node_apply_restore(struct apply *a, uint16_t kind, struct bytes body);
 
 /* ---- reads: can return ERR_NOT_FOUND, ERR_CORRUPT or ERR_IO ---------------------------------- */
 
