@@ -152,7 +152,7 @@ static enum err evaluate_aliases(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
-static enum err check_token_change_applied(void *context, struct table_txn *txn)
+static enum err clear_token_change_if_applied(void *context, struct table_txn *txn)
 {
     struct health *health = context;
     uint64_t applied = 0;
@@ -168,7 +168,8 @@ static void on_alias_timer(struct loop_timer *timer)
     /* A token change may become visible late, and the token table is compiled only after that, so
      * evaluate the aliases once more afterwards. */
     bool again = health->token_change_index > 0;
-    enum err err = again ? node_peek(health->edge, 0, check_token_change_applied, health) : ERR_OK;
+    enum err err =
+        again ? node_peek(health->edge, 0, clear_token_change_if_applied, health) : ERR_OK;
     if (err == ERR_OK) {
         err = node_peek(health->edge, CATALOG_GROUP, evaluate_aliases, health);
     }
