@@ -259,7 +259,7 @@ static enum err apply_acquire_or_release(struct apply *a, uint16_t kind, struct 
 
 /* Restores a session or a lock delay from a backup. Times are capped, because the clock of the
  * cluster that made the backup may have been ahead. */
-static enum err apply_restored_row(struct apply *a, struct reader *r, uint8_t version)
+static enum err apply_restore_session_or_delay(struct apply *a, struct reader *r, uint8_t version)
 {
     struct bytes key = read_blob(r, 1 + KV_KEY_MAX);
     if (key.len > 1 && key.data[0] == LOCK_ROW_SESSION) {
@@ -293,13 +293,13 @@ enum err lock_apply(struct apply *a, uint16_t kind, struct bytes body)
     case LOCK_CMD_RELEASE:
         return apply_acquire_or_release(a, kind, &r);
     case LOCK_CMD_AGAIN:
-        return apply_restored_row(a, &r, version);
+        return apply_restore_session_or_delay(a, &r, version);
     default:
         return ERR_UNSUPPORTED;
     }
 }
 
-static enum err find_session(struct table_txn *txn, const struct access_id *id)
+static enum err check_session_exists(struct table_txn *txn, const struct access_id *id)
 {
     struct lock_session session;
     return lock_session_get(txn, id, &session);
@@ -307,5 +307,5 @@ static enum err find_session(struct table_txn *txn, const struct access_id *id)
 
 enum err lock_apply_prepared_query(struct apply *a, uint16_t kind, struct bytes body)
 {
-    return prepared_query_apply(a, kind, body, find_session);
+    return prepared_query_apply(a, kind, body, check_session_exists);
 }

@@ -74,7 +74,8 @@ enum err lock_find_expired_delay(struct table_txn *txn, clk_ms now_ms, uint8_t d
 
 /* ---- acquiring and releasing ----------------------------------------------------------------- */
 
-enum err lock_write_kv_key(struct apply *a, struct bytes key, const struct kv_record *record)
+enum err lock_put_or_delete_kv_key(struct apply *a, struct bytes key,
+                                   const struct kv_record *record)
 {
     struct buf body;
     buf_init(&body, LOCK_BODY_MAX);
@@ -133,7 +134,7 @@ enum err lock_acquire_or_release_key(struct apply *a, uint16_t kind, const struc
             .session = kind == LOCK_CMD_ACQUIRE ? bytes_of_str(id) : bytes_of(NULL, 0),
             .value = claim->value,
         };
-        err = lock_write_kv_key(a, claim->key, &record);
+        err = lock_put_or_delete_kv_key(a, claim->key, &record);
     }
     a->result->value = a->result->err == ERR_OK ? outcome : LOCK_NOT_YOURS;
     return err;

@@ -42,8 +42,8 @@ ERR_CHECKED enum err lock_session_store(struct apply *a, const struct lock_sessi
 
 /* Defined in lock_acquire_release.c. The `key` arguments must not point into the transaction. */
 /* Writes the key through the shared_config module, or deletes the key if `record` is NULL. */
-ERR_CHECKED enum err lock_write_kv_key(struct apply *a, struct bytes key,
-                                       const struct kv_record *record);
+ERR_CHECKED enum err lock_put_or_delete_kv_key(struct apply *a, struct bytes key,
+                                               const struct kv_record *record);
 ERR_CHECKED enum err lock_delay_set(struct apply *a, struct bytes key, clk_ms until_ms);
 /* Finds the key whose lock delay ends first, and copies it to `dest` if that delay has expired.
  * Otherwise returns ERR_NOT_FOUND. */

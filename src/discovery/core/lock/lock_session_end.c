@@ -12,8 +12,8 @@ struct ending_session {
 
 /* Releases or deletes one key of an ending session, and starts the key's lock delay. If ZooKeeper
  * ACLs prevent the deletion, the key is released instead. */
-static enum err release_held_key(struct apply *a, const struct ending_session *ending,
-                                 struct bytes key, struct table_allowance *left)
+static enum err release_or_delete_held_key(struct apply *a, const struct ending_session *ending,
+                                           struct bytes key, struct table_allowance *left)
 {
     struct apply_result verdict = {.err = ERR_OK};
     struct apply apart = *a;
@@ -26,7 +26,7 @@ static enum err release_held_key(struct apply *a, const struct ending_session *e
     }
     table_spend(left, 0, record.value.len);
     if (ending->deletes) {
-        err = lock_write_kv_key(&apart, key, NULL);
+        err = lock_put_or_delete_kv_key(&apart, key, NULL);
         if (err == ERR_OK) {
             err = kv_get(a->txn, key, &record);
         }
@@ -34,7 +34,7 @@ static enum err release_held_key(struct apply *a, const struct ending_session *e
     if (err == ERR_OK) {
         verdict.err = ERR_OK;
         record.session = bytes_of(NULL, 0);
-        err = lock_write_kv_key(&apart, key, &record);
+        err = lock_put_or_delete_kv_key(&apart, key, &record);
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     return lock_delay_set(a, key, ending->delay_until_ms);
@@ -97,7 +97,7 @@ enum err lock_end_session(struct apply *a, uint64_t number, struct table_allowan
             return delete_session_rows(a, number);
         }
         if (err == ERR_OK) {
-            err = release_held_key(a, &ending, key, left);
+            err = release_or_delete_held_key(a, &ending, key, left);
         }
     }
     return err;
@@ -170,7 +170,7 @@ enum err lock_has_pending_cleanup(struct table_txn *txn, bool *ret_untidy)
 
 /* Continues ending one session, or else removes one expired lock delay. Returns ERR_NOT_FOUND if
  * there is nothing to do. */
-static enum err collect_one_garbage_item(struct apply *a, struct table_allowance *left)
+static enum err clean_up_one_session_or_delay(struct apply *a, struct table_allowance *left)
 {
     uint8_t buffer[KV_KEY_MAX];
     struct bytes key;
@@ -192,7 +192,7 @@ enum err lock_collect_garbage(struct apply *a, struct table_allowance *left)
 {
     enum err err = ERR_OK;
     while (err == ERR_OK && !table_is_spent(left)) {
-        err = collect_one_garbage_item(a, left);
+        err = clean_up_one_session_or_delay(a, left);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
 }
