@@ -75,7 +75,7 @@ enum err prepared_query_remove_encode(const struct access_id *id, struct buf *to
     return w.err;
 }
 
-static void read_query_bytes(struct reader *r, uint8_t *dest, size_t len)
+static void read_fixed_size_field(struct reader *r, uint8_t *dest, size_t len)
 {
     const uint8_t *p = reader_take(r, len);
     if (p != NULL) {
@@ -98,9 +98,9 @@ bool prepared_query_body_read(struct bytes body, struct prepared_query *ret_quer
     struct prepared_query query = {.create_index = 0};
     struct reader r = reader_of(body);
     bool is_whole = read_u8(&r) == APPLY_BODY_VERSION && body.len <= PREPARED_QUERY_BODY_MAX;
-    read_query_bytes(&r, query.id.bytes, ACCESS_ID_BYTES);
-    read_query_bytes(&r, query.session.bytes, ACCESS_ID_BYTES);
-    read_query_bytes(&r, query.token, ACCESS_HASH_BYTES);
+    read_fixed_size_field(&r, query.id.bytes, ACCESS_ID_BYTES);
+    read_fixed_size_field(&r, query.session.bytes, ACCESS_ID_BYTES);
+    read_fixed_size_field(&r, query.token, ACCESS_HASH_BYTES);
     uint8_t flags = read_u8(&r);
     query.has_session = (flags & FLAG_SESSION) != 0;
     query.has_token = (flags & FLAG_TOKEN) != 0;

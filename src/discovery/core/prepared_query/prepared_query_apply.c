@@ -177,8 +177,8 @@ static enum err validate_query(struct apply *a, const struct prepared_query *que
     return err;
 }
 
-static enum err put_query(struct apply *a, bool is_update, struct bytes body,
-                          prepared_query_session_fn *find_session)
+static enum err create_or_update_query(struct apply *a, bool is_update, struct bytes body,
+                                       prepared_query_session_fn *find_session)
 {
     struct prepared_query query;
     struct prepared_query old = {.create_index = a->index};
@@ -222,7 +222,7 @@ enum err prepared_query_apply(struct apply *a, uint16_t kind, struct bytes body,
         return ERR_UNSUPPORTED;
     }
     if (kind != PREPARED_QUERY_CMD_REMOVE) {
-        return put_query(a, kind == PREPARED_QUERY_CMD_UPDATE, body, find_session);
+        return create_or_update_query(a, kind == PREPARED_QUERY_CMD_UPDATE, body, find_session);
     }
     if (body.len != 1 + ACCESS_ID_BYTES) {
         return apply_refuse(a, ERR_BAD_INPUT, "the ID of the prepared query is malformed");
