@@ -366,7 +366,7 @@ const char *probe_error_text(enum err err)
                                   : net_error_text(err);
 }
 
-void probe_connect_failed(struct probe *probe, enum err err, const char *refusal)
+void probe_try_next_address_or_fail(struct probe *probe, enum err err, const char *refusal)
 {
     bool is_late =
         loop_now(probe->prober->loop) - probe->attempts.started_at >= CLK_MS(probe->def.timeout_ms);

@@ -54,7 +54,7 @@ static void on_h2_closed(struct conn *conn)
     buf_done(&h2->request);
     buf_done(&h2->message);
     if (h2->connect_err != ERR_OK) {
-        probe_connect_failed(probe, h2->connect_err, h2->why);
+        probe_try_next_address_or_fail(probe, h2->connect_err, h2->why);
     } else if (h2->why[0] != '\0') {
         probe_fail(probe, h2->why);
     } else if (probe->kind == &PROBE_H2PING) {
@@ -117,7 +117,7 @@ static void evaluate_grpc_response(struct h2_attempt *h2, uint32_t reset)
     finish_h2_attempt(h2, why);
 }
 
-static void store_grpc_message(struct h2_attempt *h2, struct bytes value)
+static void store_grpc_error_message(struct h2_attempt *h2, struct bytes value)
 {
     struct buf plain;
     buf_init(&plain, value.len + 1);
@@ -142,7 +142,7 @@ static int on_h2_header(nghttp2_session *session, const nghttp2_frame *frame, ng
     if (bytes_eq_str(key, "grpc-status")) {
         h2->has_grpc_status = text_parse_u64(text, &h2->grpc_status) == ERR_OK;
     } else if (bytes_eq_str(key, "grpc-message") && text.len > 0) {
-        store_grpc_message(h2, text);
+        store_grpc_error_message(h2, text);
     }
     return 0;
 }

@@ -252,7 +252,7 @@ static void on_http_response(struct http_fetch *fetch, enum err err)
     if (err == ERR_OK) {
         evaluate_http_response(attempt);
     } else if (!fetch->connected && attempt->redirects == 0) {
-        probe_connect_failed(attempt->probe, err, fetch->refusal);
+        probe_try_next_address_or_fail(attempt->probe, err, fetch->refusal);
     } else {
         probe_fail(attempt->probe, fetch->refusal[0] != '\0' ? fetch->refusal
                                    : err == ERR_BAD_INPUT    ? "the response is not valid HTTP"

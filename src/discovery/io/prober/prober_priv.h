@@ -112,7 +112,7 @@ void probe_fail(struct probe *probe, const char *why);
 /* Ends the current attempt as critical because no connection was made, unless another address of
  * the host can be tried first. `refusal` is the reason if the server was reached but the TLS
  * handshake failed, and "" otherwise. */
-void probe_connect_failed(struct probe *probe, enum err err, const char *refusal);
+void probe_try_next_address_or_fail(struct probe *probe, enum err err, const char *refusal);
 /* Returns a static string that describes a network error. */
 const char *probe_error_text(enum err err);
 /* Returns the probe's target for display, without secrets. The result points into the definition or

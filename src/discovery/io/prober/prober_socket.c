@@ -33,7 +33,7 @@ static void on_tcp_closed(struct conn *conn)
     if (tcp->result == ERR_OK) {
         report_connect_success(tcp->probe);
     } else {
-        probe_connect_failed(tcp->probe, tcp->result, tcp->refusal);
+        probe_try_next_address_or_fail(tcp->probe, tcp->result, tcp->refusal);
     }
 }
 
@@ -108,7 +108,7 @@ static void on_udp_ready(struct loop_watch *watch, enum err err)
     if (err == ERR_OK) {
         report_connect_success(udp->probe);
     } else {
-        probe_connect_failed(udp->probe, err, "");
+        probe_try_next_address_or_fail(udp->probe, err, "");
     }
 }
 
@@ -122,7 +122,7 @@ static void start_udp_attempt(struct probe *probe)
         if (fd >= 0) {
             (void)close(fd);
         }
-        probe_connect_failed(probe, err, "");
+        probe_try_next_address_or_fail(probe, err, "");
         return;
     }
     struct udp_attempt *udp = mem_alloc(sizeof(*udp));
