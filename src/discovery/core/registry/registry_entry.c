@@ -47,7 +47,7 @@ enum err registry_entry_append_check(const struct registry_check *check, struct 
     return end_length_prefixed_row(to, begin, registry_check_row(check, to));
 }
 
-static enum err add_instance_check(void *context, const struct registry_check *check)
+static enum err append_check_unless_node_check(void *context, const struct registry_check *check)
 {
     return check->instance_id.len > 0 ? registry_entry_append_check(check, context) : ERR_OK;
 }
@@ -58,7 +58,7 @@ enum err registry_entry_encode_from_table(struct table_txn *txn, uint32_t node, 
     struct registry_instance instance;
     TRY(registry_instance_on(txn, node, id, &instance));
     TRY(registry_entry_encode_instance(&instance, to));
-    return registry_instance_checks(txn, &instance, add_instance_check, to);
+    return registry_instance_checks(txn, &instance, append_check_unless_node_check, to);
 }
 
 enum err registry_entry_read_check(struct reader *from, uint32_t node,
