@@ -96,7 +96,7 @@ static enum err append_node(struct hcl_parser *parser, const struct doc *name,
 
 /* Advances past the end of a value and its optional comma. Between list items, the comma is
  * required. */
-static enum err finish_value(struct hcl_parser *parser)
+static enum err advance_past_value_and_comma(struct hcl_parser *parser)
 {
     enum err err = next_token(parser);
     while (parser->depth > 0 && parser->open[parser->depth - 1].labelled) {
@@ -131,7 +131,7 @@ static enum err parse_value(struct hcl_parser *parser, const struct doc *name)
         return report_syntax_error(parser, NULL, "expected a value, found", parser->hcl.token_text);
     }
     TRY(append_node(parser, name, DOC_TEXT));
-    return finish_value(parser);
+    return advance_past_value_and_comma(parser);
 }
 
 static enum err parse_member(struct hcl_parser *parser)
@@ -180,7 +180,7 @@ static enum err parse_next_element(struct hcl_parser *parser)
     enum hcl_token_kind end = bare ? HCL_END : open->kind == DOC_LIST ? HCL_LIST_END : HCL_CLOSE;
     if (parser->hcl.token == end) {
         parser->depth--;
-        return finish_value(parser);
+        return advance_past_value_and_comma(parser);
     }
     if (parser->hcl.token == HCL_END) {
         return report_syntax_error(parser, open, "this bracket is never closed", BYTES_LITERAL(""));

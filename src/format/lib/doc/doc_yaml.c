@@ -410,7 +410,7 @@ static enum err report_parser_error(struct yaml_tree_builder *builder, struct by
     return report_error_at(builder, &mark, problem[0] != '\0' ? problem : "invalid YAML");
 }
 
-static enum err read_events(struct yaml_tree_builder *builder, struct bytes text)
+static enum err build_tree_from_yaml_events(struct yaml_tree_builder *builder, struct bytes text)
 {
     enum err err = ERR_OK;
     bool more = true;
@@ -433,7 +433,7 @@ static enum err parse_utf8_yaml_text(struct yaml_tree_builder *builder, struct b
     }
     yaml_parser_set_encoding(&builder->parser, YAML_UTF8_ENCODING);
     yaml_parser_set_input_string(&builder->parser, text.data, text.len);
-    enum err err = read_events(builder, text);
+    enum err err = build_tree_from_yaml_events(builder, text);
     yaml_parser_delete(&builder->parser);
     map_done(&builder->anchors);
     return err;
