@@ -218,7 +218,8 @@ static uint64_t step_budget(struct bytes text, uint64_t steps_per_byte)
     return STEPS_AT_LEAST + steps_per_byte * text.len;
 }
 
-static enum err set_search_text(struct regex_go *regex, struct bytes text, uint64_t steps_per_byte)
+static enum err set_search_text_as_valid_utf8(struct regex_go *regex, struct bytes text,
+                                              uint64_t steps_per_byte)
 {
     buf_recycle(&regex->repaired, REPAIRED_KEPT);
     struct writer out = writer_of(&regex->repaired);
@@ -312,7 +313,7 @@ enum err regex_go_matches(struct regex_go *regex, struct bytes text, bool *ret_f
 {
     int found = PCRE2_ERROR_NOMATCH;
     if (!misses_required_literal(regex, text)) {
-        if (set_search_text(regex, text, TEST_STEPS_PER_BYTE) != ERR_OK) {
+        if (set_search_text_as_valid_utf8(regex, text, TEST_STEPS_PER_BYTE) != ERR_OK) {
             return report_too_expensive(regex, note);
         }
         found = run_backtracking_match(regex, 0);
@@ -335,7 +336,7 @@ enum err regex_go_matches(struct regex_go *regex, struct bytes text, bool *ret_f
 enum err regex_go_find_first(struct regex_go *regex, struct bytes text, bool *ret_found,
                              struct err_note *note)
 {
-    if (set_search_text(regex, text, STEPS_PER_BYTE) != ERR_OK) {
+    if (set_search_text_as_valid_utf8(regex, text, STEPS_PER_BYTE) != ERR_OK) {
         return report_too_expensive(regex, note);
     }
     return regex_go_find_next(regex, ret_found, note);
