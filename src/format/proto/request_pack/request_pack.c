@@ -42,7 +42,7 @@ static inline bool is_same_text(struct bytes a, struct bytes b)
 }
 
 /* Counts one more entry in the last pack, or starts a pack if that is not possible. */
-static void count_entry_in_pack(struct access_log_pack_writer *packer, uint64_t time_ms)
+static void extend_or_start_pack(struct access_log_pack_writer *packer, uint64_t time_ms)
 {
     uint8_t *pack = packer->pack;
     if (pack != NULL && get_u64(pack + AT_TIME) == time_ms &&
@@ -58,7 +58,7 @@ static void count_entry_in_pack(struct access_log_pack_writer *packer, uint64_t 
 
 void request_packer_add(struct access_log_pack_writer *packer, const struct request_entry *entry)
 {
-    count_entry_in_pack(packer, entry->time_ms);
+    extend_or_start_pack(packer, entry->time_ms);
     uint8_t *at = packer->end + sizeof(uint16_t);
     if ((entry->flags & REQUEST_HAS_TRACE) != 0) {
         memcpy(at, entry->trace_id, REQUEST_TRACE_ID_BYTES);
@@ -180,7 +180,7 @@ bool request_cursor_next(struct request_cursor *cursor)
     return true;
 }
 
-bool request_cursor_is_complete(const struct request_cursor *cursor)
+bool request_cursor_is_at_end(const struct request_cursor *cursor)
 {
     return cursor->left == 0 && reader_left(&cursor->from) == 0;
 }

@@ -60,6 +60,6 @@ void request_cursor_init(struct request_cursor *cursor, const struct request_pac
 /* Moves to the next entry. Returns false at the end, and on a malformed entry. */
 bool request_cursor_next(struct request_cursor *cursor);
 /* After request_cursor_next has returned false: true if the whole pack was well-formed. */
-bool request_cursor_is_complete(const struct request_cursor *cursor);
+bool request_cursor_is_at_end(const struct request_cursor *cursor);
 
 #endif

@@ -178,6 +178,6 @@ enum err part_scan_access_log_pack(struct part_reader *reader, struct part_scan 
             TRY(scan->line(scan, &line));
         }
     }
-    *ret_is_malformed |= !request_cursor_is_complete(&cursor);
+    *ret_is_malformed |= !request_cursor_is_at_end(&cursor);
     return ERR_OK;
 }

@@ -143,7 +143,7 @@ static enum err remove_deleted_from_access_log_pack(struct segment_rebuild *self
         }
     }
     *text = bytes_of(self->pack, (size_t)(packer.end - self->pack));
-    return request_cursor_is_complete(&cursor) ? ERR_OK : ERR_CORRUPT;
+    return request_cursor_is_at_end(&cursor) ? ERR_OK : ERR_CORRUPT;
 }
 
 static enum err write_rebuilt_line(struct part_scan *scan, const struct part_line *line)

@@ -99,7 +99,7 @@ static void packs_give_back_the_lines_of_their_entries(void **state)
             assert_true(bytes_eq(line, request_line_render(&entry, expected)));
             line_bytes += line.len;
         }
-        assert_true(request_cursor_is_complete(&cursor));
+        assert_true(request_cursor_is_at_end(&cursor));
         assert_int_equal(line_bytes, pack.line_bytes);
     }
     assert_int_equal(count, ENTRIES);
@@ -126,7 +126,7 @@ static void a_repeated_text_is_stored_once_and_a_truncated_pack_is_rejected(void
             struct request_cursor cursor;
             request_cursor_init(&cursor, &pack);
             assert_false(request_cursor_next(&cursor) && request_cursor_next(&cursor));
-            assert_false(request_cursor_is_complete(&cursor));
+            assert_false(request_cursor_is_at_end(&cursor));
         }
     }
 }
