@@ -30,7 +30,7 @@ struct posix_tz_rule {
     struct dst_transition end[2];
 };
 
-static bool skip_zone_byte(struct reader *r, uint8_t byte)
+static bool skip_byte_if_equal(struct reader *r, uint8_t byte)
 {
     return reader_left(r) > 0 && *r->at == byte && reader_take(r, 1) != NULL;
 }
@@ -59,9 +59,9 @@ static int64_t read_zone_number(struct reader *r, int64_t least, int64_t most)
 /* Reads [+|-]hh[:mm[:ss]] and returns it in seconds. */
 static int64_t read_zone_time(struct reader *r, int64_t hours_max)
 {
-    const bool is_negative = !skip_zone_byte(r, '+') && skip_zone_byte(r, '-');
+    const bool is_negative = !skip_byte_if_equal(r, '+') && skip_byte_if_equal(r, '-');
     int64_t time_s = read_zone_number(r, 0, hours_max) * HOUR_S;
-    for (int64_t unit_s = 60; unit_s > 0 && skip_zone_byte(r, ':'); unit_s /= 60) {
+    for (int64_t unit_s = 60; unit_s > 0 && skip_byte_if_equal(r, ':'); unit_s /= 60) {
         time_s += read_zone_number(r, 0, 59) * unit_s;
     }
     return is_negative ? -time_s : time_s;
@@ -71,7 +71,7 @@ static int64_t read_zone_time(struct reader *r, int64_t hours_max)
 static void skip_zone_name(struct reader *r)
 {
     const size_t left = reader_left(r);
-    if (skip_zone_byte(r, '<')) {
+    if (skip_byte_if_equal(r, '<')) {
         (void)reader_take(r, bytes_find(bytes_of(r->at, reader_left(r)), '>') + 1);
         return;
     }
@@ -84,14 +84,14 @@ static void skip_zone_name(struct reader *r)
 static struct dst_transition read_dst_transition(struct reader *r)
 {
     struct dst_transition change;
-    fail_reader_unless(r, skip_zone_byte(r, ',') && skip_zone_byte(r, 'M'));
+    fail_reader_unless(r, skip_byte_if_equal(r, ',') && skip_byte_if_equal(r, 'M'));
     change.month = read_zone_number(r, 1, 12);
-    fail_reader_unless(r, skip_zone_byte(r, '.'));
+    fail_reader_unless(r, skip_byte_if_equal(r, '.'));
     change.week = read_zone_number(r, 1, 5);
-    fail_reader_unless(r, skip_zone_byte(r, '.'));
+    fail_reader_unless(r, skip_byte_if_equal(r, '.'));
     change.weekday = read_zone_number(r, 0, 6);
     change.time_s =
-        skip_zone_byte(r, '/') ? read_zone_time(r, CHANGE_HOURS_MAX) : (int64_t)2 * HOUR_S;
+        skip_byte_if_equal(r, '/') ? read_zone_time(r, CHANGE_HOURS_MAX) : (int64_t)2 * HOUR_S;
     return change;
 }
 
@@ -157,9 +157,9 @@ static bool find_zone_period(struct bytes rules, int64_t time_s, struct timezone
     struct timezone_period listed = {0, INT64_MAX};
     while (is_at_zone_digit(&r)) {
         const int64_t end_s = read_zone_number(&r, 0, END_MAX_S);
-        fail_reader_unless(&r, skip_zone_byte(&r, '='));
+        fail_reader_unless(&r, skip_byte_if_equal(&r, '='));
         const int64_t offset_s = read_zone_time(&r, OFFSET_HOURS_MAX);
-        fail_reader_unless(&r, skip_zone_byte(&r, ' '));
+        fail_reader_unless(&r, skip_byte_if_equal(&r, ' '));
         if (end_s > time_s && end_s < listed.end_s) {
             listed = (struct timezone_period){offset_s, end_s};
         }
