@@ -345,9 +345,9 @@ static const char *validate_chain(const struct acme_key *key, const char *host,
     return NULL;
 }
 
-enum err acme_key_check_chain(const struct acme_key *key, const char *host, struct bytes chain,
-                              struct buf *to, struct acme_validity *ret_validity,
-                              struct err_note *note)
+enum err acme_key_validate_and_copy_chain(const struct acme_key *key, const char *host,
+                                          struct bytes chain, struct buf *to,
+                                          struct acme_validity *ret_validity, struct err_note *note)
 {
     X509 *certificates[ACME_CHAIN_LENGTH_MAX + 1];
     size_t count = 0;

@@ -70,9 +70,9 @@ struct acme_validity {
 /* Checks that the PEM text `chain` begins with a certificate for this key and `host`, and that each
  * certificate is signed by the next. Appends the certificates to `to` without any other text.
  * Returns ERR_BAD_INPUT with a note otherwise. */
-ERR_CHECKED enum err acme_key_check_chain(const struct acme_key *key, const char *host,
-                                          struct bytes chain, struct buf *to,
-                                          struct acme_validity *ret_validity,
-                                          struct err_note *note);
+ERR_CHECKED enum err acme_key_validate_and_copy_chain(const struct acme_key *key, const char *host,
+                                                      struct bytes chain, struct buf *to,
+                                                      struct acme_validity *ret_validity,
+                                                      struct err_note *note);
 
 #endif

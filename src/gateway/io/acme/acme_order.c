@@ -140,7 +140,7 @@ static void fail_with_problem(struct acme_order *order, uint16_t status, const j
 /* A certificate counts toward the CA's limits once it is issued, so from then on a failed request
  * is repeated. After a failed finalize request, the order's status says whether it has arrived.
  * Returns false if the order must fail. */
-static bool retry_step(struct acme_order *order)
+static bool retry_step_if_may_be_issued(struct acme_order *order)
 {
     static const clk_ms DELAYS_MS[] = {100, 300, 900, 2700};
     if (!order->may_be_issued || order->step < ACME_ORDER ||
@@ -166,7 +166,7 @@ void acme_order_on_fetch_error(struct acme_order *order, enum err err, const cha
         fail_order(order, "acme_bad_response",
                    "the CA's %s response is too large: the limit is %d bytes",
                    STEP_NAMES[order->step], ACME_RESPONSE_MAX);
-    } else if (!retry_step(order)) {
+    } else if (!retry_step_if_may_be_issued(order)) {
         order->is_resumable = order->may_be_issued;
         fail_order(
             order, "acme_unreachable",
@@ -248,7 +248,7 @@ static void schedule_poll(struct acme_order *order, enum acme_step step, const c
     order->delay_ms = delay_ms;
 }
 
-static void begin_order(struct acme_order *order)
+static void begin_or_resume_order(struct acme_order *order)
 {
     if (order->cfg.resume_url == NULL) {
         go_to_step(order, ACME_NEW_ORDER, order->session.new_order);
@@ -355,10 +355,10 @@ static void on_certificate_response(struct acme_order *order, const struct acme_
 {
     struct err_note note = {{0}};
     const struct acme_validity *valid = &order->validity;
-    if (acme_key_check_chain(order->cfg.key, order->cfg.host, response->body, &order->chain,
-                             &order->validity, &note) != ERR_OK) {
+    if (acme_key_validate_and_copy_chain(order->cfg.key, order->cfg.host, response->body,
+                                         &order->chain, &order->validity, &note) != ERR_OK) {
         const bool is_complete = ends_like_pem(response->body);
-        if (is_complete || !retry_step(order)) {
+        if (is_complete || !retry_step_if_may_be_issued(order)) {
             order->is_resumable = !is_complete && is_resumable_and_not_yet_resumed(order);
             fail_order(order, "acme_bad_certificate", "%s", note.text);
         }
@@ -383,7 +383,7 @@ static void on_success_response(struct acme_order *order, const struct acme_resp
         on_directory_response(order, body);
     } else if (order->step == ACME_ACCOUNT) {
         if (copy_checked_url(order, response->location, order->session.account)) {
-            begin_order(order);
+            begin_or_resume_order(order);
         }
     } else if (order->step == ACME_AUTHORIZATION) {
         on_authorization_response(order, body);
@@ -423,7 +423,7 @@ void acme_order_on_response(struct acme_order *order, const struct acme_response
                 ++order->bad_nonces <= BAD_NONCES_MAX)) {
         order->delay_ms = 0; /* the step is sent with this response's nonce (section 6.5) */
     } else if ((order->step == ACME_FINALIZE && response->status / 100 != 5) ||
-               !retry_step(order)) {
+               !retry_step_if_may_be_issued(order)) {
         fail_with_problem(order, response->status, body);
         append_error_text(order, ": ",
                           body == NULL ? text_trim(response->body) : bytes_of(NULL, 0));
@@ -517,7 +517,7 @@ void acme_order_init(struct acme_order *order, const struct acme_order_cfg *cfg,
     }
     if (session->account[0] != '\0') {
         order->session = *session;
-        begin_order(order);
+        begin_or_resume_order(order);
     }
 }
 
