@@ -38,8 +38,8 @@ static struct gw_identity *new_anonymous_identity(const struct auth_policy *poli
     return identity;
 }
 
-void gw_auth_reject(const struct gw_auth_request *request, enum gateway_reason reason,
-                    const char *detail)
+void gw_auth_reject_unless_optional(const struct gw_auth_request *request,
+                                    enum gateway_reason reason, const char *detail)
 {
     struct gw_exchange *ex = request->ex;
     if (request->is_optional) {
@@ -187,11 +187,12 @@ static bool read_credential(struct gw_auth_request *request)
 
 static void reject_missing_credential(const struct gw_auth_request *request)
 {
-    gw_auth_reject(request, GATEWAY_REASON_CREDENTIALS_MISSING,
-                   request->policy->satisfy == AUTH_SATISFY_ANY && request->ex->ip_unknown
-                       ? "this route requires credentials, because a proxy hides the client's "
-                         "address; see --gateway-trusted-proxies"
-                       : NULL);
+    gw_auth_reject_unless_optional(
+        request, GATEWAY_REASON_CREDENTIALS_MISSING,
+        request->policy->satisfy == AUTH_SATISFY_ANY && request->ex->ip_unknown
+            ? "this route requires credentials, because a proxy hides the client's "
+              "address; see --gateway-trusted-proxies"
+            : NULL);
 }
 
 /* `identity` is the result of an earlier attempt, or NULL. */
@@ -205,8 +206,9 @@ static struct gw_identity *verify_credential(struct gw_auth_request *request,
         request->credential = gw_cookie_token(request);
     }
     if (identity == NULL && !is_single) {
-        gw_auth_reject(request, GATEWAY_REASON_CREDENTIALS_INVALID,
-                       "the request has several Authorization headers; send only one");
+        gw_auth_reject_unless_optional(
+            request, GATEWAY_REASON_CREDENTIALS_INVALID,
+            "the request has several Authorization headers; send only one");
         return NULL;
     }
     if (identity == NULL && request->credential.len == 0) {
@@ -308,7 +310,7 @@ static void on_forward_auth_client_closed(struct http_client *client)
     url_fetcher_close(auth->fetcher, on_fetcher_closed, auth);
 }
 
-void gw_auth_close_client_if_idle(struct gw_auth_thread_state *auth)
+void gw_auth_continue_shutdown_if_idle(struct gw_auth_thread_state *auth)
 {
     if (auth->closing && auth->calls == 0) {
         http_client_close(&auth->client, on_forward_auth_client_closed);
@@ -327,5 +329,5 @@ void gw_auth_close(struct gateway_edge *edge)
     map_done(&auth->issuers_by_source);
     gw_bcrypt_queue_free(auth->passwords);
     gw_auth_cache_clear(&auth->cache);
-    gw_auth_close_client_if_idle(auth);
+    gw_auth_continue_shutdown_if_idle(auth);
 }

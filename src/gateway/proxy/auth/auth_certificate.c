@@ -121,7 +121,7 @@ static void reject_host_without_client_certs(const struct gw_auth_request *reque
                        "this path requires a client certificate, but this host does not ask for "
                        "one; use a host of policy \"%.*s\", or add a route with that policy here",
                        BYTES_PRINT(request->policy->name));
-    gw_auth_reject(request, GATEWAY_REASON_CERTIFICATE_REQUIRED, note.text);
+    gw_auth_reject_unless_optional(request, GATEWAY_REASON_CERTIFICATE_REQUIRED, note.text);
 }
 
 /* Rejects the request with `reason`, or with 421 if a new connection could succeed. Browsers reuse
@@ -142,8 +142,8 @@ static void reject_with_reason_or_421(const struct gw_auth_request *request,
     if (is_misdirected && !request->is_optional) {
         request->ex->keep_alive = false;
     }
-    gw_auth_reject(request, is_misdirected ? GATEWAY_REASON_MISDIRECTED : reason,
-                   is_misdirected ? NULL : detail);
+    gw_auth_reject_unless_optional(request, is_misdirected ? GATEWAY_REASON_MISDIRECTED : reason,
+                                   is_misdirected ? NULL : detail);
 }
 
 static struct gw_identity *identity_from_certificate(const struct gw_auth_request *request,
@@ -166,8 +166,8 @@ static struct gw_identity *identity_from_certificate(const struct gw_auth_reques
     return identity;
 }
 
-static struct gw_identity *verify_chain(const struct gw_auth_request *request,
-                                        const struct tls_ca_list *authorities)
+static struct gw_identity *verify_chain_and_cache_identity(const struct gw_auth_request *request,
+                                                           const struct tls_ca_list *authorities)
 {
     struct err_note note = {{0}};
     uint64_t valid_s = 0;
@@ -192,12 +192,13 @@ struct gw_identity *gw_client_certificate_verify(const struct gw_auth_request *r
         get_policy_cas(request->ex->edge->auth, request->policy);
     uint8_t digest[TLS_PEER_DIGEST_BYTES];
     if (authorities == NULL) {
-        gw_auth_reject(request, GATEWAY_REASON_AUTH_MISCONFIGURED,
-                       "a certificate in the policy's \"ca_pem\" is malformed or truncated");
+        gw_auth_reject_unless_optional(
+            request, GATEWAY_REASON_AUTH_MISCONFIGURED,
+            "a certificate in the policy's \"ca_pem\" is malformed or truncated");
         return NULL;
     }
     if (session == NULL) {
-        gw_auth_reject(request, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
+        gw_auth_reject_unless_optional(request, GATEWAY_REASON_CERTIFICATE_REQUIRED, NULL);
         return NULL;
     }
     if (!tls_peer_chain_digest(session, digest)) {
@@ -207,5 +208,5 @@ struct gw_identity *gw_client_certificate_verify(const struct gw_auth_request *r
     struct gw_auth_request with_chain = *request;
     with_chain.credential = bytes_of(digest, sizeof(digest));
     struct gw_identity *known = gw_auth_cache_find(&with_chain);
-    return known != NULL ? known : verify_chain(&with_chain, authorities);
+    return known != NULL ? known : verify_chain_and_cache_identity(&with_chain, authorities);
 }

@@ -27,7 +27,7 @@ struct gw_forward_auth_call {
     uint8_t text[]; /* all that the fetch borrows */
 };
 
-static bool begins_with(struct bytes name, const char *prefix)
+static bool has_prefix_nocase(struct bytes name, const char *prefix)
 {
     const size_t len = strlen(prefix);
     return name.len >= len && bytes_eq_nocase(bytes_of(name.data, len), bytes_of_str(prefix));
@@ -69,7 +69,8 @@ static void allow_request(struct gw_auth_waiter *wait, const struct http_fetch *
     }
 }
 
-static void forward_denial(struct gw_exchange *ex, const struct http_fetch *fetch, struct writer *w)
+static void relay_denial_to_client(struct gw_exchange *ex, const struct http_fetch *fetch,
+                                   struct writer *w)
 {
     static const char *const copied[] = {"Location",    "Set-Cookie",    "WWW-Authenticate",
                                          "Retry-After", "Cache-Control", "Content-Type"};
@@ -120,7 +121,7 @@ static void apply_auth_response(struct gw_auth_waiter *wait, const struct http_f
                                                   : GATEWAY_REASON_AUTH_DENIED,
                            gateway_reason_text(GATEWAY_REASON_AUTH_DENIED));
     } else {
-        forward_denial(wait->request.ex, fetch, &w);
+        relay_denial_to_client(wait->request.ex, fetch, &w);
     }
     buf_done(&lines);
 }
@@ -140,7 +141,7 @@ static void on_auth_response(struct http_fetch *fetch, enum err err)
     }
     mem_free(call);
     auth->calls--;
-    gw_auth_close_client_if_idle(auth);
+    gw_auth_continue_shutdown_if_idle(auth);
 }
 
 void gw_forward_auth_cancel(struct gw_forward_auth_call *call)
@@ -158,7 +159,7 @@ static bool is_header_hidden_from_auth_service(struct bytes name)
                                            "If-",         "Range",     "X-Forwarded-",
                                            "X-Original-", "Forwarded", "X-Real-IP"};
     for (size_t i = 0; i < COUNT_OF(prefixes); i++) {
-        if (begins_with(name, prefixes[i])) {
+        if (has_prefix_nocase(name, prefixes[i])) {
             return true;
         }
     }

@@ -62,7 +62,7 @@ static void resume_waiting_requests(struct gw_issuer_key_cache *issuer)
 static void on_refresh_timer(struct loop_timer *timer);
 
 /* `fault` is NULL after a success. */
-static void end_fetch(struct gw_issuer_key_cache *issuer, const char *fault)
+static void end_fetch_and_schedule_refresh(struct gw_issuer_key_cache *issuer, const char *fault)
 {
     struct loop *loop = issuer->auth->edge->loop;
     if (fault != NULL && !issuer->failed) {
@@ -99,11 +99,11 @@ static json_t *parse_fetched_json(struct gw_issuer_key_cache *issuer, enum err e
         struct err_note fault;
         (void)err_note_set(&fault, err, "the response is too large: the limit is %d bytes",
                            AUTH_KEY_SET_MAX);
-        end_fetch(issuer, fault.text);
+        end_fetch_and_schedule_refresh(issuer, fault.text);
     } else if (err != ERR_OK) {
-        end_fetch(issuer, note->text[0] != '\0' ? note->text : err_name(err));
+        end_fetch_and_schedule_refresh(issuer, note->text[0] != '\0' ? note->text : err_name(err));
     } else if (json_in_parse(answer, DOCUMENT_DEPTH_MAX, &document, &unused) != ERR_OK) {
-        end_fetch(issuer, "the response is not JSON");
+        end_fetch_and_schedule_refresh(issuer, "the response is not JSON");
     }
     return document;
 }
@@ -120,9 +120,9 @@ static void on_key_set_fetched(struct url_fetch *fetch, enum err err, struct byt
         }
         json_decref(issuer->keys);
         issuer->keys = json_incref(keys);
-        end_fetch(issuer, NULL);
+        end_fetch_and_schedule_refresh(issuer, NULL);
     } else if (document != NULL) {
-        end_fetch(issuer, "the key set has no keys");
+        end_fetch_and_schedule_refresh(issuer, "the key set has no keys");
     }
     json_decref(document);
 }
@@ -138,11 +138,13 @@ static void on_discovery_fetched(struct url_fetch *fetch, enum err err, struct b
         return;
     }
     if (!bytes_eq(json_in_text(json_object_get(document, "issuer")), issuer->name)) {
-        end_fetch(issuer, "the discovery document names another issuer; the names must be equal");
+        end_fetch_and_schedule_refresh(
+            issuer, "the discovery document names another issuer; the names must be equal");
     } else if (!url_fetch_is_valid_url(url) ||
                (bytes_has_prefix(issuer->name, https) && !bytes_has_prefix(url, https))) {
-        end_fetch(issuer, "the discovery document has no usable jwks_uri of at most 2048 bytes; "
-                          "set \"jwks\"");
+        end_fetch_and_schedule_refresh(
+            issuer, "the discovery document has no usable jwks_uri of at most 2048 bytes; "
+                    "set \"jwks\"");
     } else {
         issuer->fetch.done = on_key_set_fetched;
         start_fetch(issuer, url);
@@ -282,14 +284,16 @@ void gw_issuer_on_unknown_key(const struct gw_auth_request *request,
     struct loop *loop = ex->edge->loop;
     const clk_ns earliest = issuer->ended > 0 ? issuer->ended + PAUSE_LEAST : 0;
     if (issuer->keys != NULL && !issuer->failed && ex->awaited_keys) {
-        gw_auth_reject(request, GATEWAY_REASON_TOKEN_INVALID,
-                       "the issuer has no key for the token's key ID (kid) and algorithm");
+        gw_auth_reject_unless_optional(
+            request, GATEWAY_REASON_TOKEN_INVALID,
+            "the issuer has no key for the token's key ID (kid) and algorithm");
         return;
     }
     if (ex->awaited_keys) {
-        gw_auth_reject(request, GATEWAY_REASON_AUTH_UNAVAILABLE,
-                       "the issuer's keys cannot be fetched; try again later. The node's event "
-                       "auth_unavailable has the cause");
+        gw_auth_reject_unless_optional(
+            request, GATEWAY_REASON_AUTH_UNAVAILABLE,
+            "the issuer's keys cannot be fetched; try again later. The node's event "
+            "auth_unavailable has the cause");
         return;
     }
     struct gw_auth_waiter *wait = gw_auth_wait_begin(request);

@@ -51,15 +51,15 @@ static struct gw_identity *identity_from_subject(const struct auth_policy *polic
 }
 
 /* Accepts the credential as that of `item`, or rejects the request if `item` is NULL. */
-static struct gw_identity *accept_or_reject(const struct gw_auth_request *request,
-                                            const struct shape_item *item)
+static struct gw_identity *cache_identity_or_reject(const struct gw_auth_request *request,
+                                                    const struct shape_item *item)
 {
     struct gw_identity *identity =
         item != NULL ? identity_from_subject(request->policy, item->name) : NULL;
     if (identity != NULL) {
         gw_auth_cache_add(request, identity, UINT64_MAX);
     } else {
-        gw_auth_reject(request, GATEWAY_REASON_CREDENTIALS_INVALID, NULL);
+        gw_auth_reject_unless_optional(request, GATEWAY_REASON_CREDENTIALS_INVALID, NULL);
     }
     return identity;
 }
@@ -87,10 +87,10 @@ struct gw_identity *gw_api_key_verify(const struct gw_auth_request *request)
         if (bytes_has_prefix(known, AUTH_SHA256)
                 ? hashed && matches_hex_digest(known, digest)
                 : gw_auth_constant_time_eq(known, request->credential)) {
-            return accept_or_reject(request, &keys->at[i]);
+            return cache_identity_or_reject(request, &keys->at[i]);
         }
     }
-    return accept_or_reject(request, NULL);
+    return cache_identity_or_reject(request, NULL);
 }
 
 /* ---- bcrypt ---------------------------------------------------------------------------------- */
@@ -113,7 +113,7 @@ static void finish_password_check(struct password_check *check, enum gateway_rea
     list_remove(&check->link);
     LIST_DRAIN (struct gw_auth_waiter, wait, &check->waiting, link) {
         if (reason != GATEWAY_REASON_NONE) {
-            gw_auth_reject(&wait->request, reason, NULL);
+            gw_auth_reject_unless_optional(&wait->request, reason, NULL);
             continue;
         }
         if (!is_cached) {
@@ -199,8 +199,9 @@ static struct password_check *find_or_queue_check(struct gw_bcrypt_queue *all,
 }
 
 /* `user` is NULL for an unknown user, who costs the same time as a known one. */
-static void wait_for_bcrypt(const struct gw_auth_request *request, const struct shape_item *user,
-                            struct bytes hash, struct bytes password)
+static void queue_request_for_bcrypt(const struct gw_auth_request *request,
+                                     const struct shape_item *user, struct bytes hash,
+                                     struct bytes password)
 {
     struct gw_exchange *ex = request->ex;
     struct gw_bcrypt_queue *all = get_bcrypt_queue(ex->edge);
@@ -217,8 +218,8 @@ static void wait_for_bcrypt(const struct gw_auth_request *request, const struct 
     struct password_check *check = hashed ? find_or_queue_check(all, &wanted) : NULL;
     OPENSSL_cleanse(&wanted, sizeof(wanted));
     if (check == NULL) {
-        gw_auth_reject(&wait->request, GATEWAY_REASON_OVERLOAD,
-                       "too many passwords are being checked; try again later");
+        gw_auth_reject_unless_optional(&wait->request, GATEWAY_REASON_OVERLOAD,
+                                       "too many passwords are being checked; try again later");
         return;
     }
     if (user != NULL && check->identity == NULL) {
@@ -240,10 +241,10 @@ static struct gw_identity *verify_login(const struct gw_auth_request *request, s
     }
     const struct shape_item *like = user != NULL || users->count == 0 ? user : &users->at[0];
     if (like != NULL && auth_is_bcrypt(like->text)) {
-        wait_for_bcrypt(request, user, like->text, password);
+        queue_request_for_bcrypt(request, user, like->text, password);
         return NULL;
     }
-    return accept_or_reject(
+    return cache_identity_or_reject(
         request, user != NULL && gw_auth_constant_time_eq(user->text, password) ? user : NULL);
 }
 
@@ -258,7 +259,7 @@ struct gw_identity *gw_password_verify(const struct gw_auth_request *request)
     struct gw_identity *identity =
         decoded && colon + 1 < login.len && bytes_find(login, 0) == login.len
             ? verify_login(request, bytes_of(login.data, colon), bytes_from(login, colon + 1))
-            : accept_or_reject(request, NULL);
+            : cache_identity_or_reject(request, NULL);
     if (plain.len > 0) {
         OPENSSL_cleanse(plain.data, plain.len);
     }

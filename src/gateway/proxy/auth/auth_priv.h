@@ -63,14 +63,14 @@ struct gw_auth_waiter {
 /* Rejects the request, with a challenge if the status needs one. `detail` may be NULL. If the
  * credential is optional, the request continues without it instead. The exchange, and a wait that
  * contains `request`, may be gone afterwards. */
-void gw_auth_reject(const struct gw_auth_request *request, enum gateway_reason reason,
-                    const char *detail);
+void gw_auth_reject_unless_optional(const struct gw_auth_request *request,
+                                    enum gateway_reason reason, const char *detail);
 /* Compares in a time that depends only on the lengths. */
 bool gw_auth_constant_time_eq(struct bytes a, struct bytes b);
 /* True if `text` can be a header value as it is. */
 bool gw_auth_is_header_value(struct bytes text);
 /* Continues gw_auth_close, if it has begun and no forward auth request is in progress. */
-void gw_auth_close_client_if_idle(struct gw_auth_thread_state *auth);
+void gw_auth_continue_shutdown_if_idle(struct gw_auth_thread_state *auth);
 /* Creates the identity of a verified client. `lines` has the policy's headers, and is extended by
  * the subject's. Returns NULL with the cause in `note` if a value cannot be a header, or is too
  * long. */

@@ -58,7 +58,7 @@ static bool check_signature(const struct gw_auth_request *request, const struct 
         fault = "none of the first 16 keys verifies the token, and no more are tried: the issuer "
                 "must name the key (kid)";
     }
-    gw_auth_reject(request, GATEWAY_REASON_TOKEN_INVALID, fault);
+    gw_auth_reject_unless_optional(request, GATEWAY_REASON_TOKEN_INVALID, fault);
     return false;
 }
 
@@ -194,8 +194,9 @@ identity_from_claims(const struct jwt *jwt, const struct auth_policy *policy, st
     return identity;
 }
 
-static struct gw_identity *verify_claims(const struct gw_auth_request *request,
-                                         const struct jwt *jwt, const struct auth_issuer *issuer)
+static struct gw_identity *identity_from_valid_claims(const struct gw_auth_request *request,
+                                                      const struct jwt *jwt,
+                                                      const struct auth_issuer *issuer)
 {
     const struct auth_jwt *rules = &request->policy->jwt;
     const clk_ms now_ms = loop_wall_ms(request->ex->edge->loop);
@@ -204,13 +205,13 @@ static struct gw_identity *verify_claims(const struct gw_auth_request *request,
     struct err_note note = {{0}};
     struct gw_identity *identity = NULL;
     if (fault != NULL) {
-        gw_auth_reject(request, GATEWAY_REASON_TOKEN_INVALID, fault);
+        gw_auth_reject_unless_optional(request, GATEWAY_REASON_TOKEN_INVALID, fault);
     } else if (now_ms >= until_ms) {
-        gw_auth_reject(request, GATEWAY_REASON_TOKEN_EXPIRED, NULL);
+        gw_auth_reject_unless_optional(request, GATEWAY_REASON_TOKEN_EXPIRED, NULL);
     } else if (!has_scopes(jwt->claims, &rules->scopes)) {
-        gw_auth_reject(request, GATEWAY_REASON_SCOPE_MISSING, NULL);
+        gw_auth_reject_unless_optional(request, GATEWAY_REASON_SCOPE_MISSING, NULL);
     } else if ((identity = identity_from_claims(jwt, request->policy, &note)) == NULL) {
-        gw_auth_reject(request, GATEWAY_REASON_TOKEN_INVALID, note.text);
+        gw_auth_reject_unless_optional(request, GATEWAY_REASON_TOKEN_INVALID, note.text);
     } else {
         gw_auth_cache_add(request, identity, until_ms);
     }
@@ -220,9 +221,10 @@ static struct gw_identity *verify_claims(const struct gw_auth_request *request,
 struct gw_identity *gw_token_verify(const struct gw_auth_request *request)
 {
     if (auth_policy_secret_missing(request->policy)) {
-        gw_auth_reject(request, GATEWAY_REASON_AUTH_MISCONFIGURED,
-                       "the policy's secret is missing, unreadable or shorter than 32 bytes; "
-                       "store it with \"flotilla secret set\"");
+        gw_auth_reject_unless_optional(
+            request, GATEWAY_REASON_AUTH_MISCONFIGURED,
+            "the policy's secret is missing, unreadable or shorter than 32 bytes; "
+            "store it with \"flotilla secret set\"");
         return NULL;
     }
     struct jwt jwt;
@@ -230,12 +232,12 @@ struct gw_identity *gw_token_verify(const struct gw_auth_request *request)
     struct gw_identity *identity = NULL;
     const struct auth_issuer *issuer = NULL;
     if (jwt_parse(request->credential, &jwt, &note) != ERR_OK) {
-        gw_auth_reject(request, GATEWAY_REASON_TOKEN_MALFORMED, note.text);
+        gw_auth_reject_unless_optional(request, GATEWAY_REASON_TOKEN_MALFORMED, note.text);
     } else if ((issuer = find_token_issuer(&jwt, &request->policy->jwt)) == NULL) {
-        gw_auth_reject(request, GATEWAY_REASON_TOKEN_INVALID,
-                       "the token is from another issuer (iss)");
+        gw_auth_reject_unless_optional(request, GATEWAY_REASON_TOKEN_INVALID,
+                                       "the token is from another issuer (iss)");
     } else if (check_signature(request, &jwt, issuer)) {
-        identity = verify_claims(request, &jwt, issuer);
+        identity = identity_from_valid_claims(request, &jwt, issuer);
     }
     jwt_done(&jwt);
     return identity;

@@ -38,8 +38,9 @@ struct gw_auth_waiter *gw_auth_wait_begin(const struct gw_auth_request *request)
         gw_hold(edge, &wait->bytes, bytes_of(request->data, head_len)) != ERR_OK ||
         gw_hold(edge, &wait->bytes, ex->path) != ERR_OK) {
         free_wait(edge, wait);
-        gw_auth_reject(request, GATEWAY_REASON_OVERLOAD,
-                       "too many requests are waiting for authentication; try again later");
+        gw_auth_reject_unless_optional(
+            request, GATEWAY_REASON_OVERLOAD,
+            "too many requests are waiting for authentication; try again later");
         return NULL;
     }
     list_init(&wait->link);
