@@ -222,7 +222,8 @@ static enum err store_certificate(struct apply *a, const struct certificate *row
 
 /* ---- commands -------------------------------------------------------------------------------- */
 
-static struct writer begin_named_command(struct bytes name, uint32_t level, struct buf *to)
+static struct writer write_command_version_and_name(struct bytes name, uint32_t level,
+                                                    struct buf *to)
 {
     struct writer w = writer_of(to);
     write_u8(&w, level >= LEVEL_FOURTH ? LEVEL_FOURTH : APPLY_BODY_VERSION);
@@ -233,7 +234,7 @@ static struct writer begin_named_command(struct bytes name, uint32_t level, stru
 enum err certificate_put_encode(const struct certificate *row, struct bytes replaces,
                                 uint32_t level, struct buf *to)
 {
-    struct writer w = begin_named_command(row->name, level, to);
+    struct writer w = write_command_version_and_name(row->name, level, to);
     write_certificate(&w, row);
     write_blob(&w, replaces);
     return w.err;
@@ -263,7 +264,7 @@ static enum err apply_certificate_put(struct apply *a, struct reader *r, uint8_t
 enum err certificate_order_attempt_encode(const struct certificate *row, clk_ms expected_ms,
                                           uint32_t level, struct buf *to)
 {
-    struct writer w = begin_named_command(row->name, level, to);
+    struct writer w = write_command_version_and_name(row->name, level, to);
     write_renewal_state(&w, row, level);
     write_varint(&w, expected_ms);
     if (level >= LEVEL_FOURTH) {
@@ -299,7 +300,7 @@ static enum err apply_certificate_order_attempt(struct apply *a, struct reader *
 
 enum err certificate_remove_encode(struct bytes name, enum certificate_origin by, struct buf *to)
 {
-    struct writer w = begin_named_command(name, LEVEL_THIRD, to);
+    struct writer w = write_command_version_and_name(name, LEVEL_THIRD, to);
     write_u8(&w, (uint8_t)by);
     return w.err;
 }
@@ -379,7 +380,8 @@ enum err certificate_restore_encode(struct bytes name, struct bytes value, struc
     const struct certificate_size_limits old = certificate_limits_at_level(LEVEL_THIRD);
     const bool fits_old =
         row.chain.len <= old.chain && row.key.len <= old.boxes && row.error.len <= old.error;
-    struct writer w = begin_named_command(name, fits_old ? LEVEL_THIRD : LEVEL_FOURTH, to);
+    struct writer w =
+        write_command_version_and_name(name, fits_old ? LEVEL_THIRD : LEVEL_FOURTH, to);
     write_certificate(&w, &row);
     return w.err;
 }
