@@ -102,14 +102,14 @@ static void schedule_rekey_soon(void *self)
     schedule_rekey(self, REKEY_DELAY);
 }
 
-static void end_rekey(struct certificate_key_encryptor *keys, enum err err)
+static void reschedule_rekey_if_needed(struct certificate_key_encryptor *keys, enum err err)
 {
     if (err != ERR_OK || keys->is_wanted) {
         schedule_rekey(keys, err != ERR_OK ? REKEY_RETRY_DELAY : REKEY_DELAY);
     }
 }
 
-static enum err rekey_row(void *context, const struct certificate *row)
+static enum err append_reencrypted_key(void *context, const struct certificate *row)
 {
     struct certificate_key_encryptor *keys = context;
     struct buf pem;
@@ -131,19 +131,21 @@ static enum err rekey_row(void *context, const struct certificate *row)
     return err;
 }
 
-static enum err rekey_rows(struct certificate_key_encryptor *keys, struct table_txn *txn)
+static enum err collect_reencrypted_keys(struct certificate_key_encryptor *keys,
+                                         struct table_txn *txn)
 {
     struct certificate account = {0};
     TRY(err_ignore(certificate_get(txn, CERTIFICATE_ACCOUNT, &account), ERR_NOT_FOUND));
-    TRY(rekey_row(keys, &account));
-    return certificate_each(txn, rekey_row, keys);
+    TRY(append_reencrypted_key(keys, &account));
+    return certificate_each(txn, append_reencrypted_key, keys);
 }
 
 static void on_rekeyed(struct controller *controller, enum err err,
                        const struct node_result *result)
 {
     (void)result;
-    end_rekey(CONTAINER_OF(controller, struct certificate_key_encryptor, controller), err);
+    reschedule_rekey_if_needed(
+        CONTAINER_OF(controller, struct certificate_key_encryptor, controller), err);
 }
 
 static void on_certificates_read(struct node_reading *reading, enum err err,
@@ -153,7 +155,7 @@ static void on_certificates_read(struct node_reading *reading, enum err err,
         CONTAINER_OF(reading, struct certificate_key_encryptor, reading);
     keys->is_reading = false;
     if (err == ERR_OK) {
-        err = rekey_rows(keys, snapshot->txn);
+        err = collect_reencrypted_keys(keys, snapshot->txn);
     }
     if (err == ERR_OK && keys->command.len > 0) {
         err = controller_propose(&keys->controller, &REKEY_CALL, CERTIFICATE_CMD_REKEY,
@@ -161,7 +163,7 @@ static void on_certificates_read(struct node_reading *reading, enum err err,
     }
     buf_done(&keys->command);
     if (!keys->controller.is_proposing) {
-        end_rekey(keys, err);
+        reschedule_rekey_if_needed(keys, err);
     }
 }
 
