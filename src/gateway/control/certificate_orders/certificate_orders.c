@@ -61,7 +61,8 @@ static void propose_command(struct certificate_order_controller *orders, uint16_
 }
 
 /* Encodes the command that stores a new account key. The CA registers it with the first order. */
-static enum err encode_new_account(const struct due_certificate_scan *scan, struct buf *command)
+static enum err generate_and_encode_account_key(const struct due_certificate_scan *scan,
+                                                struct buf *command)
 {
     struct acme_key *key = NULL;
     struct buf sealed;
@@ -104,7 +105,7 @@ static void begin_leader_orders(struct certificate_order_controller *orders)
     buf_init(&command, CERTIFICATE_COMMAND_MAX);
     /* If no account key can be made, the attempts begin anyway and record the cause. */
     if ((scan->due_count > 0 || scan->dns_due.name.len > 0) && scan->account_key == NULL &&
-        encode_new_account(scan, &command) == ERR_OK) {
+        generate_and_encode_account_key(scan, &command) == ERR_OK) {
         propose_command(orders, CERTIFICATE_CMD_PUT, buf_bytes(&command));
     } else {
         begin_dns_order(orders);

@@ -147,7 +147,7 @@ static void propose_attempt_command(struct certificate_order_attempt *attempt, u
 
 /* ---- committing the result ------------------------------------------------------------------- */
 
-static void commit_result(struct loop_timer *timer);
+static void propose_order_result(struct loop_timer *timer);
 
 static void on_result_committed(struct node_proposal *proposal, enum err err,
                                 const struct node_result *result)
@@ -157,7 +157,7 @@ static void on_result_committed(struct node_proposal *proposal, enum err err,
     attempt->is_proposing = false;
     if (err != ERR_OK && ++attempt->commit_tries < COMMIT_TRIES_MAX) {
         loop_timer_after(attempt->orders->controller.loop, &attempt->timer, COMMIT_PAUSE,
-                         commit_result);
+                         propose_order_result);
         return;
     }
     err = err != ERR_OK || result->duplicate ? err : result->verdict.err;
@@ -173,7 +173,7 @@ static void on_result_committed(struct node_proposal *proposal, enum err err,
     free_attempt(attempt);
 }
 
-static void commit_result(struct loop_timer *timer)
+static void propose_order_result(struct loop_timer *timer)
 {
     struct certificate_order_attempt *attempt =
         CONTAINER_OF(timer, struct certificate_order_attempt, timer);
@@ -198,7 +198,7 @@ static void commit_failure(struct certificate_order_attempt *attempt, const char
     CHECK_OK(certificate_order_attempt_encode(&row, attempt->next_try_ms, attempt->level,
                                               &attempt->command));
     attempt->result_kind = CERTIFICATE_CMD_TRY;
-    commit_result(&attempt->timer);
+    propose_order_result(&attempt->timer);
 }
 
 static void commit_certificate(struct certificate_order_attempt *attempt)
@@ -215,7 +215,7 @@ static void commit_certificate(struct certificate_order_attempt *attempt)
     buf_clear(&attempt->command);
     CHECK_OK(certificate_put_encode(&row, bytes_of(NULL, 0), attempt->level, &attempt->command));
     attempt->result_kind = CERTIFICATE_CMD_PUT;
-    commit_result(&attempt->timer);
+    propose_order_result(&attempt->timer);
 }
 
 /* ---- the order ------------------------------------------------------------------------------- */
@@ -241,7 +241,7 @@ static void on_dns_txt_record_removed(void *self, struct bytes error)
     loop_timer_after(attempt->orders->controller.loop, &attempt->timer, 0, advance_order);
 }
 
-static void end_order(struct certificate_order_attempt *attempt)
+static void commit_certificate_or_failure(struct certificate_order_attempt *attempt)
 {
     if (attempt->order.step == ACME_ISSUED) {
         commit_certificate(attempt);
@@ -295,7 +295,7 @@ static void advance_order(struct loop_timer *timer)
     } else if (attempt->by_dns && step > ACME_CHALLENGE && dns->has_record) {
         orders_dns_remove_txt_record(dns, on_dns_txt_record_removed, attempt);
     } else if (step >= ACME_ISSUED) {
-        end_order(attempt);
+        commit_certificate_or_failure(attempt);
     } else {
         send_acme_request(attempt);
     }

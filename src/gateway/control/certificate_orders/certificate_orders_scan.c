@@ -114,7 +114,8 @@ static enum err read_acme_section(struct due_certificate_scan *scan, struct tabl
     return err;
 }
 
-static enum err read_settings(struct due_certificate_scan *scan, struct table_txn *txn)
+static enum err read_acme_settings_and_account(struct due_certificate_scan *scan,
+                                               struct table_txn *txn)
 {
     struct acme_account_settings *settings = &scan->settings;
     struct certificate account;
@@ -222,7 +223,7 @@ static enum err choose_challenge_method(struct host_scan_state *pass,
     return ERR_OK;
 }
 
-static enum err check_row_obsolete(void *context, const struct certificate *row)
+static enum err record_certificate_if_obsolete(void *context, const struct certificate *row)
 {
     struct host_scan_state *pass = context;
     struct due_certificate_scan *scan = pass->scan;
@@ -260,8 +261,8 @@ static void insert_due_host(struct due_certificate_scan *scan, const struct cert
     }
 }
 
-static enum err check_host_due(struct host_scan_state *pass,
-                               const struct host_needing_certificate *host)
+static enum err record_host_if_order_due(struct host_scan_state *pass,
+                                         const struct host_needing_certificate *host)
 {
     struct due_certificate_scan *scan = pass->scan;
     const clk_ms now_ms = scan->rules.now.cluster_ms;
@@ -289,7 +290,7 @@ static enum err check_host_due(struct host_scan_state *pass,
     return ERR_OK;
 }
 
-static void copy_row_to_arena(struct due_certificate_scan *scan, struct certificate *row)
+static void copy_renewal_state_to_arena(struct due_certificate_scan *scan, struct certificate *row)
 {
     *row = (struct certificate){.name = copy_to_arena(scan, row->name),
                                 .not_after_ms = row->not_after_ms,
@@ -305,17 +306,17 @@ static enum err find_due_and_obsolete(struct host_scan_state *pass)
     for (size_t i = 0; i < pass->count; i++) {
         TRY(choose_challenge_method(pass, &pass->hosts[i]));
     }
-    TRY(certificate_each(pass->txn, check_row_obsolete, pass));
+    TRY(certificate_each(pass->txn, record_certificate_if_obsolete, pass));
     for (size_t i = 0; i < pass->count; i++) {
         if (pass->hosts[i].method != RENEWAL_NONE) {
-            TRY(check_host_due(pass, &pass->hosts[i]));
+            TRY(record_host_if_order_due(pass, &pass->hosts[i]));
         }
     }
     for (size_t i = 0; i < scan->due_count; i++) {
-        copy_row_to_arena(scan, &scan->due[i]);
+        copy_renewal_state_to_arena(scan, &scan->due[i]);
     }
     scan->dns_due.name.len = pass->is_dns_busy ? 0 : scan->dns_due.name.len;
-    copy_row_to_arena(scan, &scan->dns_due);
+    copy_renewal_state_to_arena(scan, &scan->dns_due);
     return ERR_OK;
 }
 
@@ -338,7 +339,7 @@ void orders_scan_run(struct node_look *read_job, struct table_txn *txn)
     scan->dns_due = (struct certificate){0};
     scan->obsolete = scan->excess = scan->deferred = bytes_of(NULL, 0);
     scan->next_ms = UINT64_MAX;
-    enum err err = read_settings(scan, txn);
+    enum err err = read_acme_settings_and_account(scan, txn);
     if (err == ERR_OK && scan->settings.directory.len > 0) {
         err = traffic_table_build(txn, &table);
     }
