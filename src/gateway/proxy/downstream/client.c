@@ -326,7 +326,7 @@ static void client_arm_timer(struct gw_client *client)
     loop_timer_set(client->edge->loop, &client->timer, deadline, client_on_timer);
 }
 
-static struct gw_downstream *begin_request(struct gw_client *client)
+static struct gw_downstream *enter_proxy_state(struct gw_client *client)
 {
     client->state = GW_PROXY;
     client->has_http1_request = true;
@@ -334,14 +334,15 @@ static struct gw_downstream *begin_request(struct gw_client *client)
     return &client->request;
 }
 
-static void client_timed_out(struct gw_client *client)
+static void client_handle_timeout(struct gw_client *client)
 {
     if (client->state == GW_PROXY) {
         gw_on_time(client->request.exchange);
     } else if (client->state == GW_HEAD && client->request.partial != NULL) {
         gw_partial_free(client->edge, client->request.partial);
         client->request.partial = NULL;
-        gw_on_bad_request(begin_request(client), GATEWAY_REASON_HEADER_TIMEOUT, HTTP1_REASON_NONE);
+        gw_on_bad_request(enter_proxy_state(client), GATEWAY_REASON_HEADER_TIMEOUT,
+                          HTTP1_REASON_NONE);
     } else if (client_is_idle(client)) {
         client_close_gracefully(client);
     } else {
@@ -366,7 +367,7 @@ static void client_on_timer(struct loop_timer *timer)
         client->write_since = now;
     }
     if (now >= client_deadline(client)) {
-        client_timed_out(client);
+        client_handle_timeout(client);
     }
     client_update_io(client);
 }
@@ -393,7 +394,7 @@ static bool client_accepts_input(const struct gw_client *client)
 
 /* Records the peer's address and what the peer is trusted to do. A proxy forwards requests of other
  * clients, so it does not count as local even on loopback. */
-static void identify_peer(struct gw_client *client, const struct net_addr *addr)
+static void set_peer_address_and_trust(struct gw_client *client, const struct net_addr *addr)
 {
     const struct gateway_edge *edge = client->edge;
     client->peer.trusted = net_set_has(&edge->trusted, addr);
@@ -440,14 +441,14 @@ static size_t read_proxy_protocol(struct gw_client *client, struct bytes data)
     client->peer.inside = client->peer.trusted = false;
     client->peer.hides_client = client->peer.from_proxy_protocol = true;
     if (addr.len > 0) {
-        identify_peer(client, &addr);
+        set_peer_address_and_trust(client, &addr);
         client->peer.hides_client = gw_forwarded_is_trusted_proxy(client->edge, &addr);
     }
     client->request.partial = NULL;
     gw_partial_free(client->edge, partial);
     client_set_state(client, GW_HEAD);
     if (client->tcp_port != 0) {
-        gw_on_tcp(begin_request(client), client->tcp_port);
+        gw_on_tcp(enter_proxy_state(client), client->tcp_port);
     } else if (client->peer.by_tls) {
         conn_start_tls(&client->net, new_tls_session(client->edge), bytes_from(data, len - before));
         return data.len;
@@ -478,9 +479,9 @@ static size_t read_head(struct gw_client *client, struct bytes data)
         gw_http2_feed(client->http2, all);
     } else if (err == ERR_OK) {
         used = found.used;
-        gw_on_request(begin_request(client), found.head, found.data);
+        gw_on_request(enter_proxy_state(client), found.head, found.data);
     } else {
-        gw_on_bad_request(begin_request(client),
+        gw_on_bad_request(enter_proxy_state(client),
                           err == ERR_FULL ? GATEWAY_REASON_OVERLOAD : GATEWAY_REASON_MALFORMED,
                           (enum http1_reason)found.head->reason);
     }
@@ -696,7 +697,7 @@ static struct gw_client *client_new(struct gateway_edge *edge, int fd, bool by_t
     bool has_preface = known && net_set_has(&edge->proxies, &addr);
     conn_open(&client->net, edge->loop, fd, by_tls && !has_preface ? new_tls_session(edge) : NULL);
     if (known) {
-        identify_peer(client, &addr);
+        set_peer_address_and_trust(client, &addr);
     } else {
         memcpy(client->peer.ip, "unknown", sizeof("unknown"));
         client->peer.hides_client = true;
@@ -721,7 +722,7 @@ void gw_client_open_tcp(struct gateway_edge *edge, int fd, uint16_t port)
     }
     client->tcp_port = port;
     if (client->state != GW_PREFACE) {
-        gw_on_tcp(begin_request(client), port);
+        gw_on_tcp(enter_proxy_state(client), port);
         client_update_io(client);
     }
 }

@@ -115,7 +115,7 @@ static int on_stream_close(nghttp2_session *session, int32_t id, uint32_t error,
 /* Counts stream resets caused by client errors, and sends GOAWAY at CLIENT_ERRORS_MAX. Each reset
  * frees a stream slot although an instance may already be working on the request, so deliberate
  * errors would let a client start unlimited concurrent requests. */
-static void count_stream_reset(struct gw_http2_session *http2, uint32_t error)
+static void enforce_client_error_limit(struct gw_http2_session *http2, uint32_t error)
 {
     bool by_client = error == NGHTTP2_PROTOCOL_ERROR || error == NGHTTP2_FLOW_CONTROL_ERROR ||
                      error == NGHTTP2_STREAM_CLOSED;
@@ -130,7 +130,7 @@ static void count_stream_reset(struct gw_http2_session *http2, uint32_t error)
 static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, void *self)
 {
     if (frame->hd.type == NGHTTP2_RST_STREAM) {
-        count_stream_reset(self, frame->rst_stream.error_code);
+        enforce_client_error_limit(self, frame->rst_stream.error_code);
     }
     struct gw_http2_stream *stream = find_stream(session, frame->hd.stream_id);
     bool ends = (frame->hd.type == NGHTTP2_DATA || frame->hd.type == NGHTTP2_HEADERS) &&
@@ -217,7 +217,7 @@ bool gw_http2_flush(struct gw_http2_session *http2)
     }
     uint32_t long_lived = 0;
     LIST_FOREACH_ENTRY_SAFE (struct gw_http2_stream, stream, &http2->streams, link) {
-        gw_stream_flush(stream);
+        gw_stream_update_io(stream);
         const struct gw_exchange *ex = stream->request.exchange;
         long_lived += ex != NULL && ex->long_lived;
     }

@@ -95,6 +95,6 @@ void gw_stream_start_exchange(struct gw_http2_stream *stream);
 void gw_stream_on_body(struct gw_http2_stream *stream, struct bytes data);
 void gw_stream_on_body_end(struct gw_http2_stream *stream);
 /* Moves pending data: the request body to the exchange, and the response to the nghttp2 session. */
-void gw_stream_flush(struct gw_http2_stream *stream);
+void gw_stream_update_io(struct gw_http2_stream *stream);
 
 #endif

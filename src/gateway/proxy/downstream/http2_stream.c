@@ -23,7 +23,7 @@ enum {
 
 /* ---- timeouts -------------------------------------------------------------------------------- */
 
-static void update_stream_timer(struct gw_http2_stream *stream);
+static void update_backpressure_and_timer(struct gw_http2_stream *stream);
 
 static clk_ns stream_deadline(const struct gw_http2_stream *stream)
 {
@@ -70,13 +70,13 @@ static void on_stream_timer(struct loop_timer *timer)
     if (loop_now(stream->http2->edge->loop) >= stream_deadline(stream)) {
         on_stream_timeout(stream);
     }
-    update_stream_timer(stream);
+    update_backpressure_and_timer(stream);
     gw_client_schedule_io(stream->http2->client);
 }
 
 /* Updates the stream's back-pressure state and timer. As in client.c, the timer is moved only when
  * the deadline becomes earlier. */
-static void update_stream_timer(struct gw_http2_stream *stream)
+static void update_backpressure_and_timer(struct gw_http2_stream *stream)
 {
     if (stream->request.exchange != NULL) {
         stream->request.recv_stopped = gw_update_body_backpressure(stream->request.exchange);
@@ -258,7 +258,7 @@ static bool submit_response_head(struct gw_http2_stream *stream, struct bytes da
     return rc == 0;
 }
 
-static void submit_response(struct gw_http2_stream *stream)
+static void submit_or_resume_response(struct gw_http2_stream *stream)
 {
     bool good = !stream->needs_reset;
     while (good && !stream->head_submitted && stream->first != NULL) {
@@ -653,7 +653,7 @@ void gw_stream_free(struct gw_http2_stream *stream, enum gateway_reason why)
     gw_h2_free(edge, stream);
 }
 
-void gw_stream_flush(struct gw_http2_stream *stream)
+void gw_stream_update_io(struct gw_http2_stream *stream)
 {
     if (stream->taken != stream->taken_reported) {
         stream->taken_reported = stream->taken;
@@ -663,6 +663,6 @@ void gw_stream_flush(struct gw_http2_stream *stream)
         }
     }
     feed_buffered_body(stream);
-    submit_response(stream);
-    update_stream_timer(stream);
+    submit_or_resume_response(stream);
+    update_backpressure_and_timer(stream);
 }
