@@ -117,7 +117,7 @@ static void send_buffered_request(struct gw_exchange *ex)
     gw_exchange_enter(ex);
 }
 
-static void send_with_length(struct gw_exchange *ex)
+static void send_with_content_length(struct gw_exchange *ex)
 {
     char line[48];
     int len = snprintf(line, sizeof(line), "\r\nContent-Length: %llu",
@@ -171,7 +171,7 @@ size_t gw_buffer_append_body(struct gw_exchange *ex, struct bytes data)
     ex->body_taken = true;
     gw_body_record_progress(ex, used);
     if (body.done && (always || body.trailer_count == 0)) {
-        send_with_length(ex);
+        send_with_content_length(ex);
     } else if (body.done) {
         send_buffered_request(ex); /* only a chunked body can carry its trailers */
     }
