@@ -28,7 +28,7 @@ struct service_anomaly_state {
     uint8_t name[];
 };
 
-static bool has_name(const struct map_node *node, const void *key)
+static bool service_name_eq(const struct map_node *node, const void *key)
 {
     const struct service_anomaly_state *one =
         CONTAINER_OF_CONST(node, struct service_anomaly_state, by_name);
@@ -39,7 +39,7 @@ static struct service_anomaly_state *find_or_add_service(struct gateway_anomalie
                                                          struct bytes name)
 {
     const uint64_t hash = hash_bytes(all->seed, name);
-    struct map_node *node = map_find(&all->services, hash, has_name, &name);
+    struct map_node *node = map_find(&all->services, hash, service_name_eq, &name);
     if (node != NULL) {
         return CONTAINER_OF(node, struct service_anomaly_state, by_name);
     }

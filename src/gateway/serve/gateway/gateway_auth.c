@@ -21,8 +21,8 @@ static void wipe_secret_value(struct secret_reader *opener)
     buf_clear(&opener->value);
 }
 
-static struct bytes open_secret(void *context, const struct auth_policy *policy,
-                                struct bytes reference)
+static struct bytes decrypt_policy_secret(void *context, const struct auth_policy *policy,
+                                          struct bytes reference)
 {
     struct secret_reader *opener = context;
     const struct secret_source *source = opener->source;
@@ -42,7 +42,7 @@ void gateway_auth_open(struct traffic_table *table, const struct secret_source *
 {
     struct secret_reader opener = {.source = source, .txn = txn};
     buf_init(&opener.value, SECRET_SOURCE_VALUE_MAX);
-    traffic_table_open_secrets(table, open_secret, &opener);
+    traffic_table_open_secrets(table, decrypt_policy_secret, &opener);
     wipe_secret_value(&opener);
     buf_done(&opener.value);
 }

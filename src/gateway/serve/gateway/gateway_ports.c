@@ -8,8 +8,8 @@
 #include "json/json_out.h"
 
 /* Returns NULL if the edge thread that owns the port has not tried to open it yet. */
-static const struct gw_tcp_port *find_port(struct gateway_ports *ports,
-                                           const struct traffic_service *service)
+static const struct gw_tcp_port *find_open_or_failed_port(struct gateway_ports *ports,
+                                                          const struct traffic_service *service)
 {
     LIST_FOREACH_ENTRY (struct gw_tcp_port, port, &ports->all, shared) {
         if (port->number == service->policy.tcp.port &&
@@ -28,7 +28,7 @@ static void write_port_json(struct json_out *out, struct gateway_ports *ports,
     json_out_field_u64(out, "port", number);
     json_out_field_bytes(out, "service", service->name);
     mutex_lock(&ports->lock);
-    const struct gw_tcp_port *port = find_port(ports, service);
+    const struct gw_tcp_port *port = find_open_or_failed_port(ports, service);
     json_out_field_str(out, "state",
                        port == NULL                                       ? "pending"
                        : port->listens                                    ? "open"
