@@ -36,7 +36,7 @@ static void write_date(struct json_out *out, const char *key, clk_ms date_ms)
     }
 }
 
-static enum err list_certificate(void *context, const struct certificate *row)
+static enum err write_certificate_json(void *context, const struct certificate *row)
 {
     const struct certificate_listing *listing = context;
     struct json_out *out = listing->out;
@@ -70,7 +70,7 @@ static enum err render_certificates(struct api_read *read, struct json_out *out,
     (void)index;
     json_out_object(out);
     json_out_field_array(out, "certificates");
-    const enum err err = certificate_each(snapshot->txn, list_certificate, &listing);
+    const enum err err = certificate_each(snapshot->txn, write_certificate_json, &listing);
     json_out_array_end(out);
     json_out_object_end(out);
     return err;
@@ -170,8 +170,8 @@ static enum err encode_certificate_put(const struct web_ask *request, struct byt
     return err;
 }
 
-static enum err encode_upload(const struct web_ask *request, struct bytes name, struct buf *command,
-                              struct err_note *note)
+static enum err validate_and_encode_upload(const struct web_ask *request, struct bytes name,
+                                           struct buf *command, struct err_note *note)
 {
     struct tls_identity *identity = NULL;
     if (request->http->body.len > CERTIFICATE_COMMAND_MAX) {
@@ -204,7 +204,7 @@ static void on_certificate_written(struct web_write *write, const struct node_re
     web_answer_index(write, result);
 }
 
-void api_change_certificate(const struct web_ask *request)
+void api_put_or_delete_certificate(const struct web_ask *request)
 {
     const bool removes = request->http->method == HTTP1_METHOD_DELETE;
     struct err_note note = {{0}};
@@ -217,7 +217,7 @@ void api_change_certificate(const struct web_ask *request)
     buf_init(&command, CERTIFICATE_COMMAND_MAX);
     const enum err err =
         removes ? certificate_remove_encode(bytes_of_str(name), CERTIFICATE_MANUAL, &command)
-                : encode_upload(request, bytes_of_str(name), &command, &note);
+                : validate_and_encode_upload(request, bytes_of_str(name), &command, &note);
     struct certificate_write *put = NULL;
     if (note.text[0] != '\0') {
         web_refuse(request->frontend, request->http, err, "%s", note.text);

@@ -11,7 +11,7 @@ static const struct web_route ROUTES[] = {
     {"/v1/flotilla/gateway/version", WEB_PUT, ACCESS_GATEWAY, WEB_WRITES, api_gateway_version},
     {"/v1/flotilla/certificates", WEB_GET, ACCESS_GATEWAY, WEB_READS, api_list_certificates},
     {"/v1/flotilla/certificates/*", WEB_PUT | WEB_DELETE, ACCESS_GATEWAY, WEB_WRITES,
-     api_change_certificate},
+     api_put_or_delete_certificate},
 };
 
 void gateway_api_mount(struct web *web, struct certificate_key_encryptor *keys)

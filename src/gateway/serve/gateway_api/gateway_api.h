@@ -26,7 +26,7 @@ void api_gateway_version(const struct web_ask *ask);
 ERR_CHECKED enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *txn,
                                         struct json_out *out, struct err_note *note);
 void api_list_certificates(const struct web_ask *request);
-void api_change_certificate(const struct web_ask *request);
+void api_put_or_delete_certificate(const struct web_ask *request);
 
 /* Converts a certificate's name as a user writes it to the stored form, which is ASCII in lower
  * case. Returns ERR_BAD_INPUT with a note. */
