@@ -75,7 +75,7 @@ static void read_stored_certificates(struct missing_certificate_check *check)
 }
 
 /* Nodes do not publish their settings, but one that has a DNS command begins an order at once. */
-static bool await_dns_order(struct missing_certificate_check *check, struct bytes host)
+static bool wait_for_dns_order_to_begin(struct missing_certificate_check *check, struct bytes host)
 {
     while (!check->has_dns && !has_stored_certificate(check, host) &&
            check->dns_polls < DNS_POLLS_MAX) {
@@ -98,7 +98,8 @@ static const char *why_no_certificate(struct missing_certificate_check *check, s
     if (check->is_full) {
         return "because the cluster has reached its limit of 16384 certificates; remove some";
     }
-    return (host.data[0] == '*' || check->is_all_by_dns) && !await_dns_order(check, host)
+    return (host.data[0] == '*' || check->is_all_by_dns) &&
+                   !wait_for_dns_order_to_begin(check, host)
                ? "unless a node has the server setting acme-dns-command and the cluster is at "
                  "feature version 4; see flotilla certificate ls"
                : NULL;

@@ -95,7 +95,7 @@ int cli_gateway_ports(const struct cli_work *work)
     return code;
 }
 
-static bool changes_tcp_port(const json_t *changes)
+static bool adds_or_changes_tcp_port(const json_t *changes)
 {
     for (size_t i = 0; i < json_array_size(changes); i++) {
         const json_t *fields = json_object_get(json_array_get(changes, i), "fields");
@@ -109,7 +109,7 @@ static bool changes_tcp_port(const json_t *changes)
 void cli_warn_of_ports(const struct cli_work *work, const json_t *applied)
 {
     if (client_number(applied, "index") == 0 ||
-        !changes_tcp_port(json_object_get(applied, "changes"))) {
+        !adds_or_changes_tcp_port(json_object_get(applied, "changes"))) {
         return;
     }
     json_t *rows = json_array();
