@@ -57,7 +57,7 @@ void doc_edit_add_field(struct doc_editor *w, struct doc *map, const char *name,
     doc_edit_add_text(w, map, &called, text);
 }
 
-bool doc_edit_is_text(const struct doc *node)
+bool doc_edit_is_nonempty_text(const struct doc *node)
 {
     return node->kind == DOC_TEXT && node->text.len > 0;
 }
@@ -80,7 +80,7 @@ void doc_edit_split_at_commas(struct doc_editor *w, struct doc *value)
 {
     struct bytes item;
     struct bytes rest = value->text;
-    if (doc_edit_is_text(value) && bytes_find(rest, ',') < rest.len) {
+    if (doc_edit_is_nonempty_text(value) && bytes_find(rest, ',') < rest.len) {
         doc_edit_make_empty(value, DOC_LIST);
         while (text_next_item(&rest, &item)) {
             doc_edit_add_text(w, value, NULL, item);
@@ -93,7 +93,7 @@ void doc_edit_split_if_items_have_chars(struct doc_editor *w, struct doc *value,
 {
     struct bytes item;
     struct bytes rest = value->text;
-    bool all = doc_edit_is_text(value);
+    bool all = doc_edit_is_nonempty_text(value);
     while (all && text_next_item(&rest, &item)) {
         all = bytes_find(item, (uint8_t)letters[0]) < item.len ||
               bytes_find(item, (uint8_t)letters[1]) < item.len;
@@ -105,12 +105,12 @@ void doc_edit_split_if_items_have_chars(struct doc_editor *w, struct doc *value,
 
 void doc_edit_each_text(struct doc_editor *w, struct doc *value, doc_edit_fn *write)
 {
-    if (doc_edit_is_text(value)) {
+    if (doc_edit_is_nonempty_text(value)) {
         write(w, value);
     }
     for (struct doc *at = value->kind == DOC_LIST ? value->first : NULL; at != NULL;
          at = at->next) {
-        if (doc_edit_is_text(at)) {
+        if (doc_edit_is_nonempty_text(at)) {
             write(w, at);
         }
     }

@@ -31,7 +31,7 @@ void doc_edit_add_text(struct doc_editor *w, struct doc *list, const struct byte
 /* Appends `name: text` to a mapping. */
 void doc_edit_add_field(struct doc_editor *w, struct doc *map, const char *name, struct bytes text);
 /* True if the node is a text that is not empty. */
-bool doc_edit_is_text(const struct doc *node);
+bool doc_edit_is_nonempty_text(const struct doc *node);
 /* Replaces `value` with the mapping {name: value}. */
 void doc_edit_wrap_in_mapping(struct doc_editor *w, struct doc *value, const char *name);
 /* Turns a comma-separated string such as "a, b" into a list. */

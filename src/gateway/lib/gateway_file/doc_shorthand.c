@@ -54,7 +54,7 @@ static bool strip_scheme(struct bytes *text, const char *scheme)
 /* Converts an international host name in `value`, which may be NULL, to ASCII. */
 static void convert_host_to_ascii(struct doc_editor *w, struct doc *value)
 {
-    if (value == NULL || !doc_edit_is_text(value) || w->err != ERR_OK) {
+    if (value == NULL || !doc_edit_is_nonempty_text(value) || w->err != ERR_OK) {
         return;
     }
     struct buf ascii;
@@ -108,12 +108,12 @@ static void normalize_https_address(struct doc_editor *w, struct doc *value)
 static bool are_all_https(const struct doc *at)
 {
     struct bytes text = at->text;
-    bool all = doc_edit_is_text(at) && strip_scheme(&text, "https://");
+    bool all = doc_edit_is_nonempty_text(at) && strip_scheme(&text, "https://");
     if (at->kind == DOC_LIST && at->first != NULL) {
         all = true;
         for (const struct doc *one = at->first; one != NULL && all; one = one->next) {
             text = one->text;
-            all = doc_edit_is_text(one) && strip_scheme(&text, "https://");
+            all = doc_edit_is_nonempty_text(one) && strip_scheme(&text, "https://");
         }
     }
     return all;
@@ -133,7 +133,7 @@ static void normalize_status_codes(struct doc_editor *w, struct doc *codes)
     if (codes == NULL || codes->kind == DOC_MAP) {
         return;
     }
-    if (doc_edit_is_text(codes)) {
+    if (doc_edit_is_nonempty_text(codes)) {
         struct bytes item;
         struct bytes rest = codes->text;
         doc_edit_make_empty(codes, DOC_LIST);
@@ -142,7 +142,7 @@ static void normalize_status_codes(struct doc_editor *w, struct doc *codes)
         }
     }
     for (struct doc *at = codes->first; at != NULL; at = at->next) {
-        if (!doc_edit_is_text(at) || !bytes_eq_nocase(at->text, BYTES_LITERAL("5xx"))) {
+        if (!doc_edit_is_nonempty_text(at) || !bytes_eq_nocase(at->text, BYTES_LITERAL("5xx"))) {
             continue;
         }
         doc_edit_set_text(w, at, BYTES_LITERAL("500"));
@@ -157,7 +157,7 @@ static void normalize_status_codes(struct doc_editor *w, struct doc *codes)
 static void normalize_breaker(struct doc_editor *w, struct doc *value)
 {
     bool on = true;
-    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+    if (doc_edit_is_nonempty_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
         doc_edit_make_empty(value, DOC_MAP);
         doc_edit_add_field(w, value, "off", on ? BYTES_LITERAL("false") : BYTES_LITERAL("true"));
     }
@@ -167,17 +167,17 @@ static void normalize_breaker(struct doc_editor *w, struct doc *value)
 static void normalize_tls(struct doc_editor *w, struct doc *value)
 {
     bool on = true;
-    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+    if (doc_edit_is_nonempty_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
         doc_edit_make_empty(value, DOC_MAP);
         doc_edit_add_field(w, value, "off", on ? BYTES_LITERAL("false") : BYTES_LITERAL("true"));
-    } else if (doc_edit_is_text(value)) {
+    } else if (doc_edit_is_nonempty_text(value)) {
         doc_edit_wrap_in_mapping(w, value, "name");
     }
 }
 
 static void normalize_off_to_zero(struct doc_editor *w, struct doc *value)
 {
-    if (doc_edit_is_text(value) &&
+    if (doc_edit_is_nonempty_text(value) &&
         (text_is_off(value->text) || bytes_eq_str(value->text, "none"))) {
         doc_edit_set_text(w, value, BYTES_LITERAL("0"));
     }
@@ -186,7 +186,7 @@ static void normalize_off_to_zero(struct doc_editor *w, struct doc *value)
 static void normalize_percentage(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
-    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+    if (doc_edit_is_nonempty_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
         doc_edit_set_text(w, value, on ? BYTES_LITERAL("100%") : BYTES_LITERAL("0%"));
     }
 }
@@ -194,14 +194,14 @@ static void normalize_percentage(struct doc_editor *w, struct doc *value)
 static void normalize_body_buffering(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
-    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+    if (doc_edit_is_nonempty_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
         doc_edit_set_text(w, value, on ? BYTES_LITERAL("always") : BYTES_LITERAL("never"));
     }
 }
 
 static void normalize_slow_start(struct doc_editor *w, struct doc *value)
 {
-    if (doc_edit_is_text(value) &&
+    if (doc_edit_is_nonempty_text(value) &&
         (text_is_off(value->text) || bytes_eq_str(value->text, "none"))) {
         doc_edit_set_text(w, value, BYTES_LITERAL("0s"));
     }
@@ -209,7 +209,7 @@ static void normalize_slow_start(struct doc_editor *w, struct doc *value)
 
 static void normalize_retries(struct doc_editor *w, struct doc *value)
 {
-    if (doc_edit_is_text(value)) {
+    if (doc_edit_is_nonempty_text(value)) {
         normalize_off_to_zero(w, value);
         doc_edit_wrap_in_mapping(w, value, "max");
     }
@@ -217,14 +217,14 @@ static void normalize_retries(struct doc_editor *w, struct doc *value)
 
 static void normalize_in_flight_limit(struct doc_editor *w, struct doc *value)
 {
-    if (doc_edit_is_text(value)) {
+    if (doc_edit_is_nonempty_text(value)) {
         doc_edit_wrap_in_mapping(w, value, "in_flight");
     }
 }
 
 static void normalize_hash_balancing(struct doc_editor *w, struct doc *value)
 {
-    if (doc_edit_is_text(value)) {
+    if (doc_edit_is_nonempty_text(value)) {
         doc_edit_wrap_in_mapping(w, value, "by");
     }
 }
@@ -232,7 +232,7 @@ static void normalize_hash_balancing(struct doc_editor *w, struct doc *value)
 static void normalize_sticky(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
-    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
+    if (doc_edit_is_nonempty_text(value) && text_read_flag(value->text, &on) == ERR_OK) {
         doc_edit_set_text(w, value, on ? BYTES_LITERAL("flotilla") : (struct bytes){NULL, 0});
     }
 }
@@ -304,9 +304,10 @@ static void normalize_match(struct doc_editor *w, struct doc *value)
     doc_edit_each_text(w, value, normalize_match_pattern);
 }
 
-static bool has_url(const struct doc *value)
+static bool contains_url_scheme(const struct doc *value)
 {
-    return doc_edit_is_text(value) && memmem(value->text.data, value->text.len, "://", 3) != NULL;
+    return doc_edit_is_nonempty_text(value) &&
+           memmem(value->text.data, value->text.len, "://", 3) != NULL;
 }
 
 bool doc_written_drops_scheme(const struct doc *route, const char *key)
@@ -315,9 +316,9 @@ bool doc_written_drops_scheme(const struct doc *route, const char *key)
     if (match == NULL || doc_edit_find(route, "scheme") != NULL) {
         return false;
     }
-    bool found = has_url(match);
+    bool found = contains_url_scheme(match);
     for (const struct doc *at = match->first; at != NULL && !found; at = at->next) {
-        found = has_url(at);
+        found = contains_url_scheme(at);
     }
     return found;
 }
@@ -338,7 +339,7 @@ static void normalize_destinations(struct doc_editor *w, struct doc *value)
 {
     struct bytes item;
     struct bytes rest = value->text;
-    if (doc_edit_is_text(value) && bytes_find(rest, '=') < rest.len) {
+    if (doc_edit_is_nonempty_text(value) && bytes_find(rest, '=') < rest.len) {
         doc_edit_make_empty(value, DOC_MAP);
         while (text_next_item(&rest, &item)) {
             size_t equals = bytes_find(item, '=');
@@ -351,7 +352,7 @@ static void normalize_destinations(struct doc_editor *w, struct doc *value)
         doc_edit_split_at_commas(w, value);
     }
     for (struct doc *at = value->kind == DOC_MAP ? value->first : NULL; at != NULL; at = at->next) {
-        if (doc_edit_is_text(at)) {
+        if (doc_edit_is_nonempty_text(at)) {
             normalize_weight(w, at);
         }
     }
@@ -363,7 +364,7 @@ static void normalize_rate_limit(struct doc_editor *w, struct doc *value)
         {"s", "1s"},      {"sec", "1s"}, {"second", "1s"}, {"m", "1m"},  {"min", "1m"},
         {"minute", "1m"}, {"h", "1h"},   {"hour", "1h"},   {"d", "24h"}, {"day", "24h"}};
     struct bytes text = value->text;
-    if (!doc_edit_is_text(value)) {
+    if (!doc_edit_is_nonempty_text(value)) {
         return;
     }
     size_t slash = bytes_find(text, '/');
@@ -409,10 +410,10 @@ static void normalize_cors_origin(struct doc_editor *w, struct doc *value)
 static void normalize_cors(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
-    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
+    if (doc_edit_is_nonempty_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
         doc_edit_set_text(w, value, BYTES_LITERAL("*"));
     }
-    if (doc_edit_is_text(value) || value->kind == DOC_LIST) {
+    if (doc_edit_is_nonempty_text(value) || value->kind == DOC_LIST) {
         doc_edit_wrap_in_mapping(w, value, "origins");
     }
     static const char *const lists[] = {"origins", "methods", "headers", "expose"};
@@ -433,7 +434,7 @@ static void normalize_header_changes(struct doc_editor *w, struct doc *value)
 static void normalize_fallback(struct doc_editor *w, struct doc *value)
 {
     uint64_t status = 0;
-    if (doc_edit_is_text(value)) {
+    if (doc_edit_is_nonempty_text(value)) {
         doc_edit_wrap_in_mapping(
             w, value, text_read_count(value->text, &status) == ERR_OK ? "status" : "service");
     }
@@ -442,7 +443,7 @@ static void normalize_fallback(struct doc_editor *w, struct doc *value)
 static void normalize_respond(struct doc_editor *w, struct doc *value)
 {
     uint64_t status = 0;
-    if (doc_edit_is_text(value)) {
+    if (doc_edit_is_nonempty_text(value)) {
         doc_edit_wrap_in_mapping(
             w, value, text_read_count(value->text, &status) == ERR_OK ? "status" : "body");
     }
@@ -450,12 +451,13 @@ static void normalize_respond(struct doc_editor *w, struct doc *value)
 
 static void normalize_redirect(struct doc_editor *w, struct doc *value)
 {
-    convert_host_to_ascii(w, doc_edit_is_text(value) ? value : doc_edit_find(value, "host"));
+    convert_host_to_ascii(w,
+                          doc_edit_is_nonempty_text(value) ? value : doc_edit_find(value, "host"));
     struct bytes text = value->text;
     bool tls = strip_scheme(&text, "https://");
     bool url = tls || strip_scheme(&text, "http://");
     size_t slash = bytes_find(text, '/');
-    if (!doc_edit_is_text(value) || (!url && slash > 0)) {
+    if (!doc_edit_is_nonempty_text(value) || (!url && slash > 0)) {
         return;
     }
     struct bytes host = bytes_of(text.data, slash);
@@ -476,13 +478,13 @@ static void normalize_redirect(struct doc_editor *w, struct doc *value)
 
 /* ---- code shared by services and routes ------------------------------------------------------ */
 
-static bool is_switched_off(const struct doc *value)
+static bool is_disabled_optional_field(const struct doc *value)
 {
     static const char *const names[] = {"cors",     "fallback", "mirror", "rate",
                                         "redirect", "sticky",   "static"};
     for (size_t i = 0; i < COUNT_OF(names); i++) {
         if (value->name != NULL && text_same_name(value->name->text, bytes_of_str(names[i]))) {
-            return doc_edit_is_text(value) &&
+            return doc_edit_is_nonempty_text(value) &&
                    (text_is_off(value->text) || bytes_eq_str(value->text, "none"));
         }
     }
@@ -497,7 +499,7 @@ static enum err normalize_fields(struct doc *map, struct arena *tree,
     struct doc **end = &map->first;
     while (map->kind == DOC_MAP && *end != NULL) {
         struct doc *at = *end;
-        if (is_switched_off(at)) {
+        if (is_disabled_optional_field(at)) {
             *end = at->next;
             map->count--;
             continue;
@@ -533,7 +535,7 @@ enum err doc_written_route(struct doc *route, struct arena *tree, struct err_not
 
 static void normalize_tcp(struct doc_editor *w, struct doc *value)
 {
-    if (doc_edit_is_text(value)) {
+    if (doc_edit_is_nonempty_text(value)) {
         doc_edit_wrap_in_mapping(w, value, "port");
     }
     normalize_name_list(w, doc_edit_find(value, "allow"));
@@ -582,7 +584,7 @@ static void normalize_env(struct doc_editor *w, struct doc *value)
 {
     bool all = value->kind == DOC_LIST;
     for (const struct doc *at = value->first; at != NULL && all; at = at->next) {
-        all = doc_edit_is_text(at) && bytes_find(at->text, '=') < at->text.len;
+        all = doc_edit_is_nonempty_text(at) && bytes_find(at->text, '=') < at->text.len;
     }
     for (struct doc *at = value->first; at != NULL && all; at = at->next) {
         const size_t sign = bytes_find(at->text, '=');
@@ -594,14 +596,14 @@ static void normalize_env(struct doc_editor *w, struct doc *value)
 
 static void normalize_probe(struct doc_editor *w, struct doc *value)
 {
-    if (value != NULL && doc_edit_is_text(value) && value->text.data[0] == '/') {
+    if (value != NULL && doc_edit_is_nonempty_text(value) && value->text.data[0] == '/') {
         doc_edit_wrap_in_mapping(w, value, "get");
     }
 }
 
 static void normalize_health(struct doc_editor *w, struct doc *value)
 {
-    if (doc_edit_is_text(value)) {
+    if (doc_edit_is_nonempty_text(value)) {
         doc_edit_wrap_in_mapping(w, value, "ready");
     }
     normalize_probe(w, doc_edit_find(value, "ready"));
@@ -613,7 +615,7 @@ static void expand_scalar_to_mapping(struct doc_editor *w, struct doc *value)
 {
     static const char *const keys[][2] = {
         {"restart", "when"}, {"test", "gate"}, {"build", "context"}, {"scale", "min"}};
-    for (size_t i = 0; i < COUNT_OF(keys) && doc_edit_is_text(value); i++) {
+    for (size_t i = 0; i < COUNT_OF(keys) && doc_edit_is_nonempty_text(value); i++) {
         if (text_same_name(value->name->text, bytes_of_str(keys[i][0]))) {
             doc_edit_wrap_in_mapping(w, value, keys[i][1]);
         }
@@ -623,7 +625,7 @@ static void expand_scalar_to_mapping(struct doc_editor *w, struct doc *value)
 static void normalize_static(struct doc_editor *w, struct doc *value)
 {
     bool on = false;
-    if (doc_edit_is_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
+    if (doc_edit_is_nonempty_text(value) && text_read_flag(value->text, &on) == ERR_OK && on) {
         doc_edit_make_empty(value, DOC_MAP);
         doc_edit_add_field(w, value, "spa", BYTES_LITERAL("false"));
     }
