@@ -19,8 +19,9 @@ static const struct machine_kind TRAFFIC[] = {
     {CERTIFICATE_CMD_AGAIN, 3, "certificate_again", certificate_apply, certificate_apply},
 };
 
-static enum err encode_gateway_row(struct restore_rows *rows, enum table_id table, struct bytes key,
-                                   struct bytes value, uint16_t *ret_kind)
+static enum err encode_gateway_row_for_restore(struct restore_rows *rows, enum table_id table,
+                                               struct bytes key, struct bytes value,
+                                               uint16_t *ret_kind)
 {
     if (table == TABLE_CERTIFICATES) {
         *ret_kind = CERTIFICATE_CMD_AGAIN;
@@ -35,7 +36,7 @@ static enum err encode_gateway_row(struct restore_rows *rows, enum table_id tabl
 }
 
 static const struct machine_hooks HOOKS = {
-    .encode_row = encode_gateway_row,
+    .encode_row = encode_gateway_row_for_restore,
 };
 
 const struct machine_subsystem_commands GATEWAY_MACHINE = {
