@@ -47,7 +47,7 @@ static enum err plan_public_listeners(struct gateway_resolved_config *plan, stru
     return ERR_OK;
 }
 
-static enum err check_gateway_settings(const void *settings, void *dest, struct planner *p)
+static enum err resolve_gateway_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct gateway_settings *given = settings;
     struct gateway_resolved_config *plan = dest;
@@ -69,7 +69,7 @@ static enum err check_gateway_settings(const void *settings, void *dest, struct 
     return given->is_public ? plan_public_listeners(plan, p) : ERR_OK;
 }
 
-static enum err check_tls_settings(const void *settings, void *plan, struct planner *p)
+static enum err resolve_tls_settings(const void *settings, void *plan, struct planner *p)
 {
     const struct gateway_settings *given = settings;
     const char *addr = given->tls == NULL && given->is_public ? PUBLIC_HTTPS : given->tls;
@@ -89,7 +89,7 @@ static enum err check_tls_settings(const void *settings, void *plan, struct plan
                                         &((struct gateway_resolved_config *)plan)->cfg.secure);
 }
 
-static enum err check_tcp_settings(const void *settings, void *plan, struct planner *p)
+static enum err resolve_tcp_settings(const void *settings, void *plan, struct planner *p)
 {
     return gateway_plan_tcp(p, ((const struct gateway_settings *)settings)->tcp,
                             &((struct gateway_resolved_config *)plan)->cfg.tcp);
@@ -122,7 +122,7 @@ static void on_secret_rotated(void *self, const struct secret_ring *ring)
     certificate_keys_set_cluster_secrets(((struct gateway_server *)self)->certificate_keys, ring);
 }
 
-static enum err start_certificate_keys(void *state, struct err_note *note)
+static enum err start_certificate_key_encryptor(void *state, struct err_note *note)
 {
     struct gateway_server *self = state;
     struct cluster_server *cluster = self->cluster;
@@ -224,10 +224,10 @@ static const struct flag LOG_FLAGS[] = {
 };
 
 static const struct settings_section SECTIONS[] = {
-    {200, check_gateway_settings, FLAG_TABLE(FLAGS)},
+    {200, resolve_gateway_settings, FLAG_TABLE(FLAGS)},
     {205, check_acme_settings, FLAG_TABLE(ACME_FLAGS)},
-    {410, .check = check_tls_settings},
-    {920, check_tcp_settings, FLAG_TABLE(LOG_FLAGS)},
+    {410, .check = resolve_tls_settings},
+    {920, resolve_tcp_settings, FLAG_TABLE(LOG_FLAGS)},
 };
 
 static const struct listener_spec LISTENERS[] = {
@@ -237,7 +237,7 @@ static const struct listener_spec LISTENERS[] = {
 };
 
 static const struct server_component COMPONENTS[] = {
-    {185, "certificate keys", COMPONENT_BASE, start_certificate_keys, .stop = stop_certificate_keys},
+    {185, "certificate keys", COMPONENT_BASE, start_certificate_key_encryptor, .stop = stop_certificate_keys},
     {340, "gateway", COMPONENT_FRONTEND, start_gateway, stop_gateway, release_gateway,
      .prepare_stop = await_held_requests, .let_go = detach_gateway},
     {575, "certificate orders", COMPONENT_CONTROLLER, start_certificate_orders, .stop = stop_certificate_orders},
