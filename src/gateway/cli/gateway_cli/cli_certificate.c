@@ -89,11 +89,12 @@ static bool wait_for_dns_order_to_begin(struct missing_certificate_check *check,
 /* Returns why a host that has no row gets no certificate, or NULL if an order is certain. */
 static const char *why_no_certificate(struct missing_certificate_check *check, struct bytes host)
 {
-    if (!renewal_can_issue(host, check->is_public_ca)) {
-        return renewal_can_issue(host, false) ? "because Let's Encrypt accepts only public "
-                                                "domains; run flotilla certificate set"
-                                              : "because it is an IP address or not a valid DNS "
-                                                "name; route a DNS name for HTTPS";
+    if (!renewal_is_issuable_host_name(host, check->is_public_ca)) {
+        return renewal_is_issuable_host_name(host, false)
+                   ? "because Let's Encrypt accepts only public "
+                     "domains; run flotilla certificate set"
+                   : "because it is an IP address or not a valid DNS "
+                     "name; route a DNS name for HTTPS";
     }
     if (check->is_full) {
         return "because the cluster has reached its limit of 16384 certificates; remove some";

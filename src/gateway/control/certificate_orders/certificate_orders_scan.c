@@ -175,7 +175,8 @@ static void collect_hosts(struct host_scan_state *pass, const struct traffic_tab
         const struct traffic_rule *rule = traffic_table_rule(table, i);
         for (size_t j = 0; j < rule->route.match.count; j++) {
             const struct bytes host = rule->places[j].host;
-            if (renewal_can_issue(host, is_public_ca) && renewal_uses_https(&rule->route, host)) {
+            if (renewal_is_issuable_host_name(host, is_public_ca) &&
+                renewal_route_needs_certificate(&rule->route, host)) {
                 hosts[count++].name = host;
             }
         }

@@ -36,7 +36,7 @@ bool renewal_is_lets_encrypt(struct bytes directory)
     return false;
 }
 
-bool renewal_can_issue(struct bytes host, bool is_public_ca)
+bool renewal_is_issuable_host_name(struct bytes host, bool is_public_ca)
 {
     if (!certificate_name_is_valid(host) || text_is_localhost(host) ||
         bytes_find(host, '_') < host.len) {
@@ -56,7 +56,7 @@ bool renewal_can_issue(struct bytes host, bool is_public_ca)
     }
 }
 
-bool renewal_uses_https(const struct route *route, struct bytes host)
+bool renewal_route_needs_certificate(const struct route *route, struct bytes host)
 {
     const struct route_redirect *redirect = &route->redirect;
     return route->scheme != ROUTE_SCHEME_HTTP ||

@@ -24,10 +24,10 @@ bool renewal_is_lets_encrypt(struct bytes directory);
 /* True if a CA can issue a certificate for `host`, which may be a wildcard. No CA does so for an IP
  * address or localhost. A public CA also rejects single labels and reserved domains such as
  * .internal. */
-bool renewal_can_issue(struct bytes host, bool is_public_ca);
+bool renewal_is_issuable_host_name(struct bytes host, bool is_public_ca);
 
 /* True if the route serves `host` over HTTPS, or redirects its clients there. */
-bool renewal_uses_https(const struct route *route, struct bytes host);
+bool renewal_route_needs_certificate(const struct route *route, struct bytes host);
 
 enum renewal_challenge_type {
     RENEWAL_NONE,

@@ -114,8 +114,9 @@ static void mark_acme_hosts(struct gateway_tls_hosts *hosts, const struct traffi
         const struct traffic_rule *rule = traffic_table_rule(traffic, i);
         for (uint32_t j = 0; j < rule->route.match.count; j++) {
             const struct bytes name = rule->places[j].host;
-            if (renewal_can_issue(name, is_public_ca) && name.data[0] != '*' &&
-                renewal_uses_https(&rule->route, name) && !has_manual_certificate(hosts, name) &&
+            if (renewal_is_issuable_host_name(name, is_public_ca) && name.data[0] != '*' &&
+                renewal_route_needs_certificate(&rule->route, name) &&
+                !has_manual_certificate(hosts, name) &&
                 !has_manual_certificate(hosts, certificate_wildcard_of(name, wildcard_text))) {
                 gateway_hosts_add(hosts, name)->is_ordered = true;
             }

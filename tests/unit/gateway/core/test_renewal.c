@@ -23,13 +23,13 @@ static void only_names_that_a_ca_can_validate_are_ordered(void **state)
     static const char *const private[] = {"web", "*.com", "shop.internal", "shop.test",
                                           "a.home.arpa"};
     for (size_t i = 0; i < COUNT_OF(never); i++) {
-        assert_false(renewal_can_issue(bytes_of_str(never[i]), false));
+        assert_false(renewal_is_issuable_host_name(bytes_of_str(never[i]), false));
     }
     for (size_t i = 0; i < COUNT_OF(private); i++) {
-        assert_true(renewal_can_issue(bytes_of_str(private[i]), false));
-        assert_false(renewal_can_issue(bytes_of_str(private[i]), true));
+        assert_true(renewal_is_issuable_host_name(bytes_of_str(private[i]), false));
+        assert_false(renewal_is_issuable_host_name(bytes_of_str(private[i]), true));
     }
-    assert_true(renewal_can_issue(BYTES_LITERAL("1.test.xn--p1ai"), true));
+    assert_true(renewal_is_issuable_host_name(BYTES_LITERAL("1.test.xn--p1ai"), true));
     assert_true(renewal_is_lets_encrypt(BYTES_LITERAL("https://acme-v02.api.letsencrypt.org/dir")));
     assert_false(renewal_is_lets_encrypt(BYTES_LITERAL("https://ca.internal/acme")));
 }
