@@ -12,7 +12,7 @@ enum {
                       ROUTE_VARIANT_MERGED | ROUTE_VARIANT_AUTHORITY
 };
 
-static bool has_suffix(struct bytes text, struct bytes suffix)
+static bool has_suffix_nocase(struct bytes text, struct bytes suffix)
 {
     return text.len >= suffix.len &&
            bytes_eq_nocase(bytes_from(text, text.len - suffix.len), suffix);
@@ -29,8 +29,8 @@ static unsigned path_variants_for_dot(struct bytes path, size_t dot)
     const struct bytes name = bytes_of(path.data, end);
     return ROUTE_VARIANT_FORMAT |
            (end == dot + 1 ? ROUTE_VARIANT_TRIMMED | ROUTE_VARIANT_MERGED : 0U) |
-           (end < path.len && has_suffix(name, PHP) ? ROUTE_VARIANT_SCRIPT : 0U) |
-           (has_suffix(name, BYTES_LITERAL("index.php")) ? ROUTE_VARIANT_INDEX_PHP : 0U);
+           (end < path.len && has_suffix_nocase(name, PHP) ? ROUTE_VARIANT_SCRIPT : 0U) |
+           (has_suffix_nocase(name, BYTES_LITERAL("index.php")) ? ROUTE_VARIANT_INDEX_PHP : 0U);
 }
 
 /* Returns the byte that "%25" and two digits at `at` give when they are decoded twice, or -1. */
@@ -116,7 +116,7 @@ static uint32_t fold_letter_case(uint32_t letter)
 /* Folds the UTF-8 letter that ends `text`, if one does. Returns the new length. */
 static size_t fold_last_utf8_letter(uint8_t *text, size_t len)
 {
-    if (has_suffix(bytes_of(text, len), BYTES_LITERAL("\u212a"))) { /* the Kelvin sign */
+    if (has_suffix_nocase(bytes_of(text, len), BYTES_LITERAL("\u212a"))) { /* the Kelvin sign */
         text[len - 3] = 'k';
         return len - 2;
     }
@@ -189,7 +189,8 @@ static size_t normalize_segments(uint8_t *text, size_t text_len, unsigned varian
             ((variant & ROUTE_VARIANT_INDEX_PHP) != 0 && bytes_eq_str(segment, "index.php"))) {
             continue;
         }
-        const bool is_last = (variant & ROUTE_VARIANT_SCRIPT) != 0 && has_suffix(segment, PHP);
+        const bool is_last =
+            (variant & ROUTE_VARIANT_SCRIPT) != 0 && has_suffix_nocase(segment, PHP);
         text[len++] = '/';
         memmove(text + len, segment.data, segment.len);
         len += segment.len;
@@ -200,7 +201,7 @@ static size_t normalize_segments(uint8_t *text, size_t text_len, unsigned varian
     return len;
 }
 
-static struct bytes without_extension(struct bytes path)
+static struct bytes without_extension_and_index(struct bytes path)
 {
     size_t dot = path.len;
     while (dot > 0 && path.data[dot - 1] != '.' && path.data[dot - 1] != '/') {
@@ -211,7 +212,7 @@ static struct bytes without_extension(struct bytes path)
     }
     const struct bytes index = BYTES_LITERAL("/index");
     path.len = dot - 1;
-    path.len -= has_suffix(path, index) ? index.len : 0;
+    path.len -= has_suffix_nocase(path, index) ? index.len : 0;
     return path;
 }
 
@@ -225,7 +226,7 @@ struct bytes route_path_write_variant(struct bytes path, unsigned variant, uint8
         len--;
     }
     const bool has_format = (variant & ROUTE_VARIANT_FORMAT) != 0;
-    return has_format ? without_extension(bytes_of(dest, len)) : bytes_of(dest, len);
+    return has_format ? without_extension_and_index(bytes_of(dest, len)) : bytes_of(dest, len);
 }
 
 bool route_path_has_dot_dot(struct bytes path)
