@@ -7,7 +7,7 @@
 #include "routing/route.h"
 #include "text/text.h"
 
-static bool list_has_item(struct bytes list, struct bytes wanted)
+static bool header_list_matches_value(struct bytes list, struct bytes wanted)
 {
     struct bytes item;
     bool found = bytes_eq_str(wanted, "*") || bytes_eq_nocase(list, wanted);
@@ -17,13 +17,13 @@ static bool list_has_item(struct bytes list, struct bytes wanted)
     return found;
 }
 
-static bool has_header(const void *context, struct bytes name, struct bytes value)
+static bool has_header_with_value(const void *context, struct bytes name, struct bytes value)
 {
     const struct gw_asked *request = context;
     for (uint32_t i = 0; i < request->head->field_count; i++) {
         const struct http1_field *field = &request->head->fields[i];
         if (text_same_name(http1_span_bytes(field->name, request->data), name) &&
-            list_has_item(http1_span_bytes(field->value, request->data), value)) {
+            header_list_matches_value(http1_span_bytes(field->value, request->data), value)) {
             return true;
         }
     }
@@ -37,7 +37,7 @@ void gw_guards_find(const struct gw_table *table, const struct gw_asked *match_i
         return;
     }
     struct traffic_guard_request request = {.match_request = gw_traffic_ask(match_input),
-                                            .has_header = has_header};
+                                            .has_header = has_header_with_value};
     const bool is_options = match_input->head->method == HTTP1_METHOD_OPTIONS;
     request.method = is_options ? ROUTE_METHOD_OPTIONS : request.match_request.method;
     traffic_guards_find(table->guards, &request, match, ret_guards);

@@ -43,7 +43,8 @@ struct gateway_tls_host *gateway_hosts_find(const struct gateway_tls_hosts *host
     return node != NULL ? CONTAINER_OF(node, struct gateway_tls_host, by_name) : NULL;
 }
 
-struct gateway_tls_host *gateway_hosts_add(struct gateway_tls_hosts *hosts, struct bytes name)
+struct gateway_tls_host *gateway_hosts_find_or_add(struct gateway_tls_hosts *hosts,
+                                                   struct bytes name)
 {
     struct gateway_tls_host *host = gateway_hosts_find(hosts, name);
     if (host == NULL) {

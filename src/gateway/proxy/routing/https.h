@@ -43,7 +43,8 @@ struct gateway_tls_hosts {
 struct gateway_tls_host *gateway_hosts_find(const struct gateway_tls_hosts *hosts,
                                             struct bytes name);
 /* Returns the entry with this name, which is created if necessary. */
-struct gateway_tls_host *gateway_hosts_add(struct gateway_tls_hosts *hosts, struct bytes name);
+struct gateway_tls_host *gateway_hosts_find_or_add(struct gateway_tls_hosts *hosts,
+                                                   struct bytes name);
 /* Accepts NULL. */
 void gateway_hosts_free(struct gateway_tls_hosts *hosts);
 

@@ -68,7 +68,7 @@ static enum err add_certificate(void *context, const struct certificate *row)
 {
     const struct tls_host_table_builder *build = context;
     const struct gateway_tls_host *old = gateway_hosts_find(build->before, row->name);
-    struct gateway_tls_host *host = gateway_hosts_add(build->hosts, row->name);
+    struct gateway_tls_host *host = gateway_hosts_find_or_add(build->hosts, row->name);
     struct err_note note = {{0}};
     host->failures = certificate_failed_order_count(row);
     host->is_ordered = row->failures > 0 && row->name.data[0] != '*' && build->has_account;
@@ -118,7 +118,7 @@ static void mark_acme_hosts(struct gateway_tls_hosts *hosts, const struct traffi
                 renewal_route_needs_certificate(&rule->route, name) &&
                 !has_manual_certificate(hosts, name) &&
                 !has_manual_certificate(hosts, certificate_wildcard_of(name, wildcard_text))) {
-                gateway_hosts_add(hosts, name)->is_ordered = true;
+                gateway_hosts_find_or_add(hosts, name)->is_ordered = true;
             }
         }
     }
