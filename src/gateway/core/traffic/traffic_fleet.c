@@ -33,7 +33,7 @@ enum err traffic_put_fleets(struct apply *a, struct bytes key, struct bytes row)
 /* Sets or deletes a deployed service's route. Its `created` is a log index, which is greater than
  * every configuration version, so a route from the configuration file wins when both match equally
  * well. */
-static enum err change_fleet_route(struct apply *a, struct bytes key, struct bytes fields)
+static enum err put_or_delete_fleet_route(struct apply *a, struct bytes key, struct bytes fields)
 {
     struct traffic_row old = {.created = a->index};
     enum err err = traffic_get(a->txn, TABLE_ROUTES, key, &old);
@@ -68,7 +68,7 @@ enum err traffic_set_fleet_route(struct apply *a, struct bytes service,
     }
     enum err err = w.err;
     if (err == ERR_OK) {
-        err = change_fleet_route(a, buf_bytes(&key), buf_bytes(&fields));
+        err = put_or_delete_fleet_route(a, buf_bytes(&key), buf_bytes(&fields));
     }
     buf_done(&key);
     buf_done(&fields);

@@ -309,9 +309,9 @@ static void search_html_directory_guards(const struct guard_search *search,
 
 /* ---- searching ------------------------------------------------------------------------------- */
 
-static const struct guard_tree_node *next_guard_node(const struct traffic_guard_index *index,
-                                                     const struct guard_tree_node *node,
-                                                     struct bytes *segments)
+static const struct guard_tree_node *
+descend_by_next_segment(const struct traffic_guard_index *index, const struct guard_tree_node *node,
+                        struct bytes *segments)
 {
     return segments->len > 0 ? guard_node_find(index, node, route_take_segment(segments)) : NULL;
 }
@@ -328,7 +328,7 @@ static void search_path_variant(const struct guard_search *search,
                                 const struct guard_tree_node *node)
 {
     for (struct bytes rest = search->path.segments; node != NULL;
-         node = next_guard_node(search->index, node, &rest)) {
+         node = descend_by_next_segment(search->index, node, &rest)) {
         for (const struct guarded_paths *at = node->guarded; at != NULL; at = at->next) {
             if (route_path_set_covers(&at->paths, &search->path)) {
                 search_guarded_paths(search, at);
@@ -477,7 +477,7 @@ static void check_exposure_on_host(void *context, const struct guard_tree_node *
     struct open_route_exposure_check *review = context;
     const struct route_path_set *own = &guard_path_sets_of(review->index, review->match)->outer;
     for (struct bytes rest = own->segments; node != NULL;
-         node = next_guard_node(review->index, node, &rest)) {
+         node = descend_by_next_segment(review->index, node, &rest)) {
         for (const struct guarded_paths *at = node->guarded; at != NULL; at = at->next) {
             if (route_path_set_covers(&at->paths, own)) {
                 check_exposure_of_paths(review, at, route_path_set_covers(own, &at->paths));
@@ -500,7 +500,7 @@ static const struct traffic_rule *find_exposed_guard(const struct traffic_guard_
         return NULL;
     }
     for (struct bytes rest = own->segments; node != NULL;
-         node = next_guard_node(index, node, &rest)) {
+         node = descend_by_next_segment(index, node, &rest)) {
         for (const struct guarded_paths *at = node->guarded; at != NULL; at = at->next) {
             for (size_t kind = 0; kind < GUARD_KINDS; kind++) {
                 const struct traffic_rule *guard = at->first_of_kind[kind];

@@ -61,7 +61,7 @@ static bool is_never_inherited(const struct guard_fast_path_builder *builder,
            (guard_restricts_clients(builder->rule) || route->methods + route->query.count == 0);
 }
 
-static void check_tree_for_fast_path(void *context, const struct guard_tree_node *node)
+static void narrow_fast_path_by_guard_tree(void *context, const struct guard_tree_node *node)
 {
     struct guard_fast_path_builder *builder = context;
     struct guard_fast_path *shortcut = &builder->shortcut;
@@ -89,15 +89,15 @@ struct guard_fast_path guard_build_fast_path(const struct traffic_guard_index *i
     builder.shortcut.is_usable =
         !route_place_has_pattern(match->place) && is_plain_path(match->place->path) &&
         is_plain_path(path_sets->inner.segments) && match->rule->route.rewrite.path.full.len == 0;
-    guard_visit_trees_for_host(index, host, check_tree_for_fast_path, &builder);
+    guard_visit_trees_for_host(index, host, narrow_fast_path_by_guard_tree, &builder);
     if (host.len == 0 || host.data[0] == '*') {
-        check_tree_for_fast_path(&builder, &index->named_hosts);
+        narrow_fast_path_by_guard_tree(&builder, &index->named_hosts);
     }
     builder.is_inner = true;
     builder.own = &path_sets->inner;
     for (uint32_t i = 0; guard_nth_target_service(match->rule, i) != NULL; i++) {
-        check_tree_for_fast_path(&builder,
-                                 index->backends[guard_nth_target_service(match->rule, i)->number]);
+        narrow_fast_path_by_guard_tree(
+            &builder, index->backends[guard_nth_target_service(match->rule, i)->number]);
     }
     return builder.shortcut;
 }
