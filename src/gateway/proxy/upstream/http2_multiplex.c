@@ -351,9 +351,9 @@ static struct gw_upstream *add_stream(struct gw_upstream_http2_connection *mux,
 }
 
 /* Finds a connection with room: an established one, or one that is being opened to `opening_to`. */
-static struct gw_upstream_http2_connection *find_open_connection(struct gw_endpoint *endpoint,
-                                                                 const struct gw_exchange *exchange,
-                                                                 const struct net_addr *opening_to)
+static struct gw_upstream_http2_connection *
+find_connection_with_capacity(struct gw_endpoint *endpoint, const struct gw_exchange *exchange,
+                              const struct net_addr *opening_to)
 {
     const uint64_t tls_digest = gw_upstream_tls_digest(&exchange->traffic->policy);
     LIST_FOREACH_ENTRY (struct gw_upstream_http2_connection, mux, &endpoint->multiplexes,
@@ -369,7 +369,8 @@ static struct gw_upstream_http2_connection *find_open_connection(struct gw_endpo
 
 struct gw_upstream *gw_multiplex_take(struct gw_endpoint *endpoint, struct gw_exchange *exchange)
 {
-    struct gw_upstream_http2_connection *mux = find_open_connection(endpoint, exchange, NULL);
+    struct gw_upstream_http2_connection *mux =
+        find_connection_with_capacity(endpoint, exchange, NULL);
     if (mux == NULL) {
         return NULL;
     }
@@ -380,7 +381,8 @@ struct gw_upstream *gw_multiplex_take(struct gw_endpoint *endpoint, struct gw_ex
 void gw_multiplex_connect(struct gw_endpoint *endpoint, struct gw_exchange *exchange)
 {
     const struct net_addr *addr = exchange->elsewhere != 0 ? &endpoint->other : &endpoint->addr;
-    struct gw_upstream_http2_connection *mux = find_open_connection(endpoint, exchange, addr);
+    struct gw_upstream_http2_connection *mux =
+        find_connection_with_capacity(endpoint, exchange, addr);
     if (mux == NULL) {
         mux = open_connection(endpoint, addr, &exchange->traffic->policy);
     }

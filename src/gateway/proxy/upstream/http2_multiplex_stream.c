@@ -202,7 +202,7 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame, v
 
 /* ---- the response ---------------------------------------------------------------------------- */
 
-static void append_response(struct gw_upstream_http2_stream *stream, struct bytes text)
+static void append_response_bytes(struct gw_upstream_http2_stream *stream, struct bytes text)
 {
     append_to_buffer(stream, &stream->response, text);
 }
@@ -221,14 +221,14 @@ static void append_status_line(struct gw_upstream_http2_stream *stream, struct b
     stream->status = text_parse_u64(digits, &status) == ERR_OK ? (uint16_t)status : 0;
     stream->has_length = false;
     if (stream->status == 200) {
-        append_response(stream, BYTES_LITERAL("HTTP/1.1 200 OK\r\n"));
+        append_response_bytes(stream, BYTES_LITERAL("HTTP/1.1 200 OK\r\n"));
         return;
     }
-    append_response(stream, BYTES_LITERAL("HTTP/1.1 "));
-    append_response(stream, digits);
-    append_response(stream, BYTES_LITERAL(" "));
-    append_response(stream, http1_status_phrase(stream->status));
-    append_response(stream, HTTP1_CRLF);
+    append_response_bytes(stream, BYTES_LITERAL("HTTP/1.1 "));
+    append_response_bytes(stream, digits);
+    append_response_bytes(stream, BYTES_LITERAL(" "));
+    append_response_bytes(stream, http1_status_phrase(stream->status));
+    append_response_bytes(stream, HTTP1_CRLF);
 }
 
 static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame, void *self)
@@ -237,7 +237,7 @@ static int on_begin_headers(nghttp2_session *session, const nghttp2_frame *frame
     struct gw_upstream_http2_stream *stream = find_stream(session, frame->hd.stream_id);
     mux->receiving = stream;
     if (stream != NULL && stream->is_chunked) {
-        append_response(stream, BYTES_LITERAL("0\r\n"));
+        append_response_bytes(stream, BYTES_LITERAL("0\r\n"));
     }
     return 0;
 }
@@ -291,12 +291,12 @@ static void append_framing_header(struct gw_upstream_http2_stream *stream, bool 
     stream->has_head = true;
     stream->is_chunked = !ends && !is_bodiless && (wants_trailers || !stream->has_length);
     if (stream->is_chunked) {
-        append_response(stream, BYTES_LITERAL("transfer-encoding: chunked\r\n"));
+        append_response_bytes(stream, BYTES_LITERAL("transfer-encoding: chunked\r\n"));
     } else if (stream->has_length || !is_bodiless) {
         append_response_header(stream, BYTES_LITERAL("content-length"),
                                text_u64(stream->content_length, digits));
     }
-    append_response(stream, HTTP1_CRLF);
+    append_response_bytes(stream, HTTP1_CRLF);
 }
 
 void gw_multiplex_on_frame(struct gw_upstream_http2_connection *mux, const nghttp2_frame *frame)
@@ -310,9 +310,9 @@ void gw_multiplex_on_frame(struct gw_upstream_http2_connection *mux, const nghtt
     if (!stream->has_head && stream->status >= 200) {
         append_framing_header(stream, stream->is_ended);
     } else if (!stream->has_head || (stream->is_chunked && is_headers)) {
-        append_response(stream, HTTP1_CRLF); /* ends an interim head, or the trailers */
+        append_response_bytes(stream, HTTP1_CRLF); /* ends an interim head, or the trailers */
     } else if (stream->is_chunked && stream->is_ended) {
-        append_response(stream, HTTP1_LAST_CHUNK);
+        append_response_bytes(stream, HTTP1_LAST_CHUNK);
     }
     schedule_delivery(stream);
 }
@@ -325,10 +325,10 @@ static int on_data(nghttp2_session *session, uint8_t flags, int32_t id, const ui
     struct gw_upstream_http2_stream *stream = find_stream(session, id);
     if (stream != NULL && len > 0) {
         uint8_t line[HTTP1_CHUNK_HEAD_MAX];
-        append_response(stream,
-                        bytes_of(line, stream->is_chunked ? http1_chunk_head(len, line) : 0));
-        append_response(stream, bytes_of(data, len));
-        append_response(stream, bytes_of("\r\n", stream->is_chunked ? 2 : 0));
+        append_response_bytes(stream,
+                              bytes_of(line, stream->is_chunked ? http1_chunk_head(len, line) : 0));
+        append_response_bytes(stream, bytes_of(data, len));
+        append_response_bytes(stream, bytes_of("\r\n", stream->is_chunked ? 2 : 0));
         stream->window_credit += len;
     }
     return nghttp2_session_consume_connection(session, len);

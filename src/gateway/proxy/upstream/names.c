@@ -287,8 +287,8 @@ static bool instance_eq(const struct map_node *node, const void *key)
 
 /* Finds the instance that `def` describes, or returns NULL. Instances already seen in the current
  * update are skipped, because a list may contain the same address twice. */
-static struct gw_instance *find_instance(const struct gw_service *service,
-                                         const struct gateway_endpoint_def *def)
+static struct gw_instance *find_unvisited_instance(const struct gw_service *service,
+                                                   const struct gateway_endpoint_def *def)
 {
     struct map_node *node =
         map_find(&service->given, hash_bytes(service->edge->seed, def->id), instance_eq, def);
@@ -312,7 +312,7 @@ static struct gw_instance *new_instance(struct gw_service *service,
 static struct gw_instance *upsert_instance(struct gw_service *service,
                                            const struct gateway_endpoint_def *def)
 {
-    struct gw_instance *instance = find_instance(service, def);
+    struct gw_instance *instance = find_unvisited_instance(service, def);
     instance = instance != NULL ? instance : new_instance(service, def);
     instance->down = def->down;
     instance->port = def->port;
@@ -397,7 +397,7 @@ void gateway_edge_drop_instance(struct gateway_edge *edge, struct bytes name, st
 {
     const struct gateway_endpoint_def def = {.id = id, .apart = apart};
     const struct gw_service *service = gw_service_find(edge, name);
-    struct gw_instance *instance = service != NULL ? find_instance(service, &def) : NULL;
+    struct gw_instance *instance = service != NULL ? find_unvisited_instance(service, &def) : NULL;
     if (instance != NULL) {
         remove_instance(instance);
     }
