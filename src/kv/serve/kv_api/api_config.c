@@ -162,7 +162,8 @@ static void write_values_and_readers(const struct web_ask *request,
     json_out_array_end(out);
 }
 
-static enum err write_release(void *context, const struct shared_config_canary_release *release)
+static enum err write_open_release_json(void *context,
+                                        const struct shared_config_canary_release *release)
 {
     struct api_read *read = context;
     struct json_out *out = &read->stream.out;
@@ -182,8 +183,8 @@ static enum err write_release(void *context, const struct shared_config_canary_r
     return out->err;
 }
 
-static enum err render_config(struct api_read *read, struct json_out *out,
-                              const struct node_snapshot *snapshot, uint64_t index)
+static enum err render_config_overview(struct api_read *read, struct json_out *out,
+                                       const struct node_snapshot *snapshot, uint64_t index)
 {
     struct shared_config_history history;
     struct bytes list = {NULL, 0};
@@ -206,7 +207,7 @@ static enum err render_config(struct api_read *read, struct json_out *out,
     }
     json_out_array_end(out);
     json_out_field_array(out, "releases");
-    enum err err = shared_config_each_release(snapshot->txn, write_release, read);
+    enum err err = shared_config_each_release(snapshot->txn, write_open_release_json, read);
     json_out_array_end(out);
     json_out_object_end(out);
     return err;
@@ -214,15 +215,16 @@ static enum err render_config(struct api_read *read, struct json_out *out,
 
 void api_config_get_overview(const struct web_ask *request)
 {
-    api_read_render(request, render_config);
+    api_read_render(request, render_config_overview);
 }
 
 /* ---- values in a request body ---------------------------------------------------------------- */
 
 /* Encodes one key and its JSON value as an item, and appends it to `items`. `scratch` is a
  * temporary buffer. */
-static enum err encode_value_item(struct bytes prefix, const char *name, const json_t *value,
-                                  struct buf *scratch, struct buf *items)
+static enum err encode_key_write_from_json(struct bytes prefix, const char *name,
+                                           const json_t *value, struct buf *scratch,
+                                           struct buf *items)
 {
     const json_t *coded = json_object_get(value, "base64");
     if (!json_is_null(value) && !json_is_string(value) && !json_is_string(coded)) {
@@ -248,8 +250,8 @@ static enum err encode_value_item(struct bytes prefix, const char *name, const j
     return shared_config_key_write_append(&item, items) == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }
 
-static enum err parse_values(struct bytes prefix, const json_t *values, struct buf *items,
-                             struct err_note *note)
+static enum err parse_values_into_key_writes(struct bytes prefix, const json_t *values,
+                                             struct buf *items, struct err_note *note)
 {
     const char *name = NULL;
     json_t *value = NULL;
@@ -261,7 +263,7 @@ static enum err parse_values(struct bytes prefix, const json_t *values, struct b
     buf_init(&scratch, KV_KEY_MAX + KV_VALUE_MAX);
     json_object_foreach((json_t *)(uintptr_t)values, name, value)
     {
-        err = encode_value_item(prefix, name, value, &scratch, items);
+        err = encode_key_write_from_json(prefix, name, value, &scratch, items);
         if (err != ERR_OK) {
             err = err_note_set(note, err, "\"%.100s\": %s", name,
                                err == ERR_BAD_INPUT
@@ -294,7 +296,7 @@ static void propose_values(const struct web_ask *request, uint16_t kind)
         err = web_json_fields_only(root, fields, kind == SHARED_CONFIG_CMD_RELEASE ? 3 : 1, &note);
     }
     if (err == ERR_OK) {
-        err = parse_values(request->rest, values, &items, &note);
+        err = parse_values_into_key_writes(request->rest, values, &items, &note);
     }
     release.items = buf_bytes(&items);
     const struct web_change change = {.kind = WEB_CHANGE_ITEMS, .value = release.items};

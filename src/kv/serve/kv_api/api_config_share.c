@@ -57,7 +57,7 @@ static void write_merge_in_progress_field(struct json_out *out, const struct nod
     json_out_field_bool(out, "joining", result->verdict.value != 0);
 }
 
-static enum err plan_share(struct api_look *base, struct table_txn *txn)
+static enum err check_conflicts_and_encode_share(struct api_look *base, struct table_txn *txn)
 {
     struct api_config_task *task = CONTAINER_OF(base, struct api_config_task, base);
     enum shared_config_conflict_rule keep = (enum shared_config_conflict_rule)task->numbers[0];
@@ -92,7 +92,7 @@ static void begin_share(const struct web_ask *request)
                    "keep must be consul or zookeeper");
         return;
     }
-    struct api_config_task *task = api_config_task_new(request, plan_share);
+    struct api_config_task *task = api_config_task_new(request, check_conflicts_and_encode_share);
     if (task != NULL) {
         task->numbers[0] = of_keys  ? SHARED_CONFIG_KEEP_KEYS
                            : chosen ? SHARED_CONFIG_KEEP_ZNODES

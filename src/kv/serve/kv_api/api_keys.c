@@ -47,7 +47,7 @@ static void write_key_metadata(struct json_out *out, const struct kv_record *rec
 
 /* Writes one key or folder if the caller may read it. Access to a folder is checked by the folder's
  * name, as in Consul's key listings. */
-static enum err list_one_key(void *context, struct bytes key)
+static enum err write_key_or_folder_if_readable(void *context, struct bytes key)
 {
     struct key_listing *keys = context;
     struct kv_record record;
@@ -84,7 +84,8 @@ static enum err render_keys(struct api_read *read, struct json_out *out,
     }
     keys->txn = snapshot->txn;
     keys->out = out;
-    enum err err = kv_keys(snapshot->txn, keys->prefix, BYTES_LITERAL("/"), list_one_key, keys);
+    enum err err = kv_keys(snapshot->txn, keys->prefix, BYTES_LITERAL("/"),
+                           write_key_or_folder_if_readable, keys);
     /* If the next entry is a folder, resume at the folder's first key rather than at its name,
      * because very long keys are not iterated in name order. */
     struct bytes next = bytes_of(read->stream.mark->key, read->stream.mark->len);
