@@ -133,7 +133,7 @@ int cli_config_ls(const struct cli_work *cli)
     struct config_command_state *command = cli->context;
     int code = fetch_config_overview(command);
     return print_json_if_requested(command, should_print_text(command, code)
-                                                ? cli_config_print_all(cli, command->response)
+                                                ? cli_config_print_overview(cli, command->response)
                                                 : code);
 }
 
@@ -148,7 +148,7 @@ static int share_and_wait(struct config_command_state *command, const char *quer
     if (code == CLIENT_OK && command->cli.options.json) {
         code = client_print_json(&command->cli.client, differences);
     } else if (code == CLIENT_OK && client_number(differences, "count") > 0) {
-        code = cli_config_print_differences(&command->cli, differences);
+        code = cli_config_print_key_znode_diff(&command->cli, differences);
     }
     json_decref(differences);
     if (code == CLIENT_OK) {
@@ -310,7 +310,7 @@ int cli_config_diff(const struct cli_work *cli)
                        (unsigned long long)client_number(command->response, "from"),
                        (unsigned long long)client_number(command->response, "to"),
                        client_number(command->response, "count") > 0 ? ":" : ": no changes.");
-        code = cli_config_print_changes(cli, command->response, text);
+        code = cli_config_print_version_diff(cli, command->response, text);
     }
     return print_json_if_requested(command, code);
 }
@@ -329,7 +329,7 @@ static int run_rollback(struct config_command_state *command, char query[QUERY_M
                        changes ? "Rolling back to version %llu:"
                                : "No changes: the keys already match version %llu.",
                        to);
-        code = cli_config_print_changes(&command->cli, command->response, title);
+        code = cli_config_print_version_diff(&command->cli, command->response, title);
     }
     (void)snprintf(query, QUERY_MAX, "?version=%llu", to);
     while (code == CLIENT_OK && client_number(command->response, "left") > 0) {
@@ -393,7 +393,7 @@ int cli_config_release(const struct cli_work *cli)
     return await_and_print_release(command);
 }
 
-static int end_release(const struct cli_work *cli, struct config_request request)
+static int promote_or_withdraw_release(const struct cli_work *cli, struct config_request request)
 {
     struct config_command_state *command = cli->context;
     int code = fetch_config_overview(command);
@@ -410,10 +410,12 @@ static int end_release(const struct cli_work *cli, struct config_request request
 
 int cli_config_promote(const struct cli_work *cli)
 {
-    return end_release(cli, (struct config_request){HTTP1_METHOD_PUT, .what = "promote"});
+    return promote_or_withdraw_release(
+        cli, (struct config_request){HTTP1_METHOD_PUT, .what = "promote"});
 }
 
 int cli_config_withdraw(const struct cli_work *cli)
 {
-    return end_release(cli, (struct config_request){HTTP1_METHOD_DELETE, .what = "releases"});
+    return promote_or_withdraw_release(
+        cli, (struct config_request){HTTP1_METHOD_DELETE, .what = "releases"});
 }

@@ -77,7 +77,7 @@ int cli_config_print_releases(const struct cli_work *work, const json_t *release
     return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), releases);
 }
 
-int cli_config_print_all(const struct cli_work *work, const json_t *config)
+int cli_config_print_overview(const struct cli_work *work, const json_t *config)
 {
     static const char *const HEADINGS[] = {"KEYS", "ZNODES", "STATE"};
     const json_t *shares = json_object_get(config, "shares");
@@ -102,7 +102,7 @@ int cli_config_print_all(const struct cli_work *work, const json_t *config)
     return cli_config_print_releases(work, releases);
 }
 
-int cli_config_print_differences(const struct cli_work *work, const json_t *answer)
+int cli_config_print_key_znode_diff(const struct cli_work *work, const json_t *answer)
 {
     static const char *const HEADINGS[] = {"NAME", "CONSUL", "ZOOKEEPER"};
     const json_t *differences = json_object_get(answer, "differences");
@@ -246,7 +246,8 @@ static void add_whole_value_to_diff(struct grid *grid, char sign, const json_t *
     }
 }
 
-int cli_config_print_changes(const struct cli_work *work, const json_t *answer, const char *title)
+int cli_config_print_version_diff(const struct cli_work *work, const json_t *answer,
+                                  const char *title)
 {
     const json_t *changes = json_object_get(answer, "changes");
     uint64_t more = client_number(answer, "count") - json_array_size(changes);

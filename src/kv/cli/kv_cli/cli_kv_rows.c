@@ -44,7 +44,7 @@ static enum err map_file(int fd, struct cli_mapped_text *text)
 }
 
 /* Copies the input of a pipe to an anonymous temporary file and maps that file. */
-static enum err map_pipe(int fd, struct cli_mapped_text *text)
+static enum err spool_pipe_and_map(int fd, struct cli_mapped_text *text)
 {
     static uint8_t piece[COPY_BYTES];
     FILE *file = tmpfile();
@@ -90,7 +90,8 @@ int cli_mapped_text_read(const struct cli_work *work, const char *path,
     struct stat stat;
     enum err err = fd < 0 || fstat(fd, &stat) != 0 ? ERR_IO : ERR_OK;
     if (err == ERR_OK) {
-        err = !is_pipe && S_ISREG(stat.st_mode) ? map_file(fd, ret_text) : map_pipe(fd, ret_text);
+        err = !is_pipe && S_ISREG(stat.st_mode) ? map_file(fd, ret_text)
+                                                : spool_pipe_and_map(fd, ret_text);
     }
     int cause = errno;
     if (!is_pipe && fd >= 0) {
@@ -108,7 +109,7 @@ bool cli_kv_is_none(const struct http_reply *reply)
            http_reply_header(reply, BYTES_LITERAL("X-Consul-Index")).len > 0;
 }
 
-static enum err write_response_chunk(void *context, struct bytes piece)
+static enum err write_chunk_to_file(void *context, struct bytes piece)
 {
     return fwrite(piece.data, 1, piece.len, context) == piece.len ? ERR_OK : ERR_IO;
 }
@@ -124,7 +125,7 @@ enum err cli_mapped_text_fetch(const struct client *client, struct bytes target,
     }
     struct http_call call = client_call(client, HTTP1_METHOD_GET, target);
     call.timeout = CLK_S(timeout_s);
-    call.take = write_response_chunk;
+    call.take = write_chunk_to_file;
     call.take_context = file;
     enum err err = http_call(&call, ret_reply, note);
     if (err == ERR_OK && (fflush(file) != 0 || map_file(fileno(file), ret_text) != ERR_OK)) {
@@ -173,7 +174,7 @@ static enum err report_syntax_error(const struct kv_list_parser *parser, size_t 
 
 /* Skips white space and commas. Comma placement is not checked, because a missing or extra comma
  * does not change the entries. */
-static void skip_space(struct kv_list_parser *parser)
+static void skip_space_and_commas(struct kv_list_parser *parser)
 {
     while (parser->rest.len > 0 && memchr(" \t\r\n,", parser->rest.data[0], 5) != NULL) {
         parser->line += parser->rest.data[0] == '\n';
@@ -328,18 +329,19 @@ static enum err parse_and_visit_entry(struct kv_list_parser *parser, size_t line
 
 static enum err parse_entry_list(struct kv_list_parser *parser, cli_kv_row_fn *visit, void *context)
 {
-    skip_space(parser);
+    skip_space_and_commas(parser);
     if (parser->rest.len == 0) {
         return report_syntax_error(parser, parser->line, "the input is empty");
     }
     bool is_list = parser->rest.data[0] == '[';
     parser->rest = bytes_from(parser->rest, is_list ? 1 : 0);
     enum err err = ERR_OK;
-    for (skip_space(parser); err == ERR_OK && parser->rest.len > 0; skip_space(parser)) {
+    for (skip_space_and_commas(parser); err == ERR_OK && parser->rest.len > 0;
+         skip_space_and_commas(parser)) {
         size_t line = parser->line;
         if (is_list && parser->rest.data[0] == ']') {
             parser->rest = bytes_from(parser->rest, 1);
-            skip_space(parser);
+            skip_space_and_commas(parser);
             return parser->rest.len == 0 ? ERR_OK
                                          : report_syntax_error(parser, parser->line,
                                                                "unexpected data after the list");

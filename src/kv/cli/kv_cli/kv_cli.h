@@ -47,10 +47,11 @@ int cli_config_promote(const struct cli_work *cli);
 int cli_config_withdraw(const struct cli_work *cli);
 
 /* These functions print API responses in human-readable form. Defined in cli_config_show.c. */
-int cli_config_print_all(const struct cli_work *work, const json_t *config);
+int cli_config_print_overview(const struct cli_work *work, const json_t *config);
 int cli_config_print_releases(const struct cli_work *work, const json_t *releases);
-int cli_config_print_differences(const struct cli_work *work, const json_t *answer);
+int cli_config_print_key_znode_diff(const struct cli_work *work, const json_t *answer);
 int cli_config_print_versions(const struct cli_work *work, const json_t *versions);
-int cli_config_print_changes(const struct cli_work *work, const json_t *answer, const char *title);
+int cli_config_print_version_diff(const struct cli_work *work, const json_t *answer,
+                                  const char *title);
 
 #endif
