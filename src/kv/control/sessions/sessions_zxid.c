@@ -18,8 +18,8 @@ struct zxid_already_raised_query {
     bool raised; /* the zxids are already raised, or the read failed */
 };
 
-static void on_zxid_snapshot(struct node_reading *reading, enum err err,
-                             const struct node_snapshot *snapshot)
+static void read_whether_zxid_is_raised(struct node_reading *reading, enum err err,
+                                        const struct node_snapshot *snapshot)
 {
     struct zxid_already_raised_query *check =
         CONTAINER_OF(reading, struct zxid_already_raised_query, reading);
@@ -29,8 +29,8 @@ static void on_zxid_snapshot(struct node_reading *reading, enum err err,
     }
 }
 
-static void on_zxid_raised(struct node_proposal *proposal, enum err err,
-                           const struct node_result *result)
+static void on_zxid_proposal_done(struct node_proposal *proposal, enum err err,
+                                  const struct node_result *result)
 {
     (void)err; /* the next tick checks the outcome */
     (void)result;
@@ -40,7 +40,7 @@ static void on_zxid_raised(struct node_proposal *proposal, enum err err,
 void sessions_zxid_tick(struct sessions_zxid_raiser *zxid)
 {
     const struct node_call call = {.principal = BYTES_LITERAL("system:sessions")};
-    struct zxid_already_raised_query check = {.reading = {.done = on_zxid_snapshot},
+    struct zxid_already_raised_query check = {.reading = {.done = read_whether_zxid_is_raised},
                                               .raised = true};
     if (zxid->busy || zxid->done) {
         return;
@@ -53,7 +53,7 @@ void sessions_zxid_tick(struct sessions_zxid_raiser *zxid)
     }
     struct buf command;
     buf_init(&command, COMMAND_MAX);
-    zxid->proposal.done = on_zxid_raised;
+    zxid->proposal.done = on_zxid_proposal_done;
     zxid->busy =
         tree_seen_encode(loop_wall_ms(node_edge_loop(zxid->edge)) * 1000, &command) == ERR_OK &&
         node_propose(zxid->edge, &call, TREE_CMD_SEEN, buf_bytes(&command), &zxid->proposal) ==
