@@ -67,7 +67,7 @@ static enum err encode_restored_row(struct restore_rows *rows, enum table_id tab
     case TABLE_SHARED:
     case TABLE_RELEASES:
         *ret_kind = SHARED_CONFIG_CMD_AGAIN;
-        return shared_config_restore_encode(table, key, value, &rows->body);
+        return shared_config_restore_row_encode(table, key, value, &rows->body);
     default:
         return tree_row_again_encode(table, key, value, rows->applied, &rows->body, ret_kind);
     }

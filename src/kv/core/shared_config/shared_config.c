@@ -6,7 +6,8 @@
 
 /* Stores the list of shared prefixes, with `prefix` added if `with` is true and removed
  * otherwise. */
-static enum err put_prefixes(struct apply *a, struct bytes list, struct bytes prefix, bool with)
+static enum err store_prefix_added_or_removed(struct apply *a, struct bytes list,
+                                              struct bytes prefix, bool with)
 {
     struct bytes other;
     struct reader r = reader_of(list);
@@ -44,7 +45,7 @@ static enum err add_prefix(struct apply *a, struct bytes prefix)
         others += bytes_eq(other, prefix) ? 0 : 1;
     }
     return others < SHARED_CONFIG_PREFIXES_MAX
-               ? put_prefixes(a, list, prefix, true)
+               ? store_prefix_added_or_removed(a, list, prefix, true)
                : apply_refuse(a, ERR_TOO_LARGE,
                               "at most 32 prefixes can be shared: share a common parent instead");
 }
@@ -90,7 +91,7 @@ static enum err apply_unshare_prefix(struct apply *a, struct reader *r)
             a, ERR_CONFLICT,
             "a release is open under the prefix: promote or withdraw the release first");
     }
-    TRY(put_prefixes(a, list, prefix, false));
+    TRY(store_prefix_added_or_removed(a, list, prefix, false));
     TRY(shared_config_get_merging_prefix(a->txn, &joining));
     return bytes_eq(joining, prefix) ? shared_config_merge_clear(a) : ERR_OK;
 }
@@ -117,7 +118,7 @@ static enum err apply_shared_key_writes(struct apply *a, struct reader *r)
     }
     shared_config_update_begin(&w, a, (enum shared_config_change_source)origin);
     shared_config_enable_undo(&w);
-    return shared_config_update_end(&w, shared_config_write_items(&w, items));
+    return shared_config_update_end(&w, shared_config_apply_key_writes(&w, items));
 }
 
 static enum err restore_prefixes(struct apply *a, struct bytes row)
@@ -133,7 +134,7 @@ static enum err restore_prefixes(struct apply *a, struct bytes row)
 /* Restores one row from a backup. This is allowed only in the staging copy of the tables that a
  * restore fills, which is discarded after a rejection. In the live tables the keys and znodes would
  * not match the restored rows. */
-static enum err apply_share_restore(struct apply *a, struct reader *r)
+static enum err apply_restore_row_from_backup(struct apply *a, struct reader *r)
 {
     uint8_t table = read_u8(r);
     struct bytes key = read_blob(r, reader_left(r));
@@ -142,13 +143,13 @@ static enum err apply_share_restore(struct apply *a, struct reader *r)
         return shared_config_reject_malformed(a);
     }
     if (table == TABLE_RELEASES) {
-        return shared_config_release_restore(a, key, row);
+        return shared_config_release_restore_row(a, key, row);
     }
     if (bytes_eq(key, SHARED_CONFIG_PREFIXES_KEY)) {
         return restore_prefixes(a, row);
     }
-    return bytes_eq(key, SHARED_CONFIG_JOIN_KEY) ? shared_config_merge_restore(a, row)
-                                                 : shared_config_history_restore(a, key, row);
+    return bytes_eq(key, SHARED_CONFIG_JOIN_KEY) ? shared_config_merge_restore_progress(a, row)
+                                                 : shared_config_history_restore_row(a, key, row);
 }
 
 enum err shared_config_apply(struct apply *a, uint16_t kind, struct bytes body)
@@ -163,7 +164,7 @@ enum err shared_config_apply(struct apply *a, uint16_t kind, struct bytes body)
     case SHARED_CONFIG_CMD_CHANGE:
         return apply_shared_key_writes(a, &r);
     case SHARED_CONFIG_CMD_AGAIN:
-        return apply_share_restore(a, &r);
+        return apply_restore_row_from_backup(a, &r);
     default:
         return shared_config_release_apply(a, kind, &r);
     }

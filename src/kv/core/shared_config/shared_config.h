@@ -192,8 +192,8 @@ bool shared_config_key_write_next(struct reader *list, struct shared_config_key_
  * The result value is the latest version. The command can be rejected with ERR_BAD_INPUT,
  * ERR_TOO_LARGE, ERR_NOT_FOUND (a key is not shared), ERR_CONFLICT (CAS mismatch), or as by
  * shared_config_kv_apply. */
-ERR_CHECKED enum err shared_config_change_encode(enum shared_config_change_source origin,
-                                                 struct bytes items, struct buf *to);
+ERR_CHECKED enum err shared_config_key_writes_encode(enum shared_config_change_source origin,
+                                                     struct bytes items, struct buf *to);
 
 /* The range of versions in the history. Each log entry that changes shared keys gets the next
  * version, starting at 1. */
@@ -255,7 +255,7 @@ bool shared_config_reader_next(struct reader *list, struct shared_config_canary_
  * different label).
  *
  * SHARED_CONFIG_CMD_PROMOTE ends a release and writes its values for all readers, as
- * shared_config_change_encode would. SHARED_CONFIG_CMD_WITHDRAW only ends the release. */
+ * shared_config_key_writes_encode would. SHARED_CONFIG_CMD_WITHDRAW only ends the release. */
 ERR_CHECKED enum err
 shared_config_release_encode(const struct shared_config_canary_release *release, struct buf *to);
 /* Encodes a command that sets the list of addresses that see this revision of a release from now
@@ -322,8 +322,8 @@ ERR_CHECKED enum err shared_config_overlay_znode(struct table_txn *txn,
 
 /* Encodes the command that recreates a row of TABLE_SHARED or TABLE_RELEASES during a restore.
  * Returns ERR_FULL if the buffer is full. */
-ERR_CHECKED enum err shared_config_restore_encode(enum table_id table, struct bytes key,
-                                                  struct bytes row, struct buf *to);
+ERR_CHECKED enum err shared_config_restore_row_encode(enum table_id table, struct bytes key,
+                                                      struct bytes row, struct buf *to);
 /* Applies a SHARED_CONFIG_CMD_* command. Reports changes on TABLE_KV and TABLE_ZNODES as the KV and
  * znode commands do, and on TABLE_RELEASES by prefix. */
 ERR_CHECKED enum err shared_config_apply(struct apply *a, uint16_t kind, struct bytes body);

@@ -136,8 +136,8 @@ enum err shared_config_begin_encode(struct bytes prefix, enum shared_config_conf
     return buf_append(to, bytes_of(&(uint8_t){(uint8_t)keep}, 1));
 }
 
-enum err shared_config_change_encode(enum shared_config_change_source origin, struct bytes items,
-                                     struct buf *to)
+enum err shared_config_key_writes_encode(enum shared_config_change_source origin,
+                                         struct bytes items, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     write_u8(&w, (uint8_t)origin);
@@ -145,8 +145,8 @@ enum err shared_config_change_encode(enum shared_config_change_source origin, st
     return w.err;
 }
 
-enum err shared_config_restore_encode(enum table_id table, struct bytes key, struct bytes row,
-                                      struct buf *to)
+enum err shared_config_restore_row_encode(enum table_id table, struct bytes key, struct bytes row,
+                                          struct buf *to)
 {
     struct writer w = apply_body_begin(to);
     write_u8(&w, (uint8_t)table);
@@ -184,7 +184,7 @@ enum err shared_config_get_prefixes(struct table_txn *txn, struct bytes *ret_lis
     return reader_ok(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
-size_t shared_config_match_prefix_in(struct bytes list, struct bytes key)
+size_t shared_config_prefix_len_in_list(struct bytes list, struct bytes key)
 {
     struct bytes prefix;
     for (struct reader r = reader_of(list); shared_config_next_name(&r, &prefix);) {
@@ -195,10 +195,10 @@ size_t shared_config_match_prefix_in(struct bytes list, struct bytes key)
     return 0;
 }
 
-enum err shared_config_match_prefix(struct table_txn *txn, struct bytes key, size_t *ret_len)
+enum err shared_config_prefix_len_of_key(struct table_txn *txn, struct bytes key, size_t *ret_len)
 {
     struct bytes list;
     enum err err = shared_config_get_prefixes(txn, &list);
-    *ret_len = shared_config_match_prefix_in(list, key);
+    *ret_len = shared_config_prefix_len_in_list(list, key);
     return err;
 }

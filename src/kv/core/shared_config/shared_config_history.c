@@ -112,8 +112,8 @@ static enum err delete_oldest_events(struct table_txn *txn, struct history_total
 
 /* Stores an event's row, updates the history's totals, and drops the oldest rows if a limit is
  * exceeded. */
-static enum err put_event(struct apply *a, struct history_totals_row *head, struct bytes key,
-                          struct bytes row)
+static enum err put_event_and_trim_history(struct apply *a, struct history_totals_row *head,
+                                           struct bytes key, struct bytes row)
 {
     struct bytes old;
     enum err err = table_get(a->txn, TABLE_SHARED, key, &old);
@@ -156,19 +156,19 @@ enum err shared_config_history_add(struct apply *a, const struct shared_config_h
     shared_config_value_write(&w, &first.before);
     shared_config_value_write(&w, &event->after);
     TRY(w.err);
-    return put_event(a, &head, key, buf_bytes(a->record));
+    return put_event_and_trim_history(a, &head, key, buf_bytes(a->record));
 }
 
 /* Restores a history row from a backup. The row and byte counts are recomputed, and the stored log
  * index is dropped because it refers to another Raft log. */
-enum err shared_config_history_restore(struct apply *a, struct bytes key, struct bytes row)
+enum err shared_config_history_restore_row(struct apply *a, struct bytes key, struct bytes row)
 {
     struct shared_config_history_entry event;
     struct history_totals_row given;
     struct history_totals_row head;
     TRY(history_header_get(a->txn, &head));
     if (event_decode(key, row, &event)) {
-        return put_event(a, &head, key, row);
+        return put_event_and_trim_history(a, &head, key, row);
     }
     if (!bytes_eq(key, HEAD_KEY) || !history_header_decode(row, &given)) {
         return shared_config_reject_malformed(a);

@@ -68,7 +68,7 @@ static struct prefix_scan make_prefix_scan(enum table_id table, struct bytes pre
 
 /* Returns the prefix of the table keys to scan. For znodes it omits the trailing slash, because the
  * keys of direct children and of deeper descendants differ in that byte. */
-static struct bytes scan_key_prefix(const struct prefix_scan *walk)
+static struct bytes table_key_prefix_of_scan(const struct prefix_scan *walk)
 {
     return walk->table == TABLE_KV ? shared_config_key(&walk->root)
                                    : bytes_of(walk->root.path, walk->root.len);
@@ -114,9 +114,10 @@ enum err shared_config_each_difference(struct table_txn *txn, struct bytes prefi
                                        shared_config_difference_fn *visit, void *context)
 {
     struct difference_visitor all = {txn, make_prefix_scan(TABLE_KV, prefix), visit, context};
-    TRY(table_each(txn, TABLE_KV, scan_key_prefix(&all.walk), visit_difference, &all));
+    TRY(table_each(txn, TABLE_KV, table_key_prefix_of_scan(&all.walk), visit_difference, &all));
     all.walk.table = TABLE_ZNODES;
-    return table_each(txn, TABLE_ZNODES, scan_key_prefix(&all.walk), visit_difference, &all);
+    return table_each(txn, TABLE_ZNODES, table_key_prefix_of_scan(&all.walk), visit_difference,
+                      &all);
 }
 
 /* ---- the row that stores a join's progress --------------------------------------------------- */
@@ -170,7 +171,7 @@ enum err shared_config_merge_clear(struct apply *a)
     return table_delete(a->txn, TABLE_SHARED, SHARED_CONFIG_JOIN_KEY);
 }
 
-enum err shared_config_merge_restore(struct apply *a, struct bytes row)
+enum err shared_config_merge_restore_progress(struct apply *a, struct bytes row)
 {
     struct initial_merge_progress join;
     return merge_progress_decode(row, &join) ? merge_progress_put(a, &join)
@@ -221,7 +222,7 @@ static enum err merge_table_rows(struct shared_config_apply_ctx *w, const struct
 {
     struct table_scan scan;
     enum err err =
-        table_scan_from(&scan, w->a->txn, walk->table, scan_key_prefix(walk), join->next);
+        table_scan_from(&scan, w->a->txn, walk->table, table_key_prefix_of_scan(walk), join->next);
     while (err == ERR_OK && !table_is_spent(left)) {
         struct shared_config_key_and_znode_path name;
         table_spend(left, 1, scan.key.len + scan.value.len);

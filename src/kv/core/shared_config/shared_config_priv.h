@@ -41,11 +41,11 @@ static inline bool shared_config_prefixes_overlap(struct bytes a, struct bytes b
 }
 
 /* Find the length of the prefix that contains `key`, or 0 if there is none.
- * shared_config_match_prefix_in searches `list`, and shared_config_match_prefix searches the shared
- * prefixes. */
-size_t shared_config_match_prefix_in(struct bytes list, struct bytes key);
-ERR_CHECKED enum err shared_config_match_prefix(struct table_txn *txn, struct bytes key,
-                                                size_t *ret_len);
+ * shared_config_prefix_len_in_list searches `list`, and shared_config_prefix_len_of_key searches
+ * the shared prefixes. */
+size_t shared_config_prefix_len_in_list(struct bytes list, struct bytes key);
+ERR_CHECKED enum err shared_config_prefix_len_of_key(struct table_txn *txn, struct bytes key,
+                                                     size_t *ret_len);
 /* True if the znode can be shown as a key: it is persistent or a container, and world-readable. */
 bool shared_config_znode_is_shareable(const struct tree_node *node);
 
@@ -86,8 +86,8 @@ ERR_CHECKED enum err shared_config_sync_to_key(struct shared_config_apply_ctx *w
                                                bool was_set);
 /* Writes all `items` to both views, or rejects the command. `items` must not be borrowed from the
  * transaction. The result value is the latest history version. */
-ERR_CHECKED enum err shared_config_write_items(struct shared_config_apply_ctx *w,
-                                               struct bytes items);
+ERR_CHECKED enum err shared_config_apply_key_writes(struct shared_config_apply_ctx *w,
+                                                    struct bytes items);
 
 /* ---- history, joins and releases ------------------------------------------------------------- */
 
@@ -123,10 +123,10 @@ bool shared_config_reader_find(struct bytes readers, struct bytes address,
 ERR_CHECKED enum err shared_config_release_apply(struct apply *a, uint16_t kind, struct reader *r);
 
 /* Each of these functions restores one row from a backup, or rejects the command. */
-ERR_CHECKED enum err shared_config_history_restore(struct apply *a, struct bytes key,
-                                                   struct bytes row);
-ERR_CHECKED enum err shared_config_merge_restore(struct apply *a, struct bytes row);
-ERR_CHECKED enum err shared_config_release_restore(struct apply *a, struct bytes prefix,
-                                                   struct bytes row);
+ERR_CHECKED enum err shared_config_history_restore_row(struct apply *a, struct bytes key,
+                                                       struct bytes row);
+ERR_CHECKED enum err shared_config_merge_restore_progress(struct apply *a, struct bytes row);
+ERR_CHECKED enum err shared_config_release_restore_row(struct apply *a, struct bytes prefix,
+                                                       struct bytes row);
 
 #endif

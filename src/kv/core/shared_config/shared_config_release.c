@@ -58,8 +58,8 @@ struct canary_release_update {
     struct buf keys;      /* the keys that change for those readers */
 };
 
-/* Starts editing the release row of `prefix`. Always call release_edit_end afterwards, even after
- * an error. */
+/* Starts editing the release row of `prefix`. Always call release_edit_free_buffers afterwards,
+ * even after an error. */
 static enum err release_edit_begin(struct canary_release_update *edit, struct apply *a,
                                    struct bytes prefix)
 {
@@ -78,7 +78,7 @@ static enum err release_edit_begin(struct canary_release_update *edit, struct ap
     return shared_config_release_decode(prefix, buf_bytes(&edit->old), &edit->release);
 }
 
-static enum err release_edit_end(struct canary_release_update *edit, enum err err)
+static enum err release_edit_free_buffers(struct canary_release_update *edit, enum err err)
 {
     buf_done(&edit->old);
     buf_done(&edit->readers);
@@ -253,7 +253,7 @@ enum err shared_config_release_overlaps(struct table_txn *txn, struct bytes pref
 
 /* Frees a slot for one more release, if necessary by deleting the oldest ended release. Rejects the
  * command if all releases are open. */
-static enum err free_release_slot(struct apply *a)
+static enum err evict_ended_release_if_full(struct apply *a)
 {
     struct existing_releases_summary scan = {.count = 0};
     struct shared_config_key_and_znode_path oldest;
@@ -296,7 +296,7 @@ static enum err check_released_keys(struct apply *a,
 {
     struct shared_config_key_write item;
     size_t prefix_len = 0;
-    TRY(shared_config_match_prefix(a->txn, release->prefix, &prefix_len));
+    TRY(shared_config_prefix_len_of_key(a->txn, release->prefix, &prefix_len));
     if (prefix_len == 0) {
         return apply_refuse_about(a, ERR_NOT_FOUND, "the path is not under a shared prefix",
                                   release->prefix);
@@ -334,7 +334,7 @@ static enum err validate_release(struct canary_release_update *edit,
     }
     TRY(check_released_keys(a, release));
     if (a->result->err == ERR_OK && edit->old.len == 0) {
-        return free_release_slot(a);
+        return evict_ended_release_if_full(a);
     }
     return ERR_OK;
 }
@@ -438,7 +438,7 @@ static enum err promote_release(struct canary_release_update *edit)
     struct shared_config_apply_ctx w;
     shared_config_update_begin(&w, edit->a, SHARED_CONFIG_BY_PROMOTE);
     shared_config_enable_undo(&w);
-    enum err err = shared_config_write_items(&w, edit->release.items);
+    enum err err = shared_config_apply_key_writes(&w, edit->release.items);
     if (err == ERR_OK && edit->a->result->err == ERR_OK) {
         err = end_release(edit, false);
     }
@@ -478,7 +478,7 @@ enum err shared_config_release_apply(struct apply *a, uint16_t kind, struct read
     if (err == ERR_OK) {
         err = dispatch_release_command(&edit, kind, r);
     }
-    return release_edit_end(&edit, err);
+    return release_edit_free_buffers(&edit, err);
 }
 
 /* ---- restoring from a backup ----------------------------------------------------------------- */
@@ -505,14 +505,14 @@ static enum err store_restored_release(struct canary_release_update *edit)
             append_reader(edit, &reader, true);
         }
     }
-    TRY(free_release_slot(edit->a));
+    TRY(evict_ended_release_if_full(edit->a));
     if (edit->a->result->err == ERR_OK) {
         return store_release(edit);
     }
     return ERR_OK;
 }
 
-enum err shared_config_release_restore(struct apply *a, struct bytes prefix, struct bytes row)
+enum err shared_config_release_restore_row(struct apply *a, struct bytes prefix, struct bytes row)
 {
     struct shared_config_canary_release release;
     struct canary_release_update edit;
@@ -525,5 +525,5 @@ enum err shared_config_release_restore(struct apply *a, struct bytes prefix, str
     if (err == ERR_OK) {
         err = store_restored_release(&edit);
     }
-    return release_edit_end(&edit, err);
+    return release_edit_free_buffers(&edit, err);
 }

@@ -76,8 +76,8 @@ static enum err apply_and_record_kv_command(struct shared_config_apply_ctx *w, s
 
 /* Writes or deletes a key, without changing the enclosing command's result value. `value` may be
  * borrowed from the transaction. */
-static enum err write_key(struct shared_config_apply_ctx *w, struct bytes key,
-                          const struct shared_config_value *value, bool *ret_changed)
+static enum err put_or_delete_key(struct shared_config_apply_ctx *w, struct bytes key,
+                                  const struct shared_config_value *value, bool *ret_changed)
 {
     const struct kv_put put = {.key = key, .value = value->data, .flags = value->flags};
     uint64_t result = w->a->result->value;
@@ -115,7 +115,7 @@ enum err shared_config_sync_to_key(struct shared_config_apply_ctx *w,
     TRY(err);
     value.exists = shown && (node.data.len > 0 || value.exists || was_set);
     value.data = shown ? node.data : NO_DATA;
-    return write_key(w, shared_config_key(name), &value, &changed);
+    return put_or_delete_key(w, shared_config_key(name), &value, &changed);
 }
 
 /* ---- znodes ---------------------------------------------------------------------------------- */
@@ -159,7 +159,7 @@ static enum err create_znode_with_parents(struct shared_config_apply_ctx *w, str
 static enum err delete_empty_ancestors(struct shared_config_apply_ctx *w, struct bytes path)
 {
     size_t prefix_len = 0;
-    enum err err = shared_config_match_prefix(w->a->txn, bytes_from(path, 1), &prefix_len);
+    enum err err = shared_config_prefix_len_of_key(w->a->txn, bytes_from(path, 1), &prefix_len);
     while (err == ERR_OK && w->refused == TREE_OK && tree_parent(path).len > prefix_len) {
         struct tree_node node;
         struct shared_config_value value = {0};
@@ -237,7 +237,7 @@ static enum err write_key_and_znode(struct shared_config_apply_ctx *w,
                                     const struct shared_config_value *value)
 {
     bool changed = false;
-    TRY(write_key(w, shared_config_key(name), value, &changed));
+    TRY(put_or_delete_key(w, shared_config_key(name), value, &changed));
     if (changed || value->exists) {
         return sync_znode_or_reject(w, name);
     }
@@ -255,7 +255,7 @@ static enum err apply_key_write(struct shared_config_apply_ctx *w,
         return apply_refuse_about(w->a, ERR_BAD_INPUT, "the name is not valid for a znode",
                                   item->key);
     }
-    TRY(shared_config_match_prefix(w->a->txn, item->key, &prefix_len));
+    TRY(shared_config_prefix_len_of_key(w->a->txn, item->key, &prefix_len));
     if (prefix_len == 0) {
         return apply_refuse_about(w->a, ERR_NOT_FOUND, "the key is not shared", item->key);
     }
@@ -268,7 +268,7 @@ static enum err apply_key_write(struct shared_config_apply_ctx *w,
     return write_key_and_znode(w, &name, &item->value);
 }
 
-enum err shared_config_write_items(struct shared_config_apply_ctx *w, struct bytes items)
+enum err shared_config_apply_key_writes(struct shared_config_apply_ctx *w, struct bytes items)
 {
     struct shared_config_history history;
     struct shared_config_key_write item;
@@ -328,7 +328,8 @@ static enum err collect_keys_to_delete(struct table_txn *txn, struct bytes subtr
 /* Deletes the collected keys from both views. Children go before their parents, which would
  * otherwise turn into folders first. A subtree too large for one atomic change is deleted in short
  * steps of KV_AT_ONCE keys. */
-static enum err delete_batch(struct shared_config_apply_ctx *w, const struct deletion_batch *batch)
+static enum err delete_collected_keys_and_znodes(struct shared_config_apply_ctx *w,
+                                                 const struct deletion_batch *batch)
 {
     struct bytes keys = buf_bytes(&batch->keys);
     uint32_t left = batch->more ? KV_AT_ONCE : SHARED_CONFIG_STEP_KEYS;
@@ -366,7 +367,7 @@ static enum err remove_subtree(struct apply *a, struct bytes subtree, uint16_t k
     }
     shared_config_update_begin(&w, a, SHARED_CONFIG_BY_CONSUL);
     shared_config_enable_undo(&w);
-    err = delete_batch(&w, &batch);
+    err = delete_collected_keys_and_znodes(&w, &batch);
     if (err == ERR_OK && a->result->err == ERR_OK && !batch.more) {
         err = kv_apply(a, kind, body);
     }
@@ -390,7 +391,7 @@ enum err shared_config_kv_apply(struct apply *a, uint16_t kind, struct bytes bod
     if (kind == KV_CMD_DELETE_TREE || kind == KV_CMD_REMOVE_TREE) {
         return remove_subtree(a, key, kind, body);
     }
-    TRY(shared_config_match_prefix(a->txn, key, &prefix_len));
+    TRY(shared_config_prefix_len_of_key(a->txn, key, &prefix_len));
     if (prefix_len == 0 || !shared_config_name_from_key(key, &name)) {
         return kv_apply(a, kind, body);
     }
@@ -418,7 +419,7 @@ static bool mirror_covers_path(const struct tree_twin *twin, struct bytes path)
 {
     const struct znode_to_key_mirror *keys =
         CONTAINER_OF_CONST(twin, struct znode_to_key_mirror, twin);
-    return shared_config_match_prefix_in(keys->prefixes, bytes_from(path, 1)) > 0;
+    return shared_config_prefix_len_in_list(keys->prefixes, bytes_from(path, 1)) > 0;
 }
 
 static enum err mirror_znode_change(struct tree_twin *twin, enum tree_event event,

@@ -309,7 +309,7 @@ static void propose_values(const struct web_ask *request, uint16_t kind)
         web_propose(request, kind, shared_config_release_encode(&release, &body), &body);
     } else {
         struct web_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
-        err = shared_config_change_encode(SHARED_CONFIG_BY_SET, release.items, &body);
+        err = shared_config_key_writes_encode(SHARED_CONFIG_BY_SET, release.items, &body);
         if (write != NULL) {
             write->done = api_answer_version;
             web_write_start(write, err, kind, buf_bytes(&body));

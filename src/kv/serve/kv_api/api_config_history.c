@@ -341,8 +341,8 @@ static enum err build_rollback_command(struct api_config_task *task, struct tabl
     if (err == ERR_OK && plan.taken > 0) {
         task->kind = SHARED_CONFIG_CMD_CHANGE;
         task->write_result = write_version_field;
-        err = shared_config_change_encode(SHARED_CONFIG_BY_ROLLBACK, buf_bytes(&plan.items),
-                                          &task->command);
+        err = shared_config_key_writes_encode(SHARED_CONFIG_BY_ROLLBACK, buf_bytes(&plan.items),
+                                              &task->command);
     }
     buf_done(&plan.items);
     return err;

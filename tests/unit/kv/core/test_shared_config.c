@@ -86,8 +86,9 @@ static enum err write_all(struct world *w, const char *prefix, const char *label
     struct shared_config_canary_release release = {.prefix = str(prefix),
                                                    .items = buf_bytes(&items)};
     release.label = str(label != NULL ? label : "");
-    OK(label != NULL ? shared_config_release_encode(&release, &w->body)
-                     : shared_config_change_encode(SHARED_CONFIG_BY_SET, release.items, &w->body));
+    OK(label != NULL
+           ? shared_config_release_encode(&release, &w->body)
+           : shared_config_key_writes_encode(SHARED_CONFIG_BY_SET, release.items, &w->body));
     buf_done(&items);
     return world_run(w, label != NULL ? SHARED_CONFIG_CMD_RELEASE : SHARED_CONFIG_CMD_CHANGE);
 }
