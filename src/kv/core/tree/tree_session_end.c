@@ -368,8 +368,8 @@ enum err work_bury(struct tree_work *w, struct bytes path, uint64_t session, siz
     return quota_count(w, path, -1, -(int64_t)bytes);
 }
 
-static enum err delete_leftover_rows(struct tree_work *w, uint64_t session,
-                                     struct table_allowance *left)
+static enum err delete_ended_session_rows(struct tree_work *w, uint64_t session,
+                                          struct table_allowance *left)
 {
     TREE_TEXT(prefix);
     struct table_scan scan;
@@ -417,7 +417,7 @@ enum err tree_gc_step(struct apply *a, struct table_allowance *left)
     while (err == ERR_OK && !table_is_spent(left)) {
         err = find_first_ended_session(a->txn, &session);
         if (err == ERR_OK) {
-            err = delete_leftover_rows(&w, session, left);
+            err = delete_ended_session_rows(&w, session, left);
         }
     }
     if (err == ERR_NOT_FOUND) {
