@@ -333,7 +333,7 @@ static enum err build_rollback_command(struct api_config_task *task, struct tabl
     }
     const struct web_change change = {.kind = WEB_CHANGE_ITEMS, .value = buf_bytes(&plan.items)};
     if (err == ERR_OK) {
-        err = web_check_instance_acls_in(txn, &task->base.ask, &change, &task->base.note);
+        err = web_check_instance_acls_in_txn(txn, &task->base.ask, &change, &task->base.note);
     }
     json_out_field_u64(&task->out, "to", version);
     write_net_changes(&task->out, past);

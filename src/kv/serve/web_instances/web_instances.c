@@ -11,8 +11,8 @@ struct instance_acl_check_context {
     struct err_note *note;
 };
 
-enum err web_check_instance_acls_in(struct table_txn *txn, const struct web_ask *request,
-                                    const struct web_change *change, struct err_note *note)
+enum err web_check_instance_acls_in_txn(struct table_txn *txn, const struct web_ask *request,
+                                        const struct web_change *change, struct err_note *note)
 {
     if (!web_asks(request)) {
         return ERR_OK;
@@ -24,10 +24,10 @@ enum err web_check_instance_acls_in(struct table_txn *txn, const struct web_ask 
                : ERR_DENIED;
 }
 
-static enum err check_instance_acls_in_txn(void *context, struct table_txn *txn)
+static enum err on_instance_acl_check_txn(void *context, struct table_txn *txn)
 {
     const struct instance_acl_check_context *check = context;
-    return web_check_instance_acls_in(txn, check->request, check->change, check->note);
+    return web_check_instance_acls_in_txn(txn, check->request, check->change, check->note);
 }
 
 enum err web_check_instance_acls(const struct web_ask *request, const struct web_change *change,
@@ -35,7 +35,7 @@ enum err web_check_instance_acls(const struct web_ask *request, const struct web
 {
     struct instance_acl_check_context check = {request, change, note};
     return web_asks(request)
-               ? node_peek(request->frontend->web->edge, 0, check_instance_acls_in_txn, &check)
+               ? node_peek(request->frontend->web->edge, 0, on_instance_acl_check_txn, &check)
                : ERR_OK;
 }
 

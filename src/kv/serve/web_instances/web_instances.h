@@ -30,10 +30,10 @@ ERR_CHECKED enum err web_check_instance_acls(const struct web_ask *request,
                                              const struct web_change *change,
                                              struct err_note *note);
 /* Like web_check_instance_acls, but uses the caller's transaction on the replicated state. */
-ERR_CHECKED enum err web_check_instance_acls_in(struct table_txn *txn,
-                                                const struct web_ask *request,
-                                                const struct web_change *change,
-                                                struct err_note *note);
+ERR_CHECKED enum err web_check_instance_acls_in_txn(struct table_txn *txn,
+                                                    const struct web_ask *request,
+                                                    const struct web_change *change,
+                                                    struct err_note *note);
 /* Like web_check_instance_acls, but rejects the request and returns true if the check fails. */
 bool web_refuse_instances(const struct web_ask *request, const struct web_change *change);
 
