@@ -291,7 +291,7 @@ static struct bytes decrypt_input(struct conn_tls_state *state, struct bytes wir
 
 /* Encrypts what can be sent, and starts or stops receiving from TCP as needed. Call this after any
  * change of state. */
-static void update_io_state(struct conn_tls_state *state)
+static void flush_sends_and_update_recv(struct conn_tls_state *state)
 {
     struct tcp_conn *tcp = &state->conn->tcp;
     if (tcp_is_closing(tcp)) {
@@ -319,10 +319,10 @@ static void on_ciphertext_received(struct tcp_conn *tcp, enum err err, struct by
         }
         state->delivering = false;
     }
-    update_io_state(state);
+    flush_sends_and_update_recv(state);
 }
 
-static void run_deferred_callbacks(struct loop_call *call)
+static void run_deferred_io(struct loop_call *call)
 {
     struct conn_tls_state *state = CONTAINER_OF(call, struct conn_tls_state, deferred);
     complete_sends(&state->refused, state->send_err == ERR_OK ? ERR_CLOSED : state->send_err);
@@ -334,13 +334,13 @@ static void run_deferred_callbacks(struct loop_call *call)
         }
     }
     report_end_of_stream(state);
-    update_io_state(state);
+    flush_sends_and_update_recv(state);
 }
 
-static void schedule_callbacks(struct conn_tls_state *state)
+static void schedule_deferred_io(struct conn_tls_state *state)
 {
     if (!conn_is_closing(state->conn)) {
-        loop_defer(state->conn->tcp.loop, &state->deferred, run_deferred_callbacks);
+        loop_defer(state->conn->tcp.loop, &state->deferred, run_deferred_io);
     }
 }
 
@@ -379,14 +379,14 @@ static void start_handshake(struct conn_tls_state *state)
     if (tls_waits(state->tls)) {
         loop_timer_after(loop, &state->retry, HANDSHAKE_RETRY_DELAY, on_handshake_retry);
     }
-    update_io_state(state);
+    flush_sends_and_update_recv(state);
 }
 
 static void on_handshake_retry(struct loop_timer *timer)
 {
     struct conn_tls_state *state = CONTAINER_OF(timer, struct conn_tls_state, retry);
     start_handshake(state);
-    schedule_callbacks(state); /* process data that arrived before the handshake could start */
+    schedule_deferred_io(state); /* process data that arrived before the handshake could start */
 }
 
 void conn_tls_upgrade(struct conn *conn, struct tls *tls, struct bytes rest)
@@ -398,9 +398,9 @@ void conn_tls_upgrade(struct conn *conn, struct tls *tls, struct bytes rest)
     if (rest.len == 0) {
         start_handshake(state);
     } else {
-        update_io_state(state);
+        flush_sends_and_update_recv(state);
     }
-    schedule_callbacks(state);
+    schedule_deferred_io(state);
 }
 
 static void on_tcp_connected(struct tcp_conn *tcp, enum err err)
@@ -427,7 +427,7 @@ void conn_tls_connect(struct conn *conn, struct loop *loop, const struct net_add
 void conn_tls_recv_start(struct conn *conn)
 {
     conn->tls_state->recv_on = true;
-    schedule_callbacks(conn->tls_state);
+    schedule_deferred_io(conn->tls_state);
 }
 
 void conn_tls_recv_stop(struct conn *conn)
@@ -450,7 +450,7 @@ void conn_tls_send(struct conn *conn, struct tcp_send_req *req)
     struct conn_tls_state *state = conn->tls_state;
     if (state->shut || state->send_err != ERR_OK) {
         list_push_back(&state->refused, &req->link);
-        schedule_callbacks(state);
+        schedule_deferred_io(state);
         return;
     }
     list_push_back(&state->waiting, &req->link);
