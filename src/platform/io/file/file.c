@@ -8,7 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
-static enum err report_errno(int cause, struct err_note *note)
+static enum err set_note_from_errno(int cause, struct err_note *note)
 {
     return err_note_set(note, err_from_errno(cause), "%s", strerrordesc_np(cause));
 }
@@ -21,7 +21,7 @@ enum err file_read_fd(int fd, struct buf *to, struct err_note *note)
         bool full = buf_reserve(to, 1) != ERR_OK;
         got = full ? read(fd, &one_more, 1) : read(fd, to->data + to->len, to->cap - to->len);
         if (got < 0 && errno != EINTR) {
-            return report_errno(errno, note);
+            return set_note_from_errno(errno, note);
         }
         if (got > 0 && full) {
             return err_note_set(note, ERR_FULL, "longer than %zu bytes", to->max);
@@ -35,7 +35,7 @@ enum err file_read(const char *path, struct buf *to, struct err_note *note)
 {
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return report_errno(errno, note);
+        return set_note_from_errno(errno, note);
     }
     enum err err = file_read_fd(fd, to, note);
     (void)close(fd);
