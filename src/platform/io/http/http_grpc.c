@@ -100,7 +100,8 @@ static ssize_t supply_response_to_nghttp2(nghttp2_session *session, int32_t id, 
 }
 
 /* Ends a call with `status`. `content` is the response message, or the text of a failure. */
-static void finish_call(struct http_grpc_call *call, enum grpc_status status, struct bytes content)
+static void respond_to_call(struct http_grpc_call *call, enum grpc_status status,
+                            struct bytes content)
 {
     uint8_t scratch[3 * STATUS_TEXT_MAX];
     struct buf text = {scratch, 0, sizeof(scratch), sizeof(scratch)};
@@ -131,12 +132,13 @@ void http_grpc_respond(struct http_exchange *exchange, const struct http_answer 
     const enum grpc_status status = answer->status == 200   ? GRPC_OK
                                     : answer->status == 429 ? GRPC_UNAVAILABLE
                                                             : grpc_status_from_http(answer->status);
-    finish_call(exchange->call, status, answer->body);
+    respond_to_call(exchange->call, status, answer->body);
 }
 
 void http_grpc_cancel(struct http_exchange *exchange)
 {
-    finish_call(exchange->call, GRPC_UNAVAILABLE, BYTES_LITERAL("the call was canceled: retry it"));
+    respond_to_call(exchange->call, GRPC_UNAVAILABLE,
+                    BYTES_LITERAL("the call was canceled: retry it"));
 }
 
 static void free_call(struct http_grpc_call *call)
@@ -268,12 +270,14 @@ static void dispatch_call(struct http_grpc_call *call)
     struct buf *head = &exchange->head_bytes;
     CHECK_OK(buf_append(head, BYTES_LITERAL("\r\n")));
     if (http1_head_parse(exchange->head, head->data, head->len) != ERR_OK) {
-        finish_call(call, GRPC_INVALID_ARGUMENT, BYTES_LITERAL("the call's metadata is malformed"));
+        respond_to_call(call, GRPC_INVALID_ARGUMENT,
+                        BYTES_LITERAL("the call's metadata is malformed"));
         return;
     }
     http_request_fill(exchange);
     if (!bytes_has_prefix(request->path, server->grpc_prefix)) {
-        finish_call(call, GRPC_UNIMPLEMENTED, BYTES_LITERAL("this port has no such gRPC service"));
+        respond_to_call(call, GRPC_UNIMPLEMENTED,
+                        BYTES_LITERAL("this port has no such gRPC service"));
         return;
     }
     request->is_grpc = request->in_pieces = exchange->handed_out = true;
@@ -282,7 +286,7 @@ static void dispatch_call(struct http_grpc_call *call)
     server->on_request(request);
 }
 
-static void advance_call(struct http_grpc_call *call)
+static void dispatch_call_and_deliver_body(struct http_grpc_call *call)
 {
     if (call->has_head && call->exchange != NULL && !call->exchange->handed_out) {
         dispatch_call(call);
@@ -334,7 +338,7 @@ bool http_grpc_work(struct http_grpc_session *grpc)
 {
     nghttp2_session *session = grpc->session;
     LIST_FOREACH_ENTRY (struct http_grpc_call, call, &grpc->calls, link) {
-        advance_call(call);
+        dispatch_call_and_deliver_body(call);
     }
     if (grpc->conn->draining && !grpc->sent_goaway) {
         const int32_t last = nghttp2_session_get_last_proc_stream_id(session);
