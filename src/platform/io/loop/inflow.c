@@ -113,7 +113,7 @@ static void request_reservation(struct request_memory_budget *budget, struct inf
     }
 }
 
-static void credit_received_bytes(struct inflow *flow, size_t received)
+static void extend_min_rate_deadline(struct inflow *flow, size_t received)
 {
     clk_ns now = loop_now(flow->loop);
     if (flow->fast_until + INFLOW_GRACE < now) {
@@ -149,7 +149,7 @@ void inflow_update(struct inflow *flow, size_t held, size_t size)
     }
     flow->held = held;
     held_bytes += received;
-    credit_received_bytes(flow, received);
+    extend_min_rate_deadline(flow, received);
     if (flow->reserved == 0) {
         budget->unreserved_bytes += received;
         if (held > INFLOW_SMALL_BYTES && size > held && !inflow_waits(flow)) {

@@ -196,7 +196,7 @@ static void on_udp_flush(struct loop_call *call)
     udp_flush(CONTAINER_OF(call, struct udp_socket, flush));
 }
 
-static uint8_t *next_send_buffer(const struct udp_batch_buffers *b)
+static uint8_t *free_send_space_start(const struct udp_batch_buffers *b)
 {
     return b->bytes + b->size * b->recv_max + b->out_len;
 }
@@ -208,7 +208,7 @@ uint8_t *udp_reserve_send(struct udp_socket *socket, size_t max)
     if (b->out_count == b->size || max > b->out_max - b->out_len) {
         udp_flush(socket);
     }
-    return next_send_buffer(b);
+    return free_send_space_start(b);
 }
 
 void udp_send(struct udp_socket *socket, const struct udp_peer_and_local_address *path, size_t len)
@@ -216,7 +216,7 @@ void udp_send(struct udp_socket *socket, const struct udp_peer_and_local_address
     struct udp_batch_buffers *b = socket->batches;
     CHECK(b->out_count < b->size && len <= b->out_max - b->out_len);
     struct udp_message_slot *slot = &b->slots[b->size + b->out_count++];
-    slot->iov = (struct iovec){next_send_buffer(b), len};
+    slot->iov = (struct iovec){free_send_space_start(b), len};
     slot->path = path != NULL ? *path : (struct udp_peer_and_local_address){.peer = {.len = 0}};
     b->out_len += len;
     loop_defer(socket->loop, &socket->flush, on_udp_flush);
