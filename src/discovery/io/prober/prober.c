@@ -147,7 +147,7 @@ static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
     }
     clk_ns valid = found->ttl < LOOKUP_VALID ? found->ttl : LOOKUP_VALID;
     struct net_addr addrs[RESOLVER_TRIED_MAX];
-    set_probe_addrs(probe, addrs, resolver_order_addrs(found, probe->port, addrs));
+    set_probe_addrs(probe, addrs, resolver_interleave_addr_families(found, probe->port, addrs));
     probe->known_until = loop_now(probe->prober->loop) + valid;
     probe_current_address(probe);
 }

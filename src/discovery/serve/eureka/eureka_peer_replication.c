@@ -308,7 +308,7 @@ static void on_peer_resolved(struct resolver_lookup *lookup, enum err err,
 {
     struct replication_peer *peer = CONTAINER_OF(lookup, struct replication_peer, lookup);
     if (err == ERR_OK) {
-        send_batch(peer, resolver_order_addrs(found, peer->server.port, peer->addrs));
+        send_batch(peer, resolver_interleave_addr_families(found, peer->server.port, peer->addrs));
     } else {
         end_batch(peer, "the host name did not resolve");
     }

@@ -32,8 +32,8 @@ static int start_connect_attempt(const struct net_addr *addr)
 
 /* Checks the poll results and closes the attempts that have failed. Returns true and sets
  * *ret_index if an attempt has connected. */
-static bool check_connect_attempts(struct pollfd *attempts, size_t count, size_t *pending,
-                                   size_t *ret_index)
+static bool find_connected_and_close_failed(struct pollfd *attempts, size_t count, size_t *pending,
+                                            size_t *ret_index)
 {
     for (size_t i = 0; i < count; i++) {
         if (attempts[i].fd < 0 || attempts[i].revents == 0) {
@@ -66,7 +66,7 @@ static size_t find_first_reachable(const struct reach *reach, clk_ns timeout)
         }
         if (pending > 0 && poll(attempts, started, ATTEMPT_DELAY_MS) <= 0) {
             waited += CLK_MS(ATTEMPT_DELAY_MS);
-        } else if (check_connect_attempts(attempts, started, &pending, &index)) {
+        } else if (find_connected_and_close_failed(attempts, started, &pending, &index)) {
             break;
         }
     }

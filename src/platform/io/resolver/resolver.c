@@ -83,7 +83,7 @@ static struct resolver_socket *find_socket(const struct resolver *resolver, int 
     return NULL;
 }
 
-static void drop_socket(struct resolver_socket *sock)
+static void close_and_free_socket(struct resolver_socket *sock)
 {
     struct resolver *resolver = sock->resolver;
     list_remove(&sock->link);
@@ -109,7 +109,7 @@ static void on_socket_readable(struct loop_watch *watch, enum err err)
     if (err != ERR_OK) {
         sock->watched = false;
         if (err == ERR_CANCELED) {
-            drop_socket(sock);
+            close_and_free_socket(sock);
         }
         return; /* if the watch failed, the timer drives c-ares, which later closes the socket */
     }
@@ -134,7 +134,7 @@ static ares_socket_t open_socket(int domain, int type, int protocol, void *self)
     return fd;
 }
 
-static int close_socket(ares_socket_t fd, void *self)
+static int on_ares_close_socket(ares_socket_t fd, void *self)
 {
     struct resolver_socket *sock = find_socket(self, fd);
     CHECK(sock != NULL);
@@ -142,7 +142,7 @@ static int close_socket(ares_socket_t fd, void *self)
     if (sock->watched) {
         loop_watch_stop(&sock->watch);
     } else {
-        drop_socket(sock);
+        close_and_free_socket(sock);
     }
     return 0;
 }
@@ -185,7 +185,7 @@ static ares_ssize_t send_to_socket(ares_socket_t fd, const struct iovec *pieces,
 }
 
 static const struct ares_socket_functions SOCKETS = {.asocket = open_socket,
-                                                     .aclose = close_socket,
+                                                     .aclose = on_ares_close_socket,
                                                      .aconnect = connect_socket,
                                                      .arecvfrom = receive_from_socket,
                                                      .asendv = send_to_socket};
@@ -261,8 +261,8 @@ static size_t collect_addrs(struct resolver_query *query, const struct ares_addr
     return distinct;
 }
 
-size_t resolver_order_addrs(const struct resolver_result *found, uint16_t port,
-                            struct net_addr ret_addrs[RESOLVER_TRIED_MAX])
+size_t resolver_interleave_addr_families(const struct resolver_result *found, uint16_t port,
+                                         struct net_addr ret_addrs[RESOLVER_TRIED_MAX])
 {
     size_t count = 0;
     for (size_t i = 0; i < RESOLVER_TRIED_MAX; i++) {

@@ -37,8 +37,8 @@ struct resolver_result {
 
 /* Fills `ret_addrs` with the addresses of both families, with the given port, in the order in which
  * to try them: the families alternate (RFC 8305 section 4). Returns the count. */
-size_t resolver_order_addrs(const struct resolver_result *found, uint16_t port,
-                            struct net_addr ret_addrs[RESOLVER_TRIED_MAX]);
+size_t resolver_interleave_addr_families(const struct resolver_result *found, uint16_t port,
+                                         struct net_addr ret_addrs[RESOLVER_TRIED_MAX]);
 
 /* The caller's handle of one lookup. Zero-initialize it before its first use. */
 struct resolver_lookup {

@@ -23,7 +23,8 @@ static void on_resolved(struct resolver_lookup *lookup, enum err err,
     struct blocking_lookup *resolving = CONTAINER_OF(lookup, struct blocking_lookup, lookup);
     resolving->answered = true;
     resolving->count =
-        err == ERR_OK ? resolver_order_addrs(found, resolving->port, resolving->addrs) : 0;
+        err == ERR_OK ? resolver_interleave_addr_families(found, resolving->port, resolving->addrs)
+                      : 0;
 }
 
 static void on_resolver_closed(void *self)

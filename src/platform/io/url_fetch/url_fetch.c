@@ -218,8 +218,8 @@ static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
     struct fetch_operation *operation = CONTAINER_OF(lookup, struct fetch_operation, lookup);
     struct err_note note = {.text = "the server's name does not resolve"};
     if (err == ERR_OK) {
-        start_http_request(operation,
-                           resolver_order_addrs(found, operation->port, operation->addrs));
+        start_http_request(
+            operation, resolver_interleave_addr_families(found, operation->port, operation->addrs));
     } else {
         finish_fetch(operation, err, bytes_of(NULL, 0), &note);
     }

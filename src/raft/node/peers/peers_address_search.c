@@ -162,7 +162,7 @@ static void on_seed_resolved(struct resolver_lookup *lookup, enum err err,
     }
     seed->resolving = false;
     seed->failed = err != ERR_OK;
-    size_t count = err == ERR_OK ? resolver_order_addrs(found, 0, addrs) : 0;
+    size_t count = err == ERR_OK ? resolver_interleave_addr_families(found, 0, addrs) : 0;
     for (size_t i = 0; i < count; i++) {
         probe_seed_address(seed, &addrs[i]);
     }
