@@ -319,7 +319,7 @@ static int upload_certificate_for_all_hosts(const struct cli_work *work, struct 
     for (size_t i = 0; code == CLIENT_OK && tls_identity_dns_name(identity, i).len > 0; i++) {
         code = upload_certificate_for_host(work, tls_identity_dns_name(identity, i), pem);
     }
-    tls_identity_free(identity);
+    tls_identity_unref(identity);
     return code;
 }
 

@@ -63,7 +63,7 @@ void gateway_hosts_free(struct gateway_tls_hosts *hosts)
     for (struct map_node *node = map_next(&hosts->map, NULL); node != NULL;) {
         struct gateway_tls_host *host = CONTAINER_OF(node, struct gateway_tls_host, by_name);
         node = map_next(&hosts->map, node);
-        tls_identity_free(host->identity);
+        tls_identity_unref(host->identity);
         mem_free(host);
     }
     map_done(&hosts->map);

@@ -184,7 +184,7 @@ static enum err validate_and_encode_upload(const struct web_ask *request, struct
     if (err == ERR_OK) {
         err = encode_certificate_put(request, name, identity, command, note);
     }
-    tls_identity_free(identity);
+    tls_identity_unref(identity);
     return err;
 }
 

@@ -122,7 +122,7 @@ enum err tls_identity_parse(struct bytes chain, struct bytes key,
     fault = fault == NULL ? parse_private_key(identity, key) : fault;
     ERR_clear_error();
     if (fault != NULL) {
-        tls_identity_free(identity);
+        tls_identity_unref(identity);
         return err_note_set(note, ERR_BAD_INPUT, "%s", fault);
     }
     *ret_identity = identity;
@@ -135,7 +135,7 @@ struct tls_identity *tls_identity_ref(struct tls_identity *identity)
     return identity;
 }
 
-void tls_identity_free(struct tls_identity *identity)
+void tls_identity_unref(struct tls_identity *identity)
 {
     if (identity != NULL && atomic_fetch_sub(&identity->refs, 1) == 1) {
         X509_free(identity->leaf);

@@ -18,7 +18,7 @@ ERR_CHECKED enum err tls_identity_parse(struct bytes chain, struct bytes key,
 /* Takes another reference, and returns `identity`. */
 struct tls_identity *tls_identity_ref(struct tls_identity *identity);
 /* Drops a reference. Accepts NULL. */
-void tls_identity_free(struct tls_identity *identity);
+void tls_identity_unref(struct tls_identity *identity);
 
 /* The validity period of the leaf certificate, in milliseconds since the Unix epoch. */
 clk_ms tls_identity_not_before(const struct tls_identity *identity);
