@@ -104,7 +104,7 @@ static void on_http_client_closed(struct http_client *client)
     }
 }
 
-static void close_if_idle(struct url_fetcher *fetcher)
+static void continue_close_if_idle(struct url_fetcher *fetcher)
 {
     if (fetcher->on_closed != NULL && fetcher->in_flight == 0) {
         http_client_close(&fetcher->client, on_http_client_closed);
@@ -115,7 +115,7 @@ void url_fetcher_close(struct url_fetcher *fetcher, void (*on_closed)(void *self
 {
     fetcher->on_closed = on_closed;
     fetcher->on_closed_self = self;
-    close_if_idle(fetcher);
+    continue_close_if_idle(fetcher);
 }
 
 /* ---- running a request ----------------------------------------------------------------------- */
@@ -131,7 +131,7 @@ static void finish_fetch(struct fetch_operation *operation, enum err err, struct
     buf_done(&operation->texts);
     mem_free(operation);
     fetcher->in_flight--;
-    close_if_idle(fetcher);
+    continue_close_if_idle(fetcher);
 }
 
 void url_fetch_cancel(struct url_fetch *handle)
