@@ -128,7 +128,7 @@ static void send_control_frame(struct loki_tail_connection *tail, enum websocket
 {
     uint8_t frame[WEBSOCKET_CONTROL_FRAME_MAX];
     enum err err =
-        http_respond_write(tail->op.request, websocket_control_frame(opcode, payload, frame));
+        http_respond_write(tail->op.request, websocket_build_control_frame(opcode, payload, frame));
     (void)err;
 }
 

@@ -117,8 +117,8 @@ size_t websocket_write_head(enum websocket_opcode opcode, uint64_t len,
     return 2 + count;
 }
 
-struct bytes websocket_control_frame(enum websocket_opcode opcode, struct bytes payload,
-                                     uint8_t buffer[WEBSOCKET_CONTROL_FRAME_MAX])
+struct bytes websocket_build_control_frame(enum websocket_opcode opcode, struct bytes payload,
+                                           uint8_t buffer[WEBSOCKET_CONTROL_FRAME_MAX])
 {
     CHECK(payload.len <= WEBSOCKET_CONTROL_MAX);
     size_t len = websocket_write_head(opcode, payload.len, buffer);

@@ -62,7 +62,7 @@ ERR_CHECKED enum err websocket_read(struct websocket_reader *reader, struct byte
 size_t websocket_write_head(enum websocket_opcode opcode, uint64_t len,
                             uint8_t head[WEBSOCKET_HEAD_MAX]);
 /* Builds a complete control frame in `buffer`, and returns the frame. */
-struct bytes websocket_control_frame(enum websocket_opcode opcode, struct bytes payload,
-                                     uint8_t buffer[WEBSOCKET_CONTROL_FRAME_MAX]);
+struct bytes websocket_build_control_frame(enum websocket_opcode opcode, struct bytes payload,
+                                           uint8_t buffer[WEBSOCKET_CONTROL_FRAME_MAX]);
 
 #endif

@@ -102,7 +102,7 @@ static void send_control_frame(struct nats_conn *conn, enum websocket_opcode opc
                                struct bytes payload)
 {
     uint8_t frame[WEBSOCKET_CONTROL_FRAME_MAX];
-    nats_send_without_ws_framing(conn, websocket_control_frame(opcode, payload, frame));
+    nats_send_without_ws_framing(conn, websocket_build_control_frame(opcode, payload, frame));
 }
 
 enum nats_close_reason nats_websocket_decode_frames(struct nats_conn *conn, struct bytes data,
