@@ -136,7 +136,8 @@ void sim_clock_turn(struct sim_node *node)
     }
     check_cluster_time(node);
     buf_clear(&clock->file);
-    CHECK(clocks_save(clock->clocks, read_machine_clocks(node), &clock->file) == ERR_OK);
+    CHECK(clocks_encode_state_file(clock->clocks, read_machine_clocks(node), &clock->file) ==
+          ERR_OK);
     clock->file_directory = node->directories;
 }
 
@@ -171,8 +172,8 @@ void sim_clock_start(struct sim_node *node)
     }
     clocks_init(clock->clocks, node->id, clock->boots + 1, read_machine_clocks(node));
     if (clock->file.len > 0 && clock->file_directory == node->directories) {
-        CHECK(clocks_load(clock->clocks, read_machine_clocks(node), buf_bytes(&clock->file)) ==
-              ERR_OK);
+        CHECK(clocks_restore_from_state_file(clock->clocks, read_machine_clocks(node),
+                                             buf_bytes(&clock->file)) == ERR_OK);
     }
     clocks_update(clock->clocks, read_machine_clocks(node));
     clock->tick_at = 0;

@@ -112,7 +112,8 @@ static void on_clock_saved(struct job *job)
 static bool encode_clock_file(struct cluster_clock *self, struct clocks_uptime_and_wall_time now)
 {
     buf_clear(&self->file);
-    return self->clocks.is_confirmed && clocks_save(&self->clocks, now, &self->file) == ERR_OK;
+    return self->clocks.is_confirmed &&
+           clocks_encode_state_file(&self->clocks, now, &self->file) == ERR_OK;
 }
 
 /* Saves the `clock` file periodically, and also whenever a clock has stepped. After a reboot, a
@@ -153,7 +154,8 @@ static void load_clock_file(struct cluster_clock *self, struct clocks_uptime_and
 {
     struct err_note note = {{0}};
     enum err err = disk_read_all(self->disk, CLOCK_FILE, &self->file, &note);
-    if (err == ERR_OK && clocks_load(&self->clocks, now, buf_bytes(&self->file)) != ERR_OK) {
+    if (err == ERR_OK &&
+        clocks_restore_from_state_file(&self->clocks, now, buf_bytes(&self->file)) != ERR_OK) {
         err = err_note_set(&note, ERR_CORRUPT, "the file " CLOCK_FILE " is corrupt");
     }
     self->is_from_file = err == ERR_OK;
@@ -318,7 +320,7 @@ void cluster_clock_start(struct cluster_clock *self, const struct cluster_clock_
     if (!self->is_from_file &&
         store_look(self->env.store, META_GROUP, clocks_offset_read, &offset_ms) == ERR_OK) {
         mutex_lock(&self->lock);
-        clocks_assume_offset(&self->clocks, offset_ms);
+        clocks_set_initial_wall_offset(&self->clocks, offset_ms);
         mutex_unlock(&self->lock);
         self->reported_offset_ms = offset_ms;
     }

@@ -193,7 +193,7 @@ static void sync_to_median_time(struct cluster_clock_sync *clocks, int64_t elaps
 
 /* ---- wall time ------------------------------------------------------------------------------- */
 
-static void update_wall_time(struct cluster_clock_sync *clocks)
+static void update_wall_time_from_voter_median(struct cluster_clock_sync *clocks)
 {
     const int64_t own = clocks->nodes[clocks->self].wall_base;
     struct sorted_node_clock_offsets walls = {0};
@@ -242,7 +242,7 @@ void clocks_init(struct cluster_clock_sync *clocks, uint32_t self, uint64_t boot
     sample_own_clocks(clocks, now);
 }
 
-void clocks_assume_offset(struct cluster_clock_sync *clocks, int64_t offset_ms)
+void clocks_set_initial_wall_offset(struct cluster_clock_sync *clocks, int64_t offset_ms)
 {
     CHECK(!clocks->is_confirmed);
     clocks->estimate_shift_us = -offset_ms * US_PER_MS;
@@ -260,7 +260,7 @@ void clocks_update(struct cluster_clock_sync *clocks, struct clocks_uptime_and_w
     if (!was_confirmed) {
         confirm_cluster_time(clocks, now);
     }
-    update_wall_time(clocks);
+    update_wall_time_from_voter_median(clocks);
     if (was_confirmed) {
         sync_to_median_time(clocks, now.uptime_us - clocks->updated_us);
     }

@@ -95,7 +95,7 @@ struct cluster_clock_sync {
 void clocks_init(struct cluster_clock_sync *clocks, uint32_t self, uint64_t boot_id,
                  struct clocks_uptime_and_wall_time now);
 /* For a node without a saved file: cluster time is estimated as the wall clock minus the offset. */
-void clocks_assume_offset(struct cluster_clock_sync *clocks, int64_t offset_ms);
+void clocks_set_initial_wall_offset(struct cluster_clock_sync *clocks, int64_t offset_ms);
 /* Combines the machine's clocks with the peers' newest samples. */
 void clocks_update(struct cluster_clock_sync *clocks, struct clocks_uptime_and_wall_time now);
 /* Forgets the samples of a peer whose connection has ended. */
@@ -136,12 +136,14 @@ ERR_CHECKED enum err clocks_handle_message(struct cluster_clock_sync *clocks,
 
 /* Encodes the clocks for the file `clock`. The clocks must be confirmed. ERR_FULL if the buffer is
  * full. */
-ERR_CHECKED enum err clocks_save(const struct cluster_clock_sync *clocks,
-                                 struct clocks_uptime_and_wall_time now, struct buf *to);
+ERR_CHECKED enum err clocks_encode_state_file(const struct cluster_clock_sync *clocks,
+                                              struct clocks_uptime_and_wall_time now,
+                                              struct buf *to);
 /* Restores the clocks from a saved file. Call it directly after clocks_init. On ERR_CORRUPT nothing
  * was changed. */
-ERR_CHECKED enum err clocks_load(struct cluster_clock_sync *clocks,
-                                 struct clocks_uptime_and_wall_time now, struct bytes file);
+ERR_CHECKED enum err clocks_restore_from_state_file(struct cluster_clock_sync *clocks,
+                                                    struct clocks_uptime_and_wall_time now,
+                                                    struct bytes file);
 
 /* ---- the offset in the replicated state (clocks_offset.c) ------------------------------------ */
 

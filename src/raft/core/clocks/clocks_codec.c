@@ -84,8 +84,8 @@ enum err clocks_handle_message(struct cluster_clock_sync *clocks,
 
 /* ---- the file -------------------------------------------------------------------------------- */
 
-enum err clocks_save(const struct cluster_clock_sync *clocks,
-                     struct clocks_uptime_and_wall_time now, struct buf *to)
+enum err clocks_encode_state_file(const struct cluster_clock_sync *clocks,
+                                  struct clocks_uptime_and_wall_time now, struct buf *to)
 {
     CHECK(clocks->is_confirmed);
     const size_t begin = to->len;
@@ -113,8 +113,8 @@ static bool has_good_checksum(struct bytes file)
            get_u32(file.data + file.len - CRC_BYTES) == crc32c(0, file.data, file.len - CRC_BYTES);
 }
 
-enum err clocks_load(struct cluster_clock_sync *clocks, struct clocks_uptime_and_wall_time now,
-                     struct bytes file)
+enum err clocks_restore_from_state_file(struct cluster_clock_sync *clocks,
+                                        struct clocks_uptime_and_wall_time now, struct bytes file)
 {
     if (!has_good_checksum(file)) {
         return ERR_CORRUPT;

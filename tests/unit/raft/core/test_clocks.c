@@ -48,7 +48,8 @@ static void start(uint32_t id)
     struct machine *machine = &world->at[id];
     clocks_init(&machine->clocks, id, machine->boot_id, reading_of(id));
     if (machine->file.len > 0) {
-        assert_int_equal(clocks_load(&machine->clocks, reading_of(id), buf_bytes(&machine->file)),
+        assert_int_equal(clocks_restore_from_state_file(&machine->clocks, reading_of(id),
+                                                        buf_bytes(&machine->file)),
                          ERR_OK);
     }
     for (uint32_t voter = 1; voter <= MACHINES; voter++) {
@@ -105,7 +106,8 @@ static void tick(uint32_t id)
     }
     if (machine->clocks.is_confirmed) {
         buf_clear(&machine->file);
-        assert_int_equal(clocks_save(&machine->clocks, reading_of(id), &machine->file), ERR_OK);
+        assert_int_equal(clocks_encode_state_file(&machine->clocks, reading_of(id), &machine->file),
+                         ERR_OK);
     }
 }
 
@@ -349,8 +351,9 @@ static void corrupt_files_and_messages_are_rejected(void **state)
     uint8_t message[CLOCKS_MESSAGE_BYTES];
     bool responds = false;
     for (size_t at = 0; at < file->len; at++) {
-        assert_int_equal(clocks_load(clocks_of(1), reading_of(1), bytes_of(file->data, at)),
-                         ERR_CORRUPT);
+        assert_int_equal(
+            clocks_restore_from_state_file(clocks_of(1), reading_of(1), bytes_of(file->data, at)),
+            ERR_CORRUPT);
     }
     clocks_encode_request((struct clocks_uptime_and_wall_time){INT64_MAX, 0}, message);
     for (size_t size = 0; size <= sizeof(message); size++) {
