@@ -70,7 +70,7 @@ struct jobs *node_jobs(const struct node_edge *edge)
     return NULL;
 }
 
-const struct lanes_message_kind_limits *lanes_kind_info(enum lanes_message_kind kind)
+const struct lanes_message_kind_limits *lanes_limits_of_message_kind(enum lanes_message_kind kind)
 {
     static const struct lanes_message_kind_limits row = {.max = OUTPUT_MAX};
     (void)kind;

@@ -138,7 +138,7 @@ static bool send_report_to_leader(struct load_report *reporter)
 {
     struct buf body;
     bool held = false;
-    buf_init(&body, lanes_kind_info(LANES_GAUGES)->max);
+    buf_init(&body, lanes_limits_of_message_kind(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, LOAD_REPORT_REPORT);
     write_varint(&w, reporter->round_span / CLK_US(1));

@@ -57,7 +57,7 @@ static void reply_to_drain_poll(struct load_report_io_thread_scan *scan)
     struct instances_in_use_query *query = CONTAINER_OF(scan, struct instances_in_use_query, scan);
     struct reader r = reader_of(buf_bytes(&query->unused_ids));
     struct buf body;
-    buf_init(&body, lanes_kind_info(LANES_GAUGES)->max);
+    buf_init(&body, lanes_limits_of_message_kind(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, LOAD_REPORT_UNUSED);
     while (reader_left(&r) > 0 && reader_ok(&r)) {
@@ -81,7 +81,7 @@ void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, 
     query->scan = (struct load_report_io_thread_scan){.visit = drop_ids_in_use,
                                                       .on_finished = reply_to_drain_poll};
     query->from = from;
-    buf_init(&query->unused_ids, lanes_kind_info(LANES_GAUGES)->max);
+    buf_init(&query->unused_ids, lanes_limits_of_message_kind(LANES_GAUGES)->max);
     /* the data came from a message, and the buffer holds the largest message */
     CHECK_OK(buf_append(&query->unused_ids, read_raw(r, reader_left(r))));
     load_report_scan_threads(reporter, &query->scan);
@@ -137,7 +137,7 @@ void load_report_drain_on_poll_reply(struct load_report *reporter, raft_node_id 
 static void send_drain_poll(struct load_report *reporter, raft_node_id to)
 {
     struct buf body;
-    buf_init(&body, lanes_kind_info(LANES_GAUGES)->max);
+    buf_init(&body, lanes_limits_of_message_kind(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, LOAD_REPORT_POLL);
     LIST_FOREACH_ENTRY (struct load_report_drain_wait, wait, &reporter->waits.entries,

@@ -90,7 +90,7 @@ void load_report_usage_publish(struct load_report *reporter, const struct instan
 {
     struct controller_live_nodes live_nodes;
     struct buf body;
-    buf_init(&body, lanes_kind_info(LANES_GAUGES)->max);
+    buf_init(&body, lanes_limits_of_message_kind(LANES_GAUGES)->max);
     struct writer w = writer_of(&body);
     const bool has_disk = node_level(reporter->controller.node) >= LEVEL_FOURTH;
     write_u8(&w, has_disk ? LOAD_REPORT_USAGE_DISK : LOAD_REPORT_USAGE);

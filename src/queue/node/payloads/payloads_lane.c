@@ -18,7 +18,7 @@ enum {
 enum err payloads_request_from_peer(const struct payloads_read_state *state, raft_node_id to)
 {
     struct buf body;
-    buf_init(&body, lanes_kind_info(LANES_PAYLOAD)->max);
+    buf_init(&body, lanes_limits_of_message_kind(LANES_PAYLOAD)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, PAYLOADS_MSG_READ);
     write_u64(&w, state->request.id);
@@ -66,7 +66,7 @@ static void peer_read_free(struct peer_read_request *request)
 static bool send_read_response(const struct peer_read_request *request, uint32_t count)
 {
     struct buf body;
-    buf_init(&body, lanes_kind_info(LANES_PAYLOAD)->max);
+    buf_init(&body, lanes_limits_of_message_kind(LANES_PAYLOAD)->max);
     struct writer w = writer_of(&body);
     write_u8(&w, PAYLOADS_MSG_READ_REPLY);
     write_u64(&w, request->ticket);

@@ -37,7 +37,7 @@ static const struct lanes_message_kind_limits ROWS[LANES_KINDS] = {
 
 /* clang-format on */
 
-const struct lanes_message_kind_limits *lanes_kind_info(enum lanes_message_kind kind)
+const struct lanes_message_kind_limits *lanes_limits_of_message_kind(enum lanes_message_kind kind)
 {
     CHECK(kind < LANES_KINDS);
     return &ROWS[kind];
@@ -90,8 +90,8 @@ static struct lanes_inter_thread_ring *get_or_create_ring(struct lanes *lanes, u
 
 /* Reserves a record in the ring to `edge` and writes its header. Returns where to write the `len`
  * bytes of the body, or NULL if the ring is full. */
-static uint8_t *reserve_record(struct lanes *lanes, uint32_t edge,
-                               const struct lanes_record_header *head, size_t len)
+static uint8_t *reserve_ring_record(struct lanes *lanes, uint32_t edge,
+                                    const struct lanes_record_header *head, size_t len)
 {
     uint8_t *at = ring_reserve(&get_or_create_ring(lanes, edge)->ring, sizeof(*head) + len);
     if (at == NULL) {
@@ -116,7 +116,7 @@ static enum err send_large_message_by_pointer(struct lanes *lanes, uint32_t edge
     }
     struct lanes_large_message_pointer heap_body = {.len = body.len};
     head.is_on_heap = true;
-    uint8_t *at = reserve_record(lanes, edge, &head, sizeof(heap_body));
+    uint8_t *at = reserve_ring_record(lanes, edge, &head, sizeof(heap_body));
     if (at == NULL) {
         return ERR_FULL;
     }
@@ -135,7 +135,7 @@ static enum err write_message_to_ring(struct lanes *lanes, uint32_t edge,
     if (body.len > LANES_INLINE_MAX) {
         return send_large_message_by_pointer(lanes, edge, *head, body);
     }
-    uint8_t *at = reserve_record(lanes, edge, head, body.len);
+    uint8_t *at = reserve_ring_record(lanes, edge, head, body.len);
     if (at != NULL && body.len > 0) {
         memcpy(at, body.data, body.len);
     }
@@ -227,8 +227,8 @@ void lanes_set_handler(struct lanes *lanes, enum lanes_message_kind kind,
     lanes->handlers[kind] = handler;
 }
 
-static void dispatch_record(struct lanes *lanes, struct lanes_inter_thread_ring *ring,
-                            struct bytes record)
+static void dispatch_ring_message(struct lanes *lanes, struct lanes_inter_thread_ring *ring,
+                                  struct bytes record)
 {
     struct lanes_record_header head;
     memcpy(&head, record.data, sizeof(head));
@@ -257,7 +257,7 @@ static void read_ring(struct lanes *lanes, struct lanes_inter_thread_ring *from,
     struct bytes record;
     uint32_t count = 0;
     while (count < LANES_READ_MAX && ring_next(&from->ring, &record)) {
-        dispatch_record(lanes, from, record);
+        dispatch_ring_message(lanes, from, record);
         count++;
     }
     if (count == LANES_READ_MAX) {

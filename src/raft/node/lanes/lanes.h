@@ -79,7 +79,7 @@ struct lanes_message_kind_limits {
 };
 
 /* Returns the static description of a message kind: its name, feature level and limits. */
-const struct lanes_message_kind_limits *lanes_kind_info(enum lanes_message_kind kind);
+const struct lanes_message_kind_limits *lanes_limits_of_message_kind(enum lanes_message_kind kind);
 
 struct lanes_node_thread_address {
     raft_node_id node;

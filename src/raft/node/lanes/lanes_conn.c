@@ -211,7 +211,7 @@ enum err lanes_conn_send(struct lanes_conn *conn, uint32_t to, enum lanes_messag
                          struct bytes body)
 {
     struct flow_control *flow = &conn->flows[kind];
-    const struct lanes_message_kind_limits *row = lanes_kind_info(kind);
+    const struct lanes_message_kind_limits *row = lanes_limits_of_message_kind(kind);
     if (row->level > conn->lane.level) {
         return ERR_UNSUPPORTED;
     }
@@ -256,7 +256,7 @@ static size_t append_next_slice(struct lanes_conn *conn, uint8_t kind, size_t bu
 
 /* Appends a limited number of queued slices per kind, so that the next turn's messages wait no
  * longer than that. */
-static void append_slices(struct lanes_conn *conn)
+static void append_large_message_slices(struct lanes_conn *conn)
 {
     for (uint8_t kind = LANES_INTERNAL + 1; kind < (uint8_t)LANES_KINDS; kind++) {
         size_t budget = kind == LANES_LOGS ? LOGS_SLICES * SLICE : SLICE;
@@ -274,7 +274,7 @@ static void append_flow_control_credit(struct lanes_conn *conn)
     for (uint8_t kind = LANES_INTERNAL + 1;
          kind < LANES_KINDS && !lanes_have_queued_messages(conn->lanes); kind++) {
         struct flow_control *flow = &conn->flows[kind];
-        if (flow->consumed - flow->reported >= lanes_kind_info(kind)->window / 4) {
+        if (flow->consumed - flow->reported >= lanes_limits_of_message_kind(kind)->window / 4) {
             uint8_t body[CREDIT_BYTES];
             body[0] = kind;
             put_u64(body + 1, flow->consumed);
@@ -311,7 +311,7 @@ static void flush_lane(struct lanes_conn *conn)
         return;
     }
     append_flow_control_credit(conn);
-    append_slices(conn);
+    append_large_message_slices(conn);
     if (conn->out.len == 0) {
         if (!lanes_have_queued_messages(conn->lanes)) {
             list_remove(&conn->busy);
@@ -346,14 +346,16 @@ static bool handle_credit(struct lanes_conn *conn, struct bytes body)
         return false;
     }
     flow->credit = credit;
-    if (flow->refused && flow->sent - flow->credit <= lanes_kind_info(kind)->window / 2) {
+    if (flow->refused &&
+        flow->sent - flow->credit <= lanes_limits_of_message_kind(kind)->window / 2) {
         flow->refused = false;
         lanes_notify_writable(conn->lanes, conn->lane.node, 1u << kind);
     }
     return true;
 }
 
-static bool handle_message(struct lanes_conn *conn, const uint8_t *head, struct bytes body)
+static bool reassemble_and_route_message(struct lanes_conn *conn, const uint8_t *head,
+                                         struct bytes body)
 {
     uint8_t kind = head[4];
     if (kind == LANES_INTERNAL) {
@@ -363,7 +365,7 @@ static bool handle_message(struct lanes_conn *conn, const uint8_t *head, struct 
         return false;
     }
     struct flow_control *flow = &conn->flows[kind];
-    const struct lanes_message_kind_limits *row = lanes_kind_info(kind);
+    const struct lanes_message_kind_limits *row = lanes_limits_of_message_kind(kind);
     struct buf *parts = &flow->parts;
     if (body.len > row->max - parts->len) {
         return false;
@@ -399,7 +401,7 @@ static void handle_frame(struct lanes_conn *conn, const uint8_t *frame, size_t l
     while (reader_left(&in) > 0 && !conn->closing) {
         const uint8_t *head = reader_take(&in, HEAD);
         struct bytes body = read_raw(&in, head != NULL ? get_u32(head) : 0);
-        if (!reader_ok(&in) || !handle_message(conn, head, body)) {
+        if (!reader_ok(&in) || !reassemble_and_route_message(conn, head, body)) {
             fail_lane(conn, "received a malformed message, or too many messages are in flight");
             return;
         }
@@ -499,7 +501,7 @@ void lanes_take(struct lanes *lanes, const struct peers_lane *lane)
     buf_init(&conn->in, FRAME_MAX);
     for (enum lanes_message_kind kind = 0; kind < LANES_KINDS; kind++) {
         list_init(&conn->flows[kind].sliced);
-        buf_init(&conn->flows[kind].parts, lanes_kind_info(kind)->max);
+        buf_init(&conn->flows[kind].parts, lanes_limits_of_message_kind(kind)->max);
     }
     list_push_back(&lanes->conns, &conn->link);
     list_push_back(&lanes->busy, &conn->busy);

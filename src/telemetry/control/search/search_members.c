@@ -14,7 +14,7 @@ static void add_queried_member(struct queried_members *members, const struct nod
     bool votes = member != NULL && raft_member_votes(member);
     bool is_connected = node == status->self || (peer != NULL && peer->connected);
     members->voters += votes ? 1 : 0;
-    const uint32_t least = lanes_kind_info(LANES_SEARCH)->level;
+    const uint32_t least = lanes_limits_of_message_kind(LANES_SEARCH)->level;
     if (level < least && peer != NULL && peer->level != 0 && peer->level < least) {
         members->old_voters_there += votes && is_connected ? 1 : 0;
     } else if (members->count < READ_PLAN_HOLDERS_MAX) {

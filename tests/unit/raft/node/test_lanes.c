@@ -89,7 +89,7 @@ static void the_table_bounds_a_message(void **state)
     (void)state;
     struct edge edges[EDGES];
     edges_new(edges, true);
-    size_t max = lanes_kind_info(LANES_RESPONSE)->max;
+    size_t max = lanes_limits_of_message_kind(LANES_RESPONSE)->max;
     uint8_t *body = calloc(1, max + 1);
     assert_non_null(body);
     const struct lanes_node_thread_address to = {SELF, 1};

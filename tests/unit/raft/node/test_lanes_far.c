@@ -155,7 +155,7 @@ static void large_messages_arrive_whole_and_hold_nobody_up(void **state)
     struct lane_receiver small;
     for (uint32_t edge = 0; edge < 2; edge++) {
         const struct lanes_node_thread_address to = {2, edge};
-        size_t len = lanes_kind_info(LANES_RESPONSE)->max;
+        size_t len = lanes_limits_of_message_kind(LANES_RESPONSE)->max;
         receiver_init(&large, edge_of(net, 2, edge), LANES_RESPONSE);
         receiver_init(&small, edge_of(net, 2, edge), LANES_LEASE);
         assert_int_equal(send_numbered_message(edge_of(net, 1, 0), to, LANES_RESPONSE, 0, len),
@@ -350,7 +350,7 @@ static void malformed_input_closes_the_lane(void **state)
 static void exceeding_the_window_closes_the_lane(void **state)
 {
     (void)state;
-    size_t max = lanes_kind_info(LANES_LEASE)->max;
+    size_t max = lanes_limits_of_message_kind(LANES_LEASE)->max;
     static uint8_t frames[64 * 1024];
     const uint8_t part[1024] = {0};
     size_t len = 0;
