@@ -148,7 +148,7 @@ void members_level_tick(struct members *members)
     if (err != ERR_OK || scan.err != ERR_OK) {
         return;
     }
-    level_track_common_support(&members->all_know, scan.view.known, now);
+    level_track_highest_common(&members->all_know, scan.view.known, now);
     scan.view.known_since = members->all_know.since;
     publish_why_level_raise_waits(members, &scan, now);
     if (!members->raising && node_is_leader(members->node) && level_raise_is_due(&scan.view, now)) {

@@ -71,7 +71,7 @@ enum err level_raise_inputs_read(struct table_txn *txn, struct level_raise_input
     return ERR_OK;
 }
 
-void level_track_common_support(struct common_feature_level *known, uint32_t level, clk_ns now)
+void level_track_highest_common(struct common_feature_level *known, uint32_t level, clk_ns now)
 {
     if (level != known->level) {
         *known = (struct common_feature_level){.level = level, .since = now};

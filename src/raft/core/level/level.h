@@ -62,7 +62,7 @@ struct common_feature_level {
 
 /* Records the feature level that all members support now. The waiting period restarts whenever that
  * level changes, so each upgrade can be rolled back for the whole period. */
-void level_track_common_support(struct common_feature_level *known, uint32_t level, clk_ns now);
+void level_track_highest_common(struct common_feature_level *known, uint32_t level, clk_ns now);
 /* True if it is time to raise the feature level to the highest level that all members support. */
 bool level_raise_is_due(const struct level_raise_inputs *view, clk_ns now);
 

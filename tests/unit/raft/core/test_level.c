@@ -118,10 +118,10 @@ static void a_second_upgrade_starts_the_waiting_period_again(void **state)
 {
     struct level_raise_inputs view = view_of(*state);
     struct common_feature_level known = {0};
-    level_track_common_support(&known, LEVEL_SECOND, CLK_S(10));
-    level_track_common_support(&known, LEVEL_SECOND, CLK_S(20));
+    level_track_highest_common(&known, LEVEL_SECOND, CLK_S(10));
+    level_track_highest_common(&known, LEVEL_SECOND, CLK_S(20));
     assert_int_equal(known.since, CLK_S(10));
-    level_track_common_support(&known, LEVEL_THIRD, LEVEL_RAISE_DELAY);
+    level_track_highest_common(&known, LEVEL_THIRD, LEVEL_RAISE_DELAY);
     view.known_since = known.since;
     assert_false(level_raise_is_due(&view, 2 * LEVEL_RAISE_DELAY - 1));
     assert_true(level_raise_is_due(&view, 2 * LEVEL_RAISE_DELAY));
