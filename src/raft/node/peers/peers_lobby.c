@@ -13,7 +13,7 @@ struct bootstrap_listener {
     bool is_closed;
 };
 
-static void on_join_request(void *self, uint64_t ticket, struct bytes question)
+static void on_probe_or_join_request(void *self, uint64_t ticket, struct bytes question)
 {
     struct bootstrap_listener *listener = self;
     uint64_t number = 0;
@@ -43,7 +43,7 @@ enum err peers_bootstrap_listen(const struct peers_bootstrap_cfg *cfg, struct er
     TRY(loop_new(&loop_cfg, &loop, note));
     struct bootstrap_listener *listener = mem_alloc(sizeof(*listener));
     listener->cfg = cfg;
-    const struct peers_env env = {.self = listener, .join = on_join_request};
+    const struct peers_env env = {.self = listener, .join = on_probe_or_join_request};
     const struct peers_cfg peers = {.listen = cfg->listen, .secret = cfg->secret};
     enum err err = peers_new(loop, &peers, &env, &listener->peers, note);
     if (err == ERR_OK) {
