@@ -188,7 +188,7 @@ enum err snapshot_chain_peek(struct snapshot_chain *chain, struct err_note *note
     return describe_chain_error(chain, &chain->files[0], err, note);
 }
 
-static enum err verify_chain_end(struct snapshot_chain *chain, struct err_note *note)
+static enum err finish_chain_and_verify_digest(struct snapshot_chain *chain, struct err_note *note)
 {
     struct snapshot_input *top = &chain->files[0];
     const struct snapshot_info *info = &chain->info;
@@ -243,7 +243,7 @@ enum err snapshot_chain_next(struct snapshot_chain *chain, struct err_note *note
         TRY(advance_to_next_key(chain, &in, note));
     } while (in != NULL && in->is_removed);
     if (in == NULL) {
-        return verify_chain_end(chain, note);
+        return finish_chain_and_verify_digest(chain, note);
     }
     chain->key = current_key(in);
     chain->value = in->value;
