@@ -163,7 +163,7 @@ static void write_znode_acl(struct json_out *out, struct bytes acl, bool may_cha
 
 /* Writes one child of a znode as JSON. Permission on the parent suffices for the child's name; the
  * other fields need the same permission as an `exists` request. */
-static enum err list_one_child(void *context, struct bytes name)
+static enum err write_child_znode_json(void *context, struct bytes name)
 {
     struct znode_http_read_request *znode_read = context;
     struct bytes parent = znode_read->caller.path;
@@ -201,7 +201,7 @@ static enum err write_data_and_children(struct znode_http_read_request *znode_re
     }
     json_out_field_array(out, "children");
     enum err err = tree_children_from(znode_read->txn, znode_read->caller.path, znode_read->from,
-                                      list_one_child, znode_read);
+                                      write_child_znode_json, znode_read);
     json_out_array_end(out);
     if (znode_read->next.len > 0) {
         json_out_field_bytes(out, "next", znode_read->next);
