@@ -10,7 +10,7 @@
 enum err __wrap_container_bundle_make(const struct container *container,
                                       const struct container_start_options *run,
                                       struct err_note *note);
-__typeof__(cgroup_lift_memory_and_pid_limits) __wrap_cgroup_lift_limits;
+__typeof__(cgroup_lift_memory_and_pid_limits) __wrap_cgroup_lift_memory_and_pid_limits;
 __typeof__(cgroup_join) __wrap_cgroup_join;
 
 enum err __wrap_container_bundle_make(const struct container *container,
@@ -23,7 +23,7 @@ enum err __wrap_container_bundle_make(const struct container *container,
     return ERR_OK;
 }
 
-void __wrap_cgroup_lift_limits(const struct cgroup *cgroup)
+void __wrap_cgroup_lift_memory_and_pid_limits(const struct cgroup *cgroup)
 {
     (void)cgroup;
 }
