@@ -55,7 +55,8 @@ clk_ms __wrap_loop_wall_ms(struct loop *loop)
     return the.now / CLK_MS(1);
 }
 
-void __wrap_load_report_set_listener(struct load_report *reporter, struct load_report_listener *listener)
+void __wrap_load_report_set_listener(struct load_report *reporter,
+                                     struct load_report_listener *listener)
 {
     (void)reporter;
     the.listener = listener;
@@ -83,7 +84,7 @@ void __wrap_search_cancel(struct search *search)
 }
 
 enum err __wrap_backlog_send_request(struct backlog_service *backlogs, struct bytes service,
-                                struct bytes queue)
+                                     struct bytes queue)
 {
     (void)backlogs;
     (void)service;
