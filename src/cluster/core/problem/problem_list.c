@@ -143,8 +143,22 @@ static bool shares_node(const struct problem *a, const struct problem *b)
     return shared != 0;
 }
 
+/* True for a disk_low that is so far above the reserve that it has no consequences yet. */
+static bool is_early_disk_warning(const struct problem *problem)
+{
+    if (problem->code != PROBLEM_DISK_LOW || problem->severity != PROBLEM_WARNING) {
+        return false;
+    }
+    const struct problem_param *free_bytes = problem_param(problem, BYTES_LITERAL("free_bytes"));
+    const struct problem_param *reserve = problem_param(problem, BYTES_LITERAL("reserve_bytes"));
+    return free_bytes != NULL && reserve != NULL && free_bytes->number / 2 >= reserve->number;
+}
+
 static bool is_cause_of_problem(const struct problem *cause, const struct problem *problem)
 {
+    if (is_early_disk_warning(cause)) {
+        return false;
+    }
     const unsigned links = problem_definition_of(cause)->traits &
                            (problem_definition_of(problem)->traits >> AFTER_SHIFT) & UINT8_MAX;
     return (links & (IS_QUORUM | IS_GROUP)) != 0 ||

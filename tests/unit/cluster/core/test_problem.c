@@ -85,6 +85,20 @@ static void unrelated_problems_stay_apart(void **state)
                   "error_rate:cart");
 }
 
+static void an_early_disk_warning_is_not_a_cause(void **state)
+{
+    (void)state;
+    struct problem warning = {
+        .code = PROBLEM_DISK_LOW,
+        .subject = BYTES_LITERAL("n1"),
+        .severity = PROBLEM_WARNING,
+        .params = {PROBLEM_NUMBER("free_bytes", 2000), PROBLEM_NUMBER("reserve_bytes", 100)}};
+    problem_add_involved_node(&warning, 1);
+    problem_add(&list, &warning);
+    add(&list, PROBLEM_LOGS_REJECTED, "n1", 1);
+    assert_groups("disk_low:n1 logs_rejected:n1");
+}
+
 static void a_lost_quorum_includes_its_nodes(void **state)
 {
     (void)state;
@@ -222,6 +236,7 @@ int main(void)
         PROBLEM_TEST(a_lost_node_is_one_problem),
         PROBLEM_TEST(repeated_brief_outages_are_flapping),
         PROBLEM_TEST(unrelated_problems_stay_apart),
+        PROBLEM_TEST(an_early_disk_warning_is_not_a_cause),
         PROBLEM_TEST(a_lost_quorum_includes_its_nodes),
         PROBLEM_TEST(a_cause_is_as_severe_as_its_worst_consequence),
         PROBLEM_TEST(a_problem_waits_for_its_delay_and_keeps_its_start),
