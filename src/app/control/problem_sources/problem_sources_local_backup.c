@@ -52,6 +52,11 @@ static void on_files_read(struct job *job)
     watch->is_reading = false;
 }
 
+static bool is_packaged_data_dir(const char *path)
+{
+    return strcmp(path, PACKAGED_DATA_DIR) == 0 || strcmp(path, PACKAGED_DATA_DIR "/") == 0;
+}
+
 /* Reports what the previous job has read, and starts the next job. */
 enum err problem_scan_local_backup(struct problem_scan *scan)
 {
@@ -59,7 +64,7 @@ enum err problem_scan_local_backup(struct problem_scan *scan)
     struct local_backup_watch *watch = &scan->sources->local_backup;
     const clk_ms since_ms = watch->waiting_since_ms;
     /* The timer does not back up other nodes on the same machine. */
-    if (strcmp(node_config(controller->node)->data_dir, PACKAGED_DATA_DIR) != 0) {
+    if (!is_packaged_data_dir(node_config(controller->node)->data_dir)) {
         return ERR_OK;
     }
     if (since_ms > 0 && scan->now_ms > since_ms + OVERDUE_MS) {
