@@ -325,6 +325,14 @@ class Node:
         wait_until(f"node {self.number} records its commit index",
                    lambda: int.from_bytes((self.directory / "commit").read_bytes()[8:16], "little") >= applied)
 
+    def wait_disk_space(self) -> None:
+        """Waits until the node, which measures its disk periodically, has noticed that space was freed."""
+        def has_space() -> bool:
+            disk = self.wait_status()["disk"]
+            return disk["free"] > 2 * disk["reserve"] and not disk["short"] and not disk["refuses_data"]
+
+        wait_until(f"node {self.number} has disk space", has_space)
+
     def members(self):
         """The member table as it has it."""
         return ask(self.http, "GET", "/v1/flotilla/members", host=self.host).json()["members"]

@@ -224,6 +224,7 @@ def a_full_disk_leaves_the_running_release_alone():
             has(deploy(fleet, service, code=1), *texts)
             check(running(fleet) == before, f"{running(fleet)} instead of {before}")
             (disk / "ballast").unlink()
+            node.wait_disk_space()
         deploy(fleet, service, "--force")
         wait_line(fleet, "next")
 

@@ -76,6 +76,7 @@ def the_service_that_fills_the_disk_is_evicted_and_the_others_stay() -> None:
         wait_evicted(name, "MiB free")
         fleet.remove(name)
         wait_until("its files are gone", lambda: free_bytes() > 2 * RESERVE)
+        node.wait_disk_space()
     check(not has_ended(steady["pid"]), "the other service was stopped")
     check(" 8MiB " in flotilla("ps") and "DISK" in flotilla("ps"), flotilla("ps"))
     check(f'flotilla_instance_disk_bytes{{service="steady",id="{steady["id"]}",release="1"}} {8 * MIB}'
@@ -91,6 +92,7 @@ def instances_that_fill_the_disk_together_are_evicted() -> None:
     wait_evicted("crowd", "MiB free")
     (DISK / "filler").unlink()
     fleet.remove("crowd")
+    node.wait_disk_space()
 
 
 def a_service_that_uses_up_the_inodes_is_evicted() -> None:
