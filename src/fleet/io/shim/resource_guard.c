@@ -264,7 +264,7 @@ static enum err finish_measuring_and_check_limits(struct instance_disk_usage_mon
                             "raise the limit",
                             (guard->bytes + MIB - 1) / MIB, limit / MIB);
     }
-    for (size_t unit = 0; unit < GUARD_UNITS; unit++) {
+    for (enum disk_usage_unit unit = 0; unit < GUARD_UNITS; unit++) {
         if (is_eviction_due(guard, context, unit, space[unit])) {
             const struct eviction_instance_disk_usage used = guard->counted[unit];
             const uint64_t scale = unit == GUARD_BYTES ? MIB : 1;
