@@ -30,6 +30,7 @@ modules = [
   'io/writable',
   'control/artifact_sync',
   'control/deployer',
+  'control/direct_callers',
   'control/load_report',
   'control/release_analysis',
   'control/secret_manager',

@@ -102,6 +102,7 @@ class Fleet(rig.Cluster):
         super().__init__(program, size)
         self.root = self.root.resolve()
         self.flags, self.ports = flags, rig.Ports()
+        self.stop_keys = None  # defaults under `stop`, chosen at the first deployment
         self.janitor = subprocess.Popen([sys.executable, __file__, self.root], stdin=subprocess.PIPE, start_new_session=True)
 
     def lay_out(self):
@@ -148,7 +149,11 @@ class Fleet(rig.Cluster):
         return rig.until_accepted("an order", attempt, lambda result: result[1])[0]
 
     def deploy(self, name, **file):
-        """Does not wait. Without `run` it is fleet_service.py."""
+        """Does not wait. Without `run` it is fleet_service.py. Tests that list instances cache nothing, so stops need no delay."""
+        if self.stop_keys is None:
+            self.stop_keys = {"delay": "0s"} if self.any().wait_status().get("level", {}).get("level", 0) >= 4 else {}
+        if self.stop_keys and "job" not in file:
+            file["stop"] = {**self.stop_keys, **file.get("stop", {})}
         return self.order("POST", "deploy", {"name": name, "run": RUN, **({} if "job" in file else {"rollout": AT_ONCE}), **file})
 
     def wait(self, name, what, condition, path="", limit_s=60, pause_s=0.05):

@@ -8,4 +8,5 @@ env: {DISCOUNT: "0"}
 health: /checkout
 test: python3 -B gates.py Checkout
 scale: {min: 2, max: 4, on: {rps: 4}, window: 5s, stabilization_window: 10s}
+stop: {delay: 1s}  # the shop's discovery clients cache a list for one second
 rollout: {steps: [25% for 6s, 50% for 6s], hold_max: 8s, healthy: 1s, watch: 5s}

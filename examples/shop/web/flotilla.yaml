@@ -5,4 +5,5 @@ dir: dist
 route: /shop/*
 test: test -s index.html
 scale: 2
+stop: {delay: 1s}  # the shop's discovery clients cache a list for one second
 rollout: {steps: [25% for 3s, 50% for 3s], hold_max: 8s, healthy: 1s, watch: 2s}

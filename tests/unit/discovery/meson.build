@@ -6,5 +6,6 @@ rows = [
   {'layer': 'node', 'names': ['instance'], 'timeout': 30},
   {'layer': 'node', 'names': ['catalog_builder'], 'with': core_rigs, 'timeout': 120},
   {'layer': 'control', 'names': ['health'], 'with': node_rigs, 'backends': node_backends, 'timeout': 600},
+  {'layer': 'control', 'names': ['list_reads']},
   {'layer': 'serve', 'names': ['eureka_view']},
 ]

@@ -189,7 +189,7 @@ def without_requests_and_with_old_errors_it_is_promoted():
     deploy_first("quiet", run=f"echo ERROR no mail after 1 try; {RUN}")
     wait_until("its line", lambda: fleet.any().lines('{service_name="quiet"} |= "ERROR"'), LIMIT_S, 0.25)
     fleet.deploy("quiet", run=f"echo ERROR no mail after 2 try; {RUN}", rollout=SOON_PASSES)
-    wait_end("quiet", 2, "stable", "no failures")
+    wait_end("quiet", 2, "stable", "no failures during the monitoring period; nothing was measured")
 
 
 CASES = [requests_wake_it_and_scale_it_up_and_without_any_it_sleeps, a_queue_wakes_its_workers_and_gets_one_for_each_long_message,

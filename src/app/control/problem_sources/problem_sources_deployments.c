@@ -218,6 +218,8 @@ static enum err tally_instance_health(void *context, const struct fleet_row *row
     } else if (instance->desired == FLEET_SERVING && report->state == FLEET_READY &&
                (report->routed || report->address.len == 0)) {
         of->ready++;
+    } else if (fleet_awaits_callers(report) && of->deployment.waiting.len > 0) {
+        of->changing++; /* its replacement starts when the wait has freed the capacity */
     } else if (is_gone ? report->state == FLEET_STOPPING : is_starting_normally(report)) {
         const clk_ms since_ms = max_u64(instance->desired_ms, report->state_ms);
         of->changing++;

@@ -2,6 +2,7 @@
  * `flotilla dev FILE...`. */
 #include "dev/dev_priv.h"
 
+#include "fleet/fleet.h"
 #include "level/level.h"
 
 #include <signal.h>
@@ -39,6 +40,18 @@ struct dev_instances dev_fleet_instances(const struct dev *dev, const char *name
     return found;
 }
 
+/* Counts the live instances, except those that keep running only for their direct callers. */
+static uint64_t count_active_instances(const json_t *service)
+{
+    const json_t *all = json_object_get(service, "instances");
+    uint64_t count = client_number(service, "alive");
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        const struct bytes text = bytes_of_str(client_text(json_array_get(all, i), "text"));
+        count -= bytes_has_prefix(text, BYTES_LITERAL(FLEET_AWAITS_CALLERS)) && count > 0;
+    }
+    return count;
+}
+
 static bool service_is_settled(const struct dev *dev, const char *name)
 {
     json_t *service = dev_fleet_service(dev, name);
@@ -46,7 +59,7 @@ static bool service_is_settled(const struct dev *dev, const char *name)
     const bool is_settled = strcmp(client_text(service, "state"), "running") == 0 &&
                             client_number(service, "candidate") == 0 &&
                             client_number(service, "ready") == count &&
-                            client_number(service, "alive") == count;
+                            count_active_instances(service) == count;
     json_decref(service);
     return is_settled;
 }

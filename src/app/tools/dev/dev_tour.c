@@ -240,7 +240,7 @@ static void step_stop_instance(struct tour *tour)
     traffic_stop(&traffic);
     say_traffic(&traffic, told, sizeof(told));
     (void)snprintf(text, sizeof(text),
-                   "hello scaled to 1 and back: an instance was deregistered and stopped after "
+                   "hello scaled to 1 and back: an instance was deregistered after "
                    "%.0f ms; %s",
                    gone_ms, told);
     say(tour, gone && back && traffic.failed == 0, text);

@@ -224,6 +224,7 @@ void consul_catalog_service(const struct web_ask *ask)
     }
     struct consul_read *read = consul_services_read_new(ask);
     if (consul_choose(read, &CONSUL_ROW_CATALOG, CONSUL_BY_NODES | CONSUL_BY_CACHE)) {
+        consul_record_list_read(ask, ask->rest);
         read->render = render_service;
         read->read.index = consul_index_of_service;
         consul_read_scans(read, TABLE_INSTANCES);

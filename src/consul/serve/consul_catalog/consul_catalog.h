@@ -32,6 +32,8 @@ void consul_usage(const struct web_ask *request);
 enum err consul_index_of_service(struct web_read *read, struct table_txn *txn, uint64_t *ret_index);
 /* Makes the read wait for changes of the requested service and of the cluster's members. */
 void consul_watch_service(struct consul_read *read);
+/* Records that a client lists the instances of `service` (discovery_list_reads.h). */
+void consul_record_list_read(const struct web_ask *request, struct bytes service);
 /* Starts a read that watches the whole registry or, if `of_node` is set, only the entries of the
  * requested node. */
 void consul_start_on_all(struct consul_read *read, bool of_node);

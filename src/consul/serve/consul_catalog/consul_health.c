@@ -3,6 +3,7 @@
 #include "consul_catalog/consul_catalog.h"
 #include "consul_common/consul_rows.h"
 #include "consul_common/consul_state.h"
+#include "discovery/discovery_list_reads.h"
 
 /* ---- what the catalog shares ----------------------------------------------------------------- */
 
@@ -188,6 +189,14 @@ void consul_watch_service(struct consul_read *read)
     }
 }
 
+void consul_record_list_read(const struct web_ask *request, struct bytes service)
+{
+    const struct web *web = request->frontend->web;
+    if (service.len > 0) {
+        list_reads_record(list_reads_of(web->node), LIST_CONSUL, service, 0, loop_now(web->loop));
+    }
+}
+
 /* ---- /v1/health/service ---------------------------------------------------------------------- */
 
 struct health_row {
@@ -273,6 +282,7 @@ void consul_health_service(const struct web_ask *ask)
     }
     struct consul_read *read = consul_services_read_new(ask);
     if (consul_choose(read, &CONSUL_ROW_HEALTH, CONSUL_BY_NODES | CONSUL_BY_CACHE)) {
+        consul_record_list_read(ask, ask->rest);
         read->render = render_service;
         read->read.index = consul_index_of_service;
         consul_read_scans(read, TABLE_INSTANCES);

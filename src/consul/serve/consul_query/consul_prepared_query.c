@@ -324,6 +324,7 @@ static enum err select_and_sort_rows(struct prepared_query_execution *run,
         if (!select_query_token(run)) {
             return ERR_DENIED;
         }
+        consul_record_list_read(run->request, run->query.service);
         TRY(query_controller_run(catalog, &run->query, add_result_row, run));
         run->is_chosen = true;
     }

@@ -2,6 +2,7 @@
 #include "discovery/discovery.h"
 
 #include "check/check.h"
+#include "discovery/discovery_list_reads.h"
 #include "discovery/discovery_priv.h"
 #include "mem/mem.h"
 #include "process/process.h"
@@ -127,6 +128,7 @@ enum err discovery_start(struct node *node, struct gossip *gossip, struct discov
         mem_free(d);
         return err;
     }
+    d->list_reads = list_reads_new();
     node_discovery_set(node, d);
     *ret_discovery = d;
     return ERR_OK;
@@ -150,6 +152,7 @@ static void close_on_duties(void *self)
         node_propose_cancel(d->edge, &own->proposal);
         forget_proposal(own);
     }
+    list_reads_free(d->list_reads);
     mem_free(d);
     on_stopped(for_whom);
 }

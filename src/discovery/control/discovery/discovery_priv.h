@@ -10,6 +10,7 @@
  *   discovery_reconcile.c     on the leader: migrates instances, deletes orphaned records
  *   discovery_flap_monitor.c  system checks on flapping and ejected instances
  *   discovery_ejected.c       determines which instances the gateways have ejected
+ *   discovery_list_reads.c    when clients last listed each service
  *   discovery_consistency.c   the X-Flotilla-Consistency header */
 #ifndef DISCOVERY_DISCOVERY_PRIV_H
 #define DISCOVERY_DISCOVERY_PRIV_H
@@ -28,6 +29,7 @@ struct discovery {
     struct loop *loop;
     struct gossip *gossip;
     struct gossip_keeper keeper;
+    struct list_reads *list_reads;
     struct lanes_handler renewals;
     struct loop_timer second;
     struct hash_seed seed;

@@ -1,6 +1,7 @@
 /* Writes the DNS records for services, nodes and addresses. */
 #include "clk/clk_now.h"
 #include "coordinate_controller/coordinate_controller.h"
+#include "discovery/discovery_list_reads.h"
 #include "dns/dns_priv.h"
 
 #include <stdlib.h>
@@ -347,6 +348,18 @@ static uint32_t answer_ttl_s(const struct dns_answer_section_builder *answer,
                                             : name);
 }
 
+/* Records the read at most once per second for each cached set, because the records have a lock. */
+static void record_list_read(const struct dns_answer_section_builder *answer, struct bytes service)
+{
+    struct node_edge *edge = answer->reply->request->edge->zone.edge;
+    const clk_ns now = loop_now(node_edge_loop(edge));
+    if (answer->set->count > 0 && service.len > 0 && now >= answer->set->record_due) {
+        answer->set->record_due = now + CLK_S(1);
+        list_reads_record(list_reads_of(node_edge_node(edge)), LIST_DNS, service,
+                          CLK_S(answer->ttl_s), now);
+    }
+}
+
 static enum err authorize_and_load_targets(struct dns_answer_section_builder *answer,
                                            enum dns_name_kind kind, struct bytes name)
 {
@@ -361,6 +374,12 @@ static enum err authorize_and_load_targets(struct dns_answer_section_builder *an
     answer->ttl_s = err == ERR_OK ? answer_ttl_s(answer, kind, name) : 0;
     if (err == ERR_OK && kind == DNS_QUERY) {
         err = apply_prepared_query_options(answer);
+    }
+    if (err == ERR_OK && (kind == DNS_SERVICE || kind == DNS_QUERY)) {
+        record_list_read(answer,
+                         kind == DNS_SERVICE
+                             ? name
+                             : dns_target_set_text_at(answer->set, answer->set->query.service));
     }
     answer->hides_nodes =
         answer->who != NULL &&

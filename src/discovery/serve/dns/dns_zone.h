@@ -83,6 +83,7 @@ struct dns_target_set {
     uint64_t changed_index;
     clk_ns built_at;
     clk_ns cooldown_until;
+    clk_ns record_due; /* when a query for this set is next recorded as a list read */
     uint64_t marks;
     /* True for the built-in service "consul". The feed does not report changes in the health checks
      * of its nodes. */

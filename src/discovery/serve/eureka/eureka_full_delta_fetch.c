@@ -12,6 +12,7 @@
 #include "eureka/eureka_priv.h"
 
 #include "catalog_watch/catalog_watch.h"
+#include "discovery/discovery_list_reads.h"
 #include "eureka/eureka_body.h"
 #include "rnd/rnd.h"
 #include "web/web_access.h"
@@ -315,6 +316,18 @@ static void respond_with_instance(struct eureka_registry_fetch_server *lists,
     }
 }
 
+/* A read of the whole list counts for all services if the token may read them all. Otherwise
+ * begin_app_in_response records each app. */
+static void record_list_read(const struct eureka_registry_fetch_server *lists,
+                             const struct registry_fetch_request *reader, struct bytes service)
+{
+    if (reader->read_kind != EUREKA_PAGE && reader->read_kind != EUREKA_ONE_INSTANCE &&
+        (service.len > 0 || reader->may_all)) {
+        list_reads_record(list_reads_of(lists->web->node), LIST_EUREKA, service, 0,
+                          loop_now(lists->web->loop));
+    }
+}
+
 static void begin_body(struct eureka_registry_fetch_server *lists,
                        struct registry_fetch_request *reader)
 {
@@ -336,6 +349,9 @@ static void begin_app_in_response(struct registry_fetch_request *reader, struct 
     if (!may_read_app(reader, app->key)) {
         reader->app_index++;
         return;
+    }
+    if (!reader->may_all && reader->choice.vip.len == 0) {
+        record_list_read(eureka_frontend_of(&reader->request)->lists, reader, app->key);
     }
     for (size_t i = 0; i < EUREKA_STATES && reader->choice.vip.len == 0; i++) {
         reader->counts.of[i] += app->counts.of[i];
@@ -630,6 +646,7 @@ void eureka_handle_read(const struct web_ask *request, enum eureka_fetch_endpoin
     reader->name = name;
     reader->may_all = may_all;
     reader->op.cancel = cancel_read_request;
+    record_list_read(lists, reader, app.len > 0 ? app : name);
     web_op_begin(&reader->op);
     list_push_back(&lists->waiting, &reader->link);
     begin_read_round(lists);

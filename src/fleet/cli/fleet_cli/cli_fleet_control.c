@@ -131,7 +131,8 @@ static bool is_action_blocked(const json_t *service, const char *action)
                              cli_fleet_field_is(service, "state", "removing");
     const bool shall_stop = action[0] == '\0' || strcmp(action, "stop") == 0;
     return was_stopped != shall_stop || cli_fleet_field_is(service, "state", "failed") ||
-           cli_fleet_field_is(service, "problem", "waiting") ||
+           (cli_fleet_field_is(service, "problem", "waiting") &&
+            cli_fleet_find_awaiting_callers(service, 0) == NULL) ||
            cli_fleet_field_is(service, "problem", "failing");
 }
 
@@ -166,6 +167,7 @@ static int wait_for_action(struct cli_api_resource_watch *watch, const char *nam
         const json_t *now = watch->now;
         const unsigned left = count_remaining_instances(now, action);
         if (left == 0) {
+            cli_fleet_print_awaited_callers(work, now, watch->before, 0);
             return print_action_result(work, name, now);
         }
         if (left != stall.left && action[0] != '\0') {
@@ -278,6 +280,22 @@ static unsigned count_instances_left_to_drain(const json_t *services, uint64_t n
     return left;
 }
 
+static void print_callers_awaited_on_node(const struct cli_api_resource_watch *watch, uint64_t node)
+{
+    const json_t *services = json_object_get(watch->now, "services");
+    const json_t *earlier = json_object_get(watch->before, "services");
+    JSON_IN_FOREACH (service, services) {
+        if (cli_fleet_find_awaiting_callers(service, node) == NULL) {
+            continue;
+        }
+        const json_t *before = NULL;
+        JSON_IN_FOREACH (one, earlier) {
+            before = cli_fleet_field_is(one, "name", client_text(service, "name")) ? one : before;
+        }
+        cli_fleet_print_awaited_callers(watch->work, service, before, node);
+    }
+}
+
 static int wait_until_drained(struct cli_api_resource_watch *watch, uint64_t node,
                               const json_t *tied)
 {
@@ -303,6 +321,7 @@ static int wait_until_drained(struct cli_api_resource_watch *watch, uint64_t nod
         if (left != stall.left) {
             cli_fleet_print(work, "  %u remaining", left);
         }
+        print_callers_awaited_on_node(watch, node);
         if (has_stall_timed_out(&stall, work, waiting != NULL, left)) {
             cli_fleet_print_prefixed_lines(
                 work, "  waiting: ", bytes_of_str(client_text(waiting, "waiting")));

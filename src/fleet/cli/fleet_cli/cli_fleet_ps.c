@@ -203,6 +203,7 @@ static int print_ps(const struct cli_work *work, const json_t *services, const j
     cli_fleet_print_node_warnings(work, nodes);
     JSON_IN_FOREACH (service, services) {
         const char *name = client_text(service, "name");
+        cli_fleet_print_awaited_callers(work, service, NULL, 0);
         if (cli_fleet_field_is_truthy(service, "problem")) {
             cli_fleet_print(work, "%s %s: flotilla why %s", name, describe_service_problem(service),
                             name);

@@ -1,4 +1,5 @@
 /* Prints the progress of a release while it is rolled out, for the deployment commands. */
+#include "fleet/fleet.h"
 #include "fleet_cli/fleet_cli.h"
 #include "json_in/json_in.h"
 
@@ -165,6 +166,10 @@ static int print_rollout_outcome(const struct rollout_follower *f, int code)
     if (code == CLIENT_OK && cli_fleet_field_is(service, "kind", "job")) {
         cli_fleet_print(f->work, "%s: release %u is %s", f->name, f->number, phase);
     } else if (code == CLIENT_OK) {
+        const char *note = strstr(client_text(f->release, "reason"), FLEET_NOT_MEASURED);
+        if (note != NULL && strcmp(phase, "watching") != 0) {
+            cli_fleet_print(f->work, "  %s", note);
+        }
         cli_fleet_print(
             f->work, "%s: release %u is %s, %u of %u ready, after %s", f->name, f->number,
             strcmp(phase, "watching") == 0 ? "serving and being monitored" : "stable",

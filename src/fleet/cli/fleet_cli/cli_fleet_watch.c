@@ -2,7 +2,9 @@
  *
  * All watched state is replicated through the Raft log, so a watch can continue on any node if its
  * node fails. */
+#include "fleet/fleet.h"
 #include "fleet_cli/fleet_cli.h"
+#include "json_in/json_in.h"
 #include "level/level.h"
 #include "logs_cli/logs_cli.h"
 #include "manifest/manifest.h"
@@ -221,8 +223,34 @@ bool cli_watch_field_changed(const struct cli_api_resource_watch *watch, const c
     return !cli_fleet_field_is(watch->before, key, client_text(watch->now, key));
 }
 
+const json_t *cli_fleet_find_awaiting_callers(const json_t *service, uint64_t node)
+{
+    const json_t *instances = json_object_get(service, "instances");
+    JSON_IN_FOREACH (one, instances) {
+        if (cli_fleet_field_is(one, "state", "stopping") &&
+            cli_fleet_field_is_truthy(one, "alive") &&
+            bytes_has_prefix(bytes_of_str(client_text(one, "text")),
+                             BYTES_LITERAL(FLEET_AWAITS_CALLERS)) &&
+            (node == 0 || client_number(one, "node_id") == node)) {
+            return one;
+        }
+    }
+    return NULL;
+}
+
+void cli_fleet_print_awaited_callers(const struct cli_work *work, const json_t *service,
+                                     const json_t *before, uint64_t node)
+{
+    const json_t *instance = cli_fleet_find_awaiting_callers(service, node);
+    if (instance != NULL && cli_fleet_find_awaiting_callers(before, node) == NULL) {
+        cli_fleet_print(work, "  %s has left the registry and is %s", client_text(instance, "id"),
+                        client_text(instance, "text"));
+    }
+}
+
 void cli_watch_print_wait_reason(const struct cli_api_resource_watch *watch)
 {
+    cli_fleet_print_awaited_callers(watch->work, watch->now, watch->before, 0);
     if (cli_watch_field_changed(watch, "waiting")) {
         cli_fleet_print_prefixed_lines(
             watch->work, "  waiting: ", bytes_of_str(client_text(watch->now, "waiting")));

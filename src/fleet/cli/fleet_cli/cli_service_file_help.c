@@ -79,6 +79,7 @@ static const char *const KEYS[][2] = {
     {"restart.when", "When to restart an instance that has exited"},
     {"restart.budget", "Restarts allowed on one node before the instance is rescheduled"},
     {"restart.within", "Period that restart.budget applies to"},
+    {"stop.delay", "Time that an instance keeps running for callers with cached lists; by default up to 70s, and only if a discovery client has listed the service"},
     {"stop.drain", "Time allowed for in-flight requests to finish"},
     {"stop.signal", "Signal that is sent after draining"},
     {"stop.grace", "Time between that signal and SIGKILL"},

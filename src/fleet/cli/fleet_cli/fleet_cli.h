@@ -132,6 +132,13 @@ int cli_watch_next(struct cli_api_resource_watch *watch, const char *target, uns
 bool cli_watch_field_changed(const struct cli_api_resource_watch *watch, const char *key);
 /* Prints what the placement of instances is waiting for, if that changed in the latest response. */
 void cli_watch_print_wait_reason(const struct cli_api_resource_watch *watch);
+/* Returns an instance of the service that keeps running for direct callers, or NULL. If `node` is
+ * not 0, only the instances on that node count. */
+const json_t *cli_fleet_find_awaiting_callers(const json_t *service, uint64_t node);
+/* Prints why such an instance still runs, unless `before`, an earlier state of the service or NULL,
+ * has one too. */
+void cli_fleet_print_awaited_callers(const struct cli_work *work, const json_t *service,
+                                     const json_t *before, uint64_t node);
 
 /* ---- cli_fleet_logs.c ------------------------------------------------------------------------ */
 

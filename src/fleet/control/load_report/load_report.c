@@ -89,6 +89,9 @@ static void on_load_report_message(struct lanes_handler *handler,
     case LOAD_REPORT_USAGE_DISK:
         load_report_usage_receive(reporter, from.node, true, &r);
         break;
+    case LOAD_REPORT_LIST_READS:
+        load_report_receive_list_reads(reporter, &r);
+        break;
     default:
         break;
     }

@@ -235,6 +235,7 @@ static void on_report_tick(struct loop_timer *timer)
     if (reporter->measure != NULL) {
         reporter->measure(reporter->measure_self);
     }
+    load_report_send_list_reads(reporter);
     start_report_round(reporter);
 }
 

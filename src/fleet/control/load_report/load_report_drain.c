@@ -77,6 +77,7 @@ void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, 
     if (reporter->scan_count >= SCANS_MAX) {
         return;
     }
+    load_report_send_list_reads(reporter);
     struct instances_in_use_query *query = mem_alloc(sizeof(*query));
     query->scan = (struct load_report_io_thread_scan){.visit = drop_ids_in_use,
                                                       .on_finished = reply_to_drain_poll};

@@ -3,6 +3,7 @@
  *   load_report.c          starts and stops the module, and runs scans of the edge threads
  *   load_report_collect.c  collects counts and sends them to the leader
  *   load_report_drain.c    finds out whether any gateway still uses an instance
+ *   load_report_list_reads.c  exchanges which services discovery clients have listed
  *   load_report_usage.c    exchanges the CPU and memory use of nodes and instances
  *
  * Messages are sent between the controller threads of nodes. Numbers are varints and strings are
@@ -12,8 +13,9 @@
  *   POLL    {tag | id} ...
  *   UNUSED  tag ...
  *   USAGE   struct machine_usage | struct instance_usage ...
+ *   LIST_READS  the output of list_reads_encode
  *
- * USAGE_DISK is USAGE with the `disk` of each instance, and needs feature level 4. */
+ * USAGE_DISK is USAGE with the `disk` of each instance. It and LIST_READS need feature level 4. */
 #ifndef LOAD_REPORT_LOAD_REPORT_PRIV_H
 #define LOAD_REPORT_LOAD_REPORT_PRIV_H
 
@@ -31,7 +33,8 @@ enum load_report_message_kind {
     LOAD_REPORT_POLL = 2,
     LOAD_REPORT_UNUSED = 3,
     LOAD_REPORT_USAGE = 4,
-    LOAD_REPORT_USAGE_DISK = 5
+    LOAD_REPORT_USAGE_DISK = 5,
+    LOAD_REPORT_LIST_READS = 6
 };
 
 /* The last usage that one node has published. */
@@ -82,6 +85,7 @@ struct load_report {
     struct list completed;
     struct loop_timer poll_timer;
     clk_ns poll_delay;
+    clk_ns all_list_reads_due;
     /* State for usage. */
     pthread_mutex_t usage_lock; /* guards `usage` */
     struct published_node_resource_usage usage[NODE_ID_MAX + 1];
@@ -106,6 +110,9 @@ void load_report_drain_on_poll(struct load_report *reporter, raft_node_id from, 
 void load_report_drain_on_poll_reply(struct load_report *reporter, raft_node_id from,
                                      struct reader *r);
 void load_report_drain_close(struct load_report *reporter);
+
+void load_report_send_list_reads(struct load_report *reporter);
+void load_report_receive_list_reads(struct load_report *reporter, struct reader *r);
 
 void load_report_usage_receive(struct load_report *reporter, raft_node_id from, bool has_disk,
                                struct reader *r);

@@ -60,6 +60,7 @@ static void start_canary_analysis(struct service_analysis_state *service,
     expand_release_variable(canary->limit.query, canary->candidate, &canary->query.text);
     canary->limit.query = bytes_of(NULL, 0);
     log_error_analysis_init(service);
+    span_analysis_init(service, subject->candidate);
     /* Start from the baseline that a previous leader stored, which was measured before the
      * candidate started. */
     canary->baseline = canary_counts_decode(subject->deployment->baseline);
@@ -76,6 +77,7 @@ void canary_analysis_end(struct service_analysis_state *service)
     if (canary != NULL) {
         release_analysis_query_destroy(&canary->query);
         release_analysis_query_destroy(&canary->log_errors.query);
+        span_analysis_end(&canary->spans);
         buf_done(&canary->reason);
         mem_free(canary->stable_alike);
         mem_free(canary);
@@ -86,18 +88,30 @@ void canary_analysis_end(struct service_analysis_state *service)
 /* True if the candidate has failed, judged by `answers`. A problem that affects both releases at
  * once, such as a database outage, is not the candidate's fault. If the stable release has few
  * responses, the candidate must be worse than both those responses and the baseline. */
-static bool has_candidate_failed(struct canary_analysis *canary,
-                                 const struct candidate_and_stable_counts *answers)
+static bool has_candidate_failed(const struct canary_analysis *canary,
+                                 const struct candidate_and_stable_counts *answers,
+                                 const struct canary_error_and_slow_counts *baseline,
+                                 struct buf *why)
 {
     const struct canary_error_and_slow_counts *stable = &answers->stable;
-    struct buf *why = &canary->reason;
     buf_clear(why);
     bool has_failed = canary_has_failed(&answers->candidate, stable, &canary->limit, why);
     if (has_failed && stable->responses < CANARY_MIN_RESPONSES) {
         buf_clear(why);
-        has_failed = canary_has_failed(&answers->candidate, &canary->baseline, &canary->limit, why);
+        has_failed = canary_has_failed(&answers->candidate, baseline, &canary->limit, why);
     }
     return has_failed;
+}
+
+bool canary_analysis_has_failed(const struct canary_analysis *canary,
+                                const struct candidate_and_stable_counts *step,
+                                const struct candidate_and_stable_counts *all,
+                                const struct canary_error_and_slow_counts *baseline,
+                                struct buf *why)
+{
+    return has_candidate_failed(canary, step, baseline, why) ||
+           (step->candidate.responses < CANARY_MIN_RESPONSES &&
+            has_candidate_failed(canary, all, baseline, why));
 }
 
 /* Recomputes the verdict on the candidate. Returns whether the verdict has changed. */
@@ -108,13 +122,16 @@ static bool update_canary_verdict(struct service_analysis_state *service)
     if (was == ROLLOUT_FAIL || canary->step_ms == 0) {
         return false;
     }
-    const struct canary_error_and_slow_counts *step = &canary->step.candidate;
-    if (has_candidate_failed(canary, &canary->step) ||
-        (step->responses < CANARY_MIN_RESPONSES && has_candidate_failed(canary, &canary->all))) {
+    const struct canary_error_and_slow_counts *direct = &canary->spans.step.candidate;
+    const struct canary_error_and_slow_counts *step =
+        direct->responses > canary->step.candidate.responses ? direct : &canary->step.candidate;
+    if (canary_analysis_has_failed(canary, &canary->step, &canary->all, &canary->baseline,
+                                   &canary->reason)) {
         canary->verdict = ROLLOUT_FAIL;
         return true;
     }
     const bool is_open = log_error_analysis_is_pending(canary) ||
+                         span_analysis_is_pending(&canary->spans) ||
                          (canary->query.text.len > 0 && !canary->query.has_ended);
     canary->verdict = is_open                                   ? ROLLOUT_NO_DATA
                       : step->responses >= CANARY_MIN_RESPONSES ? ROLLOUT_PASS
@@ -145,14 +162,19 @@ void canary_analysis_get_verdict(struct service_analysis_state *service,
         start_canary_analysis(service, subject);
     }
     struct canary_analysis *canary = service->canary;
+    span_analysis_set_instances(&canary->spans, subject);
     if (canary->step_ms != deployment->step_ms) {
         canary->step_ms = deployment->step_ms;
+        if (canary->step_ms != 0) {
+            span_analysis_begin_step(service);
+        }
         canary->step = (struct candidate_and_stable_counts){0};
         canary->verdict = canary->verdict == ROLLOUT_FAIL ? ROLLOUT_FAIL : ROLLOUT_NO_DATA;
         (void)update_canary_verdict(service);
     }
     ret_advice->verdict = canary->verdict;
     ret_advice->verdict_reason = buf_bytes(&canary->reason);
+    ret_advice->is_unmeasured = canary->all.candidate.responses == 0 && !canary->spans.has_counted;
     ret_advice->baseline = canary_counts_encode(&canary->baseline, canary->baseline_bytes);
 }
 
@@ -215,4 +237,5 @@ void canary_analysis_tick(struct service_analysis_state *service)
     }
     release_analysis_run_metric_if_due(&canary->query);
     log_error_analysis_tick(service);
+    span_analysis_tick(service);
 }

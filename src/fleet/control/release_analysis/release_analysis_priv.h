@@ -121,6 +121,23 @@ struct candidate_and_stable_counts {
     struct canary_error_and_slow_counts stable;
 };
 
+/* The state of the search for the spans of direct calls. */
+struct canary_span_search {
+    struct release_analysis_periodic_query query;
+    /* copies of the fields of rollout_analysis_input; NULL until there is an instance */
+    char *candidate_instances;
+    char *stable_instances;
+    char *probe_paths[2]; /* of the candidate's readiness and liveness probes */
+    /* Timestamps, in ns, at which the first step and the current step began: */
+    int64_t began;
+    int64_t step_began;
+    bool is_comparing; /* true if the next search is for the stable release's spans */
+    bool has_counted;  /* true once a span of the candidate has been counted */
+    struct candidate_and_stable_counts step;
+    struct candidate_and_stable_counts all;
+    struct canary_error_and_slow_counts baseline; /* of the stable release, before `began` */
+};
+
 /* The canary analysis state of a service that has a candidate release. */
 struct canary_analysis {
     uint32_t candidate;
@@ -136,6 +153,7 @@ struct canary_analysis {
     struct canary_error_and_slow_counts baseline;
     uint8_t baseline_bytes[CANARY_COUNTS_BYTES];
     struct canary_new_log_error_search log_errors;
+    struct canary_span_search spans;
     struct release_analysis_periodic_query query;
     enum rollout_canary_verdict verdict; /* once ROLLOUT_FAIL, the verdict never changes */
     struct buf reason;
@@ -207,6 +225,13 @@ void canary_analysis_end(struct service_analysis_state *service);
 void canary_analysis_add_responses(struct service_analysis_state *service, uint32_t release,
                                    const struct response_counts *answers);
 void canary_analysis_tick(struct service_analysis_state *service);
+/* Judges the candidate by the counts of the current step or, while those are few, of all steps. If
+ * the candidate has failed, `why` has the reason. */
+bool canary_analysis_has_failed(const struct canary_analysis *canary,
+                                const struct candidate_and_stable_counts *step,
+                                const struct candidate_and_stable_counts *all,
+                                const struct canary_error_and_slow_counts *baseline,
+                                struct buf *why);
 /* Marks the candidate as failed, with the reason "why: what". Does nothing if the candidate has
  * already failed. */
 void canary_analysis_fail(struct service_analysis_state *service, const char *why,
@@ -218,5 +243,16 @@ void log_error_analysis_init(struct service_analysis_state *service);
 void log_error_analysis_tick(struct service_analysis_state *service);
 /* True if the search for new errors in the candidate's logs has no conclusive result yet. */
 bool log_error_analysis_is_pending(const struct canary_analysis *canary);
+
+/* ---- release_analysis_spans.c: only for a service with a candidate --------------------------- */
+
+void span_analysis_init(struct service_analysis_state *service, const struct manifest *candidate);
+void span_analysis_end(struct canary_span_search *spans);
+void span_analysis_set_instances(struct canary_span_search *spans,
+                                 const struct rollout_analysis_input *subject);
+void span_analysis_begin_step(struct service_analysis_state *service);
+void span_analysis_tick(struct service_analysis_state *service);
+/* True if the search for the candidate's spans has no conclusive result yet. */
+bool span_analysis_is_pending(const struct canary_span_search *spans);
 
 #endif

@@ -142,6 +142,7 @@ static void apply_assignment_and_report(struct supervised_instance *it, struct t
     it->lifecycle.runs_once = instance->role != FLEET_SERVER;
     it->lifecycle.was_started = rows->has_report && rows->report.state != FLEET_FETCHING;
     supervised_note_committed_report(it, rows->has_report ? &rows->report : NULL);
+    direct_callers_read_rows(&it->callers, txn, instance, rows->has_report ? &rows->report : NULL);
     if (it->lifecycle.manifest == NULL) {
         load_instance_manifest(it, txn);
     }
@@ -240,6 +241,17 @@ void supervisor_reread_desired_state(struct supervisor *s,
     }
 }
 
+static void reread_instances_of_service(struct supervisor *s, struct bytes name)
+{
+    MAP_FOREACH (node, &s->instances) {
+        const struct supervised_instance *it =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        if (bytes_eq_str(name, it->key.name)) {
+            supervisor_reread_desired_state(s, &it->key);
+        }
+    }
+}
+
 void supervisor_on_fleet_change(struct controller *controller, const struct apply_change *change)
 {
     struct supervisor *s = CONTAINER_OF(controller, struct supervisor, controller);
@@ -259,6 +271,9 @@ void supervisor_on_fleet_change(struct controller *controller, const struct appl
     } else if ((row.kind == FLEET_INSTANCE || row.kind == FLEET_REPORT) &&
                key_of_fleet_row(&row, &key)) {
         supervisor_reread_desired_state(s, &key);
+    }
+    if (!change->below && row.kind == FLEET_DEPLOYMENT) {
+        reread_instances_of_service(s, row.name);
     }
 }
 

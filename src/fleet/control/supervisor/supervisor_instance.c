@@ -61,6 +61,7 @@ struct supervised_instance *supervised_add(struct supervisor *s,
     it->key = *key;
     it->id = fleet_instance_id(bytes_of_str(key->name), key->number, it->id_text);
     it->lifecycle.desired = FLEET_SERVING;
+    direct_callers_init(&it->callers, s->controller.edge, bytes_of_str(it->key.name), it->id);
     it->probes[LIFECYCLE_READY].instance = it->probes[LIFECYCLE_LIVE].instance = it;
     arena_init(&it->arena, INSTANCE_CHUNK_BYTES, SIZE_MAX);
     list_init(&it->due);
@@ -193,6 +194,7 @@ static void evaluate_instance(struct supervised_instance *it)
     it->lifecycle.is_registered = is_member && (list_linked(&it->registered) || it->is_writing);
     it->lifecycle.has_requests =
         is_member && (it->lifecycle.has_requests || it->lifecycle.is_registered);
+    direct_callers_update(&it->callers, &it->lifecycle, it->lifecycle.is_registered);
     const struct lifecycle_step step =
         lifecycle_next_step(&it->lifecycle, supervised_loop_time(it));
     if (step.action == LIFECYCLE_FORGET) {
@@ -202,6 +204,7 @@ static void evaluate_instance(struct supervised_instance *it)
         return;
     }
     it->state = step.state;
+    it->awaits_callers = step.awaits_callers;
     supervised_schedule_evaluation_at(it, step.action == LIFECYCLE_RESTART ? CLK_NEVER : step.due);
     supervised_sync_registration(it, step.is_registered);
     execute_lifecycle_step(it, &step);

@@ -30,6 +30,7 @@
 
 #include "artifact_sync/artifact_sync.h"
 #include "controller/controller.h"
+#include "direct_callers/direct_callers.h"
 #include "discovery/discovery.h"
 #include "http/http_client.h"
 #include "lifecycle/lifecycle.h"
@@ -170,6 +171,8 @@ struct supervised_instance {
     uint64_t usage_rate; /* in thousandths of a core */
     struct instance_drain_request drain;
     bool is_draining;
+    struct direct_callers callers;
+    bool awaits_callers; /* of the last step */
 
     struct supervised_probe probes[LIFECYCLE_PROBES];
     bool is_starting;

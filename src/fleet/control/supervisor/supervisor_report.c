@@ -50,8 +50,14 @@ static void add_shim_status_to_report(const struct supervised_instance *it,
     }
 }
 
+/* Storage for the texts of a report. */
+struct report_texts {
+    char address[REPORT_ADDRESS_MAX];
+    char wait[DIRECT_CALLERS_TEXT_MAX];
+};
+
 static struct fleet_row build_instance_report(const struct supervised_instance *it,
-                                              char address[REPORT_ADDRESS_MAX])
+                                              struct report_texts *texts)
 {
     struct fleet_row row = {.kind = FLEET_REPORT,
                             .name = bytes_of_str(it->key.name),
@@ -65,14 +71,17 @@ static struct fleet_row build_instance_report(const struct supervised_instance *
     if (it->ports[0].number != 0) {
         const char *host = it->supervisor->advertised_host;
         const bool is_v6 = strchr(host, ':') != NULL && host[0] != '[';
-        (void)snprintf(address, REPORT_ADDRESS_MAX, "%s%s%s:%u", is_v6 ? "[" : "", host,
+        (void)snprintf(texts->address, REPORT_ADDRESS_MAX, "%s%s%s:%u", is_v6 ? "[" : "", host,
                        is_v6 ? "]" : "", it->ports[0].number);
-        row.report.address = bytes_of_str(address);
+        row.report.address = bytes_of_str(texts->address);
     }
     if (it->shim != NULL) {
         add_shim_status_to_report(it, &row.report);
     } else if (it->reported_restarts > row.report.restarts) {
         row.report.restarts = it->reported_restarts;
+    }
+    if (it->awaits_callers) {
+        row.report.text = direct_callers_describe_wait(&it->callers, &it->lifecycle, texts->wait);
     }
     return row;
 }
@@ -163,8 +172,8 @@ static void on_reports_applied(struct node_proposal *proposal, enum err err,
 
 static void add_instance_report(struct supervised_instance *it, struct buf *body)
 {
-    char address[REPORT_ADDRESS_MAX];
-    const struct fleet_row row = build_instance_report(it, address);
+    struct report_texts texts;
+    const struct fleet_row row = build_instance_report(it, &texts);
     if (should_propose_report(it, &row.report)) {
         CHECK_OK(fleet_append_row(&row, body));
         list_push_back(&it->supervisor->reporting, &it->unreported);
@@ -198,8 +207,8 @@ static void propose_reports(struct loop_timer *timer)
 
 void supervised_queue_report(struct supervised_instance *it)
 {
-    char address[REPORT_ADDRESS_MAX];
-    const struct fleet_row row = build_instance_report(it, address);
+    struct report_texts texts;
+    const struct fleet_row row = build_instance_report(it, &texts);
     const clk_ns paced = rate_limiter_next_at(&it->pace, INSTANCE_PACE);
     if (list_linked(&it->unreported) || !should_propose_report(it, &row.report)) {
         return;

@@ -283,6 +283,19 @@ struct fleet_instance_report {
     struct bytes text;
 };
 
+/* Begins the `text` of a stopping instance that keeps running for clients with cached lists. */
+#define FLEET_AWAITS_CALLERS "waiting for direct callers: "
+/* The `text` of a canary or a standby that cannot be hidden from ZooKeeper clients. */
+#define FLEET_HAS_OWN_ZNODE "ZooKeeper clients can call the instance, because it registers itself"
+/* Begins the part of a release's `reason` that says that no request was analyzed. */
+#define FLEET_NOT_MEASURED "nothing was measured"
+
+static inline bool fleet_awaits_callers(const struct fleet_instance_report *report)
+{
+    return report->state == FLEET_STOPPING &&
+           bytes_has_prefix(report->text, BYTES_LITERAL(FLEET_AWAITS_CALLERS));
+}
+
 /* In a node's warning, the text after this says why its services are not isolated. */
 #define FLEET_NOT_ISOLATED " Services are not isolated: "
 

@@ -44,6 +44,11 @@ static struct lifecycle_step next_stop_step(const struct instance_lifecycle *lif
         step.action = lifecycle->is_registered ? LIFECYCLE_WAIT : LIFECYCLE_DRAIN;
         step.due = until;
     }
+    step.awaits_callers = !lifecycle->is_stopped && may_serve && now < lifecycle->called_until;
+    if (step.awaits_callers) {
+        step.action = step.action == LIFECYCLE_STOP ? LIFECYCLE_WAIT : step.action;
+        step.due = min_u64(step.due, lifecycle->called_until);
+    }
     return step;
 }
 

@@ -10,7 +10,8 @@
  *
  * Invariants:
  *   1. An instance is in the registry only while it should serve, is running and is ready.
- *   2. An instance stops in this order: it is deregistered, drained, and then signalled.
+ *   2. An instance stops in this order: it is deregistered, drained, kept running while clients
+ *      may have it in a cached list, and then signalled.
  *   3. A test or task starts only after its start is recorded in the replicated rows, and only
  *      the server process that recorded the start may start it.
  *   4. After the server starts, an instance is not changed until its rows and its shim are known.
@@ -74,8 +75,9 @@ struct instance_lifecycle {
     uint32_t ready_fails; /* consecutive failures of the readiness probe */
     uint32_t live_fails;
 
-    bool is_registered; /* true if the instance may still be in a registry */
-    bool has_requests;  /* true if a gateway may have a request in progress on the instance */
+    bool is_registered;  /* true if the instance may still be in a registry */
+    bool has_requests;   /* true if a gateway may have a request in progress on the instance */
+    clk_ns called_until; /* until when clients may call the instance from their cached lists */
 };
 
 enum lifecycle_action {
@@ -105,6 +107,7 @@ struct lifecycle_step {
      * step: */
     enum fleet_instance_state state;
     bool is_registered;
+    bool awaits_callers; /* true if the stop is postponed until `called_until` */
 };
 
 struct lifecycle_step lifecycle_next_step(const struct instance_lifecycle *lifecycle, clk_ns now);

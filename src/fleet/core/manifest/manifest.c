@@ -29,7 +29,7 @@ static struct manifest default_manifest(void)
     return (struct manifest){
         .health = {.ready = probe, .live = probe, .start = CLK_S(300)},
         .restart = {.budget = 10, .within = CLK_S(600)},
-        .stop = {.drain = CLK_S(30), .signal = UINT8_MAX, .grace = CLK_S(10)},
+        .stop = {.delay = CLK_NEVER, .drain = CLK_S(30), .signal = UINT8_MAX, .grace = CLK_S(10)},
         .test = {.timeout = CLK_S(600)},
         .scale = {.min = 1,
                   .on = {.behind = CLK_S(10)},

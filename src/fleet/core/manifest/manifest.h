@@ -140,6 +140,9 @@ struct manifest_restart {
 };
 
 struct manifest_stop {
+    /* Time that an instance keeps running for direct callers after it has left the registry. If
+     * CLK_NEVER, the time depends on which clients have listed the service. */
+    clk_ns delay;
     clk_ns drain;    /* time allowed for requests in progress to finish */
     uint8_t signal;  /* enum manifest_stop_signal */
     bool has_signal; /* true if the file sets `signal`, which then overrides the image's */

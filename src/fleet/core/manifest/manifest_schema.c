@@ -244,6 +244,7 @@ static const struct shape_field STOP_FIELDS[] = {
     {TIME(_stop, drain, 1, 0)},
     {FIELD(_stop, signal, 2, CHOICE), .names = SIGNAL_NAMES},
     {TIME(_stop, grace, 3, 0)},
+    {TIME(_stop, delay, 4, 0), .level = LEVEL_FOURTH},
 };
 static const struct shape STOP = SHAPE_OF(STOP_FIELDS);
 

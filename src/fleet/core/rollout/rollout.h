@@ -27,6 +27,8 @@ struct rollout_analysis_result {
      * reports. */
     enum rollout_canary_verdict verdict;
     struct bytes verdict_reason;
+    /* true if neither a gateway nor a span has shown a response of the candidate so far */
+    bool is_unmeasured;
     /* canary baseline to store in the deployment row; empty to keep the stored baseline */
     struct bytes baseline;
 };
@@ -38,6 +40,10 @@ struct rollout_analysis_input {
     const struct manifest *leading; /* the manifest whose `scale` settings apply */
     /* numbers of the releases with the same hash as the stable release, e.g. "1|3|5" */
     struct bytes stable_alike;
+    /* Numbers of the newest server instances of the two releases, e.g. "7|6". Both are empty if no
+     * rollout is in progress, or if the candidate has no port. */
+    struct bytes candidate_instances;
+    struct bytes stable_instances;
     /* manifest of the release being rolled out; NULL if no rollout is in progress */
     const struct manifest *candidate;
     uint32_t ready; /* number of instances that are serving */

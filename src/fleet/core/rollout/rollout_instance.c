@@ -48,6 +48,11 @@ bool rollout_is_serving(const struct rollout_instance *instance)
            (instance->report.routed || instance->release->manifest->listen == MANIFEST_LISTEN_NONE);
 }
 
+bool rollout_has_own_znode(const struct rollout_instance *instance)
+{
+    return bytes_eq_str(instance->report.text, FLEET_HAS_OWN_ZNODE);
+}
+
 bool rollout_exited_successfully(const struct rollout_instance *instance)
 {
     /* An instance that was told to stop may also exit with code 0, which is not a pass. */

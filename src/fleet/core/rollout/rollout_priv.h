@@ -197,6 +197,8 @@ bool rollout_is_alive(const struct rollout_instance *instance);
 bool rollout_is_ready(const struct rollout_instance *instance);
 /* True if the instance is ready and receives requests. */
 bool rollout_is_serving(const struct rollout_instance *instance);
+/* True if the instance is a canary or a standby that cannot be hidden from ZooKeeper clients. */
+bool rollout_has_own_znode(const struct rollout_instance *instance);
 /* True if a test or task has exited with code 0 and was not told to stop. */
 bool rollout_exited_successfully(const struct rollout_instance *instance);
 /* True if the instance's last termination was the release's fault, rather than a lost node or an

@@ -73,7 +73,7 @@ static bool can_be_warm_standby(const struct group_reconciliation *k,
 {
     return instance->release == k->eval->stable && k->counts[SERVER_WARM] < k->warm_max &&
            rollout_is_alive(instance) && !instance->machine->is_draining &&
-           !predates_restart_command(k->eval, instance);
+           !predates_restart_command(k->eval, instance) && !rollout_has_own_znode(instance);
 }
 
 /* ---- classifying instances ------------------------------------------------------------------- */

@@ -15,7 +15,13 @@
  * deadline. */
 #include "rollout/rollout_priv.h"
 
+#define ZOOKEEPER_SHARE "; ZooKeeper clients send the canary about "
 #define RUNNING_COMMAND BYTES_LITERAL("running the release command")
+
+enum {
+    ANALYZED_INSTANCES_MAX = 100, /* of each release; their spans are a sufficient sample */
+    WAIT_PROGRESS_MS = 1000       /* how often a wait for direct callers is stored as progress */
+};
 
 static void enter_phase(struct rollout_service_evaluation *eval, struct rollout_release *release,
                         enum fleet_release_phase phase, struct bytes reason)
@@ -58,10 +64,31 @@ static void retire_stable(struct rollout_service_evaluation *eval)
     }
 }
 
+/* True if the candidate replaces a release without any analysis of its responses. */
+static bool is_candidate_unmeasured(const struct rollout_service_evaluation *eval)
+{
+    const struct manifest *manifest = eval->candidate->manifest;
+    return eval->analysis.is_unmeasured && eval->stable != NULL &&
+           !rollout_has_run_before(eval, eval->candidate) && !manifest->job.given &&
+           manifest->listen != MANIFEST_LISTEN_NONE;
+}
+
+static struct bytes add_note_if_unmeasured(struct rollout_service_evaluation *eval,
+                                           struct bytes reason)
+{
+    return is_candidate_unmeasured(eval)
+               ? ROLLOUT_FORMAT(eval,
+                                "%.*s; " FLEET_NOT_MEASURED ": no request through the gateway "
+                                "and no span of a direct call was analyzed",
+                                BYTES_PRINT(reason))
+               : reason;
+}
+
 static void end_candidate_rollout(struct rollout_service_evaluation *eval,
                                   enum fleet_release_phase phase, struct bytes reason)
 {
     if (phase == FLEET_STABLE) {
+        reason = add_note_if_unmeasured(eval, reason);
         if (eval->stable != NULL) {
             retire_stable(eval);
         }
@@ -80,6 +107,20 @@ static bool needs_monitoring(const struct rollout_service_evaluation *eval)
     return eval->stable != NULL && !rollout_has_run_before(eval, eval->candidate) &&
            eval->service.promoted_release != eval->candidate->number &&
            eval->candidate->manifest->rollout.watch > 0;
+}
+
+/* The candidate may need the capacity of an instance that keeps running for its direct callers.
+ * That wait ends without help, so it does not count against rollout.deadline. */
+static void count_wait_for_callers_as_progress(struct rollout_service_evaluation *eval)
+{
+    struct fleet_rollout_state *deployment = &eval->deployment;
+    for (const struct rollout_instance *instance = eval->instances;
+         instance != NULL && deployment->waiting.len > 0; instance = instance->next) {
+        if (fleet_awaits_callers(&instance->report) && !rollout_is_lost(instance) &&
+            rollout_is_due_else_schedule(eval, deployment->progress_ms + WAIT_PROGRESS_MS)) {
+            deployment->progress_ms = eval->now_ms;
+        }
+    }
 }
 
 static void end_candidate_if_failed(struct rollout_service_evaluation *eval)
@@ -217,6 +258,25 @@ static struct bytes list_releases_identical_to_stable(struct rollout_service_eva
     return numbers;
 }
 
+static struct bytes list_analyzed_instances(struct rollout_service_evaluation *eval,
+                                            const struct rollout_release *release)
+{
+    struct bytes numbers = {NULL, 0};
+    uint32_t count = 0;
+    if (eval->candidate == NULL || eval->candidate->manifest->listen == MANIFEST_LISTEN_NONE) {
+        return numbers;
+    }
+    for (const struct rollout_instance *it = eval->instances;
+         it != NULL && count < ANALYZED_INSTANCES_MAX; it = it->next) {
+        if (it->release == release && it->row.role == FLEET_SERVER) {
+            numbers = count++ == 0
+                          ? ROLLOUT_FORMAT(eval, "%u", it->number)
+                          : ROLLOUT_FORMAT(eval, "%.*s|%u", BYTES_PRINT(numbers), it->number);
+        }
+    }
+    return numbers;
+}
+
 static void analyze_load_and_candidate(struct rollout_service_evaluation *eval)
 {
     const struct rollout_planner_input *input = eval->round->input;
@@ -227,6 +287,8 @@ static void analyze_load_and_candidate(struct rollout_service_evaluation *eval)
         .deployment = deployment,
         .leading = main_release(eval)->manifest,
         .stable_alike = list_releases_identical_to_stable(eval),
+        .candidate_instances = list_analyzed_instances(eval, eval->candidate),
+        .stable_instances = list_analyzed_instances(eval, eval->stable),
         .candidate = eval->candidate == NULL ? NULL : eval->candidate->manifest,
     };
     deployment->stable = eval->stable == NULL ? 0 : eval->stable->number;
@@ -381,7 +443,9 @@ static bool is_group_ready(const struct rollout_instance_group *group)
 
 static void begin_promotion(struct rollout_service_evaluation *eval, struct bytes reason)
 {
-    enter_phase(eval, eval->candidate, FLEET_PROMOTING, reason);
+    const bool had_steps = eval->candidate->row.phase == FLEET_CANARY;
+    enter_phase(eval, eval->candidate, FLEET_PROMOTING,
+                had_steps ? add_note_if_unmeasured(eval, reason) : reason);
     eval->deployment.step_ms = eval->stable == NULL ? 0 : eval->now_ms;
 }
 
@@ -413,6 +477,37 @@ static void advance_placing_phase(struct rollout_service_evaluation *eval,
     } else if (is_group_ready(group)) {
         begin_canary_step(eval, 0, "the new release is ready for traffic");
     }
+}
+
+/* Ends the reason of a canary step with the share that ZooKeeper clients give to the canaries, if
+ * those cannot be hidden and the share is larger than the step's. */
+static void show_share_of_zookeeper_calls(struct rollout_service_evaluation *eval)
+{
+    uint32_t canaries = 0;
+    uint32_t others = 0;
+    for (const struct rollout_instance *it = eval->instances; it != NULL; it = it->next) {
+        canaries +=
+            it->release == eval->candidate && rollout_is_alive(it) && rollout_has_own_znode(it);
+        others += it->release != eval->candidate && rollout_is_serving(it);
+    }
+    struct manifest_canary_step step = {0};
+    const uint32_t share = canaries > 0 ? 1000 * canaries / (canaries + others) : 0;
+    struct fleet_release *row = &eval->candidate->row;
+    struct bytes reason = row->reason;
+    for (size_t i = 0; i < reason.len; i++) {
+        reason.len = bytes_has_prefix(bytes_from(reason, i), BYTES_LITERAL(ZOOKEEPER_SHARE))
+                         ? i
+                         : reason.len;
+    }
+    if (manifest_canary_step_at(eval->candidate->manifest, eval->deployment.step, &step) &&
+        share > step.share) {
+        reason = ROLLOUT_FORMAT(eval,
+                                "%.*s" ZOOKEEPER_SHARE "%u%% of their calls (%u of %u instances), "
+                                "because it registers its own znode",
+                                BYTES_PRINT(reason), (share + 5) / 10, canaries, canaries + others);
+    }
+    eval->candidate->is_changed = eval->candidate->is_changed || !bytes_eq(reason, row->reason);
+    row->reason = reason;
 }
 
 static void advance_canary_step(struct rollout_service_evaluation *eval,
@@ -453,10 +548,10 @@ static void advance_promotion(struct rollout_service_evaluation *eval,
         return;
     }
     if (needs_monitoring(eval)) {
-        enter_phase(
-            eval, eval->candidate, FLEET_WATCHING,
+        const struct bytes reason =
             ROLLOUT_FORMAT(eval, "receiving all traffic; monitoring for %s",
-                           rollout_duration_text(eval, eval->candidate->manifest->rollout.watch)));
+                           rollout_duration_text(eval, eval->candidate->manifest->rollout.watch));
+        enter_phase(eval, eval->candidate, FLEET_WATCHING, add_note_if_unmeasured(eval, reason));
         eval->deployment.step_ms = eval->now_ms;
     } else {
         end_candidate_rollout(
@@ -599,6 +694,7 @@ void rollout_advance_releases(struct rollout_service_evaluation *eval)
     }
     if (eval->candidate != NULL) {
         discard_inconclusive_tests(eval);
+        count_wait_for_callers_as_progress(eval);
         end_candidate_if_failed(eval);
     }
     if (main_release(eval) != NULL) {
@@ -613,6 +709,9 @@ void rollout_advance_releases(struct rollout_service_evaluation *eval)
     rollout_reconcile_group(eval, &leading);
     if (eval->candidate != NULL) {
         advance_candidate(eval, canary.is_canary ? &canary : &leading);
+    }
+    if (eval->candidate != NULL && eval->candidate->row.phase == FLEET_CANARY) {
+        show_share_of_zookeeper_calls(eval);
     }
     update_traffic_split(eval);
 }

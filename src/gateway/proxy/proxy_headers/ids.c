@@ -53,6 +53,7 @@ static void make_digits(struct gateway_edge *edge, void *dest)
 static void start_span(struct gw_exchange *ex)
 {
     make_digits(ex->edge, ex->span_id);
+    bytes_copy(ex->span_id, BYTES_LITERAL(HTTP1_GATEWAY_SPAN_PREFIX));
     ex->lot = (uint16_t)rnd_below(loop_rnd(ex->edge->loop), 1000);
 }
 

@@ -13,6 +13,10 @@
 
 #include "http1/http1_head.h"
 
+/* The first digits of every parent ID that the gateway sends. They show which spans of a service
+ * belong to requests that the gateway has counted. */
+#define HTTP1_GATEWAY_SPAN_PREFIX "f107"
+
 enum {
     HTTP1_TRACE_ID_LEN = 32, /* hexadecimal digits */
     HTTP1_TRACE_PARENT_LEN = 16,

@@ -2,6 +2,7 @@
 #include "zookeeper/zk_priv.h"
 
 #include "clk/clk_now.h"
+#include "discovery/discovery_list_reads.h"
 
 enum jute_error zk_read_error(struct zk_conn *conn, enum err err)
 {
@@ -118,6 +119,9 @@ static enum jute_error read_children(struct zk_read *read, struct writer *w)
     if (error != JUTE_OK) {
         return error;
     }
+    const struct zk_edge *edge = read->conn->edge;
+    list_reads_record_znode(list_reads_of(node_edge_node(edge->node)), read->txn,
+                            read->request->path, loop_now(edge->loop));
     /* The snapshot is not written to: the node's slices stay. */
     struct names names = names_begin(w);
     error =

@@ -2,6 +2,7 @@
  * verdicts out. What it calls of the node is wrapped. */
 #include "release_analysis/release_analysis.h"
 
+#include "lines/labels.h"
 #include "load_report/load_report.h"
 #include "search/search.h"
 #include "test.h"
@@ -25,6 +26,7 @@ static struct {
     size_t search_count;
     struct manifest manifest;
     struct fleet_rollout_state deployment;
+    struct bytes candidate_instances;
 } the;
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
@@ -129,6 +131,8 @@ static struct rollout_analysis_result advice_of(struct bytes name)
                                                    .deployment = &the.deployment,
                                                    .leading = &the.manifest,
                                                    .stable_alike = BYTES_LITERAL("3|1"),
+                                                   .candidate_instances = the.candidate_instances,
+                                                   .stable_instances = BYTES_LITERAL("6|5"),
                                                    .candidate = &the.manifest,
                                                    .ready = the.deployment.count};
     release_analysis_get_advice(the.advice, &subject, &advice);
@@ -400,6 +404,57 @@ static void no_step_ends_before_its_query_has_been_answered(void **state)
     assert_int_equal(pass_seconds(1), ROLLOUT_PASS);
 }
 
+/* ---- spans ----------------------------------------------------------------------------------- */
+
+/* The search for the spans of `instances` finds `count` spans with these attributes. */
+static void return_spans(const char *instances, const char *attributes, size_t count)
+{
+    char text[128];
+    uint8_t ids[60];
+    struct search_line lines[60];
+    (void)snprintf(text, sizeof(text), "{\"attributes\":{%s}}", attributes);
+    struct buf metadata[COUNT_OF(lines)];
+    for (size_t i = 0; i < count; i++) {
+        ids[i] = (uint8_t)('A' + i);
+        struct label id = {BYTES_LITERAL("span_id"), bytes_of(&ids[i], 1)};
+        buf_init(&metadata[i], sizeof(text));
+        assert_int_equal(labels_encode(&id, 1, &metadata[i]), ERR_OK);
+        lines[i] = (struct search_line){(int64_t)the.now, .text = bytes_of_str(text),
+                                        .metadata = buf_bytes(&metadata[i])};
+    }
+    complete_next_search(instances, &(struct search_result){.lines = lines, .line_count = count});
+    for (size_t i = 0; i < count; i++) {
+        buf_done(&metadata[i]);
+    }
+}
+
+static void spans_of_probes_measure_nothing_and_spans_are_not_added_to_responses(void **state)
+{
+    (void)state;
+    the.candidate_instances = BYTES_LITERAL("7");
+    assert_int_equal(begin_canary_step(), ROLLOUT_NO_DATA);
+    return_spans("shop-(7)", "\"uri\":\"/actuator/health\",\"status\":\"200\"", 60);
+    assert_true(advice_of(SHOP).is_unmeasured);
+    report_responses(CANDIDATE, 30, 0);
+    return_spans("shop-(7)", "\"status\":\"200\"", 30);
+    assert_int_equal(pass_seconds(1), ROLLOUT_TOO_FEW);
+    return_spans("shop-(7)", "\"status\":\"404\"", 50);
+    assert_int_equal(pass_seconds(1), ROLLOUT_PASS);
+}
+
+static void failed_spans_count_unless_the_stable_release_fails_too(void **state)
+{
+    (void)state;
+    the.candidate_instances = BYTES_LITERAL("7");
+    (void)begin_canary_step();
+    return_spans("shop-(7)", "\"http.response.status_code\":503", 3);
+    return_spans("shop-(6|5)", "\"http.response.status_code\":503", 6);
+    assert_int_equal(pass_seconds(1), ROLLOUT_TOO_FEW);
+    return_spans("shop-(7)", "\"http.response.status_code\":503", 3);
+    return_spans("shop-(6|5)", "\"http.response.status_code\":200", 6);
+    assert_int_equal(pass_seconds(1), ROLLOUT_FAIL);
+}
+
 #define CASE(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -419,6 +474,8 @@ int main(void)
         CASE(a_word_that_varies_makes_no_new_error),
         CASE(a_partial_result_neither_blocks_a_step_nor_clears_an_error),
         CASE(no_step_ends_before_its_query_has_been_answered),
+        CASE(spans_of_probes_measure_nothing_and_spans_are_not_added_to_responses),
+        CASE(failed_spans_count_unless_the_stable_release_fails_too),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -127,6 +127,23 @@ static void a_stop_deregisters_then_drains_then_signals(void **state)
     assert_step(&lifecycle, T0, LIFECYCLE_FORGET, FLEET_ENDED, false);
 }
 
+static void a_stop_drains_while_it_waits_for_direct_callers(void **state)
+{
+    (void)state;
+    struct instance_lifecycle lifecycle = serving_instance();
+    lifecycle.desired = FLEET_GONE;
+    lifecycle.gone_at = T0;
+    lifecycle.is_registered = false;
+    lifecycle.called_until = T0 + CLK_S(70);
+    assert_step(&lifecycle, T0, LIFECYCLE_DRAIN, FLEET_STOPPING, false);
+    const struct lifecycle_step wait = lifecycle_next_step(&lifecycle, T0 + CLK_S(30));
+    assert_true(wait.action == LIFECYCLE_WAIT && wait.awaits_callers);
+    assert_int_equal(wait.due, T0 + CLK_S(70));
+    assert_step(&lifecycle, T0 + CLK_S(70), LIFECYCLE_STOP, FLEET_STOPPING, false);
+    lifecycle_set_process_state(&lifecycle, LIFECYCLE_BACKING_OFF, false, T0);
+    assert_step(&lifecycle, T0, LIFECYCLE_STOP, FLEET_STOPPING, false);
+}
+
 static void a_stop_without_drain_still_waits_for_the_registry(void **state)
 {
     (void)state;
@@ -261,6 +278,7 @@ int main(void)
         cmocka_unit_test(a_start_has_a_deadline),
         cmocka_unit_test(an_instance_on_a_stale_address_gets_a_new_shim),
         cmocka_unit_test(a_stop_deregisters_then_drains_then_signals),
+        cmocka_unit_test(a_stop_drains_while_it_waits_for_direct_callers),
         cmocka_unit_test(a_stop_without_drain_still_waits_for_the_registry),
         cmocka_unit_test(an_instance_without_a_row_is_drained_too),
         cmocka_unit_test(an_unstarted_instance_ends_and_is_deregistered),

@@ -31,6 +31,8 @@ static struct test_cluster {
     struct rollout_outage_history presences[NODES];
     bool is_broken[NODES]; /* instances never become ready on it */
     bool rebalances;
+    bool awaits_callers; /* stopped instances keep running */
+    bool has_znodes;
     clk_ms led_ms;
     clk_ms due_ms;
     struct rollout_analysis_result advice;
@@ -147,6 +149,10 @@ static struct fleet_instance_report report_for(const struct fleet_instance *inst
                                                struct bytes command)
 {
     bool is_server = instance->role == FLEET_SERVER;
+    if (instance->desired == FLEET_GONE && s.awaits_callers) {
+        return (struct fleet_instance_report){.state = FLEET_STOPPING,
+                                              .text = BYTES_LITERAL(FLEET_AWAITS_CALLERS)};
+    }
     if (instance->desired == FLEET_GONE) {
         return (struct fleet_instance_report){.state = FLEET_ENDED};
     }
@@ -186,6 +192,9 @@ static enum err simulate_instance(void *context, const struct fleet_row *row)
         now.report = report_for(instance, BYTES_LITERAL("hang"));
     }
     now.report.created_index = instance->created_index;
+    if (s.has_znodes && now.report.state == FLEET_READY) {
+        now.report.text = BYTES_LITERAL(FLEET_HAS_OWN_ZNODE);
+    }
     if (instance->desired == FLEET_GONE) {
         now.report.cause = was.cause == FLEET_NOT_ENDED ? FLEET_SIGNALED : was.cause;
         now.report.exit_code = was.cause == FLEET_NOT_ENDED ? SIGTERM : was.exit_code;
@@ -348,6 +357,33 @@ static void a_first_release_that_cannot_run_fails_quickly_and_says_why(void **st
     assert_ended(5, FLEET_FAILED,
                  "no progress for 1m0s (rollout.deadline): shop-8 on n1 is starting");
     assert_int_equal(summarize_service(0, FLEET_GONE).rows, 5);
+}
+
+static void a_wait_for_direct_callers_does_not_use_up_the_deadline(void **state)
+{
+    (void)state;
+    deploy("scale.min=3;limit.memory=1000MiB", 1000);
+    s.awaits_callers = true;
+    deploy("scale.min=3;limit.memory=1000MiB;rollout.deadline=30s", 70000);
+    assert_int_equal(phase_of(2), FLEET_PLACING);
+    s.awaits_callers = false;
+    advance_time(11000);
+    assert_int_equal(phase_of(2), FLEET_CANARY);
+}
+
+static void instances_with_own_znodes_show_their_share_and_are_no_standbys(void **state)
+{
+    (void)state;
+    s.has_znodes = true;
+    deploy("scale.min=2", 1000);
+    deploy("scale.min=2", 11000);
+    assert_ended(2, FLEET_CANARY,
+                 "5% for 1m0s; the new release is ready for traffic; ZooKeeper clients send the "
+                 "canary about 33% of their calls (1 of 3 instances), because it registers its own "
+                 "znode");
+    advance_time(5 * MINUTES);
+    assert_int_equal(phase_of(2), FLEET_WATCHING);
+    assert_int_equal(summarize_service(1, FLEET_HIDDEN).on[0], 0);
 }
 
 static void a_rollout_takes_its_waits_and_no_more(void **state)
@@ -1101,6 +1137,8 @@ int main(void)
         STORY(a_first_release_starts_all_at_once),
         STORY(a_first_release_that_cannot_run_fails_quickly_and_says_why),
         STORY(a_rollout_takes_its_waits_and_no_more),
+        STORY(a_wait_for_direct_callers_does_not_use_up_the_deadline),
+        STORY(instances_with_own_znodes_show_their_share_and_are_no_standbys),
         STORY(a_rollback_to_warm_standbys_takes_one_plan),
         STORY(a_manual_rollback_marks_the_stable_release),
         STORY(a_step_with_too_few_requests_ends_as_the_file_says),

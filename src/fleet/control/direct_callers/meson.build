@@ -1,0 +1,1 @@
+control_sources += files('direct_callers.c')
