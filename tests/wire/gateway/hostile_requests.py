@@ -252,7 +252,7 @@ TAMED = {
          "X-Forwarded-Port: 1",
              "X-Forwarded-Prefix: /x"),
          [b"X-Forwarded-Proto: http\r\n", b"X-Forwarded-Host: web\r\n", b"X-Forwarded-For: 127.0.0.1\r\n"],
-         [b"evil", b"1.1.1.1", b"X-Forwarded-Port", b"X-Forwarded-Prefix", b"\r\nForwarded"]),
+         [b"evil", b"1.1.1.1", b"X-Forwarded-Port: 1\r\n", b"X-Forwarded-Prefix", b"\r\nForwarded"]),
         (get("X_Forwarded_For: 10.0.0.1", "Content_Length: 5", "Transfer_Encoding: chunked"), [], [b"_"]),
         (ask("GET http://web/x HTTP/1.1", host="Host: evil"), [b"GET /x HTTP/1.1\r\nHost: web\r\n"], [b"evil"]),
     ],

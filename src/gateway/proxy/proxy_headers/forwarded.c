@@ -248,6 +248,32 @@ static void write_forwarded_prefix(const struct gw_exchange *ex, struct pen *pen
     }
 }
 
+/* Returns the port of the first host in `hosts`, or an empty text if it names no valid port. */
+static struct bytes port_of_host(struct bytes hosts)
+{
+    struct bytes host = text_trim(bytes_of(hosts.data, bytes_find(hosts, ',')));
+    size_t at = host.len;
+    while (at > 0 && text_is_digit(host.data[at - 1])) {
+        at--;
+    }
+    const bool has_port = at > 0 && host.data[at - 1] == ':' && host.len - at < sizeof("65535");
+    return bytes_from(host, has_port ? at : host.len);
+}
+
+/* Writes X-Forwarded-Port: the port in the client's URL, which differs from the listener's behind
+ * NAT. The header is omitted if the route replaces the part of the URL that determines the port. */
+static void write_forwarded_port(const struct gw_exchange *ex, struct pen *pen,
+                                 const struct route_fields *changes)
+{
+    struct bytes port = port_of_host(ex->named_host);
+    if (port.len == 0 && !pen_is_changed(changes, BYTES_LITERAL("X-Forwarded-Proto"))) {
+        port = ex->by_tls ? BYTES_LITERAL("443") : BYTES_LITERAL("80");
+    }
+    if (port.len > 0 && !pen_is_changed(changes, BYTES_LITERAL("X-Forwarded-Port"))) {
+        pen_line(pen, BYTES_LITERAL("X-Forwarded-Port: "), port);
+    }
+}
+
 void gw_forwarded_put(const struct gw_exchange *ex, struct pen *pen, const struct http1_head *head,
                       const uint8_t *data, const struct route_fields *changes)
 {
@@ -260,6 +286,11 @@ void gw_forwarded_put(const struct gw_exchange *ex, struct pen *pen, const struc
     }
     if (ex->named_host.len > 0 && !pen_is_changed(changes, BYTES_LITERAL("X-Forwarded-Host"))) {
         pen_line(pen, BYTES_LITERAL("X-Forwarded-Host: "), ex->named_host);
+        /* gw_forwarded_drop has kept the header of a trusted proxy. */
+        if (!ex->downstream->peer->trusted ||
+            !http1_head_has(head, HTTP1_HEADER_X_FORWARDED_PORT)) {
+            write_forwarded_port(ex, pen, changes);
+        }
     }
     if (!pen_is_changed(changes, BYTES_LITERAL("X-Forwarded-Prefix"))) {
         write_forwarded_prefix(ex, pen, head, data);

@@ -22,7 +22,7 @@
 
 enum {
     /* More than all that the gateway adds to a head beside what it copies from it. */
-    REQUEST_EXTRA = 512 + 3 * NET_IP_TEXT_MAX + GW_REQUEST_ID_MAX
+    REQUEST_EXTRA = 544 + 3 * NET_IP_TEXT_MAX + GW_REQUEST_ID_MAX
 };
 
 static const struct route NO_ROUTE;

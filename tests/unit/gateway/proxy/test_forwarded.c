@@ -85,6 +85,12 @@ static void the_original_scheme_and_host_are_forwarded(void **state)
         {"Forwarded: host=\"shop.example:81\";for=192.0.2.1\r\n",
          "\r\nX-Forwarded-Host: shop.example:81\r\n"},
         {"X-Forwarded-Port: 8443\r\n", "\r\nX-Forwarded-Port: 8443\r\n"},
+        {"X-Forwarded-Port: 8443\r\n", "\r\nX-Forwarded-Host: h\r\nX-Forwarded-Prefix"},
+        {"X-Forwarded-Proto: https\r\n", "\r\nX-Forwarded-Port: 443\r\n"},
+        {"X-Forwarded-Host: a:81, b:82\r\n", "\r\nX-Forwarded-Port: 81\r\n"},
+        {"X-Forwarded-Host: [::1]:81\r\n", "\r\nX-Forwarded-Port: 81\r\n"},
+        {"X-Forwarded-Host: [::1]\r\n", "\r\nX-Forwarded-Port: 80\r\n"},
+        {"X-Forwarded-Host: 10.0.0.1\r\n", "\r\nX-Forwarded-Port: 80\r\n"},
         {"Forwarded: for=192.0.2.1\r\n", "\r\nForwarded: for=192.0.2.1\r\n"},
         {"X-Forwarded-Prefix: /outer/\r\n", "\r\nX-Forwarded-Prefix: /outer/x\r\n"},
         {"", "\r\nX-Forwarded-Prefix: /x\r\n"},
@@ -107,7 +113,8 @@ static void headers_of_untrusted_peers_are_replaced(void **state)
         "X-Forwarded-For: 10.1.1.1\r\nForwarded: for=10.1.1.1\r\nX-Real-IP: 10.1.1.1\r\n"
         "X-Forwarded-Proto: https\r\nX-Forwarded-Host: 10.1.1.1\r\nX-Forwarded-Port: 1\r\n");
     assert_null(strstr(text, "10.1.1.1"));
-    assert_null(strstr(text, "X-Forwarded-Port"));
+    assert_null(strstr(text, "X-Forwarded-Port: 1"));
+    assert_has("", text, "\r\nX-Forwarded-Port: 80\r\n");
     assert_has("", text, "\r\nX-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\n");
     assert_has("", text, "\r\nX-Real-IP: 127.0.0.1\r\n");
     assert_non_null(strstr(rig_log(), "\"client\":\"127.0.0.1\""));

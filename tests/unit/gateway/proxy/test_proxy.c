@@ -7,6 +7,7 @@
 /* What the gateway puts behind the passed fields of a request without any of its own. */
 #define FORWARDED                                                                                  \
     "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: h\r\n"             \
+    "X-Forwarded-Port: 80\r\n"                                                                     \
     "X-Real-IP: 127.0.0.1\r\nVia: 1.1 flotilla\r\nX-Request-Id: id-1\r\n"
 #define GET "GET /x HTTP/1.1\r\nHost: h\r\nX-Request-Id: id-1\r\n\r\n"
 
@@ -22,13 +23,13 @@ static void a_request_is_rebuilt_for_the_instance(void **state)
                      "X-Forwarded-Proto: https\r\nX-Forwarded-Host: other\r\nX-Real-IP: 1.1.1.1\r\n"
                      "Forwarded: for=1.1.1.1\r\nX-Request-Id: id-1\r\nX-Last: z\r\n\r\n");
     struct peer *conn = origin_request(0, 0, "\r\n\r\n");
-    peer_is(conn,
-            "GET /a?q=%20 HTTP/1.1\r\nHost: Shop.example:81\r\nAccept: */*\r\n"
-            "Cookie: a=b\r\nX-Last: z\r\n"
-            "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\n"
-            "X-Forwarded-Host: Shop.example:81\r\nX-Real-IP: 127.0.0.1\r\nVia: 1.1 flotilla\r\n"
-            "X-Request-Id: id-1\r\n"
-            "TE: trailers\r\nConnection: TE\r\n\r\n");
+    peer_is(conn, "GET /a?q=%20 HTTP/1.1\r\nHost: Shop.example:81\r\nAccept: */*\r\n"
+                  "Cookie: a=b\r\nX-Last: z\r\n"
+                  "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\n"
+                  "X-Forwarded-Host: Shop.example:81\r\nX-Forwarded-Port: 81\r\n"
+                  "X-Real-IP: 127.0.0.1\r\nVia: 1.1 flotilla\r\n"
+                  "X-Request-Id: id-1\r\n"
+                  "TE: trailers\r\nConnection: TE\r\n\r\n");
     peer_say(conn, OK_ANSWER);
     peer_wait(client, "ok");
     rig_close();

@@ -41,6 +41,7 @@ static void bytes_wait_for_the_101_and_then_pass_both_ways(void **state)
     struct peer *conn = origin_request(0, 0, "\r\n\r\n");
     peer_is(conn, "GET /ws HTTP/1.1\r\nHost: h\r\nSec-WebSocket-Key: k\r\n"
                   "X-Forwarded-For: 127.0.0.1\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: h\r\n"
+                  "X-Forwarded-Port: 80\r\n"
                   "X-Real-IP: 127.0.0.1\r\nVia: 1.1 flotilla\r\n"
                   "X-Request-Id: id-1\r\nConnection: Upgrade\r\nUpgrade: "
                   "websocket\r\n\r\n");
