@@ -333,6 +333,17 @@ def the_earliest_and_latest_times_of_go_clients_cover_all_samples() -> None:
         check("is not a valid time" in find("0", end).text(), end)
 
 
+def lists_of_labels_and_series_honour_the_limit_parameter() -> None:
+    def listed(path: str, limit: int) -> tuple[int, list[str] | None]:
+        body = rig.ask(CLUSTER.nodes[0].http, "GET", f"/prometheus/api/v1/{path}?match%5B%5D=limited&limit={limit}").json()
+        return len(body["data"]), body.get("warnings")
+
+    equal(write(b"".join(time_series({"__name__": "limited", "a": value}, 1, now_ms()) for value in "xy")).status, 204)
+    becomes("limited", [1, 1], 0)
+    for path in ("labels", "label/a/values", "series"):
+        equal([listed(path, limit) for limit in (0, 1, 2)], [(2, None), (1, ["results truncated due to limit"]), (2, None)])
+
+
 def series_beyond_the_limit_are_rejected_and_other_senders_go_on() -> None:
     now = now_ms()
     head, tail = time_series({"__name__": "flood", "job": "flood", "user": "######"}, 1, now).split(b"######")
@@ -378,6 +389,7 @@ CASES = [scrapes_give_the_same_series_as_in_prometheus,
          acknowledged_samples_survive_the_loss_of_each_node,
          a_bad_series_costs_only_itself,
          the_earliest_and_latest_times_of_go_clients_cover_all_samples,
+         lists_of_labels_and_series_honour_the_limit_parameter,
          series_beyond_the_limit_are_rejected_and_other_senders_go_on,
          pushing_needs_the_intake_permission]
 

@@ -122,6 +122,9 @@ def the_requests_of_grafanas_jaeger_source_work() -> None:
     tags = urllib.parse.quote(json.dumps({"error": "true"}))
     result = jaeger(f"traces?service=payments&operation=charge+card&tags={tags}&minDuration=100ms&maxDuration=1.2s&limit=20&{times}&lookback=custom")
     check(result["data"] == [trace], result)
+    result = jaeger(f"traces?traceID={CHECKOUT.upper()}&traceID=abc")
+    check(result["data"] == [trace] and result["errors"] == [{"msg": "trace not found", "traceID": "0000000000000abc"}], result)
+    check(jaeger("traces?traceID=xyz")["errors"][0]["code"] == 400, "an invalid ID is accepted")
     calls = jaeger(f"dependencies?endTs={START_US // 1000 + 10_000}&lookback=3600000")["data"]
     check(calls == [{"parent": "web", "child": "payments", "callCount": 1}, {"parent": "web", "child": "stock", "callCount": 1}], calls)
     check(jaeger("traces/abc")["errors"][0]["code"] == 404 and jaeger("traces")["errors"][0]["code"] == 400, "errors lack Jaeger's form")

@@ -41,6 +41,7 @@ struct query_request {
     /* true if `interval` left too few lines, because the search reached its line limit, or if the
      * summary is incomplete */
     bool is_short;
+    bool is_over_limit; /* `limit` has cut a list of labels or series */
     struct job job;
     struct buf text;
     enum err err;
@@ -123,13 +124,14 @@ static void write_query_result(struct query_request *query, struct json_out *out
 static void write_query_labels(struct query_request *query, struct json_out *out)
 {
     write_success_and_data_key(out);
-    telemetry_list_label_names_or_values(out, query->result, query->name);
+    query->is_over_limit =
+        telemetry_list_label_names_or_values(out, query->result, query->name, query->limit);
 }
 
 static void write_query_stream_label_sets(struct query_request *query, struct json_out *out)
 {
     write_success_and_data_key(out);
-    telemetry_write_stream_label_sets(out, query->result);
+    query->is_over_limit = telemetry_write_stream_label_sets(out, query->result, query->limit);
 }
 
 static void write_query_index_stats(struct query_request *query, struct json_out *out)
@@ -155,13 +157,16 @@ static void write_query_response(struct job *job)
     json_out_init(&out, &query->text, false);
     json_out_object(&out);
     query->write(query, &out);
-    if (query->result->warning_count > 0 || query->is_short) {
+    if (query->result->warning_count > 0 || query->is_short || query->is_over_limit) {
         json_out_field_array(&out, "warnings");
         for (size_t i = 0; i < query->result->warning_count; i++) {
             json_out_str(&out, query->result->warnings[i]);
         }
         if (query->is_short) {
             json_out_str(&out, query->summary.write != NULL ? SUMMARY_SHORT : INTERVAL_SHORT);
+        }
+        if (query->is_over_limit) {
+            json_out_str(&out, "results truncated due to limit"); /* Prometheus's text */
         }
         json_out_array_end(&out);
     }
@@ -414,6 +419,10 @@ static void start_stream_search(const struct web_ask *request, enum search_kind 
     search->grid = telemetry_param_range(&params, of_samples ? params.now : 6 * HOUR);
     search->grid.end += of_samples ? 1 : 0; /* Prometheus time ranges include their end. */
     query->name = name;
+    /* Loki has no such parameter, and for Prometheus 0 means no limit. */
+    query->limit = of_samples && !bytes_eq_str(telemetry_param(&params, "limit"), "0")
+                       ? telemetry_param_bounded_uint(&params, "limit", UINT32_MAX, UINT32_MAX)
+                       : UINT32_MAX;
     query_start(query, &params);
 }
 

@@ -168,13 +168,15 @@ void telemetry_write_series(struct json_out *out, const struct metric_eval_resul
 
 /* ---- streams and templates ------------------------------------------------------------------- */
 
-void telemetry_write_stream_label_sets(struct json_out *out, const struct search_result *result)
+bool telemetry_write_stream_label_sets(struct json_out *out, const struct search_result *result,
+                                       size_t limit)
 {
     json_out_array(out);
-    for (size_t i = 0; i < result->tally_count; i++) {
+    for (size_t i = 0; i < result->tally_count && i < limit; i++) {
         telemetry_write_label_set(out, result->tallies[i].key);
     }
     json_out_array_end(out);
+    return result->tally_count > limit;
 }
 
 static int compare_strings(const void *left, const void *right)
@@ -201,8 +203,8 @@ static size_t sort_unique_strings(struct buf *strings)
     return kept;
 }
 
-void telemetry_list_label_names_or_values(struct json_out *out, const struct search_result *result,
-                                          struct bytes name)
+bool telemetry_list_label_names_or_values(struct json_out *out, const struct search_result *result,
+                                          struct bytes name, size_t limit)
 {
     struct buf strings;
     size_t settled = 0;
@@ -224,11 +226,12 @@ void telemetry_list_label_names_or_values(struct json_out *out, const struct sea
         out->err = to.err;
     }
     json_out_array(out);
-    for (size_t i = 0; i < settled; i++) {
+    for (size_t i = 0; i < settled && i < limit; i++) {
         json_out_bytes(out, ((const struct bytes *)(void *)strings.data)[i]);
     }
     json_out_array_end(out);
     buf_done(&strings);
+    return settled > limit;
 }
 
 void loki_write_index_stats(struct json_out *out, const struct search_result *result)

@@ -181,12 +181,14 @@ void loki_write_lines(struct json_out *out, const struct search_line *lines, siz
 /* Writes the JSON members "resultType" and "result" for the result of a metric query. */
 void telemetry_write_series(struct json_out *out, const struct metric_eval_result *result,
                             bool instant);
-/* Writes the label sets of the result's streams as a JSON array. */
-void telemetry_write_stream_label_sets(struct json_out *out, const struct search_result *result);
+/* Writes the label sets of the result's streams as a JSON array. This function and the next write
+ * at most `limit` items, and return true if they have omitted some. */
+bool telemetry_write_stream_label_sets(struct json_out *out, const struct search_result *result,
+                                       size_t limit);
 /* Writes a JSON array of the values that the result's streams have for the label `name`. If `name`
  * is empty, writes their label names instead. */
-void telemetry_list_label_names_or_values(struct json_out *out, const struct search_result *result,
-                                          struct bytes name);
+bool telemetry_list_label_names_or_values(struct json_out *out, const struct search_result *result,
+                                          struct bytes name, size_t limit);
 /* Writes the JSON members of the index/stats response: totals over the result's streams. */
 void loki_write_index_stats(struct json_out *out, const struct search_result *result);
 

@@ -48,6 +48,9 @@ struct trace_request {
     struct label tags[TRACE_TAGS_MAX];
     size_t tag_count;
     uint32_t limit; /* for TRACE_SEARCH: 1 to TRACE_FOUND_MAX */
+    /* For TRACE_SEARCH: up to TRACE_FOUND_MAX IDs from trace_id_parse, without separators. If there
+     * are any, the search reads these traces and has no conditions. */
+    struct bytes ids;
 };
 
 enum trace_query_kind {

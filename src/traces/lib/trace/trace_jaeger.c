@@ -230,6 +230,41 @@ static void write_dependency(const struct service_map_edge *edge, struct json_ou
     json_out_object_end(out);
 }
 
+static bool has_trace(const struct trace_lookup *lookup, struct bytes id)
+{
+    for (size_t i = 0; i < TRACE_COUNT(lookup->traces, struct trace); i++) {
+        if (bytes_eq(TRACE_ITEMS(lookup->traces, struct trace)[i].spans[0]->trace_id, id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Writes the member "errors", which lists the requested IDs that were not found. */
+static void write_missing_traces(const struct trace_lookup *lookup, struct json_out *out)
+{
+    const struct bytes ids = lookup->request.ids;
+    size_t missing = 0;
+    for (size_t at = 0; at < ids.len; at += TRACE_ID_DIGITS) {
+        const struct bytes id = bytes_of(ids.data + at, TRACE_ID_DIGITS);
+        if (has_trace(lookup, id)) {
+            continue;
+        }
+        if (missing++ == 0) {
+            json_out_field_array(out, "errors");
+        }
+        json_out_object(out);
+        json_out_field_str(out, "msg", "trace not found");
+        json_out_field_bytes(out, "traceID", jaeger_trace_id(id));
+        json_out_object_end(out);
+    }
+    if (missing > 0) {
+        json_out_array_end(out);
+    } else {
+        json_out_field_raw(out, "errors", BYTES_LITERAL("null"));
+    }
+}
+
 void trace_write_jaeger(struct trace_lookup *lookup, struct json_out *out)
 {
     const enum trace_request_kind kind = lookup->request.kind;
@@ -255,5 +290,5 @@ void trace_write_jaeger(struct trace_lookup *lookup, struct json_out *out)
     json_out_field_u64(out, "total", total);
     json_out_field_u64(out, "limit", 0);
     json_out_field_u64(out, "offset", 0);
-    json_out_field_raw(out, "errors", BYTES_LITERAL("null"));
+    write_missing_traces(lookup, out);
 }

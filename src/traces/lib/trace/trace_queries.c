@@ -213,7 +213,7 @@ bool trace_query_matching_spans(struct trace_lookup *lookup)
         add_span_tag_filter(lookup, request->tags[i]);
     }
     limit_to_newest_matches(lookup);
-    return true;
+    return request->ids.len == 0;
 }
 
 /* A request through the gateway also counts as a span of the service that it was for. */
@@ -258,7 +258,7 @@ bool trace_query_matching_access_log(struct trace_lookup *lookup)
         add_duration_filters(lookup);
     }
     limit_to_newest_matches(lookup);
-    return true;
+    return request->ids.len == 0;
 }
 
 static int compare_newest_first(const void *left, const void *right)
@@ -335,6 +335,17 @@ static void choose_newest_traces(struct trace_lookup *lookup)
     keep_first_spans(lookup, count);
 }
 
+static void choose_requested_traces(struct trace_lookup *lookup)
+{
+    const struct trace_request *request = &lookup->request;
+    for (size_t at = 0; at < request->ids.len; at += TRACE_ID_DIGITS) {
+        CHECK_OK(buf_printf(&lookup->chosen, "%s%.*s", at > 0 ? "|" : "",
+                            BYTES_PRINT(bytes_of(request->ids.data + at, TRACE_ID_DIGITS))));
+    }
+    lookup->chosen_start = request->start;
+    lookup->chosen_end = request->end;
+}
+
 static bool query_chosen_traces(struct trace_lookup *lookup, const char *before, const char *after)
 {
     append_query_bytes(lookup, bytes_of_str(before));
@@ -349,7 +360,11 @@ static bool query_chosen_traces(struct trace_lookup *lookup, const char *before,
 
 bool trace_query_newest_traces_access_log(struct trace_lookup *lookup)
 {
-    choose_newest_traces(lookup);
+    if (lookup->request.ids.len > 0) {
+        choose_requested_traces(lookup);
+    } else {
+        choose_newest_traces(lookup);
+    }
     return query_chosen_traces(lookup, REQUESTS " |~ `\"trace_id\":\"(?:", ")`");
 }
 

@@ -50,9 +50,38 @@ static void get_jaeger_trace(const struct web_ask *request)
     traces_api_get_by_id(request, true);
 }
 
+/* Returns the values of the parameter "traceID" in the form of trace_request.ids. */
+static struct bytes read_trace_ids(struct telemetry_param_parser *params)
+{
+    struct bytes texts[TRACE_FOUND_MAX];
+    const size_t count = telemetry_param_all_values(params, "traceID", texts, 0, COUNT_OF(texts));
+    char *ids = arena_alloc(params->request->arena, count * TRACE_ID_DIGITS + 1);
+    if (ids == NULL) {
+        telemetry_params_fail(params, "traceID: the request is too large; request fewer traces");
+        return BYTES_LITERAL("");
+    }
+    for (size_t i = 0; i < count; i++) {
+        if (!trace_id_parse(texts[i], ids + i * TRACE_ID_DIGITS)) {
+            telemetry_params_fail(params, "traceID: \"%.*s\" is not up to 32 hexadecimal digits",
+                                  BYTES_PRINT(text_truncate(texts[i], 60)));
+        }
+    }
+    return bytes_of(ids, count * TRACE_ID_DIGITS);
+}
+
 static void search_jaeger_traces(const struct web_ask *web_request)
 {
     struct telemetry_param_parser params = telemetry_params_of(web_request);
+    const struct bytes ids = read_trace_ids(&params);
+    if (ids.len > 0) {
+        const struct trace_request by_ids = {.kind = TRACE_SEARCH,
+                                             .as_jaeger = true,
+                                             .end = TIME_MAX,
+                                             .limit = TRACE_FOUND_MAX,
+                                             .ids = ids};
+        traces_api_start_lookup(web_request, &params, &by_ids);
+        return;
+    }
     const int64_t limit = read_jaeger_number_param(&params, "limit", 1, 0);
     struct trace_request request = {
         .kind = TRACE_SEARCH,
