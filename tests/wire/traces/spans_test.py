@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Sending spans to three nodes: OpenTelemetry's Node.js SDK by every protocol and as a deployed service, limits, crashes and tokens.
 
-spans_test.py FLOTILLA FOLDER [CASE...]: prints TAP. FOLDER is for npm's packages. The last two cases enable ACLs.
+spans_test.py FLOTILLA FOLDER [CASE...]: prints TAP. FOLDER is for npm's packages. The last three cases enable ACLs.
 """
 
 import functools
@@ -200,9 +200,9 @@ def deploy_on_first_node(name: str, **file: object) -> dict[str, Any]:
     return FLEET.wait_ready(name, 1)[0]
 
 
-def otel_variables(instance: dict[str, Any]) -> dict[str, str]:
+def variables_of(instance: dict[str, Any], prefix: str = "OTEL_") -> dict[str, str]:
     pairs = pathlib.Path(f"/proc/{instance['pid']}/environ").read_text().split("\0")
-    return dict(pair.removeprefix("OTEL_").split("=", 1) for pair in pairs if pair.startswith("OTEL_"))
+    return dict(pair.removeprefix(prefix).split("=", 1) for pair in pairs if pair.startswith(prefix) and "=" in pair)
 
 
 def the_variables_of_a_service_win_over_the_defaults() -> None:
@@ -210,11 +210,22 @@ def the_variables_of_a_service_win_over_the_defaults() -> None:
     elsewhere = {"SERVICE_NAME": "own", "EXPORTER_OTLP_TRACES_ENDPOINT": f"http://{HOST}:{PORTS[2]['otlp_grpc']}"}
     instances = [deploy_on_first_node(name, run="exec sleep 987", listen="none", env={f"OTEL_{key}": value for key, value in own.items()})
                  for name, own in (("named", named), ("elsewhere", elsewhere))]
-    first, second = (wait_until("the command runs", functools.partial(otel_variables, instance)) for instance in instances)
+    first, second = (wait_until("the command runs", functools.partial(variables_of, instance)) for instance in instances)
     check(first.pop("EXPORTER_OTLP_HEADERS").startswith("x-flotilla-sender=named."), "the service has its sender key")
+    named["RESOURCE_ATTRIBUTES"] += f",service.instance.id={instances[0]['id']},service.version=1"
     equal(first, {**named, "EXPORTER_OTLP_ENDPOINT": f"http://{HOST}:{PORTS[1]['otlp_http']}", "EXPORTER_OTLP_PROTOCOL": "http/protobuf"})
     equal(second, {**elsewhere, "RESOURCE_ATTRIBUTES": f"service.instance.id={instances[1]['id']},service.version=1"})
+    equal(variables_of(instances[1], "MANAGEMENT_"), {})
     FLEET.remove("named", "elsewhere")
+
+
+def a_spring_service_keeps_its_own_collector_and_metadata() -> None:
+    meta = {"management.context-path": "/Admin", "Zone": "a"}
+    instance = deploy_on_first_node("own-zipkin", env={"ZIPKIN_URL": "http://zipkin.example"}, meta=meta, metrics="/actuator/prometheus")
+    equal((variables_of(instance, "MANAGEMENT_"), variables_of(instance, "SPRING_"), variables_of(instance, "HC_")), ({}, {}, {"LANDSCAPE": "flotilla"}))
+    listed, = wait_until("the instance is registered", lambda: rig.ask(FLEET.nodes[0].http, "GET", "/v1/catalog/service/own-zipkin").json())
+    check(listed["ServiceMeta"].items() >= {"Zone": "a", "metrics_path": "/actuator/prometheus"}.items(), listed)
+    FLEET.remove("own-zipkin")
 
 
 def enable_acls() -> None:
@@ -259,6 +270,32 @@ def a_deployed_service_is_traced_without_settings_even_with_acls() -> str | None
     return None
 
 
+def spring_exporters_need_no_token_and_name_their_instance() -> None:
+    enable_acls()
+    file = {"name": "spring", "run": "exec sleep 987", "listen": "none", "place": {"require": ["node=n1"]}, "rollout": fleet_rig.AT_ONCE}
+    deployed = rig.until_accepted("deploy", lambda: rig.ask(FLEET.nodes[0].http, "POST", "/v1/fleet/deploy", json.dumps(file), READER), rig.server_error)
+    check(deployed.status == 200, deployed.text())
+
+    def environment() -> dict[str, str] | None:
+        instances = rig.ask(FLEET.nodes[0].http, "GET", "/v1/fleet/services/spring", headers=READER).json().get("instances", [])
+        return next((variables_of(each, "") for each in instances if each.get("pid") and variables_of(each, "MANAGEMENT_")), None)
+
+    given = wait_until("the command runs", environment, 60, 0.1)
+    wait_until("the node requires tokens", lambda: rig.ask(PORTS[1]["otlp_http"], "POST", "/v1/traces").status == 401, 60, 0.1)
+    many = [f"{number:x}" for number in range(1, 2001)]
+    requests = [(given["MANAGEMENT_OTLP_TRACING_ENDPOINT"], otlp_json("boot")),
+                (given["MANAGEMENT_OPENTELEMETRY_TRACING_EXPORT_OTLP_ENDPOINT"], otlp_json("boot")),
+                (given["MANAGEMENT_ZIPKIN_TRACING_ENDPOINT"], zipkin_json("boot", *many)),
+                (given["MANAGEMENT_TRACING_EXPORT_ZIPKIN_ENDPOINT"], zipkin_json("boot", "f001").replace(b'"id"', b'"tags": [], "id"')),
+                (given["SPRING_ZIPKIN_BASEURL"] + "api/v2/spans", zipkin_json("boot", "f002"))]
+    for url, body in requests:
+        target = url.removeprefix(f"http://{HOST}:{PORTS[1]['otlp_http']}")
+        check(post("otlp_http", target, body).status in (200, 202), url)
+        equal(post("otlp_http", target.replace("sender=spring", "sender=other"), b"[]").status, 401)
+    wait_until("all spans are stored", lambda: len(spans("boot")) == len(many) + 4)
+    equal({(span["instance"], span["release"]) for span in spans("boot")}, {(given["INSTANCE"], "1")})
+
+
 def with_acls_sending_and_reading_need_their_permissions() -> None:
     def acl(path: str, body: object) -> Any:
         answer = rig.until_accepted(path, lambda: rig.ask(FLEET.nodes[0].http, "PUT", f"/v1/acl/{path}", json.dumps(body), READER), rig.server_error)
@@ -284,7 +321,8 @@ def with_acls_sending_and_reading_need_their_permissions() -> None:
 CASES = [only_a_selector_that_names_spans_sees_them, the_receivers_serve_no_queries, a_bad_span_costs_only_itself,
          oversized_and_malformed_requests_are_rejected_clearly, the_node_sdk_exports_by_every_protocol,
          too_many_instances_harm_no_other_sender, acknowledged_spans_survive_the_crash_of_any_node,
-         the_variables_of_a_service_win_over_the_defaults, a_deployed_service_is_traced_without_settings_even_with_acls,
+         the_variables_of_a_service_win_over_the_defaults, a_spring_service_keeps_its_own_collector_and_metadata,
+         a_deployed_service_is_traced_without_settings_even_with_acls, spring_exporters_need_no_token_and_name_their_instance,
          with_acls_sending_and_reading_need_their_permissions]
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@
 
 #include "node/node.h"
 
-/* the request header that carries a sender key; in lower case, as gRPC requires */
+/* the header or query parameter that carries a sender key; in lower case, as gRPC requires */
 #define TOKEN_CACHE_SENDER "x-flotilla-sender"
 
 enum {

@@ -447,7 +447,11 @@ static bool has_valid_telemetry_key(const struct web_ask *request)
     if (request->route->resource != ACCESS_LOGS_INTAKE) {
         return false;
     }
-    const struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
+    struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
+    struct http_param param;
+    if (http_query_find(request->http->query, TOKEN_CACHE_SENDER, &param)) {
+        key = param.value;
+    }
     return token_cache_service_of_telemetry_key(request->frontend->web->node, key).len > 0;
 }
 

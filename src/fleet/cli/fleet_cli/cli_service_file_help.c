@@ -59,6 +59,8 @@ static const char *const KEYS[][2] = {
     {"protocol", "HTTP version that the service speaks on $PORT: http1, or h2 for gRPC and HTTP/2 without TLS"},
     {"ports", "Names of additional ports: admin sets $PORT_ADMIN"},
     {"tags", "Tags in the service registry"},
+    {"meta", "Metadata in the service registry, such as {zone: a}"},
+    {"metrics", "Path at which Prometheus metrics are scraped, such as /actuator/prometheus"},
     {"route", "Hosts and paths that the gateway routes to the service: /api/*, shop.example.com"},
     {"auth", "Authentication policy for the route, defined under auth in the gateway file"},
     {"exclusive", "Never run two instances at the same time"},

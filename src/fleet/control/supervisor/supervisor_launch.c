@@ -371,19 +371,39 @@ static void add_image_variables(struct launch_context *launch)
     }
 }
 
+/* Appends `items` to the comma-separated list in a variable, if it is set and is not a secret. */
+static void extend_list_variable(struct launch_context *launch, const char *name, const char *items)
+{
+    struct shim_env_variable *variables = (void *)launch->variables.data;
+    for (size_t i = 0; i < launch->count; i++) {
+        struct bytes *value = &variables[i].value;
+        const size_t size = value->len + sizeof(",") + strlen(items);
+        if (bytes_eq_str(variables[i].name, name) && variables[i].form == SHIM_PLAIN &&
+            size <= MANIFEST_VALUE_MAX) {
+            char *text = arena_alloc(&launch->texts, size);
+            (void)snprintf(text, size, "%.*s%s%s", BYTES_PRINT(*value), value->len > 0 ? "," : "",
+                           items);
+            *value = bytes_of_str(text);
+        }
+    }
+}
+
 static void add_telemetry_variables(struct launch_context *launch)
 {
     struct telemetry_variables defaults;
-    supervised_otel_variables(launch->it, get_launch_env_variables(launch), launch->count,
-                              &defaults);
+    supervised_telemetry_variables(launch->it, get_launch_env_variables(launch), launch->count,
+                                   &defaults);
     for (size_t i = 0; i < defaults.count; i++) {
+        if (strcmp(defaults.at[i].name, TELEMETRY_RESOURCE_VARIABLE) == 0) {
+            extend_list_variable(launch, defaults.at[i].name, defaults.at[i].value);
+        }
         add_variable(launch, bytes_of_str(defaults.at[i].name), bytes_of_str(defaults.at[i].value),
                      SHIM_PLAIN);
     }
 }
 
 /* Builds the instance's environment. Variables from the service file override all generated
- * variables except the port variables, and both override those of an image. The OTEL_*
+ * variables except the port variables, and both override those of an image. The telemetry
  * defaults yield to all others. */
 static enum err build_instance_env_variables(void *context, struct table_txn *txn)
 {

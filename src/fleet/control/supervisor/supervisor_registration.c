@@ -7,6 +7,7 @@
 #include "level/level.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
+#include "supervisor/supervisor_telemetry.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -245,6 +246,7 @@ static enum err encode_registration(const struct supervised_instance *it, struct
                                             supervised_ports_text(it, text)};
         err = registry_pair_add(&instance.meta, &ports, &meta);
     }
+    err = err == ERR_OK ? supervised_add_file_meta(it, &instance.meta, &meta) : err;
     for (uint32_t i = 0; i < it->manifest.tags.count && err == ERR_OK; i++) {
         err = registry_tag_add(&instance.tags, it->manifest.tags.at[i].name, &tags);
     }

@@ -1,11 +1,24 @@
-/* Chooses the OTEL_* variables of an instance. See supervisor_telemetry.h. */
+/* Chooses the telemetry settings of an instance. See supervisor_telemetry.h. */
 #include "supervisor/supervisor_telemetry.h"
 
 #include "supervisor/supervisor_network.h"
+#include "text/text.h"
 #include "token_cache/token_cache_sender.h"
 
 #include <stdarg.h>
 #include <stdio.h>
+
+/* Logback's pattern for the level, followed by the IDs that the OpenTelemetry agent puts into the
+ * MDC. Without these IDs it prints the level alone, as Spring Boot's default does. */
+#define SPRING_LEVEL_PATTERN "%5p%replace( [%X{trace_id}-%X{span_id}]){' \\[-\\]',''}"
+
+/* What the variables of the service file and the image say about telemetry. */
+struct given_settings {
+    struct bytes attributes;
+    bool has_otlp_endpoint;
+    /* the application sends its spans elsewhere, or does not send any */
+    bool has_span_destination;
+};
 
 __attribute__((format(printf, 3, 4))) static void
 add_default_variable(struct telemetry_variables *to, const char *name, const char *format, ...)
@@ -24,51 +37,163 @@ static bool contains_text(struct bytes text, const char *part)
     return text.len > 0 && memmem(text.data, text.len, part, strlen(part)) != NULL;
 }
 
-static void add_exporter_variables(const struct supervised_instance *it,
+/* True if the variable may be, or may be a placeholder's source for, the endpoint of a span
+ * exporter. */
+static bool names_span_destination(const struct shim_env_variable *variable)
+{
+    static const char *const IN_NAMES[] = {"ZIPKIN", "zipkin", "OTLP", "otlp"};
+    static const char *const ENDS[] = {"ENDPOINT", "endpoint", "URL", "url", "Url", "HOST"};
+    bool is_exporter = false;
+    bool is_address = false;
+    for (size_t i = 0; i < COUNT_OF(IN_NAMES); i++) {
+        is_exporter |= contains_text(variable->name, IN_NAMES[i]);
+    }
+    for (size_t i = 0; i < COUNT_OF(ENDS); i++) {
+        is_address |= contains_text(variable->name, ENDS[i]);
+    }
+    return (is_exporter && is_address) || contains_text(variable->value, "/api/v2/spans") ||
+           contains_text(variable->value, "/v1/traces") ||
+           (bytes_eq_str(variable->name, "OTEL_TRACES_EXPORTER") &&
+            !contains_text(variable->value, "otlp"));
+}
+
+static struct given_settings read_given_settings(const struct shim_env_variable *given,
+                                                 size_t count)
+{
+    struct given_settings settings = {.attributes = BYTES_LITERAL("")};
+    for (size_t i = 0; i < count; i++) {
+        const struct shim_env_variable *one = &given[i];
+        if (bytes_eq_str(one->name, TELEMETRY_RESOURCE_VARIABLE)) {
+            settings.attributes = one->value;
+        }
+        settings.has_otlp_endpoint |=
+            bytes_has_prefix(one->name, BYTES_LITERAL("OTEL_EXPORTER_OTLP_")) &&
+            contains_text(one->name, "_ENDPOINT");
+        settings.has_span_destination |= names_span_destination(one);
+    }
+    return settings;
+}
+
+static bool has_attribute(struct bytes attributes, const char *key)
+{
+    for (struct bytes pair; text_next_item(&attributes, &pair);) {
+        if (bytes_eq_str(text_trim(bytes_of(pair.data, bytes_find(pair, '='))), key)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void add_resource_variables(const struct supervised_instance *it, struct bytes attributes,
                                    struct telemetry_variables *to)
 {
-    const struct supervisor *s = it->supervisor;
-    const struct net_addr seen = supervised_reachable_listener_addr(it, &s->deps.otlp);
-    char addr[NET_ADDR_TEXT_MAX];
-    char key[TOKEN_CACHE_SENDER_MAX];
-    add_default_variable(to, "OTEL_EXPORTER_OTLP_ENDPOINT", "http://%s",
-                         net_addr_format(&seen, addr));
+    const bool has_instance = has_attribute(attributes, "service.instance.id");
+    const bool has_version = has_attribute(attributes, "service.version");
+    /* OTEL_SERVICE_NAME would override the attribute. */
+    if (!has_attribute(attributes, "service.name")) {
+        add_default_variable(to, "OTEL_SERVICE_NAME", "%s", it->key.name);
+    }
+    if (!has_instance && !has_version) {
+        add_default_variable(to, TELEMETRY_RESOURCE_VARIABLE,
+                             "service.instance.id=%.*s,service.version=%u", BYTES_PRINT(it->id),
+                             it->memo.release);
+    } else if (!has_instance) {
+        add_default_variable(to, TELEMETRY_RESOURCE_VARIABLE, "service.instance.id=%.*s",
+                             BYTES_PRINT(it->id));
+    } else if (!has_version) {
+        add_default_variable(to, TELEMETRY_RESOURCE_VARIABLE, "service.version=%u",
+                             it->memo.release);
+    }
+}
+
+static void add_otel_exporter_variables(const char *addr, const char *key,
+                                        struct telemetry_variables *to)
+{
+    add_default_variable(to, "OTEL_EXPORTER_OTLP_ENDPOINT", "http://%s", addr);
     add_default_variable(to, "OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf");
     /* The instance's output is stored already. */
     add_default_variable(to, "OTEL_LOGS_EXPORTER", "none");
-    /* The key is given even without ACLs, because they may be enabled while the instance runs. An
-     * unreadable key file must not keep the instance from starting. */
-    if (token_cache_service_telemetry_key(s->controller.node, bytes_of_str(it->key.name), key) ==
-        ERR_OK) {
+    if (key[0] != '\0') {
         add_default_variable(to, "OTEL_EXPORTER_OTLP_HEADERS", TOKEN_CACHE_SENDER "=%s", key);
     }
 }
 
-void supervised_otel_variables(const struct supervised_instance *it,
-                               const struct shim_env_variable *given, size_t count,
-                               struct telemetry_variables *ret_variables)
+/* Zipkin's senders have neither headers nor a resource, so the URL carries the sender key, the
+ * instance and the release. An endpoint on the command line therefore replaces the key too. */
+static void add_spring_exporter_variables(const struct supervised_instance *it, const char *addr,
+                                          const char *key, struct telemetry_variables *to)
+{
+    char query[TELEMETRY_VALUE_MAX];
+    (void)snprintf(query, sizeof(query), "instance=%.*s&release=%u&" TOKEN_CACHE_SENDER "=%s",
+                   BYTES_PRINT(it->id), it->memo.release, key);
+    /* Boot 3 */
+    add_default_variable(to, "MANAGEMENT_OTLP_TRACING_ENDPOINT", "http://%s/v1/traces?%s", addr,
+                         query);
+    add_default_variable(to, "MANAGEMENT_ZIPKIN_TRACING_ENDPOINT", "http://%s/api/v2/spans?%s",
+                         addr, query);
+    /* Boot 4 */
+    add_default_variable(to, "MANAGEMENT_OPENTELEMETRY_TRACING_EXPORT_OTLP_ENDPOINT",
+                         "http://%s/v1/traces?%s", addr, query);
+    add_default_variable(to, "MANAGEMENT_TRACING_EXPORT_ZIPKIN_ENDPOINT",
+                         "http://%s/api/v2/spans?%s", addr, query);
+    /* Sleuth appends its path to this URL, where it becomes the value of an unused parameter. */
+    add_default_variable(to, "SPRING_ZIPKIN_BASEURL", "http://%s/api/v2/spans?%s&path=/", addr,
+                         query);
+    /* By default Sleuth reads only B3 headers, and the gateway sends traceparent. */
+    add_default_variable(to, "SPRING_SLEUTH_PROPAGATION_TYPE", "B3,W3C");
+}
+
+static void add_exporter_variables(const struct supervised_instance *it,
+                                   const struct given_settings *given,
+                                   struct telemetry_variables *to)
+{
+    const struct supervisor *s = it->supervisor;
+    const struct net_addr seen = supervised_reachable_listener_addr(it, &s->deps.otlp);
+    char text[NET_ADDR_TEXT_MAX];
+    const char *addr = net_addr_format(&seen, text);
+    char key[TOKEN_CACHE_SENDER_MAX];
+    /* The key is given even without ACLs, because they may be enabled while the instance runs. An
+     * unreadable key file must not keep the instance from starting. */
+    if (token_cache_service_telemetry_key(s->controller.node, bytes_of_str(it->key.name), key) !=
+        ERR_OK) {
+        key[0] = '\0';
+    }
+    add_otel_exporter_variables(addr, key, to);
+    if (!given->has_span_destination) {
+        add_spring_exporter_variables(it, addr, key, to);
+    }
+}
+
+void supervised_telemetry_variables(const struct supervised_instance *it,
+                                    const struct shim_env_variable *given, size_t count,
+                                    struct telemetry_variables *ret_variables)
 {
     ret_variables->count = 0;
+    /* Spring Boot honours forwarding headers on the platforms that it detects. This variable is the
+     * only sign of a platform that all versions know and that has no other effect. Unlike
+     * SERVER_FORWARD_HEADERS_STRATEGY, it yields to the application's own configuration. */
+    add_default_variable(ret_variables, "HC_LANDSCAPE", "flotilla");
+    /* Logback reads this variable only if logging.pattern.level is not set. */
+    add_default_variable(ret_variables, "LOG_LEVEL_PATTERN", "%s", SPRING_LEVEL_PATTERN);
     if (it->supervisor->deps.otlp.len == 0) {
         return;
     }
-    bool has_name = false;
-    bool has_endpoint = false;
-    for (const struct shim_env_variable *one = given; one < given + count; one++) {
-        has_name |= bytes_eq_str(one->name, "OTEL_RESOURCE_ATTRIBUTES") &&
-                    contains_text(one->value, "service.name=");
-        has_endpoint |= bytes_has_prefix(one->name, BYTES_LITERAL("OTEL_EXPORTER_OTLP_")) &&
-                        contains_text(one->name, "_ENDPOINT");
-    }
-    /* OTEL_SERVICE_NAME would override the attribute. */
-    if (!has_name) {
-        add_default_variable(ret_variables, "OTEL_SERVICE_NAME", "%s", it->key.name);
-    }
-    add_default_variable(ret_variables, "OTEL_RESOURCE_ATTRIBUTES",
-                         "service.instance.id=%.*s,service.version=%u", BYTES_PRINT(it->id),
-                         it->memo.release);
+    const struct given_settings settings = read_given_settings(given, count);
+    add_resource_variables(it, settings.attributes, ret_variables);
     /* Another collector may expect gRPC or logs, and must not see the sender key. */
-    if (!has_endpoint) {
-        add_exporter_variables(it, ret_variables);
+    if (!settings.has_otlp_endpoint) {
+        add_exporter_variables(it, &settings, ret_variables);
     }
+}
+
+enum err supervised_add_file_meta(const struct supervised_instance *it, struct registry_list *meta,
+                                  struct buf *to)
+{
+    const struct manifest *m = &it->manifest;
+    for (uint32_t i = 0; i < m->meta.count; i++) {
+        const struct registry_pair pair = {m->meta.at[i].name, m->meta.at[i].text};
+        TRY(registry_pair_add(meta, &pair, to));
+    }
+    const struct registry_pair path = {MANIFEST_META_METRICS, m->metrics};
+    return m->metrics.len > 0 ? registry_pair_add(meta, &path, to) : ERR_OK;
 }

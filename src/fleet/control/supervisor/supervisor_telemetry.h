@@ -1,15 +1,19 @@
-/* The OTEL_* environment variables, which make an OpenTelemetry SDK in an instance export to the
- * instance's node without any configuration.
+/* The settings that make an instance observable without any configuration: the environment
+ * variables with which OpenTelemetry SDKs and Spring Boot export to the instance's node (ADR 0128),
+ * and the metadata that selects its metrics.
  *
- * Source: OpenTelemetry 1.x "Environment Variable Specification" and "Protocol Exporter". */
+ * Source: OpenTelemetry 1.x "Environment Variable Specification" and "Protocol Exporter"; Spring
+ * Boot 2.7, 3.5 and 4.2; Spring Cloud Sleuth 3.1. */
 #ifndef SUPERVISOR_SUPERVISOR_TELEMETRY_H
 #define SUPERVISOR_SUPERVISOR_TELEMETRY_H
 
 #include "supervisor/supervisor_priv.h"
 
+#define TELEMETRY_RESOURCE_VARIABLE "OTEL_RESOURCE_ATTRIBUTES"
+
 enum {
-    TELEMETRY_VARIABLES_MAX = 6,
-    TELEMETRY_VALUE_MAX = 192
+    TELEMETRY_VARIABLES_MAX = 14,
+    TELEMETRY_VALUE_MAX = 384
 };
 
 struct telemetry_variables {
@@ -22,9 +26,13 @@ struct telemetry_variables {
 };
 
 /* Returns the defaults that suit the `count` variables in `given`, which take precedence over
- * them. There are none if the node's OTLP/HTTP listener is disabled. */
-void supervised_otel_variables(const struct supervised_instance *it,
-                               const struct shim_env_variable *given, size_t count,
-                               struct telemetry_variables *ret_variables);
+ * them. TELEMETRY_RESOURCE_VARIABLE has only the attributes that its given value lacks. There are
+ * no exporter settings if the node's OTLP/HTTP listener is disabled. */
+void supervised_telemetry_variables(const struct supervised_instance *it,
+                                    const struct shim_env_variable *given, size_t count,
+                                    struct telemetry_variables *ret_variables);
+/* Adds the service file's `meta` and `metrics` to `meta`, like registry_pair_add. */
+ERR_CHECKED enum err supervised_add_file_meta(const struct supervised_instance *it,
+                                              struct registry_list *meta, struct buf *to);
 
 #endif

@@ -149,6 +149,37 @@ static bool has_container_only_variable_name(const struct shape_list *variables)
     return found;
 }
 
+/* True if `key` is NAME_port for one of the additional ports. */
+static bool is_meta_key_of_port(const struct manifest *m, struct bytes key)
+{
+    for (uint32_t i = 0; i < m->ports.count; i++) {
+        const struct bytes name = m->ports.at[i].name;
+        if (bytes_has_prefix(key, name) && bytes_eq_str(bytes_from(key, name.len), "_port")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static const char *validate_meta(const struct manifest *m)
+{
+    if ((m->listen == MANIFEST_LISTEN_NONE || m->job.given) && m->meta.count + m->metrics.len > 0) {
+        return "\"meta\" and \"metrics\" are not allowed in a job or with \"listen: none\"";
+    }
+    for (uint32_t i = 0; i < m->meta.count; i++) {
+        const struct bytes key = m->meta.at[i].name;
+        if (m->metrics.len > 0 &&
+            (bytes_eq(key, MANIFEST_META_METRICS) || bytes_eq_str(key, "prometheus.path"))) {
+            return "both \"metrics\" and \"meta\" set the metrics path: remove one of them";
+        }
+        if (is_meta_key_of_port(m, key)) {
+            return "\"meta\" has the key NAME_port, which Flotilla sets for a name in \"ports\": "
+                   "remove it from \"meta\"";
+        }
+    }
+    return NULL;
+}
+
 static const char *validate_manifest(const struct manifest *m)
 {
     /* Nodes of feature level 2 reject such a name as part of the schema, before any other rule. */
@@ -196,6 +227,7 @@ static const char *validate_manifest(const struct manifest *m)
     fault = fault != NULL ? fault : manifest_validate_container(m);
     fault = fault != NULL ? fault : manifest_validate_volumes(m);
     fault = fault != NULL ? fault : manifest_validate_network(m);
+    fault = fault != NULL ? fault : validate_meta(m);
     return fault != NULL ? fault : validate_canary_steps(&m->rollout.steps);
 }
 

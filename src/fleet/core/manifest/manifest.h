@@ -25,6 +25,10 @@ enum {
     /* Limit (count): The entries of `files`, `needs`, `tags`, `ignore`, `aliases`, `place.require`,
      * `container.mounts`, `container.tmpfs` or `container.hosts`. */
     MANIFEST_ITEMS_MAX = 1024,
+    /* Limit (count): The entries of `meta`. The registry needs the rest for ports. */
+    MANIFEST_META_MAX = 180,
+    /* Limit (bytes): A value in `meta`. */
+    MANIFEST_META_VALUE_MAX = 8192,
     /* Limit (count): The ports of a process, which are `$PORT` and the names in `ports`. */
     MANIFEST_PORTS_MAX = 64,
     /* Limit (count): The ports of a container, from its service file and its image together. */
@@ -54,6 +58,8 @@ enum {
 /* An entry of `needs` with this prefix refers to the service registry; the protocol's name follows
  * the prefix. */
 #define MANIFEST_REGISTRY BYTES_LITERAL("registry:")
+/* The metadata key under which `metrics` is registered. */
+#define MANIFEST_META_METRICS BYTES_LITERAL("metrics_path")
 /* The reason that manifest_load gives for a row that does not fit the schema. */
 #define MANIFEST_INVALID "this is no sound service file"
 #define MANIFEST_VARIABLE_RULE                                                                     \
@@ -296,6 +302,8 @@ struct manifest {
     uint8_t listen;          /* enum manifest_listen_mode */
     struct shape_list ports; /* names of additional ports: "admin" becomes $PORT_ADMIN */
     struct shape_list tags;
+    struct shape_list meta;  /* metadata of the instances in the registry */
+    struct bytes metrics;    /* URL path at which the instances are scraped; empty for none */
     struct shape_list route; /* gateway route patterns, with the syntax of a route's `match` */
     struct bytes auth;       /* the gateway's authentication policy for `route`; empty for none */
     bool exclusive;          /* true if two instances must never run at the same time */

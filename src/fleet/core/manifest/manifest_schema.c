@@ -128,6 +128,23 @@ static const char *validate_probe_path(struct bytes text)
     return ok ? NULL : "expected a URL path such as /ready";
 }
 
+static const char *validate_metrics_path(struct bytes text)
+{
+    return validate_probe_path(text) == NULL ? NULL
+                                             : "expected a URL path such as /actuator/prometheus";
+}
+
+static const char *validate_meta_key(struct bytes text)
+{
+    if (bytes_has_prefix(text, BYTES_LITERAL("flotilla-")) ||
+        bytes_eq_str(text, "container_ports")) {
+        return "container_ports and keys that begin with flotilla- are reserved: use another key";
+    }
+    return has_only_name_chars(text, WORD_MAX, true, "-_./")
+               ? NULL
+               : "a metadata key must have 1 to 255 characters from letters, digits and - _ . /";
+}
+
 static const char *validate_digest(struct bytes text)
 {
     bool ok = text.len == 64;
@@ -415,6 +432,10 @@ static const struct shape_field FIELDS[] = {
     {THIRD(, auth, 80, TEXT), .form = SHAPE_LOWER, .fault = route_id_fault},
     {FIELD(, backup, 85, PART), .level = LEVEL_FOURTH, .part = &BACKUP,
      .given = offsetof(struct manifest, backup.given)},
+    {FIELD(, meta, 95, MAP), .level = LEVEL_FOURTH, .of = SHAPE_TEXT, .form = SHAPE_CASED,
+     .items = MANIFEST_META_MAX, .most = MANIFEST_META_VALUE_MAX, .fault = validate_meta_key,
+     .text_fault = validate_no_nul},
+    {FIELD(, metrics, 96, TEXT), .level = LEVEL_FOURTH, .fault = validate_metrics_path},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,
      .fault = timezone_validation_error},
 };

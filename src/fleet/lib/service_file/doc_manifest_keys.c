@@ -37,6 +37,7 @@ static const struct other_tool_key {
     {NULL, "strategy, update, update_config, canary", "use \"rollout\", as in rollout: {steps: [10% for 1m]}"},
     {NULL, "schedule, cron, periodic", "use \"job.schedule\", as in job: {schedule: \"0 3 * * *\"}"},
     {NULL, "labels", "use \"tags\", as in tags: [v2]"},
+    {NULL, "metrics_path, prometheus, scrape", "use \"metrics\", as in metrics: /actuator/prometheus"},
     {NULL, "deploy", "use \"scale\", \"limit\", \"place\" and \"rollout\" at the top level"},
     {NULL, "apiVersion, kind, spec", "a service file describes one service, with \"name\" and \"run\" at the top level; flotilla init creates one"},
     {"scale", "replicas, count, minReplicas, maxReplicas", "use \"scale.min\" and \"scale.max\""},

@@ -25,6 +25,43 @@ void span_begin_stream(struct batch_writer *writer, struct bytes service,
     batch_begin_stream_unsanitized(writer, labels, 2 + count);
 }
 
+/* Replaces the contents of `to` with the label set `labels` and the labels of `origin`. */
+static enum err encode_labels_with_origin(struct bytes labels, const struct span_origin *origin,
+                                          struct buf *to)
+{
+    /* Of two labels with one name, the first one that has a value counts. */
+    struct label list[BATCH_LABELS_MAX + 3] = {{BYTES_LITERAL("instance"), origin->instance},
+                                               {BYTES_LITERAL("release"), origin->release}};
+    size_t count = 2;
+    while (count < COUNT_OF(list) && labels_next(&labels, &list[count])) {
+        count++;
+    }
+    buf_clear(to);
+    return labels_encode(list, count, to);
+}
+
+enum err span_set_origin(struct buf *batch, size_t start, const struct span_origin *origin)
+{
+    struct buf old = *batch;
+    struct buf encoded;
+    buf_init(batch, old.max);
+    buf_init(&encoded, BATCH_LABELS_BYTES_MAX);
+    struct writer to = writer_of(batch);
+    write_raw(&to, bytes_of(old.data, start));
+    struct bytes rest = bytes_from(buf_bytes(&old), start);
+    struct bytes labels;
+    struct bytes lines;
+    while (to.err == ERR_OK && batch_next_stream(&rest, &labels, &lines)) {
+        to.err = encode_labels_with_origin(labels, origin, &encoded);
+        write_blob(&to, buf_bytes(&encoded));
+        write_u32(&to, (uint32_t)lines.len);
+        write_raw(&to, lines);
+    }
+    buf_done(&encoded);
+    buf_done(&old);
+    return to.err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
+}
+
 struct bytes span_truncate_key_at_nul(struct bytes key)
 {
     const uint8_t *nul = key.len > 0 ? memchr(key.data, 0, key.len) : NULL;

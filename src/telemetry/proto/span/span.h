@@ -76,6 +76,17 @@ void span_begin_stream(struct batch_writer *writer, struct bytes service,
 /* Appends a span to the current stream. A span with an invalid ID or start time is counted as
  * rejected. */
 void span_write(struct batch_writer *writer, const struct span *span);
+
+/* The process that has sent spans, if the request names it. An empty text is not set. */
+struct span_origin {
+    struct bytes instance;
+    struct bytes release;
+};
+
+/* Sets the labels "instance" and "release" of all streams in a complete batch of spans, which
+ * begins at offset `start`. Returns ERR_TOO_LARGE if the batch or a label set becomes too large. */
+ERR_CHECKED enum err span_set_origin(struct buf *batch, size_t start,
+                                     const struct span_origin *origin);
 /* Returns an attribute's key up to its first NUL, which many JSON parsers reject in a key. */
 struct bytes span_truncate_key_at_nul(struct bytes key);
 /* Formats a binary ID in lower-case hexadecimal. `dest` needs two bytes for each byte of `id`. */

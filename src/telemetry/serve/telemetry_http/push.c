@@ -12,6 +12,7 @@
 #include "loop/inflow.h"
 #include "node/node_ext.h"
 #include "otlp/otlp.h"
+#include "span/span.h"
 #include "telemetry_http/telemetry_http.h"
 #include "text/text.h"
 #include "token_cache/token_cache_sender.h"
@@ -51,6 +52,7 @@ struct push_request {
     struct buf body;
     enum otlp_signal signal;     /* for OTLP */
     telemetry_decode_fn *decode; /* for the other APIs */
+    struct span_origin origin;   /* from the query; the texts are in the request */
     bool is_grpc;
     bool is_json;
     bool is_packed;
@@ -210,6 +212,7 @@ static enum err strip_grpc_framing(struct push_request *push)
 static void run_decode_job(struct job *job)
 {
     struct push_request *push = CONTAINER_OF(job, struct push_request, job);
+    const size_t batch_start = push->ingest.writer.to->len;
     enum err err = push->is_grpc ? strip_grpc_framing(push) : ERR_OK;
     if (err == ERR_OK && push->is_packed) {
         err = decompress_push(push, push->packing, "the body does not match its Content-Encoding");
@@ -217,8 +220,11 @@ static void run_decode_job(struct job *job)
     if (err == ERR_OK) {
         err = decode_push(push);
     }
-    push->err = err;
     buf_done(&push->body);
+    if (err == ERR_OK && push->origin.instance.len + push->origin.release.len > 0) {
+        err = span_set_origin(push->ingest.writer.to, batch_start, &push->origin);
+    }
+    push->err = err;
     if (push->err == ERR_OK) {
         ingest_finish_and_apply_limits(&push->ingest);
     }
@@ -376,11 +382,21 @@ static bool reject_spans_if_unsupported(const struct web_ask *request)
     return true;
 }
 
+/* Returns the value of a query parameter, or an empty text. */
+static struct bytes query_value(const struct http_request *request, const char *name)
+{
+    struct bytes value;
+    return http_query_get(request->query, name, request->arena, &value) == ERR_OK
+               ? value
+               : BYTES_LITERAL("");
+}
+
 /* Returns the name under which a push is charged. Deployed services share one address and have no
  * token, so their sender keys tell them apart. */
 static struct bytes sender_name_for_quota(const struct web_ask *request)
 {
-    const struct bytes key = http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
+    struct bytes key = query_value(request->http, TOKEN_CACHE_SENDER);
+    key = key.len > 0 ? key : http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
     const struct bytes service =
         token_cache_service_of_telemetry_key(request->frontend->web->node, key);
     return service.len > 0 ? service : web_registrar(request->http).principal;
@@ -409,6 +425,10 @@ static void begin_push(const struct web_ask *web_request, enum otlp_signal signa
         return;
     }
     push->is_json = telemetry_is_json(request);
+    if (signal == OTLP_TRACES || push->frontend->api == TELEMETRY_API_ZIPKIN) {
+        push->origin =
+            (struct span_origin){query_value(request, "instance"), query_value(request, "release")};
+    }
     push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
     push->sender =
         (struct ingest_sender){.name = sender_name_for_quota(web_request),

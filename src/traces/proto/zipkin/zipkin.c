@@ -127,10 +127,17 @@ static void begin_attribute(struct json_out *out, struct bytes key)
 }
 
 /* The tag "error" marks a failure, whatever its value. OpenTelemetry's exporters add their status
- * as the tag "otel.status_code". */
+ * as the tag "otel.status_code". PHP and Lua encode an empty map of tags as []. */
 static void write_tags(struct json_scan *scan, struct json_out *out,
                        struct parsed_zipkin_span *parsed)
 {
+    if (json_scan_peek(scan) == JSON_SCAN_ARRAY) {
+        json_scan_array(scan);
+        if (json_scan_item(scan)) {
+            json_scan_fail(scan);
+        }
+        return;
+    }
     json_scan_object(scan);
     for (struct bytes key; json_scan_key(scan, &key);) {
         const struct bytes value = json_scan_text(scan);

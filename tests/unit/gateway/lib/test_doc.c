@@ -551,6 +551,7 @@ static void service_files_mean_the_same_when_short_and_with_all_defaults(void **
          SERVICE "rollout: {steps: }\nenv: {A: null, B: \"x\\n# y\"}"},
         {SERVICE "rollout: {steps: none, watch: off}\nenv: [a=1, A=2]",
          SERVICE "rollout: {steps: [], watch: 0s}\nenv: {a: 1, A: 2}"},
+        {SERVICE "meta: {a.B: 1}\nmetrics: /m", SERVICE "meta: {a.B: '1'}\nmetrics: '/m'"},
         {SERVICE "scale: {stabilization_window: 20s}", SERVICE "scale: {patience: 20s}"},
         {SERVICE "job:\nlimit: {cpu: 0.5}", SERVICE "job: {count: 1}\nlimit: {cpu: 500m}"},
     };
@@ -564,6 +565,33 @@ static void service_files_mean_the_same_when_short_and_with_all_defaults(void **
     }
 }
 
+static bool accepts_metadata(size_t count, size_t value_bytes)
+{
+    struct buf file;
+    struct buf shown;
+    buf_init(&file, SHAPE_BYTES_MAX);
+    CHECK_OK(buf_printf(&file, SERVICE "meta:\n"));
+    for (size_t i = 0; i < count; i++) {
+        CHECK_OK(buf_printf(&file, "  k%zu: '%0*d'\n", i, (int)value_bytes, 0));
+    }
+    show_service_file(buf_bytes(&file), false, &shown);
+    const bool is_accepted = !bytes_has_prefix(buf_bytes(&shown), BYTES_LITERAL("line "));
+    buf_done(&shown);
+    buf_done(&file);
+    return is_accepted;
+}
+
+/* Tests the limit MANIFEST_META_MAX. */
+/* Tests the limit MANIFEST_META_VALUE_MAX. */
+static void metadata_is_accepted_up_to_its_limits(void **state)
+{
+    (void)state;
+    assert_true(accepts_metadata(MANIFEST_META_MAX, 1));
+    assert_false(accepts_metadata(MANIFEST_META_MAX + 1, 1));
+    assert_true(accepts_metadata(1, MANIFEST_META_VALUE_MAX));
+    assert_false(accepts_metadata(1, MANIFEST_META_VALUE_MAX + 1));
+}
+
 static void wrong_service_files_are_refused_with_place_and_reason(void **state)
 {
     static const char *const files[][2] = {
@@ -574,6 +602,11 @@ static void wrong_service_files_are_refused_with_place_and_reason(void **state)
          "line 3, column 35: scale.patience is the old name of scale.stabilization_window"},
         {SERVICE "env: [A=1, B]", "line 3, column 7: expected a mapping of keys to values"},
         {SERVICE "needs: ['registry:etcd']", "line 3, column 9: expected registry:consul, "},
+        {SERVICE "meta: {flotilla-release: 1}", "line 3, column 8: container_ports and keys"},
+        {SERVICE "metrics: true", "line 3, column 10: expected a URL path"},
+        {SERVICE "metrics: /a\nmeta: {metrics_path: /b}", "both \"metrics\" and \"meta\""},
+        {SERVICE "ports: [a]\nmeta: {a_port: 1}", "\"meta\" has the key NAME_port"},
+        {SERVICE "listen: none\nmetrics: /a", "\"meta\" and \"metrics\" are not allowed"},
         {SERVICE "env: {PORT: 80}", "line 3, column 7: PORT is assigned automatically"},
         {SERVICE "route: [/a, '/b/{id}']", "line 3, column 13: no request can match this"},
     };
@@ -601,6 +634,7 @@ int main(void)
         cmocka_unit_test(what_is_refused_is_shown_with_its_reason),
         cmocka_unit_test(knobs_reach_the_data_path),
         cmocka_unit_test(service_files_mean_the_same_when_short_and_with_all_defaults),
+        cmocka_unit_test(metadata_is_accepted_up_to_its_limits),
         cmocka_unit_test(wrong_service_files_are_refused_with_place_and_reason),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
