@@ -148,7 +148,7 @@ def a_process_gets_everything_at_the_limits() -> None:
         "process", {"vars": "".join(f"{name}={value}\n" for name, value in env.items()) + "LONG=" + "x" * VALUE, "kept": "", "skipped": ""},
         run=script.ljust(limits.value("MANIFEST_COMMAND_MAX"), "x"), dir=".", env_file="vars", env={"HIDDEN": "secret:long"},
         files={"BUNDLE": "secret:bundle", **dict.fromkeys(each("F{}", ITEMS - 1), "secret:small")}, listen="inherit", ports=ports,
-        health={"ready": {"run": "true"}},
+        health={"ready": {"run": "true"}}, stop={"delay": "0s"},
         needs=each("n{}", ITEMS), tags=each("t" * 200 + "{}", ITEMS), ignore=[*each("i{}", ITEMS - 1), "skipped"],
         writable=each("w{}", writable), volumes=each("p{0}:v{0}", VOLUMES), route=each("h{}.example", limits.value("ROUTE_MATCH_MAX")))
     flotilla("deploy", directory, "--timeout", 120)

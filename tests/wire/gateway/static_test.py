@@ -56,6 +56,8 @@ def write_site(fleet, name, files):
 
 def deploy(fleet, name, directory, *args, **keys):
     file = {"name": name, "static": True, "dir": str(directory), "route": f"{name}.test", "rollout": AT_ONCE, **keys}
+    if fleet is FLEET:  # wait_served lists the instances as a Consul client
+        file["stop"] = {"delay": "0s"}
     flotilla(fleet, "deploy", "-", *args, text=json.dumps({key: value for key, value in file.items() if value is not None}))
 
 
