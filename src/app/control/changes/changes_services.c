@@ -154,7 +154,7 @@ struct observed_instance {
     const struct registry_instance *instance;
     enum registry_status status;
     struct catalog_where where;
-    bool is_shown; /* false if the catalog hides the instance as a duplicate */
+    bool is_shown; /* false if the catalog does not list the registration as an instance */
     unsigned marks;
     struct bytes override; /* the reason given for the status override */
     struct bytes held;     /* the reason why the instance is held back */
@@ -198,7 +198,9 @@ static enum err observe_instance(struct table_txn *txn, struct observed_instance
 {
     enum err err = catalog_where_get(txn, s->instance->node, s->instance->id, &s->where);
     if (err == ERR_OK) {
-        err = catalog_is_visible_to_consul(txn, s->instance, &s->is_shown);
+        const struct catalog_ask query = {.audience = CATALOG_FOR_MONITORING};
+        struct registry_instance merged = *s->instance;
+        err = catalog_apply_view(txn, &query, &merged, &s->is_shown);
     }
     s->marks = s->where.lease == CATALOG_LEASE_KEPT ? MARK_KEPT : 0;
     TRY(err);

@@ -61,8 +61,10 @@ static enum err add_failing_service(const struct problem_scan *scan,
                                     PROBLEM_NUMBER("instances", row->counts.all)}};
     /* The instances are read only if some are deployed, or a lost node may be the cause. */
     if (deployed > 0 || side.heard < side.members) {
-        const struct catalog_ask query = {
-            .service = key, .visit = note_failing_external_instance, .context = &service};
+        const struct catalog_ask query = {.service = key,
+                                          .visit = note_failing_external_instance,
+                                          .context = &service,
+                                          .audience = CATALOG_FOR_MONITORING};
         TRY(catalog_instances(scan->txn, &query));
     }
     if (service.has_failing_external) {
@@ -176,8 +178,10 @@ static void add_open_breaker(void *context, const struct news_fact *fact)
     }
     if (text_parse_host_port(address, ejected.host, sizeof(ejected.host), &ejected.port) ==
         ERR_OK) {
-        const struct catalog_ask query = {
-            .service = service, .visit = name_ejected_instance, .context = &ejected};
+        const struct catalog_ask query = {.service = service,
+                                          .visit = name_ejected_instance,
+                                          .context = &ejected,
+                                          .audience = CATALOG_FOR_GATEWAY};
         if (catalog_instances(scan->txn, &query) != ERR_EXISTS) {
             ejected.problem.params[0].text = address;
         }

@@ -57,7 +57,7 @@ static bool on_record_changed(struct gossip_keeper *keeper, const struct soft_re
     if (about.kind == CATALOG_RECORD_HEALTH) {
         return discovery_calm_passes(d, is, was);
     }
-    if (about.kind != CATALOG_RECORD_REMARK) {
+    if (about.kind == CATALOG_RECORD_INSTANCE || about.kind == CATALOG_RECORD_LEASE) {
         discovery_lease_changed(d, &about, is, was);
     }
     return true;
@@ -69,6 +69,9 @@ static uint64_t on_record_due(struct gossip_keeper *keeper, const struct soft_re
     struct catalog_about about;
     if (!catalog_key_parse(record->key, &about) || about.kind == CATALOG_RECORD_REMARK) {
         return 0;
+    }
+    if (about.kind == CATALOG_RECORD_PROCESS) {
+        return record->lapsed ? 0 : CATALOG_PROCESS_KEPT_MS;
     }
     if (about.kind != CATALOG_RECORD_HEALTH) {
         return discovery_lease_due(d, &about, record);

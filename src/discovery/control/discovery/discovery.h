@@ -14,6 +14,7 @@
 #define DISCOVERY_DISCOVERY_H
 
 #include "catalog/catalog.h"
+#include "catalog/catalog_process.h"
 #include "node/node.h"
 
 struct discovery;
@@ -102,6 +103,11 @@ static inline clk_ns discovery_output_pause(enum registry_status status)
 {
     return status == REGISTRY_PASSING ? CLK_S(60) : CLK_S(5);
 }
+
+/* Writes or renews the record of this node's deployed process whose instance has `port`. `value`
+ * comes from catalog_process_encode. Returns ERR_FULL or ERR_STOPPING on failure. */
+ERR_CHECKED enum err discovery_publish_process(struct node *node, uint16_t port,
+                                               struct bytes value);
 
 /* A system check: an extra check "<name>:<id>" that the cluster itself adds to an instance, in the
  * catalog of every node. */

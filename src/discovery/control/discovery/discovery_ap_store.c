@@ -261,3 +261,14 @@ void discovery_remove_system_check(struct node *node,
         CHECK(err != ERR_TOO_LARGE);
     }
 }
+
+/* ---- deployed processes ---------------------------------------------------------------------- */
+
+enum err discovery_publish_process(struct node *node, uint16_t port, struct bytes value)
+{
+    uint8_t key[CATALOG_KEY_MAX];
+    struct discovery *d = node_discovery(node);
+    const struct ap_write_request write = {catalog_process_key(node_config(node)->id, port, key),
+                                           value, CATALOG_PROCESS_LEASE_MS};
+    return d != NULL ? discovery_put_or_renew_record(d, &write) : ERR_STOPPING;
+}

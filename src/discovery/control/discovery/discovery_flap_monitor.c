@@ -292,7 +292,8 @@ static enum err count_serving_per_protocol(struct service_flap_scan *s)
     size_t fewest = SIZE_MAX;
     for (int by = REGISTRY_ORIGIN_CONSUL; by <= REGISTRY_ORIGIN_ZOOKEEPER; by++) {
         const struct catalog_ask query = {bytes_of(s->service->key, s->service->len),
-                                          (enum registry_origin)by, count_serving_instance, s};
+                                          (enum registry_origin)by, count_serving_instance, s,
+                                          CATALOG_FOR_CLIENTS};
         s->serving = 0;
         enum err err = catalog_instances(s->txn, &query);
         if (err != ERR_OK && err != ERR_EXISTS) {

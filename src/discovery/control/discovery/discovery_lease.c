@@ -155,6 +155,9 @@ static enum err read_self_preservation_inputs(void *context, struct table_txn *t
     TRY(discovery_get_record_instance(txn, record_key, &check->instance));
     check->is_dead = registry_check_get(txn, check->instance.node,
                                         registry_named_id(CATALOG_EJECTED, record_key->id, id),
+                                        &ejected) == ERR_OK ||
+                     registry_check_get(txn, check->instance.node,
+                                        registry_named_id(CATALOG_DEPLOYMENT, record_key->id, id),
                                         &ejected) == ERR_OK;
     enum err err = catalog_doubles(txn, &check->instance, mark_dead_if_replaced_or_critical, check);
     if (err != ERR_OK || check->counts->others_until > check->now) {
@@ -163,7 +166,7 @@ static enum err read_self_preservation_inputs(void *context, struct table_txn *t
     check->counts->others = 0;
     check->counts->others_until = check->now + CLK_S(1);
     const struct catalog_ask query = {check->instance.service, REGISTRY_ORIGIN_EUREKA,
-                                      count_non_eureka_instance, check};
+                                      count_non_eureka_instance, check, CATALOG_FOR_CLIENTS};
     return catalog_instances(txn, &query);
 }
 

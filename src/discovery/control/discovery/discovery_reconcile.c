@@ -305,6 +305,7 @@ static enum err delete_orphaned_records(void *context, struct table_txn *txn)
         }
         if (catalog_key_parse(record->key, &record_key) &&
             record_key.kind != CATALOG_RECORD_INSTANCE &&
+            record_key.kind != CATALOG_RECORD_PROCESS &&
             discovery_check_record_has_owner(&record_key, txn) == ERR_NOT_FOUND) {
             ap_store_remove_keeping_stamp(map, gossip_read_clocks(d->gossip),
                                           catalog_record_key(&record_key, key));

@@ -157,6 +157,15 @@ enum err registry_entry_remove(struct apply *a, uint32_t node, struct bytes id)
     return registry_instance_remove(a, &service_key, id, node);
 }
 
+enum err registry_report_instance_changed(struct apply *a, struct bytes service)
+{
+    struct registry_part service_key;
+    bool fits = registry_service_key(service, &service_key);
+    CHECK(fits);
+    TRY(registry_touch_service(a, &service_key, service));
+    return apply_area_bump(a, APPLY_AREA_SERVICES);
+}
+
 /* Determines the instance's key (its `apart` flag), and writes the instance unless the same row is
  * already stored. */
 static enum err store_instance_if_changed(struct apply *a, struct registry_instance *instance,

@@ -68,6 +68,9 @@ ERR_CHECKED enum err registry_entry_remove(struct apply *a, uint32_t node, struc
 /* Bumps the index of every service with an instance on `node`. Call it when the node has
  * changed. */
 ERR_CHECKED enum err registry_touch_node(struct apply *a, uint32_t node);
+/* Bumps the indices of an existing service and of the list of services, as a change of an
+ * instance's registered data does. */
+ERR_CHECKED enum err registry_report_instance_changed(struct apply *a, struct bytes service);
 /* These functions store and remove a node check. */
 ERR_CHECKED enum err registry_check_set(struct apply *a, const struct registry_check *check);
 ERR_CHECKED enum err registry_check_unset(struct apply *a, uint32_t node, struct bytes check_id);

@@ -26,7 +26,10 @@
  *      are not world-readable, or that the curator_mirror module created from an instance, are not
  *      instances either.
  *   5. External nodes keep their indices. A change to an external node is reported as a change of
- *      TABLE_MEMBERS, and of the services on that node. */
+ *      TABLE_MEMBERS, and of the services on that node.
+ *   6. The registrations of one process are one instance (catalog_merge.c). The reads of registry.h
+ *      return every registration with its own data. The lists of this file return the merged
+ *      instance. */
 #ifndef CATALOG_CATALOG_H
 #define CATALOG_CATALOG_H
 
@@ -73,15 +76,26 @@ ERR_CHECKED enum err catalog_address(struct table_txn *txn,
                                      const struct registry_instance *instance,
                                      struct bytes *ret_address);
 
-/* A request for the instances of a service as the clients of one protocol (`by`) see them. If a
- * process is registered more than once (same address and port), those clients see the registrations
- * made through their own protocol. If there are none, they see a single registration: Consul's is
- * preferred over Eureka's, Eureka's over ZooKeeper's, and then the newest. */
+/* Whom a list of instances is for. Only CATALOG_FOR_CLIENTS omits a process that is visible to the
+ * gateway alone, and only CATALOG_FOR_OPERATORS includes one that is visible to nobody. */
+enum catalog_audience {
+    CATALOG_FOR_CLIENTS, /* the clients of a discovery protocol */
+    CATALOG_FOR_GATEWAY,
+    CATALOG_FOR_MONITORING,
+    CATALOG_FOR_OPERATORS
+};
+
+/* A request for the instances of a service. If a process is registered more than once, the clients
+ * of a protocol (`by`) see the registrations made through that protocol. If there are none, they
+ * see a single registration: the deployed one, or else the first healthy one of Consul's, Eureka's
+ * and ZooKeeper's. Other audiences see that single registration and, unless it is the deployed
+ * one, all of Consul's. */
 struct catalog_ask {
     struct bytes service;
     enum registry_origin by; /* the clients' protocol; 0 means Consul */
     registry_instance_fn *visit;
     void *context;
+    enum catalog_audience audience;
 };
 
 /* Visits the instances that `query` selects. The scan runs in resumable batches if the transaction
@@ -90,8 +104,12 @@ ERR_CHECKED enum err catalog_instances(struct table_txn *txn, const struct catal
 /* Like catalog_instances, but for all services in turn. query->service is ignored. */
 ERR_CHECKED enum err catalog_each_visible_instance(struct table_txn *txn,
                                                    const struct catalog_ask *query);
-/* Visits all instances of the service that have the same address and port as `instance`, including
- * `instance` itself. */
+/* Gives a registration the tags, metadata and address that lists show for it, and sets
+ * `*ret_listed` if the list for `query` includes it. Uses only query->audience and query->by. */
+ERR_CHECKED enum err catalog_apply_view(struct table_txn *txn, const struct catalog_ask *query,
+                                        struct registry_instance *instance, bool *ret_listed);
+/* Visits all registrations of the service that belong to the same process as `instance`, including
+ * `instance` itself. They come by protocol, and the newest of a protocol comes first. */
 ERR_CHECKED enum err catalog_doubles(struct table_txn *txn,
                                      const struct registry_instance *instance,
                                      registry_instance_fn *visit, void *context);
@@ -118,6 +136,7 @@ struct catalog_where {
      * changing. */
     bool in_both;
     enum catalog_lease_state lease;
+    bool is_deployed; /* the registration belongs to a deployed process (catalog_process.h) */
 };
 
 /* Reads where an instance is stored, and the state of its lease. Returns ERR_NOT_FOUND if the
@@ -147,6 +166,8 @@ ERR_CHECKED enum err catalog_count_instances(struct table_txn *txn, struct bytes
 #define CATALOG_FLAPPING BYTES_LITERAL("flapping")
 /* warning: the gateways have ejected the instance */
 #define CATALOG_EJECTED BYTES_LITERAL("gateway")
+/* critical: the deployed process that made the registration must not receive requests */
+#define CATALOG_DEPLOYMENT BYTES_LITERAL("deployment")
 
 bool catalog_is_remark(const struct registry_check *check, struct bytes name);
 

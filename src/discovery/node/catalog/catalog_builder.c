@@ -166,6 +166,9 @@ static enum err rebuild_subject_of_ap_record(struct catalog *c, struct bytes key
     struct catalog_about record_id;
     bool is_ours = catalog_key_parse(key, &record_id);
     CHECK(is_ours);
+    if (record_id.kind == CATALOG_RECORD_PROCESS) {
+        return ERR_OK; /* Its claims have scheduled the registrations. */
+    }
     return record_id.kind == CATALOG_RECORD_HEALTH
                ? catalog_rebuild_check(c, record_id.node, record_id.id)
                : catalog_rebuild_instance(c, record_id.node, record_id.id);
@@ -410,6 +413,11 @@ enum err catalog_apply_ap_record(struct catalog *c, const struct catalog_work *w
     if (!catalog_key_parse(record->key, &record_id)) {
         return ERR_OK;
     }
+    const bool is_process = record_id.kind == CATALOG_RECORD_PROCESS;
+    if (is_process) {
+        c->a.txn = work->own;
+        TRY(catalog_process_update_claims(c, &record_id, false));
+    }
     if (record->gone) {
         change.who = record->lapsed ? BYTES_LITERAL("system:lease") : change.who;
         err = table_delete(work->own, TABLE_SOURCES, record->key);
@@ -424,6 +432,9 @@ enum err catalog_apply_ap_record(struct catalog *c, const struct catalog_work *w
         if (err == ERR_OK) {
             err = table_put(work->own, TABLE_SOURCES, record->key, buf_bytes(&c->record));
         }
+    }
+    if (is_process && err == ERR_OK) {
+        err = catalog_process_update_claims(c, &record_id, true);
     }
     bool is_past = record->time_ms != 0 && record->time_ms < work->now_ms;
     queue_change(c, QUEUED_RECORD, &change, is_past ? record->time_ms : work->now_ms);
@@ -514,6 +525,7 @@ static enum err apply_pending_changes(struct catalog *c, const struct catalog_wo
     TRY(process_queued_changes(c));
     TRY(continue_rebuild_pass(c));
     TRY(catalog_rebuild_dubbo_instances(c));
+    TRY(catalog_rebuild_scheduled(c));
     if (!c->changed) {
         return ERR_OK;
     }

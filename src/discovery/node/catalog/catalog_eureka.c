@@ -167,3 +167,29 @@ enum err catalog_find_renumbered_node(struct catalog *c, uint32_t first, struct 
     }
     return err;
 }
+
+/* ---- documents ------------------------------------------------------------------------------- */
+
+/* The document's layout is that of eureka_document_encode, and is part of the stored data. */
+struct catalog_host_names catalog_eureka_host_names(struct bytes document)
+{
+    enum {
+        FIXED_BYTES = 7,
+        NUMBERS = 5,
+        HOST_NAME_TEXT = 1,
+        IP_ADDRESS_TEXT = 3
+    };
+
+    struct bytes texts[IP_ADDRESS_TEXT + 1] = {{NULL, 0}};
+    struct reader r = reader_of(document);
+    (void)read_raw(&r, FIXED_BYTES);
+    for (size_t i = 0; i < NUMBERS; i++) {
+        (void)read_varint(&r);
+    }
+    const uint64_t present = read_varint(&r);
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        const struct bytes text = (present >> i & 1) != 0 ? read_blob(&r, document.len) : texts[i];
+        texts[i] = registry_id_ok(text, REGISTRY_ADDRESS_MAX) ? text : texts[i];
+    }
+    return (struct catalog_host_names){texts[IP_ADDRESS_TEXT], texts[HOST_NAME_TEXT]};
+}

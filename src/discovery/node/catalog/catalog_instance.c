@@ -1,7 +1,7 @@
 /* Builds a catalog instance from its source and from the related records in the AP store.
  *
  *   source (replicated state, AP store or znodes) --> health and owner of each check
- *   --> Eureka check --> system checks */
+ *   --> Eureka check --> system checks --> inherited checks */
 #include "catalog/catalog_eureka_marks.h"
 #include "catalog/catalog_priv.h"
 #include "level/level.h"
@@ -102,7 +102,7 @@ static uint32_t choose_check_owner(const struct catalog *c, const struct registr
 static struct bytes format_ttl_expired_output(struct catalog *c, uint64_t ttl_ms, struct bytes note)
 {
     buf_clear(&c->text);
-    enum err err = buf_printf(&c->text, "TTL expired: no heartbeat for %llu ms%s",
+    enum err err = buf_printf(&c->text, CATALOG_TTL_EXPIRED ": no heartbeat for %llu ms%s",
                               (unsigned long long)ttl_ms, note.len > 0 ? "; last output: " : "");
     char shortened[REGISTRY_OUTPUT_MAX + 1];
     if (c->text.len + note.len > REGISTRY_OUTPUT_MAX) {
@@ -144,9 +144,7 @@ static enum err set_check_owner_and_status(struct catalog *c, struct registry_ch
     return ERR_OK;
 }
 
-/* Returns the common fields of a synthetic check: one that the catalog itself adds to an
- * instance. */
-static struct registry_check synthetic_check_for(const struct registry_instance *instance)
+struct registry_check catalog_synthetic_check(const struct registry_instance *instance)
 {
     return (struct registry_check){.node = instance->node,
                                    .type = REGISTRY_CHECK_NONE,
@@ -165,7 +163,7 @@ static enum err add_eureka_check(struct catalog *c, const struct registry_instan
         [CATALOG_LEASE_ENDED] = "; lease expired, removal is waiting for a quorum"};
     uint8_t id[REGISTRY_CHECK_ID_MAX];
     char output[128];
-    struct registry_check check = synthetic_check_for(instance);
+    struct registry_check check = catalog_synthetic_check(instance);
     (void)snprintf(output, sizeof(output), "%s%s", registry_state_name(instance->said),
                    lease_suffixes[lease]);
     check.id = registry_named_id(BYTES_LITERAL("eureka"), instance->id, id);
@@ -185,7 +183,7 @@ static enum err add_eureka_check(struct catalog *c, const struct registry_instan
 static enum err add_dead_node_check(struct catalog *c, const struct registry_instance *instance)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
-    struct registry_check check = synthetic_check_for(instance);
+    struct registry_check check = catalog_synthetic_check(instance);
     struct member member;
     uint32_t node = instance->node;
     if (node > MEMBER_COUNT_MAX || c->alive[node] ||
@@ -206,16 +204,16 @@ static enum err add_dead_node_check(struct catalog *c, const struct registry_ins
 struct system_check_merge_context {
     struct catalog *catalog;
     const struct registry_instance *instance;
-    bool has_maintenance; /* the source entry already has a maintenance check */
+    bool has_maintenance; /* the entry already has a maintenance check */
 };
 
 static enum err add_check_from_ap_record(void *context, struct bytes key, struct bytes row)
 {
-    const struct system_check_merge_context *system_checks = context;
+    struct system_check_merge_context *system_checks = context;
     uint8_t id[REGISTRY_CHECK_ID_MAX];
     struct catalog_about record_id;
     struct catalog_check_result verdict;
-    struct registry_check check = synthetic_check_for(system_checks->instance);
+    struct registry_check check = catalog_synthetic_check(system_checks->instance);
     if (row.len == 0 || !catalog_key_parse(key, &record_id) ||
         !catalog_check_result_parse(bytes_from(row, 1), &verdict)) {
         return ERR_OK;
@@ -229,6 +227,7 @@ static enum err add_check_from_ap_record(void *context, struct bytes key, struct
         return ERR_OK;
     } else {
         registry_maintenance_check(&check, record_id.id, verdict.output, id);
+        system_checks->has_maintenance = true;
     }
     return registry_entry_append_check(&check, &system_checks->catalog->entry);
 }
@@ -236,7 +235,7 @@ static enum err add_check_from_ap_record(void *context, struct bytes key, struct
 /* Builds the catalog's entry in c->entry from the source entry, adding health, synthetic checks and
  * system checks. */
 static enum err build_catalog_entry(struct catalog *c, struct registry_instance_with_checks source,
-                                    enum catalog_lease_state lease)
+                                    enum catalog_lease_state lease, bool is_merged)
 {
     uint8_t prefix[CATALOG_KEY_MAX];
     const struct registry_instance *instance = &source.instance;
@@ -265,8 +264,9 @@ static enum err build_catalog_entry(struct catalog *c, struct registry_instance_
     if (instance->origin == REGISTRY_ORIGIN_EUREKA) {
         TRY(add_eureka_check(c, instance, lease, has_override_up));
     }
-    return table_each(c->a.txn, TABLE_SOURCES, catalog_record_key(&record_id, prefix),
-                      add_check_from_ap_record, &system_checks);
+    TRY(table_each(c->a.txn, TABLE_SOURCES, catalog_record_key(&record_id, prefix),
+                   add_check_from_ap_record, &system_checks));
+    return is_merged ? catalog_inherit_checks(c, instance, system_checks.has_maintenance) : ERR_OK;
 }
 
 /* ---- sources --------------------------------------------------------------------------------- */
@@ -419,13 +419,18 @@ static enum err rebuild_from_sources(struct catalog *c, uint32_t node, struct by
         return remove_instance(c, node, id);
     }
     TRY(err);
-    TRY(build_catalog_entry(c, source, where.lease));
     const uint64_t made = c->change_count;
+    bool is_merged = false;
+    TRY(catalog_index_instance(c, &source.instance, where, &is_merged));
+    TRY(build_catalog_entry(c, source, where.lease, is_merged));
     TRY(report_instances_losing_checks(c, source));
     TRY(registry_entry_store(&c->a, buf_bytes(&c->entry)));
-    TRY(catalog_index_instance(c, &source.instance, where));
+    TRY(catalog_store_view(c, &source.instance, is_merged));
     if (c->change_count == made) {
         return ERR_OK;
+    }
+    if (is_merged) {
+        TRY(catalog_schedule_dependents(c, node, id));
     }
     return catalog_notify_instance_changed(c, node, id);
 }
@@ -498,6 +503,7 @@ static enum err rebuild_node_check(struct catalog *c, uint32_t node, struct byte
     if (c->change_count == made) {
         return ERR_OK;
     }
+    TRY(catalog_schedule_dependents(c, node, bytes_of(NULL, 0)));
     return catalog_notify_instance_changed(c, node, bytes_of(NULL, 0));
 }
 

@@ -8,11 +8,7 @@
 #include "text/text.h"
 
 enum {
-    INSTANCE_KEY_KEY_MAX = REGISTRY_NAME_MAX + 1 + 4 + REGISTRY_ID_MAX,
-    /* How many instances at one address are reported when an instance there is added or removed.
-     * Only the first is ever shown to clients of other protocols, and the second may have been the
-     * first until now. */
-    DUPLICATES_REPORTED = 2
+    INSTANCE_KEY_KEY_MAX = REGISTRY_NAME_MAX + 1 + 4 + REGISTRY_ID_MAX
 };
 
 struct catalog_instance_key catalog_instance_key_parse(struct bytes key)
@@ -98,29 +94,4 @@ enum err catalog_notify_instance_changed(struct catalog *c, uint32_t node, struc
         err = notify_instance_changed(c, &instance, REGISTRY_PASSING);
     }
     return err == ERR_NOT_FOUND ? ERR_OK : err;
-}
-
-struct same_address_change_notifier {
-    struct catalog *catalog;
-    size_t count;
-};
-
-/* Reports one instance at an address as changed. Returns ERR_EXISTS to stop the iteration after
- * DUPLICATES_REPORTED instances. */
-static enum err notify_duplicate_changed(void *context,
-                                         const struct catalog_instance_at_address *placed)
-{
-    struct same_address_change_notifier *report = context;
-    enum err err = catalog_notify_instance_changed(report->catalog, placed->node, placed->id);
-    return err == ERR_OK && ++report->count == DUPLICATES_REPORTED ? ERR_EXISTS : err;
-}
-
-enum err catalog_notify_duplicates_changed(struct catalog *c, struct bytes place)
-{
-    struct same_address_change_notifier report = {.catalog = c};
-    enum err err =
-        c->changes == NULL || place.len == 0
-            ? ERR_OK
-            : catalog_each_at_address_key(c->a.txn, place, notify_duplicate_changed, &report);
-    return err == ERR_EXISTS ? ERR_OK : err;
 }

@@ -36,10 +36,5 @@ ERR_CHECKED enum err catalog_visit_instance_by_key(struct table_txn *txn,
 ERR_CHECKED enum err catalog_instance_key_shown(struct table_txn *txn,
                                                 const struct catalog_instance_key *instance_key,
                                                 const struct catalog_ask *query);
-/* Sets `*ret_shown` if catalog_instances shows the instance to Consul clients, that is, if it is
- * not a hidden duplicate. */
-ERR_CHECKED enum err catalog_is_visible_to_consul(struct table_txn *txn,
-                                                  const struct registry_instance *instance,
-                                                  bool *ret_shown);
 
 #endif

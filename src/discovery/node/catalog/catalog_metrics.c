@@ -45,8 +45,10 @@ static void escape_label_value(struct bytes name, char *dest, size_t size)
 static enum err print_service_metrics(void *context, const struct registry_service *service)
 {
     struct service_metrics_scan *services = context;
-    const struct catalog_ask query = {
-        .service = service->key, .visit = count_instance, .context = services};
+    const struct catalog_ask query = {.service = service->key,
+                                      .visit = count_instance,
+                                      .context = services,
+                                      .audience = CATALOG_FOR_MONITORING};
     char name[2 * REGISTRY_NAME_MAX + 1];
     if (services->shown == SERVICES_MAX || services->counted >= INSTANCES_MAX) {
         services->omitted++;

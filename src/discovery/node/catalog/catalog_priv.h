@@ -6,6 +6,8 @@
  *   catalog_znode.c          converts znodes to source entries
  *   instance_access.c        checks whether a token may change a znode that is an instance
  *   catalog_address_index.c  indexes instances by address and by source, and counts them
+ *   catalog_process.c        finds the deployed process that a registration belongs to
+ *   catalog_merge.c          merges the registrations of one process
  *   catalog_read.c           reads
  *   catalog_healthy.c        lists healthy instances
  *   catalog_with_state.c     reads the catalog and the replicated state together
@@ -20,13 +22,22 @@
  *                'p' | id | 0 | interface | 0 | hash of its URL -> empty: a Dubbo provider
  *                'k' | layout u8 | key of a znode               -> empty: znode was processed
  *                'd' | id | 0 -> who, principal, URL blobs: a Dubbo instance to be rebuilt
- * TABLE_PLACES   'w' | node u32 be | id -> source, in both, lease u8 | service blob |
- *                                          its 's' key, a blob | its 'p' key
- *                'p' | service key | 0 | address | 0 | port u16 | origin u8 |
- *                      ~create index u64 be | node u32 be | id  -> empty; preferred one first
- *                's' | service key | 0 | shared IP address | 0 | port u16 |
- *                      node u32 be | id                         -> empty (catalog_eureka_marks.h)
+ * TABLE_PLACES   'w' | node u32 be | id -> source, in both, lease u8 | its process match |
+ *                                          service blob | its 's' and 'a' keys, blobs | its 'p' key
+ *                'p' | place | origin u8 | ~create index u64 be | node u32 be | id -> empty
+ *                's' | place at the shared IP address | node u32 be | id
+ *                                                               -> empty (catalog_eureka_marks.h)
+ *                'a' | place at a Eureka instance's other host name or IP address |
+ *                      origin u8 | create index u64 be | node u32 be | id -> empty
+ *                'o' | port u16 | container's host, or empty | 0 | node u32 | first port u16
+ *                                                               -> host port u16: a claim
+ *                'm' | node u32 be | id -> readers u8 | port u16 | address blob | tags | metadata:
+ *                                          the view of a merged registration
+ *                'q' | extent u8 | prefix of 'p' keys           -> round u8: to be rebuilt
  *                'c' | service key, or empty for all services   -> available, consistent u64
+ *
+ * A *place* is port u16 | address | 0 | service key | 0. All registrations of a deployed process
+ * have the port and address of its deployed instance there.
  *
  * Any write invalidates data read from either group, so code must copy what it needs before
  * writing. */
@@ -34,7 +45,7 @@
 #define CATALOG_CATALOG_PRIV_H
 
 #include "catalog/catalog_builder.h"
-#include "catalog/catalog_record.h"
+#include "catalog/catalog_process.h"
 #include "coordinate/coordinate.h"
 #include "map/map.h"
 #include "metrics/metrics.h"
@@ -50,6 +61,10 @@ enum {
     CATALOG_WHERE = 'w',
     CATALOG_PLACE = 'p',
     CATALOG_SHARED = 's',
+    CATALOG_ALIAS = 'a',
+    CATALOG_CLAIM = 'o',
+    CATALOG_VIEW = 'm',
+    CATALOG_DUE = 'q',
     CATALOG_COUNT = 'c',
     CATALOG_RECENT = 256,
     CATALOG_PLACE_NAME_MAX = 128, /* a longer service name is hashed in 'p' and 's' keys */
@@ -59,6 +74,15 @@ enum {
 /* The name of the critical check that is added to an instance without checks when no live node is
  * on the instance's machine. */
 #define CATALOG_NODE_CHECK BYTES_LITERAL("node")
+
+/* The beginning of the output of a TTL check that has expired. */
+#define CATALOG_TTL_EXPIRED "TTL expired"
+
+/* Which of the registrations under a prefix a 'q' row stands for. */
+enum catalog_due_extent {
+    CATALOG_DUE_ALL,
+    CATALOG_DUE_NEWEST /* those that take part in merging; the prefix is a whole place */
+};
 
 /* The two znode layouts in which instances are stored. Each layout has its own root path. */
 enum catalog_znode_layout {
@@ -112,6 +136,9 @@ struct catalog {
     struct buf key;
     uint64_t znodes;    /* number of tracked znodes */
     bool providers_due; /* TABLE_SOURCES has 'd' rows */
+    bool places_due;    /* TABLE_PLACES has 'q' rows */
+    uint8_t round;      /* how many 'q' rows have led to the rebuilding that is in progress */
+    uint64_t processes; /* number of valid records of deployed processes */
 
     struct metric_counter unreadable;
     struct metric_counter refused;
@@ -130,6 +157,60 @@ ERR_CHECKED enum err catalog_print_metrics(struct table_txn *txn, struct buf *to
 ERR_CHECKED enum err catalog_rebuild_instance(struct catalog *c, uint32_t node, struct bytes id);
 /* Rebuilds the instance that has or had this check. For a node check, rebuilds only the check. */
 ERR_CHECKED enum err catalog_rebuild_check(struct catalog *c, uint32_t node, struct bytes check_id);
+
+/* Returns the common fields of a synthetic check: one that the catalog itself adds to an
+ * instance. */
+struct registry_check catalog_synthetic_check(const struct registry_instance *instance);
+
+/* The names under which a registration knows its machine. */
+struct catalog_host_names {
+    struct bytes address;
+    struct bytes name; /* empty except for Eureka, which has both an IP address and a host name */
+};
+
+/* Reads `ipAddr` and `hostName` from a Eureka instance's document. They are empty if the document
+ * is malformed. Defined in catalog_eureka.c. */
+struct catalog_host_names catalog_eureka_host_names(struct bytes document);
+
+/* Defined in catalog_process.c. */
+/* The deployed process that a registration belongs to. */
+struct catalog_process_match {
+    uint32_t node;        /* 0 if there is none */
+    uint16_t first_port;  /* the port of the deployed instance */
+    uint16_t host_port;   /* the host port that leads to the registered port */
+    bool is_in_container; /* the registration names the container's own address and port */
+};
+
+struct catalog_stored_process {
+    struct catalog_process process;
+    bool has_ended; /* the record's lease has expired */
+};
+
+/* Reads the record of a process. Returns ERR_NOT_FOUND if it is missing or malformed. */
+ERR_CHECKED enum err catalog_process_get(struct table_txn *txn, uint32_t node, uint16_t port,
+                                         struct catalog_stored_process *ret_stored);
+/* Adds or removes the claims of the stored record, if there is one. Call it with false before the
+ * record changes, and with true afterwards. */
+ERR_CHECKED enum err catalog_process_update_claims(struct catalog *c,
+                                                   const struct catalog_about *record_id,
+                                                   bool is_present);
+ERR_CHECKED enum err catalog_process_find(struct catalog *c,
+                                          const struct registry_instance *instance,
+                                          struct catalog_host_names names,
+                                          struct catalog_process_match *ret_match);
+
+/* Defined in catalog_merge.c. The instance must be indexed, and not point into the transaction. */
+/* Appends to c->entry the checks that the instance inherits from its process and from the other
+ * registrations of that process. `has_maintenance` is true if the entry has a maintenance check. */
+ERR_CHECKED enum err catalog_inherit_checks(struct catalog *c,
+                                            const struct registry_instance *instance,
+                                            bool has_maintenance);
+/* Updates the view of a stored instance, which has one only if `is_merged`. Uses c->entry. */
+ERR_CHECKED enum err catalog_store_view(struct catalog *c, const struct registry_instance *instance,
+                                        bool is_merged);
+ERR_CHECKED enum err catalog_remove_view(struct catalog *c, uint32_t node, struct bytes id);
+/* Rebuilds the registrations that the 'q' rows stand for, until there are no such rows. */
+ERR_CHECKED enum err catalog_rebuild_scheduled(struct catalog *c);
 
 /* For one Eureka instance id, records which service uses each pseudo node number of a block
  * (catalog_eureka.c). `at[i]` describes the block's first number plus i. Slices are valid until the
@@ -171,11 +252,30 @@ struct bytes catalog_znode_entry_key(struct bytes id, uint8_t dest[1 + REGISTRY_
     ((struct buf){.data = (array), .cap = sizeof(array), .max = sizeof(array)})
 void catalog_write_lowercase(struct writer *w, struct bytes text);
 /* Records the instance's address and where it is stored, in TABLE_PLACES. `instance` must not point
- * into the transaction. */
+ * into the transaction. Sets `*ret_merged` if it belongs to a deployed process or shares its
+ * place. */
 ERR_CHECKED enum err catalog_index_instance(struct catalog *c,
                                             const struct registry_instance *instance,
-                                            struct catalog_where where);
+                                            struct catalog_where where, bool *ret_merged);
 ERR_CHECKED enum err catalog_unindex_instance(struct catalog *c, uint32_t node, struct bytes id);
+
+/* Schedules the rebuilding of all registrations with this port and address, or with this port if
+ * `address` is empty. */
+ERR_CHECKED enum err catalog_schedule_address(struct catalog *c, uint16_t port,
+                                              struct bytes address);
+/* Schedules the rebuilding of the registrations that depend on this one. If `id` is empty, does so
+ * for all registrations on the node. */
+ERR_CHECKED enum err catalog_schedule_dependents(struct catalog *c, uint32_t node, struct bytes id);
+
+/* What TABLE_PLACES records about a registration. */
+struct catalog_location {
+    struct catalog_process_match process;
+    struct bytes place; /* its 'p' key up to the origin; empty if it has no port or no address */
+};
+
+/* Returns ERR_NOT_FOUND if the registration is not indexed. */
+ERR_CHECKED enum err catalog_location_get(struct table_txn *txn, uint32_t node, struct bytes id,
+                                          struct catalog_location *ret_location);
 
 /* Identifies one of the instances that share a service, address and port. */
 struct catalog_instance_at_address {
@@ -186,15 +286,20 @@ struct catalog_instance_at_address {
 
 typedef enum err catalog_address_entry_fn(void *context,
                                           const struct catalog_instance_at_address *placed);
-/* Visits all instances with the same service, address and port as `instance`, in order of
- * preference. Visits only `instance` if it has no port. */
-ERR_CHECKED enum err catalog_each_at_same_address(struct table_txn *txn,
-                                                  const struct registry_instance *instance,
-                                                  catalog_address_entry_fn *visit, void *context);
-/* Visits the instances at `place`, which is a 'p' key of TABLE_PLACES up to and including the
- * port. */
-ERR_CHECKED enum err catalog_each_at_address_key(struct table_txn *txn, struct bytes place,
+/* Visits the registrations whose 'p' keys begin with `prefix`. */
+ERR_CHECKED enum err catalog_each_at_address_key(struct table_txn *txn, struct bytes prefix,
                                                  catalog_address_entry_fn *visit, void *context);
+/* Visits the registrations of one protocol at a catalog_location.place, the newest first. */
+ERR_CHECKED enum err catalog_each_of_protocol(struct table_txn *txn, struct bytes place,
+                                              enum registry_origin origin,
+                                              catalog_address_entry_fn *visit, void *context);
+/* Visits the registrations of all services whose place has this port and address. */
+ERR_CHECKED enum err catalog_registrations_at(struct table_txn *txn, uint16_t port,
+                                              struct bytes address, registry_instance_fn *visit,
+                                              void *context);
+/* Sets `*ret_any` if TABLE_PLACES has a key with this prefix. */
+ERR_CHECKED enum err catalog_has_place_rows(struct table_txn *txn, struct bytes prefix,
+                                            bool *ret_any);
 
 /* Defined in catalog_instance_key.c. Each of these functions reports changed instance keys to the
  * feed. */
@@ -202,10 +307,6 @@ ERR_CHECKED enum err catalog_each_at_address_key(struct table_txn *txn, struct b
  * node. */
 ERR_CHECKED enum err catalog_notify_instance_changed(struct catalog *c, uint32_t node,
                                                      struct bytes id);
-/* Reports the duplicate registrations that may have become visible or hidden because an instance
- * was added at `place` (service, address and port) or removed from it. Does nothing if `place` is
- * empty. */
-ERR_CHECKED enum err catalog_notify_duplicates_changed(struct catalog *c, struct bytes place);
 /* Reports the instance whose TABLE_INSTANCES row with this key was deleted. */
 void catalog_notify_instance_removed(const struct catalog *c, struct bytes key);
 

@@ -1,4 +1,4 @@
-/* Implements the catalog's reads: members, addresses, duplicate registrations and instance
+/* Implements the catalog's reads: members, addresses, lists of instances and their
  * states. */
 #include "catalog/catalog.h"
 
@@ -51,112 +51,50 @@ enum err catalog_effective_mode(struct table_txn *txn, struct bytes service,
     return err;
 }
 
-/* ---- duplicate registrations ----------------------------------------------------------------- */
+/* ---- lists ----------------------------------------------------------------------------------- */
 
-struct duplicate_instance_filter {
+struct list_filter {
     struct table_txn *txn;
     const struct catalog_ask *query;
-    enum registry_origin by;
-    const struct registry_instance *instance;
-    bool is_first;
     bool has_visited;
 };
 
-/* Visitor for the instances at one address. Returns ERR_EXISTS if `placed` is shown instead of
- * showing->instance. */
-static enum err stop_if_preferred_duplicate(void *context,
-                                            const struct catalog_instance_at_address *placed)
+static enum err visit_if_listed(void *context, const struct registry_instance *instance,
+                                enum registry_status status)
 {
-    struct duplicate_instance_filter *filter = context;
-    bool is_itself =
-        placed->node == filter->instance->node && bytes_eq(placed->id, filter->instance->id);
-    bool hides = !is_itself && (filter->is_first || placed->origin == filter->by);
-    filter->is_first = false;
-    return hides ? ERR_EXISTS : ERR_OK;
-}
-
-/* Returns ERR_EXISTS if a duplicate registration hides the instance. */
-static enum err find_preferred_duplicate(struct duplicate_instance_filter *filter,
-                                         const struct registry_instance *instance)
-{
-    filter->instance = instance;
-    filter->is_first = true;
-    return instance->origin == filter->by
-               ? ERR_OK
-               : catalog_each_at_same_address(filter->txn, instance, stop_if_preferred_duplicate,
-                                              filter);
-}
-
-static enum err visit_unless_hidden(void *context, const struct registry_instance *instance,
-                                    enum registry_status status)
-{
-    struct duplicate_instance_filter *filter = context;
-    enum err err = find_preferred_duplicate(filter, instance);
-    if (err != ERR_OK) {
-        return err == ERR_EXISTS ? ERR_OK : err;
-    }
-    filter->has_visited = true;
-    return filter->query->visit(filter->query->context, instance, status);
-}
-
-enum err catalog_is_visible_to_consul(struct table_txn *txn,
-                                      const struct registry_instance *instance, bool *ret_shown)
-{
-    struct duplicate_instance_filter filter = {.txn = txn, .by = REGISTRY_ORIGIN_CONSUL};
-    enum err err = find_preferred_duplicate(&filter, instance);
-    *ret_shown = err == ERR_OK;
-    return err == ERR_EXISTS ? ERR_OK : err;
-}
-
-static struct duplicate_instance_filter make_duplicate_filter(struct table_txn *txn,
-                                                              const struct catalog_ask *query)
-{
-    return (struct duplicate_instance_filter){
-        .txn = txn, .query = query, .by = query->by != 0 ? query->by : REGISTRY_ORIGIN_CONSUL};
+    struct list_filter *filter = context;
+    struct registry_instance merged = *instance;
+    bool is_listed = false;
+    TRY(catalog_apply_view(filter->txn, filter->query, &merged, &is_listed));
+    filter->has_visited = filter->has_visited || is_listed;
+    return is_listed ? filter->query->visit(filter->query->context, &merged, status) : ERR_OK;
 }
 
 enum err catalog_instances(struct table_txn *txn, const struct catalog_ask *query)
 {
-    struct duplicate_instance_filter filter = make_duplicate_filter(txn, query);
-    return registry_service_instances(txn, query->service, false, visit_unless_hidden, &filter);
+    static const uint8_t letter = CATALOG_VIEW;
+    struct list_filter filter = {.txn = txn, .query = query};
+    bool has_views = false;
+    TRY(catalog_has_place_rows(txn, bytes_of(&letter, 1), &has_views));
+    return has_views
+               ? registry_service_instances(txn, query->service, false, visit_if_listed, &filter)
+               : registry_service_instances(txn, query->service, false, query->visit,
+                                            query->context);
 }
 
 enum err catalog_each_visible_instance(struct table_txn *txn, const struct catalog_ask *query)
 {
-    struct duplicate_instance_filter filter = make_duplicate_filter(txn, query);
-    return registry_instances(txn, visit_unless_hidden, &filter);
+    struct list_filter filter = {.txn = txn, .query = query};
+    return registry_instances(txn, visit_if_listed, &filter);
 }
 
 enum err catalog_instance_key_shown(struct table_txn *txn,
                                     const struct catalog_instance_key *instance_key,
                                     const struct catalog_ask *query)
 {
-    struct duplicate_instance_filter filter = make_duplicate_filter(txn, query);
-    enum err err = catalog_visit_instance_by_key(txn, instance_key, visit_unless_hidden, &filter);
+    struct list_filter filter = {.txn = txn, .query = query};
+    enum err err = catalog_visit_instance_by_key(txn, instance_key, visit_if_listed, &filter);
     return err == ERR_OK && !filter.has_visited ? ERR_NOT_FOUND : err;
-}
-
-struct duplicate_instance_visitor {
-    struct table_txn *txn;
-    registry_instance_fn *visit;
-    void *context;
-};
-
-static enum err visit_duplicate(void *context, const struct catalog_instance_at_address *placed)
-{
-    const struct duplicate_instance_visitor *doubles = context;
-    struct registry_instance instance;
-    enum registry_status status = REGISTRY_CRITICAL;
-    TRY(registry_instance_on(doubles->txn, placed->node, placed->id, &instance));
-    TRY(registry_instance_status(doubles->txn, &instance, &status));
-    return doubles->visit(doubles->context, &instance, status);
-}
-
-enum err catalog_doubles(struct table_txn *txn, const struct registry_instance *instance,
-                         registry_instance_fn *visit, void *context)
-{
-    struct duplicate_instance_visitor doubles = {txn, visit, context};
-    return catalog_each_at_same_address(txn, instance, visit_duplicate, &doubles);
 }
 
 /* ---- states ---------------------------------------------------------------------------------- */

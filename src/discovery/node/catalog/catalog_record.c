@@ -64,7 +64,8 @@ bool catalog_key_parse(struct bytes key, struct catalog_about *ret_about)
     struct reader r = reader_of(key);
     uint8_t kind = read_u8(&r);
     if (kind != CATALOG_RECORD_INSTANCE && kind != CATALOG_RECORD_LEASE &&
-        kind != CATALOG_RECORD_HEALTH && kind != CATALOG_RECORD_REMARK) {
+        kind != CATALOG_RECORD_HEALTH && kind != CATALOG_RECORD_REMARK &&
+        kind != CATALOG_RECORD_PROCESS) {
         return false;
     }
     struct catalog_about record_id = {.kind = (enum catalog_ap_record_kind)kind};

@@ -7,6 +7,7 @@
  *   'l' | node u32 be | generation u64 | id        lease of a CP Eureka instance: empty, or "ended"
  *   'h' | node u32 be | generation u64 | check id  health: status u8 | output; a TTL is its lease
  *   'r' | node u32 be | id | 0 | name              a system check: status u8 | output
+ *   'x' | node u32 be | port                       a deployed process (catalog_process.h)
  *
  * For a Eureka instance, the node in 'i' and 'r' keys is the first number of its block, and the id
  * is followed by 0 | service key. So two services never share a key, whichever numbers they were
@@ -24,7 +25,8 @@ enum catalog_ap_record_kind {
     CATALOG_RECORD_INSTANCE = 'i',
     CATALOG_RECORD_LEASE = 'l',
     CATALOG_RECORD_HEALTH = 'h',
-    CATALOG_RECORD_REMARK = 'r'
+    CATALOG_RECORD_REMARK = 'r',
+    CATALOG_RECORD_PROCESS = 'x'
 };
 
 enum {

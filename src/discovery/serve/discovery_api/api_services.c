@@ -106,7 +106,8 @@ static enum err write_objection(void *context, const struct registry_check *chec
                        BYTES_PRINT(beginning_of(check->notes)));
     } else if (catalog_is_remark(check, CATALOG_FLAPPING)) {
         (void)snprintf(text, sizeof(text), "The instance is flapping. %.*s", BYTES_PRINT(says));
-    } else if (catalog_is_remark(check, CATALOG_EJECTED)) {
+    } else if (catalog_is_remark(check, CATALOG_EJECTED) ||
+               catalog_is_remark(check, CATALOG_DEPLOYMENT)) {
         (void)snprintf(text, sizeof(text), "%.*s", BYTES_PRINT(says));
     } else if (check->type == REGISTRY_CHECK_NONE && bytes_eq_str(name, "Eureka")) {
         (void)snprintf(text, sizeof(text), "The instance reports status %.*s", BYTES_PRINT(says));
@@ -174,24 +175,52 @@ static enum err write_registration(const struct service_rows *rows,
     return err;
 }
 
+static enum err write_lists_and_checks(struct service_rows *rows,
+                                       const struct registry_instance *instance)
+{
+    write_lists(rows->out, instance);
+    json_out_key(rows->out, "checks");
+    json_out_array(rows->out);
+    enum err err = registry_instance_checks(rows->txn, instance, write_check, rows);
+    json_out_array_end(rows->out);
+    return err;
+}
+
 struct merging {
     struct service_rows *rows;
-    const struct registry_instance *into;
-    enum registry_origin before; /* of the one that was visited last */
+    struct registry_instance before; /* the registration that was visited last */
 };
 
-/* They come by protocol, the newest first. Consul's are all rows of their own. */
+/* True if `older` was left by an earlier process at the address of `newer`. One Dubbo process has a
+ * znode of each layout, and one session may own several. */
+static bool is_left_behind(const struct registry_instance *older,
+                           const struct registry_instance *newer)
+{
+    if (older->origin != newer->origin || older->origin == REGISTRY_ORIGIN_CONSUL) {
+        return false;
+    }
+    return older->origin != REGISTRY_ORIGIN_ZOOKEEPER ||
+           (older->id.data[0] == newer->id.data[0] && !bytes_eq(older->who, newer->who));
+}
+
+/* The registrations come by protocol, the newest first. Skips those with rows of their own. */
 static enum err write_double(void *context, const struct registry_instance *instance,
                              enum registry_status status)
 {
     struct merging *m = context;
-    bool is_ghost = instance->origin == m->before;
-    m->before = instance->origin;
-    if (instance->origin == REGISTRY_ORIGIN_CONSUL ||
-        (instance->node == m->into->node && bytes_eq(instance->id, m->into->id))) {
+    const struct catalog_ask query = {.audience = CATALOG_FOR_OPERATORS};
+    struct registry_instance merged = *instance;
+    struct catalog_where where;
+    bool has_own_row = false;
+    TRY(catalog_apply_view(m->rows->txn, &query, &merged, &has_own_row));
+    TRY(catalog_where_get(m->rows->txn, instance->node, instance->id, &where));
+    bool is_ghost = !where.is_deployed && is_left_behind(instance, &m->before);
+    m->before = *instance;
+    if (has_own_row) {
         return ERR_OK;
     }
     enum err err = begin_instance(m->rows, instance, status);
+    err = err == ERR_OK ? write_lists_and_checks(m->rows, instance) : err;
     err = err == ERR_OK ? write_registration(m->rows, instance) : err;
     json_out_field_bool(m->rows->out, "ghost", is_ghost);
     err = err == ERR_OK ? write_verdict(m->rows, instance, status) : err;
@@ -208,14 +237,10 @@ static enum err write_instance(void *context, const struct registry_instance *in
     if (err != ERR_OK) {
         return err;
     }
-    write_lists(out, instance);
-    json_out_key(out, "checks");
-    json_out_array(out);
-    err = registry_instance_checks(rows->txn, instance, write_check, rows);
-    json_out_array_end(out);
+    err = write_lists_and_checks(rows, instance);
     err = err == ERR_OK ? write_registration(rows, instance) : err;
     if (err == ERR_OK && rows->in_detail) {
-        struct merging merging = {.rows = rows, .into = instance};
+        struct merging merging = {.rows = rows};
         err = write_verdict(rows, instance, status);
         json_out_key(out, "doubles");
         json_out_array(out);
@@ -263,6 +288,7 @@ static enum err write_service(void *context, const struct registry_service *serv
         .service = service->key,
         .visit = write_instance,
         .context = rows,
+        .audience = CATALOG_FOR_OPERATORS,
     };
     if (!web_may(rows->ask, ACCESS_SERVICE, ACCESS_READ, service->name)) {
         return ERR_OK;
@@ -358,8 +384,10 @@ static enum err render_service(struct api_read *read, struct json_out *out,
                                const struct node_snapshot *snapshot, uint64_t index)
 {
     struct service_rows rows = {&read->ask, out, snapshot->txn, true};
-    const struct catalog_ask ask = {
-        .service = read->service, .visit = write_instance, .context = &rows};
+    const struct catalog_ask ask = {.service = read->service,
+                                    .visit = write_instance,
+                                    .context = &rows,
+                                    .audience = CATALOG_FOR_OPERATORS};
     enum err err = ERR_OK;
     if (!read->begun) {
         struct registry_service service = {.name = read->service};

@@ -195,7 +195,7 @@ static enum err scan_next_changed_key(struct eureka_registry_fetch_server *lists
     }
     struct registry_cache_update_context update = {lists, snapshot->txn};
     const struct catalog_ask query = {instance_key->service, REGISTRY_ORIGIN_EUREKA,
-                                      add_instance_to_view, &update};
+                                      add_instance_to_view, &update, CATALOG_FOR_CLIENTS};
     enum err err = instance_key->id.len > 0
                        ? catalog_instance_key_shown(snapshot->txn, instance_key, &query)
                        : catalog_instances(snapshot->txn, &query);

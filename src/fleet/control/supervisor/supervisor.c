@@ -124,6 +124,7 @@ static void close_supervisor(struct controller *controller)
     loop_timer_cancel(controller->loop, &s->heartbeat_timer);
     loop_timer_cancel(controller->loop, &s->evaluate_timer);
     buf_done(&s->shared_releases);
+    buf_done(&s->machine_names);
     s->closing = s->shims != NULL ? 2 : 1;
     supervisor_volumes_close(s);
     supervisor_network_close(s);
@@ -144,6 +145,7 @@ enum err supervisor_start(struct node *node, const struct supervisor_cfg *cfg,
     process_random(&s->seed, sizeof(s->seed));
     changed_keys_init(&s->rows);
     changed_keys_init(&s->catalog);
+    buf_init(&s->machine_names, SUPERVISOR_MACHINE_NAMES_BYTES);
     list_init(&s->due);
     list_init(&s->metered);
     list_init(&s->registered);

@@ -114,7 +114,7 @@ static int parse_signal(struct bytes name)
 }
 
 /* A long ID keeps its end, which has the instance's number. A host name must not begin with "-". */
-static struct bytes hostname_from_id(struct bytes id)
+struct bytes supervisor_container_hostname(struct bytes id)
 {
     while (id.len > HOSTNAME_BYTES_MAX || id.data[0] == '-') {
         id = bytes_from(id, 1);
@@ -139,7 +139,7 @@ enum err supervised_container_fill_spec(struct supervised_instance *it, struct a
     spec->container =
         (struct container_spec){.user = given->user.len > 0 ? given->user : image->user,
                                 .workdir = given->workdir.len > 0 ? given->workdir : image->workdir,
-                                .hostname = hostname_from_id(it->id),
+                                .hostname = supervisor_container_hostname(it->id),
                                 .capabilities = manifest_effective_capabilities(given),
                                 .shm_size = given->shm_size,
                                 .read_only = given->read_only};

@@ -51,7 +51,8 @@ enum {
     SUPERVISED_MAPPED_MAX = MANIFEST_CONTAINER_PORTS_MAX,
     /* the limit below feature level 4, whose nodes ignore further ports in the registry */
     SUPERVISED_MAPPED_THIRD = 32,
-    SUPERVISOR_EVICTIONS_KEPT = 16
+    SUPERVISOR_EVICTIONS_KEPT = 16,
+    SUPERVISOR_MACHINE_NAMES_BYTES = 4096
 };
 
 /* Identifies an instance by its service name and number. */
@@ -186,6 +187,8 @@ struct supervised_instance {
     struct discovery_pending_write write;
     bool is_writing;
     struct rate_limiter writes;
+    uint64_t published_hash; /* hash of the last record of the process (catalog_process.h) */
+    clk_ns publish_at;       /* when that record must be renewed */
 
     /* State of the instance's status report to the cluster: */
     struct list unreported;
@@ -276,6 +279,8 @@ struct supervisor {
     struct changed_instance_keys catalog;
     struct list registered;
     struct loop_timer heartbeat_timer;
+    struct buf machine_names; /* from net_list_machine_names */
+    clk_ns machine_names_until;
 
     struct list unreported;
     struct list reporting;
@@ -366,6 +371,8 @@ enum err supervised_container_set_probes(struct supervised_instance *it);
 void supervisor_detect_container_runtime(struct supervisor *s);
 /* True if a release is waiting for a program that this node lacks and may get at any time. */
 bool supervisor_deploy_waits_for_runtime(struct supervisor *s);
+/* Returns the host name of a container's instance, which points into `id`. */
+struct bytes supervisor_container_hostname(struct bytes id);
 
 /* supervisor_image.c */
 /* Requests the instance's image. Returns true if its layers are unpacked, or if it has no image.
@@ -422,6 +429,9 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
 void supervisor_reread_registry(struct supervisor *s);
 void supervisor_on_registry_change(struct controller *controller,
                                    const struct apply_change *change);
+/* Returns who may send requests to the instance's process, under any of its registrations.
+ * `is_listed` is true if the instance should be in the registry. */
+enum catalog_visibility supervised_visibility(const struct supervised_instance *it, bool is_listed);
 void supervised_sync_registration(struct supervised_instance *it, bool is_listed);
 bool supervised_is_ready_and_registered(const struct supervised_instance *it);
 

@@ -2,9 +2,13 @@
  *
  * The supervisor compares its instances with what the catalog actually contains. So an instance
  * that was deregistered during a network partition or by hand is registered again, and an entry
- * left over from a crash of the machine is removed. */
+ * left over from a crash of the machine is removed.
+ *
+ * The supervisor also describes each process to the catalog (catalog_process.h), which then applies
+ * the instance's state to the registrations that the process makes itself. */
 #include "deployment_source/deployment_source.h"
 #include "level/level.h"
+#include "net/net_machine_names.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
 #include "supervisor/supervisor_telemetry.h"
@@ -17,7 +21,8 @@
 #define NOTES_PREFIX       "process "
 #define HEARTBEAT_INTERVAL CLK_S(1)
 /* interval between registry writes that keep failing or being undone */
-#define WRITE_PAUSE CLK_MS(100)
+#define WRITE_PAUSE      CLK_MS(100)
+#define PUBLISH_INTERVAL CLK_MS(CATALOG_PROCESS_LEASE_MS / 3)
 
 enum {
     /* starts when the other nodes consider this node dead, that is, after AP_SILENCE */
@@ -202,6 +207,91 @@ void supervisor_on_registry_change(struct controller *controller, const struct a
     }
 }
 
+/* ---- describing the process ------------------------------------------------------------------ */
+
+enum catalog_visibility supervised_visibility(const struct supervised_instance *it, bool is_listed)
+{
+    (void)it;
+    return is_listed ? CATALOG_VISIBLE_TO_ALL : CATALOG_VISIBLE_TO_NOBODY;
+}
+
+static struct bytes current_machine_names(struct supervisor *s)
+{
+    if (loop_now(s->controller.loop) >= s->machine_names_until) {
+        net_list_machine_names(&s->machine_names);
+        s->machine_names_until = loop_now(s->controller.loop) + PUBLISH_INTERVAL;
+    }
+    return buf_bytes(&s->machine_names);
+}
+
+static enum err encode_process(const struct supervised_instance *it,
+                               enum catalog_visibility visibility, struct buf *to)
+{
+    const struct instance_saved_state *memo = &it->memo;
+    char ip[NET_IP_TEXT_MAX];
+    uint8_t storage[SUPERVISED_MAPPED_MAX * sizeof(struct catalog_process_port)];
+    struct buf ports = {.data = storage, .cap = sizeof(storage), .max = sizeof(storage)};
+    struct writer w = writer_of(&ports);
+    struct catalog_process process = {.visibility = visibility,
+                                      .service = bytes_of_str(it->key.name),
+                                      .id = it->id,
+                                      .address = bytes_of_str(it->supervisor->advertised_host),
+                                      .machine_names = current_machine_names(it->supervisor)};
+    if (memo->mapped_count > 0) {
+        const uint32_t address = NETPLAN_CONTAINERS | memo->mapped[0].node_port;
+        (void)snprintf(ip, sizeof(ip), NETPLAN_IP, NETPLAN_IP_PRINT(address));
+        process.container_address = bytes_of_str(ip);
+        process.container_name = supervisor_container_hostname(it->id);
+    }
+    for (size_t i = 0; i < memo->mapped_count; i++) {
+        const struct manifest_port *port = &memo->mapped[i];
+        catalog_process_write_port(
+            &w, (struct catalog_process_port){port->node_port, port->is_udp ? 0 : port->number});
+    }
+    for (size_t i = 0;
+         memo->mapped_count == 0 && i < MANIFEST_PORTS_MAX && it->ports[i].number != 0; i++) {
+        catalog_process_write_port(&w, (struct catalog_process_port){it->ports[i].number, 0});
+    }
+    TRY(w.err);
+    process.ports = buf_bytes(&ports);
+    return catalog_process_encode(&process, to);
+}
+
+/* True from just before the process starts until it has ended. After a restart of the server, the
+ * previous record stays until the instance's rows and its shim are known. */
+static bool has_process_to_publish(const struct supervised_instance *it)
+{
+    const enum lifecycle_process_state process = it->lifecycle.process;
+    return it->ports[0].number != 0 && it->lifecycle.manifest != NULL && !it->lifecycle.runs_once &&
+           process != LIFECYCLE_FOUND && process != LIFECYCLE_ENDED &&
+           process != LIFECYCLE_GIVEN_UP;
+}
+
+/* Writes the record of the process if it has changed, or if its lease must be renewed. */
+static void publish_process(struct supervised_instance *it, enum catalog_visibility visibility)
+{
+    struct supervisor *s = it->supervisor;
+    const clk_ns now = supervised_loop_time(it);
+    struct buf value;
+    if (!has_process_to_publish(it)) {
+        return;
+    }
+    if (node_level(s->controller.node) < LEVEL_FOURTH) {
+        supervised_schedule_evaluation_at(it, now + PUBLISH_INTERVAL);
+        return;
+    }
+    buf_init(&value, REGISTRATION_BYTES_MAX);
+    enum err err = encode_process(it, visibility, &value);
+    const uint64_t hash = hash_bytes(s->seed, buf_bytes(&value));
+    if (err == ERR_OK && (hash != it->published_hash || now >= it->publish_at)) {
+        err = discovery_publish_process(s->controller.node, it->ports[0].number, buf_bytes(&value));
+        it->published_hash = err == ERR_OK ? hash : 0;
+        it->publish_at = now + PUBLISH_INTERVAL;
+    }
+    buf_done(&value);
+    supervised_schedule_evaluation_at(it, err == ERR_OK ? it->publish_at : now + WRITE_PAUSE);
+}
+
 /* ---- writing --------------------------------------------------------------------------------- */
 
 static enum err encode_registration(const struct supervised_instance *it, struct buf *to)
@@ -285,6 +375,7 @@ void supervised_sync_registration(struct supervised_instance *it, bool is_listed
 {
     const struct node_call call = {.principal = SUPERVISOR_PRINCIPAL};
     const bool may_register = it->lifecycle.is_ready && it->lifecycle.manifest != NULL;
+    publish_process(it, supervised_visibility(it, is_listed));
     if (it->is_writing || (is_listed ? !may_register || is_registration_current(it)
                                      : !list_linked(&it->registered))) {
         return;

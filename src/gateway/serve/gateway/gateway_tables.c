@@ -174,6 +174,7 @@ static enum err read_service(struct gateway_mount *mount, struct table_txn *txn,
         .service = name,
         .visit = collect,
         .context = &c,
+        .audience = CATALOG_FOR_GATEWAY,
     };
     if (err == ERR_OK) {
         err = catalog_instances(txn, &ask);
@@ -228,7 +229,8 @@ static enum err read_seat(struct gateway_mount *mount, struct table_txn *txn,
 {
     struct collector c = {.txn = txn};
     struct registry_service service;
-    const struct catalog_ask ask = {.visit = collect, .context = &c};
+    const struct catalog_ask ask = {
+        .visit = collect, .context = &c, .audience = CATALOG_FOR_GATEWAY};
     size_t unusable = gateway_edge_unusable(mount->proxy, seat->service);
     if (is_fixed(traffic_table_find(gateway_edge_traffic(mount->proxy), seat->service))) {
         return ERR_OK;

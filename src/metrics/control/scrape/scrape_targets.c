@@ -3,7 +3,6 @@
 #include "scrape/scrape_targets.h"
 
 #include "catalog/catalog.h"
-#include "catalog/catalog_instance_key.h"
 #include "crc/crc32c.h"
 #include "text/text.h"
 #include "url_fetch/url_fetch.h"
@@ -80,19 +79,19 @@ static raft_node_id choose_scraper_node(const struct controller_live_nodes *reac
 }
 
 /* Unhealthy instances are scraped too, since their metrics matter most. */
-static enum err add_instance_target(void *context, const struct registry_instance *instance)
+static enum err add_instance_target(void *context, const struct registry_instance *registered)
 {
     const struct target_search *search = context;
+    const struct catalog_ask query = {.audience = CATALOG_FOR_MONITORING};
+    struct registry_instance merged = *registered;
+    const struct registry_instance *instance = &merged;
+    bool is_listed = false;
+    TRY(catalog_apply_view(search->txn, &query, &merged, &is_listed));
     char digits[TEXT_U64_MAX];
     struct bytes parts[OPTION_COUNT] = {[OPTION_PATH] = BYTES_LITERAL("/metrics"),
                                         [OPTION_PORT] = text_u64(instance->port, digits),
                                         [OPTION_SCHEME] = BYTES_LITERAL("http")};
-    if (!read_scrape_options(instance, parts)) {
-        return ERR_OK;
-    }
-    bool is_shown = false;
-    TRY(catalog_is_visible_to_consul(search->txn, instance, &is_shown));
-    if (!is_shown) {
+    if (!is_listed || !read_scrape_options(instance, parts)) {
         return ERR_OK;
     }
     struct bytes host = {NULL, 0};

@@ -4,7 +4,7 @@
 #include "catalog/catalog_healthy.h"
 
 #include "catalog/catalog_instance_key.h"
-#include "catalog/catalog_record.h"
+#include "catalog/catalog_process.h"
 #include "level/level.h"
 #include "list/list.h"
 #include "map/map.h"
@@ -333,6 +333,208 @@ static void health_applies_to_one_epoch_and_its_log_copy_changes_nothing(void **
     assert_true(web_index(fixture) > index);
 }
 
+/* ---- merging --------------------------------------------------------------------------------- */
+
+/* The beginning of a Eureka document with the host name "app1" and the IP address 10.0.0.1. */
+#define DOCUMENT_OF_APP1 BYTES_LITERAL("\1\0\0\0\0\0\0\0\0\0\0\0\12\4app1\01010.0.0.1")
+
+/* Describes the process `id` on node 1. It runs in a container if it has a container port. */
+static struct catalog_process process_on_1(const char *service, const char *id)
+{
+    return (struct catalog_process){.visibility = CATALOG_VISIBLE_TO_ALL,
+                                    .service = bytes_of_str(service),
+                                    .id = bytes_of_str(id),
+                                    .address = BYTES_LITERAL("10.0.0.1"),
+                                    .container_address = BYTES_LITERAL("10.213.0.1"),
+                                    .container_name = bytes_of_str(id),
+                                    .machine_names = BYTES_LITERAL("\4app1\012172.17.0.1")};
+}
+
+/* The process has the host ports `port` and `port` + 1, which lead to 8080 and 8081. */
+static void write_process(struct catalog_fixture *fixture, uint32_t node, uint16_t port,
+                          struct catalog_process process, bool has_ended)
+{
+    uint8_t key[CATALOG_KEY_MAX];
+    uint8_t storage[16];
+    struct buf ports = {.data = storage, .cap = sizeof(storage), .max = sizeof(storage)};
+    struct writer w = writer_of(&ports);
+    struct catalog_about about;
+    catalog_process_write_port(&w, (struct catalog_process_port){port, 8080});
+    catalog_process_write_port(&w, (struct catalog_process_port){(uint16_t)(port + 1), 8081});
+    process.ports = buf_bytes(&ports);
+    assert_int_equal(catalog_process_encode(&process, &fixture->scratch), ERR_OK);
+    assert_true(catalog_key_parse(catalog_process_key(node, port, key), &about));
+    /* A process without an id stands for a removed record. */
+    fixture->scratch.len = process.id.len > 0 ? fixture->scratch.len : 0;
+    write_record(fixture, &about, buf_bytes(&fixture->scratch), has_ended);
+}
+
+static struct registry_instance web_at(enum registry_origin origin, const char *id,
+                                       const char *address, uint16_t port)
+{
+    struct registry_instance instance = {.service = web_on_2.service,
+                                         .id = bytes_of_str(id),
+                                         .node = 1,
+                                         .address = bytes_of_str(address),
+                                         .port = port,
+                                         .origin = origin};
+    if (origin == REGISTRY_ORIGIN_EUREKA) {
+        instance.node = catalog_eureka_pseudo_node(instance.service);
+        instance.said = REGISTRY_UP;
+        instance.lease_ms = 1000;
+    }
+    return instance;
+}
+
+static void add(struct catalog_fixture *fixture, struct registry_instance instance)
+{
+    register_in_cp_store(fixture, &instance, NULL, 0);
+}
+
+static enum err describe_listed(void *context, const struct registry_instance *instance,
+                                enum registry_status status)
+{
+    struct buf *to = context;
+    struct registry_list tags = instance->tags;
+    TRY(buf_printf(to, "%s%.*s%s", to->len > 0 ? " " : "", BYTES_PRINT(instance->id),
+                   status == REGISTRY_PASSING ? "" : "!"));
+    for (struct bytes tag; registry_tag_next(&tags, &tag);) {
+        TRY(buf_printf(to, "#%.*s", BYTES_PRINT(tag)));
+    }
+    return ERR_OK;
+}
+
+/* Returns the lists of Consul, Eureka, the gateway and operators. "!" marks a failing instance. */
+static const char *lists_of(struct catalog_fixture *fixture, const char *service)
+{
+    static const struct catalog_ask readers[] = {{.by = REGISTRY_ORIGIN_CONSUL},
+                                                 {.by = REGISTRY_ORIGIN_EUREKA},
+                                                 {.audience = CATALOG_FOR_GATEWAY},
+                                                 {.audience = CATALOG_FOR_OPERATORS}};
+    update_catalog(fixture, &fixture->made);
+    buf_clear(&fixture->scratch);
+    for (size_t i = 0; i < COUNT_OF(readers); i++) {
+        struct catalog_ask query = readers[i];
+        query.service = bytes_of_str(service);
+        query.visit = describe_listed;
+        query.context = &fixture->scratch;
+        assert_int_equal(catalog_instances(&fixture->made.txn, &query), ERR_OK);
+        assert_int_equal(buf_printf(&fixture->scratch, " |"), ERR_OK);
+    }
+    fixture->scratch.data[fixture->scratch.len - 2] = 0;
+    return (const char *)fixture->scratch.data;
+}
+
+static void set_maintenance(struct catalog_fixture *fixture, const char *id, bool enable)
+{
+    const struct registry_maintenance maintenance = {
+        .node = 1, .instance_id = bytes_of_str(id), .enable = enable};
+    run(fixture, REGISTRY_CMD_MAINTENANCE,
+        registry_maintenance_encode(&maintenance, &fixture->w->body));
+}
+
+static void a_deployed_process_is_known_by_all_its_names_and_ports(void **state)
+{
+    static const struct {
+        const char *address;
+        uint16_t port;
+        bool belongs;
+    } cases[] = {
+        {"10.0.0.1", 20000, true},     {"", 20001, true},           {"APP1", 20000, true},
+        {"app1.example", 20000, true}, {"172.17.0.1", 20001, true}, {"localhost", 20000, true},
+        {"10.213.0.1", 8080, true},    {"web-1", 8081, true},       {"10.0.0.1", 8080, false},
+        {"10.0.0.1", 20002, false},    {"10.0.0.2", 20000, false},  {"app10", 20000, false},
+        {"10.213.0.1", 20000, false},  {"10", 20000, false}};
+    struct catalog_fixture *fixture = *state;
+    write_process(fixture, 1, 20000, process_on_1("web", "web-1"), false);
+    for (size_t i = 0; i < COUNT_OF(cases); i++) {
+        add(fixture, web_at(REGISTRY_ORIGIN_CONSUL, "c", cases[i].address, cases[i].port));
+        assert_string_equal(lists_of(fixture, "web"),
+                            cases[i].belongs ? " | | | c!" : "c | c | c | c");
+    }
+    struct registry_instance elsewhere = web_at(REGISTRY_ORIGIN_CONSUL, "d", "localhost", 20000);
+    elsewhere.node = 2;
+    add(fixture, elsewhere);
+    assert_string_equal(lists_of(fixture, "web"), "c d | c d | c d | c d");
+}
+
+static void the_state_of_a_deployed_process_applies_to_its_registrations(void **state)
+{
+    struct catalog_fixture *fixture = *state;
+    struct catalog_process process = process_on_1("web", "web-1");
+    struct registry_instance renamed = web_at(REGISTRY_ORIGIN_CONSUL, "r", "app1", 20001);
+    renamed.service = BYTES_LITERAL("other");
+    add(fixture, renamed);
+    add(fixture, web_at(REGISTRY_ORIGIN_EUREKA, "e", "172.17.0.1", 20000));
+    assert_string_equal(lists_of(fixture, "web"), "e | e | e | e");
+    write_process(fixture, 1, 20000, process, false);
+    assert_string_equal(lists_of(fixture, "web"), " | | | e!");
+    assert_string_equal(lists_of(fixture, "other"), " | | | r!");
+
+    add(fixture, web_at(REGISTRY_ORIGIN_FLEET, "web-1", "10.0.0.1", 20000));
+    assert_string_equal(lists_of(fixture, "web"), "web-1 | e | web-1 | web-1");
+    assert_string_equal(lists_of(fixture, "other"), "r | r | r | r");
+    set_maintenance(fixture, "web-1", true);
+    assert_string_equal(lists_of(fixture, "web"), "web-1! | e! | web-1! | web-1!");
+    assert_string_equal(lists_of(fixture, "other"), "r! | r! | r! | r!");
+    set_maintenance(fixture, "web-1", false);
+
+    const uint64_t index = web_index(fixture);
+    process.visibility = CATALOG_VISIBLE_TO_GATEWAY;
+    write_process(fixture, 1, 20000, process, false);
+    assert_string_equal(lists_of(fixture, "web"), " | | web-1 | web-1");
+    assert_string_equal(lists_of(fixture, "other"), " | | | r");
+    assert_true(web_index(fixture) > index);
+
+    run(fixture, REGISTRY_CMD_SERVICE_DEREGISTER,
+        registry_deregister_here_encode(1, process.id, &fixture->w->body));
+    write_process(fixture, 1, 20000, process, true);
+    assert_string_equal(lists_of(fixture, "web"), " | | | e!");
+}
+
+static void a_host_name_and_its_ip_address_are_one_instance(void **state)
+{
+    struct catalog_fixture *fixture = *state;
+    struct registry_instance by_name = web_at(REGISTRY_ORIGIN_CONSUL, "c", "app1", 80);
+    struct registry_instance by_ip = web_at(REGISTRY_ORIGIN_EUREKA, "e", "10.0.0.1", 80);
+    by_name.tags = (struct registry_list){BYTES_LITERAL("\1a\1b"), 2};
+    by_ip.tags = (struct registry_list){BYTES_LITERAL("\1b\1c"), 2};
+    by_ip.document = DOCUMENT_OF_APP1;
+    add(fixture, by_name);
+    set_maintenance(fixture, "c", true);
+    add(fixture, by_ip);
+    assert_string_equal(lists_of(fixture, "web"), "c!#a#b#c | e!#b#c#a | c!#a#b#c | c!#a#b#c");
+    set_maintenance(fixture, "c", false);
+    assert_string_equal(lists_of(fixture, "web"), "c#a#b#c | e#b#c#a | c#a#b#c | c#a#b#c");
+    by_ip.said = REGISTRY_DOWN;
+    add(fixture, by_ip);
+    assert_string_equal(lists_of(fixture, "web"), "c!#a#b#c | e!#b#c#a | c!#a#b#c | c!#a#b#c");
+}
+
+static void other_protocols_see_the_healthy_instance_at_an_address(void **state)
+{
+    struct catalog_fixture *fixture = *state;
+    const struct registry_instance newer = web_at(REGISTRY_ORIGIN_CONSUL, "new", "10.0.0.1", 80);
+    const struct registry_check ttl = {.id = BYTES_LITERAL("c"),
+                                       .type = REGISTRY_CHECK_TTL,
+                                       .status = REGISTRY_CRITICAL,
+                                       .def = {.ttl_ms = 1000}};
+    add(fixture, web_at(REGISTRY_ORIGIN_CONSUL, "old", "10.0.0.1", 80));
+    register_in_cp_store(fixture, &newer, &ttl, 1);
+    assert_string_equal(lists_of(fixture, "web"), "new! old | old | new! old | new! old");
+
+    /* A reported failure concerns the process. An expired TTL concerns only its registration. */
+    run(fixture, REGISTRY_CMD_SERVICE_DEREGISTER,
+        registry_deregister_here_encode(1, BYTES_LITERAL("old"), &fixture->w->body));
+    add(fixture, web_at(REGISTRY_ORIGIN_EUREKA, "e", "10.0.0.1", 80));
+    assert_string_equal(lists_of(fixture, "web"), "new! | e! | new! | new!");
+    struct registry_check check = shown_check(fixture, 1, "c");
+    check.id = ttl.id;
+    const struct catalog_about about = catalog_health_record_id(&check);
+    write_record(fixture, &about, BYTES_LITERAL("\1ok"), true);
+    assert_string_equal(lists_of(fixture, "web"), "new! | e | e new! | e new!");
+}
+
 /* ---- random histories ------------------------------------------------------------------------ */
 
 static const char *const SERVICES[] = {"app18152", "app60353"}; /* their hashes are the same */
@@ -358,8 +560,23 @@ static struct registry_instance any_instance(struct catalog_fixture *fixture)
         instance.node = catalog_eureka_pseudo_node(instance.service) ^ below(fixture, 2);
         instance.said = (enum registry_state)(REGISTRY_UP + below(fixture, 2));
         instance.lease_ms = 1000;
+        instance.document = instance.address.len > 0 ? DOCUMENT_OF_APP1 : instance.document;
+    } else if (below(fixture, 3) == 0) {
+        instance.origin = REGISTRY_ORIGIN_FLEET;
+    } else if (below(fixture, 3) == 0) {
+        instance.address = BYTES_LITERAL("app1");
     }
     return instance;
+}
+
+static void change_any_process(struct catalog_fixture *fixture)
+{
+    static const char *const ids[] = {"a", "b", "", ""};
+    struct catalog_process process =
+        process_on_1(SERVICES[below(fixture, 2)], ids[below(fixture, COUNT_OF(ids))]);
+    process.visibility = (enum catalog_visibility)below(fixture, 3);
+    write_process(fixture, 1 + below(fixture, 2), (uint16_t)(1 + below(fixture, 2)), process,
+                  below(fixture, 4) == 0);
 }
 
 static struct registry_check check_for(const struct registry_instance *instance,
@@ -422,7 +639,7 @@ static void make_random_change(struct catalog_fixture *fixture)
     struct buf *body = &fixture->w->body;
     struct registry_maintenance maintenance = {
         .node = instance.node, .instance_id = instance.id, .enable = below(fixture, 2) == 0};
-    switch (below(fixture, 10)) {
+    switch (below(fixture, 11)) {
     case 0:
     case 1:
         register_in_cp_store(fixture, &instance, &check, below(fixture, 2));
@@ -441,6 +658,9 @@ static void make_random_change(struct catalog_fixture *fixture)
         break;
     case 5:
         fixture->liveness[2 + below(fixture, NODES - 1)] = (uint8_t)below(fixture, 3);
+        break;
+    case 6:
+        change_any_process(fixture);
         break;
     default:
         make_random_ap_change(fixture, &instance);
@@ -465,6 +685,13 @@ static enum err dump_instance(void *context, const struct registry_instance *ins
     const struct catalog_dump *dump = context;
     struct catalog_where where;
     assert_int_equal(catalog_where_get(dump->txn, instance->node, instance->id, &where), ERR_OK);
+    for (int audience = CATALOG_FOR_CLIENTS; audience <= CATALOG_FOR_OPERATORS; audience++) {
+        const struct catalog_ask query = {.audience = (enum catalog_audience)audience};
+        struct registry_instance merged = *instance;
+        bool is_listed = false;
+        TRY(catalog_apply_view(dump->txn, &query, &merged, &is_listed));
+        TRY(buf_printf(dump->to, " %d", is_listed));
+    }
     return buf_printf(dump->to, "\n%.*s %u %.*s :%u %d, kept %d %d %d",
                       BYTES_PRINT(instance->service), instance->node, BYTES_PRINT(instance->id),
                       instance->port, (int)status, (int)where.source, where.in_both,
@@ -674,6 +901,10 @@ int main(void)
         BED_TEST(checks_that_only_their_machine_can_run_wait_for_it),
         BED_TEST(an_instance_without_checks_has_the_health_of_its_machine),
         BED_TEST(health_applies_to_one_epoch_and_its_log_copy_changes_nothing),
+        BED_TEST(a_deployed_process_is_known_by_all_its_names_and_ports),
+        BED_TEST(the_state_of_a_deployed_process_applies_to_its_registrations),
+        BED_TEST(a_host_name_and_its_ip_address_are_one_instance),
+        BED_TEST(other_protocols_see_the_healthy_instance_at_an_address),
         BED_TEST(incremental_updates_match_a_full_rebuild),
         BED_TEST(every_changed_instance_key_is_reported),
         BED_TEST(a_registration_reports_few_keys_despite_many_duplicates),

@@ -1,0 +1,14 @@
+/* Lists the host names and IP addresses under which a program may know this machine. */
+#ifndef NET_NET_MACHINE_NAMES_H
+#define NET_NET_MACHINE_NAMES_H
+
+#include "bytes/bytes.h"
+
+/* Replaces the content of `to` with a list of blobs: the host name, the addresses of all
+ * interfaces, and the names that /etc/hosts gives to those addresses or to loopback. The list omits
+ * loopback addresses and "localhost", and ends where `to` is full. No name server is queried. */
+void net_list_machine_names(struct buf *to);
+/* Appends to the list `names` what the text of a hosts file adds to it. */
+void net_add_names_from_hosts(struct bytes hosts, struct buf *names);
+
+#endif
