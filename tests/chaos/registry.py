@@ -24,7 +24,7 @@ import chaos
 from chaos import rig
 
 INSTANCES, APPS = 2000, 40
-LEASE_S, BEAT_S = 6, 2.0
+LEASE_S, BEAT_S = 6, 2.0  # the lease is twice the duration that an instance declares
 AGREE_S = 5.0
 TAKE_OVER_S = 3.0  # until a dead node's leases begin anew
 EUREKA = 8761
@@ -89,7 +89,7 @@ class Instance:
         body = json.dumps({"instance": {
             "instanceId": self.id.decode(), "app": f"APP-{self.app}", "hostName": ip, "ipAddr": ip, "status": "UP",
             "port": {"$": 8080, "@enabled": "true"}, "dataCenterInfo": {"name": "MyOwn"},
-            "leaseInfo": {"durationInSecs": LEASE_S, "renewalIntervalInSecs": 2}}}).encode()
+            "leaseInfo": {"durationInSecs": LEASE_S // 2, "renewalIntervalInSecs": 2}}}).encode()
         return b"POST %s HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: %d\r\n\r\n%s" % (
             path, len(body), body)
 
@@ -214,7 +214,8 @@ class World:
                 self.answers += 1
                 self.judge_missing(node, shown, app, missing, began, side & self.side_of(node))
                 for name in shown & self.dead.keys() if app is None else ():
-                    late_s = began - max(self.dead[name], calm_since + AGREE_S + TAKE_OVER_S) - LEASE_S
+                    # After an outage, leases are held for as long again as it lasted.
+                    late_s = began - max(self.dead[name], calm_since + AGREE_S + TAKE_OVER_S + FAULT_S[1]) - LEASE_S
                     rig.check(late_s < PATIENCE_S, f"node {node.number} lists {name.decode()} {late_s:.1f} s after its lease")
 
     def judge_missing(self, node, shown, app, missing, began, side):

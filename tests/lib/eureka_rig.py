@@ -19,7 +19,7 @@ def instance(app, name, port=8080, lease=90, **more):
             "healthCheckUrl": f"http://host:{port}/actuator/health", "secureHealthCheckUrl": None, "vipAddress": app,
             "secureVipAddress": app, "countryId": 1, "dataCenterInfo": MY_OWN, "hostName": "host", "status": "UP",
             "overriddenStatus": "UNKNOWN",
-            "leaseInfo": {"renewalIntervalInSecs": 30, "durationInSecs": lease, "registrationTimestamp": 0, "lastRenewalTimestamp": 0,
+            "leaseInfo": {"renewalIntervalInSecs": min(30, lease), "durationInSecs": lease, "registrationTimestamp": 0, "lastRenewalTimestamp": 0,
                           "evictionTimestamp": 0, "serviceUpTimestamp": 0},
             "isCoordinatingDiscoveryServer": False, "lastUpdatedTimestamp": DIRTY, "lastDirtyTimestamp": DIRTY, "actionType": None,
             "asgName": None, "port": {"$": port, "@enabled": "true"}, "securePort": {"$": 443, "@enabled": "false"},

@@ -375,6 +375,10 @@
     X(LOG_INSTANCE_DATA_OMITTED, "instance_data_omitted", WARN,                                    \
       "Clients of other protocols do not see an instance, or some of its metadata. The detail "    \
       "names the limit or the conflict. Clients of the instance's own protocol see everything.")   \
+    X(LOG_EUREKA_LEASES_EXTENDED, "eureka_leases_extended", WARN,                                  \
+      "Eureka instances stay listed without heartbeats for up to 10 minutes, because the node "    \
+      "that received their heartbeats is lost or most instances are silent. The event names one "  \
+      "instance and is repeated every minute.")                                                    \
     X(LOG_ZOOKEEPER_LIMIT_EXCEEDED, "zookeeper_limit_exceeded", WARN,                              \
       "A ZooKeeper client has exceeded the named limit, which the protocol cannot report. "        \
       "Each I/O thread logs a limit at most once in 10 seconds.")                                  \

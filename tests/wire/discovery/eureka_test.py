@@ -344,24 +344,31 @@ def the_requests_of_the_java_and_python_clients_get_what_they_need():
 
 
 @across_nodes
-def a_lease_ends_when_it_says_and_self_preservation_is_shown():
-    """With Eureka it takes twice the time and a minute; and on a small registry self-preservation keeps everything for ever."""
+def a_lease_counts_twice_and_self_preservation_is_shown():
+    """Eureka takes up to a minute more, and on a small registry its self-preservation keeps everything for ever."""
     first, second, _ = nodes()
     second.eureka_client.register_all([instance("lease", name, port) for port, name in enumerate("ab", 1)])
     first.eureka_client.register(instance("last", "<script>", lease=1, statusPageUrl="javascript:alert(1)"))
     began = time.monotonic()
-    first.eureka_client.register(instance("lease", "dies", 3, lease=2))
+    first.eureka_client.register(instance("lease", "dies", 3, lease=1))
     first.eureka_client.register(instance("lease", "lives", 4, lease=2))
     wait_until("it goes", lambda: second.eureka_client.beat("LEASE", "lives").status == 200 and not second.eureka_client.one("LEASE", "dies"))
     took = time.monotonic() - began
     check(took >= 2, f"not before its time: {took:.1f} s")
-    rig.check_calm(took < 3.8, f"not after twice its time: {took:.1f} s")
+    rig.check_calm(took < 3.8, f"not long after its time: {took:.1f} s")
     equal(second.eureka_client.one("LAST", "<script>")["metadata"].get("flotilla.kept"), "true", "the last of its service is kept, and marked")
     page = rig.ask(second.eureka, "GET", "/")
     check("<mark>active: " in page.text() and "&lt;script&gt;</a>" in page.text() and "<th>LEASE</th>" in page.text(), page.text())
     check("<script" not in page.text() and "javascript:" not in page.text() and "Content-Security-Policy" in page.headers, page.text())
     first.eureka_client.done("DELETE", "/apps/LEASE/lives")
     first.eureka_client.done("DELETE", "/apps/LAST/%3Cscript%3E")
+
+
+def services_that_fall_silent_together_are_kept() -> None:
+    with alone() as node:
+        node.eureka_client.register_all([instance(app, f"{app}{port}", port, lease=3) for app in ("one", "two") for port in range(1, 6)])
+        wait_until("their leases are extended", lambda: "eureka_leases_extended" in node.log(), 60)
+        equal(len(instances_of(node.eureka_client.listed())), 10)
 
 
 def a_consul_check_that_stays_critical_deregisters_an_instance() -> None:
@@ -726,8 +733,8 @@ CASES = [an_instance_comes_back_as_eureka_writes_it, responses_are_xml_unless_js
          what_clients_leave_out_is_filled_in_and_what_is_wrong_is_named, heartbeats_go_by_timestamps_and_never_into_the_log,
          an_override_outlasts_registrations_and_metadata_is_merged, what_is_registered_is_in_the_next_poll_and_deltas_always_add_up,
          the_requests_of_the_java_and_python_clients_get_what_they_need, slashes_in_an_instance_id_need_no_escapes,
-         a_lease_ends_when_it_says_and_self_preservation_is_shown, consul_and_eureka_see_each_other_with_one_override,
-         a_consul_check_that_stays_critical_deregisters_an_instance,
+         a_lease_counts_twice_and_self_preservation_is_shown, consul_and_eureka_see_each_other_with_one_override,
+         services_that_fall_silent_together_are_kept, a_consul_check_that_stays_critical_deregisters_an_instance,
          apps_whose_names_have_one_hash_keep_their_ids, an_id_that_another_protocols_instance_would_have_is_listed_once,
          a_consul_blocking_query_waits_for_changes_of_one_app, programs_need_no_token_against_forgery_and_foreign_pages_are_refused,
          a_cluster_of_the_released_version_is_read_and_takes_writes_at_level_2, a_batch_of_a_peer_is_taken_in_its_order,

@@ -462,7 +462,7 @@ def leases_of_a_cp_service_end_too():
 
 def half_of_a_service_is_kept_when_all_fall_silent():
     one, two, _ = cluster.nodes
-    one.eureka_client.register_all([eureka_rig.instance("silent", f"s{port}", port, 2) for port in range(7000, 7010)])
+    one.eureka_client.register_all([eureka_rig.instance("silent", f"s{port}", port, 1) for port in range(7000, 7010)])
     wait_until("all leases have ended", lambda: (texts := outputs(two, "silent")) and all("kept" in text for text in texts))
     equal(len(by_consul(two, "silent")), 5)
     name = consul(two, "GET", "catalog/service/silent").json()[0]["ServiceID"]
@@ -575,9 +575,9 @@ def mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it():
     consul(alone, "PUT", "flotilla/settings/zookeeper.mirror.plain", {"value": ""})
 
 
-def the_side_that_gets_heartbeats_wins_after_a_partition():
+def both_sides_of_a_partition_keep_an_instance_that_sends_heartbeats():
     alone, *others = cluster.nodes
-    for name, port, lease in (("a", 7001, 90), ("b", 7002, 90), ("beats", 7003, 4)):
+    for name, port, lease in (("a", 7001, 90), ("b", 7002, 90), ("beats", 7003, 2)):
         alone.eureka_client.register(eureka_rig.instance("lively", name, port, lease))
 
     def beating(condition):
@@ -590,7 +590,8 @@ def the_side_that_gets_heartbeats_wins_after_a_partition():
     wait_until("all have it", all_have_it)
     cluster.part(alone)
     try:
-        wait_until("the others let it lapse", beating(lambda: by_consul(others[0], "lively") == [7001, 7002]), pause_s=0.2)
+        wait_until("the others hold its lease", beating(lambda: any("instance=beats" in node.log() for node in others)), pause_s=0.2)
+        equal(by_consul(others[0], "lively"), [7001, 7002, 7003])
     finally:
         cluster.part()
     wait_until("all have it again", all_have_it, pause_s=0.2)
@@ -656,7 +657,7 @@ CASES = [every_protocol_and_the_gateway_show_the_same_set, a_process_that_is_the
          a_backup_has_modes_and_what_is_cp,
          leases_of_a_cp_service_end_too, half_of_a_service_is_kept_when_all_fall_silent,
          both_sides_of_a_cut_go_on_and_agree_after_it, a_service_that_becomes_cp_in_a_cut_loses_nothing_of_the_small_side,
-         mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it, the_side_that_gets_heartbeats_wins_after_a_partition,
+         mirrored_roots_follow_the_majority_in_a_cut_and_all_after_it, both_sides_of_a_partition_keep_an_instance_that_sends_heartbeats,
          apps_with_one_hash_keep_their_ids_when_they_meet_after_a_cut, ap_instances_survive_the_death_of_all_nodes]
 
 if __name__ == "__main__":

@@ -66,10 +66,12 @@ static uint64_t on_lease_expired(void *self, const struct soft_record *record)
     return gossip->hooks != NULL ? gossip->hooks->due(gossip->hooks, record) : 1000;
 }
 
-static bool may_postpone_expiry(void *self, const struct soft_record *record)
+static bool may_postpone_expiry(void *self, const struct soft_record *record,
+                                const struct ap_postponement *reason)
 {
     struct gossip_keeper *hooks = ((struct gossip *)self)->hooks;
-    return hooks != NULL && hooks->may_postpone != NULL && hooks->may_postpone(hooks, record);
+    return hooks != NULL && hooks->may_postpone != NULL &&
+           hooks->may_postpone(hooks, record, reason);
 }
 
 static bool may_log_warning(struct gossip *gossip)

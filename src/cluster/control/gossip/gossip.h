@@ -43,7 +43,8 @@ struct gossip_keeper {
                     const struct soft_record *was);
     uint64_t (*due)(struct gossip_keeper *hooks, const struct soft_record *record);
     /* May be NULL. */
-    bool (*may_postpone)(struct gossip_keeper *hooks, const struct soft_record *record);
+    bool (*may_postpone)(struct gossip_keeper *hooks, const struct soft_record *record,
+                         const struct ap_postponement *reason);
 };
 
 /* Sets the callbacks for the AP store's records. NULL removes them. */

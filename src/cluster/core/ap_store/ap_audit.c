@@ -57,7 +57,7 @@ void ap_audit_if_digests_differ(struct ap_store *store, struct ap_peer *peer,
          !ap_vector_covers(&peer->vector, &store->vector))) {
         return;
     }
-    if (!ap_repair_rate_limit_allows(store, &store->audit_after)) {
+    if (!ap_try_start_repair(store, &store->audit_after)) {
         return;
     }
     store->counts.audits++;

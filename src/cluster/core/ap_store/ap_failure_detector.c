@@ -166,11 +166,12 @@ static void update_reachability(struct ap_store *store)
             reachability = reachability_via_peers(store, peer->node);
         }
         store->reachability[peer->node] = (uint8_t)reachability;
+        ap_track_outage(store, peer->node);
         detect_lost_contact(store, peer);
         schedule_silence_check(store, peer->received_at);
         schedule_silence_check(store, peer->since);
     }
-    if (!ap_is_node_overloaded(store) &&
+    if (!ap_was_recently_slow(store) &&
         (memcmp(&reachable, &store->reachable, sizeof(reachable)) != 0 ||
          memcmp(&unsure, &store->unsure, sizeof(unsure)) != 0)) {
         store->beat_at = 0;

@@ -162,12 +162,27 @@ static struct ap_stored_record *entry_new(const struct soft_record *record)
     return entry;
 }
 
+/* A node that confirms a record has received a write or a renewal, unless it only repeats its own
+ * confirmation (rule 3 in ap_store.h). */
+static uint32_t node_of_last_renewal(const struct ap_stored_record *old,
+                                     const struct soft_record *record)
+{
+    if (record->term > 0) {
+        return old != NULL ? old->renewed_through : 0;
+    }
+    const bool is_repeated = old != NULL && old->record.term == 0 &&
+                             old->record.dot.owner == record->dot.owner &&
+                             old->record.stamp == record->stamp;
+    return is_repeated ? old->renewed_through : record->dot.owner;
+}
+
 void ap_index_insert_or_replace(struct ap_store *store, struct ap_stored_record *old,
                                 const struct soft_record *record, clk_ns until)
 {
     struct ap_index *records = &store->index;
     struct ap_stored_record *entry = entry_new(record);
     uint64_t hash = old != NULL ? old->by_key.hash : hash_bytes(store->cfg.seed, record->key);
+    entry->renewed_through = node_of_last_renewal(old, record);
     if (old != NULL) {
         entry->renewed = record->gone ? 0 : old->renewed;
         unlink_entry(store, old);

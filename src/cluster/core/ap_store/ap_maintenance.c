@@ -82,7 +82,7 @@ static void reconfirm_own_records(struct maintenance_work_budget *step)
     struct ap_store *store = step->store;
     struct ap_maintenance *maintenance = &store->maintenance;
     if (maintenance->confirmed == 0 && maintenance->confirm_end > 0 &&
-        !ap_repair_rate_limit_allows(store, &maintenance->confirm_after)) {
+        !ap_try_start_repair(store, &maintenance->confirm_after)) {
         return;
     }
     while (maintenance->confirmed < maintenance->confirm_end && step_has_budget(step)) {

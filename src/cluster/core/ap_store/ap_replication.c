@@ -182,7 +182,8 @@ static void apply_peer_lease_renewal(struct ap_store *store, struct ap_stored_re
     }
 }
 
-static bool receive_lease_renewals(struct ap_store *store, struct reader *r)
+static bool receive_lease_renewals(struct ap_store *store, const struct ap_peer *peer,
+                                   struct reader *r)
 {
     while (reader_left(r) > 0) {
         struct bytes key = read_blob(r, AP_KEY_MAX);
@@ -192,7 +193,7 @@ static bool receive_lease_renewals(struct ap_store *store, struct reader *r)
             continue;
         }
         if (age == 0) {
-            ap_renew_locally(store, entry);
+            ap_renew_locally(store, entry, peer->node);
         } else {
             apply_peer_lease_renewal(store, entry, age - 1);
         }
@@ -270,7 +271,7 @@ static void request_page(struct ap_store *store, struct ap_peer *peer)
 static void pull_only_from(struct ap_store *store, const struct ap_peer *peer)
 {
     store->paging_from = peer->node;
-    store->paging_until = store->now + (ap_is_node_overloaded(store) ? AP_SILENCE : AP_ROUND);
+    store->paging_until = store->now + (ap_was_recently_slow(store) ? AP_SILENCE : AP_ROUND);
 }
 
 /* Starts a pull from `peer`, unless pulls from that peer are postponed. */
@@ -281,7 +282,7 @@ static void begin_pull(struct ap_store *store, struct ap_peer *peer)
         return;
     }
     /* A peer that does not receive the request must not delay the pulls from others. */
-    if (ap_is_node_overloaded(store) && !is_pulling &&
+    if (ap_was_recently_slow(store) && !is_pulling &&
         ap_node_set_has(&peer->reachable, store->cfg.node)) {
         pull_only_from(store, peer);
     }
@@ -423,7 +424,7 @@ static bool dispatch_message(struct ap_store *store, struct ap_peer *peer, uint8
     case AP_MSG_PAGE:
         return store->is_busy || receive_page(store, peer, r);
     case AP_MSG_TOUCH:
-        return receive_lease_renewals(store, r);
+        return receive_lease_renewals(store, peer, r);
     case AP_MSG_AUDIT:
         return ap_receive_audit(store, peer, r);
     case AP_MSG_AUDIT_REPLY:

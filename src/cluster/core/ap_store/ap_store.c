@@ -58,14 +58,14 @@ void ap_advance_clocks(struct ap_store *store, struct ap_clock_readings now)
     ap_advance_write_timestamp(store, min_u64(now.wall, WALL_MAX));
 }
 
-bool ap_is_node_overloaded(const struct ap_store *store)
+bool ap_was_recently_slow(const struct ap_store *store)
 {
     return store->now < store->slow_until;
 }
 
-bool ap_repair_rate_limit_allows(const struct ap_store *store, clk_ns *after)
+bool ap_try_start_repair(const struct ap_store *store, clk_ns *after)
 {
-    if (ap_is_node_overloaded(store) && store->lease_now < *after) {
+    if (ap_was_recently_slow(store) && store->lease_now < *after) {
         return false;
     }
     *after = store->lease_now + AP_SILENCE;
@@ -215,7 +215,7 @@ static bool is_confirmed(const struct soft_record *record)
     return record->term == 0 && !record->lapsed;
 }
 
-void ap_renew_locally(struct ap_store *store, struct ap_stored_record *entry)
+void ap_renew_locally(struct ap_store *store, struct ap_stored_record *entry, uint32_t through)
 {
     const struct soft_record *record = &entry->record;
     clk_ns until = store->lease_now + ap_lease_ms_to_ns(record->lease_ms);
@@ -224,7 +224,9 @@ void ap_renew_locally(struct ap_store *store, struct ap_stored_record *entry)
         entry->until = until;
     } else {
         ap_rewrite_record_as_alive(store, entry, *record, until);
+        entry = store->index.slots[store->index.slot_count - 1].entry;
     }
+    entry->renewed_through = through;
 }
 
 enum err ap_store_renew_lease(struct ap_store *store, struct ap_clock_readings now,
@@ -238,7 +240,7 @@ enum err ap_store_renew_lease(struct ap_store *store, struct ap_clock_readings n
     const struct soft_record *record = &entry->record;
     store->counts.renewals++;
     if (!is_confirmed(record) || !ap_can_reach_owner(store, record->dot)) {
-        ap_renew_locally(store, entry);
+        ap_renew_locally(store, entry, store->cfg.node);
     } else if (record->lease_ms != 0) {
         entry->renewed = store->real;
         ap_buffer_lease_renewal(store, store->peers[record->dot.owner], key, UINT64_MAX);

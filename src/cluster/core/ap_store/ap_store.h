@@ -53,7 +53,12 @@
  *  10. Slow nodes keep losing contact and falling behind, and repairing that would keep them slow.
  *      While its suspicion clock lags, a node therefore pulls from one member at a time, sends no
  *      heartbeats between rounds, and starts an audit or rule 3 at most once per AP_SILENCE of
- *      that clock. */
+ *      that clock.
+ *  11. The host can keep an expired lease running for up to AP_HOLD_MAX while the fault is probably
+ *      not the client's: if the node that received the last renewal is lost, or if most leases of
+ *      that length are about to expire. A client may wait for minutes on a lost node before it
+ *      tries another. TCP retransmits at doubling intervals, so a node that has returned counts as
+ *      lost for as long again as it was away. */
 #ifndef AP_STORE_AP_STORE_H
 #define AP_STORE_AP_STORE_H
 
@@ -76,6 +81,7 @@ enum {
 
 #define AP_ROUND      CLK_MS(250) /* interval between heartbeats to each member */
 #define AP_SILENCE    CLK_S(2)
+#define AP_HOLD_MAX   CLK_S(600)
 #define SOFT_FOR_EVER UINT64_MAX
 
 struct ap_store;
@@ -114,6 +120,18 @@ struct ap_write_request {
     uint64_t lease_ms;
 };
 
+/* Why the AP store offers to postpone the expiry of a lease. */
+struct ap_postponement {
+    enum ap_postponement_cause {
+        AP_MASS_FAILURE,    /* rule 9 */
+        AP_LOST_NODE,       /* rule 11: `node` received the last renewal */
+        AP_SILENT_MAJORITY, /* rule 11: `lease_count` leases are about to expire */
+    } cause;
+
+    uint32_t node;
+    uint32_t lease_count;
+};
+
 /* Callbacks from the AP store to its host. They must not change the store. */
 struct ap_host_callbacks {
     void *self;
@@ -129,8 +147,10 @@ struct ap_host_callbacks {
      * there should end. Returns 0 to retire (remove) the record; otherwise the milliseconds for
      * which it stays as lapsed, or SOFT_FOR_EVER. */
     uint64_t (*due)(void *self, const struct soft_record *record);
-    /* Returns whether rule 9 applies to the record. If NULL, the rule applies to no record. */
-    bool (*may_postpone)(void *self, const struct soft_record *record);
+    /* Returns whether to postpone the record's expiry. For rule 11 it is called again every second.
+     * If NULL, no expiry is postponed. */
+    bool (*may_postpone)(void *self, const struct soft_record *record,
+                         const struct ap_postponement *reason);
 };
 
 struct ap_cfg {

@@ -51,6 +51,9 @@ struct ap_stored_record {
      * only this field; `timer` is rescheduled when it fires too early. */
     clk_ns until;
     clk_ns grace_end; /* replaces `until` if it is later (rule 9); both use `lease_now` */
+    /* The node that received the client's last write or renewal, or 0 if it is unknown. Only the
+     * owner learns of forwarded renewals; other nodes assume the last owner that confirmed. */
+    uint32_t renewed_through;
     struct heap_node timer;
     struct list removal; /* link in the list of removals, if the record is removed */
     uint8_t bytes[];
@@ -176,6 +179,12 @@ struct ap_store {
     struct ap_node_set unsure;
     uint64_t mark;
 
+    /* Each node's last outage, on the `now` clock. `end` is 0 while the outage lasts. */
+    struct ap_outage {
+        clk_ns start;
+        clk_ns end;
+    } outages[AP_NODE_MAX + 1];
+
     /* Signs of life, relayed over any number of nodes: each node's latest known clock value, and
      * when that value last rose. */
     struct ap_node_last_seen {
@@ -203,10 +212,10 @@ struct ap_store {
 
 void ap_advance_clocks(struct ap_store *store, struct ap_clock_readings now);
 /* True if the suspicion clock has recently lagged (rule 10 in ap_store.h). */
-bool ap_is_node_overloaded(const struct ap_store *store);
+bool ap_was_recently_slow(const struct ap_store *store);
 /* Returns whether a kind of repair may start now, and if so sets *after to the time before which a
  * slow node does not start it again. */
-bool ap_repair_rate_limit_allows(const struct ap_store *store, clk_ns *after);
+bool ap_try_start_repair(const struct ap_store *store, clk_ns *after);
 clk_ms ap_current_write_timestamp(const struct ap_store *store);
 void ap_advance_write_timestamp(struct ap_store *store, clk_ms clock);
 /* Call before accepting a dot or vector from a peer or from the file. If it shows a write by this
@@ -230,8 +239,9 @@ void ap_rewrite_record_as_alive(struct ap_store *store, struct ap_stored_record 
  * the lease has already ended. */
 clk_ns ap_lease_expiry_time(const struct ap_store *store, const struct ap_stored_record *old,
                             uint64_t lease_ms);
-/* Renews the entry on this node, without forwarding the renewal to its owner. */
-void ap_renew_locally(struct ap_store *store, struct ap_stored_record *entry);
+/* Renews the entry on this node, without forwarding the renewal to its owner. `through` is the node
+ * that received the renewal from the client. */
+void ap_renew_locally(struct ap_store *store, struct ap_stored_record *entry, uint32_t through);
 
 /* ---- ap_record.c --------------------------------------------------------------------------- */
 
@@ -317,7 +327,10 @@ bool ap_receive_audit_reply(struct ap_store *store, struct ap_peer *peer, struct
 
 /* ---- ap_mass_failure.c --- */
 
-/* Returns when the entry's lease ends. Extends a lease that is due during a mass failure. */
+/* Records the start or end of an outage. Call it whenever the node's reachability is updated. */
+void ap_track_outage(struct ap_store *store, uint32_t node);
+/* Returns when the entry's lease ends or must be examined again. Extends a lease that is due if
+ * rule 9 or 11 applies. */
 clk_ns ap_lease_end_with_grace(struct ap_store *store, struct ap_stored_record *entry);
 
 /* ---- ap_maintenance.c ---------------------------------------------------------------------- */

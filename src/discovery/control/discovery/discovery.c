@@ -81,13 +81,19 @@ static uint64_t on_record_due(struct gossip_keeper *keeper, const struct soft_re
     return SOFT_FOR_EVER;
 }
 
-/* Eureka's leases have their own self-preservation, and the checks of a dead node have failed for a
- * known reason. */
-static bool may_postpone_expiry(struct gossip_keeper *keeper, const struct soft_record *record)
+/* The checks of a dead node have failed for a known reason. */
+static bool may_postpone_expiry(struct gossip_keeper *keeper, const struct soft_record *record,
+                                const struct ap_postponement *reason)
 {
     struct discovery *d = CONTAINER_OF(keeper, struct discovery, keeper);
     struct catalog_about about;
-    return catalog_key_parse(record->key, &about) && about.kind == CATALOG_RECORD_HEALTH &&
+    if (!catalog_key_parse(record->key, &about) || about.kind == CATALOG_RECORD_REMARK) {
+        return false;
+    }
+    if (about.kind != CATALOG_RECORD_HEALTH) {
+        return discovery_should_hold_lease(d, &about, reason);
+    }
+    return reason->cause == AP_MASS_FAILURE &&
            ap_store_reachability(gossip_ap_store(d->gossip), about.node) != AP_DEAD;
 }
 

@@ -12,10 +12,16 @@
  * An instance that is known to be dead is never kept. Once half of the instances are back, for
  * example after a partition heals, the kept instances are removed.
  *
+ * Before that, the AP store holds an expired lease for up to 10 minutes if the client's node is
+ * lost or most of the registry is silent (rule 11 in ap_store.h), unless the instance is known to
+ * be dead.
+ *
  * Heartbeat message: node u32 | generation u64 | lease u64 | service blob | id */
 #include "check/check.h"
 #include "discovery/discovery_priv.h"
+#include "log/log.h"
 #include "mem/mem.h"
+#include "text/text.h"
 
 enum {
     KEPT_MS = 30000,
@@ -26,7 +32,8 @@ enum {
 };
 
 /* After a partition heals, the other side's knowledge of an instance arrives within this time. */
-#define SETTLING CLK_S(5)
+#define SETTLING          CLK_S(5)
+#define HOLD_LOG_INTERVAL CLK_S(60)
 
 /* The lease counts of one service, for self-preservation. */
 struct self_preservation_lease_counts {
@@ -146,10 +153,9 @@ static enum err mark_dead_if_replaced_or_critical(void *context,
     return ERR_OK;
 }
 
-static enum err read_self_preservation_inputs(void *context, struct table_txn *txn)
+static enum err read_proof_of_death(struct self_preservation_check *check, struct table_txn *txn)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
-    struct self_preservation_check *check = context;
     const struct catalog_about *record_key = check->about;
     struct registry_check ejected;
     TRY(discovery_get_record_instance(txn, record_key, &check->instance));
@@ -159,7 +165,13 @@ static enum err read_self_preservation_inputs(void *context, struct table_txn *t
                      registry_check_get(txn, check->instance.node,
                                         registry_named_id(CATALOG_DEPLOYMENT, record_key->id, id),
                                         &ejected) == ERR_OK;
-    enum err err = catalog_doubles(txn, &check->instance, mark_dead_if_replaced_or_critical, check);
+    return catalog_doubles(txn, &check->instance, mark_dead_if_replaced_or_critical, check);
+}
+
+static enum err read_self_preservation_inputs(void *context, struct table_txn *txn)
+{
+    struct self_preservation_check *check = context;
+    enum err err = read_proof_of_death(check, txn);
     if (err != ERR_OK || check->counts->others_until > check->now) {
         return err;
     }
@@ -190,6 +202,64 @@ static bool should_keep_expired_instance(struct discovery *d,
     const uint64_t size = remain + counts->others + lapsed + 1;
     counts->size = size > counts->size ? size : counts->size;
     counts->kept_until = check.now + CLK_MS(KEPT_MS);
+    return true;
+}
+
+/* ---- holding leases -------------------------------------------------------------------------- */
+
+struct lease_hold_check {
+    struct self_preservation_check expired;
+    const struct ap_store *store;
+    bool has_dead_node; /* the instance's machine has a dead or removed node */
+    bool has_live_node; /* the instance's machine has another node */
+};
+
+static enum err note_node_on_machine(void *context, const struct member *member)
+{
+    struct lease_hold_check *check = context;
+    const struct bytes address = check->expired.instance.address;
+    if (bytes_eq_nocase(member_host(member), address) ||
+        (text_is_this_machine(member_host(member)) && text_is_this_machine(address))) {
+        const bool is_dead = ap_store_reachability(check->store, member->node) == AP_DEAD ||
+                             member->state == MEMBER_LEFT;
+        check->has_dead_node = check->has_dead_node || is_dead;
+        check->has_live_node = check->has_live_node || !is_dead;
+    }
+    return ERR_OK;
+}
+
+static enum err read_lease_hold_inputs(void *context, struct table_txn *txn)
+{
+    struct lease_hold_check *check = context;
+    TRY(read_proof_of_death(&check->expired, txn));
+    return member_each_row(txn, note_node_on_machine, check);
+}
+
+bool discovery_should_hold_lease(struct discovery *d, const struct catalog_about *record_key,
+                                 const struct ap_postponement *reason)
+{
+    struct lease_hold_check check = {.expired.about = record_key,
+                                     .store = gossip_ap_store(d->gossip)};
+    /* The silence of a single service is more likely its own fault. The store's count may still
+     * include leases that have just expired. */
+    const struct self_preservation_lease_counts *counts =
+        get_or_create_lease_counts(d, record_key->node);
+    const uint32_t service_size =
+        counts->running + (counts->until > loop_now(d->loop) ? counts->lapsed : 0);
+    if (reason->cause == AP_MASS_FAILURE ||
+        (reason->cause == AP_SILENT_MAJORITY && reason->lease_count <= service_size)) {
+        return false;
+    }
+    /* An instance on a lost machine is lost with it. */
+    if (node_peek(d->edge, CATALOG_GROUP, read_lease_hold_inputs, &check) != ERR_OK ||
+        check.expired.is_dead || (check.has_dead_node && !check.has_live_node)) {
+        return false;
+    }
+    if (loop_now(d->loop) >= d->log_hold_at) {
+        d->log_hold_at = loop_now(d->loop) + HOLD_LOG_INTERVAL;
+        log_event(LOG_EUREKA_LEASES_EXTENDED, "lost_node=%u silent_instances=%u instance=%.*s",
+                  reason->node, reason->lease_count, BYTES_PRINT(record_key->id));
+    }
     return true;
 }
 

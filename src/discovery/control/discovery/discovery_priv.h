@@ -40,6 +40,7 @@ struct discovery {
 
     struct map lease_counts; /* lease counts per service: struct flock in discovery_lease.c */
     /* keys (as blobs) of expired leases whose instances are to be removed */
+    clk_ns log_hold_at; /* when the extension of a lease may be logged again */
     struct buf expired_keys;
     struct loop_call remove_expired;
     /* rate limits for heartbeat notes: see discovery_heartbeat_note_limit.c */
@@ -164,6 +165,9 @@ void discovery_lease_changed(struct discovery *d, const struct catalog_about *re
                              const struct soft_record *is, const struct soft_record *was);
 uint64_t discovery_lease_due(struct discovery *d, const struct catalog_about *record_key,
                              const struct soft_record *record);
+/* Returns whether the expired lease of a Eureka instance keeps running for `reason`. */
+bool discovery_should_hold_lease(struct discovery *d, const struct catalog_about *record_key,
+                                 const struct ap_postponement *reason);
 
 /* Defined in discovery_heartbeat_note_limit.c. */
 /* True if this change to a check's health record should be passed to the catalog now, and false if

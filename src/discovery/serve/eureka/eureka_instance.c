@@ -274,7 +274,9 @@ enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t lev
                                      .weight_warning = 1,
                                      .origin = REGISTRY_ORIGIN_EUREKA,
                                      .said = instance->state.status,
-                                     .lease_ms = (uint64_t)instance->lease_s * 1000,
+                                     .lease_ms = instance->evict_after_ms != 0
+                                                     ? instance->evict_after_ms
+                                                     : (uint64_t)instance->lease_s * 1000,
                                      .dirty_ms = instance->state.dirty_ms};
     buf_clear(&scratch->document);
     buf_clear(&scratch->meta);

@@ -113,6 +113,8 @@ struct eureka_instance {
     struct registry_list meta;
     uint32_t renew_s;
     uint32_t lease_s;
+    /* The time from a heartbeat to the eviction, or 0 for `lease_s`. It is not in the document. */
+    uint64_t evict_after_ms;
     uint64_t registered_ms; /* registration time; 0 if unknown */
     uint64_t up_ms;         /* when the instance was first UP; 0 if never or unknown */
     bool coordinates;

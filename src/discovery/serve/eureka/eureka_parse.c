@@ -78,6 +78,18 @@ static uint32_t read_lease_seconds(struct instance_parser *r, const json_t *leas
     return seconds == 0 ? otherwise : (uint32_t)(seconds < LEASE_MAX_S ? seconds : LEASE_MAX_S);
 }
 
+/* Eureka counts a renewed lease twice, and applications depend on that (Netflix/eureka#531). An
+ * instance that declares an interval longer than its lease gets that interval and one lease. */
+static void read_lease(struct instance_parser *r, const json_t *lease,
+                       struct eureka_instance *instance)
+{
+    const uint32_t declared_s = read_lease_seconds(r, lease, "renewalIntervalInSecs", 0);
+    instance->renew_s = declared_s != 0 ? declared_s : instance->renew_s;
+    instance->lease_s = read_lease_seconds(r, lease, "durationInSecs", instance->lease_s);
+    instance->evict_after_ms =
+        1000 * min_u64(instance->lease_s + max_u64(instance->lease_s, declared_s), LEASE_MAX_S);
+}
+
 static bool read_boolean(struct instance_parser *r, const json_t *object, const char *name,
                          bool otherwise)
 {
@@ -349,8 +361,7 @@ static enum err read_instance_object(json_t *object, bool xml, struct bytes app,
     /* an invalid value is ignored, because the field is never used */
     (void)eureka_parse_number(get_nonblank_member(object, "countryId"), &country);
     instance.country = (uint32_t)country & INT32_MAX;
-    instance.renew_s = read_lease_seconds(&r, lease, "renewalIntervalInSecs", instance.renew_s);
-    instance.lease_s = read_lease_seconds(&r, lease, "durationInSecs", instance.lease_s);
+    read_lease(&r, lease, &instance);
     instance.coordinates = read_boolean(&r, object, "isCoordinatingDiscoveryServer", false);
     instance.meta = read_metadata(&r, object, &scratch->meta);
     if (get_nonblank_member(center, "name") != NULL) {

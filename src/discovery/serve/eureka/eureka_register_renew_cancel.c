@@ -204,6 +204,7 @@ static bool decode_stored_instance(const struct registry_instance *found,
     }
     ret_instance->state =
         (struct eureka_instance_status){.status = found->said, .dirty_ms = found->dirty_ms};
+    ret_instance->evict_after_ms = found->lease_ms;
     return true;
 }
 

@@ -37,6 +37,7 @@ static struct {
     bool cut[NODES_MAX + 1][NODES_MAX + 1];
     uint64_t grant_ms; /* to what has not lapsed yet */
     bool postpones;
+    bool holds;
     uint64_t sent_bytes;
 
     struct {
@@ -87,11 +88,12 @@ static uint64_t on_due(void *self, const struct soft_record *record)
     return record->lapsed ? 0 : net.grant_ms;
 }
 
-static bool may_postpone(void *self, const struct soft_record *record)
+static bool may_postpone(void *self, const struct soft_record *record,
+                         const struct ap_postponement *reason)
 {
     (void)self;
     (void)record;
-    return net.postpones;
+    return reason->cause == AP_MASS_FAILURE ? net.postpones : net.holds;
 }
 
 static void update_member_list(uint32_t id)
@@ -613,6 +615,57 @@ static void the_loss_of_two_members_extends_leases_for_a_while(void **state)
     assert_true(all_have("a", NULL));
 }
 
+static void leases_renewed_through_a_lost_node_are_held(void **state)
+{
+    (void)state;
+    net.holds = true;
+    start_cluster(3);
+    put(3, "owned", "1", 3000);
+    put(1, "forwarded", "1", 3000);
+    put(1, "other", "1", 3000);
+    run_for_ms(10);
+    renew(3, "forwarded");
+    run_for_ms(10);
+    crash_node(3);
+    run_for_ms(AP_HOLD_MAX / CLK_MS(1));
+    assert_true(all_have("owned", "1") && all_have("forwarded", "1") && all_have("other", NULL));
+    run_for_ms(8000);
+    assert_true(all_have("owned", NULL) && all_have("forwarded", NULL));
+}
+
+static void a_node_that_returns_counts_as_lost_for_as_long_again(void **state)
+{
+    (void)state;
+    net.holds = true;
+    start_cluster(3);
+    put(3, "silent", "1", 3000);
+    put(3, "moved", "1", 3000);
+    run_for_ms(10);
+    crash_node(3);
+    run_for_ms(10000);
+    renew(2, "moved");
+    run_for_ms(10000);
+    assert_true(all_have("moved", NULL));
+    start_node(3);
+    run_for_ms(19000);
+    assert_true(all_have("silent", "1"));
+    run_for_ms(3000);
+    assert_true(all_have("silent", NULL));
+}
+
+static void leases_are_held_while_most_are_silent(void **state)
+{
+    (void)state;
+    net.holds = true;
+    start_cluster(1);
+    put_leases(0, 10, 4000);
+    run_for_ms(60000);
+    assert_int_equal(counts_at(1).lapses, 0);
+    put_leases(0, 5, 4000);
+    run_for_ms(1500);
+    assert_int_equal(counts_at(1).lapses, 5);
+}
+
 static void nothing_is_taken_over_from_the_far_end_of_a_chain(void **state)
 {
     (void)state;
@@ -1106,6 +1159,9 @@ int main(void)
         CASE(leases_that_end_together_are_extended_once),
         CASE(a_few_leases_among_many_expire_on_time),
         CASE(the_loss_of_two_members_extends_leases_for_a_while),
+        CASE(leases_renewed_through_a_lost_node_are_held),
+        CASE(a_node_that_returns_counts_as_lost_for_as_long_again),
+        CASE(leases_are_held_while_most_are_silent),
         CASE(nothing_is_taken_over_from_the_far_end_of_a_chain),
         CASE(a_removal_is_remembered_while_a_member_is_away),
         CASE(an_old_file_brings_no_forgotten_record_back),
