@@ -91,13 +91,28 @@ def a_server_that_has_restarted_cancels_nothing() -> None:
         next_round(follower, "restarted", removed=1, has_b=True)
 
 
+def an_override_ends_when_the_source_drops_the_instance() -> None:
+    def status() -> str:
+        return NODE.eureka_client.one("DRAINED", "b")["status"]
+
+    SOURCE.show("drained", "ab")
+    SOURCE.applications["application"][0]["instance"][1].update(status="OUT_OF_SERVICE", overriddenStatus="OUT_OF_SERVICE")
+    done = subprocess.run(command(), capture_output=True, text=True, timeout=60)
+    check(done.returncode == 0 and "DRAINED/b was copied with the override OUT_OF_SERVICE" in done.stderr, done)
+    with following():
+        NODE.eureka_client.register(eureka_rig.instance("drained", "b", ord("b"), lastDirtyTimestamp=eureka_rig.DIRTY + 1))
+        check(status() == "OUT_OF_SERVICE", "it stays drained while the source says so")
+        SOURCE.show("drained", "a", registered=2)
+        rig.wait_until("the restarted instance is UP", lambda: status() == "UP")
+
+
 def a_batch_that_a_peer_has_not_confirmed_is_sent_again() -> None:
     NODE.eureka_client.register(eureka_rig.instance("peer", "p"))
     rig.wait_until("it is sent twice", lambda: SOURCE.batches[:2] == [["p"], ["p"]])
 
 
 CASES = [a_list_that_is_shorter_than_its_count_fails_and_cancels_nothing, a_server_that_has_restarted_cancels_nothing,
-         a_batch_that_a_peer_has_not_confirmed_is_sent_again]
+         a_batch_that_a_peer_has_not_confirmed_is_sent_again, an_override_ends_when_the_source_drops_the_instance]
 
 with Eureka() as SOURCE, eureka_rig.Cluster(PROGRAM, 1, start=False) as CLUSTER:
     CLUSTER.nodes[0].more = {"eureka_peers": SOURCE.url}

@@ -228,6 +228,23 @@ static void warn_if_list_incomplete(struct eureka_import *self, const json_t *ap
     self->is_list_incomplete = listed < counted;
 }
 
+static bool is_drained(const json_t *about)
+{
+    const char *override = json_string_value(json_object_get(about, "override"));
+    return override != NULL && strcmp(override, "UP") != 0;
+}
+
+/* Plans the end of a drained instance that the source has dropped together with its override. The
+ * cancel removes the copy. If the instance has registered here meanwhile, the cancel fails and the
+ * second action removes the override that it inherited from the copy. */
+static void plan_end_of_drained(struct eureka_import *self, json_t *about)
+{
+    int rc = json_object_set_new(about, "status", json_string("UNKNOWN"));
+    CHECK(rc == 0);
+    queue_replication_action(self, about, "Cancel", NULL);
+    queue_replication_action(self, about, "DeleteStatusOverride", NULL);
+}
+
 /* Handles copied instances that the source no longer lists. They are cancelled only if the list is
  * complete and the server has not restarted. A restarted server lacks instances until their next
  * heartbeat, which arrives within one lease period. */
@@ -243,6 +260,8 @@ static void plan_cancel_of_unlisted(struct eureka_import *self, json_t *seen)
         if (self->is_list_incomplete) {
             queue_replication_action(self, about, "Heartbeat", NULL);
             (void)json_object_set(seen, json_object_iter_key(at), about);
+        } else if (is_drained(about)) {
+            plan_end_of_drained(self, about);
         } else if (self->has_continuity) {
             queue_replication_action(self, about, "Cancel", NULL);
         } else {
@@ -289,10 +308,13 @@ static void handle_replication_result(struct eureka_import *self, const json_t *
     uint64_t status = client_number(result, "statusCode");
     bool registers = strcmp(action, "Register") == 0;
     bool cancels = strcmp(action, "Cancel") == 0;
+    json_t *name = instance_map_key(client_text(change, "appName"), client_text(change, "id"));
     /* Status 409 is not an error: the instance's client has switched over to Flotilla. */
-    if (status == 200 || status == 409 || (status == 404 && cancels)) {
+    const bool is_unlisted = json_object_get(seen, json_string_value(name)) == NULL;
+    if (status == 200 || status == 409 || (status == 404 && is_unlisted)) {
         self->import.round.copied += registers ? 1 : 0;
         self->import.round.removed += cancels && status == 200 ? 1 : 0;
+        json_decref(name);
         return;
     }
     if (status == 404) {
@@ -301,7 +323,6 @@ static void handle_replication_result(struct eureka_import *self, const json_t *
         report_rejected_instance(self, client_text(change, "appName"), client_text(change, "id"),
                                  client_text(result, "error"));
     }
-    json_t *name = instance_map_key(client_text(change, "appName"), client_text(change, "id"));
     /* forget the instance, so that the next round registers it */
     (void)json_object_del(seen, json_string_value(name));
     json_decref(name);
@@ -375,6 +396,25 @@ static enum err run_import_round(struct cli_import *import, struct err_note *not
     return err;
 }
 
+/* Without the import, nothing ends a copied override when its instance restarts. */
+static void warn_of_remaining_overrides(struct eureka_import *self)
+{
+    for (void *at = json_object_iter(self->known); at != NULL;
+         at = json_object_iter_next(self->known, at)) {
+        const json_t *about = json_object_iter_value(at);
+        char app[CLI_SHOWN_MAX];
+        char id[CLI_SHOWN_MAX];
+        if (is_drained(about)) {
+            (void)client_fail(&self->import.work.client, CLIENT_OK,
+                              "%s/%s was copied with the override %s, and keeps it if it restarts "
+                              "here; keep \"--follow\" running while you move drained instances",
+                              cli_dump_shown(bytes_of_str(client_text(about, "app")), app),
+                              cli_dump_shown(bytes_of_str(client_text(about, "id")), id),
+                              client_text(about, "override"));
+        }
+    }
+}
+
 int cli_import_eureka(const struct cli_work *work)
 {
     struct eureka_import self = {.import = {.work = *work,
@@ -394,6 +434,7 @@ int cli_import_eureka(const struct cli_work *work)
     self.known = json_object();
     self.changes = json_array();
     int code = cli_import_run(&self.import);
+    warn_of_remaining_overrides(&self);
     json_decref(self.known);
     json_decref(self.changes);
     return code;
