@@ -18,6 +18,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import jute  # noqa: E402
 import rig  # noqa: E402
 import zookeeper_real  # noqa: E402
+import zookeeper_rig  # noqa: E402
 from rig import check  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
@@ -114,12 +115,30 @@ def a_source_that_lost_its_data_deletes_nothing() -> None:
     import_and_delete(SOURCE.zookeeper, [])
 
 
-CASES = [a_child_that_is_missing_from_a_list_fails_the_import, a_listed_child_that_cannot_be_read_fails_the_import,
+def containers_on_both_sides_are_imported_but_take_no_other_data() -> None:
+    containers = [("container", path, b"", jute.OPEN, 4) for path in ("/dubbo", "/dubbo/config")]
+    here = jute.Link(NODE.zookeeper)
+    here.connect()
+    for request in containers:
+        check(here.call(*request).error == 0, request)
+    at_source(*containers, *creating("/dubbo/config/dubbo"))
+    expected = sorted([*PATHS, "/dubbo", "/dubbo/config", "/dubbo/config/dubbo"])
+    import_and_delete(SOURCE.zookeeper, expected)
+    at_source(("set", "/dubbo/config", b"data that a container would lose", -1))
+    import_and_delete(SOURCE.zookeeper, expected, 1, "/dubbo/config: rejected: it exists here as another type")
+    removal = ("multi", [("delete", path, -1) for path in ("/dubbo/config/dubbo", "/dubbo/config", "/dubbo")])
+    at_source(removal)
+    check(here.call(*removal).error == 0, "the other cases start without these znodes")
+    here.close()
+
+
+CASES = [containers_on_both_sides_are_imported_but_take_no_other_data,
+         a_child_that_is_missing_from_a_list_fails_the_import, a_listed_child_that_cannot_be_read_fails_the_import,
          a_node_that_is_recreated_during_the_walk_stays, a_node_that_an_acl_hides_stays, a_source_that_lost_its_data_deletes_nothing]
 
 if zookeeper_real.missing():
     sys.exit(rig.skip_all(zookeeper_real.missing()))
-with zookeeper_real.Cluster(1) as ENSEMBLE, rig.Cluster(PROGRAM, size=1) as CLUSTER:
+with zookeeper_real.Cluster(1) as ENSEMBLE, zookeeper_rig.Cluster(PROGRAM, size=1) as CLUSTER:
     SOURCE, NODE = ENSEMBLE.nodes[0], CLUSTER.nodes[0]
     ENSEMBLE.wait_ready()
     at_source(*creating(*PATHS))

@@ -416,7 +416,7 @@ def a_node_that_is_too_large_is_listed_and_the_others_are_copied():
     link.call("close")
     done = run("zookeeper", "import", "--from", REAL, "--addr", f"127.0.0.1:{NODES[0].http}", "--auth", "super:test", "--path", "/wide", code=1)
     check("/wide/huge: rejected: its data exceeds 1 MiB" in done.stderr, f"it is named: {done.stderr}")
-    check("/wide/huge/below: rejected: no_parent" in done.stderr and ", 2 rejected" in done.stdout, f"with what is below: {done}")
+    check("/wide/huge/below: rejected: its parent does not exist here" in done.stderr and ", 2 rejected" in done.stdout, f"with what is below: {done}")
     check(zk("ls", "/wide").stdout.split() == ["a", "b"] and len(zk("get", "/wide/b").stdout) == 700000, "the others are here")
     for at in (REAL, OURS):
         zk("rm", "/wide", "-r", at=at)

@@ -300,10 +300,12 @@ struct tree_again {
 };
 
 ERR_CHECKED enum err tree_again_encode(const struct tree_again *again, struct buf *to);
-/* Appends a copy of a TREE_CMD_AGAIN body to `to`, with its timestamps mapped by `convert`. Fails
- * with ERR_BAD_INPUT (malformed body) or ERR_FULL. */
-ERR_CHECKED enum err tree_again_retime(struct bytes body, clk_ms (*convert)(clk_ms time_ms),
-                                       struct buf *to);
+/* Appends a copy of an imported TREE_CMD_AGAIN body to `to`, with its timestamps mapped by
+ * `convert`. ZooKeeper's protocol does not reveal containers and TTL znodes, so the copy takes the
+ * type of the znode that exists in `txn`, unless that type could delete other data than that znode
+ * has. Fails with ERR_BAD_INPUT (malformed body) or ERR_FULL. */
+ERR_CHECKED enum err tree_again_adapt(struct table_txn *txn, struct bytes body,
+                                      clk_ms (*convert)(clk_ms time_ms), struct buf *to);
 /* Encodes a command that restores how many children an imported znode ever had, so that sequential
  * names continue, and when its children last changed. It is needed only if these values differ from
  * what importing the children with TREE_CMD_AGAIN produces. */

@@ -283,15 +283,24 @@ enum err tree_again_encode(const struct tree_again *again, struct buf *to)
     return again_encode(again->path, &row, to);
 }
 
-enum err tree_again_retime(struct bytes body, clk_ms (*convert)(clk_ms time_ms), struct buf *to)
+enum err tree_again_adapt(struct table_txn *txn, struct bytes body,
+                          clk_ms (*convert)(clk_ms time_ms), struct buf *to)
 {
     struct reader r = reader_of(body);
     struct node_row row;
     (void)read_u8(&r);
-    (void)read_blob(&r, reader_left(&r));
+    const struct bytes path = read_blob(&r, reader_left(&r));
     const size_t head = body.len - reader_left(&r);
     if (!reader_ok(&r) || node_row_decode(bytes_from(body, head), &row) != ERR_OK) {
         return ERR_BAD_INPUT;
+    }
+    struct tree_node here;
+    if (tree_path_is_valid(path, false) && tree_get(txn, path, &here) == ERR_OK &&
+        here.kind != row.kind && here.kind != TREE_EPHEMERAL &&
+        (here.kind == TREE_PERSISTENT ? row.kind == TREE_CONTAINER
+                                      : row.data.len == 0 || bytes_eq(row.data, here.data))) {
+        row.kind = here.kind;
+        row.ttl_ms = here.ttl_ms;
     }
     row.ctime_ms = convert(row.ctime_ms);
     row.mtime_ms = convert(row.mtime_ms);

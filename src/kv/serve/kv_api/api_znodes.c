@@ -143,14 +143,26 @@ static clk_ms meta_time_of(clk_ms date_ms)
     return clk_shift(date_ms, -clk_meta_offset_ms());
 }
 
+struct imported_znode {
+    struct bytes body;
+    struct buf *adapted;
+};
+
+static enum err adapt_znode(void *context, struct table_txn *txn)
+{
+    const struct imported_znode *znode = context;
+    return tree_again_adapt(txn, znode->body, meta_time_of, znode->adapted);
+}
+
 /* A node comes with dates, and the tree measures its TTL in the time of group 1. A malformed row is
  * proposed unchanged, and the tree rejects it. */
 static enum err propose_row(struct put *put, struct row row, struct node_proposal *proposal)
 {
     struct buf shifted;
     buf_init(&shifted, ROW_MAX);
+    struct imported_znode znode = {row.body, &shifted};
     if (row.kind == TREE_CMD_AGAIN &&
-        tree_again_retime(row.body, meta_time_of, &shifted) == ERR_OK) {
+        node_peek(put->op.frontend->web->edge, 0, adapt_znode, &znode) == ERR_OK) {
         row.body = buf_bytes(&shifted);
     }
     enum err err =

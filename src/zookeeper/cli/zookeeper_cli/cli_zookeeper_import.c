@@ -55,6 +55,22 @@ static void refuse(struct import *self, struct bytes path, const char *why)
     (void)client_fail(&self->client, CLIENT_FAILED, "%.*s: rejected: %s", BYTES_PRINT(path), why);
 }
 
+static const char *explain_reason(const char *reason)
+{
+    static const char *const TEXTS[][2] = {
+        {"other_kind", "it exists here as another type of znode; use --kinds if it is a container "
+                       "or TTL znode at the source, or delete it here with \"flotilla zk rm\""},
+        {"no_parent", "its parent does not exist here"},
+        {"has_children", "it has children here"},
+        {"ephemeral_parent", "its parent is an ephemeral znode here"}};
+    for (size_t i = 0; i < COUNT_OF(TEXTS); i++) {
+        if (strcmp(reason, TEXTS[i][0]) == 0) {
+            return TEXTS[i][1];
+        }
+    }
+    return reason;
+}
+
 static void tell_refused(struct import *self, const json_t *refused)
 {
     uint64_t row = client_number(refused, "row");
@@ -63,7 +79,7 @@ static void tell_refused(struct import *self, const json_t *refused)
     for (uint64_t i = 0; i <= row; i++) {
         path = read_blob(&paths, reader_left(&paths));
     }
-    refuse(self, path, client_text(refused, "reason"));
+    refuse(self, path, explain_reason(client_text(refused, "reason")));
 }
 
 static bool is_passing(uint16_t status)
