@@ -39,6 +39,7 @@ export default {
   service_degraded: ['{subject} 实例不足', READY],
   service_failing: ['{subject} 未通过健康检查', PASSING],
   service_unhealthy: ['{subject} 有实例未通过健康检查', PASSING],
+  mirror_off: ['ZooKeeper 客户端找不到 {subject}', '客户端在 {root} 下没有找到该服务的 znode。仅通过其他协议注册的实例：{instances}。'],
   breaker_forced: ['{target} 的熔断器已打开', '运维人员强制打开了熔断器。'],
   error_rate: ['{subject} 有 {percent}% 的请求失败', '最近 {requests} 个请求中有 {failed} 个返回 5xx。'],
   breaker_open: ['{subject} 的熔断器已打开', '失败的请求过多，网关正在拒绝新请求。'],

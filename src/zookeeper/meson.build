@@ -2,6 +2,7 @@
 modules = [
   'proto/jute',
   'core/watch',
+  'control/missed_lookups',
   'serve/zookeeper',
   'cli/zookeeper_client',
   'cli/zookeeper_cli',

@@ -1,5 +1,6 @@
 # Wire tests of zookeeper. tests/wire/meson.build describes the table.
 rows = {
+  'wire_discovery_roots': {},
   'wire_import_zookeeper': {'timeout': 400},
   'wire_zookeeper_c': {'tags': ['smoke'], 'script': 'zookeeper_test.py', 'args': [flotilla_exe, 'c', wire_build],
     'depends': zookeeper_c, 'timeout': 400},

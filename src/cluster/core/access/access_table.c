@@ -674,16 +674,27 @@ bool access_allows_whole_prefix(const struct access_holder *who, enum access_res
     return level_suffices(who, resource, need, best.level);
 }
 
-bool access_allows_any_name(const struct access_holder *who, enum access_resource resource)
+static bool allows_any_name(const struct access_holder *who, enum access_resource resource,
+                            enum access_level need)
 {
     for (uint32_t i = 0; i < who->policy_count; i++) {
         const struct access_policy *policy = who->policies[i];
         for (uint32_t k = 0; k < policy->count; k++) {
             if (policy->entries[k].resource == resource &&
-                policy->entries[k].level != ACCESS_DENY) {
+                level_suffices(who, resource, need, (enum access_level)policy->entries[k].level)) {
                 return true;
             }
         }
     }
-    return level_suffices(who, resource, ACCESS_READ, ACCESS_NONE);
+    return level_suffices(who, resource, need, ACCESS_NONE);
+}
+
+bool access_allows_any_name(const struct access_holder *who, enum access_resource resource)
+{
+    return allows_any_name(who, resource, ACCESS_READ);
+}
+
+bool access_may_write_any_name(const struct access_holder *who, enum access_resource resource)
+{
+    return allows_any_name(who, resource, ACCESS_WRITE);
 }

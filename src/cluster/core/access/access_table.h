@@ -73,6 +73,8 @@ bool access_allows_whole_prefix(const struct access_holder *who, enum access_res
 /* Returns false if neither a rule nor the default policy gives the caller any access to any name of
  * this resource. */
 bool access_allows_any_name(const struct access_holder *who, enum access_resource resource);
+/* Likewise, for write access. */
+bool access_may_write_any_name(const struct access_holder *who, enum access_resource resource);
 
 /* Locks the table down: enables access control and denies everything that no rule allows. Only the
  * table's owner may call this, before the table is used for checks. If `table` is NULL, creates a

@@ -186,6 +186,12 @@
       "The circuit breaker for {target} is open",                                                  \
       "An operator forced the breaker open.",                                                      \
       "Run \"flotilla breakers\", and set the breaker to \"auto\".")                               \
+    X(PROBLEM_MIRROR_OFF, "mirror_off", SERVICE, WARNING, 10, IS_LOCAL,                            \
+      "ZooKeeper clients cannot find {subject}",                                                   \
+      "A client found no znodes of this service under {root}. Instances that only other "          \
+      "protocols list: {instances}.",                                                              \
+      "Run \"flotilla settings set zookeeper.mirror.spring {root}\". For Dubbo or plain Curator "  \
+      "clients, set zookeeper.mirror.dubbo or zookeeper.mirror.plain instead.")                    \
     X(PROBLEM_ERROR_RATE, "error_rate", SERVICE, CRITICAL, 0, IS_SERVICE | AFTER_SERVICE,          \
       "{subject} is failing {percent}% of its requests",                                           \
       "{failed} of the last {requests} requests got a 5xx response.",                              \

@@ -23,8 +23,8 @@
  *      instance reported. In every protocol, a status override is represented by the maintenance
  *      check.
  *   4. A znode that cannot be parsed is not an instance, and is counted in a metric. Znodes that
- *      are not world-readable, or that the curator_mirror module created from an instance, are not
- *      instances either.
+ *      are not world-readable (unless ACLs are enabled), or that the curator_mirror module created
+ *      from an instance, are not instances either.
  *   5. External nodes keep their indices. A change to an external node is reported as a change of
  *      TABLE_MEMBERS, and of the services on that node.
  *   6. The registrations of one process are one instance (catalog_merge.c). The reads of registry.h

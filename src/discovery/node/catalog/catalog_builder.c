@@ -2,6 +2,7 @@
  * runs passes over all sources. */
 #include "catalog/catalog_builder.h"
 
+#include "access/access.h"
 #include "catalog/catalog_priv.h"
 #include "external_node/external_node_departed.h"
 #include "level/level.h"
@@ -287,6 +288,14 @@ static enum err sync_level_and_znode_roots(struct catalog *c)
         /* Level 4 admits larger Curator documents. */
         begin_rebuild_pass(c, level >= LEVEL_FOURTH ? PHASE_CURATOR : PHASE_MEMBERS);
     }
+    struct access_state access;
+    if (err == ERR_OK) {
+        err = access_state_get(c->replicated, &access);
+    }
+    if (err == ERR_OK && access.on != c->has_tokens) {
+        c->has_tokens = access.on;
+        begin_rebuild_pass(c, PHASE_ALL);
+    }
     for (size_t i = 0; i < CATALOG_LAYOUTS && err == ERR_OK; i++) {
         struct catalog_znode_root *root = &c->roots[i];
         struct bytes path;
@@ -391,7 +400,7 @@ void catalog_queue_change(struct catalog *c, const struct apply_change *change, 
         queue_change(c, table == TABLE_MODES ? QUEUED_MODE : QUEUED_NODE, change, time_ms);
     } else if (table == TABLE_MEMBERS) {
         c->members_due = true;
-    } else if (table == TABLE_SETTINGS) {
+    } else if (table == TABLE_SETTINGS || table == TABLE_ACCESS) {
         c->settings_due = true;
     }
 }

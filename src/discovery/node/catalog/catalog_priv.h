@@ -111,6 +111,7 @@ struct catalog {
     struct buf queued_changes;
     clk_ms time_ms; /* time of the newest queued change */
     bool settings_due;
+    bool has_tokens; /* ACLs are enabled, so the ACLs of znodes hide no instances */
     bool members_due;
     bool all_at_once;
     bool is_new_level; /* the feature level has changed; cleared at the end of catalog_update */

@@ -125,7 +125,7 @@ struct instance_znode {
     enum catalog_znode_layout layout;
     struct bytes key;
     struct instance_place place;
-    bool is_readable; /* the znode exists and is world-readable */
+    bool is_readable; /* the znode exists, and no ACL hides it */
     char who[32];     /* "session:0x.."; empty if the znode is not ephemeral or no longer exists */
 };
 
@@ -357,7 +357,7 @@ static enum err read_znode_state(const struct catalog *c, struct instance_znode 
     }
     enum err err = tree_get(c->replicated, path, &node);
     znode->is_readable = err == ERR_OK && !tree_is_mirrored(node.stat.owner) &&
-                         tree_may(node.acl, &anybody, TREE_READ);
+                         (c->has_tokens || tree_may(node.acl, &anybody, TREE_READ));
     if (znode->is_readable && node.stat.owner != 0) {
         (void)snprintf(znode->who, sizeof(znode->who), "session:0x%llx",
                        (unsigned long long)node.stat.owner);

@@ -68,6 +68,7 @@ enum lanes_message_kind {
     LANES_ARTIFACT,
     LANES_BACKLOG,
     LANES_TUNNEL,
+    LANES_MISSED_LOOKUP, /* only sent within a node */
     LANES_KINDS
 };
 

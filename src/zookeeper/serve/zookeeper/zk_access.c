@@ -4,7 +4,7 @@
  * The ZooKeeper protocol has no field for a token. A client therefore sends the token as the
  * password of a digest user (add_auth) or SASL user, or presents a certificate whose name is bound
  * to a token. The user name is ignored. The ACLs of znodes still apply in addition to these
- * checks. */
+ * checks, except below the discovery roots (zk_discovery.c). */
 #include "catalog/instance_access.h"
 #include "clk/clk_now.h"
 #include "token_cache/token_cache.h"
@@ -62,10 +62,46 @@ struct bytes zk_principal(const struct zk_conn *conn)
     return who == NULL ? BYTES_LITERAL("anonymous") : bytes_of_str(who->text);
 }
 
-bool zk_may_read(const struct zk_conn *conn, struct bytes path)
+bool zk_may_see(const struct zk_conn *conn, struct bytes path)
 {
     const struct access_holder *who = client_token(conn);
-    return who == NULL || access_may(who, ACCESS_ZNODE, ACCESS_READ, path);
+    return who == NULL || access_may(who, ACCESS_ZNODE, ACCESS_READ, path) ||
+           zk_discovery_may_see(&conn->edge->roots, who, path);
+}
+
+bool zk_lists_only_own_services(const struct zk_read *read)
+{
+    const struct zk_discovery_roots *roots = &read->conn->edge->roots;
+    const struct access_holder *who = client_token(read->conn);
+    return who != NULL &&
+           bytes_eq(read->request->path, bytes_of(roots->instances, roots->instances_len)) &&
+           !access_may(who, ACCESS_ZNODE, ACCESS_READ, read->request->path);
+}
+
+bool zk_may_see_service(const struct zk_conn *conn, struct bytes name)
+{
+    return access_may(client_token(conn), ACCESS_SERVICE, ACCESS_READ, name);
+}
+
+bool zk_token_decides(const struct zk_conn *conn, struct bytes path)
+{
+    return zk_discovery_token_decides(&conn->edge->roots, client_token(conn), path);
+}
+
+struct tree_client zk_writing_client(const struct zk_conn *conn, const struct jute_request *request,
+                                     struct tree_id *ids)
+{
+    struct tree_client client = zk_client(conn, ids);
+    struct reader r = reader_of(request->multi);
+    struct jute_request part;
+    bool decides = request->op == JUTE_MULTI || zk_token_decides(conn, request->path);
+    while (decides && request->op == JUTE_MULTI && jute_multi_next(&r, &part) == ERR_OK) {
+        decides = zk_token_decides(conn, part.path);
+    }
+    if (decides && client.id_count < ZK_IDS_MAX) {
+        ids[client.id_count++] = (struct tree_id){BYTES_LITERAL("super"), BYTES_LITERAL("")};
+    }
+    return client;
 }
 
 /* Returns whether the request is a read of a single path. */
@@ -86,48 +122,56 @@ static bool is_single_path_read(const struct jute_request *request)
     }
 }
 
+bool zk_may_read(const struct zk_read *read)
+{
+    const struct jute_request *request = read->request;
+    const struct access_holder *who = client_token(read->conn);
+    if (who == NULL || !is_single_path_read(request)) {
+        return true;
+    }
+    const bool is_recursive =
+        request->op == JUTE_ADD_WATCH && request->number == JUTE_WATCH_RECURSIVE;
+    return (is_recursive ? access_allows_whole_prefix(who, ACCESS_ZNODE, ACCESS_READ, request->path)
+                         : access_may(who, ACCESS_ZNODE, ACCESS_READ, request->path)) ||
+           zk_discovery_may_read(&read->conn->edge->roots, who, read->txn, request);
+}
+
 struct znode_write_permission_check {
+    const struct zk_discovery_roots *roots;
     const struct access_holder *who;
     struct tree_op op;
 };
 
-static enum err check_instance_access(void *context, struct table_txn *txn)
+static enum err check_write_access(void *context, struct table_txn *txn)
 {
     const struct znode_write_permission_check *check = context;
+    if (!access_may(check->who, ACCESS_ZNODE, ACCESS_WRITE, check->op.path) &&
+        !zk_discovery_may_write(check->roots, check->who, txn, &check->op)) {
+        return ERR_DENIED;
+    }
     return instance_access_check_znode_op(txn, check->who, &check->op, NULL);
 }
 
 static bool may_write(const struct zk_conn *conn, const struct access_holder *who,
                       const struct jute_request *request)
 {
-    struct znode_write_permission_check check = {who, zk_tree_op(conn->edge, request)};
-    return access_may(who, ACCESS_ZNODE, ACCESS_WRITE, request->path) &&
-           node_peek(conn->edge->node, 0, check_instance_access, &check) == ERR_OK;
+    struct znode_write_permission_check check = {&conn->edge->roots, who,
+                                                 zk_tree_op(conn->edge, request)};
+    return node_peek(conn->edge->node, 0, check_write_access, &check) == ERR_OK;
 }
 
-bool zk_may(const struct zk_conn *conn, const struct jute_request *request)
+bool zk_may_write(const struct zk_conn *conn, const struct jute_request *request)
 {
     const struct access_holder *who = client_token(conn);
     struct reader r = reader_of(request->multi);
     struct jute_request part;
-    if (who == NULL) {
-        return true;
+    if (who == NULL || request->op != JUTE_MULTI) {
+        return who == NULL || may_write(conn, who, request);
     }
-    if (request->op == JUTE_MULTI) {
-        while (jute_multi_next(&r, &part) == ERR_OK) {
-            if (!(part.op == JUTE_CHECK ? access_may(who, ACCESS_ZNODE, ACCESS_READ, part.path)
-                                        : may_write(conn, who, &part))) {
-                return false;
-            }
+    while (jute_multi_next(&r, &part) == ERR_OK) {
+        if (!(part.op == JUTE_CHECK ? zk_may_see(conn, part.path) : may_write(conn, who, &part))) {
+            return false;
         }
-        return true;
     }
-    if (request->op == JUTE_ADD_WATCH && request->number == JUTE_WATCH_RECURSIVE) {
-        return access_allows_whole_prefix(who, ACCESS_ZNODE, ACCESS_READ, request->path);
-    }
-    if (zk_is_write(request->op)) {
-        return may_write(conn, who, request);
-    }
-    return !is_single_path_read(request) ||
-           access_may(who, ACCESS_ZNODE, ACCESS_READ, request->path);
+    return true;
 }

@@ -52,7 +52,8 @@ static void on_recheck(struct node_reading *reading, enum err err,
 {
     struct zk_edge *edge = CONTAINER_OF(reading, struct look, reading)->edge;
     uint64_t fresh = 0;
-    if (err == ERR_OK && setting_u64(snapshot->txn, SETTING_ZOOKEEPER_FRESH, &fresh) == ERR_OK) {
+    if (err == ERR_OK && setting_u64(snapshot->txn, SETTING_ZOOKEEPER_FRESH, &fresh) == ERR_OK &&
+        zk_discovery_roots_read(snapshot->txn, &edge->roots) == ERR_OK) {
         edge->checked = true;
         edge->fresh_reads = fresh != 0;
         zk_sessions_check(edge, snapshot->txn);
@@ -244,7 +245,7 @@ static enum err follow(struct zk_edge *edge)
     edge->releases_feed.changed = zk_release_changed;
     edge->sessions_feed.changed = on_session_changed;
     edge->setting_feed.changed = on_setting_changed;
-    const struct bytes name = bytes_of_str(setting_info(SETTING_ZOOKEEPER_FRESH)->name);
+    const struct bytes name = BYTES_LITERAL("zookeeper.");
     enum err err = node_watch_add(edge->node, &edge->nodes_feed, TABLE_ZNODES, all, true);
     if (err == ERR_OK) {
         err = node_watch_add(edge->node, &edge->releases_feed, TABLE_RELEASES, all, true);
@@ -253,7 +254,7 @@ static enum err follow(struct zk_edge *edge)
         err = node_watch_add(edge->node, &edge->sessions_feed, TABLE_SESSIONS, all, true);
     }
     return err == ERR_OK
-               ? node_watch_add(edge->node, &edge->setting_feed, TABLE_SETTINGS, name, false)
+               ? node_watch_add(edge->node, &edge->setting_feed, TABLE_SETTINGS, name, true)
                : err;
 }
 

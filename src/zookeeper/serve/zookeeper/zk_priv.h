@@ -10,6 +10,7 @@
  *   zk_watch.c               watches and their events
  *   zk_auth.c, zk_sasl.c     authentication
  *   zk_access.c              access control with tokens
+ *   zk_discovery.c           the rules for /services and /dubbo
  *   zk_config_release.c      releases of shared configuration
  *   zk_words.c               four-letter words
  *   zk_commands.c            admin commands over HTTP
@@ -40,6 +41,7 @@
 #ifndef ZOOKEEPER_ZK_PRIV_H
 #define ZOOKEEPER_ZK_PRIV_H
 
+#include "access/access_table.h"
 #include "conn/conn.h"
 #include "jute/jute_request.h"
 #include "jute/jute_write.h"
@@ -50,6 +52,7 @@
 #include "node/node.h"
 #include "sessions/sessions.h"
 #include "sessions/sessions_keep.h"
+#include "setting/setting.h"
 #include "tree/tree.h"
 #include "watch/watch.h"
 #include "web/web.h"
@@ -220,9 +223,18 @@ enum zk_limit_kind {
     ZK_LIMITS
 };
 
+/* A copy of the settings zookeeper.instances and zookeeper.providers. */
+struct zk_discovery_roots {
+    size_t instances_len;
+    size_t providers_len;
+    uint8_t instances[SETTING_VALUE_MAX];
+    uint8_t providers[SETTING_VALUE_MAX];
+};
+
 /* The frontend's state on one edge thread: its listeners, connections, session leases and
  * watches. */
 struct zk_edge {
+    struct zk_discovery_roots roots;     /* current while `checked` is set */
     clk_ns limit_quiet_until[ZK_LIMITS]; /* no violation of the limit is logged before this time */
     struct zookeeper *zookeeper;
     struct node_edge *node;
@@ -449,6 +461,24 @@ void zk_multi_done(struct writer *w, struct bytes reply);
 void zk_multi_refused(struct writer *w, uint32_t parts, uint32_t part, enum jute_error error);
 enum jute_error zk_multi_read(struct zk_read *read, struct writer *w);
 
+/* ---- zk_discovery.c -------------------------------------------------------------------------- */
+
+ERR_CHECKED enum err zk_discovery_roots_read(struct table_txn *txn,
+                                             struct zk_discovery_roots *ret_roots);
+/* Returns whether the token `who` replaces the ACL of the znode at `path`. `who` may be NULL. */
+bool zk_discovery_token_decides(const struct zk_discovery_roots *roots,
+                                const struct access_holder *who, struct bytes path);
+/* These functions return whether the token's permissions for services allow the client to see a
+ * znode's name and events, to make a read request, or to make a change. */
+bool zk_discovery_may_see(const struct zk_discovery_roots *roots, const struct access_holder *who,
+                          struct bytes path);
+bool zk_discovery_may_read(const struct zk_discovery_roots *roots, const struct access_holder *who,
+                           struct table_txn *txn, const struct jute_request *request);
+bool zk_discovery_may_write(const struct zk_discovery_roots *roots, const struct access_holder *who,
+                            struct table_txn *txn, const struct tree_op *op);
+/* Notes the read if it is the lookup of a service that has no znodes. */
+void zk_discovery_note_lookup(const struct zk_read *read);
+
 /* ---- zk_auth.c ------------------------------------------------------------------------------- */
 
 enum {
@@ -463,10 +493,21 @@ void zk_log_limit(struct zk_conn *conn, enum zk_limit_kind limit);
 void zk_log_write_limits(struct zk_conn *conn, const struct jute_request *request,
                          struct bytes acl);
 
-/* These functions return whether the client's ACL token permits the request, or reading `path`.
+/* These functions return whether the client's ACL token permits the request.
  * They always return true if ACLs are disabled. Defined in zk_access.c. */
-bool zk_may(const struct zk_conn *conn, const struct jute_request *request);
-bool zk_may_read(const struct zk_conn *conn, struct bytes path);
+bool zk_may_write(const struct zk_conn *conn, const struct jute_request *request);
+bool zk_may_read(const struct zk_read *read);
+/* Applies to the name of a znode and to its events, but not to its data. */
+bool zk_may_see(const struct zk_conn *conn, struct bytes path);
+/* Returns whether the read lists the root of instances without a `znode` rule for it. The list then
+ * has only the names for which zk_may_see_service is true. */
+bool zk_lists_only_own_services(const struct zk_read *read);
+bool zk_may_see_service(const struct zk_conn *conn, struct bytes name);
+/* Returns whether the ACL of the znode at `path` is ignored for this client. */
+bool zk_token_decides(const struct zk_conn *conn, struct bytes path);
+/* Like zk_client, but with all permissions if the token decides on every path of the write. */
+struct tree_client zk_writing_client(const struct zk_conn *conn, const struct jute_request *request,
+                                     struct tree_id *ids);
 /* Returns the principal to record for the client's writes: its token's ID, or "anonymous". Valid
  * until the end of the loop iteration. */
 struct bytes zk_principal(const struct zk_conn *conn);

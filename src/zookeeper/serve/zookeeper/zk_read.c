@@ -38,7 +38,9 @@ static enum jute_error look(struct zk_read *read, uint32_t perms, struct tree_no
     if (err != ERR_OK) {
         return zk_read_error(read->conn, err);
     }
-    return perms == 0 || tree_may(ret_node->acl, &read->client, perms) ? JUTE_OK : JUTE_NO_AUTH;
+    const bool may = perms == 0 || tree_may(ret_node->acl, &read->client, perms) ||
+                     zk_token_decides(read->conn, read->request->path);
+    return may ? JUTE_OK : JUTE_NO_AUTH;
 }
 
 /* Without room the whole read is refused: its client would wait for news in vain. */
@@ -86,6 +88,7 @@ struct names {
     struct bytes prefix;
     size_t at;
     uint32_t count;
+    const struct zk_read *filtered; /* if set, the list has only what this client may see */
 };
 
 static struct names names_begin(struct writer *w)
@@ -105,7 +108,8 @@ static void names_end(const struct names *names)
 static enum err add_name(void *context, struct bytes name)
 {
     struct names *names = context;
-    if (bytes_has_prefix(name, names->prefix)) {
+    if (bytes_has_prefix(name, names->prefix) &&
+        (names->filtered == NULL || zk_may_see_service(names->filtered->conn, name))) {
         jute_write_buffer(names->w, name);
         names->count++;
     }
@@ -124,6 +128,7 @@ static enum jute_error read_children(struct zk_read *read, struct writer *w)
                             read->request->path, loop_now(edge->loop));
     /* The snapshot is not written to: the node's slices stay. */
     struct names names = names_begin(w);
+    names.filtered = zk_lists_only_own_services(read) ? read : NULL;
     error =
         zk_read_error(read->conn, tree_children(read->txn, read->request->path, add_name, &names));
     names_end(&names);
@@ -210,9 +215,10 @@ static enum jute_error read_ids(struct zk_read *read, struct writer *w)
 
 enum jute_error zk_read(struct zk_read *read, struct writer *w)
 {
-    if (!zk_may(read->conn, read->request)) {
+    if (!zk_may_read(read)) {
         return JUTE_NO_AUTH;
     }
+    zk_discovery_note_lookup(read);
     switch (read->request->op) {
     case JUTE_EXISTS:
         return read_exists(read, w);

@@ -57,7 +57,7 @@ void zk_watch_event(struct zk_conn *conn, enum watch_event event, struct bytes p
     };
 
     /* Asked for each event: a watch outlives the token that it was set with. */
-    if (conn->failed || conn->closes || !zk_may_read(conn, path)) {
+    if (conn->failed || conn->closes || !zk_may_see(conn, path)) {
         return;
     }
     struct writer w = writer_of(zk_conn_out(conn));
@@ -77,7 +77,7 @@ static bool may_know(const struct watch_news *news, const struct zk_conn *conn)
         return true;
     }
     struct tree_client client = zk_client(conn, ids);
-    return tree_may(news->acl, &client, TREE_READ);
+    return tree_may(news->acl, &client, TREE_READ) || zk_token_decides(conn, news->path);
 }
 
 static void tell(void *context, struct watcher *who, const struct watch_news *news)

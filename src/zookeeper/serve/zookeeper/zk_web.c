@@ -21,7 +21,7 @@
 enum {
     CHILDREN_LISTED_DEFAULT = 100,
     CHILDREN_LISTED_MAX = 1000,
-    WEB_IDS_MAX = 2
+    WEB_IDS_MAX = 3
 };
 
 /* ---- parsing the caller and the path --------------------------------------------------------- */
@@ -62,6 +62,22 @@ static enum err add_caller_digest(struct znode_http_caller *caller, struct bytes
     return err;
 }
 
+struct token_decision {
+    const struct access_holder *who;
+    struct znode_http_caller *caller;
+};
+
+static enum err bypass_acl_if_token_decides(void *context, struct table_txn *txn)
+{
+    const struct token_decision *decision = context;
+    struct zk_discovery_roots roots;
+    TRY(zk_discovery_roots_read(txn, &roots));
+    if (zk_discovery_token_decides(&roots, decision->who, decision->caller->path)) {
+        add_caller_acl_identity(decision->caller, "super", BYTES_LITERAL(""));
+    }
+    return ERR_OK;
+}
+
 /* Parses the path and the caller's identity, and checks the caller's token. Returns false after
  * sending an error response. */
 static bool parse_path_and_caller(const struct web_ask *request, enum access_level need,
@@ -85,7 +101,16 @@ static bool parse_path_and_caller(const struct web_ask *request, enum access_lev
                    "X-Flotilla-Digest must be USER:PASSWORD in base64");
         return false;
     }
-    return !web_refuse_access(request, ACCESS_ZNODE, need, caller->path);
+    if (web_refuse_access(request, ACCESS_ZNODE, need, caller->path)) {
+        return false;
+    }
+    struct token_decision decision = {web_asks(request) ? web_caller(request->http) : NULL, caller};
+    enum err err =
+        node_peek(request->frontend->web->edge, 0, bypass_acl_if_token_decides, &decision);
+    if (err != ERR_OK) {
+        web_refuse(request->frontend, request->http, err, "%s", err_text(err));
+    }
+    return err == ERR_OK;
 }
 
 /* ---- reading --------------------------------------------------------------------------------- */

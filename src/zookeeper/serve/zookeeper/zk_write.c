@@ -304,10 +304,10 @@ static enum jute_error encode(struct zk_conn *conn, const struct jute_request *r
 {
     struct zk_edge *edge = conn->edge;
     struct tree_id ids[ZK_IDS_MAX];
-    struct tree_client client = zk_client(conn, ids);
+    struct tree_client client = zk_writing_client(conn, request, ids);
     struct tree_change_writer change;
     enum jute_error error = JUTE_OK;
-    if (!zk_may(conn, request)) {
+    if (!zk_may_write(conn, request)) {
         return JUTE_NO_AUTH;
     }
     buf_clear(&edge->command);

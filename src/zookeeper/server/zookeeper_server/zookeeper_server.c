@@ -88,6 +88,7 @@ static enum err start_zookeeper(void *state, struct err_note *note)
     return ERR_OK;
 }
 
+COMPONENT_START_STOP(zookeeper_server, missed_lookups, &self->missed_lookups)
 COMPONENT_STOP(zookeeper_server, zookeeper)
 COMPONENT_RELEASE(zookeeper_server, zookeeper)
 
@@ -129,6 +130,7 @@ static const struct listener_spec LISTENERS[] = {
 
 static const struct server_component COMPONENTS[] = {
     {350, "zookeeper", COMPONENT_FRONTEND, start_zookeeper, stop_zookeeper, .release = release_zookeeper},
+    {543, "missed lookups", COMPONENT_CONTROLLER, start_missed_lookups, .stop = stop_missed_lookups},
 };
 
 static const struct frontend_spec FRONTENDS[] = {

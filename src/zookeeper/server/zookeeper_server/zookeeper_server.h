@@ -4,6 +4,7 @@
 
 #include "cluster_server/cluster_server.h"
 #include "kv_server/kv_server.h"
+#include "missed_lookups/missed_lookups.h"
 #include "zookeeper/zookeeper.h"
 
 /* The settings of the ZooKeeper frontend as the user gave them. Strings are NULL if not set. */
@@ -34,6 +35,7 @@ struct zookeeper_server {
     const struct kv_server *kv;
 
     struct zookeeper *zookeeper; /* NULL if disabled */
+    struct missed_lookups *missed_lookups;
 };
 
 extern const struct subsystem ZOOKEEPER_SUBSYSTEM;
