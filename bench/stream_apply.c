@@ -198,19 +198,19 @@ static void make_pending(struct bench *b, uint32_t consumers, uint32_t messages,
 static void run_consumers(struct bench *b)
 {
     struct consumer_config config = {.acks = CONSUMER_ACKS_ALL, .ack_wait_ns = CLK_S(3600)};
-    struct consumer_op ack = {.kind = CONSUMER_OP_ACK, .seq = CONSUMER_PENDING_MAX};
-    make_pending(b, 1, CONSUMER_PENDING_MAX, config);
+    struct consumer_op ack = {.kind = CONSUMER_OP_ACK, .seq = CONSUMER_PENDING_LEVEL_3};
+    make_pending(b, 1, CONSUMER_PENDING_LEVEL_3, config);
     consumers_do(b, 1, 1, ack, config);
     tick_all(b);
-    report(b, "interest: one ack of all that can be out", CONSUMER_PENDING_MAX);
+    report(b, "interest: one ack of all that can be out", CONSUMER_PENDING_LEVEL_3);
     config.acks = CONSUMER_ACKS_EXPLICIT;
     config.key_tokens = UINT64_MAX;
-    make_pending(b, 1, CONSUMER_PENDING_MAX, config);
+    make_pending(b, 1, CONSUMER_PENDING_LEVEL_3, config);
     consumers_do(b, 1, 64, (struct consumer_op){.kind = CONSUMER_OP_DELIVER, .count = 1}, config);
     report(b, "  as many with keys, 64 pulls at once", 64);
     consumers_do(b, 1, 1, (struct consumer_op){.kind = CONSUMER_OP_DELETE}, config);
     tick_all(b);
-    report(b, "  that consumer is deleted", CONSUMER_PENDING_MAX);
+    report(b, "  that consumer is deleted", CONSUMER_PENDING_LEVEL_3);
     config.key_tokens = 0;
     make_pending(b, CROWD, 2, config);
     for (ack.seq = 1; ack.seq <= 2; ack.seq++) {

@@ -120,7 +120,8 @@ def what_is_newer_is_judged_too(link):
     for number, config in [
             (10136, {"filter_subject": "s.a", "filter_subjects": ["s.b"]}), (10138, {"filter_subjects": ["s.a", "s.*"]}), (10139, {"filter_subjects": [""]}),
             (10012, {"filter_subjects": [f"s.{i}" for i in range(1025)]}), (10135, {"metadata": {"a": "x" * 140000}}), (10025, {"metadata": {"a": 1}}),
-            (10052, {"filter_subject": "s..a"}), (10025, {"pause_until": "noon"}), (10012, {"priority_groups": ["a"]}), (10012, {"metadata": {"dead_letter": "yes"}}),
+            (10052, {"filter_subject": "s..a"}), (10025, {"pause_until": "noon"}), (10012, {"priority_groups": ["a"]}),
+            (10159, {"priority_policy": "overflow"}), (10162, {"priority_policy": "overflow", "priority_groups": ["a b"]}), (10012, {"metadata": {"dead_letter": "yes"}}),
             (10012, {"metadata": {"dead_letter_subject": "s.dead"}}), (10012, {"metadata": {"dead_letter_subject": "a.*"}}),
             (10012, {"metadata": {"dead_letter": "true"}, "ack_policy": "all"}), *((10012, {"metadata": {"key_shared": key}}) for key in ("0", "2,", "64", "x"))]:
         assert error(config) == number, (number, str(config)[:200])
@@ -172,19 +173,30 @@ def compression_is_always_reported(link: nats_rig.Link) -> None:
         assert reported.get("compression") == config.get("compression", "none"), reported
 
 
-def a_bucket_may_allow_lifetimes_but_no_message_gets_one(link):
-    """Python's client allows them in every bucket."""
+def a_key_expires_by_its_own_ttl(link):
     made = link.api("STREAM.CREATE.KV_py", {"name": "KV_py", "subjects": ["$KV.py.>"], "allow_msg_ttl": True})
-    assert "config" in made and "allow_msg_ttl" not in made["config"], made
-    assert json.loads(link.request("$KV.py.lock", b"x", {"Nats-TTL": "5s"}).data)["error"]["err_code"] == 10166
-    assert json.loads(link.request("$KV.py.lock", b"x").data)["seq"] == 1
+    assert made["config"]["allow_msg_ttl"], made
+    for subject, ttl, code in (("s.a", "5s", 10166), ("$KV.py.lock", "500ms", 10165), ("$KV.py.lock", "soon", 10165)):
+        assert json.loads(link.request(subject, b"x", {"Nats-TTL": ttl}).data)["error"]["err_code"] == code
+    link.request("$KV.py.kept", b"x")
+    assert json.loads(link.request("$KV.py.lock", b"x", {"Nats-TTL": "1s"}).data)["seq"] == 2
+    rig.wait_until("the key expires", lambda: link.api("STREAM.INFO.KV_py")["state"]["messages"] == 1)
+
+
+def a_placement_may_name_this_cluster(link):
+    for placement, code in (({"cluster": "far"}, 10005), ({"tags": ["ssd"]}, 10052)):
+        assert link.api("STREAM.CREATE.HERE", {"name": "HERE", "placement": placement})["error"]["err_code"] == code
+    made = link.api("STREAM.CREATE.HERE", {"name": "HERE", "placement": {"cluster": "dc1", "tags": []}})
+    assert made["config"]["placement"] == {"cluster": "dc1"}, made
 
 
 def an_expectation_of_another_subject_is_not_taken_for_its_own(link):
     link.api("STREAM.CREATE.EXP", {"name": "EXP", "subjects": ["exp.*"]})
     link.request("exp.a")
     headers = {"Nats-Expected-Last-Subject-Sequence": 0, "Nats-Expected-Last-Subject-Sequence-Subject": "exp.a"}
-    assert json.loads(link.request("exp.b", b"", headers).data).get("error", {}).get("err_code") == 10003
+    assert json.loads(link.request("exp.b", b"", headers).data)["error"]["description"] == "wrong last sequence: 1"
+    headers = {"Nats-Expected-Last-Subject-Sequence": 1, "Nats-Expected-Last-Subject-Sequence-Subject": "exp.*"}
+    assert [json.loads(link.request("exp.b", b"", headers).data)["seq"] for _ in range(2)] == [2, 0]
 
 
 def an_update_changes_where_messages_are_republished(link):
@@ -256,7 +268,7 @@ CASES = [answers_are_those_of_nats_server, what_is_newer_is_judged_too, consumer
          back_off_needs_no_more_deliveries_than_it_has_steps, a_stream_sets_defaults_and_limits_for_its_consumers,
          a_pull_consumer_without_acks_gets_the_default_of_its_stream, compression_is_always_reported,
          a_single_server_accepts_replicas_only_in_an_update,
-         a_bucket_may_allow_lifetimes_but_no_message_gets_one, an_update_changes_where_messages_are_republished,
+         a_key_expires_by_its_own_ttl, a_placement_may_name_this_cluster, an_update_changes_where_messages_are_republished,
          of_subscribers_that_start_at_once_one_gets_a_push_consumer, the_domain_is_reported, an_expectation_of_another_subject_is_not_taken_for_its_own]
 
 

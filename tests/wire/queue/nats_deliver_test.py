@@ -540,6 +540,59 @@ def a_consumer_ends_when_it_is_inactive_and_not_before(s):
 
 
 @ours
+def a_pull_consumer_is_active_until_its_last_ack_wait_ends(s: Stream) -> None:
+    s.listen("ADVISORY.CONSUMER.DELETED")
+    s.put("slow")
+    s.consumer(ack_wait=600 * S)
+    s.pull()
+    working = s.delivery()
+    s.consumer(ack_wait=600 * S, inactive_threshold=50 * MS)
+    s.link.api(f"CONSUMER.CREATE.{s.name}.idle", {"stream_name": s.name, "config": {"name": "idle", "inactive_threshold": 300 * MS}})
+    equal(s.advisory("ADVISORY.CONSUMER.DELETED")["consumer"], "idle")
+    s.link.publish(working.reply, f'-NAK {{"delay": {100 * MS}}}')
+    equal(s.advisory("ADVISORY.CONSUMER.DELETED")["consumer"], "c")
+
+
+@ours
+def an_overflow_pull_gets_only_what_exceeds_its_minimum(s: Stream) -> None:
+    s.consumer(priority_policy="overflow", priority_groups=["g"], filter_subject=f"{s.name}.a")
+    for body, status in (({}, "Priority Group missing"), ({"group": "other"}, "Invalid Priority Group")):
+        s.pull(body)
+        equal(summary(s.next()), f"400 Bad Request - {status}")
+    s.pull({"group": "g", "batch": 9, "min_pending": 3})
+    s.put("1", "2")
+    s.until(num_waiting=1, num_pending=2)
+    s.put("3", "4")
+    equal([summary(one) for one in s.take(2)], ["1", "2"])
+    s.pull({"group": "g", "min_ack_pending": 2})
+    equal(summary(s.next()), "3")
+    s.until(num_waiting=1, num_pending=1)
+
+
+@ours
+def only_the_pinned_client_gets_messages_until_it_is_released(s: Stream) -> None:
+    config = {"priority_policy": "pinned_client", "priority_groups": ["g"]}
+    equal(s.consumer(**config)["config"]["priority_timeout"], 120 * S)
+    s.pull({"group": "g"})
+    s.put("1")
+    first = fields(s.next())["Nats-Pin-Id"]
+    equal(s.info()["priority_groups"][0]["pinned_client_id"], first)
+    s.pull({"group": "g"})
+    s.put("2", "3", "4")
+    s.pull({"group": "g", "id": first})
+    equal([(one.data, fields(one)["Nats-Pin-Id"]) for one in s.take(1)], [(b"2", first)])
+    s.until(num_waiting=1, num_pending=2)
+    equal(s.link.api(f"CONSUMER.UNPIN.{s.name}.c", {"group": "other"})["error"]["err_code"], 10160)
+    s.link.api(f"CONSUMER.UNPIN.{s.name}.c", {"group": "g"})
+    rig.check((second := fields(s.next())["Nats-Pin-Id"]) != first, "the pin is the same")
+    s.pull({"group": "g", "id": first})
+    equal(summary(s.next()), "423 Nats-Pin-Id mismatch 1 0")
+    s.pull({"group": "g"})
+    s.consumer(**config, priority_timeout=100 * MS)
+    rig.check(fields(s.next())["Nats-Pin-Id"] != second, "the pin has not timed out")
+
+
+@ours
 def a_pause_does_not_keep_an_inactive_consumer(s: Stream) -> None:
     """nats-server 2.11 does not look at the pause when it deletes an inactive consumer."""
     s.listen("ADVISORY.CONSUMER.DELETED")

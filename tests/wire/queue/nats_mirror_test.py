@@ -162,12 +162,11 @@ def alternates_equal_those_of_nats_server() -> None:
 
 def unusable_origins_are_rejected() -> None:
     node = CLUSTER.nodes[1]
-    create(node, "work", retention="workqueue")
     origin = {"name": "any"}
     for code, config in ((10140, {"sources": [origin, origin]}), (10141, {"sources": [{"name": "a.b"}]}), (10142, {"mirror": {"name": "*"}}),
                          (10143, {"mirror": origin, "first_seq": 5}), (10025, {"sources": [1]}), (10025, {"mirror": origin | {"opt_start_time": "x"}}),
                          (INVALID, {"mirror": origin, "subject_delete_marker_ttl": 10**9}),
-                         (INVALID, {"sources": [{"name": "work"}]}), (INVALID, {"mirror": origin | {"filter_subject": "a..b"}}),
+                         (INVALID, {"mirror": origin | {"filter_subject": "a..b"}}),
                          (INVALID, {"mirror": origin | {"external": {"api": "$JS.hub.API"}}}),
                          (INVALID, {"sources": [origin], "republish": {"src": ">", "dest": "again.>"}}),
                          (INVALID, {"sources": [{"name": f"s{number}"} for number in range(257)]})):
@@ -249,6 +248,9 @@ def each_message_is_copied_once_and_in_order_through_crashes() -> None:
         names = (f"{prefix}{number}" for number in range(20))
         return next(name for name in names if create(first, name, **config)["cluster"]["raft_group"] != group)
     mirror, record = create_in_another_group("copy", mirror={"name": "log"}), create_in_another_group("record", sources=[{"name": "log"}])
+    # The outbox has no consumer, so only the holds of its copies keep its messages.
+    create(first, "outbox", retention="interest", sources=[{"name": "log"}])
+    sent = create_in_another_group("sent", sources=[{"name": "outbox"}])
     for victim in CLUSTER.nodes:
         survivor = CLUSTER.nodes[victim.number % 3]
         with Link(survivor.nats) as link:  # without IDs, so that deduplication hides no second copy
@@ -261,10 +263,30 @@ def each_message_is_copied_once_and_in_order_through_crashes() -> None:
         CLUSTER.wait_ready(streams=False)
     publish(first, "log", "large" * 150_000)
     wanted = messages(first, "log")
-    for name in (mirror, record):
+    for name in (mirror, record, sent):
         wait_copied(first, name, len(wanted))
     check([(one["seq"], one["data"]) for one in messages(first, mirror)] == [(one["seq"], one["data"]) for one in wanted], "the mirror differs")
     check(data_of(first, record) == [one["data"] for one in wanted], "the sourced messages differ")
+    check(data_of(first, sent) == [one["data"] for one in wanted], "the messages that passed through the outbox differ")
+
+
+def work_queues_and_interest_streams_keep_messages_until_they_are_copied() -> None:
+    node = CLUSTER.nodes[1]
+
+    def wait_stored(name: str, count: int) -> None:
+        wait_until(f"{name} has {count} messages", lambda: api(node, f"STREAM.INFO.{name}")["state"]["messages"] == count)
+    for name, left in (("workqueue", 2), ("interest", 0)):
+        full = {"mirror": {"name": name}, "max_msgs": 1, "discard": "new"}
+        create(node, f"{name}-copy", **full)
+        create(node, name, retention=name)
+        for number in range(4):
+            publish(node, name, f"m{number}")
+        wait_stored(name, 3)
+        configure(node, f"{name}-copy", "UPDATE", **full | {"max_msgs": 2})
+        wait_stored(name, 2)
+        check(data_of(node, f"{name}-copy") == ["m0", "m1"], "other messages were copied")
+        api(node, f"STREAM.DELETE.{name}-copy")
+        wait_stored(name, left)
 
 
 def snapshot(port: int, verb: str, file: pathlib.Path) -> None:
@@ -442,6 +464,7 @@ def all_nodes_stop_cleanly() -> None:
 CASES = [copies_and_errors_equal_those_of_nats_server, alternates_equal_those_of_nats_server,
          subject_transforms_select_and_rename_messages, invalid_subject_transforms_are_rejected,
          unusable_origins_are_rejected, a_full_stream_reports_its_lag_and_continues_when_it_has_space,
+         work_queues_and_interest_streams_keep_messages_until_they_are_copied,
          sources_can_be_added_removed_and_created_again, each_message_is_copied_once_and_in_order_through_crashes, all_nodes_stop_cleanly,
          a_restored_stream_continues_at_its_position, a_copy_that_is_restored_ahead_of_its_origin_misses_nothing,
          a_restored_copy_misses_nothing_whatever_the_timestamps, origins_wait_for_feature_version_3,

@@ -40,9 +40,10 @@ enum {
     /* Limit (count): The consumers of a stream. */
     CONSUMER_PER_STREAM_MAX = 100000,
     /* Limit (count): The unacknowledged messages of a consumer, even if `max_ack_pending` is higher
-     * or unlimited. Such a consumer gets a `warning` when it is created, and further deliveries
-     * wait. */
-    CONSUMER_PENDING_MAX = 65536,
+     * or unlimited. Further deliveries wait, and the consumer then reports this value as its
+     * `max_ack_pending`. */
+    CONSUMER_PENDING_MAX = 1024 * 1024,
+    CONSUMER_PENDING_LEVEL_3 = 65536, /* that limit below feature level 4 */
     /* Limit (count): The messages of a consumer that wait for an earlier message with the same key.
      * Further deliveries wait, and the leader logs `queue_limit_reached`. */
     CONSUMER_HELD_MAX = 4096,
@@ -71,6 +72,13 @@ enum consumer_dead_letter_mode {
     /* move dead letters to the stream NAME-dead (metadata "dead_letter": "true") */
     CONSUMER_DEAD_STREAM,
     CONSUMER_DEAD_SUBJECT /* copy dead letters to dead_subject (metadata "dead_letter_subject") */
+};
+
+/* Decides which pull requests get messages (NATS ADR-42). */
+enum consumer_priority_policy {
+    CONSUMER_PRIORITY_NONE,
+    CONSUMER_PRIORITY_OVERFLOW,
+    CONSUMER_PRIORITY_PINNED
 };
 
 /* A consumer's configuration, with defaults filled in. Slices point into the buffer it was decoded
@@ -112,11 +120,17 @@ struct consumer_config {
      * key, and all bits are set for the whole subject. It comes from the metadata "key_shared",
      * which is "subject" or a list of 1-based token numbers such as "2,3". */
     uint64_t key_tokens;
+    /* Only the frontend uses these three fields. They are stored only if there is a policy, which
+     * needs feature level 4. */
+    enum consumer_priority_policy priority;
+    struct bytes priority_groups; /* space-separated */
+    uint64_t priority_timeout_ns;
     uint32_t backoff_count;
     uint64_t backoff_ns[CONSUMER_BACKOFF_MAX];
 };
 
-/* True if the configuration has more filters or backoff values than feature level 3 can store. */
+/* True if the configuration has a priority policy, or more filters or backoff values than feature
+ * level 3 can store. */
 bool consumer_config_needs_level_4(const struct consumer_config *config);
 
 /* Returns the consumer's weight: roughly the bytes of memory that it needs on the edge thread that
@@ -198,6 +212,9 @@ struct consumer_op {
     uint32_t overhead; /* bytes added to each message's size when applying the `bytes` limit */
     uint64_t bytes;    /* limit on the total size of the delivered messages; 0 means unlimited */
     struct consumer_unmatched_seq_range gap; /* used by CONSUMER_OP_DELIVER */
+    /* Used by CONSUMER_OP_DELIVER: CONSUMER_PENDING_MAX applies, not CONSUMER_PENDING_LEVEL_3.
+     * Needs feature level 4. */
+    bool is_level_4;
     /* Used by CONSUMER_OP_PAUSE, and by a CONSUMER_OP_PUT that creates the consumer. A value other
      * than 0 needs feature level 3. */
     uint64_t pause_until_ns;
@@ -322,6 +339,9 @@ struct consumer {
     /* Optional hint from the caller: this view has no message for the consumer after this sequence
      * number. 0 if unknown. */
     uint64_t none_after;
+    /* Not stored: the most messages in flight, whatever the configuration allows. Reads set it to
+     * CONSUMER_PENDING_MAX, and the caller lowers it below feature level 4. */
+    uint32_t pending_max;
 };
 
 /* Returns how long the consumer stays paused, or 0 if it is not paused. */

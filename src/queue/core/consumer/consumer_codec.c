@@ -9,7 +9,7 @@
 #define AT(field) offsetof(struct consumer_config, field)
 
 enum {
-    PUT_HAS_PAUSE = 0x80 /* added to a PUT's enum consumer_put_mode if pause_until_ns follows */
+    PUT_HAS_PAUSE = 0x80, /* added to a PUT's enum consumer_put_mode if pause_until_ns follows */
 };
 
 /* These tables list the configuration's fields in the order in which they are encoded. */
@@ -48,6 +48,19 @@ static void write_consumer_config(struct writer *w, const struct consumer_config
     for (uint32_t i = 0; i < config->backoff_count && i < CONSUMER_BACKOFF_MAX; i++) {
         write_varint(w, config->backoff_ns[i]);
     }
+    if (config->priority != CONSUMER_PRIORITY_NONE) {
+        write_u8(w, (uint8_t)config->priority);
+        write_blob(w, config->priority_groups);
+        write_varint(w, config->priority_timeout_ns);
+    }
+}
+
+static void read_priority_fields(struct reader *r, struct consumer_config *config)
+{
+    const bool is_present = reader_left(r) > 0;
+    config->priority = (enum consumer_priority_policy)(is_present ? read_u8(r) : 0);
+    config->priority_groups = is_present ? read_blob(r, CONSUMER_CONFIG_MAX) : bytes_of(NULL, 0);
+    config->priority_timeout_ns = is_present ? read_varint(r) : 0;
 }
 
 bool consumer_config_read(struct bytes bytes, struct consumer_config *config)
@@ -76,10 +89,11 @@ bool consumer_config_read(struct bytes bytes, struct consumer_config *config)
     for (uint32_t i = 0; i < config->backoff_count; i++) {
         config->backoff_ns[i] = read_varint(&r);
     }
+    read_priority_fields(&r, config);
     return version == CONSUMER_ROW_VERSION && config->name.len <= CONSUMER_NAME_MAX &&
            flags >> FIELDS(config_flags) == 0 && config->start <= CONSUMER_START_LAST_PER_SUBJECT &&
            config->acks <= CONSUMER_ACKS_EXPLICIT && config->dead <= CONSUMER_DEAD_SUBJECT &&
-           apply_body_whole(&r);
+           config->priority <= CONSUMER_PRIORITY_PINNED && apply_body_whole(&r);
 }
 
 bool consumer_config_is_valid(const struct consumer_config *config)
@@ -104,7 +118,8 @@ bool consumer_config_needs_level_4(const struct consumer_config *config)
     while (stream_filters_next(&rest, &filter)) {
         count++;
     }
-    return count > CONSUMER_FILTERS_LEVEL_3 || config->backoff_count > CONSUMER_BACKOFF_LEVEL_3;
+    return count > CONSUMER_FILTERS_LEVEL_3 || config->backoff_count > CONSUMER_BACKOFF_LEVEL_3 ||
+           config->priority != CONSUMER_PRIORITY_NONE;
 }
 
 static void write_op_fields(struct writer *w, const struct consumer_op *op)
@@ -130,6 +145,9 @@ static void write_op_fields(struct writer *w, const struct consumer_op *op)
         write_varint(w, op->gap.version);
         write_varint(w, op->gap.after);
         write_varint(w, op->gap.upto);
+        if (op->is_level_4) {
+            write_u8(w, 1);
+        }
     } else if (op->kind == CONSUMER_OP_DEAD_LETTER) {
         write_varint(w, op->letter.stream);
         write_blob(w, op->letter.subject);
@@ -198,6 +216,7 @@ static bool read_op_fields(struct reader *r, struct consumer_op *op, struct byte
         op->gap.version = read_varint(r);
         op->gap.after = read_varint(r);
         op->gap.upto = read_varint(r);
+        op->is_level_4 = reader_left(r) > 0 && read_u8(r) != 0;
         return count <= CONSUMER_BATCH_MAX && overhead <= UINT32_MAX;
     }
     if (op->kind == CONSUMER_OP_DEAD_LETTER) {

@@ -11,7 +11,7 @@ enum {
 
 uint64_t consumer_memory_cost(const struct consumer_config *config)
 {
-    return OWN_WEIGHT + config->name.len + config->deliver_group.len +
+    return OWN_WEIGHT + config->name.len + config->deliver_group.len + config->priority_groups.len +
            stream_filters_memory_cost(config->filters) +
            stream_filters_memory_cost(config->deliver_subject);
 }

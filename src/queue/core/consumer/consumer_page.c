@@ -59,6 +59,27 @@ enum err consumer_page_header_seek(struct table_txn *txn, const struct consumer 
     return err;
 }
 
+enum err consumer_page_header_each(struct table_txn *txn, const struct consumer *consumer,
+                                   consumer_page_header_fn *visit, void *context)
+{
+    struct consumer_row_key key;
+    struct bytes from = page_key(&key, consumer, consumer->pages_from);
+    struct table_scan scan;
+    enum err visited = ERR_OK;
+    enum err err =
+        table_scan_from(&scan, txn, TABLE_CONSUMERS, bytes_of(from.data, PAGE_PREFIX), from);
+    while (err == ERR_OK && visited == ERR_OK) {
+        struct consumer_pending_page_header head;
+        visited = consumer_page_header_read(scan.key, scan.value, &head);
+        if (visited == ERR_OK) {
+            visited = visit(context, &head);
+        }
+        err = table_scan_next(&scan);
+    }
+    table_scan_end(&scan);
+    return visited != ERR_OK ? visited : err_ignore(err, ERR_NOT_FOUND);
+}
+
 enum err consumer_page_header_next(struct table_txn *txn, const struct consumer *consumer,
                                    struct consumer_pending_page_header *head)
 {

@@ -12,7 +12,10 @@ enum {
     /* Maximum rows that consumer_get_status scans for a new message. If it finds none, it leaves
      * the search to a DELIVER operation, which permanently advances the consumer past the scanned
      * rows. */
-    STATUS_SCAN_ROWS = 64
+    STATUS_SCAN_ROWS = 64,
+    /* A scan that has examined this many messages and found a due message leaves the remaining due
+     * messages to later scans. Feature level 3 never has so many pending messages. */
+    DUE_SCAN_MAX = CONSUMER_PENDING_LEVEL_3 + 2 * CONSUMER_HELD_MAX
 };
 
 static bool insert_ordering_key(struct consumer_ordering_key_set *keys, uint32_t key)
@@ -54,7 +57,7 @@ bool consumer_retries_exhausted(const struct consumer *consumer,
 uint64_t consumer_max_in_flight(const struct consumer *consumer)
 {
     uint64_t requested = consumer->config.max_ack_pending;
-    return requested == 0 || requested > CONSUMER_PENDING_MAX ? CONSUMER_PENDING_MAX : requested;
+    return requested == 0 || requested > consumer->pending_max ? consumer->pending_max : requested;
 }
 
 struct consumer_position consumer_ack_floor(const struct consumer *consumer,
@@ -79,6 +82,8 @@ void consumer_pending_scan_init(struct consumer_pending_scan *scan, struct table
     scan->now_ms = now_ms;
     scan->keys = (struct consumer_ordering_key_set){0};
     scan->live_seq = 0;
+    scan->examined = 0;
+    scan->has_due = false;
 }
 
 void consumer_pending_scan_done(struct consumer_pending_scan *scan)
@@ -94,7 +99,8 @@ static bool may_have_deleted_msgs(const struct consumer_pending_scan *scan)
 bool consumer_page_needs_scan(const struct consumer_pending_scan *scan,
                               const struct consumer_pending_page_header *head)
 {
-    return head->due_ms <= scan->now_ms || head->first_seq < scan->stream->first ||
+    const bool has_enough = scan->has_due && scan->examined >= DUE_SCAN_MAX;
+    return (head->due_ms <= scan->now_ms && !has_enough) || head->first_seq < scan->stream->first ||
            may_have_deleted_msgs(scan) || scan->consumer->config.key_tokens != 0;
 }
 
@@ -130,6 +136,8 @@ enum err consumer_choose_pending_action(struct consumer_pending_scan *scan,
         TRY(is_still_stored(scan, entry->seq, &is_stored));
     }
     bool is_over = is_due && consumer_retries_exhausted(scan->consumer, entry);
+    scan->examined++;
+    scan->has_due |= is_stored && is_due && (!is_over || config->dead == CONSUMER_DEAD_NONE);
     if (!is_stored || (is_over && config->dead == CONSUMER_DEAD_NONE)) {
         *ret_action = is_stored ? CONSUMER_ACTION_GIVE_UP : CONSUMER_ACTION_DROP;
         return ERR_OK;
@@ -149,6 +157,7 @@ struct pending_scan_result_builder {
     struct consumer_pending_scan scan;
     struct consumer_pending_scan_result summary;
     struct consumer_position first; /* the oldest pending message; seq is 0 until one is found */
+    uint64_t cost_max;
     struct consumer_pending_page page;
 };
 
@@ -185,15 +194,23 @@ static void add_pending_entry_to_summary(struct pending_scan_result_builder *s,
     }
 }
 
-static enum err add_pending_page_to_summary(struct pending_scan_result_builder *s,
+static enum err add_pending_page_to_summary(void *context,
                                             const struct consumer_pending_page_header *head)
 {
-    if (!consumer_page_needs_scan(&s->scan, head)) {
+    struct pending_scan_result_builder *s = context;
+    const bool needs_scan = consumer_page_needs_scan(&s->scan, head);
+    s->summary.cost += CONSUMER_ROW_COST + (needs_scan ? head->count : 0);
+    if (s->summary.cost > s->cost_max) {
+        return ERR_INCOMPLETE;
+    }
+    if (!needs_scan) {
         struct consumer_ack_pending_status *status = &s->summary.status;
         record_oldest_pending(s, head->first_seq, head->first_consumer_seq);
         status->ack_pending += head->count;
         status->redelivered += head->redelivered;
-        status->due_ms = head->due_ms < status->due_ms ? head->due_ms : status->due_ms;
+        if (head->due_ms > s->scan.now_ms) {
+            status->due_ms = min_u64(status->due_ms, head->due_ms);
+        }
         return ERR_OK;
     }
     TRY(consumer_page_read(head, &s->page));
@@ -214,20 +231,10 @@ enum err consumer_summarize_pending(struct table_txn *txn, const struct stream *
     s.summary = (struct consumer_pending_scan_result){.status.due_ms = CLK_NEVER};
     s.first = (struct consumer_position){0};
     consumer_pending_scan_init(&s.scan, txn, stream, consumer, now_ms);
-    struct consumer_pending_page_header head;
-    enum err err = consumer_page_header_seek(txn, consumer, 0, &head);
-    while (err == ERR_OK) {
-        s.summary.cost +=
-            CONSUMER_ROW_COST + (consumer_page_needs_scan(&s.scan, &head) ? head.count : 0);
-        err = s.summary.cost <= cost_max ? add_pending_page_to_summary(&s, &head) : ERR_INCOMPLETE;
-        if (err == ERR_OK) {
-            err = consumer_page_header_next(txn, consumer, &head);
-        }
-    }
+    s.cost_max = cost_max;
+    enum err err = consumer_page_header_each(txn, consumer, add_pending_page_to_summary, &s);
     consumer_pending_scan_done(&s.scan);
-    if (err != ERR_NOT_FOUND) {
-        return err;
-    }
+    TRY(err);
     struct consumer_ack_pending_status *status = &s.summary.status;
     status->first = s.first.seq;
     status->floor = consumer_ack_floor(consumer, s.first.seq == 0 ? NULL : &s.first, now_ms);

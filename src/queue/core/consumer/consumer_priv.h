@@ -162,6 +162,13 @@ ERR_CHECKED enum err consumer_page_header_read(struct bytes key, struct bytes va
 ERR_CHECKED enum err consumer_page_header_seek(struct table_txn *txn,
                                                const struct consumer *consumer, uint64_t seq,
                                                struct consumer_pending_page_header *ret_head);
+/* consumer_page_header_each calls this visitor for every page in order. The visitor must not write
+ * rows. Any result but ERR_OK stops the iteration and is returned. */
+typedef enum err consumer_page_header_fn(void *context,
+                                         const struct consumer_pending_page_header *head);
+ERR_CHECKED enum err consumer_page_header_each(struct table_txn *txn,
+                                               const struct consumer *consumer,
+                                               consumer_page_header_fn *visit, void *context);
 /* Replaces *head with the header of the next page. Returns ERR_NOT_FOUND after the last page. */
 ERR_CHECKED enum err consumer_page_header_next(struct table_txn *txn,
                                                const struct consumer *consumer,
@@ -210,6 +217,8 @@ struct consumer_pending_scan {
     clk_ms now_ms;
     struct consumer_ordering_key_set keys; /* ordering keys of the messages visited so far */
     uint64_t live_seq; /* sequence number at the cursor; 0 before the first lookup */
+    uint64_t examined; /* number of messages visited so far */
+    bool has_due;      /* one of them must be redelivered or abandoned */
     struct stream_cursor cursor;
 };
 
@@ -239,7 +248,7 @@ void consumer_pending_scan_init(struct consumer_pending_scan *scan, struct table
                                 clk_ms now_ms);
 void consumer_pending_scan_done(struct consumer_pending_scan *scan);
 /* True if the page's entries must be examined individually. False if all of them are simply waiting
- * for an ack. */
+ * for an ack, or if the scan has already found enough due messages. */
 bool consumer_page_needs_scan(const struct consumer_pending_scan *scan,
                               const struct consumer_pending_page_header *head);
 ERR_CHECKED enum err consumer_choose_pending_action(struct consumer_pending_scan *scan,

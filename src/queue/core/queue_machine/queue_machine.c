@@ -30,11 +30,12 @@ static enum err encode_restore_command_for_row(struct restore_rows *rows, enum t
     if (weight > 0) {
         rows->count += weight - 1; /* the caller counts the command as one more row */
         *ret_kind = STREAM_CMD_AGAIN;
-        if (stream_row_needs_level_3(table, key, value) ||
-            consumer_row_needs_level_3(table, key, value)) {
-            rows->body.data[0] = LEVEL_THIRD; /* the body's version; see machine_level */
-        } else if (consumer_row_needs_level_4(table, key, value)) {
-            rows->body.data[0] = LEVEL_FOURTH;
+        if (stream_row_needs_level_4(table, key, value) ||
+            consumer_row_needs_level_4(table, key, value)) {
+            rows->body.data[0] = LEVEL_FOURTH; /* the body's version; see machine_level */
+        } else if (stream_row_needs_level_3(table, key, value) ||
+                   consumer_row_needs_level_3(table, key, value)) {
+            rows->body.data[0] = LEVEL_THIRD;
         }
     }
     return ERR_OK;

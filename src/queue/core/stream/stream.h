@@ -97,6 +97,7 @@ enum {
     STREAM_E_SEALED = 10109,
     STREAM_E_PURGE_FAILED = 10110,
     STREAM_E_ROLLUP_FAILED = 10111,
+    STREAM_E_TTL_DISABLED = 10166,
     STREAM_E_UNAVAILABLE = 10008
 };
 
@@ -158,7 +159,17 @@ struct stream_config {
     bool deny_purge;
     bool allow_rollup;
     bool allow_direct;
+    bool allow_msg_ttl; /* needs feature level 4; see stream_allows_msg_ttl */
+    /* Not stored. Gives a create or update command the version of feature level 4, which accepts
+     * origins of any retention. */
+    bool is_level_4;
 };
+
+/* True if a publish may have its own TTL, provided that the cluster is at feature level 4. */
+static inline bool stream_allows_msg_ttl(const struct stream_config *config)
+{
+    return config->allow_msg_ttl || config->marker_ttl_ns > 0;
+}
 
 /* True if `name` is a valid stream name: not empty, not too long, and without white space, control
  * characters, '.', '*', '>', slashes or backslashes. */
@@ -234,6 +245,8 @@ ERR_CHECKED enum err stream_directory_each(struct table_txn *txn, stream_entry_f
 struct group;
 ERR_CHECKED enum err stream_dead_letter_group(struct table_txn *txn, struct bytes name,
                                               struct group *ret_group);
+/* Reads the highest stream ID that the directory has assigned, or 0. */
+ERR_CHECKED enum err stream_directory_highest_id(struct table_txn *txn, uint64_t *ret_id);
 /* Counts the streams that the directory assigns to `group`, or all streams if `group` is 0. */
 ERR_CHECKED enum err stream_directory_count(struct table_txn *txn, uint32_t group,
                                             uint32_t *ret_count);
@@ -265,6 +278,8 @@ enum stream_rollup {
     STREAM_ROLLUP_INVALID
 };
 
+#define STREAM_TTL_NEVER UINT64_MAX /* not even max_age removes the message */
+
 /* A publish operation. Zero the struct, set `message`, then call stream_publish_parse_header for
  * each of the message's headers. */
 struct stream_publish {
@@ -277,11 +292,13 @@ struct stream_publish {
     uint64_t expected_last;
     uint64_t expected_subject_last;
     enum stream_rollup rollup;
-    /* The next two flags mark features that no stream supports; the frontend rejects such a publish
-     * before proposing it. `has_ttl` is set by the Nats-TTL header. */
-    bool has_ttl;
-    /* the message has a Nats-Expected-Last-Subject-Sequence-Subject header */
-    bool expects_of_other;
+    /* If not empty, expected_subject_last refers to this filter instead of the message's subject.
+     * Needs feature level 4. */
+    struct bytes expected_filter;
+    /* The message's own TTL, STREAM_TTL_NEVER, or 0 for none. Other values than 0 need feature
+     * level 4. */
+    uint64_t ttl_s;
+    bool has_invalid_ttl; /* not encoded; the frontend rejects such a publish */
     /* Requests the subject's previous last sequence number, as a u64 in the result's `more`. */
     bool wants_previous;
     bool is_marker; /* private to the stream module, and not encoded */
@@ -318,6 +335,7 @@ enum stream_op_kind {
     STREAM_OP_TICK = 7,
     STREAM_OP_RELAY = 8,
     STREAM_OP_EPOCH = 9,
+    STREAM_OP_HOLD = 10,
     STREAM_OP_CONSUMER = 32 /* numbers from here to 255 belong to the consumer module */
 };
 
@@ -617,6 +635,7 @@ ERR_CHECKED enum err stream_restore_row_encode(enum table_id table, struct bytes
 /* True if nodes below feature level 3 cannot read this row. The body of the command that restores
  * such a row must have version 3. */
 bool stream_row_needs_level_3(enum table_id table, struct bytes key, struct bytes value);
+bool stream_row_needs_level_4(enum table_id table, struct bytes key, struct bytes value);
 /* Encodes a command that restores the payload of a live message, after all rows have been restored.
  * The command changes no row; it passes the message to apply_sink.message. */
 ERR_CHECKED enum err stream_restore_message_encode(uint64_t stream, uint64_t sequence,

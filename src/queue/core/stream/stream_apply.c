@@ -83,6 +83,7 @@ static enum err configure_stream(struct stream_apply_ctx *ctx, uint64_t id, stru
     if (entry.config.max_age_ns != handle->config.max_age_ns ||
         entry.config.marker_ttl_ns != handle->config.marker_ttl_ns) {
         handle->row.aged = handle->row.aged_ns = 0;
+        handle->row.outlived = handle->row.outlived_ns = 0;
     }
     struct stream_row_key key;
     stream_handle_configure(handle, &entry);
@@ -232,6 +233,8 @@ static enum err dispatch_stream_op(struct stream_opened_for_apply *handle,
         return stream_relay_apply(handle, o->body, result);
     case STREAM_OP_EPOCH:
         return stream_set_epoch_apply(handle, o->body, result);
+    case STREAM_OP_HOLD:
+        return stream_hold_apply(handle, o->body, result);
     case STREAM_OP_SKIP:
         return stream_skip_to_seq_apply(handle, o->body, result);
     default:
@@ -293,7 +296,9 @@ enum err stream_apply(struct apply *a, uint16_t kind, struct bytes body,
 {
     struct reader r;
     bool known = kind >= STREAM_CMD_CREATE && kind <= STREAM_CMD_RESTORE_MESSAGE;
-    const uint8_t newest = kind == STREAM_CMD_AGAIN ? LEVEL_FOURTH : APPLY_BODY_VERSION;
+    const bool has_version_4 =
+        kind == STREAM_CMD_AGAIN || kind == STREAM_CMD_CREATE || kind == STREAM_CMD_UPDATE;
+    const uint8_t newest = has_version_4 ? LEVEL_FOURTH : APPLY_BODY_VERSION;
     uint8_t version = 0;
     if (!known) {
         return ERR_UNSUPPORTED;
@@ -303,5 +308,5 @@ enum err stream_apply(struct apply *a, uint16_t kind, struct bytes body,
         return stream_restore_apply(a, kind, &r, hooks, self);
     }
     return kind == STREAM_CMD_BATCH ? apply_batch(a, &r, hooks, self)
-                                    : stream_directory_apply(a, kind, &r);
+                                    : stream_directory_apply(a, kind, version, &r);
 }

@@ -91,12 +91,13 @@ ERR_CHECKED enum err stream_search_ahead_for_ack_removal(struct stream_opened_fo
 /* Reports that a consumer is done with a message. The `needs` hook must already reflect this. A
  * work queue removes the message. Under interest retention the message is removed unless another
  * consumer needs it; that check is deferred to ticks once the Raft entry's interest budget is used
- * up. Under limits retention, or if the message is not live, nothing happens. */
+ * up. Under limits retention, or if the message is not live or waits to be copied (struct
+ * stream_hold), nothing happens. */
 ERR_CHECKED enum err stream_remove_acked_if_unneeded(struct stream_opened_for_apply *handle,
                                                      uint64_t sequence);
-/* Checks every message in from..to with the `needs` hook (also in a work queue) and removes the
- * messages that no consumer needs. Ticks finish what does not fit in this Raft entry's budget. Used
- * when a consumer is deleted or its filters change. */
+/* Checks every message in from..to with the `needs` hook and removes the messages that no consumer
+ * and no hold needs. A work queue removes only messages that were copied. Ticks finish what does
+ * not fit in this Raft entry's budget. Used when a consumer is deleted or its filters change. */
 ERR_CHECKED enum err stream_recheck_interest(struct stream_opened_for_apply *handle, uint64_t from,
                                              uint64_t to);
 /* Marks rows of TABLE_CONSUMERS for deletion by later ticks: those whose key is `prefix` followed

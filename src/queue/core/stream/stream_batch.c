@@ -7,6 +7,7 @@
  *   erase, skip: sequence
  *   relay:      the numbers of struct stream_copy_from_source_op | history | {length u32 | a
  *   publish body} ... epoch:      ID
+ *   hold:       see stream_hold.c
  *   drop, tick: empty
  * Result:
  *   flag bits u8 | value | if rejected: error u16, status u16 | `more` blob, if not empty
@@ -26,7 +27,9 @@ enum {
     HAS_COPY = 128,
     HAS_MOVE = 256,
     WANTS_PREVIOUS = 512,
-    PUBLISH_BITS = 1023
+    HAS_TTL = 1024, /* this bit and the next: since feature level 4 */
+    HAS_FILTER = 2048,
+    PUBLISH_BITS = 4095
 };
 
 enum {
@@ -155,6 +158,20 @@ static uint64_t parse_expected_seq(struct bytes value)
     return text_parse_u64(value, &sequence) == ERR_OK ? sequence : UINT64_MAX;
 }
 
+/* Parses a Nats-TTL header: "never", seconds, or a Go duration. Returns 0 if the value is invalid
+ * or less than a second. */
+static uint64_t parse_ttl_s(struct bytes value)
+{
+    uint64_t number = 0;
+    if (bytes_eq_nocase(value, BYTES_LITERAL("never"))) {
+        return STREAM_TTL_NEVER;
+    }
+    if (text_parse_u64(value, &number) == ERR_OK) {
+        return min_u64(number, INT64_MAX);
+    }
+    return text_parse_duration_ms(value, &number) == ERR_OK ? number / 1000 : 0;
+}
+
 void stream_publish_parse_header(struct stream_publish *publish, struct bytes name,
                                  struct bytes value)
 {
@@ -178,9 +195,10 @@ void stream_publish_parse_header(struct stream_publish *publish, struct bytes na
                           : bytes_eq_nocase(value, BYTES_LITERAL("all")) ? STREAM_ROLLUP_ALL
                                                                          : STREAM_ROLLUP_INVALID;
     } else if (bytes_eq_str(name, "Nats-Expected-Last-Subject-Sequence-Subject")) {
-        publish->expects_of_other = true;
+        publish->expected_filter = value;
     } else if (bytes_eq_str(name, "Nats-TTL")) {
-        publish->has_ttl = true;
+        publish->ttl_s = parse_ttl_s(value);
+        publish->has_invalid_ttl = publish->ttl_s == 0;
     }
 }
 
@@ -192,6 +210,7 @@ bool stream_publish_fits(const struct stream_publish *publish)
            message->headers.len + message->data.len <= STREAM_MESSAGE_MAX &&
            publish->msg_id.len <= STREAM_MSG_ID_MAX &&
            publish->expected_stream.len <= STREAM_HEADERS_MAX &&
+           publish->expected_filter.len <= STREAM_HEADERS_MAX &&
            publish->expected_msg_id.len <= STREAM_HEADERS_MAX;
 }
 
@@ -224,6 +243,10 @@ bool stream_publish_decode(struct bytes body, struct stream_publish *ret_publish
         p->move_from_stream = read_varint(&r);
         p->move_from_seq = read_varint(&r);
     }
+    p->ttl_s = (bits & HAS_TTL) != 0 ? read_varint(&r) : 0;
+    if ((bits & HAS_FILTER) != 0) {
+        p->expected_filter = read_blob(&r, body.len);
+    }
     *ret_stored = read_raw(&r, reader_left(&r));
     return bits <= PUBLISH_BITS && stream_message_decode(*ret_stored, &p->message) &&
            stream_publish_fits(p);
@@ -236,6 +259,7 @@ static void encode_publish(struct writer *w, const struct stream_publish *p)
         (p->expected_msg_id.len > 0 ? HAS_LAST_ID : 0u) | (p->expects_last ? HAS_LAST : 0u) |
         (p->expects_subject_last ? HAS_SUBJECT_LAST : 0u) | (p->copy_sequence > 0 ? HAS_COPY : 0u) |
         (p->move_from_stream > 0 ? HAS_MOVE : 0u) | (p->wants_previous ? WANTS_PREVIOUS : 0u) |
+        (p->ttl_s > 0 ? HAS_TTL : 0u) | (p->expected_filter.len > 0 ? HAS_FILTER : 0u) |
         (unsigned)p->rollup;
     const struct bytes texts[] = {p->msg_id, p->expected_stream, p->expected_msg_id};
     write_varint(w, bits);
@@ -257,6 +281,12 @@ static void encode_publish(struct writer *w, const struct stream_publish *p)
     if (p->move_from_stream > 0) {
         write_varint(w, p->move_from_stream);
         write_varint(w, p->move_from_seq);
+    }
+    if (p->ttl_s > 0) {
+        write_varint(w, p->ttl_s);
+    }
+    if (p->expected_filter.len > 0) {
+        write_blob(w, p->expected_filter);
     }
     stream_message_write(w, &p->message);
 }
@@ -402,6 +432,16 @@ enum err stream_batch_add_relay(struct stream_op_batch *batch, uint64_t stream,
     }
     stream_history_write(&encoder.w, &relay->history);
     write_raw(&encoder.w, relay->messages);
+    return op_encoder_end(&encoder);
+}
+
+enum err stream_batch_add_hold(struct stream_op_batch *batch, uint64_t origin,
+                               const struct stream_hold *hold)
+{
+    struct op_encoder encoder = op_encoder_begin(batch, STREAM_OP_HOLD, origin);
+    stream_hold_write(&encoder.w, hold);
+    write_varint(&encoder.w, hold->epoch);
+    write_u8(&encoder.w, hold->is_removed ? 1 : 0);
     return op_encoder_end(&encoder);
 }
 

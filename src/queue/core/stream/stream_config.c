@@ -138,14 +138,16 @@ static const size_t config_switches[] = {
 enum {
     LIMIT_COUNT = COUNT_OF(config_limits),
     SWITCH_COUNT = COUNT_OF(config_switches),
-    HAS_MARKER_TTL = 1 << 20 /* since feature level 3 */
+    HAS_MARKER_TTL = 1 << 20, /* since feature level 3 */
+    ALLOWS_MSG_TTL = 1 << 21  /* since feature level 4 */
 };
 
 void stream_config_write(struct writer *w, const struct stream_config *config)
 {
     const uint8_t *base = (const uint8_t *)config;
     uint64_t bits = (config->marker_ttl_ns > 0 ? HAS_MARKER_TTL : 0u) |
-                    (config->origins.len > 0 ? HAS_ORIGINS : 0u);
+                    (config->origins.len > 0 ? HAS_ORIGINS : 0u) |
+                    (config->allow_msg_ttl ? ALLOWS_MSG_TTL : 0u);
     write_blob(w, config->name);
     write_blob(w, config->subjects);
     write_blob(w, config->extra);
@@ -193,7 +195,8 @@ struct stream_config stream_config_read(struct reader *r)
     }
     uint64_t bits = read_varint(r);
     config.marker_ttl_ns = (bits & HAS_MARKER_TTL) != 0 ? read_varint(r) : 0;
-    bits &= ~(uint64_t)HAS_MARKER_TTL;
+    config.allow_msg_ttl = (bits & ALLOWS_MSG_TTL) != 0;
+    bits &= ~(uint64_t)(HAS_MARKER_TTL | ALLOWS_MSG_TTL);
     for (size_t i = 0; i < SWITCH_COUNT; i++) {
         base[config_switches[i]] = (uint8_t)(bits >> i & 1);
     }
@@ -355,6 +358,9 @@ const char *stream_config_update_error(const struct stream_config *old,
     }
     if (old->deny_purge && !config->deny_purge) {
         return "stream configuration update can not cancel deny purge";
+    }
+    if (old->allow_msg_ttl && !config->allow_msg_ttl) {
+        return "message TTL status can not be disabled";
     }
     bool limited = config->max_messages != old->max_messages ||
                    config->max_bytes != old->max_bytes ||

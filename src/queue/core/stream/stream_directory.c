@@ -1,12 +1,13 @@
 /* Implements the stream directory in Raft group 1, which records each stream's name, configuration
  * and data group. stream_priv.h describes the rows.
  *
- * Command bodies, after version u8 = 1:
+ * Command bodies, after version u8 = 1 (or 4; see stream_config.is_level_4):
  *   create:  group u32 | configuration
  *   update:  configuration
  *   delete:  name blob
  *   forget:  name blob | id u64 */
 #include "group/group.h"
+#include "level/level.h"
 #include "stream/stream_priv.h"
 #include "subject/subject.h"
 
@@ -19,6 +20,9 @@ static enum err write_config_if_within_limits(struct writer *w, const struct str
         return ERR_TOO_LARGE;
     }
     stream_config_write(w, config);
+    if (w->err == ERR_OK && config->is_level_4) {
+        w->to->data[0] = LEVEL_FOURTH;
+    }
     return w->err;
 }
 
@@ -144,6 +148,12 @@ enum err stream_update_group_memory(struct table_txn *txn, uint64_t before, uint
                : counter_row_put(txn, where, weight);
 }
 
+enum err stream_directory_highest_id(struct table_txn *txn, uint64_t *ret_id)
+{
+    struct stream_row_key key;
+    return counter_row_get(txn, stream_key_begin(&key, STREAM_PART_HIGHEST), ret_id);
+}
+
 enum err stream_directory_count(struct table_txn *txn, uint32_t group, uint32_t *ret_count)
 {
     struct stream_row_key key;
@@ -247,6 +257,7 @@ struct directory_change {
     struct stream_op_result result;
     struct buf text;
     struct buf copy; /* copy of the stream's existing directory row */
+    uint8_t version; /* of the command's body */
     bool found;
     struct stream_dir_entry old;
 };
@@ -362,6 +373,27 @@ static enum err compare_config_with_dir_entry(struct directory_change *c,
     return err;
 }
 
+static enum err update_stream(struct directory_change *c, struct stream_config *config);
+
+/* Applies a create command to a stream that exists. Below feature level 4, allow_msg_ttl was
+ * accepted but not stored, so a request that differs only in that setting now turns it on. */
+static enum err create_existing_stream(struct directory_change *c, struct stream_config *config)
+{
+    struct stream_config compared = *config;
+    bool same = false;
+    compared.allow_msg_ttl &= c->old.config.allow_msg_ttl;
+    TRY(compare_config_with_dir_entry(c, &compared, &same));
+    if (!same) {
+        return stream_reject(&c->result, 400, STREAM_E_NAME_IN_USE,
+                             "stream name already in use with a different configuration");
+    }
+    if (compared.allow_msg_ttl != config->allow_msg_ttl) {
+        TRY(update_stream(c, config));
+        c->result.flag = false;
+    }
+    return ERR_OK;
+}
+
 static enum err create_stream(struct directory_change *c, struct stream_config *config,
                               uint32_t group_id)
 {
@@ -377,13 +409,7 @@ static enum err create_stream(struct directory_change *c, struct stream_config *
                              "a stream of this name is being deleted");
     }
     if (c->found) {
-        bool same = false;
-        TRY(compare_config_with_dir_entry(c, config, &same));
-        if (same) {
-            return ERR_OK;
-        }
-        return stream_reject(&c->result, 400, STREAM_E_NAME_IN_USE,
-                             "stream name already in use with a different configuration");
+        return create_existing_stream(c, config);
     }
     TRY(stream_origins_validate(c->a->txn, NULL, config, &c->result));
     if (c->result.error != 0) {
@@ -481,6 +507,7 @@ static enum err run_directory_command(struct directory_change *c, uint16_t kind,
     uint32_t group = kind == STREAM_CMD_CREATE ? read_u32(r) : 0;
     if (kind == STREAM_CMD_CREATE || kind == STREAM_CMD_UPDATE) {
         config = stream_config_read(r);
+        config.is_level_4 = c->version >= LEVEL_FOURTH;
     } else {
         config.name = read_blob(r, STREAM_NAME_MAX);
     }
@@ -501,9 +528,9 @@ static enum err run_directory_command(struct directory_change *c, uint16_t kind,
     }
 }
 
-enum err stream_directory_apply(struct apply *a, uint16_t kind, struct reader *r)
+enum err stream_directory_apply(struct apply *a, uint16_t kind, uint8_t version, struct reader *r)
 {
-    struct directory_change c = {.a = a};
+    struct directory_change c = {.a = a, .version = version};
     buf_init(&c.text, STREAM_TEXT_MAX);
     buf_init(&c.copy, TABLE_VALUE_MAX);
     struct writer w = {a->reply, run_directory_command(&c, kind, r)};

@@ -122,12 +122,16 @@ static clk_ms compute_tick_time(const struct stream_opened_for_apply *handle)
         return handle->ctx->a->time_ms;
     }
     clk_ms old_ms = 0;
-    if (handle->config.marker_ttl_ns > 0) {
+    if (stream_has_mixed_lifetimes(handle)) {
         uint64_t due_ns = stream_next_expiry_ns(handle);
         old_ms = due_ns != UINT64_MAX ? due_ns / STREAM_NS_PER_MS + 1 : 0;
     } else if (row->stream.messages > 0 && handle->config.max_age_ns > 0) {
         old_ms = row->stream.first_ns / STREAM_NS_PER_MS +
                  handle->config.max_age_ns / STREAM_NS_PER_MS + 2;
+    }
+    const clk_ms ttl_ms = stream_ttl_next_deadline(handle);
+    if (ttl_ms < UINT64_MAX - AGE_STEP_MS && (old_ms == 0 || ttl_ms < old_ms)) {
+        old_ms = max_u64(ttl_ms, 1);
     }
     return old_ms > 0 ? min_u64(due_ms, (old_ms + AGE_STEP_MS - 1) / AGE_STEP_MS * AGE_STEP_MS)
                       : due_ms;

@@ -120,7 +120,7 @@ static enum err validate_origin(struct table_txn *txn, const struct stream_confi
     if (err != ERR_OK || entry.deleting) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
-    if (entry.config.retention != STREAM_LIMITS) {
+    if (entry.config.retention != STREAM_LIMITS && !config->is_level_4) {
         return stream_reject(result, 500, STREAM_E_CONFIG, STREAM_ORIGIN_NEEDS_LIMITS);
     }
     if (config->max_message_size == 0 ||

@@ -29,7 +29,7 @@ enum {
     STREAM_RELAY_MESSAGES = 256 /* most messages in one relay operation */
 };
 
-/* The other retention policies may remove a message before it is copied. */
+/* The error below feature level 4, which has no holds (struct stream_hold). */
 #define STREAM_ORIGIN_NEEDS_LIMITS "the origin of a mirror or source must have limits retention"
 
 /* One origin in a stream's configuration. */
@@ -49,6 +49,8 @@ bool stream_origin_next(struct bytes *list, struct stream_mirror_or_source *ret_
 /* Finds the origin with this index in the list. Returns false if there is none. */
 bool stream_origin_at_index(struct bytes list, uint64_t index,
                             struct stream_mirror_or_source *ret_origin);
+/* True if the encoded list has an origin with the same name, filter and destinations. */
+bool stream_origins_contain(struct bytes list, const struct stream_mirror_or_source *wanted);
 
 /* How far a stream has copied one origin. */
 struct stream_source_copy_position {
@@ -86,5 +88,30 @@ void stream_relay_append_message(struct writer *w, const struct stream_publish *
  * The result is STREAM_E_UNAVAILABLE if the version or the origin's ID is not current. */
 ERR_CHECKED enum err stream_batch_add_relay(struct stream_op_batch *batch, uint64_t stream,
                                             const struct stream_copy_from_source_op *relay);
+
+/* A hold makes a work queue or interest stream keep its messages until one mirror or source, the
+ * target, has copied them (ADR 0126). The origin stores the hold, which is identified by the target
+ * and by the filter and destinations of `settings`. A work queue also removes a copied message that
+ * none of its consumers needs. Holds need feature level 4. */
+struct stream_hold {
+    uint64_t target;
+    uint64_t version;  /* of the target's configuration; an older operation has no effect */
+    uint64_t position; /* the target has copied the messages up to here; never decreases */
+    /* The start time is on the clock of the origin's group. Once the position is above 0, only a
+     * newer version changes the start sequence. */
+    struct stream_mirror_or_source settings;
+    /* The last two fields are only used in operations. */
+    uint64_t epoch; /* the origin's epoch that a position above 0 refers to */
+    bool is_removed;
+};
+
+/* Appends an operation that adds, advances or removes a hold on the stream `origin`. The result is
+ * STREAM_E_UNAVAILABLE if the epoch is not current. */
+ERR_CHECKED enum err stream_batch_add_hold(struct stream_op_batch *batch, uint64_t origin,
+                                           const struct stream_hold *hold);
+/* stream_hold_each calls this visitor for every hold on the stream `id`. */
+typedef enum err stream_hold_fn(void *context, const struct stream_hold *hold);
+ERR_CHECKED enum err stream_hold_each(struct table_txn *txn, uint64_t id, stream_hold_fn *visit,
+                                      void *context);
 
 #endif

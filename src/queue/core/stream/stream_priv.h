@@ -20,11 +20,14 @@
  *     'p' id 'f' origin's name, ' ', filter, LF,
  *                destinations                       -> struct stream_source_copy_position
  *     'p' id 'h'                                    -> the epochs of an origin (stream_history.c)
+ *     'p' id 'k' target, filter, LF, destinations   -> struct stream_hold
  *     'p' id 'l'                                    -> Nats-Msg-Id of the last message
  *     'p' id 'm' generation, Nats-Msg-Id            -> sequence, time in ms
  *     'p' id 's' gen   'r' number                   -> range row
  *     'p' id 's' gen   's' subject                  -> struct stream_subject_state
  *     'p' id 's' gen   'n' number u32               -> subject
+ *     'p' id 's' gen   't' sequence                 -> deadline u64, in ms, of the message's TTL
+ *     'p' id 's' gen   'e' deadline, sequence       -> empty
  *
  * `gen` is the generation of a stream's range and subject rows. A full purge starts a new
  * generation, and the old one becomes garbage. Message IDs are looked up in the two newest ID
@@ -89,6 +92,7 @@ enum stream_row_kind {
 enum {
     STREAM_OWN_ENTRY = 'c',
     STREAM_OWN_HISTORY = 'h',
+    STREAM_OWN_HOLD = 'k',
     STREAM_OWN_LAST_ID = 'l',
     STREAM_OWN_IDS = 'm',
     STREAM_OWN_POSITION = 'f',
@@ -97,6 +101,8 @@ enum {
     STREAM_GEN_RANGE = 'r',
     STREAM_GEN_SUBJECT = 's',
     STREAM_GEN_NAME = 'n',
+    STREAM_GEN_TTL = 't',
+    STREAM_GEN_EXPIRY = 'e',
     STREAM_OWN_BYTES = 1 + 8 + 1,
     STREAM_GEN_BYTES = STREAM_OWN_BYTES + 8 + 1
 };
@@ -145,6 +151,14 @@ struct stream_row {
      * the next message's time. Both are encoded last, and only if either is not 0. */
     uint64_t aged;
     uint64_t aged_ns;
+    /* The remaining fields are encoded after those, and only if either of the first two is not 0.
+     * They need feature level 4. */
+    uint64_t holds;    /* number of holds on the stream */
+    uint64_t own_ttls; /* number of live messages with their own TTL */
+    clk_ms ttl_due_ms; /* lower bound of their deadlines */
+    /* Like `aged`, for the longer lifetime. Only used while own_ttls is not 0. */
+    uint64_t outlived;
+    uint64_t outlived_ns;
 };
 
 void stream_row_encode(const struct stream_row *row, struct writer *w);
@@ -259,7 +273,8 @@ struct stream_purge_progress {
 void stream_purge_progress_write(struct writer *w, const struct stream_purge_progress *progress);
 bool stream_purge_progress_decode(struct bytes body, struct stream_purge_progress *ret_progress);
 
-ERR_CHECKED enum err stream_directory_apply(struct apply *a, uint16_t kind, struct reader *r);
+ERR_CHECKED enum err stream_directory_apply(struct apply *a, uint16_t kind, uint8_t version,
+                                            struct reader *r);
 /* Updates the group's total weight (estimated memory) when the weight of one stream or consumer
  * changes from `before` to `after`. Returns ERR_FULL, and changes nothing, if the total would
  * exceed STREAM_WEIGHT_MAX. The limit does not apply during a restore. */
@@ -282,13 +297,14 @@ struct stream_apply_ctx {
     const struct stream_consumer_hooks *hooks;
     void *self;
     uint64_t now_ns;
-    int64_t budget;           /* remaining work budget */
-    int64_t interest_cost;    /* budget spent on consumer interest; see STREAM_INTEREST_BUDGET */
-    int64_t search_cost;      /* budget spent on searches; see STREAM_SEARCH_BUDGET */
-    uint32_t purge_overrun;   /* messages that purges examined after the work budget ran out */
-    uint32_t garbage_rows;    /* number of garbage rows that may still be deleted */
-    uint32_t ops;             /* number of operations completed */
-    uint32_t cached_subjects; /* number of subjects cached, across all streams */
+    int64_t budget;            /* remaining work budget */
+    int64_t interest_cost;     /* budget spent on consumer interest; see STREAM_INTEREST_BUDGET */
+    int64_t search_cost;       /* budget spent on searches; see STREAM_SEARCH_BUDGET */
+    uint32_t purge_overrun;    /* messages that purges examined after the work budget ran out */
+    uint32_t expectation_rows; /* subjects examined for stream_publish.expected_filter */
+    uint32_t garbage_rows;     /* number of garbage rows that may still be deleted */
+    uint32_t ops;              /* number of operations completed */
+    uint32_t cached_subjects;  /* number of subjects cached, across all streams */
     /* the `needs` hook is running and has borrowed a cached subject */
     bool in_needs_hook;
     bool ticked;
@@ -452,7 +468,14 @@ ERR_CHECKED enum err stream_has_interest(struct stream_opened_for_apply *handle,
 /* Performs the stream's outstanding message removals, as far as the work budget allows. */
 ERR_CHECKED enum err stream_run_pending_removals(struct stream_opened_for_apply *handle);
 
-/* ---- stream_delete_marker.c: for streams whose marker_ttl_ns is not 0 ------------------------ */
+/* ---- stream_delete_marker.c ------------------------------------------------------------------ */
+
+/* True if stream_expire_with_markers enforces max_age, because messages may not expire in sequence
+ * order. */
+static inline bool stream_has_mixed_lifetimes(const struct stream_opened_for_apply *handle)
+{
+    return handle->config.marker_ttl_ns > 0 || handle->row.own_ttls > 0;
+}
 
 /* Removes expired messages and markers, and stores new markers, as far as the work budget
  * allows. */
@@ -461,6 +484,45 @@ ERR_CHECKED enum err stream_expire_with_markers(struct stream_opened_for_apply *
 uint64_t stream_next_expiry_ns(const struct stream_opened_for_apply *handle);
 /* True if a message with these headers already announces that its subject was removed. */
 bool stream_is_tombstone(struct bytes headers);
+/* Removes an expired message, and stores a marker if the stream has markers and the message was the
+ * last of its subject. */
+ERR_CHECKED enum err stream_remove_expired_message(struct stream_opened_for_apply *handle,
+                                                   const struct stream_msg_meta *item);
+
+/* ---- stream_message_ttl.c -------------------------------------------------------------------- */
+
+/* Gives the message that was just appended a TTL, as in stream_publish.ttl_s. */
+ERR_CHECKED enum err stream_ttl_add(struct stream_opened_for_apply *handle, uint64_t ttl_s);
+/* Deletes the TTL of a message that is being removed, if the message has a TTL. */
+ERR_CHECKED enum err stream_ttl_remove(struct stream_opened_for_apply *handle, uint64_t sequence);
+ERR_CHECKED enum err stream_ttl_is_never(struct stream_opened_for_apply *handle, uint64_t sequence,
+                                         bool *ret_is_never);
+/* Returns when stream_ttl_expire may next have work, or UINT64_MAX for never. */
+clk_ms stream_ttl_next_deadline(const struct stream_opened_for_apply *handle);
+/* Removes the messages whose TTL has passed, as far as the work budget allows. */
+ERR_CHECKED enum err stream_ttl_expire(struct stream_opened_for_apply *handle);
+/* Restores a message's deadline row. Returns ERR_BAD_INPUT if the row is not valid. */
+ERR_CHECKED enum err stream_ttl_restore(struct stream_opened_for_apply *handle, uint64_t sequence,
+                                        struct bytes value);
+
+/* ---- stream_hold.c --------------------------------------------------------------------------- */
+
+enum stream_copy_state {
+    STREAM_COPY_UNWANTED, /* no hold selects the message */
+    STREAM_COPY_AWAITED,
+    STREAM_COPY_DONE /* the targets of all holds that select the message have copied it */
+};
+
+void stream_hold_write(struct writer *w, const struct stream_hold *hold);
+/* Compares a message with the stream's holds. Uses the item's sequence number and time. */
+ERR_CHECKED enum err stream_get_copy_state(struct stream_opened_for_apply *handle,
+                                           const struct stream_msg_meta *item, struct bytes subject,
+                                           enum stream_copy_state *ret_state);
+ERR_CHECKED enum err stream_hold_apply(struct stream_opened_for_apply *handle, struct bytes body,
+                                       struct stream_op_result *result);
+/* Restores a hold's row. Returns ERR_BAD_INPUT if the row is not valid. */
+ERR_CHECKED enum err stream_hold_restore(struct stream_opened_for_apply *handle,
+                                         struct bytes value);
 
 /* ---- stream_history.c ------------------------------------------------------------------------ */
 
@@ -482,8 +544,6 @@ ERR_CHECKED enum err stream_set_epoch_apply(struct stream_opened_for_apply *hand
 
 /* ---- stream_origin.c, stream_mirror_relay.c -------------------------------------------------- */
 
-/* True if the encoded list has an origin with the same name, filter and destinations. */
-bool stream_origins_contain(struct bytes list, const struct stream_mirror_or_source *wanted);
 /* Validates the origins of a new or updated configuration against the directory. `old` is NULL for
  * a new stream. Leaves `result` unchanged if the origins are valid. */
 ERR_CHECKED enum err stream_origins_validate(struct table_txn *txn, const struct stream_config *old,
@@ -496,6 +556,8 @@ ERR_CHECKED enum err stream_relay_apply(struct stream_opened_for_apply *handle, 
 
 /* ---- stream_publish.c, stream_purge.c, stream_maintenance.c ---------------------------------- */
 
+/* Returns the timestamp of the next message, unless that message is a copy. */
+uint64_t stream_next_message_time_ns(const struct stream_opened_for_apply *handle);
 ERR_CHECKED enum err stream_publish_apply(struct stream_opened_for_apply *handle, struct bytes body,
                                           struct stream_op_result *result);
 /* Adds a message's metadata to the stream. No live message may have a higher sequence number.

@@ -9,7 +9,9 @@
 enum {
     STEP_NS = 1000,
     GENERATION_MIN_MS = 1000,
-    ID_SHOWN_MAX = 200
+    ID_SHOWN_MAX = 200,
+    /* Subjects that the expectations of one Raft entry may examine, in about 50 ms. */
+    EXPECTATION_ROWS = 32 * STREAM_STEP_ROWS
 };
 
 /* ---- message IDs for deduplication ----------------------------------------------------------- */
@@ -160,6 +162,34 @@ static enum err check_expected_msg_id(const struct incoming_message *m)
                                    buf_printf(text, "wrong last msg ID: %.*s", BYTES_PRINT(id)));
 }
 
+/* Finds the last sequence number of the publish's expected_filter, or 0 if no message matches.
+ * Returns ERR_INCOMPLETE if the Raft entry has examined too many subjects. */
+static __attribute__((noinline)) enum err find_last_seq_of_filter(const struct incoming_message *m,
+                                                                  uint64_t *ret_last)
+{
+    struct stream_apply_ctx *ctx = m->handle->ctx;
+    const struct bytes filter = m->publish->expected_filter;
+    struct stream_last_message_search search = {.rows = EXPECTATION_ROWS - ctx->expectation_rows};
+    enum err err = stream_flush_cache(m->handle);
+    if (err == ERR_OK && filter.len <= STREAM_SUBJECT_MAX && subject_is_filter(filter)) {
+        err = stream_search_last_seq(ctx->a->txn, &m->handle->row.stream, filter, &search);
+    }
+    ctx->expectation_rows = EXPECTATION_ROWS - search.rows;
+    *ret_last = search.found;
+    return err;
+}
+
+static enum err check_expected_subject_seq(const struct incoming_message *m)
+{
+    uint64_t last = m->subject->state.last;
+    enum err err = m->publish->expected_filter.len > 0 ? find_last_seq_of_filter(m, &last) : ERR_OK;
+    if (err == ERR_INCOMPLETE) {
+        return stream_reject_busy(m->result);
+    }
+    TRY(err);
+    return last != m->publish->expected_subject_last ? reject_wrong_last_seq(m, last) : ERR_OK;
+}
+
 static enum err check_publish_headers(const struct incoming_message *m)
 {
     const struct stream_publish *p = m->publish;
@@ -174,8 +204,9 @@ static enum err check_publish_headers(const struct incoming_message *m)
     if (err != ERR_OK || m->result->flag) {
         return err;
     }
-    if (p->expects_subject_last && p->expected_subject_last != m->subject->state.last) {
-        return reject_wrong_last_seq(m, m->subject->state.last);
+    err = p->expects_subject_last ? check_expected_subject_seq(m) : ERR_OK;
+    if (err != ERR_OK || m->result->error != 0) {
+        return err;
     }
     if (p->expects_last && p->expected_last != handle->row.stream.last) {
         return reject_wrong_last_seq(m, handle->row.stream.last);
@@ -265,6 +296,9 @@ static enum err check_admission(const struct incoming_message *m)
     if (config->is_mirror && m->publish->copy_sequence == 0) {
         return stream_reject(m->result, 400, STREAM_E_BAD_REQUEST,
                              "a mirror stores only the messages of its origin");
+    }
+    if (m->publish->ttl_s > 0 && !stream_allows_msg_ttl(config)) {
+        return stream_reject(m->result, 400, STREAM_E_TTL_DISABLED, "per-message TTL is disabled");
     }
     enum err err =
         m->publish->copy_sequence > 0 ? check_imported_message_seq(m) : check_publish_headers(m);
@@ -359,6 +393,9 @@ static enum err append_and_enforce_limits(struct incoming_message *m, uint64_t t
         TRY(stream_load_subject(handle, p->message.subject, &m->subject));
     }
     TRY(append_message(m, time_ns));
+    if (p->ttl_s > 0) {
+        TRY(stream_ttl_add(handle, p->ttl_s));
+    }
     if (p->is_marker) {
         m->subject->state.marker = handle->row.stream.last;
     } else if (handle->config.marker_ttl_ns > 0 && stream_is_tombstone(p->message.headers)) {
@@ -378,6 +415,11 @@ static bool can_defer_interest_check(const struct incoming_message *m)
     const struct stream_config *config = &m->handle->config;
     return m->publish->move_from_stream == 0 && m->publish->rollup == STREAM_ROLLUP_NONE &&
            (config->discard_new || (config->max_messages == 0 && config->max_bytes == 0));
+}
+
+uint64_t stream_next_message_time_ns(const struct stream_opened_for_apply *handle)
+{
+    return max_u64(handle->row.stream.last_ns + STEP_NS, handle->ctx->now_ns);
 }
 
 static enum err accept_message(struct incoming_message *m)
@@ -407,7 +449,7 @@ static enum err accept_message(struct incoming_message *m)
         stream->last_ns = max_u64(stream->last_ns, min_u64(p->copy_time_ns, latest_ns));
     } else {
         handle->row.has_own_messages = 1;
-        stream->last_ns = max_u64(stream->last_ns + STEP_NS, now_ns);
+        stream->last_ns = stream_next_message_time_ns(handle);
     }
     m->result->value = stream->last + 1;
     if (wanted) {

@@ -69,6 +69,26 @@ bool stream_row_needs_level_3(enum table_id table, struct bytes key, struct byte
     return what == STREAM_OWN_HISTORY || what == STREAM_OWN_POSITION;
 }
 
+bool stream_row_needs_level_4(enum table_id table, struct bytes key, struct bytes value)
+{
+    const bool is_own = table == TABLE_STREAM_PARTS && key.len >= STREAM_OWN_BYTES &&
+                        key.data[0] == STREAM_PART_OWN;
+    const uint8_t what = is_own ? key.data[STREAM_OWN_BYTES - 1] : 0;
+    if (table == TABLE_STREAM_NAMES || what == STREAM_OWN_ENTRY) {
+        struct stream_dir_entry entry;
+        return stream_dir_entry_decode(value, &entry) && entry.config.allow_msg_ttl;
+    }
+    if (table == TABLE_STREAMS) {
+        struct stream_row row;
+        return stream_row_decode(key, value, &row) && (row.holds > 0 || row.own_ttls > 0);
+    }
+    if (what == STREAM_OWN_GENERATION && key.len > STREAM_GEN_BYTES) {
+        const uint8_t kind = key.data[STREAM_GEN_BYTES - 1];
+        return kind == STREAM_GEN_TTL || kind == STREAM_GEN_EXPIRY;
+    }
+    return what == STREAM_OWN_HOLD;
+}
+
 enum err stream_restore_message_encode(uint64_t stream, uint64_t sequence, struct bytes stored,
                                        struct buf *to)
 {
@@ -115,7 +135,7 @@ static enum err restore_stream(struct stream_apply_ctx *ctx, uint64_t id, struct
     row.stream.born = ctx->a->index;
     row.stream.messages = row.stream.bytes = row.stream.subjects = row.stream.first_ns = 0;
     row.stream.first = row.stream.last > 0 ? row.stream.last + 1 : 0;
-    row.last_subject_number = row.weight = 0;
+    row.last_subject_number = row.weight = row.holds = row.own_ttls = 0;
     row.sweep_subject = row.sweep_subject > 0 ? 1 : 0;
     row.due_ms = UINT64_MAX;
     struct stream_opened_for_apply *handle = stream_handle_new(ctx, &row);
@@ -207,6 +227,12 @@ static enum err restore_subject_or_meta_page_row(struct stream_opened_for_apply 
     if (what == STREAM_GEN_RANGE && rest.len == 1 + ID_BYTES) {
         return restore_meta_page_row(handle, get_u64_be(rest.data + 1), value);
     }
+    if (what == STREAM_GEN_TTL && rest.len == 1 + ID_BYTES) {
+        return stream_ttl_restore(handle, get_u64_be(rest.data + 1), value);
+    }
+    if (what == STREAM_GEN_EXPIRY) {
+        return ERR_OK; /* derived from the rows of STREAM_GEN_TTL */
+    }
     return what == STREAM_GEN_SUBJECT ? restore_subject_row(handle, bytes_from(rest, 1), value)
                                       : ERR_BAD_INPUT;
 }
@@ -225,6 +251,9 @@ static enum err restore_per_stream_row(struct stream_opened_for_apply *handle, s
     }
     if (what == STREAM_OWN_HISTORY && rest.len == 0) {
         return stream_history_restore(handle, value);
+    }
+    if (what == STREAM_OWN_HOLD) {
+        return stream_hold_restore(handle, value);
     }
     if (what == STREAM_OWN_POSITION) {
         struct stream_source_copy_position position;

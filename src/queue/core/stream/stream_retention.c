@@ -192,6 +192,7 @@ static enum err remove_message_of_loaded_subject(struct stream_opened_for_apply 
     uint32_t size = 0;
     TRY(stream_mark_subject_dirty(handle, cached));
     TRY(stream_clear_live_bit(handle, sequence, &size));
+    TRY(stream_ttl_remove(handle, sequence));
     stream_mark_dirty(handle, STREAM_CHANGE_REMOVED);
     handle->ctx->budget--;
     stream->messages--;
@@ -240,7 +241,7 @@ enum err stream_remove_all(struct stream_opened_for_apply *handle)
     stream->messages = stream->bytes = stream->subjects = stream->first_ns = 0;
     stream->first = stream->last + 1;
     stream->front_removals++;
-    handle->row.sweep_subject = handle->row.recheck_to = 0;
+    handle->row.sweep_subject = handle->row.recheck_to = handle->row.own_ttls = 0;
     return stream_garbage_add(handle->ctx->a->txn, TABLE_STREAM_PARTS,
                               stream_key_add_u64(&key, stream->row_generation++));
 }
@@ -265,8 +266,8 @@ bool stream_is_over_limits(const struct stream_opened_for_apply *handle)
     return stream->messages > 0 &&
            ((config->max_messages > 0 && stream->messages > config->max_messages) ||
             (config->max_bytes > 0 && stream->bytes > config->max_bytes) ||
-            (config->max_age_ns > 0 && config->marker_ttl_ns == 0 && now_ns > stream->first_ns &&
-             now_ns - stream->first_ns >= config->max_age_ns));
+            (config->max_age_ns > 0 && !stream_has_mixed_lifetimes(handle) &&
+             now_ns > stream->first_ns && now_ns - stream->first_ns >= config->max_age_ns));
 }
 
 enum err stream_enforce_limits(struct stream_opened_for_apply *handle, int64_t least)
@@ -377,20 +378,34 @@ enum err stream_has_interest(struct stream_opened_for_apply *handle, struct byte
         return ERR_INCOMPLETE;
     }
     int64_t before = ctx->budget;
-    enum err err = check_consumers_need_message(handle, sequence, subject, ret_wanted);
+    const struct stream_msg_meta item = {.sequence = sequence,
+                                         .time_ns = stream_next_message_time_ns(handle)};
+    enum stream_copy_state copy = STREAM_COPY_UNWANTED;
+    enum err err = stream_get_copy_state(handle, &item, subject, &copy);
+    *ret_wanted = copy == STREAM_COPY_AWAITED;
+    if (err == ERR_OK && !*ret_wanted) {
+        err = check_consumers_need_message(handle, sequence, subject, ret_wanted);
+    }
     ctx->interest_cost += before - ctx->budget;
     return err;
 }
 
-/* Removes the message unless a consumer still needs it. Returns ERR_INCOMPLETE if the message must
- * be checked again later. */
+/* Removes the message unless a consumer or a hold still needs it. Returns ERR_INCOMPLETE if the
+ * message must be checked again later. */
 static enum err remove_unless_needed(struct stream_opened_for_apply *handle,
                                      const struct stream_msg_meta *item)
 {
     struct stream_cached_subject *cached = NULL;
     bool needed = false;
+    enum stream_copy_state copy = STREAM_COPY_UNWANTED;
     TRY(stream_evict_subjects_if_cache_full(handle->ctx));
     TRY(stream_load_subject_by_number(handle, item->subject, &cached));
+    TRY(stream_get_copy_state(handle, item, stream_cached_subject_name(cached), &copy));
+    /* A work queue keeps a message that nothing has taken, for a future consumer. */
+    if (copy == STREAM_COPY_AWAITED ||
+        (copy == STREAM_COPY_UNWANTED && handle->config.retention == STREAM_WORK_QUEUE)) {
+        return ERR_OK;
+    }
     TRY(check_consumers_need_message(handle, item->sequence, stream_cached_subject_name(cached),
                                      &needed));
     if (needed) {
@@ -398,6 +413,19 @@ static enum err remove_unless_needed(struct stream_opened_for_apply *handle,
     }
     TRY(stream_search_ahead_for_removal(handle, item));
     return stream_remove_message(handle, item, true);
+}
+
+static enum err remove_from_work_queue(struct stream_opened_for_apply *handle,
+                                       const struct stream_msg_meta *item)
+{
+    struct stream_cached_subject *cached = NULL;
+    enum stream_copy_state copy = STREAM_COPY_UNWANTED;
+    if (handle->row.holds > 0) {
+        TRY(stream_evict_subjects_if_cache_full(handle->ctx));
+        TRY(stream_load_subject_by_number(handle, item->subject, &cached));
+        TRY(stream_get_copy_state(handle, item, stream_cached_subject_name(cached), &copy));
+    }
+    return copy == STREAM_COPY_AWAITED ? ERR_OK : stream_remove_message(handle, item, true);
 }
 
 enum err stream_search_ahead_for_ack_removal(struct stream_opened_for_apply *handle,
@@ -432,7 +460,7 @@ enum err stream_remove_acked_if_unneeded(struct stream_opened_for_apply *handle,
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
     if (handle->config.retention == STREAM_WORK_QUEUE) {
-        return stream_remove_message(handle, &item, true);
+        return remove_from_work_queue(handle, &item);
     }
     err = remove_unless_needed(handle, &item);
     ctx->interest_cost += INTEREST_CHECK_COST + before - ctx->budget;
@@ -484,7 +512,8 @@ enum err stream_run_pending_removals(struct stream_opened_for_apply *handle)
         TRY(trim_next_subject(handle));
     }
     TRY(stream_enforce_limits(handle, 0));
-    if (handle->config.marker_ttl_ns > 0) {
+    TRY(stream_ttl_expire(handle));
+    if (stream_has_mixed_lifetimes(handle)) {
         TRY(stream_expire_with_markers(handle));
     }
     return continue_interest_check(handle);

@@ -91,6 +91,12 @@ static const size_t row_numbers[] = {
     offsetof(struct stream_row, weight),
 };
 
+static const size_t level_4_numbers[] = {
+    offsetof(struct stream_row, holds),       offsetof(struct stream_row, own_ttls),
+    offsetof(struct stream_row, ttl_due_ms),  offsetof(struct stream_row, outlived),
+    offsetof(struct stream_row, outlived_ns),
+};
+
 void stream_row_encode(const struct stream_row *row, struct writer *w)
 {
     write_u8(w, STREAM_ROW_VERSION);
@@ -98,9 +104,13 @@ void stream_row_encode(const struct stream_row *row, struct writer *w)
         write_varint(w, get_u64((const uint8_t *)row + row_numbers[i]));
     }
     write_blob(w, bytes_of(row->stream.common, row->stream.common_len));
-    if (row->aged != 0 || row->aged_ns != 0) {
+    const bool is_level_4 = row->holds != 0 || row->own_ttls != 0;
+    if (row->aged != 0 || row->aged_ns != 0 || is_level_4) {
         write_varint(w, row->aged);
         write_varint(w, row->aged_ns);
+    }
+    for (size_t i = 0; is_level_4 && i < COUNT_OF(level_4_numbers); i++) {
+        write_varint(w, get_u64((const uint8_t *)row + level_4_numbers[i]));
     }
 }
 
@@ -116,6 +126,10 @@ bool stream_row_decode(struct bytes key, struct bytes value, struct stream_row *
     if (reader_left(&r) > 0) {
         row.aged = read_varint(&r);
         row.aged_ns = read_varint(&r);
+    }
+    const bool is_level_4 = reader_left(&r) > 0;
+    for (size_t i = 0; is_level_4 && i < COUNT_OF(level_4_numbers); i++) {
+        put_u64((uint8_t *)&row + level_4_numbers[i], read_varint(&r));
     }
     if (key.len != sizeof(uint64_t) || version != STREAM_ROW_VERSION || !apply_body_whole(&r)) {
         return false;

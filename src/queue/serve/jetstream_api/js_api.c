@@ -52,6 +52,7 @@ static const struct js_api_route JS_ROUTES[] = {
     {API "CONSUMER.LIST.%s",           "consumer_list_response",          HOME_READ,    js_consumer_on_list},
     {API "CONSUMER.DELETE.%s.%c",      "consumer_delete_response",        HOME_READ,    js_consumer_on_delete},
     {API "CONSUMER.PAUSE.%s.%c",       "consumer_pause_response",         HOME_READ,    js_consumer_on_pause},
+    {API "CONSUMER.UNPIN.%s.%c",       "consumer_unpin_response",         HOME_READ,    js_consumer_on_unpin},
     {API "STREAM.REPLAY.%s.>",         "pub_ack_response",                0,        js_on_dead_letter_replay},
     {API "CONSUMER.PLACE.%s.%c",       "consumer_place_response",         HOME_READ,    js_on_consumer_set_position},
     {JS_CATCH_UP_SUBJECT,              NULL,                JS_INTERNAL,            js_handle_directory_sync_request},

@@ -1,4 +1,5 @@
-/* Handles the JetStream API requests that create, inspect, list, pause and delete consumers. */
+/* Handles the JetStream API requests that create, inspect, list, pause, unpin and delete
+ * consumers. */
 #include "jetstream_api/js_consumer.h"
 
 #include "jetstream_api/js_streams.h"
@@ -10,6 +11,8 @@
 #include "level/level.h"
 #include "log/log.h"
 #include "text/text.h"
+
+#include <stdio.h>
 
 enum {
     GENERATED_NAME_LEN = 8,
@@ -67,11 +70,60 @@ static bool may_wait_for_num_pending(const struct js_request *request)
     return loop_now(request->edge->loop) + JS_REQUEST_TIMEOUT / 2 < request->until;
 }
 
-/* True if the configuration allows more unacknowledged messages than a consumer can have. */
-static bool max_ack_pending_exceeds_cap(const struct consumer_config *config)
+/* Returns the most unacknowledged messages that a consumer can have. */
+static uint32_t pending_cap(const struct js_request *request)
+{
+    return node_level(request->edge->node) >= LEVEL_FOURTH ? CONSUMER_PENDING_MAX
+                                                           : CONSUMER_PENDING_LEVEL_3;
+}
+
+static bool max_ack_pending_exceeds_cap(const struct js_request *request,
+                                        const struct consumer_config *config)
 {
     return config->acks != CONSUMER_ACKS_NONE &&
-           (config->max_ack_pending == 0 || config->max_ack_pending > CONSUMER_PENDING_MAX);
+           (config->max_ack_pending == 0 || config->max_ack_pending > pending_cap(request));
+}
+
+/* Writes the JSON fields "config" and "warning". A consumer whose deliveries wait at the cap
+ * reports the cap as its max_ack_pending. */
+static void out_config_and_warning(struct json_out *out, const struct js_request *request,
+                                   struct consumer *consumer, uint64_t ack_pending)
+{
+    struct consumer_config *config = &consumer->config;
+    if (max_ack_pending_exceeds_cap(request, config)) {
+        char warning[128];
+        (void)snprintf(warning, sizeof(warning),
+                       "max_ack_pending exceeds the limit of %u; deliveries wait while that many "
+                       "messages are unacknowledged",
+                       pending_cap(request));
+        json_out_field_str(out, "warning", warning);
+        if (ack_pending >= pending_cap(request)) {
+            config->max_ack_pending = pending_cap(request);
+        }
+    }
+    config->start_time_ns = js_group_time_to_wall_ns(request->home, config->start_time_ns);
+    js_out_consumer_config(out, config,
+                           js_group_time_to_wall_ns(request->home, consumer->pause_until_ns));
+}
+
+static void out_priority_groups(struct json_out *out, const struct consumer_config *config,
+                                const struct consumer_pin *pin)
+{
+    struct bytes group;
+    if (config->priority == CONSUMER_PRIORITY_NONE) {
+        return;
+    }
+    json_out_field_array(out, "priority_groups");
+    for (struct bytes list = config->priority_groups; stream_filters_next(&list, &group);) {
+        json_out_object(out);
+        json_out_field_bytes(out, "group", group);
+        if (pin->id[0] != '\0' && bytes_eq_str(group, pin->group)) {
+            json_out_field_str(out, "pinned_client_id", pin->id);
+            js_out_time(out, "pinned_ts", pin->since_ns);
+        }
+        json_out_object_end(out);
+    }
+    json_out_array_end(out);
 }
 
 /* Writes the JSON fields of a ConsumerInfo. If num_pending needs another step, returns
@@ -104,15 +156,8 @@ static enum err out_consumer_info(struct json_out *out, const struct js_request 
     json_out_field_bytes(out, "name", consumer.config.name);
     js_out_time(out, "created",
                 js_group_time_to_wall_ns(request->home, CLK_MS(consumer.created_ms)));
-    consumer.config.start_time_ns =
-        js_group_time_to_wall_ns(request->home, consumer.config.start_time_ns);
-    js_out_consumer_config(out, &consumer.config,
-                           js_group_time_to_wall_ns(request->home, consumer.pause_until_ns));
-    if (max_ack_pending_exceeds_cap(&consumer.config)) {
-        json_out_field_str(out, "warning",
-                           "max_ack_pending exceeds the limit of 65536; deliveries wait while that "
-                           "many messages are unacknowledged");
-    }
+    out_config_and_warning(out, request, &consumer, status.ack_pending);
+    out_priority_groups(out, &consumer.config, &view.pin);
     (void)out_pause_state(out, request->home, &consumer);
     out_consumer_position(out, request->home, "delivered", &view.position);
     out_consumer_position(out, request->home, "ack_floor", &status.floor);
@@ -420,6 +465,31 @@ void js_consumer_on_pause(const struct js_request *request)
     }
 }
 
+/* ---- UNPIN ----------------------------------------------------------------------------------- */
+
+void js_consumer_on_unpin(const struct js_request *request)
+{
+    json_t *root = js_request_parse_json(request);
+    if (root == NULL) {
+        return;
+    }
+    struct consumer consumer;
+    enum err err =
+        consumer_get(request->txn, request->stream->id, request->consumer_name, &consumer);
+    if (err == ERR_NOT_FOUND) {
+        js_reject(request, JS_ERR_CONSUMER_NOT_FOUND, NULL);
+    } else if (err != ERR_OK) {
+        js_reject_with_err(request, err);
+    } else if (!deliver_has_priority_group(&consumer.config,
+                                           json_in_text(json_object_get(root, "group")))) {
+        js_reject(request, JS_ERR_NO_SUCH_GROUP, NULL);
+    } else {
+        deliver_unpin(request->home, &consumer);
+        js_respond_success(request);
+    }
+    json_decref(root);
+}
+
 /* ---- CREATE ---------------------------------------------------------------------------------- */
 
 static void on_consumer_put(const struct js_request *request, const struct stream_op_result *result)
@@ -432,10 +502,10 @@ static void on_consumer_put(const struct js_request *request, const struct strea
     struct consumer made;
     if (verdict == CONSUMER_CREATED &&
         consumer_get(request->txn, request->stream->id, request->consumer_name, &made) == ERR_OK &&
-        max_ack_pending_exceeds_cap(&made.config)) {
+        max_ack_pending_exceeds_cap(request, &made.config)) {
         log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s consumer=%.*s limit=%d detail=%s",
                   BYTES_PRINT(request->stream_name), BYTES_PRINT(request->consumer_name),
-                  CONSUMER_PENDING_MAX, "unacknowledged messages; max_ack_pending is higher");
+                  (int)pending_cap(request), "unacknowledged messages; max_ack_pending is higher");
     }
     respond_consumer_info(request);
     if (verdict == CONSUMER_CREATED) {
@@ -564,7 +634,9 @@ static void validate_and_put_consumer(const struct js_request *request,
     if (consumer_config_needs_level_4(config) &&
         js_reject_below_feature_level(
             request, LEVEL_FOURTH, JS_ERR_CONSUMER_CREATE,
-            "a consumer with more than 256 filter subjects or 64 backoff values")) {
+            config->priority != CONSUMER_PRIORITY_NONE
+                ? "priority_policy"
+                : "a consumer with more than 256 filter subjects or 64 backoff values")) {
         return;
     }
     char given[GENERATED_NAME_LEN];

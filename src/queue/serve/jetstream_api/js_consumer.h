@@ -20,6 +20,7 @@ void js_consumer_on_names(const struct js_request *request);
 void js_consumer_on_list(const struct js_request *request);
 void js_consumer_on_delete(const struct js_request *request);
 void js_consumer_on_pause(const struct js_request *request);
+void js_consumer_on_unpin(const struct js_request *request);
 
 /* A consumer configuration that is parsed from JSON but not yet proposed. It borrows from the
  * JSON. */
@@ -29,6 +30,7 @@ struct js_consumer_config {
     uint64_t pause_until_ns; /* a date; 0 if not set */
     struct buf filters;
     struct buf metadata;
+    struct buf priority_groups;
 };
 
 /* Parses and validates a consumer configuration and fills in defaults. The caller validates the

@@ -2,6 +2,7 @@
  * its defaults. */
 #include "jetstream_api/js_consumer.h"
 
+#include "jetstream_delivery/deliver.h"
 #include "jetstream_runtime/js_edge.h"
 #include "json_in/json_in.h"
 #include "subject/subject.h"
@@ -12,6 +13,7 @@
 
 #define ACK_WAIT_NS       CLK_S(30)
 #define EPHEMERAL_IDLE_NS CLK_S(5)
+#define PIN_TIMEOUT_NS    CLK_S(120)
 #define AT(field)         offsetof(struct consumer_config, field)
 
 enum {
@@ -21,6 +23,8 @@ enum {
     CONSUMER_DESCRIPTION_MAX = 4096,
     /* Limit (bytes): All filter subjects of a consumer, with one byte between them. */
     CONSUMER_FILTERS_BYTES_MAX = 64 * 1024,
+    /* Limit (bytes): All priority groups of a consumer, with one byte between them. */
+    CONSUMER_GROUPS_BYTES_MAX = 4096,
     KEY_TOKEN_MAX = 63
 };
 
@@ -60,6 +64,7 @@ static const char *const start_names[] = {
     "all", "last", "new", "by_start_sequence", "by_start_time", "last_per_subject", NULL};
 static const char *const acks_names[] = {"none", "all", "explicit", NULL};
 static const char *const replay_names[] = {"instant", "original", NULL};
+static const char *const priority_names[] = {"none", "overflow", "pinned_client", NULL};
 
 /* ---- reading --------------------------------------------------------------------------------- */
 
@@ -309,17 +314,72 @@ static bool read_consumer_metadata(const struct js_request *request,
 
 static bool check_options_supported(const struct js_request *request, json_t *config)
 {
-    static const char *const keys[] = {"direct", "priority_groups", "priority_policy"};
-    for (size_t i = 0; i < COUNT_OF(keys); i++) {
-        json_t *value = json_object_get(config, keys[i]);
-        struct bytes text = json_in_text(value);
-        if (!js_is_default_value(value) && !bytes_eq_str(text, "none")) {
-            js_reject(request, JS_ERR_CONSUMER_CREATE, "%s is not supported by this server",
-                      keys[i]);
+    return js_is_default_value(json_object_get(config, "direct")) ||
+           reject_consumer_config(request, JS_ERR_CONSUMER_CREATE,
+                                  "direct is not supported by this server");
+}
+
+static bool is_valid_group_name(struct bytes name)
+{
+    for (size_t i = 0; i < name.len; i++) {
+        const uint8_t c = name.data[i];
+        const bool is_letter = (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z');
+        if (!is_letter && (c == '\0' || strchr("0123456789-_/=", c) == NULL)) {
             return false;
         }
     }
-    return true;
+    return name.len <= PRIORITY_GROUP_MAX;
+}
+
+static bool read_priority_groups(const struct js_request *request, struct js_consumer_config *draft,
+                                 const json_t *list)
+{
+    struct writer w = writer_of(&draft->priority_groups);
+    JSON_IN_FOREACH (group, list) {
+        const struct bytes name = json_in_text(group);
+        if (name.len == 0 || !is_valid_group_name(name)) {
+            return reject_consumer_config(
+                request, name.len == 0 ? JS_ERR_EMPTY_GROUP : JS_ERR_BAD_GROUP, NULL);
+        }
+        write_raw(&w, bytes_of(" ", draft->priority_groups.len > 0));
+        write_raw(&w, name);
+    }
+    draft->config.priority_groups = buf_bytes(&draft->priority_groups);
+    return w.err == ERR_OK ||
+           reject_consumer_config(request, JS_ERR_CONSUMER_CREATE, "priority groups exceed 4 KiB");
+}
+
+static bool read_priority(const struct js_request *request, struct js_consumer_config *draft,
+                          json_t *object)
+{
+    struct consumer_config *config = &draft->config;
+    bool ok = true;
+    const json_t *groups = js_read_typed_field(object, "priority_groups", JSON_ARRAY, &ok);
+    js_read_uint_field(object, "priority_timeout", &config->priority_timeout_ns, &ok);
+    if (!ok) {
+        return reject_consumer_config(request, JS_ERR_INVALID_JSON, NULL);
+    }
+    if (!js_is_default_value(json_object_get(object, "priority_policy"))) {
+        config->priority = (enum consumer_priority_policy)js_read_enum_field(
+            object, "priority_policy", priority_names, &ok);
+    }
+    if (!ok || (config->priority == CONSUMER_PRIORITY_NONE && json_array_size(groups) > 0)) {
+        return reject_consumer_config(request, JS_ERR_CONSUMER_CREATE,
+                                      "priority_policy must be overflow or pinned_client");
+    }
+    if (config->priority == CONSUMER_PRIORITY_NONE) {
+        return true;
+    }
+    if (config->deliver_subject.len > 0 || json_array_size(groups) == 0) {
+        return reject_consumer_config(request,
+                                      config->deliver_subject.len > 0 ? JS_ERR_PUSH_WITH_GROUPS
+                                                                      : JS_ERR_POLICY_WITHOUT_GROUP,
+                                      NULL);
+    }
+    if (config->priority == CONSUMER_PRIORITY_PINNED && config->priority_timeout_ns == 0) {
+        config->priority_timeout_ns = PIN_TIMEOUT_NS;
+    }
+    return read_priority_groups(request, draft, groups);
 }
 
 /* ---- validation (each function returns the error, or 0) -------------------------------------- */
@@ -495,6 +555,7 @@ bool js_consumer_config_read(struct js_consumer_config *draft, const struct js_r
     *draft = (struct js_consumer_config){0};
     buf_init(&draft->filters, CONSUMER_FILTERS_BYTES_MAX);
     buf_init(&draft->metadata, JS_METADATA_MAX);
+    buf_init(&draft->priority_groups, CONSUMER_GROUPS_BYTES_MAX);
     struct config_reader source = {config, config == NULL || json_is_null(config) ||
                                                json_is_object(config)};
     read_scalar_config_fields(&source, draft);
@@ -505,7 +566,7 @@ bool js_consumer_config_read(struct js_consumer_config *draft, const struct js_r
     if (!source.ok) {
         return reject_consumer_config(request, JS_ERR_INVALID_JSON, NULL);
     }
-    if (!check_options_supported(request, config) ||
+    if (!check_options_supported(request, config) || !read_priority(request, draft, config) ||
         !read_backoff(request, backoff, &draft->config)) {
         return false;
     }
@@ -527,6 +588,7 @@ void js_consumer_config_done(struct js_consumer_config *draft)
 {
     buf_done(&draft->filters);
     buf_done(&draft->metadata);
+    buf_done(&draft->priority_groups);
 }
 
 /* ---- writing --------------------------------------------------------------------------------- */
@@ -568,6 +630,23 @@ static void out_backoff_and_filters(struct json_out *out, const struct consumer_
     }
 }
 
+static void out_priority(struct json_out *out, const struct consumer_config *config)
+{
+    struct bytes group;
+    if (config->priority == CONSUMER_PRIORITY_NONE) {
+        return;
+    }
+    json_out_field_array(out, "priority_groups");
+    for (struct bytes list = config->priority_groups; stream_filters_next(&list, &group);) {
+        json_out_bytes(out, group);
+    }
+    json_out_array_end(out);
+    json_out_field_str(out, "priority_policy", priority_names[config->priority]);
+    if (config->priority_timeout_ns > 0) {
+        json_out_field_u64(out, "priority_timeout", config->priority_timeout_ns);
+    }
+}
+
 void js_out_consumer_config(struct json_out *out, const struct consumer_config *config,
                             uint64_t pause_until_ns)
 {
@@ -592,6 +671,7 @@ void js_out_consumer_config(struct json_out *out, const struct consumer_config *
                            config->max_ack_pending == 0 ? -1 : (int64_t)config->max_ack_pending);
     }
     out_scalar_config_fields(out, config);
+    out_priority(out, config);
     if (pause_until_ns != 0) {
         js_out_time(out, "pause_until", pause_until_ns);
     }

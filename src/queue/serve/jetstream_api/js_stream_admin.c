@@ -1,6 +1,7 @@
 /* Handles the JetStream requests that create, update and delete streams and delete their messages.
  *
- *   CREATE, UPDATE   the directory -> the stream's group -> all edges -> home edge, which responds
+ *   CREATE, UPDATE   the directory -> the stream's group -> all edges -> holds on origins ->
+ *                    home edge, which responds
  *   DELETE           the directory (deleting) -> the stream's group -> the directory (removed)
  *
  * Each step is idempotent. If a request ends before its last step, the home edge completes the work
@@ -52,7 +53,7 @@ static void on_stream_configured_in_group(const struct js_request *request,
     if (result->error != 0) {
         js_reject_with_op_result(request, result);
     } else {
-        js_await_directory_sync(request, js_forward_by_stream_name);
+        js_await_directory_sync(request, js_place_holds_and_forward);
     }
 }
 

@@ -45,6 +45,24 @@ struct dead_letter_stream_names {
 struct stream_config deliver_dead_letter_stream_config(const struct js_cached_stream *stream,
                                                        struct dead_letter_stream_names *names);
 
+enum {
+    /* Limit (bytes): The name of a priority group, as in nats-server. */
+    PRIORITY_GROUP_MAX = 16,
+    PIN_ID_MAX = 22
+};
+
+/* The pinned client of a consumer with the priority policy pinned_client. */
+struct consumer_pin {
+    char id[PIN_ID_MAX + 1]; /* empty if no client is pinned */
+    char group[PRIORITY_GROUP_MAX + 1];
+    uint64_t since_ns; /* a date */
+    clk_ns pulled_at;  /* when the pinned client last sent a pull request */
+};
+
+bool deliver_has_priority_group(const struct consumer_config *config, struct bytes group);
+/* Releases the consumer's pinned client, so that the next delivery pins a client again. */
+void deliver_unpin(struct js_group_owner_state *home, const struct consumer *consumer);
+
 /* The state of a consumer that its home edge keeps in memory, in addition to the replicated row. */
 struct consumer_in_memory_state {
     uint32_t waiting; /* number of waiting pull requests */
@@ -53,6 +71,7 @@ struct consumer_in_memory_state {
     struct consumer_position position;
     /* cache for consumer_count_pending; valid until control returns to the loop */
     struct consumer_num_pending_cache *tally;
+    struct consumer_pin pin;
 };
 
 struct consumer_in_memory_state deliver_get_consumer_memory_state(struct js_group_owner_state *home,
@@ -67,6 +86,15 @@ enum pull_flag {
     PULL_RESENT = 8  /* resent: a previous home edge may have received this pull */
 };
 
+/* The fields of a pull request for a consumer with a priority policy. */
+struct pull_priority {
+    /* These texts are zero-terminated, and empty if they are not set. */
+    char group[PRIORITY_GROUP_MAX + 1];
+    char pin_id[PIN_ID_MAX + 1];
+    uint64_t min_pending;
+    uint64_t min_ack_pending;
+};
+
 /* The unfulfilled remainder of a pull request. The client's edge and the home edge both count it
  * down by the same messages. */
 struct pull_remaining_limits {
@@ -75,6 +103,7 @@ struct pull_remaining_limits {
     uint64_t expires_ns; /* time left until expiry; 0 for never */
     uint64_t heartbeat_ns;
     uint8_t flags;
+    struct pull_priority priority;
 };
 
 /* Parses the body of a pull request. Returns NULL on success, or an error text that may point into

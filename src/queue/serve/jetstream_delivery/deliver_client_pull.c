@@ -12,6 +12,7 @@
  * Source: NATS ADR-13, and the responses of nats-server 2.9.10. */
 #include "jetstream_delivery/deliver_priv.h"
 #include "jetstream_runtime/js_suspend.h"
+#include "level/level.h"
 #include "mem/mem.h"
 #include "natsmsg/natsmsg_header.h"
 
@@ -105,7 +106,12 @@ static void send_pull_end_status(struct thread_delivery_state *deliver, struct b
         [PULL_MAX_BATCH]    = {"Exceeded MaxRequestBatch of ",    409, false},
         [PULL_MAX_EXPIRES]  = {"Exceeded MaxRequestExpires of ",  409, false},
         [PULL_MAX_BYTES]    = {"Exceeded MaxRequestMaxBytes of ", 409, false},
-        [PULL_COMPLETED]    = {"Batch Completed",                 409, true}};
+        [PULL_COMPLETED]    = {"Batch Completed",                 409, true},
+        [PULL_NO_GROUP]     = {"Bad Request - Priority Group missing", 400, false},
+        [PULL_WRONG_GROUP]  = {"Bad Request - Invalid Priority Group", 400, false},
+        [PULL_NOT_OVERFLOW] = {"Bad Request - Not a Overflow Priority consumer", 400, false},
+        [PULL_NOT_PINNED]   = {"Bad Request - Not a Pinned Client Priority consumer", 400, false},
+        [PULL_WRONG_PIN]    = {"Nats-Pin-Id mismatch",            423, true}};
 
     /* clang-format on */
     char amount[TEXT_DURATION_MAX] = "";
@@ -185,6 +191,12 @@ static bool client_pull_send_to_owner(struct client_pull *pull, clk_ns now)
     write_varint(&w, pull->expires_at == CLK_NEVER ? 0 : pull->expires_at - now);
     write_varint(&w, remaining->heartbeat_ns);
     write_u8(&w, remaining->flags);
+    if (node_level(deliver->edge->node) >= LEVEL_FOURTH) {
+        write_blob(&w, bytes_of_str(remaining->priority.group));
+        write_blob(&w, bytes_of_str(remaining->priority.pin_id));
+        write_varint(&w, remaining->priority.min_pending);
+        write_varint(&w, remaining->priority.min_ack_pending);
+    }
     if (pull_frame_send(deliver, pull->home, &w) != ERR_OK) {
         request_table_remove(&deliver->sent, &pull->request);
         return false;
@@ -434,6 +446,28 @@ static bool read_pull_option(const json_t *object, const char *key, json_int_t *
     return value == NULL || json_is_null(value) || json_is_integer(value);
 }
 
+/* Parses the priority fields of a pull request into the zeroed `priority`. Returns NULL on success,
+ * or an error text. */
+static const char *parse_pull_priority(const json_t *object, struct pull_priority *priority)
+{
+    const struct bytes group = json_in_text(json_object_get(object, "group"));
+    const struct bytes id = json_in_text(json_object_get(object, "id"));
+    json_int_t pending = 0;
+    json_int_t ack_pending = 0;
+    if (!read_pull_option(object, "min_pending", &pending) ||
+        !read_pull_option(object, "min_ack_pending", &ack_pending)) {
+        return "min_pending and min_ack_pending must be whole numbers";
+    }
+    if (group.len > PRIORITY_GROUP_MAX || id.len > PIN_ID_MAX) {
+        return group.len > PRIORITY_GROUP_MAX ? "Invalid Priority Group" : "Invalid Pin Id";
+    }
+    bytes_copy((uint8_t *)priority->group, group);
+    bytes_copy((uint8_t *)priority->pin_id, id);
+    priority->min_pending = pending > 0 ? (uint64_t)pending : 0;
+    priority->min_ack_pending = ack_pending > 0 ? (uint64_t)ack_pending : 0;
+    return NULL;
+}
+
 /* Parses the JSON options of a pull request. Returns NULL on success, or an error text. */
 static const char *parse_pull_options(const json_t *object, struct pull_remaining_limits *remaining)
 {
@@ -451,9 +485,6 @@ static const char *parse_pull_options(const json_t *object, struct pull_remainin
     if (no_wait != NULL && !json_is_null(no_wait) && !json_is_boolean(no_wait)) {
         return "no_wait must be true or false";
     }
-    if (json_in_text(json_object_get(object, "group")).len > 0) {
-        return "priority groups are not supported";
-    }
     if (heartbeat > 0 && heartbeat > expires / 2) {
         return "heartbeat value too large";
     }
@@ -467,7 +498,7 @@ static const char *parse_pull_options(const json_t *object, struct pull_remainin
         .heartbeat_ns = heartbeat > 0 ? (uint64_t)heartbeat : 0,
         .flags = (uint8_t)((json_is_true(no_wait) ? PULL_NO_WAIT : 0) |
                            (bytes > 0 ? PULL_HAS_BYTES : 0))};
-    return NULL;
+    return parse_pull_priority(object, &remaining->priority);
 }
 
 /* An empty body, or a body that is neither JSON nor a number, requests one message. */

@@ -2,6 +2,7 @@
  * the consumer's rows, starts the work that is possible, and registers the events that will wake
  * the dispatcher next. */
 #include "jetstream_delivery/deliver_priv.h"
+#include "level/level.h"
 #include "log/log.h"
 #include "mem/mem.h"
 
@@ -53,6 +54,8 @@ void dispatcher_clear(struct consumer_dispatcher *dispatcher, enum pull_end_reas
     dispatcher_account_memory(dispatcher, 0);
     dispatcher->naks_in_flight = 0;
     dispatcher->paused_until_ns = 0;
+    dispatcher->acks_due_at = 0;
+    dispatcher->pin.id[0] = '\0';
     dispatcher->id = 0;
 }
 
@@ -144,8 +147,12 @@ static enum err dispatcher_read_snapshot(struct consumer_dispatcher *dispatcher,
         memcpy(watcher->name, entry.config.name.data, watcher->name_len);
     }
     TRY(consumer_get(snapshot->txn, watcher->id, dispatcher_name(dispatcher), &snapshot->consumer));
+    if (node_level(dispatcher_edge(dispatcher)->node) < LEVEL_FOURTH) {
+        snapshot->consumer.pending_max = CONSUMER_PENDING_LEVEL_3;
+    }
     dispatcher_sync_with_consumer_row(dispatcher, snapshot);
     dispatcher_update_pause(dispatcher, snapshot);
+    priority_expire_pin(dispatcher, snapshot);
     return ERR_OK;
 }
 
@@ -163,7 +170,8 @@ struct consumer_in_memory_state deliver_get_consumer_memory_state(struct js_grou
             config->deliver_subject.len > 0 &&
             broker_has_interest(home->edge->broker, config->deliver_subject, config->deliver_group),
         .position = is_loaded && consumer->is_cursor ? dispatcher->position : consumer->delivered,
-        .tally = dispatcher->tally};
+        .tally = dispatcher->tally,
+        .pin = is_loaded ? dispatcher->pin : (struct consumer_pin){.since_ns = 0}};
 }
 
 /* ---- inactivity and saving cursors ----------------------------------------------------------- */
@@ -206,7 +214,8 @@ static void delete_inactive_consumer(struct consumer_dispatcher *dispatcher, clk
 static void dispatcher_delete_consumer_if_idle(struct consumer_dispatcher *dispatcher, clk_ns now)
 {
     struct shared_linearizable_reads *meta_fence = &dispatcher->watcher->home->meta_fence;
-    clk_ns ends_at = clk_add_saturating(dispatcher->active_at, dispatcher->settings.inactive_ns);
+    clk_ns ends_at = clk_add_saturating(max_u64(dispatcher->active_at, dispatcher->acks_due_at),
+                                        dispatcher->settings.inactive_ns);
     if (dispatcher->settings.inactive_ns == 0 || dispatcher_has_recipients(dispatcher) ||
         now < ends_at) {
         dispatcher->idle_fence = 0;
@@ -264,15 +273,15 @@ static enum err dispatcher_read_acks_or_save_cursor(struct consumer_dispatcher *
         dispatcher_save_cursor(dispatcher, snapshot);
         return ERR_OK;
     }
-    enum err err =
-        consumer_get_status(snapshot->txn, &snapshot->consumer, snapshot->now_ms, status);
-    if (err == ERR_OK && status->due_ms != CLK_NEVER) {
+    TRY(consumer_get_status(snapshot->txn, &snapshot->consumer, snapshot->now_ms, status));
+    dispatcher->acks_due_at = min_u64(dispatcher->acks_due_at, snapshot->now);
+    if (status->due_ms != CLK_NEVER) {
         clk_ms in_ms = status->due_ms > snapshot->now_ms ? status->due_ms - snapshot->now_ms : 1;
-        dispatcher_wake_at(dispatcher, clk_add_saturating(snapshot->now, in_ms < INT32_MAX
-                                                                             ? CLK_MS(in_ms)
-                                                                             : CLK_MS(INT32_MAX)));
+        const clk_ns due_at = clk_add_saturating(snapshot->now, CLK_MS(min_u64(in_ms, INT32_MAX)));
+        dispatcher->acks_due_at = dispatcher->push == NULL ? due_at : 0;
+        dispatcher_wake_at(dispatcher, due_at);
     }
-    return err;
+    return ERR_OK;
 }
 
 /* Logs, once, that deliveries wait because of a limit that the consumer did not set. */
@@ -280,14 +289,14 @@ static void dispatcher_warn_of_pending_cap(struct consumer_dispatcher *dispatche
                                            const struct stream_and_consumer_snapshot *snapshot)
 {
     const bool is_held = snapshot->status.held >= CONSUMER_HELD_MAX;
-    const bool is_capped = snapshot->status.ack_pending >= CONSUMER_PENDING_MAX &&
-                           snapshot->consumer.config.max_ack_pending != CONSUMER_PENDING_MAX;
+    const uint32_t most = snapshot->consumer.pending_max;
+    const bool is_capped =
+        snapshot->status.ack_pending >= most && snapshot->consumer.config.max_ack_pending != most;
     if (!dispatcher->has_warned && (is_held || is_capped)) {
         dispatcher->has_warned = true;
         log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s consumer=%.*s limit=%d detail=%s",
                   BYTES_PRINT(watcher_stream_name(dispatcher->watcher)),
-                  BYTES_PRINT(dispatcher_name(dispatcher)),
-                  is_held ? CONSUMER_HELD_MAX : CONSUMER_PENDING_MAX,
+                  BYTES_PRINT(dispatcher_name(dispatcher)), is_held ? CONSUMER_HELD_MAX : (int)most,
                   is_held ? "messages that wait for an earlier message with the same key"
                           : "unacknowledged messages");
     }
@@ -309,7 +318,14 @@ static enum err dispatcher_deliver_or_wait(struct consumer_dispatcher *dispatche
         }
     }
     if (status->can_deliver) {
-        return round_begin(dispatcher, snapshot);
+        const uint64_t most = priority_select_pulls(dispatcher, snapshot);
+        if (most > 0) {
+            return round_begin(dispatcher, snapshot, most);
+        }
+        /* Any new message may raise the backlog to a pull's minimum. */
+        dispatcher_await_message(dispatcher, (struct bytes){0}, snapshot->stream.last);
+        pulls_end_unserved_no_wait(dispatcher, snapshot);
+        return ERR_OK;
     }
     dispatcher_warn_of_pending_cap(dispatcher, snapshot);
     pulls_end_unserved_no_wait(dispatcher, snapshot);
@@ -339,7 +355,7 @@ static enum err dispatcher_step_in_txn(void *context, struct table_txn *txn)
         return ERR_OK;
     }
     TRY(err);
-    pulls_validate_and_enqueue_new(dispatcher);
+    pulls_validate_and_enqueue_new(dispatcher, &snapshot.consumer.config);
     if (snapshot.now < dispatcher->not_before) {
         dispatcher_wake_at(dispatcher, dispatcher->not_before);
         return ERR_OK;

@@ -61,6 +61,12 @@ enum pull_end_reason {
     PULL_MAX_EXPIRES,
     PULL_MAX_BYTES,
     PULL_COMPLETED,
+    /* Only a pull with priority fields, or for a consumer with a priority policy, ends with: */
+    PULL_NO_GROUP,
+    PULL_WRONG_GROUP,
+    PULL_NOT_OVERFLOW,
+    PULL_NOT_PINNED,
+    PULL_WRONG_PIN,
     PULL_END_COUNT
 };
 
@@ -233,6 +239,8 @@ struct consumer_dispatcher {
     struct list arrived; /* new pull requests, not yet checked against the consumer's limits */
     struct list pulls;   /* waiting pull requests, in the order in which they are served */
     uint32_t pull_count;
+    uint32_t selected_pulls; /* set by priority_select_pulls */
+    struct consumer_pin pin;
     uint32_t naks_in_flight; /* NAKs that are proposed but not yet applied */
     struct push_consumer *push;
     struct delivery_round *round;
@@ -247,6 +255,8 @@ struct consumer_dispatcher {
     clk_ns replayed_at;   /* when the last message was sent */
     clk_ns not_before;    /* backoff after a failure: start nothing before this time */
     clk_ns active_at;     /* time of the last activity, compared with settings.inactive_ns */
+    /* a client may be working on a message until then, which counts as activity */
+    clk_ns acks_due_at;
     /* number of the home->meta_fence read that must succeed before deletion; 0 if not idle */
     uint64_t idle_fence;
     clk_ns delete_at; /* when to delete the idle consumer after that read; 0 if not scheduled */
@@ -386,10 +396,11 @@ enum send_result {
     SEND_REJECTED     /* no recipient accepts this message or the messages after it */
 };
 
-/* Starts a delivery round for the dispatcher's pull requests or subscribers, if they can accept
- * messages now. */
+/* Starts a delivery round of up to `most` messages for the dispatcher's selected pull requests or
+ * subscribers, if they can accept messages now. */
 ERR_CHECKED enum err round_begin(struct consumer_dispatcher *dispatcher,
-                                 const struct stream_and_consumer_snapshot *snapshot);
+                                 const struct stream_and_consumer_snapshot *snapshot,
+                                 uint64_t most);
 /* Starts a round that delivers nothing and only gives up on messages that have reached their
  * maximum number of deliveries. */
 void round_expire_msgs_at_max_deliver(struct consumer_dispatcher *dispatcher);
@@ -415,7 +426,8 @@ void release_payload_read_slot(struct thread_delivery_state *deliver);
 /* Kinds of LANES_PULL frames. A frame is: kind u8 | pull ID u64 | fields that depend on the kind.
  * Never change the meaning of a value. */
 enum pull_frame_kind {
-    /* group varint | stream varint | consumer blob | remainder as varints and flags u8 */
+    /* group varint | stream varint | consumer blob | remainder as varints and flags u8 |
+     * optionally: priority group blob, pin ID blob, the two minimums as varints */
     PULL_REQUEST = 1,
     PULL_CANCEL,
     PULL_MESSAGE,   /* from the home edge: subject, reply and headers as blobs | data */
@@ -473,7 +485,10 @@ ERR_CHECKED enum err pull_frame_send(struct thread_delivery_state *deliver,
                                      struct lanes_node_thread_address to,
                                      const struct writer *frame);
 /* Moves the dispatcher's newly arrived pull requests to its waiting list, or rejects them. */
-void pulls_validate_and_enqueue_new(struct consumer_dispatcher *dispatcher);
+void pulls_validate_and_enqueue_new(struct consumer_dispatcher *dispatcher,
+                                    const struct consumer_config *config);
+/* Ends a pull that is not in a round. `limit` is the exceeded limit, or 0. */
+void pull_finish(struct waiting_pull *pull, enum pull_end_reason why, uint64_t limit);
 /* Ends the no_wait pull requests for which no message is available. */
 void pulls_end_unserved_no_wait(struct consumer_dispatcher *dispatcher,
                                 const struct stream_and_consumer_snapshot *snapshot);
@@ -493,6 +508,22 @@ void client_pulls_on_lane_lost(struct thread_delivery_state *deliver, raft_node_
  * block. */
 struct writer heartbeat_headers_begin(struct thread_delivery_state *deliver,
                                       struct consumer_position sent_position);
+
+/* ---- deliver_priority.c ---------------------------------------------------------------------- */
+
+/* Releases the pinned client if it has stopped pulling, or else wakes the dispatcher in time. */
+void priority_expire_pin(struct consumer_dispatcher *dispatcher,
+                         const struct stream_and_consumer_snapshot *snapshot);
+/* Checks a new pull request against the consumer's priority policy, and renews the pin that it
+ * names. Returns false, and sets *ret_why, if the pull must be rejected. */
+bool priority_admit_pull(struct consumer_dispatcher *dispatcher,
+                         const struct consumer_config *config, const struct pull_priority *priority,
+                         enum pull_end_reason *ret_why);
+/* Moves the pulls that may get messages now to the front of the waiting list, and counts them in
+ * dispatcher->selected_pulls. Returns the most messages that they may get together, which is 0 if
+ * the policy selects no pull. Call it only when a message is available and there is no round. */
+uint64_t priority_select_pulls(struct consumer_dispatcher *dispatcher,
+                               const struct stream_and_consumer_snapshot *snapshot);
 
 /* ---- deliver_push.c -------------------------------------------------------------------------- */
 

@@ -55,7 +55,7 @@ static bool pull_send_end(struct waiting_pull *pull)
     return pull->is_over || pull_frame_send(pull->deliver, pull->from, &w) != ERR_FULL;
 }
 
-static void pull_finish(struct waiting_pull *pull, enum pull_end_reason why, uint64_t limit)
+void pull_finish(struct waiting_pull *pull, enum pull_end_reason why, uint64_t limit)
 {
     struct thread_delivery_state *deliver = pull->deliver;
     struct consumer_dispatcher *dispatcher = pull->dispatcher;
@@ -140,8 +140,10 @@ static void pull_on_timer(struct loop_timer *timer)
 }
 
 static void pull_validate_and_enqueue(struct consumer_dispatcher *dispatcher,
+                                      const struct consumer_config *config,
                                       struct waiting_pull *pull)
 {
+    enum pull_end_reason why;
     const struct dispatcher_settings *settings = &dispatcher->settings;
     const struct pull_remaining_limits *remaining = &pull->remaining;
     dispatcher->active_at = dispatcher->push == NULL ? loop_now(dispatcher_edge(dispatcher)->loop)
@@ -154,6 +156,8 @@ static void pull_validate_and_enqueue(struct consumer_dispatcher *dispatcher,
         pull_finish(pull, PULL_MAX_EXPIRES, settings->max_expires_ns);
     } else if (settings->max_bytes != 0 && remaining->bytes > settings->max_bytes) {
         pull_finish(pull, PULL_MAX_BYTES, settings->max_bytes);
+    } else if (!priority_admit_pull(dispatcher, config, &remaining->priority, &why)) {
+        pull_finish(pull, why, 0);
     } else if (settings->max_waiting != 0 && dispatcher->pull_count >= settings->max_waiting) {
         pull_finish(pull, PULL_MAX_WAITING, 0);
     } else {
@@ -165,10 +169,12 @@ static void pull_validate_and_enqueue(struct consumer_dispatcher *dispatcher,
     }
 }
 
-void pulls_validate_and_enqueue_new(struct consumer_dispatcher *dispatcher)
+void pulls_validate_and_enqueue_new(struct consumer_dispatcher *dispatcher,
+                                    const struct consumer_config *config)
 {
     LIST_FOREACH_SAFE (link, after, &dispatcher->arrived) {
-        pull_validate_and_enqueue(dispatcher, CONTAINER_OF(link, struct waiting_pull, link));
+        pull_validate_and_enqueue(dispatcher, config,
+                                  CONTAINER_OF(link, struct waiting_pull, link));
     }
 }
 
@@ -247,12 +253,18 @@ static void pull_on_request_frame(struct thread_delivery_state *deliver,
     raft_group_id group = (raft_group_id)read_varint(r);
     uint64_t stream = read_varint(r);
     struct bytes name = read_blob(r, STREAM_NAME_MAX);
-    struct pull_remaining_limits remaining;
+    struct pull_remaining_limits remaining = {0};
     remaining.count = read_varint(r);
     remaining.bytes = read_varint(r);
     remaining.expires_ns = read_varint(r);
     remaining.heartbeat_ns = read_varint(r);
     remaining.flags = read_u8(r);
+    if (reader_left(r) > 0) {
+        bytes_copy((uint8_t *)remaining.priority.group, read_blob(r, PRIORITY_GROUP_MAX));
+        bytes_copy((uint8_t *)remaining.priority.pin_id, read_blob(r, PIN_ID_MAX));
+        remaining.priority.min_pending = read_varint(r);
+        remaining.priority.min_ack_pending = read_varint(r);
+    }
     if (!reader_ok(r) || name.len == 0 || remaining.count == 0) {
         return;
     }

@@ -8,6 +8,7 @@
  * A consumer with an in-memory cursor takes its messages directly from the tables and starts in
  * SENDING. The cursor advances only when a message has been sent, so nothing has to be returned. */
 #include "jetstream_delivery/deliver_priv.h"
+#include "level/level.h"
 #include "mem/mem.h"
 #include "natsmsg/natsmsg_header.h"
 
@@ -265,6 +266,7 @@ static bool round_propose_delivery(struct delivery_round *round, struct waiting_
                                              dispatcher_consumer_ref(round->dispatcher)};
     op.kind = CONSUMER_OP_DELIVER;
     op.gap = round->dispatcher->gap;
+    op.is_level_4 = node_level(dispatcher_edge(round->dispatcher)->node) >= LEVEL_FOURTH;
     if (propose_consumer_op(dispatcher_edge(round->dispatcher), &note.ref, op,
                             round_on_delivery_applied, bytes_of(&note, sizeof(note))) != ERR_OK) {
         return false;
@@ -326,7 +328,7 @@ static void round_propose_deliveries(struct consumer_dispatcher *dispatcher,
 {
     const struct consumer_ack_pending_status *status = &snapshot->status;
     uint64_t recipients =
-        dispatcher->push != NULL ? 1 : min_u64(dispatcher->pull_count, ROUND_RECIPIENTS_MAX);
+        dispatcher->push != NULL ? 1 : min_u64(dispatcher->selected_pulls, ROUND_RECIPIENTS_MAX);
     uint64_t fresh = status->is_full ? 0 : snapshot->pending;
     uint64_t limit = snapshot->consumer.config.max_ack_pending;
     if (snapshot->consumer.config.acks != CONSUMER_ACKS_NONE && limit > status->ack_pending) {
@@ -472,12 +474,12 @@ static enum err limit_to_replay_rate(struct consumer_dispatcher *dispatcher,
 }
 
 enum err round_begin(struct consumer_dispatcher *dispatcher,
-                     const struct stream_and_consumer_snapshot *snapshot)
+                     const struct stream_and_consumer_snapshot *snapshot, uint64_t most)
 {
     uint64_t allowance = dispatcher->push != NULL ? push_sendable_bytes(dispatcher) : UINT64_MAX;
-    uint64_t most = dispatcher_delivery_state(dispatcher)->round_capacity < EDGE_ROUND_CAPACITY
-                        ? CONSUMER_BATCH_MAX
-                        : ROUND_SMALL;
+    most = min_u64(most, dispatcher_delivery_state(dispatcher)->round_capacity < EDGE_ROUND_CAPACITY
+                             ? CONSUMER_BATCH_MAX
+                             : ROUND_SMALL);
     uint64_t limit = snapshot->consumer.config.max_ack_pending;
     /* If the home edge fails, the round's messages stay unacknowledged until ack_wait. Use at most
      * half of max_ack_pending, so that other messages can still be delivered. */
@@ -499,14 +501,26 @@ enum err round_begin(struct consumer_dispatcher *dispatcher,
 
 /* ---- sending --------------------------------------------------------------------------------- */
 
-static struct bytes build_headers_with_msg_size(struct thread_delivery_state *deliver,
-                                                const struct stream_message *message)
+/* Returns the message's headers with those that headers_only and a pin add. */
+static struct bytes build_delivered_headers(const struct consumer_dispatcher *dispatcher,
+                                            const struct stream_message *message,
+                                            const char *pin_id)
 {
+    struct thread_delivery_state *deliver = dispatcher_delivery_state(dispatcher);
+    const struct bytes pin_header = BYTES_LITERAL("Nats-Pin-Id");
+    if (!dispatcher->settings.headers_only && pin_id[0] == '\0') {
+        return message->headers;
+    }
     buf_recycle(&deliver->headers, DELIVER_SCRATCH_KEEP);
     struct writer w = writer_of(&deliver->headers);
     natsmsg_header_begin(&w, 0, "");
-    natsmsg_header_copy(&w, message->headers, (struct bytes){0});
-    natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Msg-Size"), message->data.len);
+    natsmsg_header_copy(&w, message->headers, pin_id[0] != '\0' ? pin_header : (struct bytes){0});
+    if (dispatcher->settings.headers_only) {
+        natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Msg-Size"), message->data.len);
+    }
+    if (pin_id[0] != '\0') {
+        natsmsg_header_write_field(&w, pin_header, bytes_of_str(pin_id));
+    }
     natsmsg_header_end(&w);
     CHECK(w.err == ERR_OK);
     return buf_bytes(&deliver->headers);
@@ -549,12 +563,11 @@ static enum send_result round_send_to_recipient(struct delivery_round *round,
         outgoing->delivery.deliveries, outgoing->delivery.seq, outgoing->delivery.consumer_seq,
         js_group_time_to_wall_ns(dispatcher->watcher->home->home, outgoing->time_ns),
         outgoing->pending};
-    struct js_msg msg = {message->subject, ack_subject_build(dispatcher, numbers, reply),
-                         message->headers, message->data};
-    if (dispatcher->settings.headers_only) {
-        msg.headers = build_headers_with_msg_size(dispatcher_delivery_state(dispatcher), message);
-        msg.data = (struct bytes){0};
-    }
+    const char *pin_id = recipient->pull != NULL ? recipient->pull->remaining.priority.pin_id : "";
+    const struct js_msg msg = {message->subject, ack_subject_build(dispatcher, numbers, reply),
+                               build_delivered_headers(dispatcher, message, pin_id),
+                               dispatcher->settings.headers_only ? (struct bytes){0}
+                                                                 : message->data};
     if (recipient->pull != NULL && !recipient->is_rejecting &&
         !message_fits_pull_byte_limit(&recipient->pull->remaining, &msg)) {
         recipient->is_too_small = true;

@@ -10,6 +10,7 @@
 /* clang-format off */
 #define JS_ERRORS(X)                                                                               \
     X(BAD_REQUEST,          10003, 400, "bad request")                                             \
+    X(NO_PEERS,             10005, 400, "no suitable peers for placement")                         \
     X(UNAVAILABLE,          10008, 503, "JetStream system temporarily unavailable")                \
     X(NEEDS_CLUSTER,        10010, 503, "JetStream clustering support required")                   \
     X(CONSUMER_CREATE,      10012, 500, "could not create consumer")                               \
@@ -103,7 +104,17 @@
     X(MIRROR_OVERLAP,       10152, 400, "mirror subject filters can not overlap")                  \
     X(INACTIVE_EXCEEDS,     10153, 400, "consumer inactive threshold exceeds system limit")        \
     X(MIRROR_DESTINATION,   10154, 400, "mirror transform: invalid mapping destination")           \
-    X(NO_MESSAGE_TTL,       10166, 400, "per-message TTL is disabled")
+    X(POLICY_WITHOUT_GROUP, 10159, 400,                                                            \
+      "Setting PriorityPolicy requires at least one PriorityGroup to be set")                      \
+    X(NO_SUCH_GROUP,        10160, 400,                                                            \
+      "Provided priority group does not exist for this consumer")                                  \
+    X(EMPTY_GROUP,          10161, 400, "Group name cannot be an empty string")                    \
+    X(BAD_GROUP,            10162, 400,                                                            \
+      "Valid priority group name must match A-Z, a-z, 0-9, -_/=)+ and may not exceed 16 "          \
+      "characters")                                                                                \
+    X(BAD_MESSAGE_TTL,      10165, 400, "invalid per-message TTL")                                 \
+    X(NO_MESSAGE_TTL,       10166, 400, "per-message TTL is disabled")                             \
+    X(PUSH_WITH_GROUPS,     10178, 400, "priority groups can not be used with push consumers")
 
 /* clang-format on */
 

@@ -91,6 +91,22 @@ void advisory_publish_pause(struct js_thread_state *edge, struct bytes stream,
     advisory_finish_and_publish(edge, &a);
 }
 
+void advisory_publish_pin(struct js_thread_state *edge, struct bytes stream, struct bytes consumer,
+                          const char *group, const char *pin_id, const char *reason)
+{
+    const bool is_pinned = reason == NULL;
+    struct advisory_builder a = {.subject = is_pinned ? "ADVISORY.CONSUMER.PINNED"
+                                                      : "ADVISORY.CONSUMER.UNPINNED",
+                                 .type = is_pinned ? "advisory.v1.consumer_group_pinned"
+                                                   : "advisory.v1.consumer_group_unpinned",
+                                 .stream = stream,
+                                 .consumer = consumer};
+    advisory_begin(edge, &a);
+    json_out_field_str(&a.out, "group", group);
+    json_out_field_str(&a.out, is_pinned ? "pinned_id" : "reason", is_pinned ? pin_id : reason);
+    advisory_finish_and_publish(edge, &a);
+}
+
 void advisory_publish_delivery(struct js_thread_state *edge, enum advisory_delivery_kind kind,
                                const struct advisory_delivered_msg_info *delivery)
 {

@@ -26,6 +26,10 @@ void advisory_publish_lifecycle_event(struct js_thread_state *edge, enum advisor
 void advisory_publish_pause(struct js_thread_state *edge, struct bytes stream,
                             struct bytes consumer, bool is_paused, uint64_t until_ns);
 
+/* Publishes that the client with `pin_id` was pinned or, if `reason` is not NULL, released. */
+void advisory_publish_pin(struct js_thread_state *edge, struct bytes stream, struct bytes consumer,
+                          const char *group, const char *pin_id, const char *reason);
+
 enum advisory_delivery_kind {
     ADVISORY_NAKED,
     ADVISORY_TERMINATED,

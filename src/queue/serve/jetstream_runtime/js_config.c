@@ -1,6 +1,9 @@
 /* Parses, validates and writes the JSON form of a JetStream stream configuration. */
 #include "jetstream_runtime/js_config.h"
 
+#include "jetstream_runtime/js_edge.h"
+#include "level/level.h"
+#include "node/node_ext.h"
 #include "subject/subject.h"
 #include "text/text.h"
 
@@ -40,12 +43,10 @@ static const struct stream_flag_field {
     {"allow_rollup_hdrs", CONFIG_AT(allow_rollup), true},
 };
 
-/* Settings that nats-server supports and Flotilla rejects unless they have their default value.
- * `allow_msg_ttl` is ignored instead, because the Python client sets it on every bucket; a message
- * that uses a TTL is rejected at publish time (js_publish.c). */
-static const char *const UNSUPPORTED_STREAM_FIELDS[] = {"placement",         "template_owner",
-                                                        "allow_msg_counter", "allow_atomic",
-                                                        "allow_batched",     "allow_msg_schedules"};
+/* Settings that nats-server supports and Flotilla rejects unless they have their default
+ * value. */
+static const char *const UNSUPPORTED_STREAM_FIELDS[] = {
+    "template_owner", "allow_msg_counter", "allow_atomic", "allow_batched", "allow_msg_schedules"};
 
 static const char *const RETENTION_NAMES[] = {"limits", "interest", "workqueue", NULL};
 static const char *const DISCARD_NAMES[] = {"old", "new", NULL};
@@ -181,6 +182,7 @@ struct unvalidated_config {
     struct js_mirror_source_config_error origins_error;
     bool has_long_subjects;
     bool has_bad_subject;
+    bool has_placement_tags;
 };
 
 static void read_stream_subjects(struct js_parsed_stream_config *read,
@@ -226,6 +228,9 @@ static void read_extra_stream_config(json_t *root, struct unvalidated_config *dr
     js_read_string_field(root, "description", &draft->extra.description, ok);
     draft->extra.compressed = js_read_enum_field(root, "compression", COMPRESSION_NAMES, ok) == 1;
     draft->metadata = js_read_metadata_field(root, ok);
+    const json_t *placement = js_read_typed_field(root, "placement", JSON_OBJECT, ok);
+    js_read_string_field(placement, "cluster", &draft->extra.cluster, ok);
+    draft->has_placement_tags = !js_is_default_value(json_object_get(placement, "tags"));
     const json_t *limits = js_read_typed_field(root, "consumer_limits", JSON_OBJECT, ok);
     draft->extra.max_ack_pending = read_stream_limit(limits, "max_ack_pending", ok);
     draft->extra.inactive_ns = read_stream_limit(limits, "inactive_threshold", ok);
@@ -258,6 +263,9 @@ static bool read_stream_fields(struct js_parsed_stream_config *read,
     draft->origins_error = js_parse_mirror_and_sources(read, &ok);
     js_read_int_field(root, "subject_delete_marker_ttl", &draft->marker_ttl, &ok);
     config->marker_ttl_ns = (uint64_t)draft->marker_ttl;
+    js_read_bool_field(root, "allow_msg_ttl", &config->allow_msg_ttl, &ok);
+    /* The Python client sets allow_msg_ttl on every bucket, so lower levels ignore it. */
+    config->allow_msg_ttl = config->is_level_4 && stream_allows_msg_ttl(config);
     config->max_age_ns = (uint64_t)draft->max_age;
     config->duplicate_window_ns = (uint64_t)draft->window;
     config->replicas = (uint32_t)draft->replicas;
@@ -332,6 +340,9 @@ static const char *validate_stream_config(const struct stream_config *config,
     if (draft->max_age < 0) {
         return "max age can not be negative";
     }
+    if (draft->has_placement_tags) {
+        return "placement by tags is not supported by this server";
+    }
     if (draft->marker_ttl < 0) {
         return "subject delete marker TTL must not be negative";
     }
@@ -358,6 +369,9 @@ static bool encode_extra_config(struct js_parsed_stream_config *read,
     write_u8(&w, flags);
     write_varint(&w, extra->max_ack_pending);
     write_varint(&w, extra->inactive_ns);
+    if (extra->cluster.len > 0) {
+        write_blob(&w, extra->cluster);
+    }
     buf_done(&metadata);
     if ((flags | extra->max_ack_pending | extra->inactive_ns) != 0 ||
         read->extra.len > ROWS_OF(blobs) + EXTRA_NUMBERS) {
@@ -378,12 +392,24 @@ static bool reject_unsupported_fields(const struct js_request *request, json_t *
     return false;
 }
 
+static bool reject_other_cluster(const struct js_request *request, struct bytes cluster)
+{
+    const char *own = node_config(request->edge->node)->datacenter;
+    const bool is_other = cluster.len > 0 && !bytes_eq_str(cluster, own);
+    if (is_other) {
+        js_reject(request, JS_ERR_NO_PEERS,
+                  "no suitable peers for placement: the only cluster is named %s", own);
+    }
+    return is_other;
+}
+
 bool js_stream_config_read(const struct js_request *request,
                            struct js_parsed_stream_config *ret_config)
 {
     struct unvalidated_config draft = {.metadata = NULL};
     const struct stream_config *config = &ret_config->config;
     *ret_config = (struct js_parsed_stream_config){.root = js_body_parse(request->msg.data)};
+    ret_config->config.is_level_4 = node_level(request->edge->node) >= LEVEL_FOURTH;
     buf_init(&ret_config->subjects, STREAM_SUBJECTS_BYTES);
     buf_init(&ret_config->origins, STREAM_ORIGINS_BYTES);
     buf_init(&ret_config->extra, STREAM_EXTRA_MAX);
@@ -400,7 +426,8 @@ bool js_stream_config_read(const struct js_request *request,
         js_reject(request, JS_ERR_NAME_HAS_PATH, NULL);
     } else if (draft.replicas < 0) {
         js_reject(request, JS_ERR_NEGATIVE_REPLICAS, NULL);
-    } else if (reject_unsupported_fields(request, ret_config->root)) {
+    } else if (reject_unsupported_fields(request, ret_config->root) ||
+               reject_other_cluster(request, draft.extra.cluster)) {
         return false;
     } else if (draft.origins_error.text != NULL) {
         js_reject(request, draft.origins_error.error, "%s", draft.origins_error.text);
@@ -441,6 +468,7 @@ struct js_frontend_only_stream_config js_extra_config_decode(const struct stream
     extra.compressed = (flags & EXTRA_COMPRESSED) != 0;
     extra.max_ack_pending = read_varint(&r);
     extra.inactive_ns = read_varint(&r);
+    extra.cluster = read_blob(&r, STREAM_EXTRA_MAX);
     return extra;
 }
 
@@ -484,6 +512,11 @@ static void out_extra_stream_config(struct json_out *out, const struct stream_co
     if (extra.inactive_ns > 0 || extra.max_ack_pending > 0) {
         out_consumer_limits(out, &extra);
     }
+    if (extra.cluster.len > 0) {
+        json_out_field_object(out, "placement");
+        json_out_field_bytes(out, "cluster", extra.cluster);
+        json_out_object_end(out);
+    }
     if (extra.metadata.len > 0) {
         json_out_field_raw(out, "metadata", extra.metadata);
     }
@@ -514,6 +547,9 @@ void js_out_stream_config(struct json_out *out, const struct stream_config *conf
     json_out_field_u64(out, "duplicate_window", config->duplicate_window_ns);
     if (config->marker_ttl_ns > 0) {
         json_out_field_u64(out, "subject_delete_marker_ttl", config->marker_ttl_ns);
+    }
+    if (config->allow_msg_ttl) {
+        json_out_field_bool(out, "allow_msg_ttl", true);
     }
     if (config->first_sequence > 1) {
         json_out_field_u64(out, "first_seq", config->first_sequence);

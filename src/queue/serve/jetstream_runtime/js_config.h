@@ -4,7 +4,8 @@
  * validated here and stored in the configuration's `extra` field:
  *
  *   description, metadata, republish from and to, transform from and to: blobs | flags u8 |
- *   the consumers' max_ack_pending | their inactive_threshold
+ *   the consumers' max_ack_pending | their inactive_threshold | if set: the placement's cluster
+ *   blob
  *
  * `extra` is empty if none of these is set. Source: the schemas of nats-io/jsm.go, and the
  * responses of nats-server 2.9.10. */
@@ -23,6 +24,7 @@ enum {
 struct js_frontend_only_stream_config {
     struct bytes description;
     struct bytes metadata; /* a JSON object with sorted keys, or empty */
+    struct bytes cluster;  /* the cluster that `placement` names; only stored and reported */
     struct js_subject_mapping republish;
     struct js_subject_mapping transform;
     bool headers_only; /* republish only the headers of messages */

@@ -306,6 +306,9 @@ enum err js_directory_refresh(struct js_thread_state *edge, struct table_txn *tx
     } else {
         err = reload_changed_streams(edge, txn);
     }
+    if (err == ERR_OK) {
+        err = stream_directory_highest_id(txn, &directory->highest_id);
+    }
     directory->all_changed = err != ERR_OK;
     buf_clear(&directory->changed);
     if (err == ERR_OK && directory->cluster_changed && directory->groups.count > 0) {

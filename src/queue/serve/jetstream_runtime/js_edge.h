@@ -103,6 +103,7 @@ struct js_stream_directory_cache {
     uint64_t group_replicas;
     raft_group_id added_to; /* expected ID of the last group that this edge requested */
     uint64_t reloads;       /* how often the whole directory was read, as it is after a restore */
+    uint64_t highest_id;    /* a missing stream with an ID up to here was deleted */
     /* What has changed since the directory was last read. */
     struct buf changed; /* stream names, encoded as blobs */
     bool all_changed;

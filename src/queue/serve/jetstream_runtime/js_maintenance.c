@@ -186,6 +186,7 @@ static enum err run_maintenance_pass(void *context, struct table_txn *txn)
         maintenance->gauges_at = now + GAUGES_PAUSE;
         maintenance->has_stale_consumer_gauges = true;
         js_stream_gauges_refresh(home, txn);
+        maintenance->has_stale_gauges = js_remove_obsolete_holds(home, txn) != ERR_OK;
     }
     if (err == ERR_OK && maintenance->has_stale_consumer_gauges &&
         now >= maintenance->consumer_gauges_at) {

@@ -1,5 +1,6 @@
 /* Parses and writes the JSON of a stream's mirror and sources, and reports their progress. */
 #include "jetstream_runtime/js_config.h"
+#include "jetstream_runtime/js_mirror_relay.h"
 #include "jetstream_runtime/js_publish.h"
 #include "node/node_ext.h"
 #include "stream/stream_origin.h"
@@ -250,7 +251,7 @@ static void out_origin_progress(struct json_out *out, const struct js_request *r
                        is_current ? ns_since_origin_leader_contact(request->edge, stream) : -1);
     if (stream == NULL) {
         js_out_error(out, JS_ERR_STREAM_NOT_FOUND, NULL);
-    } else if (stream->config.retention != STREAM_LIMITS) {
+    } else if (!js_can_be_origin(stream)) {
         js_out_error(out, JS_ERR_STREAM_CONFIG, STREAM_ORIGIN_NEEDS_LIMITS);
     } else if (err != ERR_OK ||
                !js_group_has_reachable_quorum(request->edge, &stream->group_state->row)) {

@@ -6,11 +6,13 @@
  *                                  +-------- the new position --------+
  *
  * Before that, and after each restore, a relay gives the origin's epoch an ID
- * (stream_history.h). */
+ * (stream_history.h). If the origin is a work queue or an interest stream, the relay also advances
+ * the target's hold on it to each new position. */
 #include "jetstream_runtime/js_mirror_relay.h"
 
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_publish.h"
+#include "level/level.h"
 #include "log/log.h"
 #include "map/map_hashed.h"
 #include "mem/mem.h"
@@ -57,11 +59,13 @@ struct mirror_relay {
     struct list in_ready;
     struct js_group_owner_state *home;
     struct relay_key key;
-    uint64_t op_id;    /* identifies the operation in flight; 0 if there is none */
-    uint64_t position; /* as last reported by the target, or NOT_KNOWN */
-    uint64_t examined; /* no message after `position` and up to here matches the filter */
-    uint64_t epoch;    /* the origin's epoch that `position` and `examined` refer to */
-    uint64_t lag;      /* as last sent to the target, or NOT_KNOWN */
+    uint64_t op_id;          /* identifies the operation in flight; 0 if there is none */
+    uint64_t position;       /* as last reported by the target, or NOT_KNOWN */
+    uint64_t examined;       /* no message after `position` and up to here matches the filter */
+    uint64_t epoch;          /* the origin's epoch that `position` and `examined` refer to */
+    uint64_t lag;            /* as last sent to the target, or NOT_KNOWN */
+    uint64_t held;           /* the hold's position as last proposed, or NOT_KNOWN */
+    uint64_t first_position; /* the first position that the target reported, or NOT_KNOWN */
     bool is_blocked;
     bool is_watching;
     struct relay_batch *batch; /* set while payloads are being read */
@@ -143,6 +147,150 @@ static const struct js_cached_stream *find_relay_target(const struct mirror_rela
                : NULL;
 }
 
+/* ---- holds ----------------------------------------------------------------------------------- */
+
+bool js_can_be_origin(const struct js_cached_stream *stream)
+{
+    return stream->config.retention == STREAM_LIMITS ||
+           node_level(stream->group_state->edge->node) >= LEVEL_FOURTH;
+}
+
+static struct stream_hold hold_of_target(const struct js_cached_stream *target,
+                                         const struct js_cached_stream *origin,
+                                         const struct stream_mirror_or_source *settings)
+{
+    struct stream_hold hold = {
+        .target = target->id, .version = target->version, .settings = *settings};
+    hold.settings.start_time_ns =
+        js_wall_to_group_time_ns(origin->group_state->edge, origin->group, settings->start_time_ns);
+    return hold;
+}
+
+static void on_hold_placed(const struct js_request *request, const struct stream_op_result *result)
+{
+    struct js_request next = *request;
+    (void)result; /* the relay repeats a rejected operation */
+    next.memo++;
+    js_place_holds_and_forward(&next);
+}
+
+/* Skips *skip of the target's holds that involve the request's stream, and proposes the next one.
+ * Returns false if there is none. */
+static bool place_next_hold(const struct js_request *request, const struct js_cached_stream *target,
+                            uint64_t *skip)
+{
+    struct js_thread_state *edge = request->edge;
+    const bool is_own = bytes_eq(target->name, request->stream_name);
+    struct stream_mirror_or_source settings;
+    for (struct bytes list = target->config.origins; stream_origin_next(&list, &settings);) {
+        const struct js_cached_stream *origin =
+            is_own || bytes_eq(settings.name, request->stream_name)
+                ? js_stream_by_name(edge, settings.name)
+                : NULL;
+        if (origin != NULL && origin->config.retention != STREAM_LIMITS &&
+            js_can_be_origin(origin) && (*skip)-- == 0) {
+            const struct stream_hold hold = hold_of_target(target, origin, &settings);
+            js_op_end_and_suspend_request(
+                request, stream_batch_add_hold(js_op_begin(edge, origin->group), origin->id, &hold),
+                on_hold_placed);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* request->memo counts the holds that were placed. */
+void js_place_holds_and_forward(const struct js_request *request)
+{
+    const struct js_cached_stream *stream = js_stream_by_name(request->edge, request->stream_name);
+    uint64_t skip = request->memo;
+    if (stream != NULL && stream->config.retention != STREAM_LIMITS) {
+        MAP_FOREACH (node, &request->edge->directory.by_id) {
+            const struct js_cached_stream *target =
+                CONTAINER_OF(node, struct js_cached_stream, by_id);
+            if (!target->deleting && !target->config.sealed &&
+                place_next_hold(request, target, &skip)) {
+                return;
+            }
+        }
+    } else if (stream != NULL && !stream->config.sealed &&
+               place_next_hold(request, stream, &skip)) {
+        return;
+    }
+    struct js_request next = *request;
+    next.memo = 0;
+    js_forward_by_stream_name(&next);
+}
+
+static void on_hold_advanced(struct js_thread_state *edge, const struct js_op_outcome *outcome)
+{
+    const struct relay_op_context *note = (const void *)outcome->note.data;
+    struct js_group_owner_state *home = js_local_group_owner(edge, note->group);
+    struct mirror_relay *relay = home != NULL ? find_relay(home, note->hash) : NULL;
+    if (relay != NULL && (outcome->result == NULL || outcome->result->error != 0)) {
+        relay->held = NOT_KNOWN;
+        if (relay->op_id == 0 && relay->batch == NULL && !list_linked(&relay->in_ready)) {
+            pause_relay(relay, RELAY_RETRY);
+        }
+    }
+}
+
+/* Proposes the target's hold at the relay's position, if the origin needs that. */
+static enum err advance_hold(struct mirror_relay *relay, const struct js_cached_stream *target,
+                             const struct stream_mirror_or_source *settings)
+{
+    struct js_thread_state *edge = relay->home->edge;
+    const struct js_cached_stream *origin = js_stream_by_id(edge, relay->key.origin);
+    const uint64_t position = relay->position != NOT_KNOWN ? relay->position : 0;
+    if (origin == NULL || origin->config.retention == STREAM_LIMITS || position == relay->held) {
+        return ERR_OK;
+    }
+    const struct relay_op_context note = {.group = origin->group,
+                                          .hash = relay_hash(edge, &relay->key)};
+    struct stream_hold hold = hold_of_target(target, origin, settings);
+    hold.position = position;
+    hold.epoch = relay->epoch;
+    /* A mirror skips the first messages of an origin that was created again. */
+    if (target->config.is_mirror && position > 0 && relay->first_position > 0) {
+        hold.settings.start_sequence = max_u64(settings->start_sequence, relay->first_position + 1);
+    }
+    TRY(js_op_end(edge, stream_batch_add_hold(js_op_begin(edge, origin->group), origin->id, &hold),
+                  on_hold_advanced, bytes_of(&note, sizeof(note))));
+    relay->held = position;
+    return ERR_OK;
+}
+
+static enum err remove_hold_if_obsolete(void *context, const struct stream_hold *hold)
+{
+    const struct js_cached_stream *origin = context;
+    struct js_thread_state *edge = origin->group_state->edge;
+    const struct js_cached_stream *target = js_stream_by_id(edge, hold->target);
+    struct stream_hold removal = *hold;
+    /* This edge's directory may be older than the hold. */
+    removal.is_removed =
+        target == NULL ? hold->target <= edge->directory.highest_id
+                       : target->version > hold->version &&
+                             (target->config.sealed ||
+                              !stream_origins_contain(target->config.origins, &hold->settings));
+    return removal.is_removed ? js_op_end(edge,
+                                          stream_batch_add_hold(js_op_begin(edge, origin->group),
+                                                                origin->id, &removal),
+                                          NULL, bytes_of(NULL, 0))
+                              : ERR_OK;
+}
+
+enum err js_remove_obsolete_holds(struct js_group_owner_state *home, struct table_txn *txn)
+{
+    /* A directory that has to be read again may lack streams that exist. */
+    enum err err = home->edge->directory.all_changed ? ERR_CONFLICT : ERR_OK;
+    LIST_FOREACH_ENTRY (struct js_cached_stream, origin, &home->group_state->streams, in_group) {
+        if (err == ERR_OK && origin->config.retention != STREAM_LIMITS && !origin->deleting) {
+            err = stream_hold_each(txn, origin->id, remove_hold_if_obsolete, origin);
+        }
+    }
+    return err;
+}
+
 /* ---- proposing ------------------------------------------------------------------------------- */
 
 static void on_relay_op_done(struct js_thread_state *edge, const struct js_op_outcome *outcome)
@@ -182,6 +330,7 @@ static void on_relay_op_done(struct js_thread_state *edge, const struct js_op_ou
     }
     relay->is_blocked = !result->flag && result->value == relay->position;
     relay->position = relay->examined = result->value;
+    relay->first_position = min_u64(relay->first_position, result->value);
     relay->lag = result->flag ? relay->lag : NOT_KNOWN;
     if (relay->is_blocked) {
         pause_relay(relay, RELAY_BLOCKED);
@@ -296,6 +445,7 @@ static void append_relayed_message(const struct relay_batch *batch, uint32_t i,
         .rollup = target->config.allow_rollup && parsed.rollup != STREAM_ROLLUP_INVALID
                       ? parsed.rollup
                       : STREAM_ROLLUP_NONE,
+        .ttl_s = js_accepts_msg_ttl(target) ? parsed.ttl_s : 0,
         .copy_sequence = batch->items[i].seq,
         .copy_time_ns = js_wall_to_group_time_ns(
             home->edge, target->group, js_group_time_to_wall_ns(home, batch->times_ns[i]))};
@@ -473,6 +623,9 @@ static enum err step_relay(struct mirror_relay *relay)
                            false));
         relay->is_watching = true;
     }
+    if (target != NULL) {
+        TRY(advance_hold(relay, target, &settings));
+    }
     if (target == NULL || !js_group_has_reachable_quorum(edge, &target->group_state->row)) {
         return ERR_NO_LEADER;
     }
@@ -511,7 +664,7 @@ static void keep_or_start_relay(struct js_group_owner_state *home, const struct 
         relay = mem_alloc(sizeof(*relay));
         relay->home = home;
         relay->key = *key;
-        relay->position = NOT_KNOWN;
+        relay->position = relay->held = relay->first_position = NOT_KNOWN;
         relay->watch.changed = on_origin_changed;
         relay->watch.group = home->group;
         list_init(&relay->link);
@@ -530,8 +683,7 @@ static void keep_or_start_relays_to_target(struct js_group_owner_state *home,
     for (struct stream_mirror_or_source settings; stream_origin_next(&list, &settings);
          key.index++) {
         const struct js_cached_stream *origin = js_stream_by_name(home->edge, settings.name);
-        if (origin != NULL && origin->group == home->group &&
-            origin->config.retention == STREAM_LIMITS) {
+        if (origin != NULL && origin->group == home->group && js_can_be_origin(origin)) {
             key.origin = origin->id;
             keep_or_start_relay(home, &key, kept);
         }
@@ -593,7 +745,7 @@ void js_relays_schedule_sync(struct js_group_owner_state *home)
 void js_relays_reset_lag_and_wake(struct js_group_owner_state *home)
 {
     LIST_FOREACH_ENTRY (struct mirror_relay, relay, &home->relays.all, link) {
-        relay->lag = NOT_KNOWN;
+        relay->lag = relay->held = NOT_KNOWN;
         wake_relay(relay);
     }
 }

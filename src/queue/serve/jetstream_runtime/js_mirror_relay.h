@@ -10,7 +10,10 @@
 #include "loop/loop.h"
 #include "map/map.h"
 
+struct js_cached_stream;
 struct js_group_owner_state;
+struct js_request;
+struct table_txn;
 
 /* The relays of one home. The fields are private. */
 struct js_mirror_relay_table {
@@ -30,5 +33,16 @@ void js_relays_close(struct js_group_owner_state *home);
 void js_relays_schedule_sync(struct js_group_owner_state *home);
 /* Makes all relays check their origin and their position. Call it if changes were missed. */
 void js_relays_reset_lag_and_wake(struct js_group_owner_state *home);
+
+/* False for a work queue or interest stream below feature level 4, which has no holds. */
+bool js_can_be_origin(const struct js_cached_stream *stream);
+/* Continues a request that has created or updated a stream: adds the holds (struct stream_hold)
+ * between that stream and its origins or copies, and then forwards the request to its home. A
+ * message that is published after the response is therefore kept until it is copied. */
+void js_place_holds_and_forward(const struct js_request *request);
+/* Proposes removing the group's holds whose target no longer copies the origin. `txn` is a snapshot
+ * of the home's group. */
+ERR_CHECKED enum err js_remove_obsolete_holds(struct js_group_owner_state *home,
+                                              struct table_txn *txn);
 
 #endif

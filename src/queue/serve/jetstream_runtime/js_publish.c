@@ -3,6 +3,7 @@
 
 #include "broadcast/news.h"
 #include "jetstream_runtime/js_home.h"
+#include "level/level.h"
 #include "natsmsg/natsmsg_header.h"
 #include "subject/subject.h"
 #include "text/text.h"
@@ -280,13 +281,30 @@ static void reject_publish_not_proposed(const struct js_cached_stream *stream,
     }
 }
 
+bool js_accepts_msg_ttl(const struct js_cached_stream *stream)
+{
+    return stream_allows_msg_ttl(&stream->config) &&
+           node_level(stream->group_state->edge->node) >= LEVEL_FOURTH;
+}
+
+/* Returns the error for headers that cannot be proposed, or 0. */
+static enum js_error check_ttl_and_filter(const struct js_thread_state *edge,
+                                          const struct stream_publish *publish)
+{
+    const bool has_ttl = publish->ttl_s > 0 || publish->has_invalid_ttl;
+    if ((has_ttl || publish->expected_filter.len > 0) && node_level(edge->node) < LEVEL_FOURTH) {
+        return has_ttl ? JS_ERR_NO_MESSAGE_TTL : JS_ERR_BAD_REQUEST;
+    }
+    return publish->has_invalid_ttl ? JS_ERR_BAD_MESSAGE_TTL : 0;
+}
+
 void js_publish_to_stream(const struct js_cached_stream *stream,
                           const struct stream_publish *publish, struct bytes reply)
 {
     struct js_thread_state *edge = stream->group_state->edge;
-    if (publish->has_ttl || (publish->expects_of_other && publish->copy_sequence == 0)) {
-        send_puback(edge, stream->name, reply, NULL,
-                    publish->has_ttl ? JS_ERR_NO_MESSAGE_TTL : JS_ERR_BAD_REQUEST);
+    const enum js_error error = check_ttl_and_filter(edge, publish);
+    if (error != 0) {
+        send_puback(edge, stream->name, reply, NULL, error);
         return;
     }
     /* A move is allowed, because it removes the original message. */
@@ -431,6 +449,9 @@ void js_on_import_message(const struct js_request *request)
     }
     struct stream_publish publish =
         js_publish_build_op(subject, request->msg.headers, request->msg.data);
+    publish.ttl_s = js_accepts_msg_ttl(stream) ? publish.ttl_s : 0;
+    publish.has_invalid_ttl = false;
+    publish.expected_filter = bytes_of(NULL, 0);
     publish.expects_last = true;
     publish.expected_last = numbers[0];
     publish.copy_sequence = numbers[1];

@@ -35,5 +35,7 @@ void js_withdraw_full_stream_report(struct js_thread_state *edge);
  *       raises the stream's last sequence to at least LAST */
 void js_on_import_message(const struct js_request *request);
 void js_on_import_skip_sequences(const struct js_request *request);
+/* True if the stream applies the header Nats-TTL. Otherwise a copy is stored without its TTL. */
+bool js_accepts_msg_ttl(const struct js_cached_stream *stream);
 
 #endif

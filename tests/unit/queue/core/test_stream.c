@@ -731,6 +731,92 @@ static void a_marker_that_does_not_fit_evicts_nothing(void **state)
     expect_after(w, 51000, 2, 2, 1);
 }
 
+/* ---- per-message TTLs ------------------------------------------------------------------------ */
+
+static uint16_t put_with_ttl(struct world *w, const char *subject, const char *ttl)
+{
+    struct stream_publish publish = publish_on_subject(subject);
+    stream_publish_parse_header(&publish, str("Nats-TTL"), str(ttl));
+    assert_false(publish.has_invalid_ttl);
+    return stream_test_publish(w, ID, &publish).error;
+}
+
+/* Frees `from`, and makes `w` its restored copy. */
+static void move_by_restore(struct world *from, struct world *w)
+{
+    struct restore_rows rows;
+    rows_of(from, &rows, 0);
+    w->time_ms = from->time_ms;
+    assert_true(restore(w, &rows));
+    world_free(from);
+}
+
+static void messages_expire_by_their_own_ttl_also_after_a_restore(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    stream_test_configure(from, ID, (struct stream_config){.max_bytes = 0});
+    assert_int_equal(put_with_ttl(from, "a", "5"), STREAM_E_TTL_DISABLED);
+    stream_test_configure(from, ID,
+                          (struct stream_config){.allow_msg_ttl = true, .max_age_ns = CLK_S(200)});
+    assert_int_equal(put_with_ttl(from, "a", "never") + put_with_ttl(from, "a", "1h") +
+                         put_with_ttl(from, "a", "20") + put_with_ttl(from, "b", "10s"),
+                     0);
+    put_key(from, "c", "");
+    expect_after(from, 9000, 1, 5, 5);
+    move_by_restore(from, w);
+    expect_after(w, 2000, 1, 5, 4);
+    expect_after(w, 10000, 1, 5, 3);
+    expect_after(w, 180000, 1, 5, 1); /* max_age spares only "never" */
+    expect_after(w, 4000000, 1, 5, 1);
+}
+
+static void a_ttl_leaves_a_marker_only_for_an_emptied_subject(void **state)
+{
+    struct world *w = *state;
+    stream_test_configure(
+        w, ID, (struct stream_config){.max_age_ns = CLK_S(100), .marker_ttl_ns = CLK_S(10)});
+    assert_int_equal(
+        put_with_ttl(w, "a", "never") + put_with_ttl(w, "a", "2") + put_with_ttl(w, "b", "2"), 0);
+    put_key(w, "c", "");
+    expect_after(w, 3000, 1, 5, 3); /* a marker for b */
+    expect_after(w, 11000, 1, 5, 2);
+    expect_after(w, 90000, 1, 6, 2); /* a marker for c */
+    expect_after(w, 11000, 1, 6, 1);
+}
+
+static void a_replaced_or_purged_message_takes_its_ttl_along(void **state)
+{
+    struct world *w = *state;
+    stream_test_configure(w, ID,
+                          (struct stream_config){.allow_msg_ttl = true, .max_per_subject = 1});
+    put_key(w, "a", "");
+    const size_t rows = stream_test_count_rows(w, TABLE_STREAM_PARTS);
+    assert_int_equal(put_with_ttl(w, "a", "5"), 0);
+    put_key(w, "a", "");
+    expect_after(w, 6000, 3, 3, 1);
+    assert_int_equal(stream_test_count_rows(w, TABLE_STREAM_PARTS), rows);
+    stream_test_fill(w, ID, 20, 20);
+    assert_int_equal(put_with_ttl(w, "a", "5"), 0);
+    assert_int_equal(purge(w, (struct stream_purge_options){.keep = 0}, NULL).value, 21);
+    assert_int_equal(put_with_ttl(w, "a", "10"), 0);
+    expect_after(w, 6000, 25, 25, 1);
+    expect_after(w, 6000, 26, 25, 0);
+}
+
+static void creating_an_older_stream_again_allows_ttls(void **state)
+{
+    struct world *w = *state;
+    struct stream_config config = {.name = str("A")};
+    (void)stream_test_group(w);
+    assert_true(create(w, config).flag);
+    config.allow_msg_ttl = config.is_level_4 = true;
+    const struct stream_op_result result = create(w, config);
+    assert_true(result.error == 0 && !result.flag && entry_of(w, "A").config.allow_msg_ttl);
+    config.allow_msg_ttl = false;
+    assert_refused(update(w, config), STREAM_E_CONFIG, "message TTL status can not be disabled");
+}
+
 static void a_backup_with_a_missing_row_is_rejected_or_gives_valid_streams(void **state)
 {
     struct world *from = *state;
@@ -761,6 +847,65 @@ static struct consumer_op_result consume(struct world *w, struct consumer_op op)
     struct stream_op_result got = stream_test_run_one_op(w, &batch);
     assert_true(got.error != 0 || consumer_result_decode(got.more, &result) == ERR_OK);
     return result;
+}
+
+/* ---- holds ----------------------------------------------------------------------------------- */
+
+static uint16_t apply_hold(struct world *w, struct stream_hold hold)
+{
+    struct stream_op_batch batch;
+    stream_batch_init(&batch);
+    assert_int_equal(stream_batch_add_hold(&batch, ID, &hold), ERR_OK);
+    return stream_test_run_one_op(w, &batch).error;
+}
+
+static void a_work_queue_keeps_a_message_until_it_is_copied_and_acknowledged(void **state)
+{
+    const struct consumer_config config = {
+        .name = str("c"), .filters = str("job"), .acks = CONSUMER_ACKS_EXPLICIT};
+    struct stream_hold hold = {.target = OTHER, .version = 1, .settings.filter = str("job out")};
+    struct world *w = *state;
+    struct world *from = world_new();
+    stream_test_configure(from, ID, (struct stream_config){.retention = STREAM_WORK_QUEUE});
+    (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_PUT, .config = &config});
+    assert_int_equal(apply_hold(from, hold), 0);
+    move_by_restore(from, w);
+    put_key(w, "job", "");
+    put_key(w, "out", "");
+    put_key(w, "job", "");
+    put_key(w, "not.copied", "");
+    (void)consume(w, (struct consumer_op){.kind = CONSUMER_OP_DELIVER, .count = 2});
+    (void)consume(w, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 1});
+    expect_after(w, 0, 1, 4, 4);
+    hold.position = 4;
+    hold.epoch = 9;
+    assert_int_equal(apply_hold(w, hold), STREAM_E_UNAVAILABLE);
+    hold.epoch = 0;
+    assert_int_equal(apply_hold(w, hold), 0);
+    expect_after(w, 0, 3, 4, 2);
+    (void)consume(w, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 3});
+    hold.is_removed = true;
+    assert_int_equal(apply_hold(w, hold), 0);
+    expect_after(w, 0, 4, 4, 1);
+}
+
+static void a_hold_is_interest_until_a_current_operation_removes_it(void **state)
+{
+    struct stream_hold hold = {.target = OTHER, .version = 5, .settings.start_sequence = 2};
+    struct world *w = *state;
+    stream_test_configure(w, ID, (struct stream_config){.retention = STREAM_INTEREST});
+    assert_int_equal(apply_hold(w, hold), 0);
+    stream_test_fill(w, ID, 4, 1);
+    expect_after(w, 0, 2, 4, 3);
+    hold.position = 2;
+    assert_int_equal(apply_hold(w, hold), 0);
+    hold.is_removed = true;
+    hold.version = 4;
+    assert_int_equal(apply_hold(w, hold), 0);
+    expect_after(w, 0, 3, 4, 2);
+    hold.version = 5;
+    assert_int_equal(apply_hold(w, hold), 0);
+    expect_after(w, 0, 5, 4, 0);
 }
 
 static void consumers_come_back_whole_or_not_at_all(void **state)
@@ -1014,6 +1159,12 @@ int main(void)
         WORLD_TEST(markers_for_many_keys_take_several_ticks),
         WORLD_TEST(a_marker_that_does_not_fit_evicts_nothing),
         WORLD_TEST(a_backup_with_a_missing_row_is_rejected_or_gives_valid_streams),
+        WORLD_TEST(messages_expire_by_their_own_ttl_also_after_a_restore),
+        WORLD_TEST(a_ttl_leaves_a_marker_only_for_an_emptied_subject),
+        WORLD_TEST(a_replaced_or_purged_message_takes_its_ttl_along),
+        WORLD_TEST(creating_an_older_stream_again_allows_ttls),
+        WORLD_TEST(a_work_queue_keeps_a_message_until_it_is_copied_and_acknowledged),
+        WORLD_TEST(a_hold_is_interest_until_a_current_operation_removes_it),
         WORLD_TEST(consumers_come_back_whole_or_not_at_all),
         WORLD_TEST(pages_that_wait_for_a_tick_do_not_come_back),
         WORLD_TEST(batches_replies_and_rows_have_golden_bytes),

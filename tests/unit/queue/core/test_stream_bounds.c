@@ -386,15 +386,24 @@ static void a_stream_has_a_limited_number_of_consumers(void **state)
 static void unacknowledged_messages_are_limited_without_max_ack_pending(void **state)
 {
     struct rig *r = *state;
-    const struct consumer_op pull = {
+    const struct consumer_config config = {
+        .name = NAME, .acks = CONSUMER_ACKS_EXPLICIT, .ack_wait_ns = CLK_S(3600)};
+    struct consumer_op pull = {
         .kind = CONSUMER_OP_DELIVER, .name = NAME, .count = CONSUMER_BATCH_MAX};
     rig_stream(r, RIG_STREAM, (struct stream_config){0});
-    assert_int_equal(put_many(r, "c", "s", 0, 0), CONSUMER_CREATED);
+    (void)rig_do(r, &(struct consumer_op){.kind = CONSUMER_OP_PUT, .config = &config});
     publish_subjects(r, CONSUMER_PENDING_MAX + 1, 1);
     for (int i = 0; i < CONSUMER_PENDING_MAX / CONSUMER_BATCH_MAX; i++) {
+        if (i == CONSUMER_PENDING_LEVEL_3 / CONSUMER_BATCH_MAX) {
+            assert_int_equal(rig_do(r, &pull).value, CONSUMER_STOP_PENDING);
+            pull.is_level_4 = true;
+        }
         assert_int_equal(rig_do(r, &pull).value, CONSUMER_STOP_COUNT);
     }
     assert_int_equal(rig_do(r, &pull).value, CONSUMER_STOP_PENDING);
+    assert_int_equal(rig_consumer_status(r, NAME).ack_pending, CONSUMER_PENDING_MAX);
+    r->now_ms += 7200000;
+    assert_int_equal(rig_do(r, &pull).value, CONSUMER_STOP_COUNT);
     assert_int_equal(rig_consumer_status(r, NAME).ack_pending, CONSUMER_PENDING_MAX);
 }
 

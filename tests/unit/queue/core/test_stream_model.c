@@ -279,8 +279,8 @@ static struct stream_op_result random_acknowledgement(struct model *m)
     assert_int_equal(
         stream_batch_add_op(&m->batch, op, STREAM_TEST_ID, bytes_of(ends, sizeof(ends))), ERR_OK);
     for (uint64_t at = ends[0]; at <= ends[1] && retention != STREAM_LIMITS; at++) {
-        bool unasked = op == OP_RELEASE && retention == STREAM_WORK_QUEUE;
-        if (is_live(m, at) && (unasked || !is_needed(m, at))) {
+        if (is_live(m, at) &&
+            (retention == STREAM_WORK_QUEUE ? op == OP_RELEASE : !is_needed(m, at))) {
             remove_message(m, at, true);
         }
     }
