@@ -183,6 +183,19 @@ def a_key_expires_by_its_own_ttl(link):
     rig.wait_until("the key expires", lambda: link.api("STREAM.INFO.KV_py")["state"]["messages"] == 1)
 
 
+def transforms_cut_and_drop_tokens(link):
+    results = {"x": "x", "{{left(1,2)}}": "ab", "{{Right(1,2)}}": "-e", "{{left(1,9)}}": "ab--c-e", "{{split(1,-)}}": "ab.c.e",
+               "{{splitFromLeft(1,2)}}": "ab.--c-e", "{{splitFromRight(1,2)}}": "ab--c.-e", "{{sliceFromLeft(1,3)}}": "ab-.-c-.e",
+               "{{sliceFromRight(1,3)}}": "a.b--.c-e", "{{left(2,1)}}": None, "{{left(1,x)}}": None, "{{split(1)}}": None}
+    link.api("STREAM.CREATE.CUT", {"name": "CUT", "subjects": ["cut.*"]})
+    for dest, wanted in results.items():
+        made = link.api("STREAM.UPDATE.CUT", {"name": "CUT", "subjects": ["cut.*"], "subject_transform": {"src": "cut.*", "dest": dest}})
+        assert ("error" in made) == (wanted is None), made
+        if wanted:
+            seq = json.loads(link.request("cut.ab--c-e").data)["seq"]
+            assert link.api("STREAM.MSG.GET.CUT", {"seq": seq})["message"]["subject"] == wanted, dest
+
+
 def a_placement_may_name_this_cluster(link):
     for placement, code in (({"cluster": "far"}, 10005), ({"tags": ["ssd"]}, 10052)):
         assert link.api("STREAM.CREATE.HERE", {"name": "HERE", "placement": placement})["error"]["err_code"] == code
@@ -268,7 +281,8 @@ CASES = [answers_are_those_of_nats_server, what_is_newer_is_judged_too, consumer
          back_off_needs_no_more_deliveries_than_it_has_steps, a_stream_sets_defaults_and_limits_for_its_consumers,
          a_pull_consumer_without_acks_gets_the_default_of_its_stream, compression_is_always_reported,
          a_single_server_accepts_replicas_only_in_an_update,
-         a_key_expires_by_its_own_ttl, a_placement_may_name_this_cluster, an_update_changes_where_messages_are_republished,
+         a_key_expires_by_its_own_ttl, a_placement_may_name_this_cluster, transforms_cut_and_drop_tokens,
+         an_update_changes_where_messages_are_republished,
          of_subscribers_that_start_at_once_one_gets_a_push_consumer, the_domain_is_reported, an_expectation_of_another_subject_is_not_taken_for_its_own]
 
 

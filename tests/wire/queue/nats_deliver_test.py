@@ -554,6 +554,21 @@ def a_pull_consumer_is_active_until_its_last_ack_wait_ends(s: Stream) -> None:
 
 
 @ours
+def an_observer_does_not_revive_the_pull_of_a_client_that_left(s: Stream) -> None:
+    s.consumer(ack_policy="none")
+    s.link.send("SUB left.client.* left\r\n")
+    s.link.publish(f"$JS.API.CONSUMER.MSG.NEXT.{s.name}.c", "", "left.client.1")
+    s.until(num_waiting=1)
+    s.link.send("UNSUB left\r\n")
+    s.until(num_waiting=0)
+    s.link.send("SUB left.> observer\r\n")
+    s.link.flush()
+    s.put("job")
+    s.pull({"no_wait": True})
+    equal(summary(s.next()), "job")
+
+
+@ours
 def an_overflow_pull_gets_only_what_exceeds_its_minimum(s: Stream) -> None:
     s.consumer(priority_policy="overflow", priority_groups=["g"], filter_subject=f"{s.name}.a")
     for body, status in (({}, "Priority Group missing"), ({"group": "other"}, "Invalid Priority Group")):

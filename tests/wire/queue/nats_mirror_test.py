@@ -186,6 +186,9 @@ def subject_transforms_select_and_rename_messages() -> None:
     check(wait_copied(node, "TM", 4)["mirror"]["subject_transforms"] == origin["subject_transforms"], "the state has other transforms")
     check((found := [(one["seq"], one["subject"]) for one in messages(node, "TM")]) == list(zip((1, 3, 4, 5), renamed)), found)
     config = {"subject_transform": {"dest": "all.>"}, "duplicate_window": 1}
+    create(node, "TT", mirror={"name": "TM"}, **config)
+    wait_copied(node, "TT", 4)
+    check((found := [one["subject"] for one in messages(node, "TT")]) == [f"all.{one}" for one in renamed], found)
     create(node, "TS", sources=[origin], **config)
     wait_copied(node, "TS", 4)
     twins = [{"name": "T", "subject_transforms": [{"src": "t.skipped", "dest": dest}]} for dest in ("left", "right")]

@@ -324,12 +324,28 @@ static void client_pull_park(struct client_pull *pull)
                    client_pull_on_park_timeout);
 }
 
+/* True if a subscription, such as ">" or "_INBOX.>", also matches the inboxes of other clients. */
+static bool has_catch_all_subscriber(const struct client_pull *pull)
+{
+    uint8_t other[PULL_REPLY_MAX];
+    const struct bytes reply = pull->reply;
+    const size_t second = min_u64(bytes_find(reply, '.') + 1, reply.len);
+    const bool has_third = bytes_find(bytes_from(reply, second), '.') < reply.len - second;
+    const size_t at = has_third ? second : 0;
+    bytes_copy(other, reply);
+    other[at] = reply.data[at] == '~' ? '^' : '~';
+    return broker_has_interest(pull->deliver->edge->broker, bytes_of(other, reply.len),
+                               (struct bytes){0});
+}
+
 static void client_pull_on_inbox_interest(struct broker_interest_watch *watch)
 {
     struct client_pull *pull = CONTAINER_OF(watch, struct client_pull, watch);
     struct thread_delivery_state *deliver = pull->deliver;
     bool has_interest = broker_has_interest(deliver->edge->broker, pull->reply, (struct bytes){0});
-    if (has_interest && pull->is_parked) {
+    if (has_interest && pull->is_parked && has_catch_all_subscriber(pull)) {
+        client_pull_free(pull); /* an observer must not take the messages of a client that left */
+    } else if (has_interest && pull->is_parked) {
         pull->is_parked = false;
         list_move_to_tail(&deliver->unsent, &pull->link);
         client_pull_set_expiry(pull);

@@ -14,12 +14,22 @@ enum mapping_token_kind {
     MAPPING_TEXT,
     MAPPING_STAR,
     MAPPING_PARTITION,
-    MAPPING_REST
+    MAPPING_REST,
+    /* The remaining kinds cut one token, and need feature level 4. */
+    MAPPING_LEFT,
+    MAPPING_RIGHT,
+    MAPPING_SPLIT,
+    MAPPING_SPLIT_FROM_LEFT,
+    MAPPING_SPLIT_FROM_RIGHT,
+    MAPPING_SLICE_FROM_LEFT,
+    MAPPING_SLICE_FROM_RIGHT
 };
 
 struct mapping_token {
     enum mapping_token_kind kind;
     uint64_t partitions;
+    uint64_t size;          /* of a piece that is cut off */
+    struct bytes delimiter; /* for MAPPING_SPLIT */
     size_t count;
     uint64_t stars[MAPPING_STARS_MAX]; /* wildcard numbers, starting at 1 */
 };
@@ -30,6 +40,36 @@ struct wildcard_captures {
     struct bytes stars[MAPPING_STARS_MAX];
     struct bytes rest;
 };
+
+/* Parses a function that cuts a token. `list` holds its two arguments. */
+static struct mapping_token parse_cutting_function(struct bytes name, struct bytes list)
+{
+    static const struct {
+        const char *name;
+        enum mapping_token_kind kind;
+    } FUNCTIONS[] = {{"left", MAPPING_LEFT},
+                     {"right", MAPPING_RIGHT},
+                     {"split", MAPPING_SPLIT},
+                     {"splitFromLeft", MAPPING_SPLIT_FROM_LEFT},
+                     {"splitFromRight", MAPPING_SPLIT_FROM_RIGHT},
+                     {"sliceFromLeft", MAPPING_SLICE_FROM_LEFT},
+                     {"sliceFromRight", MAPPING_SLICE_FROM_RIGHT}};
+    struct mapping_token token = {.kind = MAPPING_BAD, .count = 1};
+    struct bytes star;
+    struct bytes extra;
+    if (!text_next_item(&list, &star) || text_parse_u64(star, &token.stars[0]) != ERR_OK ||
+        !text_next_item(&list, &token.delimiter) || text_next_item(&list, &extra)) {
+        return token;
+    }
+    const bool has_size = text_parse_u64(token.delimiter, &token.size) == ERR_OK;
+    for (size_t i = 0; i < COUNT_OF(FUNCTIONS); i++) {
+        if (bytes_eq_nocase(name, bytes_of_str(FUNCTIONS[i].name)) &&
+            (FUNCTIONS[i].kind == MAPPING_SPLIT ? token.delimiter.len > 0 : has_size)) {
+            token.kind = FUNCTIONS[i].kind;
+        }
+    }
+    return token;
+}
 
 /* Parses a mapping function call of the form "name(1, 2)". */
 static struct mapping_token parse_mapping_function(struct bytes call)
@@ -43,6 +83,9 @@ static struct mapping_token parse_mapping_function(struct bytes call)
     struct bytes list = bytes_of(call.data + open + 1, call.len - open - 2);
     struct bytes item;
     bool is_partition = bytes_eq_nocase(name, BYTES_LITERAL("partition"));
+    if (!is_partition && !bytes_eq_nocase(name, BYTES_LITERAL("wildcard"))) {
+        return parse_cutting_function(name, list);
+    }
     if (is_partition &&
         (!text_next_item(&list, &item) || text_parse_u64(item, &token.partitions) != ERR_OK ||
          token.partitions == 0)) {
@@ -56,7 +99,7 @@ static struct mapping_token parse_mapping_function(struct bytes call)
     }
     if (is_partition && token.count > 0) {
         token.kind = MAPPING_PARTITION;
-    } else if (bytes_eq_nocase(name, BYTES_LITERAL("wildcard")) && token.count == 1) {
+    } else if (!is_partition && token.count == 1) {
         token.kind = MAPPING_STAR;
     }
     return token;
@@ -110,7 +153,7 @@ bool js_mapping_is_too_large(const struct js_subject_mapping *mapping)
            mapping->to.len > JS_MAPPING_MAX;
 }
 
-bool js_mapping_is_valid(const struct js_subject_mapping *mapping)
+bool js_mapping_is_valid(const struct js_subject_mapping *mapping, bool is_level_4)
 {
     struct wildcard_captures match;
     struct bytes to = mapping->to;
@@ -123,7 +166,7 @@ bool js_mapping_is_valid(const struct js_subject_mapping *mapping)
     }
     while (subject_next_token(&to, &text)) {
         const struct mapping_token token = parse_mapping_token(text);
-        if (token.kind == MAPPING_BAD || has_rest) {
+        if (token.kind == MAPPING_BAD || has_rest || (token.kind >= MAPPING_LEFT && !is_level_4)) {
             return false;
         }
         has_rest = token.kind == MAPPING_REST;
@@ -134,7 +177,8 @@ bool js_mapping_is_valid(const struct js_subject_mapping *mapping)
             used |= UINT64_C(1) << (token.stars[i] - 1);
         }
     }
-    return has_rest == (match.rest.len > 0) && used == (UINT64_C(1) << match.count) - 1;
+    return has_rest == (match.rest.len > 0) &&
+           (is_level_4 || used == (UINT64_C(1) << match.count) - 1);
 }
 
 static uint64_t compute_partition(const struct mapping_token *token,
@@ -150,16 +194,77 @@ static uint64_t compute_partition(const struct mapping_token *token,
     return hash % token->partitions;
 }
 
+/* Appends a token to the subject in `w`, unless the token is empty. */
+static void write_token(struct writer *w, struct bytes token)
+{
+    write_raw(w, bytes_of(".", w->to->len > 0 && token.len > 0 ? 1 : 0));
+    write_raw(w, token);
+}
+
+static void write_split_token(struct writer *w, struct bytes text, struct bytes delimiter)
+{
+    const size_t before = w->to->len;
+    size_t from = 0;
+    for (size_t at = 0; at < text.len;) {
+        if (bytes_has_prefix(bytes_from(text, at), delimiter)) {
+            write_token(w, bytes_of(text.data + from, at - from));
+            at += delimiter.len;
+            from = at;
+        } else {
+            at++;
+        }
+    }
+    write_token(w, bytes_from(text, from));
+    if (w->to->len == before) {
+        write_token(w, text); /* the token has only delimiters */
+    }
+}
+
+/* Appends the pieces of `text`. A token that is too short to cut stays whole, and so does a token
+ * whose pieces could be wildcards. */
+static void write_cut_token(struct writer *w, const struct mapping_token *token, struct bytes text)
+{
+    const enum mapping_token_kind kind = token->kind;
+    const size_t size = (size_t)min_u64(token->size, text.len);
+    if (bytes_find(text, '*') < text.len || bytes_find(text, '>') < text.len ||
+        (kind != MAPPING_SPLIT && (size == 0 || size == text.len))) {
+        write_token(w, text);
+    } else if (kind == MAPPING_SPLIT) {
+        write_split_token(w, text, token->delimiter);
+    } else if (kind == MAPPING_LEFT || kind == MAPPING_RIGHT) {
+        write_token(w, bytes_of(text.data + (kind == MAPPING_LEFT ? 0 : text.len - size), size));
+    } else if (kind == MAPPING_SPLIT_FROM_LEFT || kind == MAPPING_SPLIT_FROM_RIGHT) {
+        const size_t cut = kind == MAPPING_SPLIT_FROM_LEFT ? size : text.len - size;
+        write_token(w, bytes_of(text.data, cut));
+        write_token(w, bytes_from(text, cut));
+    } else {
+        size_t at = kind == MAPPING_SLICE_FROM_LEFT ? 0 : text.len % size;
+        write_token(w, bytes_of(text.data, at));
+        for (; at < text.len; at += size) {
+            write_token(w, bytes_of(text.data + at, min_u64(size, text.len - at)));
+        }
+    }
+}
+
 /* Builds a subject in `dest` from the template `to`. If `match` is NULL, the variable tokens become
  * wildcards. */
 static struct bytes expand_mapping_template(struct bytes to, const struct wildcard_captures *match,
                                             uint8_t *dest)
 {
     struct bytes text;
-    size_t len = 0;
+    struct buf subject = {.data = dest, .cap = JS_MAPPING_MAX, .max = JS_MAPPING_MAX};
+    struct writer w = writer_of(&subject);
     while (subject_next_token(&to, &text)) {
         const struct mapping_token token = parse_mapping_token(text);
         char digits[TEXT_U64_MAX];
+        if (match == NULL && token.kind >= MAPPING_SPLIT) {
+            write_token(&w, BYTES_LITERAL(">")); /* the number of tokens varies */
+            break;
+        }
+        if (match != NULL && token.kind >= MAPPING_LEFT) {
+            write_cut_token(&w, &token, match->stars[token.stars[0] - 1]);
+            continue;
+        }
         if (match == NULL) {
             text = token.count > 0 ? BYTES_LITERAL("*") : text;
         } else if (token.kind == MAPPING_STAR) {
@@ -169,15 +274,12 @@ static struct bytes expand_mapping_template(struct bytes to, const struct wildca
         } else if (token.kind == MAPPING_REST) {
             text = match->rest;
         }
-        size_t dot = len > 0 ? 1 : 0;
-        if (text.data == NULL || len + dot + text.len > JS_MAPPING_MAX) {
+        if (text.data == NULL) {
             return bytes_of(NULL, 0);
         }
-        memset(dest + len, '.', dot);
-        memcpy(dest + len + dot, text.data, text.len);
-        len += dot + text.len;
+        write_token(&w, text);
     }
-    return bytes_of(dest, len);
+    return w.err == ERR_OK ? buf_bytes(&subject) : bytes_of(NULL, 0);
 }
 
 struct bytes js_mapping_output_filter(const struct js_subject_mapping *mapping,

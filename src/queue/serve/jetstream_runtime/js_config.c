@@ -296,11 +296,11 @@ static const char *validate_mappings(const struct stream_config *config,
         return "the src and dest of a subject transform or republish can have at most 4096 bytes "
                "each, and src at most 32 wildcards";
     }
-    if (transform->from.len > 0 && !js_mapping_is_valid(transform)) {
+    if (transform->from.len > 0 && !js_mapping_is_valid(transform, config->is_level_4)) {
         return "stream configuration for subject transform not valid";
     }
-    if (transform->from.len > 0 && config->is_mirror) {
-        return "subject_transform on a mirror is not supported by this server";
+    if (transform->from.len > 0 && config->is_mirror && !config->is_level_4) {
+        return "subject_transform on a mirror requires feature version 4";
     }
     if (republish->from.len == 0) {
         return NULL;
@@ -308,7 +308,7 @@ static const char *validate_mappings(const struct stream_config *config,
     if (config->origins.len > 0) {
         return "republish with a mirror or sources is not supported by this server";
     }
-    if (!js_mapping_is_valid(republish)) {
+    if (!js_mapping_is_valid(republish, config->is_level_4)) {
         return "stream configuration for republish not valid";
     }
     uint8_t shape[JS_MAPPING_MAX];

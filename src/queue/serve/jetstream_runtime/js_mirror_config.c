@@ -48,12 +48,13 @@ static struct js_mirror_source_config_error origins_error_from_code(enum js_erro
 
 /* Validates a transform against the filters of the earlier ones. */
 static struct js_mirror_source_config_error
-check_transform(const struct js_subject_mapping *mapping, struct bytes earlier, bool is_mirror)
+check_transform(const struct js_subject_mapping *mapping, struct bytes earlier, bool is_mirror,
+                bool is_level_4)
 {
     if (!subject_is_filter(mapping->from)) {
         return origins_error_from_code(is_mirror ? JS_ERR_MIRROR_FILTER : JS_ERR_SOURCE_FILTER);
     }
-    if (mapping->to.len > 0 && !js_mapping_is_valid(mapping)) {
+    if (mapping->to.len > 0 && !js_mapping_is_valid(mapping, is_level_4)) {
         return origins_error_from_code(is_mirror ? JS_ERR_MIRROR_DESTINATION
                                                  : JS_ERR_SOURCE_DESTINATION);
     }
@@ -74,7 +75,7 @@ static struct js_mirror_source_config_error invalid_config_error(const char *tex
 /* Appends an origin that has the subject transforms in `list`. */
 static struct js_mirror_source_config_error
 write_origin_with_transforms(struct writer *w, struct stream_mirror_or_source origin,
-                             const json_t *list, bool is_mirror, bool *ok)
+                             const json_t *list, bool is_mirror, bool is_level_4, bool *ok)
 {
     struct js_mirror_source_config_error fault = {.text = NULL};
     struct buf filters;
@@ -91,7 +92,7 @@ write_origin_with_transforms(struct writer *w, struct stream_mirror_or_source or
         *ok = *ok && json_is_object(json_array_get(list, i));
         js_read_mapping_fields(json_array_get(list, i), &mapping, ok);
         mapping.from = mapping.from.len > 0 ? mapping.from : BYTES_LITERAL(">");
-        fault = check_transform(&mapping, buf_bytes(&filters), is_mirror);
+        fault = check_transform(&mapping, buf_bytes(&filters), is_mirror, is_level_4);
         write_raw(&from, bytes_of(" ", i > 0 ? 1 : 0));
         write_raw(&from, mapping.from);
         write_blob(&to, mapping.to);
@@ -124,8 +125,8 @@ static void out_transforms(struct json_out *out, const struct stream_mirror_or_s
 
 /* ---- the configuration ----------------------------------------------------------------------- */
 
-static struct js_mirror_source_config_error parse_mirror_or_source(json_t *object, bool is_mirror,
-                                                                   struct writer *w, bool *ok)
+static struct js_mirror_source_config_error
+parse_mirror_or_source(json_t *object, bool is_mirror, bool is_level_4, struct writer *w, bool *ok)
 {
     struct stream_mirror_or_source origin = {.start_sequence = 0};
     struct js_mirror_source_config_error fault = {.text = NULL};
@@ -145,7 +146,7 @@ static struct js_mirror_source_config_error parse_mirror_or_source(json_t *objec
             "a mirror or source can have a name of 255 bytes and a filter of 1024 bytes at most");
     }
     if (json_array_size(transforms) > 0) {
-        fault = write_origin_with_transforms(w, origin, transforms, is_mirror, ok);
+        fault = write_origin_with_transforms(w, origin, transforms, is_mirror, is_level_4, ok);
     } else {
         stream_origin_write(w, &origin);
     }
@@ -164,10 +165,11 @@ js_parse_mirror_and_sources(struct js_parsed_stream_config *read, bool *ok)
     js_read_bool_field(read->root, "mirror_direct", &config->mirror_direct, ok);
     config->is_mirror = !js_is_default_value(mirror);
     if (config->is_mirror) {
-        fault = parse_mirror_or_source(mirror, true, &w, ok);
+        fault = parse_mirror_or_source(mirror, true, config->is_level_4, &w, ok);
     }
     for (size_t i = 0; i < json_array_size(sources) && fault.error == 0; i++) {
-        fault = parse_mirror_or_source(json_array_get(sources, i), false, &w, ok);
+        fault =
+            parse_mirror_or_source(json_array_get(sources, i), false, config->is_level_4, &w, ok);
     }
     config->origins = buf_bytes(&read->origins);
     return config->mirror_direct && !config->is_mirror

@@ -450,11 +450,11 @@ static void append_relayed_message(const struct relay_batch *batch, uint32_t i,
         .copy_time_ns = js_wall_to_group_time_ns(
             home->edge, target->group, js_group_time_to_wall_ns(home, batch->times_ns[i]))};
     struct stream_publish sourced = publish;
+    sourced.message.subject =
+        transformed_or_original_subject(js_apply_subject_transform(target, message.subject, mapped),
+                                        message.subject, target, batch->items[i].seq);
     if (!target->config.is_mirror) {
         sourced.msg_id = parsed.msg_id;
-        sourced.message.subject = transformed_or_original_subject(
-            js_apply_subject_transform(target, message.subject, mapped), message.subject, target,
-            batch->items[i].seq);
         sourced.message.headers =
             build_source_headers(home->edge, message.headers, origin->name, publish.copy_sequence);
     }
