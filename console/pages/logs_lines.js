@@ -19,6 +19,14 @@ function flat(value, name) {
   return [[name, typeof value === 'string' ? value : JSON.stringify(value)]];
 }
 
+const firstLine = text => text.split('\n', 1)[0];
+
+/* The number of lines of an entry that has several, such as a stack trace. */
+function lineCount({ text }) {
+  const lines = text.trimEnd().split('\n').length;
+  return lines > 1 && h('span.more', plural(lines, 'line'));
+}
+
 /* [name, value] of a line in JSON or logfmt. Numbers stay as they were written: an id may have more digits than a double. */
 function fieldsOf(text) {
   try {
@@ -26,7 +34,7 @@ function fieldsOf(text) {
   } catch {
     /* It only begins like JSON. */
   }
-  return [...text.matchAll(/(?:^|\s)([\w.-]+)=(?:"((?:[^"\\]|\\.)*)"|(\S*))/g)].map(([, name, quoted, bare]) => [name, bare ?? quoted.replace(/\\(["\\])/g, '$1')]);
+  return [...firstLine(text).matchAll(/(?:^|\s)([\w.-]+)=(?:"((?:[^"\\]|\\.)*)"|(\S*))/g)].map(([, name, quoted, bare]) => [name, bare ?? quoted.replace(/\\(["\\])/g, '$1')]);
 }
 
 /* The gateways' own lines begin with ids, and what people look for would be cut off. */
@@ -94,7 +102,7 @@ export function linesView(page, isLive) {
         h('time', `${clock(row.ms)}.${String(row.ms % 1000).padStart(3, '0')}`),
         h('span.level', TONES[level] ? badge(TONES[level], level) : level !== 'unknown' && level),
         h('span.from', what.fields.service && !what.isRaw ? row.labels.instance ?? row.labels.node ?? service : service),
-        h('span.text', shortOf(row))),
+        h('span.text', shortOf(row)), lineCount(row)),
       look.isOpen && opened(page, row, what)));
   }
 

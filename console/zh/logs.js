@@ -34,6 +34,7 @@ export default {
   'No older entries in this time range.': '此时间范围内没有更早的日志。',
   'Load older entries': '加载更早的日志',
   '{0} log entries': '{0} 条日志',
+  '{0} lines': '{0} 行',
   'The live tail is disconnected. The console is reconnecting and will load the entries that it missed.': '实时日志连接已断开。控制台正在重连，并会补齐遗漏的日志。',
   'If you use a proxy, it must support WebSockets.': '如果使用了代理，代理必须支持 WebSocket。',
   'Log entries may be missing': '日志可能不完整',

@@ -15,6 +15,7 @@ modules = [
   'lib/netplan',
   'lib/service_file',
   'lib/shell_command',
+  'lib/stack_trace',
   'lib/static_site',
   'io/artifact',
   'io/cgroup',

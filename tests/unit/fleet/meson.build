@@ -11,7 +11,7 @@ rows = [
   {'layer': 'core', 'names': ['fleet', 'lifecycle', 'rollout', 'scale', 'secret_store'], 'with': core_rigs,
     'timeout': 180},
   {'layer': 'core', 'names': ['eviction', 'rollout_mass_failure']},
-  {'layer': 'lib', 'names': ['image_config', 'netplan', 'shell_command']},
+  {'layer': 'lib', 'names': ['image_config', 'netplan', 'shell_command', 'stack_trace']},
   {'layer': 'io', 'names': ['volume'], 'timeout': 180},
   {'layer': 'io', 'names': ['artifact'], 'timeout': 180,
     'link_args': '-Wl,--wrap=ZSTD_compressStream2,--wrap=EVP_DigestUpdate,--wrap=file_write_fd'},

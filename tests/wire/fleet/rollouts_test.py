@@ -6,6 +6,7 @@ import json
 import pathlib
 import subprocess
 import sys
+import zipfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 from fleet_rig import AT_ONCE, Fleet  # noqa: E402
@@ -130,6 +131,48 @@ def only_frequent_new_log_errors_roll_a_release_back():
     fleet.remove("noisy")
 
 
+def a_stack_trace_has_the_level_of_its_log_line():
+    def deploy_logger(level, exception, **file):
+        trace = f"12:00:00 {level} retrying\\n\\njava.io.{exception}: gone\\n\\tat demo.App.main(App.java:3)\\n12:00:00 INFO next\\n"
+        fleet.deploy("tracer", listen="none", run=f"while :; do printf '{trace}'; sleep 0.1; done", **file)
+
+    deploy_logger("ERROR", "IOException")
+    fleet.wait_ready("tracer", 1)
+    (_, entry), *_ = wait_until("the error is stored", lambda: node.lines('{service_name="tracer"} | detected_level="error"'))
+    check(entry == "12:00:00 ERROR retrying\n\njava.io.IOException: gone\n\tat demo.App.main(App.java:3)", entry)
+    check("\n    \tat demo.App.main(App.java:3)\n" in flotilla("logs", "tracer", "--level", "error"), "the trace is not indented")
+    deploy_logger("ERROR", "EOFException", rollout={**AT_ONCE, "watch": "1h"})
+    release = fleet.wait("tracer", "it is rolled back", lambda it: it["release"]["number"] == 2 and it["release"]["ended"] and it["release"], pause_s=0.1)
+    check(release["reason"].endswith("never logged: java.io.EOFException: gone"), release)
+    fleet.remove("tracer")
+
+
+def an_uncaught_exception_is_an_error():
+    trace = 'Traceback (most recent call last):\n  File "a.py", line 1, in <module>\nKeyError: 1'
+    fleet.deploy("crash", listen="none", env={"TRACE": trace}, run='printf "%s\\n" "$TRACE" >&2; exec sleep 999')
+    (_, entry), = wait_until("the error is stored", lambda: node.lines('{service_name="crash"} | detected_level="error"'))
+    check(entry == trace, entry)
+    fleet.remove("crash")
+
+
+def deploy_warns_if_it_overrides_the_collector_of_a_spring_application():
+    folder = fleet.root / "spring"
+    folder.mkdir()
+
+    def warns(name, config, **env):
+        with zipfile.ZipFile(folder / "app.jar", "w", zipfile.ZIP_DEFLATED) as jar:
+            jar.writestr(f"BOOT-INF/classes/{name}", config)
+        (folder / "flotilla.yaml").write_text(json.dumps({"name": "spring", "dir": ".", "run": "true", "job": {}, "env": env}))
+        return "warning: app.jar sets" in flotilla("deploy", "--detach", folder / "flotilla.yaml")
+
+    nested = "management:\n  tracing:\n    enabled: true\n  zipkin:\n    tracing.endpoint: http://zipkin.example\n"
+    check(warns("application.yml", nested), "no warning for YAML")
+    check(warns("application-prod.properties", "a=b\nspring.zipkin.base-url=http://zipkin.example"), "no warning for properties")
+    check(not warns("application.yml", nested, ZIPKIN_URL="http://zipkin.example"), "a warning, although nothing is overridden")
+    check(not warns("application.yml", nested.replace("zipkin.example", "localhost:9411")), "a warning for the node's own port")
+    fleet.remove("spring")
+
+
 def django_accepts_the_host_of_the_probe():
     if subprocess.run(["/usr/bin/python3", "-c", "import django, gunicorn"], capture_output=True).returncode != 0:
         return "python3-django or gunicorn is not installed"
@@ -223,6 +266,8 @@ def the_arguments_of_a_run_stay_text():
 
 CASES = [a_browser_stays_with_one_release_and_the_canary_gets_its_share, a_browser_stays_with_one_release_during_a_rolling_update,
          sticky_can_be_turned_off, only_frequent_new_log_errors_roll_a_release_back, django_accepts_the_host_of_the_probe,
+         a_stack_trace_has_the_level_of_its_log_line, an_uncaught_exception_is_an_error,
+         deploy_warns_if_it_overrides_the_collector_of_a_spring_application,
          the_release_command_runs_once_between_the_gate_and_the_first_instance, the_service_file_sets_the_timeouts_of_the_gateway,
          a_time_zone_is_stored_with_the_release_and_an_unknown_one_is_rejected, the_arguments_of_a_run_stay_text]
 

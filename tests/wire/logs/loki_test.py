@@ -380,11 +380,12 @@ def the_command_shows_lines_as_text_and_numbers_as_plots():
     push("till", [(AT, 'paid "4bf9" \\'), (AT + 1, "level=error \x1b[2J\u202e\0\nnext\n", {"trace_id": "4bf9"}),
                   (AT + 2, "both 4bf9", {"trace_id": "4bf9"}), (AT + 3, "other")], host="h\x1b1")
     before = time.strftime("%Y-%m-%dT%H:%M:00.000Z h\\x1b1 till ", time.gmtime(MINUTE))
-    lines = [before + text for text in ('paid "4bf9" \\', "level=error \\x1b[2J\\xe2\\x80\\xae\\x00\\nnext", "both 4bf9", "other")]
+    lines = [before + text for text in ('paid "4bf9" \\', "level=error \\x1b[2J\\xe2\\x80\\xae\\x00", "both 4bf9", "other")]
+    lines.insert(2, "    next")
     equal(run("till").stdout.splitlines(), lines)
-    equal(run("--trace", "4bf9").stdout.splitlines(), lines[:3])
+    equal(run("--trace", "4bf9").stdout.splitlines(), lines[:4])
     equal(run("till", "--grep", '" \\', "--grep", "paid").stdout.splitlines(), lines[:1])
-    equal(run("query", '{service_name="till"}', "--limit", "1").stdout.splitlines(), lines[3:])
+    equal(run("query", '{service_name="till"}', "--limit", "1").stdout.splitlines(), lines[4:])
     printed = run("till", "--json").stdout
     check(printed.isascii() and json.loads(printed.splitlines()[1])["metadata"]["trace_id"] == "4bf9", printed)
     ours, theirs = pty.openpty()

@@ -69,6 +69,10 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
 /* Warns about settings that are valid but probably do not do what the user expects. */
 void cli_deploy_warn_of_settings(const struct deploy_command *d,
                                  const struct deploy_service_definition *s);
+/* Warns if the application's own configuration names a collector that Flotilla will replace. Is in
+ * cli_deploy_spring.c. */
+void cli_deploy_warn_of_spring_overrides(const struct deploy_command *d,
+                                         const struct deploy_service_definition *s);
 /* Warns if another route already matches the same host and path as the service, or if a host can
  * get no certificate. */
 void cli_deploy_warn_of_route_conflicts(const struct deploy_service_definition *s);

@@ -219,6 +219,7 @@ void cli_deploy_warn_of_settings(const struct deploy_command *d,
         warn_of_variable_reference(s, key, client_text(env, key));
     }
     warn_of_unknown_needs(d, s);
+    cli_deploy_warn_of_spring_overrides(d, s);
     if (s->drops_scheme) {
         (void)client_fail(&s->work.client, CLIENT_OK,
                           "warning: the scheme in \"route\" is ignored, so the route matches both "

@@ -9,19 +9,26 @@
  * The stable release is searched a short time after the candidate, so that a problem that affects
  * both has appeared in both logs. A result that lacks a node's data never fails the candidate.
  * Templates keep all words without digits, even variable words. So a suspect also counts as known
- * if two of the stable release's templates differ from it in just one word. */
+ * if two of the stable release's templates differ from it in just one word.
+ *
+ * An entry with a stack trace counts as its log line and each of its exceptions. The log store has
+ * templates only of first lines, so the exceptions are compared with the stable release's
+ * errors. */
 #include "lines/labels.h"
 #include "release_analysis/release_analysis_priv.h"
+#include "stack_trace/stack_trace.h"
 #include "text/text.h"
 
 #include <inttypes.h>
 #include <stdio.h>
 
 /* LogQL filter that selects error lines by their log level. Lines without a level match if they
- * look like an exception or panic from Node, Python, Java or Go. */
+ * look like an exception or panic from Node, Python, Java or Go. The frames of stack traces are
+ * removed, because they would make the result large. */
 #define ONLY_ERRORS                                                                                \
     " | regexp `(?P<thrown>(Error|Exception)( \\[\\w+\\])?(:|$)|^panic: |^SEVERE: )`"              \
-    " | detected_level=~\"error|critical|fatal\" or (detected_level=\"unknown\" and thrown!=\"\")"
+    " | detected_level=~\"error|critical|fatal\" or (detected_level=\"unknown\" and thrown!=\"\")" \
+    " | line_format `{{ regexReplaceAllLiteral \"(\\\\n[ \\\\t].*)+\" __line__ \"\" }}`"
 #define OTHER_LINES BYTES_LITERAL("<_>")
 #define LINES_LATE  CLK_S(30) /* allowed delay between a log line's timestamp and its arrival */
 #define LINES_BACK  CLK_S(7 * 24 * 3600) /* how far back the stable release's logs are searched */
@@ -75,12 +82,19 @@ static void drop_errors_known_from_stable(struct service_analysis_state *service
 {
     struct canary_new_log_error_search *lines = &service->canary->log_errors;
     const uint64_t hash = hash_bytes(service->analysis->seed, template);
+    /* The template of an entry with several lines ends with a placeholder for the other lines. */
+    const size_t first_len = template.len - min_u64(template.len, OTHER_LINES.len);
+    const struct bytes first_line = bytes_eq(bytes_from(template, first_len), OTHER_LINES)
+                                        ? bytes_of(template.data, first_len)
+                                        : template;
     for (size_t i = lines->suspect_count; i-- > 0;) {
         struct suspect_error *suspect = &lines->suspects[i];
         if (!differ_in_one_word(template, bytes_of(suspect->template, suspect->len))) {
             continue;
         }
-        if (suspect->hash == hash || (suspect->alike != 0 && suspect->alike != hash)) {
+        if (suspect->hash == hash ||
+            bytes_eq(first_line, bytes_of(suspect->template, suspect->len)) ||
+            (suspect->alike != 0 && suspect->alike != hash)) {
             lines->known[lines->known_count++ % RELEASE_ANALYSIS_KNOWN_MAX] = suspect->hash;
             *suspect = lines->suspects[--lines->suspect_count];
         } else {
@@ -116,7 +130,6 @@ static struct suspect_error *find_or_add_new_error_template(struct service_analy
                                         : rarest;
     *suspect = (struct suspect_error){.hash = hash, .len = template.len};
     bytes_copy(suspect->template, template);
-    text.len = bytes_find(text, '\n');
     bytes_copy(suspect->line, text_truncate(text, sizeof(suspect->line) - 1));
     return suspect;
 }
@@ -141,6 +154,25 @@ static const struct suspect_error *find_frequent_new_error(const struct canary_a
     return NULL;
 }
 
+static void count_errors_of_entry(struct service_analysis_state *service,
+                                  const struct search_line *entry)
+{
+    const struct canary_new_log_error_search *lines = &service->canary->log_errors;
+    struct bytes rest = entry->text;
+    for (struct bytes line; stack_trace_next_headline(entry->text, &rest, &line);) {
+        struct suspect_error *suspect = find_or_add_new_error_template(service, line);
+        if (suspect == NULL) {
+            continue;
+        }
+        suspect->is_exception |= line.data != entry->text.data;
+        if (suspect->all.lines++ == 0 || entry->time - suspect->all.last >= (int64_t)CLK_S(1)) {
+            suspect->all.seconds++;
+            suspect->all.last = entry->time;
+        }
+        suspect->settled = entry->time < lines->since ? suspect->all : suspect->settled;
+    }
+}
+
 /* Counts the errors from `since` on. The lines of the last LINES_LATE are searched and counted
  * again next time, because more of them may arrive. */
 static void count_candidate_errors(struct service_analysis_state *service,
@@ -161,22 +193,13 @@ static void count_candidate_errors(struct service_analysis_state *service,
         lines->suspects[i].all = lines->suspects[i].settled;
     }
     for (size_t i = 0; i < result->line_count; i++) {
-        const struct search_line *line = &result->lines[i];
-        struct suspect_error *suspect = find_or_add_new_error_template(service, line->text);
-        if (suspect == NULL) {
-            continue;
-        }
-        if (suspect->all.lines++ == 0 || line->time - suspect->all.last >= (int64_t)CLK_S(1)) {
-            suspect->all.seconds++;
-            suspect->all.last = line->time;
-        }
-        suspect->settled = line->time < lines->since ? suspect->all : suspect->settled;
+        count_errors_of_entry(service, &result->lines[i]);
     }
     lines->is_comparing = find_frequent_new_error(service->canary) != NULL;
 }
 
 static void compare_with_stable_logs(struct service_analysis_state *service,
-                                     const struct search_result *result)
+                                     const struct search_result *result, bool has_only_templates)
 {
     struct canary_new_log_error_search *lines = &service->canary->log_errors;
     uint8_t scratch[PART_TEMPLATE_BYTES_MAX];
@@ -186,10 +209,14 @@ static void compare_with_stable_logs(struct service_analysis_state *service,
         has_more_templates = has_more_templates || bytes_eq(result->tallies[i].key, OTHER_LINES);
     }
     for (size_t i = 0; i < result->line_count; i++) {
-        drop_errors_known_from_stable(service,
-                                      part_derive_template(result->lines[i].text, scratch));
+        const struct bytes entry = result->lines[i].text;
+        struct bytes rest = entry;
+        for (struct bytes line; stack_trace_next_headline(entry, &rest, &line);) {
+            drop_errors_known_from_stable(service, part_derive_template(line, scratch));
+        }
     }
     const struct suspect_error *suspect = find_frequent_new_error(service->canary);
+    has_more_templates |= has_only_templates && suspect != NULL && suspect->is_exception;
     lines->has_more_templates = has_more_templates && suspect != NULL;
     if (!has_more_templates && suspect != NULL && !result->is_partial) {
         char why[RELEASE_ANALYSIS_REASON_MAX / 4];
@@ -211,9 +238,10 @@ static void on_log_search_done(struct service_analysis_state *service,
         }
         return;
     }
+    const bool has_only_templates = !lines->has_more_templates;
     lines->has_more_templates = false;
     if (result != NULL) {
-        compare_with_stable_logs(service, result);
+        compare_with_stable_logs(service, result, has_only_templates);
     }
     /* End the comparison unless a second search is needed. With a node missing or too much to read,
      * it would block every canary step; a later search repeats it. */

@@ -104,6 +104,7 @@ struct canary_new_log_error_search {
         uint64_t alike;
         struct log_error_frequency settled; /* before `since` */
         struct log_error_frequency all;     /* including the lines that are searched again */
+        bool is_exception;                  /* was seen below the first line of an entry */
         size_t len;
         uint8_t template[PART_TEMPLATE_BYTES_MAX];
         char line[256];

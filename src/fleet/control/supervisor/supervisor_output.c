@@ -9,6 +9,7 @@
 #include "ingest/ingest.h"
 #include "log/log.h"
 #include "mem/mem.h"
+#include "stack_trace/stack_trace.h"
 #include "supervisor/supervisor_priv.h"
 #include "text/text.h"
 
@@ -150,15 +151,19 @@ struct batch_write_context {
 static bool write_batch_line(void *context, const struct shim_output_line *line)
 {
     const struct batch_write_context *writing = context;
-    struct label metadata[3];
+    struct label metadata[COUNT_OF(writing->metadata) + 1];
     if (line->next > writing->batch->end) {
         return false;
     }
     if (line->stream == writing->stream) {
-        memcpy(metadata, writing->metadata, sizeof(metadata));
+        size_t count = writing->count;
+        memcpy(metadata, writing->metadata, sizeof(writing->metadata));
+        if (stack_trace_lacks_level(line->text)) {
+            metadata[count++] = (struct label){BYTES_LITERAL("level"), BYTES_LITERAL("error")};
+        }
         batch_add_line(&writing->batch->push.writer,
                        (int64_t)line->unix_ns - writing->batch->skew_ns, line->text, metadata,
-                       writing->count);
+                       count);
     }
     return true;
 }
@@ -255,17 +260,18 @@ static void free_output(struct instance_log_forwarder *output)
 }
 
 /* True if all lines of the time slot are in the spool, which is certain once the shim has responded
- * after the slot ended. Otherwise schedules the next step towards that response. */
+ * SHIM_LINE_DELAY_MAX after the slot's end. Otherwise schedules the next step towards that
+ * response. */
 static bool is_time_slot_complete(struct instance_log_forwarder *output, uint64_t slot)
 {
     if (output->slot != slot) {
-        const uint64_t ends = (slot + 1) * SLOT;
+        const uint64_t ends = (slot + 1) * SLOT + SHIM_LINE_DELAY_MAX;
         const uint64_t wall = CLK_US(clk_machine_us());
         const clk_ns left = ends > wall ? ends - wall : 0;
         output->slot = slot;
         output->polled_at = 0;
         /* capped because the clock may have been set back */
-        schedule_forwarding(output, left < SLOT ? left : SLOT);
+        schedule_forwarding(output, min_u64(left, SLOT + SHIM_LINE_DELAY_MAX));
         return false;
     }
     if (output->polled_at == 0) {

@@ -1,6 +1,7 @@
 /* Chooses the telemetry settings of an instance. See supervisor_telemetry.h. */
 #include "supervisor/supervisor_telemetry.h"
 
+#include "service_file/span_destination.h"
 #include "supervisor/supervisor_network.h"
 #include "text/text.h"
 #include "token_cache/token_cache_sender.h"
@@ -37,26 +38,6 @@ static bool contains_text(struct bytes text, const char *part)
     return text.len > 0 && memmem(text.data, text.len, part, strlen(part)) != NULL;
 }
 
-/* True if the variable may be, or may be a placeholder's source for, the endpoint of a span
- * exporter. */
-static bool names_span_destination(const struct shim_env_variable *variable)
-{
-    static const char *const IN_NAMES[] = {"ZIPKIN", "zipkin", "OTLP", "otlp"};
-    static const char *const ENDS[] = {"ENDPOINT", "endpoint", "URL", "url", "Url", "HOST"};
-    bool is_exporter = false;
-    bool is_address = false;
-    for (size_t i = 0; i < COUNT_OF(IN_NAMES); i++) {
-        is_exporter |= contains_text(variable->name, IN_NAMES[i]);
-    }
-    for (size_t i = 0; i < COUNT_OF(ENDS); i++) {
-        is_address |= contains_text(variable->name, ENDS[i]);
-    }
-    return (is_exporter && is_address) || contains_text(variable->value, "/api/v2/spans") ||
-           contains_text(variable->value, "/v1/traces") ||
-           (bytes_eq_str(variable->name, "OTEL_TRACES_EXPORTER") &&
-            !contains_text(variable->value, "otlp"));
-}
-
 static struct given_settings read_given_settings(const struct shim_env_variable *given,
                                                  size_t count)
 {
@@ -69,7 +50,7 @@ static struct given_settings read_given_settings(const struct shim_env_variable 
         settings.has_otlp_endpoint |=
             bytes_has_prefix(one->name, BYTES_LITERAL("OTEL_EXPORTER_OTLP_")) &&
             contains_text(one->name, "_ENDPOINT");
-        settings.has_span_destination |= names_span_destination(one);
+        settings.has_span_destination |= span_destination_is_set_by(one->name, one->value);
     }
     return settings;
 }

@@ -42,12 +42,38 @@ static bool is_container(const struct instance_runner *runner)
 
 /* ---- output ---------------------------------------------------------------------------------- */
 
+static void spool_output_entry(struct stack_trace_joiner *entries, struct bytes text,
+                               uint64_t unix_ns)
+{
+    struct output_stream *stream = CONTAINER_OF(entries, struct output_stream, entries);
+    struct instance_runner *runner = stream->runner;
+    const bool is_stdout = stream == runner->streams;
+    /* Keeps the spool in the order of arrival. */
+    if (!runner->is_releasing_output) {
+        runner->is_releasing_output = true;
+        stack_trace_release_before(&runner->streams[is_stdout ? SHIM_STDERR : SHIM_STDOUT].entries,
+                                   unix_ns);
+        runner->is_releasing_output = false;
+    }
+    spool_add_line(&runner->spool, is_stdout ? SHIM_STDOUT : SHIM_STDERR, text, unix_ns);
+}
+
 static void spool_output_line(struct line_splitter *lines, struct bytes text)
 {
     struct output_stream *stream = CONTAINER_OF(lines, struct output_stream, lines);
     struct instance_runner *runner = stream->runner;
-    spool_add_line(&runner->spool, stream == runner->streams ? SHIM_STDOUT : SHIM_STDERR, text);
+    stream->read_at.unix_ns = spool_next_timestamp(&runner->spool);
+    stack_trace_feed(&stream->entries, text, stream->read_at);
     output_tail_append(&runner->text, text);
+}
+
+/* Spools all lines that are held for joining. */
+static void finish_output_entries(struct instance_runner *runner)
+{
+    for (int i = 0; i < RUNNER_STREAMS; i++) {
+        stack_trace_finish(&runner->streams[i].entries);
+    }
+    spool_flush(&runner->spool);
 }
 
 /* Reads only the output that is in the pipe now, so that a process that writes continuously cannot
@@ -65,8 +91,26 @@ static void read_output(int fd, struct line_splitter *lines)
 
 void runner_read_output(struct output_stream *stream)
 {
+    stream->read_at.at = shim_time_since_boot();
     read_output(stream->pipe[0], &stream->lines);
     spool_flush(&stream->runner->spool);
+}
+
+/* Spools the lines that have waited long enough for the rest of a stack trace. Returns the next
+ * deadline. */
+static clk_ns step_output(struct instance_runner *runner, clk_ns now)
+{
+    clk_ns due = CLK_NEVER;
+    for (int i = 0; i < RUNNER_STREAMS; i++) {
+        struct output_stream *stream = &runner->streams[i];
+        if (stack_trace_deadline(&stream->entries) <= now) {
+            runner_read_output(stream); /* in case the shim was late, and not the process */
+            stack_trace_expire(&stream->entries, now);
+            spool_flush(&runner->spool);
+        }
+        due = min_u64(due, stack_trace_deadline(&stream->entries));
+    }
+    return due;
 }
 
 /* Creates an output pipe. The instance's user is made its owner, so that the program can open
@@ -336,8 +380,9 @@ static void log_kill_reason_to_output(struct instance_runner *runner, const char
 {
     char line[sizeof("flotilla: ") + ERR_NOTE_MAX];
     (void)snprintf(line, sizeof(line), "flotilla: %s", text);
+    finish_output_entries(runner);
     spool_output_line(&runner->streams[SHIM_STDERR].lines, bytes_of_str(line));
-    spool_flush(&runner->spool);
+    finish_output_entries(runner);
 }
 
 /* Gives up on an instance that has no processes, and deletes all its files but its volumes. */
@@ -475,10 +520,10 @@ static void on_run_finished(struct instance_runner *runner)
     struct shim_status *status = &runner->status;
     launch_kill_group(&runner->main);
     for (int i = 0; i < RUNNER_STREAMS; i++) {
-        read_output(runner->streams[i].pipe[0], &runner->streams[i].lines);
+        runner_read_output(&runner->streams[i]);
         line_splitter_finish(&runner->streams[i].lines);
     }
-    spool_flush(&runner->spool);
+    finish_output_entries(runner);
     runner_read_notify(runner);
     status->pid = 0;
     if (runner->eviction.text[0] != '\0') {
@@ -610,7 +655,7 @@ clk_ns runner_step(struct instance_runner *runner)
               : state == SHIM_STOPPING ? step_stopping(runner, shim_time_since_boot())
                                        : step_without_processes(runner, shim_time_since_boot());
     } while (state != runner->status.state);
-    return due;
+    return min_u64(due, step_output(runner, shim_time_since_boot()));
 }
 
 void runner_init(struct instance_runner *runner,
@@ -640,6 +685,7 @@ void runner_init(struct instance_runner *runner,
     for (int i = 0; i < RUNNER_STREAMS; i++) {
         runner->streams[i] = (struct output_stream){.runner = runner, .pipe = {-1, -1}};
         line_splitter_init(&runner->streams[i].lines, &runner->redactor, spool_output_line);
+        stack_trace_init(&runner->streams[i].entries, SHIM_LINE_MAX, spool_output_entry);
         ok = ok && open_output_pipe(runner, runner->streams[i].pipe);
     }
     ok = ok && ((!spec->notify && spec->watchdog == 0) || open_notify_socket(runner));

@@ -22,6 +22,7 @@
 #include "shim/resource_guard.h"
 #include "shim/spool.h"
 #include "shim/wire.h"
+#include "stack_trace/stack_trace.h"
 #include "volume/volume.h"
 
 /* Directory for the state directories and user ID reservations of services. Only root can write to
@@ -109,6 +110,8 @@ struct launched_process {
 /* The instance's standard output or standard error. The pipe lasts over all runs. */
 struct output_stream {
     struct line_splitter lines;
+    struct stack_trace_joiner entries;
+    struct stack_trace_arrival read_at; /* of the latest read */
     struct instance_runner *runner;
     int pipe[2];
 };
@@ -141,6 +144,7 @@ struct instance_runner {
     struct spool spool;
     struct secret_redactor redactor;
     struct output_stream streams[RUNNER_STREAMS];
+    bool is_releasing_output; /* one stream is making the other emit its older lines */
     struct buf text;
     struct running_probe probes[SHIM_PROBES];
     int notify; /* sd_notify socket; -1 if there is none */

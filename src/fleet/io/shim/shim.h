@@ -32,7 +32,8 @@ enum {
     /* size of an argument, or of NAME=VALUE, with its terminating zero: Linux's MAX_ARG_STRLEN */
     SHIM_STRING_MAX = 128 * 1024,
     SHIM_TEXT_MAX = 4096,
-    /* Limit (bytes): A line of an instance's output. A longer line is stored as several lines. */
+    /* Limit (bytes): A line or a stack trace in an instance's output. A longer one is stored as
+     * several entries. */
     SHIM_LINE_MAX = 256 * 1024,
     SHIM_SPOOL_BYTES = 64 * 1024 * 1024
 };
@@ -313,8 +314,12 @@ enum shim_output_stream {
     SHIM_STDERR
 };
 
+/* A line is in the spool at most this long after its timestamp. */
+#define SHIM_LINE_DELAY_MAX CLK_MS(250)
+
+/* A line of output, or a stack trace with its log line. */
 struct shim_output_line {
-    uint64_t unix_ns; /* timestamp; increases from line to line */
+    uint64_t unix_ns; /* timestamp; increases from line to line of one stream */
     enum shim_output_stream stream;
     struct bytes text; /* the line without its line feed */
     uint64_t next;     /* spool offset just past this line */

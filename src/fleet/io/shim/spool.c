@@ -89,20 +89,31 @@ static bool spool_has_space(const struct spool *spool, size_t bytes)
     return spool->end - spool->acknowledged + spool->batch.len + bytes <= spool->size - PAGE;
 }
 
-static void append_record(struct spool *spool, enum shim_output_stream stream, struct bytes text)
+static uint64_t read_unix_ns(void)
 {
     struct timespec now = {0};
     (void)clock_gettime(CLOCK_REALTIME, &now);
-    uint64_t ns = CLK_S(now.tv_sec) + (uint64_t)now.tv_nsec;
+    return CLK_S(now.tv_sec) + (uint64_t)now.tv_nsec;
+}
+
+uint64_t spool_next_timestamp(struct spool *spool)
+{
+    const uint64_t ns = read_unix_ns();
     /* Timestamps increase strictly. The exception is a clock that was set back, after which they
      * would otherwise stay in the future. */
     const bool is_set_back = ns + CLK_S(1) < spool->last_ns;
     spool->last_ns = ns > spool->last_ns || is_set_back ? ns : spool->last_ns + 1;
+    return spool->last_ns;
+}
+
+static void append_record(struct spool *spool, enum shim_output_stream stream, struct bytes text,
+                          uint64_t unix_ns)
+{
     size_t at = spool->batch.len;
     struct writer w = writer_of(&spool->batch);
     write_u32(&w, 0);
     write_u32(&w, (uint32_t)text.len);
-    write_u64(&w, spool->last_ns);
+    write_u64(&w, unix_ns);
     write_u8(&w, (uint8_t)stream);
     write_raw(&w, text);
     CHECK(w.err == ERR_OK);
@@ -120,7 +131,7 @@ static void append_drop_notice(struct spool *spool, size_t more)
                        "flotilla: %" PRIu64 " lines were dropped here: the spool or its disk "
                        "was full",
                        spool->unreported);
-        append_record(spool, SHIM_STDERR, bytes_of_str(text));
+        append_record(spool, SHIM_STDERR, bytes_of_str(text), spool_next_timestamp(spool));
         spool->batch_reported += spool->unreported;
         spool->unreported = 0;
     }
@@ -142,7 +153,8 @@ static void write_batch(struct spool *spool)
     buf_clear(batch);
 }
 
-void spool_add_line(struct spool *spool, enum shim_output_stream stream, struct bytes text)
+void spool_add_line(struct spool *spool, enum shim_output_stream stream, struct bytes text,
+                    uint64_t unix_ns)
 {
     CHECK(text.len <= SHIM_LINE_MAX);
     append_drop_notice(spool, RECORD_HEAD + text.len);
@@ -151,7 +163,13 @@ void spool_add_line(struct spool *spool, enum shim_output_stream stream, struct 
         spool->unreported++;
         return;
     }
-    append_record(spool, stream, text);
+    /* A line that is too late gets a newer time. So do the following lines of its stream, which
+     * must not appear to precede it. */
+    const uint64_t now = read_unix_ns();
+    uint64_t *previous = &spool->added_ns[stream];
+    unix_ns = unix_ns + SHIM_LINE_DELAY_MAX < now ? now - SHIM_LINE_DELAY_MAX : unix_ns;
+    *previous = unix_ns <= *previous && *previous < now + CLK_S(1) ? *previous + 1 : unix_ns;
+    append_record(spool, stream, text, *previous);
     spool->batch_lines++;
     if (spool->batch.len >= BATCH_BYTES) {
         write_batch(spool);

@@ -25,8 +25,9 @@ struct spool {
     uint64_t end;
     /* Fields that only the writer (the shim) uses: */
     uint64_t dropped;
-    uint64_t unreported; /* number of dropped lines that no notice in the spool has reported yet */
-    uint64_t last_ns;
+    uint64_t unreported;  /* number of dropped lines that no notice in the spool has reported yet */
+    uint64_t last_ns;     /* the latest result of spool_next_timestamp */
+    uint64_t added_ns[2]; /* time of the last line of each stream */
     struct buf batch;
     uint64_t batch_lines;
     uint64_t batch_reported;
@@ -37,9 +38,12 @@ void spool_init(struct spool *spool, int fd, uint64_t size);
 /* Initializes a spool from the header of the file `fd`. While a shim is writing, only `size` is
  * reliable. Returns false if the file is empty. */
 bool spool_load(struct spool *spool, int fd);
-/* Appends a line to the spool. Lines are buffered in memory, and written no later than the next
- * spool_flush. */
-void spool_add_line(struct spool *spool, enum shim_output_stream stream, struct bytes text);
+/* Returns the Unix time in ns for a line that arrives now. */
+uint64_t spool_next_timestamp(struct spool *spool);
+/* Appends a line to the spool, with a time from spool_next_timestamp. Lines are buffered in memory,
+ * and written no later than the next spool_flush. */
+void spool_add_line(struct spool *spool, enum shim_output_stream stream, struct bytes text,
+                    uint64_t unix_ns);
 void spool_flush(struct spool *spool);
 void spool_acknowledge(struct spool *spool, uint64_t offset);
 /* Calls `visit` for each line from offset `from` up to `spool->end`, like shim_read_output. A

@@ -13,6 +13,7 @@
 
 enum {
     SHOWN_BYTES_MAX = 64 * 1024 * 1024,
+    ENTRY_INDENT = 4,
     PRINT_BYTES = 64 * 1024
 };
 
@@ -31,6 +32,24 @@ void cli_logs_write_escaped(struct writer *to, struct bytes text)
         }
         write_raw(to, len > 0 ? bytes_of(text.data, len) : bytes_of_str(escape));
         text = bytes_from(text, len > 0 ? len : 1);
+    }
+}
+
+void cli_logs_write_indented(struct writer *to, struct bytes text, size_t indent)
+{
+    for (;;) {
+        struct bytes line = bytes_of(text.data, bytes_find(text, '\n'));
+        const bool is_last = line.len == text.len;
+        text = bytes_from(text, is_last ? line.len : line.len + 1);
+        line.len -= !is_last && line.len > 0 && line.data[line.len - 1] == '\r' ? 1 : 0;
+        cli_logs_write_escaped(to, line);
+        if (is_last) {
+            return;
+        }
+        write_u8(to, '\n');
+        for (size_t i = 0; i < indent; i++) {
+            write_u8(to, ' ');
+        }
     }
 }
 
@@ -129,7 +148,12 @@ static void write_output_field(struct writer *to, const char *colour, struct byt
                                char behind)
 {
     write_raw(to, bytes_of_str(colour != NULL ? colour : ""));
-    cli_logs_write_escaped(to, text.len > 0 ? text : BYTES_LITERAL("-"));
+    text = text.len > 0 ? text : BYTES_LITERAL("-");
+    if (behind == '\n') {
+        cli_logs_write_indented(to, text, ENTRY_INDENT);
+    } else {
+        cli_logs_write_escaped(to, text);
+    }
     write_raw(to, bytes_of_str(colour != NULL ? PLAIN : ""));
     write_u8(to, (uint8_t)behind);
 }

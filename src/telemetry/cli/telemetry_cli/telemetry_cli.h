@@ -27,6 +27,9 @@ json_t *cli_logs_parse_json(struct bytes text);
 /* Writes `text` with control characters (except tab) and invalid UTF-8 escaped, for example as \n
  * or \x1b. */
 void cli_logs_write_escaped(struct writer *to, struct bytes text);
+/* Like cli_logs_write_escaped, but keeps line breaks. Each further line is indented, so that it
+ * cannot be mistaken for another entry. */
+void cli_logs_write_indented(struct writer *to, struct bytes text, size_t indent);
 /* True if standard output is a terminal and colours are enabled. */
 bool cli_logs_should_use_colour(void);
 /* Prints each warning of a query response as one line on standard error. */

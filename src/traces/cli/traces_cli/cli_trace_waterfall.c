@@ -10,6 +10,7 @@
 #define PLAIN "\x1b[0m"
 
 enum {
+    LOG_INDENT = 21, /* of the further lines of a log entry */
     BAR_COLUMNS = 24,
     INDENT_MAX = 20, /* deeper spans are not indented further */
     WATERFALL_BYTES_MAX = 256 * 1024 * 1024,
@@ -129,7 +130,9 @@ static void write_log_row(struct waterfall_printer *w, const json_t *log)
     write_time_columns_and_bar(w, DIM, client_number(log, "time_us"), NULL,
                                client_number(log, "depth"));
     write_prefixed_member_text(w, "log ", log, "service");
-    write_prefixed_member_text(w, ": ", log, "text");
+    write_raw(&w->to, BYTES_LITERAL(": "));
+    cli_logs_write_indented(&w->to, text_trim(json_in_text(json_object_get(log, "text"))),
+                            LOG_INDENT);
     end_row(w);
 }
 

@@ -319,6 +319,25 @@ static void a_rare_new_error_is_not_counted_twice_and_fails_no_release(void **st
     assert_int_equal(pass_seconds(1), ROLLOUT_PASS);
 }
 
+static void a_new_exception_counts_under_a_known_log_line(void **state)
+{
+    static const char ENTRY[] = "ERROR job failed\nKeyError: no such card";
+    struct search_stream_totals known = {.key = BYTES_LITERAL("ERROR job failed<_>")};
+    const struct search_result templates = {.tallies = &known, .tally_count = 1};
+    struct search_line error = {.text = BYTES_LITERAL("ERROR job failed\nOSError: disk is full")};
+    (void)state;
+    the.manifest.rollout.fail.new_logs = true;
+    (void)begin_canary_step();
+    assert_int_not_equal(
+        verdict_after_log_line("ERROR job failed\nOSError: disk is full", &templates),
+        ROLLOUT_FAIL);
+    complete_next_search("\"3|1\"", &(struct search_result){.lines = &error, .line_count = 1});
+    assert_int_not_equal(pass_seconds(1), ROLLOUT_FAIL);
+    assert_int_not_equal(verdict_after_log_line(ENTRY, &templates), ROLLOUT_FAIL);
+    complete_next_search("\"3|1\"", &(struct search_result){.lines = &error, .line_count = 1});
+    assert_int_equal(pass_seconds(1), ROLLOUT_FAIL);
+}
+
 static void new_errors_add_up_after_their_lines_have_left_the_search(void **state)
 {
     (void)state;
@@ -472,6 +491,7 @@ int main(void)
         CASE(without_requests_an_error_must_recur_over_several_seconds),
         CASE(more_errors_than_a_search_returns_still_fail_a_busy_release),
         CASE(a_word_that_varies_makes_no_new_error),
+        CASE(a_new_exception_counts_under_a_known_log_line),
         CASE(a_partial_result_neither_blocks_a_step_nor_clears_an_error),
         CASE(no_step_ends_before_its_query_has_been_answered),
         CASE(spans_of_probes_measure_nothing_and_spans_are_not_added_to_responses),

@@ -510,6 +510,16 @@ static void secrets_are_in_memory_and_never_in_the_output(void **state)
     assert_int_not_equal(access(strchr(output, '/'), F_OK), 0);
 }
 
+static void secrets_are_masked_in_a_stack_trace(void **state)
+{
+    (void)state;
+    const struct shim_env_variable secret = {BYTES_LITERAL("A"), BYTES_LITERAL("open\nsesame"),
+                                             SHIM_SECRET};
+    assert_string_equal(run_command("printf 'a.BadError: %s\\n\\tat a.B.c(B.java:1)\\n' \"$A\"",
+                                    (struct shim_spec){.variables = &secret, .variable_count = 1}),
+                        "a.BadError: ***\n***\n\tat a.B.c(B.java:1)\n");
+}
+
 static void an_instance_has_a_state_directory_until_it_ends(void **state)
 {
     (void)state;
@@ -933,7 +943,8 @@ static void a_full_spool_reports_drops_and_an_empty_one_has_no_blocks(void **sta
         uint64_t before = spool.end;
         memset(text, 'a' + round % 26, sizeof(text));
         for (int i = 0; i < 5; i++) {
-            spool_add_line(&spool, SHIM_STDOUT, bytes_of(text, sizeof(text)));
+            spool_add_line(&spool, SHIM_STDOUT, bytes_of(text, sizeof(text)),
+                           spool_next_timestamp(&spool));
         }
         spool_flush(&spool);
         spool_acknowledge(&spool, before);
@@ -942,7 +953,8 @@ static void a_full_spool_reports_drops_and_an_empty_one_has_no_blocks(void **sta
         assert_memory_equal(collected_output(), text, sizeof(text));
     }
     for (int i = 0; i < 10; i++) {
-        spool_add_line(&spool, SHIM_STDOUT, bytes_of(text, sizeof(text)));
+        spool_add_line(&spool, SHIM_STDOUT, bytes_of(text, sizeof(text)),
+                       spool_next_timestamp(&spool));
     }
     spool_flush(&spool);
     assert_int_equal(spool.dropped, 3);
@@ -1117,6 +1129,7 @@ int main(int argc, char **argv)
         CASE(a_probe_is_resent_over_a_new_connection),
         CASE(a_process_begins_clean),
         CASE(secrets_are_in_memory_and_never_in_the_output),
+        CASE(secrets_are_masked_in_a_stack_trace),
         CASE(an_instance_has_a_state_directory_until_it_ends),
         CASE(heavy_output_is_reported_once_and_read_in_order),
         CASE(the_processes_of_a_killed_shim_end_and_its_lines_stay),
