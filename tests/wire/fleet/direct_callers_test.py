@@ -7,9 +7,11 @@ import pathlib
 import subprocess
 import sys
 import time
+import urllib.parse
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import dns_rig  # noqa: E402
+import jute  # noqa: E402
 from fleet_rig import AT_ONCE, Fleet  # noqa: E402
 from rig import ask, check, free_ports, run_cases, wait_until  # noqa: E402
 
@@ -90,6 +92,49 @@ def the_only_instance_does_not_delay_its_successor() -> None:
     fleet.wait("single", "the instance is replaced", is_replaced)
 
 
+def a_canary_is_listed_only_within_its_share() -> None:
+    stable = {it["id"] for it in deploy_two("shared")}
+    fleet.deploy("shared", scale=2, rollout={**AT_ONCE, "steps": ["5% for 1h"]})
+    fleet.wait("shared", "the step runs", lambda it: it["step"] == 1 and it["until"])
+    fleet.wait("shared", "the canary serves", lambda it: it["ready"] == 3)
+    wait_until("the second node knows the canary",
+               lambda: ask(fleet.nodes[1].http, "GET", "/v1/flotilla/services/shared").text().count('"flotilla-release"') >= 3)
+    check(set(fleet.nodes[1].registered("shared")) == stable, "the canary is listed at 5%")
+    fleet.deploy("shared", scale=2, rollout={**AT_ONCE, "steps": ["34% for 1h"]})
+    service = fleet.wait("shared", "the next canary starts", lambda it: any(one["release"] == 3 for one in it["instances"]) and it)
+    wait_consul_lists("shared", stable | {it["id"] for it in service["instances"] if it["release"] == 3})
+
+
+def register_znodes(link: jute.Link, instance: dict) -> None:
+    """Registers the instance as Curator and Dubbo do."""
+    host, _, port = instance["address"].rpartition(":")
+    document = json.dumps({"name": "own", "id": instance["id"], "address": host, "port": int(port)}).encode()
+    url = urllib.parse.quote(f"dubbo://{host}:{port}/org.Own?application=own", safe="")
+    for path, data in (f"/services/own/{instance['id']}", document), (f"/dubbo/org.Own/providers/{url}", b""):
+        check(link.call("create", path, data, jute.OPEN, 1).error == 0, path)
+
+
+def own_znodes_are_deleted_before_the_wait_and_allow_no_standby() -> None:
+    link = jute.Link(ports["zookeeper"])
+    link.connect(timeout_ms=40000)
+    for path in "/services", "/services/own", "/dubbo", "/dubbo/org.Own", "/dubbo/org.Own/providers":
+        link.call("create", path, b"", jute.OPEN, 0)
+    for instance in deploy_two("own"):
+        register_znodes(link, instance)
+
+    def listed() -> list[int]:
+        return [len(link.call("children", path, False).body[0]) for path in ("/services/own", "/dubbo/org.Own/providers")]
+
+    check(listed() == [2, 2], "the znodes are missing")
+    fleet.deploy("own", scale=2, rollout={**AT_ONCE, "steps": ["5% for 1h"]})
+    register_znodes(link, fleet.wait_instance("own", "the canary is ready", lambda it: it["release"] == 2 and it["state"] == "ready"))
+    fleet.wait("own", "the release shows the real share", lambda it: listed() and "about 33% of their calls" in it["release"]["reason"])
+    fleet.deploy("own", scale=2, rollout={**AT_ONCE, "steps": "none", "watch": "1h"})
+    wait_until("the znodes of the canary and of the standbys are deleted", lambda: listed() == [0, 0], 60)
+    wait_awaiting("own", "ZooKeeper clients")
+    link.close()
+
+
 def send_span(instance: str, parent: str, status: int) -> None:
     """Sends a server span as Micrometer does: a 500 without an exception has no error status."""
     span = {"traceId": os.urandom(16).hex(), "spanId": os.urandom(8).hex(), "parentSpanId": parent, "name": "http get /", "kind": 2,
@@ -132,6 +177,7 @@ def a_full_list_of_eureka_counts_for_every_service() -> None:
 
 CASES = [a_service_that_nobody_has_listed_stops_without_a_wait, a_read_on_another_node_delays_the_stop, stop_delay_sets_the_time,
          the_only_instance_does_not_delay_its_successor, the_spans_of_direct_calls_roll_a_release_back,
+         a_canary_is_listed_only_within_its_share, own_znodes_are_deleted_before_the_wait_and_allow_no_standby,
          a_release_without_calls_says_that_nothing_was_measured, a_full_list_of_eureka_counts_for_every_service]
 
 

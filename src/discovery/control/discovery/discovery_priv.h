@@ -11,6 +11,7 @@
  *   discovery_flap_monitor.c  system checks on flapping and ejected instances
  *   discovery_ejected.c       determines which instances the gateways have ejected
  *   discovery_list_reads.c    when clients last listed each service
+ *   discovery_znodes.c        deletes the znodes of a process
  *   discovery_consistency.c   the X-Flotilla-Consistency header */
 #ifndef DISCOVERY_DISCOVERY_PRIV_H
 #define DISCOVERY_DISCOVERY_PRIV_H

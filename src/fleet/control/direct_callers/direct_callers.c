@@ -1,20 +1,78 @@
-/* Computes until when direct callers may call an instance that is stopping. */
+/* Decides whether a canary may be listed, and until when a stopping instance may be called. */
 #include "direct_callers/direct_callers.h"
 
+#include "direct_callers/direct_callers_priv.h"
+#include "level/level.h"
 #include "text/text.h"
 
 #include <stdio.h>
 
 /* A stop does not wait longer than this for the instance to leave the lists. */
 #define UNLISTING_TIME CLK_S(30)
+#define SCAN_INTERVAL  CLK_S(1)
+
+enum {
+    NAMES_MAX = 1024,
+    WHOLE_SHARE = 1000
+};
 
 void direct_callers_init(struct direct_callers *callers, struct node_edge *edge,
-                         struct bytes service, struct bytes id)
+                         struct bytes service, uint32_t number)
 {
-    *callers = (struct direct_callers){.edge = edge, .service = service, .id = id};
+    *callers = (struct direct_callers){.edge = edge, .service = service, .number = number};
+    buf_init(&callers->names, NAMES_MAX * sizeof(uint64_t));
+}
+
+void direct_callers_done(struct direct_callers *callers)
+{
+    if (callers->is_deleting) {
+        node_propose_cancel(callers->edge, &callers->deletion);
+    }
+    buf_done(&callers->names);
 }
 
 /* ---- the fleet table ------------------------------------------------------------------------- */
+
+struct share_count {
+    const struct direct_callers *callers;
+    struct table_txn *txn;
+    uint64_t rank;   /* of the instance among those of its release, from 1 */
+    uint64_t others; /* listed instances of other releases */
+};
+
+static enum err count_serving_instance(void *context, const struct fleet_row *row)
+{
+    struct share_count *count = context;
+    struct fleet_row reported;
+    if (row->instance.role != FLEET_SERVER || row->instance.desired != FLEET_SERVING) {
+        return ERR_OK;
+    }
+    if (row->instance.release == count->callers->release) {
+        count->rank += row->number <= count->callers->number;
+        return ERR_OK;
+    }
+    const enum err err = fleet_get_row(count->txn, FLEET_REPORT, row->name, row->number, &reported);
+    count->others += err == ERR_OK && reported.report.routed;
+    return err_ignore(err, ERR_NOT_FOUND);
+}
+
+/* Lists as many instances of the weighted release as its share allows, the oldest first. As in the
+ * gateway, the share does not apply while no other instance is up. */
+static enum err read_share(void *context, struct table_txn *txn)
+{
+    struct direct_callers *callers = context;
+    struct share_count count = {.callers = callers, .txn = txn};
+    struct fleet_row row;
+    TRY(fleet_get_row(txn, FLEET_DEPLOYMENT, callers->service, 0, &row));
+    callers->is_weighted = row.deployment.weighted == callers->release;
+    if (callers->is_weighted) {
+        TRY(fleet_each_row(txn, FLEET_INSTANCE, callers->service, count_serving_instance, &count));
+    }
+    callers->is_over_share =
+        count.others > 0 &&
+        count.rank * WHOLE_SHARE > row.deployment.share * (count.rank + count.others);
+    return ERR_OK;
+}
 
 static enum err fail_if_wanted_server(void *context, const struct fleet_row *row)
 {
@@ -42,7 +100,9 @@ void direct_callers_read_rows(struct direct_callers *callers, struct table_txn *
                               const struct fleet_instance_report *report)
 {
     struct fleet_row row;
-    if (fleet_get_row(txn, FLEET_DEPLOYMENT, callers->service, 0, &row) != ERR_OK) {
+    callers->release = instance->release;
+    if (read_share(callers, txn) != ERR_OK ||
+        fleet_get_row(txn, FLEET_DEPLOYMENT, callers->service, 0, &row) != ERR_OK) {
         return;
     }
     callers->blocks_successor =
@@ -77,20 +137,55 @@ static clk_ns end_of_calls(struct direct_callers *callers,
     callers->expiry = (struct list_cache_expiry){callers->resumed_until, LIST_PROTOCOLS};
     list_reads_raise_expiry(reads, list_reads_key(callers->service), callers->listed_at,
                             &callers->expiry);
+    for (size_t at = 0; at < callers->names.len; at += sizeof(uint64_t)) {
+        list_reads_raise_expiry(reads, get_u64(callers->names.data + at), callers->listed_at,
+                                &callers->expiry);
+    }
     return callers->expiry.at;
 }
 
-void direct_callers_update(struct direct_callers *callers, struct instance_lifecycle *lifecycle,
-                           bool is_listed)
+/* Rereads what no change notification covers: the reports of the service's other instances, and the
+ * registrations of the process. Returns true if a stopping process still has znodes. */
+static bool scan_if_due(struct direct_callers *callers, const struct instance_lifecycle *lifecycle,
+                        clk_ns now)
+{
+    const bool is_running = lifecycle->process == LIFECYCLE_RUNNING && !lifecycle->is_stopped;
+    if (callers->port == 0 || lifecycle->runs_once || !is_running ||
+        (lifecycle->desired == FLEET_SERVING && !callers->is_weighted)) {
+        callers->has_own_znode = false;
+        callers->scan_at = 0;
+        return false;
+    }
+    if (now < callers->scan_at && lifecycle->desired == callers->scanned_state) {
+        return callers->is_deleting;
+    }
+    callers->scan_at = now + SCAN_INTERVAL;
+    callers->scanned_state = lifecycle->desired;
+    if (callers->is_weighted) {
+        const enum err err = node_peek(callers->edge, 0, read_share, callers);
+        (void)err; /* the previous decision stays until the next scan */
+    }
+    return direct_callers_scan_registrations(callers, lifecycle->desired == FLEET_GONE);
+}
+
+clk_ns direct_callers_update(struct direct_callers *callers, struct instance_lifecycle *lifecycle,
+                             uint16_t port)
 {
     const clk_ns now = loop_now(node_edge_loop(callers->edge));
     const bool is_stopping = lifecycle->desired == FLEET_GONE;
+    callers->port = port;
+    const bool has_znodes = scan_if_due(callers, lifecycle, now);
+    /* A canary that is to stop has no rank, but stays out of the lists. */
+    const bool may_be_listed = (is_stopping ? callers->is_listed : !callers->is_over_share) ||
+                               node_level(node_edge_node(callers->edge)) < LEVEL_FOURTH;
+    const bool is_listed = has_znodes || (lifecycle->is_registered && may_be_listed);
     if (is_listed || callers->is_listed) {
         callers->listed_at = is_stopping ? min_u64(now, lifecycle->gone_at + UNLISTING_TIME) : now;
     }
     callers->is_listed = is_listed;
     lifecycle->called_until =
         is_stopping && callers->listed_at != 0 ? end_of_calls(callers, lifecycle) : 0;
+    return callers->scan_at != 0 ? callers->scan_at : CLK_NEVER;
 }
 
 struct bytes direct_callers_describe_wait(const struct direct_callers *callers,

@@ -2,7 +2,7 @@
  * gateway (ADR 0123). Such callers cache their lists and ignore weights.
  *
  * The supervisor keeps one `struct direct_callers` for each instance, on the controller thread. The
- * struct says how long a stop must wait for cached lists. */
+ * struct says how long a stop must wait for cached lists, and whether a canary may be listed. */
 #ifndef DIRECT_CALLERS_DIRECT_CALLERS_H
 #define DIRECT_CALLERS_DIRECT_CALLERS_H
 
@@ -14,10 +14,22 @@ enum {
 };
 
 struct direct_callers {
-    /* The fields are private. */
+    /* true if callers that ignore weights would give the instance's release more than its share */
+    bool is_over_share;
+    /* true if the instance is a canary or hidden, and ZooKeeper clients can call it anyway */
+    bool has_own_znode;
+    /* The remaining fields are private. */
     struct node_edge *edge;
     struct bytes service;
-    struct bytes id;
+    uint32_t number;
+    uint32_t release;
+    uint16_t port;
+    bool is_weighted; /* true if the deployment row gives the release a share of its own */
+    enum fleet_desired_state scanned_state; /* the desired state at the last scan */
+    clk_ns scan_at;
+    struct buf names; /* list_reads_key, as a u64, of each name that the process has registered */
+    struct node_proposal deletion;
+    bool is_deleting;
     /* true if the service needs an instance, and none can start before this instance has ended */
     bool blocks_successor;
     bool is_listed;
@@ -26,9 +38,10 @@ struct direct_callers {
     struct list_cache_expiry expiry;
 };
 
-/* `service` and `id` must stay valid as long as `callers`. */
+/* `service` must stay valid as long as `callers`. */
 void direct_callers_init(struct direct_callers *callers, struct node_edge *edge,
-                         struct bytes service, struct bytes id);
+                         struct bytes service, uint32_t number);
+void direct_callers_done(struct direct_callers *callers);
 
 /* Reads what the fleet table says about the instance's service. Call it when the instance's rows or
  * the deployment row have changed. `report` may be NULL. */
@@ -36,10 +49,10 @@ void direct_callers_read_rows(struct direct_callers *callers, struct table_txn *
                               const struct fleet_instance *instance,
                               const struct fleet_instance_report *report);
 
-/* Sets `lifecycle->called_until`. Call it before each step of the lifecycle. `is_listed` is true if
- * discovery clients can currently see the instance. */
-void direct_callers_update(struct direct_callers *callers, struct instance_lifecycle *lifecycle,
-                           bool is_listed);
+/* Sets `lifecycle->called_until` and the public fields. Call it before each step of the lifecycle,
+ * and again at the time that it returns. `port` is the instance's first port, or 0. */
+clk_ns direct_callers_update(struct direct_callers *callers, struct instance_lifecycle *lifecycle,
+                             uint16_t port);
 
 /* Returns the report text of an instance whose step has `awaits_callers`. */
 struct bytes direct_callers_describe_wait(const struct direct_callers *callers,

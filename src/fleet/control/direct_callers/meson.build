@@ -1,1 +1,1 @@
-control_sources += files('direct_callers.c')
+control_sources += files('direct_callers.c', 'direct_callers_registrations.c')

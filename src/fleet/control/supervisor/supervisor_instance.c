@@ -61,7 +61,7 @@ struct supervised_instance *supervised_add(struct supervisor *s,
     it->key = *key;
     it->id = fleet_instance_id(bytes_of_str(key->name), key->number, it->id_text);
     it->lifecycle.desired = FLEET_SERVING;
-    direct_callers_init(&it->callers, s->controller.edge, bytes_of_str(it->key.name), it->id);
+    direct_callers_init(&it->callers, s->controller.edge, bytes_of_str(it->key.name), key->number);
     it->probes[LIFECYCLE_READY].instance = it->probes[LIFECYCLE_LIVE].instance = it;
     arena_init(&it->arena, INSTANCE_CHUNK_BYTES, SIZE_MAX);
     list_init(&it->due);
@@ -83,6 +83,7 @@ void supervised_free(struct supervised_instance *it)
     supervised_release_resources(it);
     load_report_drain_cancel(s->deps.reporter, &it->drain);
     discovery_write_cancel(&it->write);
+    direct_callers_done(&it->callers);
     loop_timer_cancel(s->controller.loop, &it->timer);
     list_remove(&it->due);
     list_remove(&it->metered);
@@ -194,7 +195,8 @@ static void evaluate_instance(struct supervised_instance *it)
     it->lifecycle.is_registered = is_member && (list_linked(&it->registered) || it->is_writing);
     it->lifecycle.has_requests =
         is_member && (it->lifecycle.has_requests || it->lifecycle.is_registered);
-    direct_callers_update(&it->callers, &it->lifecycle, it->lifecycle.is_registered);
+    supervised_schedule_evaluation_at(
+        it, direct_callers_update(&it->callers, &it->lifecycle, it->ports[0].number));
     const struct lifecycle_step step =
         lifecycle_next_step(&it->lifecycle, supervised_loop_time(it));
     if (step.action == LIFECYCLE_FORGET) {

@@ -211,8 +211,10 @@ void supervisor_on_registry_change(struct controller *controller, const struct a
 
 enum catalog_visibility supervised_visibility(const struct supervised_instance *it, bool is_listed)
 {
-    (void)it;
-    return is_listed ? CATALOG_VISIBLE_TO_ALL : CATALOG_VISIBLE_TO_NOBODY;
+    if (!is_listed) {
+        return CATALOG_VISIBLE_TO_NOBODY;
+    }
+    return it->callers.is_over_share ? CATALOG_VISIBLE_TO_GATEWAY : CATALOG_VISIBLE_TO_ALL;
 }
 
 static struct bytes current_machine_names(struct supervisor *s)

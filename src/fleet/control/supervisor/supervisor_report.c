@@ -82,6 +82,8 @@ static struct fleet_row build_instance_report(const struct supervised_instance *
     }
     if (it->awaits_callers) {
         row.report.text = direct_callers_describe_wait(&it->callers, &it->lifecycle, texts->wait);
+    } else if (it->callers.has_own_znode && it->state == FLEET_READY) {
+        row.report.text = BYTES_LITERAL(FLEET_HAS_OWN_ZNODE);
     }
     return row;
 }
