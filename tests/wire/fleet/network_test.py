@@ -213,6 +213,7 @@ def a_container_reaches_the_outside_and_only_the_listeners_that_it_needs():
     other.expect(f"wget -qO- http://{needy.env['CONSUL_ADDR']}/v1/catalog/services", "Connection refused")
     other.expect('wget -qO- --header "Content-Type: application/json" --post-data {} $OTEL_EXPORTER_OTLP_ENDPOINT/v1/logs && echo sent', "{}sent")
     other.expect("wget -qO- $OTEL_EXPORTER_OTLP_ENDPOINT/loki/api/v1/labels", "404")
+    other.expect('wget -qO- --header "Content-Type: application/json" --post-data [] "$MANAGEMENT_ZIPKIN_TRACING_ENDPOINT" && echo sent', "sent")
     needy.expect("nc 10.213.0.1 2181 </dev/null", "Connection refused")
     # The test gives the container a route that it could also imitate with raw packets.
     machines.run(*other.enter[:4], "sh", "-c", "ip addr flush dev lo; echo 1 >/proc/sys/net/ipv4/conf/eth0/route_localnet")
