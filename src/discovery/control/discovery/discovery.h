@@ -37,6 +37,10 @@ void discovery_stop(struct discovery *discovery, void (*on_stopped)(void *self),
 struct discovery_pending_write {
     void (*done)(struct discovery_pending_write *write, enum err err,
                  const struct node_result *result);
+    /* Returns whether `caller` may change a service. Maintenance reaches a process's registrations
+     * under other names only with that permission. May be NULL; used only during the submission. */
+    bool (*may_write)(const void *caller, struct bytes service);
+    const void *caller;
     /* the mode in which the write was stored; set before done() is called */
     enum registry_mode mode;
     /* private: */
@@ -44,8 +48,8 @@ struct discovery_pending_write {
 };
 
 /* Submits a client's registry command, like node_propose. The command registers or deregisters a
- * service or a check, or turns maintenance on or off. Maintenance also applies to duplicate
- * registrations at the instance's address and port. Returns ERR_NO_LEADER if the write is CP and
+ * service or a check, or turns maintenance on or off. Maintenance also applies to the other
+ * registrations of the instance's process. Returns ERR_NO_LEADER if the write is CP and
  * this node is cut off from the quorum. */
 ERR_CHECKED enum err discovery_submit_write(struct node_edge *edge, const struct node_call *call,
                                             uint16_t kind, struct bytes body,

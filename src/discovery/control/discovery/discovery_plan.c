@@ -75,6 +75,7 @@ void discovery_plan_free_steps(struct discovery_write_plan *plan)
 }
 
 struct write_plan_builder {
+    const struct discovery_pending_write *write;
     struct discovery_write_plan *plan;
     struct table_txn *txn;
     bool is_cut_off;
@@ -232,6 +233,23 @@ static enum err plan_registration(struct write_plan_builder *p)
     return add_client_command_steps(p, &fresh);
 }
 
+/* True if the maintenance command also applies to `other`, a registration at the same place. */
+static bool shares_maintenance(const struct write_plan_builder *p,
+                               const struct registry_instance *other)
+{
+    if (!bytes_eq_nocase(other->service, p->command.service)) {
+        return p->write->may_write != NULL && p->write->may_write(p->write->caller, other->service);
+    }
+    if (other->origin != p->plan->origin) {
+        return true;
+    }
+    /* Clients treat several registrations through the same protocol as separate instances, unless
+     * a deployed process has made them all. */
+    struct catalog_where where;
+    return (other->node != p->command.node || !bytes_eq(other->id, p->command.id)) &&
+           catalog_where_get(p->txn, other->node, other->id, &where) == ERR_OK && where.is_deployed;
+}
+
 static enum err add_override_step_for_duplicate(void *context,
                                                 const struct registry_instance *instance,
                                                 enum registry_status status)
@@ -242,8 +260,7 @@ static enum err add_override_step_for_duplicate(void *context,
     struct discovery_command command = p->command;
     struct discovery_instance_storage placement;
     struct buf body;
-    if (instance->origin == p->plan->origin) {
-        /* Clients treat several registrations through the same protocol as separate instances. */
+    if (!shares_maintenance(p, instance)) {
         return ERR_OK;
     }
     if (p->plan->origin == REGISTRY_ORIGIN_EUREKA &&
@@ -309,14 +326,16 @@ static enum err build_write_plan(void *context, struct table_txn *txn)
     record_service_mode_in_plan(p, instance.service, instance.origin, placement.mode);
     TRY(add_client_command_steps(p, &placement));
     return p->command.kind == REGISTRY_CMD_MAINTENANCE
-               ? catalog_doubles(txn, &instance, add_override_step_for_duplicate, p)
+               ? catalog_process_peers(txn, &instance, add_override_step_for_duplicate, p)
                : ERR_OK;
 }
 
 enum err discovery_plan_write(struct node_edge *edge, const struct discovery_command *command,
+                              const struct discovery_pending_write *write,
                               struct discovery_write_plan *plan)
 {
     struct write_plan_builder p = {.plan = plan,
+                                   .write = write,
                                    .is_cut_off = node_is_cut_off(node_edge_node(edge)),
                                    .command = *command,
                                    .end = &plan->steps};

@@ -146,6 +146,7 @@ struct discovery_write_plan {
  * from the quorum. */
 ERR_CHECKED enum err discovery_plan_write(struct node_edge *edge,
                                           const struct discovery_command *command,
+                                          const struct discovery_pending_write *write,
                                           struct discovery_write_plan *plan);
 void discovery_plan_free_steps(struct discovery_write_plan *plan);
 /* Allocates a plan step with a copy of the command. The plan to which the step is added owns it. */

@@ -216,7 +216,7 @@ enum err discovery_submit_write(struct node_edge *edge, const struct node_call *
     run->edge = edge;
     run->write = write;
     buf_init(&run->pinned_body, MACHINE_COMMAND_MAX);
-    enum err err = discovery_plan_write(edge, &command, &run->plan);
+    enum err err = discovery_plan_write(edge, &command, write, &run->plan);
     if (err == ERR_OK) {
         run->step = run->plan.steps;
         run->call = *call;

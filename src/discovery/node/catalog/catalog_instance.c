@@ -255,6 +255,9 @@ static enum err build_catalog_entry(struct catalog *c, struct registry_instance_
         system_checks.has_maintenance =
             system_checks.has_maintenance || registry_is_maintenance(check.id);
         is_checked = is_checked || check.type != REGISTRY_CHECK_NONE;
+        if (is_merged) {
+            TRY(catalog_process_redirect_probe(c, instance, &check));
+        }
         TRY(set_check_owner_and_status(c, &check));
         TRY(registry_entry_append_check(&check, &c->entry));
     }

@@ -20,6 +20,7 @@ enum {
      * from each other in every round. */
     ROUNDS_MAX = 6,
     ORIGINS = REGISTRY_ORIGIN_FLEET + 1,
+    LISTS = ORIGINS + 1, /* a registration's own list, the speakers' and the other layout's */
     VIEW_KEY_MAX = 1 + sizeof(uint32_t) + REGISTRY_ID_MAX,
     QUOTED_MAX = 256 /* bytes of an id, a name or an output in an inherited check's output */
 };
@@ -46,6 +47,8 @@ struct registration_group {
     size_t visited; /* registrations of the protocol that is being read */
     /* The deployed instance is a speaker even if it has another service name. */
     struct group_speaker speakers[ORIGINS];
+    /* Dubbo writes znodes in two layouts. This is the newest that has not the speaker's layout. */
+    struct group_speaker other_layout;
 };
 
 static bool is_inherited(const struct registry_check *check)
@@ -119,6 +122,12 @@ static enum err read_speaker(struct table_txn *txn, uint32_t node, struct bytes 
     return ERR_OK;
 }
 
+/* The id of a znode instance is a path in Curator's layout, and a URL in Dubbo's. */
+static bool has_same_layout(struct bytes id, struct bytes other_id)
+{
+    return (id.data[0] == '/') == (other_id.data[0] == '/');
+}
+
 /* The newest registration of a protocol speaks for it, since an older one may be left over from an
  * earlier process. Consul's checks show which registrations are alive, so there a healthy one is
  * preferred. */
@@ -136,6 +145,11 @@ static enum err consider_speaker(void *context, const struct catalog_instance_at
         if (candidate.exists && (!speaker->exists || !candidate.is_critical)) {
             *speaker = candidate;
         }
+    }
+    if (placed->origin == REGISTRY_ORIGIN_ZOOKEEPER && speaker->exists &&
+        !group->other_layout.exists && !has_same_layout(placed->id, speaker->instance.id)) {
+        TRY(err_ignore(read_speaker(group->txn, placed->node, placed->id, &group->other_layout),
+                       ERR_NOT_FOUND));
     }
     return ++group->visited == GROUP_PER_PROTOCOL ? ERR_EXISTS : ERR_OK;
 }
@@ -385,16 +399,16 @@ static enum err add_list_to_union(struct list_union *all, struct registry_list l
 }
 
 static enum err write_union(struct writer *w, struct hash_seed seed,
-                            const struct registry_list lists[ORIGINS], bool is_meta)
+                            const struct registry_list lists[LISTS], bool is_meta)
 {
     struct list_union all = {.seed = seed, .slots = 1};
     enum err err = ERR_OK;
-    for (size_t i = 0; i < ORIGINS; i++) {
+    for (size_t i = 0; i < LISTS; i++) {
         all.slots += 2 * (size_t)lists[i].count;
     }
     all.seen = mem_alloc_array(all.slots, sizeof(*all.seen));
     buf_init(&all.items, SIZE_MAX); /* bounded by the lists */
-    for (size_t i = 0; i < ORIGINS && err == ERR_OK; i++) {
+    for (size_t i = 0; i < LISTS && err == ERR_OK; i++) {
         err = add_list_to_union(&all, lists[i], is_meta);
     }
     write_u32(w, all.list.count);
@@ -408,14 +422,22 @@ static enum err write_union(struct writer *w, struct hash_seed seed,
 static enum err write_merged_lists(struct catalog *c, const struct registration_group *group,
                                    struct writer *w)
 {
-    struct registry_list tags[ORIGINS] = {group->self->tags};
-    struct registry_list meta[ORIGINS] = {group->self->meta};
-    for (unsigned origin = REGISTRY_ORIGIN_CONSUL; origin < ORIGINS; origin++) {
-        const struct group_speaker *speaker = &group->speakers[origin];
-        if (is_source(group, origin) && speaker->host_port == group->location.process.host_port &&
-            bytes_eq_nocase(speaker->instance.service, group->self->service)) {
-            tags[origin] = speaker->instance.tags;
-            meta[origin] = speaker->instance.meta;
+    const struct registry_instance *self = group->self;
+    struct registry_list tags[LISTS] = {self->tags};
+    struct registry_list meta[LISTS] = {self->meta};
+    for (unsigned i = REGISTRY_ORIGIN_CONSUL; i < LISTS; i++) {
+        const struct group_speaker *speaker =
+            i < ORIGINS ? &group->speakers[i] : &group->other_layout;
+        const bool is_znode =
+            speaker->exists && speaker->instance.origin == REGISTRY_ORIGIN_ZOOKEEPER;
+        const bool shares = is_znode ? group->is_self_among_newest &&
+                                           (self->origin != REGISTRY_ORIGIN_ZOOKEEPER ||
+                                            !has_same_layout(self->id, speaker->instance.id))
+                                     : i < ORIGINS && is_source(group, i);
+        if (shares && speaker->host_port == group->location.process.host_port &&
+            bytes_eq_nocase(speaker->instance.service, self->service)) {
+            tags[i] = speaker->instance.tags;
+            meta[i] = speaker->instance.meta;
         }
     }
     TRY(write_union(w, c->seed, tags, false));

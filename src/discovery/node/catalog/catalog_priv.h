@@ -199,6 +199,11 @@ ERR_CHECKED enum err catalog_process_find(struct catalog *c,
                                           const struct registry_instance *instance,
                                           struct catalog_host_names names,
                                           struct catalog_process_match *ret_match);
+/* If a check of `instance` probes its container's host name, which only that container can resolve,
+ * points the check at the host port instead. The new target is in c->record. */
+ERR_CHECKED enum err catalog_process_redirect_probe(struct catalog *c,
+                                                    const struct registry_instance *instance,
+                                                    struct registry_check *check);
 
 /* Defined in catalog_merge.c. The instance must be indexed, and not point into the transaction. */
 /* Appends to c->entry the checks that the instance inherits from its process and from the other

@@ -316,3 +316,62 @@ enum err catalog_process_registrations(struct table_txn *txn, uint32_t node, uin
                ? catalog_registrations_at(txn, port, stored.process.address, visit, context)
                : err_ignore(err, ERR_NOT_FOUND);
 }
+
+enum err catalog_process_peers(struct table_txn *txn, const struct registry_instance *instance,
+                               registry_instance_fn *visit, void *context)
+{
+    struct catalog_location location;
+    TRY(catalog_location_get(txn, instance->node, instance->id, &location));
+    return location.process.node != 0
+               ? catalog_process_registrations(txn, location.process.node,
+                                               location.process.first_port, visit, context)
+               : catalog_doubles(txn, instance, visit, context);
+}
+
+/* ---- probes of containers -------------------------------------------------------------------- */
+
+/* Returns 0 if no host port leads to the container's port. */
+static uint16_t find_host_port(const struct catalog_process *process, uint64_t container_port)
+{
+    struct catalog_process_port port;
+    for (struct reader ports = reader_of(process->ports); next_port(&ports, &port);) {
+        if (port.container != 0 && port.container == container_port) {
+            return port.host;
+        }
+    }
+    return 0;
+}
+
+enum err catalog_process_redirect_probe(struct catalog *c, const struct registry_instance *instance,
+                                        struct registry_check *check)
+{
+    struct catalog_location location;
+    struct catalog_stored_process stored;
+    struct bytes *target = check->type == REGISTRY_CHECK_HTTP  ? &check->def.http
+                           : check->type == REGISTRY_CHECK_TCP ? &check->def.tcp
+                                                               : &check->def.target;
+    TRY(catalog_location_get(c->a.txn, instance->node, instance->id, &location));
+    if (location.process.node == 0 || target->len == 0) {
+        return ERR_OK;
+    }
+    TRY(catalog_process_get(c->a.txn, location.process.node, location.process.first_port, &stored));
+    const struct bytes host = registry_probed_host(check);
+    if (host.len == 0 || !bytes_eq_nocase(host, stored.process.container_name)) {
+        return ERR_OK;
+    }
+    const struct bytes before = bytes_of(target->data, (size_t)(host.data - target->data));
+    const struct bytes after = bytes_from(*target, before.len + host.len);
+    const size_t path_at = bytes_find(after, '/');
+    uint64_t port = 0;
+    const bool has_port =
+        path_at > 1 && text_parse_u64(bytes_of(after.data + 1, path_at - 1), &port) == ERR_OK;
+    const uint16_t host_port = has_port ? find_host_port(&stored.process, port) : 0;
+    buf_clear(&c->record);
+    TRY(buf_printf(&c->record, "%.*s%.*s:%u%.*s", BYTES_PRINT(before),
+                   BYTES_PRINT(stored.process.address), host_port,
+                   BYTES_PRINT(bytes_from(after, path_at))));
+    if (host_port != 0 && c->record.len <= max_u64(target->len, REGISTRY_ADDRESS_MAX)) {
+        *target = buf_bytes(&c->record);
+    }
+    return ERR_OK;
+}

@@ -56,5 +56,10 @@ ERR_CHECKED enum err catalog_process_encode(const struct catalog_process *proces
 ERR_CHECKED enum err catalog_process_registrations(struct table_txn *txn, uint32_t node,
                                                    uint16_t port, registry_instance_fn *visit,
                                                    void *context);
+/* Like catalog_doubles, but includes all service names if `instance` belongs to a deployed
+ * process. */
+ERR_CHECKED enum err catalog_process_peers(struct table_txn *txn,
+                                           const struct registry_instance *instance,
+                                           registry_instance_fn *visit, void *context);
 
 #endif

@@ -172,9 +172,10 @@ static enum err add_instance_to_view(void *context, const struct registry_instan
                                                .origin = instance->origin,
                                                .kept = state.kept,
                                                .dirty_ms = instance->dirty_ms};
-    bool shown =
-        instance->origin == REGISTRY_ORIGIN_EUREKA &&
-        eureka_scan_upsert_instance(&update->lists->scan, instance, instance->document, &now);
+    bool shown = instance->origin == REGISTRY_ORIGIN_EUREKA &&
+                 eureka_scan_upsert_instance(
+                     &update->lists->scan, instance,
+                     eureka_merged_document(update->txn, instance, &update->lists->scratch), &now);
     return shown ? ERR_OK : add_non_eureka_instance(update, instance, &now);
 }
 
@@ -298,13 +299,19 @@ static void respond_with_instance(struct eureka_registry_fetch_server *lists,
     const struct eureka_cached_instance *entry =
         eureka_view_find(&lists->view, reader->name, may_read_app, reader);
     struct bytes service = entry != NULL ? entry->page->app->key : reader->app;
+    struct eureka_instance instance;
+    /* The lists omit a deployed process that must get no calls, but its client finds its own ID. */
+    const bool is_unlisted =
+        entry == NULL && reader->app.len > 0 && may_read_app(reader, reader->app) &&
+        eureka_get_native_instance(snapshot->txn, reader->app, reader->name, &instance) == ERR_OK;
     struct web_ask request = end_read_request(reader);
     struct eureka_response answer = NOT_FOUND_RESPONSE;
     char consistency[DISCOVERY_CONSISTENCY_MAX];
     enum err err = ERR_OK;
     if (entry != NULL) {
-        struct eureka_instance instance;
         eureka_entry_decode(entry, &instance);
+    }
+    if (entry != NULL || is_unlisted) {
         answer = (struct eureka_response){.status = 200};
         err = eureka_set_instance_body(&request, &instance, &answer);
     }

@@ -134,6 +134,7 @@ extern const char *const EUREKA_ACTION_NAMES[EUREKA_METADATA];
 struct eureka_instance_operation {
     struct eureka_frontend *frontend;
     const struct node_call *call;
+    const struct web_ask *request; /* the caller's permissions; NULL in a peer's batch */
     enum eureka_instance_op_kind action;
     struct bytes app; /* the app's service key */
     struct bytes id;
@@ -191,5 +192,12 @@ void eureka_peers_queue_change(struct eureka_peers *peers, enum eureka_instance_
 /* Stops replication and drops the queued changes. The event loop calls `on_closed` after `peers`
  * has been freed. */
 void eureka_peers_close(struct eureka_peers *peers, void (*on_closed)(void *self), void *self);
+
+/* ---- eureka_merged.c ------------------------------------------------------------------------- */
+
+/* Returns the document to list for a Eureka instance that catalog_instances has visited. The result
+ * may point into `scratch`. */
+struct bytes eureka_merged_document(struct table_txn *txn, const struct registry_instance *merged,
+                                    struct eureka_scratch_buffers *scratch);
 
 #endif

@@ -11,6 +11,7 @@
 #include "level/level.h"
 #include "log/log.h"
 #include "text/text.h"
+#include "web_registry/web_registry.h"
 
 #include <stdio.h>
 
@@ -510,7 +511,10 @@ static enum err submit_planned_command(struct planned_registry_command *planned)
         /* this command is the override, so no second write is needed */
         change->then_overrides = false;
     }
-    change->write = (struct discovery_pending_write){.done = on_change_written};
+    change->write = (struct discovery_pending_write){
+        .done = on_change_written,
+        .may_write = change->request != NULL ? web_may_write_service : NULL,
+        .caller = change->request};
     enum err err = discovery_submit_write(planned->edge, change->call, planned->kind,
                                           buf_bytes(&planned->body), &change->write);
     change->writes = err == ERR_OK;

@@ -110,6 +110,7 @@ static void start_change_and_respond(const struct web_ask *request,
     pending->call = web_registrar(request->http);
     pending->change = *change;
     pending->change.call = &pending->call;
+    pending->change.request = &pending->request;
     pending->change.done = on_change_request_done;
     pending->op.cancel = cancel_change_request;
     web_op_begin(&pending->op);

@@ -8,6 +8,7 @@ serve_sources += files(
   'eureka_instance.c',
   'eureka_full_delta_fetch.c',
   'eureka_peer_replication.c',
+  'eureka_merged.c',
   'eureka_parse.c',
   'eureka_render.c',
   'eureka_routes.c',

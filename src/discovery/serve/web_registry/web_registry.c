@@ -1,6 +1,8 @@
 /* Submits registry commands for HTTP requests, and adds the consistency header to responses. */
 #include "web_registry/web_registry.h"
 
+#include "web/web_access.h"
+
 void web_set_consistency_header(struct web_frontend *frontend, struct http_request *request,
                                 enum registry_mode mode)
 {
@@ -43,6 +45,11 @@ static void cancel_registration(struct web_op *op)
     discovery_write_cancel(&CONTAINER_OF(op, struct web_registration, write.op)->pending);
 }
 
+bool web_may_write_service(const void *request, struct bytes service)
+{
+    return web_may(request, ACCESS_SERVICE, ACCESS_WRITE, service);
+}
+
 void web_registration_start(struct web_registration *registration, enum err err, uint16_t kind,
                             struct bytes body)
 {
@@ -55,9 +62,12 @@ void web_registration_start(struct web_registration *registration, enum err err,
     write->op.cancel = cancel_registration;
     web_op_begin(&write->op);
     write->call = web_registrar(write->op.request);
-    registration->pending.done = on_registry_write_done;
+    const struct web_ask request = {.frontend = write->op.frontend, .http = write->op.request};
+    registration->pending = (struct discovery_pending_write){
+        .done = on_registry_write_done, .may_write = web_may_write_service, .caller = &request};
     err = discovery_submit_write(write->op.frontend->web->edge, &write->call, kind, body,
                                  &registration->pending);
+    registration->pending.caller = NULL;
     if (err != ERR_OK) {
         on_registry_write_done(&registration->pending, err, NULL);
     }

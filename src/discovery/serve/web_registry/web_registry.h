@@ -16,6 +16,9 @@ void web_set_consistency_header(struct web_frontend *frontend, struct http_reque
 void web_tell_consistency(const struct web_ask *request, const struct node_snapshot *snapshot,
                           struct bytes service);
 
+/* A `may_write` function for struct discovery_pending_write. `request` is a struct web_ask. */
+bool web_may_write_service(const void *request, struct bytes service);
+
 /* A write that may be a client's registry command. Allocate it with web_op_new. */
 struct web_registration {
     struct web_write write;                 /* must be the first member */

@@ -492,6 +492,29 @@ static void the_state_of_a_deployed_process_applies_to_its_registrations(void **
     assert_string_equal(lists_of(fixture, "web"), " | | | e!");
 }
 
+static void a_container_is_listed_and_probed_at_its_host_port(void **state)
+{
+    struct catalog_fixture *fixture = *state;
+    struct registry_instance instance = web_at(REGISTRY_ORIGIN_CONSUL, "c", "web-1", 8080);
+    const struct registry_check probe = {
+        .id = BYTES_LITERAL("c"),
+        .type = REGISTRY_CHECK_HTTP,
+        .status = REGISTRY_PASSING,
+        .def = {.interval_ms = 1000, .http = BYTES_LITERAL("http://web-1:8081/health")}};
+    bool is_listed = false;
+    write_process(fixture, 1, 20000, process_on_1("web", "web-1"), false);
+    register_in_cp_store(fixture, &instance, &probe, 1);
+    update_catalog(fixture, &fixture->made);
+    assert_true(
+        bytes_eq_str(shown_check(fixture, 1, "c").def.http, "http://10.0.0.1:20001/health"));
+    assert_int_equal(catalog_apply_view(&fixture->made.txn,
+                                        &(struct catalog_ask){.by = REGISTRY_ORIGIN_CONSUL},
+                                        &instance, &is_listed),
+                     ERR_OK);
+    assert_true(bytes_eq_str(instance.address, "10.0.0.1"));
+    assert_int_equal(instance.port, 20000);
+}
+
 static void a_host_name_and_its_ip_address_are_one_instance(void **state)
 {
     struct catalog_fixture *fixture = *state;
@@ -903,6 +926,7 @@ int main(void)
         BED_TEST(health_applies_to_one_epoch_and_its_log_copy_changes_nothing),
         BED_TEST(a_deployed_process_is_known_by_all_its_names_and_ports),
         BED_TEST(the_state_of_a_deployed_process_applies_to_its_registrations),
+        BED_TEST(a_container_is_listed_and_probed_at_its_host_port),
         BED_TEST(a_host_name_and_its_ip_address_are_one_instance),
         BED_TEST(other_protocols_see_the_healthy_instance_at_an_address),
         BED_TEST(incremental_updates_match_a_full_rebuild),
