@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """What HTTP checks cost a node, beside a bare loop that asks the same (check_floor.c).
 
-checks.py [BUILD] [--checks 10000] [--interval 10] [--seconds 20]: one node on loopback. The checks ask one address, over
-kept connections, and then each an address of its own. CPU is that of the whole process, in percent of a core. Standard library only;
+checks.py [BUILD] [--checks 10000] [--interval 10] [--seconds 20]: one node on loopback. The checks ask one address (the bare
+loop over kept connections), and then each an address of its own. CPU is that of the whole process, in percent of a core. Standard library only;
 BUILD has the release build.
 """
 

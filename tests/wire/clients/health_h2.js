@@ -8,6 +8,10 @@ function serve(stream, headers) {
   const chunks = [];
   stream.on('error', () => {}).on('data', chunk => chunks.push(chunk)).on('end', () => {
     const name = Buffer.concat(chunks).subarray(7).toString();
+    if (headers[':path'] === '/page') {
+      stream.respond({':status': 200});
+      return stream.end(`${headers[':method']} ${Buffer.concat(chunks)}`);
+    }
     const head = {':status': 200, 'content-type': 'application/grpc'};
     if (headers[':path'] !== '/grpc.health.v1.Health/Check' || headers.te !== 'trailers' || name === 'page') {
       return stream.respond({':status': 404}, {endStream: true});

@@ -276,6 +276,7 @@ def waits(node):
 
 def checks_are_really_run_and_the_dead_are_removed():
     nodes, backend = shared["cluster"].nodes, Backend()
+    equal(nodes[0].put("/v1/flotilla/settings/checks.deregister_min_ms", {"value": "100"}).status, 200)
     equal(nodes[0].put("/v1/agent/service/register", {
         "Name": "probed", "ID": "probed-1", "Address": "127.0.0.1", "Port": backend.port,
         "Checks": [{"HTTP": f"http://127.0.0.1:{backend.port}/health", "Interval": "200ms", "Timeout": "1s"},
@@ -398,7 +399,7 @@ def a_health_page_that_has_moved_is_found():
     at = f"http://127.0.0.1:{backend.port}"
     backend.moved = {"/old": "/older", "/older": f"{at}/health/#top", "/virtual": f"http://shop.example:{backend.port}/",
                      "/shop/old?a=/": "new?b", "/shop/new?b": "?c", "/shop/new?c": f"{at}?d", "/?d": "/fine",
-                     "/round": "/round", "/away": "http://elsewhere.example/"}
+                     "/round": "/round", "/away": "ftp://127.0.0.1/"}
 
     def verdict(path, **header):
         equal(node.put("/v1/agent/service/register", {

@@ -2,11 +2,14 @@
 """Every kind of check, run by real nodes against servers and programs of this test: checks_test.py PROGRAM [CASE...]."""
 
 import http.server
+import itertools
 import json
 import os
 import pathlib
+import re
 import signal
 import socket
+import socketserver
 import ssl
 import subprocess
 import sys
@@ -65,6 +68,7 @@ class Pages(http.server.ThreadingHTTPServer):
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
             self.server.requests.append((self.path, time.monotonic()))
+            self.server.headers = self.headers
             body = str(self.headers).encode()
             self.send_response(302 if self.path.startswith("/to/") else 200)
             self.send_header("Location", self.path[4:])
@@ -77,12 +81,15 @@ class Pages(http.server.ThreadingHTTPServer):
 
     request_queue_size = 256
 
-    def __init__(self, secure=False):
+    def __init__(self, secure=False, ciphers=None):
         super().__init__(("127.0.0.1", free_ports(1)[0]), Pages.Handler)
         self.requests, self.at = [], f"127.0.0.1:{self.server_port}"
         if secure:
             context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
             context.load_cert_chain(shared["own"]["pem"], shared["own"]["key"])
+            if ciphers:
+                context.maximum_version = ssl.TLSVersion.TLSv1_2
+                context.set_ciphers(ciphers)
             self.socket = context.wrap_socket(self.socket, server_side=True)
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
@@ -90,15 +97,83 @@ class Pages(http.server.ThreadingHTTPServer):
         pass
 
 
-def http_checks_identify_themselves_and_follow_redirects_on_their_host_only():
-    plain, secure = shared["plain"], shared["secure"]
-    judged(({"HTTP": f"http://{plain.at}/"}, "passing", "User-Agent: Consul Health Check\nAccept: text/plain, text/*, */*"),
-           ({"HTTP": f"http://{plain.at}/", "Header": {"user-agent": ["mine"]}}, "passing", f"{plain.at}\nuser-agent: mine\nAccept"),
-           ({"HTTP": f"http://{plain.at}/to/https://{secure.at}/"}, "passing", f"Host: {secure.at}"),
-           ({"HTTP": f"https://{secure.at}/to/http://{plain.at}/"}, "critical", "302 Found"),
-           ({"HTTP": f"http://{plain.at}/to/http://localhost:{plain.server_port}/"}, "critical", "302 Found"))
+class Scripted(socketserver.ThreadingTCPServer):
+    """Responds to the request for /N with the bytes `responses[N]`, and keeps the connection open until the client closes it."""
+
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self):
+            head = b"".join(itertools.takewhile(bytes.strip, self.rfile))
+            self.wfile.write(self.server.responses[int(re.search(rb" /(\d+)", head)[1])].replace(b"HEAD", head))
+            self.rfile.read()
+
+    daemon_threads, request_queue_size = True, 256
+
+    def __init__(self, responses):
+        super().__init__(("127.0.0.1", free_ports(1)[0]), Scripted.Handler)
+        self.responses, self.at = responses, f"127.0.0.1:{self.server_address[1]}"
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def handle_error(self, *_):
+        pass
+
+
+def http_checks_accept_the_responses_that_consul_accepts():
+    ok, fine = b"HTTP/1.1 200 OK\r\n", b"Content-Length: 4\r\n\r\nfine"
+    rows = [(b"HTTP/1.0 200\nContent-Length: 4\n\nfine", "passing", "fine"),
+            (b"HTTP/1.1  204  No Content\r\n\r\n", "passing", "204"),
+            (ok + b"Odd Name : x\r\nFolded: a\r\n b\r\nContent-Length: 4\r\n" + fine, "passing", "fine"),
+            (ok + b"Large: " + b"x" * 300_000 + b"\r\n" + b"Many: x\r\n" * 1000 + fine, "passing", "fine"),
+            (b"HTTP/1.1 103 Early Hints\r\n\r\n" * 20 + ok + fine, "passing", "fine"),
+            (ok + b"Content-Length: 9\r\nTransfer-Encoding: Chunked\r\n\r\n4\r\nfine\r\n0\r\n\r\n", "passing", "Output: fine"),
+            (ok + b"Transfer-Encoding: chunked\r\n\r\nnot a chunk\r\n", "passing", "200 OK"),
+            (ok + b"Content-Length: 99\r\n\r\nshort", "passing", "short"),
+            (ok + b"\r\nendless", "passing", "endless"),
+            (ok + b"\r\n" + b"large" * 500_000, "passing", "largelarge"),
+            (ok + b"Content-Encoding: gzip\r\n" + fine, "passing", "200 OK"),
+            (b"HTTP/1.1 429 Slow\n\nwait", "warning", "429"),
+            (b"HTTP/1.1 101 Switching Protocols\r\n\r\n", "critical", "101"),
+            (b"HTTP/1.1 302 Found\r\n" + fine, "critical", "302"),
+            (b"HTTP/1.1 2000 OK\r\n" + fine, "critical", "not valid HTTP")]
+    with Scripted([response for response, _, _ in rows] + [ok + b"\r\nHEAD"]) as server:
+        echo = f"{server.at}/{len(rows)}"
+        judged(*(({"HTTP": f"http://{server.at}/{number}"}, status, part) for number, (_, status, part) in enumerate(rows)),
+               ({"HTTP": f"HTTP://{echo}/a b/\u00e9?q=|#top", "Method": "PROPFIND"}, "passing", f"PROPFIND /{len(rows)}/a%20b/%C3%A9?q=| HTTP/1.1"),
+               ({"HTTP": f"http://{echo}", "Method": "post", "Header": {"A": [" b "]}}, "passing", "A: b\r\n"),
+               ({"HTTP": f"http://{echo}"}, "passing", "Connection: close"))
+        server.shutdown()
+
+
+def http_checks_identify_themselves_and_keep_secrets_from_other_hosts():
+    plain, secure, other = shared["plain"], shared["secure"], Pages()
+    login = {"Header": {"Authorization": ["secret"], "Team": ["a"]}}
+    rows = judged(
+        ({"HTTP": f"https://{secure.at}/to/http://{plain.at}/", **login}, "passing", "Team: a"),
+        ({"HTTP": f"http://{plain.at}/to///localhost:{other.server_port}/a/../b/./c", **login}, "passing", "200 OK Output: (not shown"),
+        ({"HTTP": f"http://{plain.at}/"}, "passing", "User-Agent: Consul Health Check\nAccept: text/plain, text/*, */*"),
+        ({"HTTP": f"http://{plain.at}/", "Header": {"user-agent": ["mine"]}}, "passing", f"{plain.at}\nuser-agent: mine\nAccept"),
+        ({"HTTP": f"http://{plain.at}/to/HTTPS://{secure.at}/", **login}, "passing", f"Host: {secure.at}\nAuthorization: secret"),
+        ({"HTTP": f"http://{plain.at}/to/http://a:b@{plain.at}/"}, "passing", "Authorization: Basic YTpi"),
+        ({"HTTP": f"https://{Pages(True, 'ECDHE+AES+SHA1').at}/"}, "passing", "200 OK"))
+    check("secret" not in rows[0]["Output"] and other.requests[0][0] == "/b/c" and "Authorization" not in other.headers, (rows[0], other.requests))
     row, = judged(({"HTTP": f"http://{plain.at}/", "OutputMaxSize": 7}, "passing", "200 OK"))
     check(row["Output"] == f"HTTP GET http://{plain.at}/: 200 OK Output: Host: 1", row["Output"])
+
+
+def a_service_is_not_deregistered_before_the_minimum_time():
+    node = shared["nodes"][0]
+
+    def register(name):
+        put(node, "service/register", {"Name": name, "Check": {"TTL": "1h", "DeregisterCriticalServiceAfter": "1ms"}})
+        return lambda: name in ask(node.http, "GET", "/v1/agent/services").json()
+
+    is_kept = register("kept")
+    put(node, "check/fail/service:kept?note=down")
+    becomes(node, "service:kept", "critical", "down")
+    ask(node.http, "PUT", "/v1/flotilla/settings/checks.deregister_min_ms", json.dumps({"value": "500"}))
+    is_there = register("removed")
+    wait_until("the later service is deregistered", lambda: not is_there())
+    check(is_kept(), "the default minimum is a minute")
+    put(node, "service/deregister/kept")
 
 
 def grpc_and_h2ping_plain_and_over_tls():
@@ -114,6 +189,7 @@ def grpc_and_h2ping_plain_and_over_tls():
                     ("down", "serving status: NOT_SERVING"), ("unknown", "serving status: UNKNOWN"), ("reset", "ENHANCE_YOUR_CALM"),
                     ("other", "code = NotFound desc = unknown service"), ("page", "HTTP 404"), ("torn", "not a gRPC health"),
                     ("huge", "not a gRPC health"))),
+                ({"HTTP": f"https://{secure}/page", "Method": "POST", "Body": "over h2"}, "passing", "200 OK Output: POST over h2"),
                 ({"GRPC": f"{plain}/later"}, "passing", "success"),
                 ({"GRPC": f"{plain}/silent", "Timeout": "300ms"}, "critical", "timed out waiting for a response"),
                 ({"GRPC": f"{secure}/up", "GRPCUseTLS": True}, "passing", "success"),
@@ -279,7 +355,8 @@ def nobody_runs_the_script_of_a_dead_node():
     check(one.stop() == 0, one.log()[-3000:])
 
 
-CASES = [http_checks_identify_themselves_and_follow_redirects_on_their_host_only, grpc_and_h2ping_plain_and_over_tls, udp_fails_only_when_it_is_refused,
+CASES = [http_checks_accept_the_responses_that_consul_accepts, http_checks_identify_themselves_and_keep_secrets_from_other_hosts,
+         a_service_is_not_deregistered_before_the_minimum_time, grpc_and_h2ping_plain_and_over_tls, udp_fails_only_when_it_is_refused,
          scripts_are_judged_bounded_and_killed, more_scripts_than_may_run_wait_for_their_turn,
          no_script_runs_where_it_is_not_allowed, an_alias_follows_a_service_or_a_node,
          checks_that_begin_together_spread_over_their_interval, service_mesh_settings_are_read_back,

@@ -374,6 +374,7 @@ def services_that_fall_silent_together_are_kept() -> None:
 def a_consul_check_that_stays_critical_deregisters_an_instance() -> None:
     with alone() as node:
         node.eureka_client.register_all([instance("checked", name, port) for port, name in enumerate(("stays", "fails"), 1)])
+        equal(rig.ask(node.http, "PUT", "/v1/flotilla/settings/checks.deregister_min_ms", json.dumps({"value": "100"})).status, 200)
         body = {"Name": "ttl", "ServiceID": "fails", "TTL": "1m", "DeregisterCriticalServiceAfter": "1s"}
         equal(rig.ask(node.http, "PUT", "/v1/agent/check/register", json.dumps(body)).status, 200)
         wait_until("the critical instance is deregistered", lambda: not node.eureka_client.one("CHECKED", "fails"))

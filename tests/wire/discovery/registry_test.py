@@ -332,6 +332,7 @@ def commands_mean_the_same_for_an_ap_service_and_stay_out_of_the_log():
 def an_ap_instance_that_stays_critical_is_reaped():
     one, two, _ = cluster.nodes
     set_mode(one, "reaped", "AP")
+    consul(one, "PUT", "flotilla/settings/checks.deregister_min_ms", {"value": "100"})
     register(one, "reaped", "r", 7001, **with_ttl("300ms", DeregisterCriticalServiceAfter="3s"))
     wait_until("its TTL ends", lambda: any(text.startswith("TTL expired") for text in outputs(two, "reaped")))
     wait_until("it goes", lambda: by_consul(two, "reaped", "") == [])

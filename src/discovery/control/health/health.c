@@ -7,6 +7,7 @@
 #include "level/level.h"
 #include "log/log.h"
 #include "mem/mem.h"
+#include "setting/setting.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -188,6 +189,21 @@ static void on_reap(struct loop_timer *timer)
     loop_timer_set(owned->health->loop, timer, loop_now(owned->health->loop) + CLK_S(5), on_reap);
 }
 
+static enum err read_deregister_min(void *context, struct table_txn *txn)
+{
+    return setting_u64(txn, SETTING_DEREGISTER_MIN_MS, context);
+}
+
+/* Returns how long the check must be critical before its instance is deregistered. As in Consul,
+ * there is a minimum, so that one failed probe does not remove an instance for good. */
+static clk_ns deregister_delay(const struct owned *owned)
+{
+    uint64_t min_ms = setting_info(SETTING_DEREGISTER_MIN_MS)->fallback;
+    enum err err = node_peek(owned->health->edge, 0, read_deregister_min, &min_ms);
+    (void)err; /* the default applies while the state cannot be read */
+    return CLK_MS(max_u64(owned->reap_after_ms, min_ms));
+}
+
 static void follow_status(struct owned *owned, enum registry_status status)
 {
     struct loop *loop = owned->health->loop;
@@ -195,7 +211,7 @@ static void follow_status(struct owned *owned, enum registry_status status)
         loop_timer_cancel(loop, &owned->reap_timer);
     } else if (owned->status != REGISTRY_CRITICAL || !loop_timer_is_set(&owned->reap_timer)) {
         loop_timer_set(loop, &owned->reap_timer,
-                       loop_now(loop) + CLK_MS(owned->reap_after_ms) + CLK_MS(100), on_reap);
+                       loop_now(loop) + deregister_delay(owned) + CLK_MS(100), on_reap);
     }
     owned->status = status;
 }

@@ -8,6 +8,7 @@
 #include "net/net_error.h"
 #include "prober/prober_priv.h"
 #include "text/text.h"
+#include "tls/tls_legacy.h"
 
 #include <stdio.h>
 
@@ -45,12 +46,9 @@ bool prober_runs(enum registry_check_type type)
 
 struct prober *prober_new(struct loop *loop, struct tls_context *trust)
 {
-    struct http_client_limits limits = HTTP_CLIENT_LIMITS_DEFAULT;
     struct prober *prober = mem_alloc(sizeof(*prober));
     prober->loop = loop;
     prober->trust = trust;
-    limits.fetches_max = PROBER_ATTEMPTS_MAX;
-    http_client_init(&prober->client, loop, &limits);
     list_init(&prober->network_slots.waiting);
     list_init(&prober->script_slots.waiting);
     prober->network_slots.free = PROBER_ATTEMPTS_MAX;
@@ -67,9 +65,17 @@ static void free_prober(void *self)
     on_closed(for_whom);
 }
 
-static void on_client_closed(struct http_client *client)
+struct resolver *prober_resolver(struct prober *prober)
 {
-    struct prober *prober = CONTAINER_OF(client, struct prober, client);
+    if (prober->resolver == NULL) {
+        prober->resolver = resolver_new(prober->loop);
+    }
+    return prober->resolver;
+}
+
+static void close_resolver(struct loop_call *call)
+{
+    struct prober *prober = CONTAINER_OF(call, struct prober, close);
     if (prober->resolver != NULL) {
         resolver_close(prober->resolver, free_prober, prober);
     } else {
@@ -82,7 +88,7 @@ static void close_prober_if_idle(struct prober *prober)
     if (prober->on_closed != NULL && prober->probes == 0) {
         loop_call_cancel(&prober->assign_slots);
         loop_timer_cancel(prober->loop, &prober->tick);
-        http_client_close(&prober->client, on_client_closed);
+        loop_defer(prober->loop, &prober->close, close_resolver);
     }
 }
 
@@ -190,9 +196,9 @@ static void start_attempt(struct probe *probe)
     } else if (loop_now(prober->loop) < probe->known_until) {
         probe_current_address(probe);
     } else {
-        prober->resolver = prober->resolver != NULL ? prober->resolver : resolver_new(prober->loop);
         probe->state = PROBE_RESOLVING;
-        resolver_start_lookup(prober->resolver, probe->host, &probe->lookup, on_host_resolved);
+        resolver_start_lookup(prober_resolver(prober), probe->host, &probe->lookup,
+                              on_host_resolved);
     }
 }
 
@@ -245,6 +251,9 @@ bool probe_connect(struct probe *probe, struct conn *conn, struct bytes protocol
         tls_dial(prober->trust, probe_tls_name(probe), probe->def.tls_any, &tls) != ERR_OK) {
         probe_fail(probe, "the TLS server name is invalid");
         return false;
+    }
+    if (tls != NULL) {
+        tls_allow_legacy_server(tls);
     }
     if (tls != NULL && protocols.len > 0) {
         tls_offer(tls, protocols);
@@ -403,6 +412,7 @@ bool probe_split_authority(const struct text_url *url, char host[PROBE_HOST_MAX]
 {
     struct bytes bare = url->authority;
     *ret_port = url->tls ? HTTPS_PORT : HTTP_PORT;
+    bare.len -= bare.len > 0 && bare.data[bare.len - 1] == ':' ? 1 : 0; /* an empty port */
     if (bare.len > 2 && bare.data[0] == '[' && bare.data[bare.len - 1] == ']') {
         bare = bytes_of(bare.data + 1, bare.len - 2);
     }

@@ -10,7 +10,6 @@
 #include "prober/prober_priv.h"
 #include "text/text.h"
 
-#include <nghttp2/nghttp2.h>
 #include <stdio.h>
 
 enum {
@@ -230,9 +229,9 @@ static void on_h2_bytes(struct conn *conn, enum err err, struct bytes data)
     }
 }
 
-static ssize_t provide_grpc_request_body(nghttp2_session *session, int32_t stream, uint8_t *to,
-                                         size_t capacity, uint32_t *flags,
-                                         nghttp2_data_source *source, void *self)
+static ssize_t provide_request_body(nghttp2_session *session, int32_t stream, uint8_t *to,
+                                    size_t capacity, uint32_t *flags, nghttp2_data_source *source,
+                                    void *self)
 {
     struct buf *request = source->ptr;
     size_t len = request->len < capacity ? request->len : capacity;
@@ -243,6 +242,11 @@ static ssize_t provide_grpc_request_body(nghttp2_session *session, int32_t strea
     buf_consume(request, len);
     *flags |= request->len == 0 ? (uint32_t)NGHTTP2_DATA_FLAG_EOF : 0;
     return (ssize_t)len;
+}
+
+nghttp2_data_provider probe_h2_body_provider(struct buf *body)
+{
+    return (nghttp2_data_provider){.source.ptr = body, .read_callback = provide_request_body};
 }
 
 static nghttp2_nv make_h2_header(const char *name, struct bytes value)
@@ -268,8 +272,7 @@ static bool submit_grpc_health_request(struct h2_attempt *h2)
         make_h2_header("te", BYTES_LITERAL("trailers")),
         make_h2_header("user-agent", BYTES_LITERAL(PROBE_USER_AGENT)),
     };
-    const nghttp2_data_provider body = {.source.ptr = &h2->request,
-                                        .read_callback = provide_grpc_request_body};
+    const nghttp2_data_provider body = probe_h2_body_provider(&h2->request);
     return nghttp2_submit_request(h2->session, NULL, fields, COUNT_OF(fields), &body, NULL) > 0;
 }
 

@@ -1,7 +1,7 @@
 /* Internal declarations of the prober, shared only by the files in this directory.
  *
  *   prober.c         schedules attempts, chooses the address, and evaluates the result
- *   prober_http.c    HTTP
+ *   prober_http.c    HTTP, with prober_exchange.c and prober_response.c
  *   prober_socket.c  TCP and UDP
  *   prober_h2.c      gRPC and H2PING
  *   prober_script.c  scripts */
@@ -13,6 +13,8 @@
 #include "prober/prober.h"
 #include "resolver/resolver.h"
 #include "text/url.h"
+
+#include <nghttp2/nghttp2.h>
 
 enum {
     PROBE_HOST_MAX = 256,
@@ -32,11 +34,11 @@ struct probe_concurrency_limit {
 struct prober {
     struct loop *loop;
     struct tls_context *trust;
-    struct http_client client;
     struct resolver *resolver; /* the resolver; created when the first host name must be resolved */
     struct probe_concurrency_limit network_slots;
     struct probe_concurrency_limit script_slots;
     struct loop_call assign_slots;
+    struct loop_call close;
     struct loop_timer tick; /* lets the loop notice its delays while any attempt is in progress */
     uint32_t probes;        /* number of probes not yet freed */
     uint32_t never_run;     /* number of probes that have not made their first attempt */
@@ -101,6 +103,8 @@ struct probe {
     uint8_t kept[];
 };
 
+/* Returns the resolver, and creates it on first use. */
+struct resolver *prober_resolver(struct prober *prober);
 /* Returns how long to wait for a connection. This is less than the check's timeout while other
  * addresses remain to be tried. */
 clk_ns probe_connect_timeout(const struct probe *probe);
@@ -125,6 +129,9 @@ bool probe_split_authority(const struct text_url *url, char host[PROBE_HOST_MAX]
  * Returns false if connecting could not start, in which case the attempt has been ended. */
 bool probe_connect(struct probe *probe, struct conn *conn, struct bytes protocols,
                    conn_connect_fn on_connect);
+
+/* Returns a source for the body of an HTTP/2 request. It consumes `body`, which is not empty. */
+nghttp2_data_provider probe_h2_body_provider(struct buf *body);
 
 static inline struct bytes probe_tls_name(const struct probe *probe)
 {

@@ -1,5 +1,6 @@
 /* Implements TLS towards external servers (not cluster nodes): which CAs to trust, and which server
  * name to request and verify. */
+#include "tls/tls_legacy.h"
 #include "tls/tls_priv.h"
 
 #include <openssl/err.h>
@@ -171,4 +172,11 @@ struct bytes tls_alpn_protocol(const struct tls *tls)
     unsigned len = 0;
     SSL_get0_alpn_selected(tls->ssl, &name, &len);
     return bytes_of(name, len);
+}
+
+void tls_allow_legacy_server(struct tls *tls)
+{
+    static const char CIPHERS[] = "ECDHE+AESGCM:ECDHE+CHACHA20:ECDHE+AES:kRSA+AESGCM:kRSA+AES";
+    check_allocated(SSL_set_cipher_list(tls->ssl, CIPHERS) == 1);
+    (void)SSL_set_options(tls->ssl, SSL_OP_LEGACY_SERVER_CONNECT);
 }

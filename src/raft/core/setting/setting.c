@@ -142,6 +142,14 @@ static const struct setting_info infos[SETTING_COUNT] = {
             .min = 100,
             .max = 24ull * 3600 * 1000,
         },
+    [SETTING_DEREGISTER_MIN_MS] =
+        {
+            .name = "checks.deregister_min_ms",
+            .help = "Minimum DeregisterCriticalServiceAfter of a check in milliseconds.",
+            .fallback = 60ull * 1000,
+            .min = 100,
+            .max = 24ull * 3600 * 1000,
+        },
     [SETTING_QUEUE_MIN_REPLICAS] =
         {
             .name = "queue.min_replicas",

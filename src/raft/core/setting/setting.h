@@ -48,6 +48,7 @@ enum setting_id {
      * protocol. */
     SETTING_SHOW_EJECTED,
     SETTING_SESSION_TTL_MIN_MS,
+    SETTING_DEREGISTER_MIN_MS,
     SETTING_QUEUE_MIN_REPLICAS,
     /* the instances of a node that is unreachable for this long are rescheduled */
     SETTING_FLEET_LOST_MS,
