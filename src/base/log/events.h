@@ -393,6 +393,11 @@
     X(LOG_DNS_RECURSOR_FAILING, "dns_recursor_failing", WARN,                                      \
       "A server in --dns-recursors did not respond, and the next one was queried. Logged once "    \
       "per minute.")                                                                               \
+    X(LOG_DNS_RESPONSE_TRUNCATED, "dns_response_truncated", WARN,                                  \
+      "A DNS response omits records, so a client that does not retry over TCP misses instances. "  \
+      "For the reason size, raise the client's EDNS size; for no_edns, enable EDNS or raise "      \
+      "--dns-udp-answers; for untrusted or rate, add the client to --dns-clients. Logged at "      \
+      "most once per minute, name and I/O thread.")                                                \
     X(LOG_SYSLOG_DROPPED, "syslog_dropped", WARN,                                                  \
       "Syslog messages were dropped; the protocol cannot report this to the senders. Logged "      \
       "once per minute and reason.")                                                               \

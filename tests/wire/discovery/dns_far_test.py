@@ -75,7 +75,9 @@ def strangers_get_nothing_before_tokens_and_unknown_sources_little():
                 node.process.send_signal(signal.SIGCONT)
                 equal(sorted((one.number, len(one.data)) for one in (Message(client.recv(65536)) for _ in range(40))),
                      [(number, 40 if number % 3 else 1) for number in range(40)])
-        small = query(PRIVATE, "web.service.consul")
+        equal(len(query(PRIVATE, "web.service.consul").data), 40, "a private network gets the size that it offers")
+        small = query(PUBLIC, "web.service.consul")
+        check(f"dns_response_truncated name=web.service.consul client={PUBLIC} reason=untrusted" in node.log(), node.log())
         check(len(small.raw) <= 512 and "tc" in small.flags and small.data, repr(small.raw))
         equal([query(source, "a.test").why for source in (PRIVATE, KNOWN, PUBLIC)], ["", "", "no_recursion"])
         raw, sizes, began = question("web.service.consul", size=4096), [], time.monotonic()

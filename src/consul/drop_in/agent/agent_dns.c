@@ -3,8 +3,7 @@
  * settings of its own adds them to the query, and resolves outside names through its own recursors.
  *
  * The source address of a datagram can be forged. Other machines are therefore served only if they
- * are in a private network, with at most 512 bytes per datagram, or are listed in -dns-clients, in
- * which case that limit does not apply. */
+ * are in a private network or are listed in -dns-clients. */
 #include "agent/agent_priv.h"
 
 #include "agent_sync/dns_relay.h"
@@ -161,10 +160,7 @@ static bool handle_dns_query(struct agent *agent, struct bytes message,
     lookup->by_tcp = client != NULL;
     lookup->client = client;
     lookup->path = *path;
-    lookup->max = client != NULL ? DNSMSG_MESSAGE_MAX
-                  : is_known     ? lookup->query.size
-                                 : DNSMSG_PLAIN_MAX;
-    lookup->max = client == NULL && lookup->max > UDP_RECV_MAX ? UDP_RECV_MAX : lookup->max;
+    lookup->max = client != NULL ? DNSMSG_MESSAGE_MAX : min_u64(lookup->query.size, UDP_SEND_MAX);
     if (client != NULL) {
         client->lookup = lookup;
     }

@@ -93,18 +93,11 @@ static void relay_on_timeout(struct loop_timer *timer)
     relay_end(CONTAINER_OF(timer, struct dns_relayed_query, timer), ERR_TIMEOUT, BYTES_LITERAL(""));
 }
 
-/* Handles the UDP response. A datagram that fills the receive buffer may be truncated, so the
- * client then gets an empty response with the TC flag and retries over TCP. */
 static void relay_on_datagram(struct udp_socket *socket, enum err err,
                               const struct udp_datagram *datagrams, size_t count)
 {
-    struct dns_relayed_query *relay = CONTAINER_OF(socket, struct dns_relayed_query, udp);
-    uint8_t bare[DNSMSG_PLAIN_MAX];
-    struct bytes answer = count > 0 ? datagrams[0].data : BYTES_LITERAL("");
-    relay_end(relay, err,
-              answer.len < UDP_RECV_MAX
-                  ? answer
-                  : dns_relay_empty_response(&relay->query, DNSMSG_NOERROR, DNSMSG_TC, bare));
+    relay_end(CONTAINER_OF(socket, struct dns_relayed_query, udp), err,
+              count > 0 ? datagrams[0].data : BYTES_LITERAL(""));
 }
 
 static void relay_on_recv(struct conn *conn, enum err err, struct bytes data)
@@ -159,6 +152,8 @@ static enum err relay_send(struct dns_relayed_query *relay, struct net_addr fron
         return ERR_OK;
     }
     TRY(udp_connect(&relay->udp, relay->loop, &frontend));
+    /* The response is at most as large as the query allows. */
+    udp_set_recv_sizes(&relay->udp, relay->query.size, 2 * UDP_SEND_MAX);
     memcpy(udp_reserve_send(&relay->udp, question.len), question.data, question.len);
     udp_send(&relay->udp, NULL, question.len);
     udp_recv_start(&relay->udp, relay_on_datagram);

@@ -1,9 +1,9 @@
 /* Receives DNS queries over UDP, and rate-limits the responses by source.
  *
  * The source address of a datagram can be spoofed. An untrusted source (neither this machine nor
- * listed in --dns-clients) therefore gets only small responses, at a limited rate. Above that rate
- * it gets a truncated response that makes it retry over TCP and is no larger than its query. Above
- * a second limit its queries are dropped. */
+ * listed in --dns-clients) therefore gets responses at a limited rate, and only small ones unless
+ * it is in a private network. Above that rate it gets a truncated response that makes it retry over
+ * TCP and is no larger than its query. Above a second limit its queries are dropped. */
 #include "dns/dns_priv.h"
 
 /* Per-second limits, for the whole node, on responses to untrusted sources. A "hint" is a truncated
@@ -109,7 +109,7 @@ static void answer_datagram(struct dns_thread_state *edge, const struct udp_data
         (code == DNSMSG_NOERROR || net_addr_port(&request.path.peer) >= FIRST_PORT)) {
         bool is_known = dns_request_classify_source(&request);
         ration = is_known ? DNS_ANSWERED : rate_limit_source(edge, request.path.peer);
-        if (is_known) {
+        if (request.may_recurse) { /* a trusted or private source */
             request.max = request.query.size < UDP_SEND_MAX ? request.query.size : UDP_SEND_MAX;
         }
     }

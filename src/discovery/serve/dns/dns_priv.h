@@ -22,6 +22,7 @@ enum {
     DNS_CACHE_BYTES = 4 * 1024 * 1024,
     DNS_LOOKUPS_MAX = 256,  /* maximum concurrent recursor lookups per edge thread */
     DNS_WAITERS_MAX = 1024, /* maximum queries waiting for recursor lookups per edge thread */
+    DNS_TRUNCATION_SLOTS = 16
 };
 
 /* The outcome of a DNS query. A table in dns_response.c maps each outcome to a response code and an
@@ -96,6 +97,8 @@ struct dns_thread_state {
     uint32_t recursor; /* index of the recursor that responded most recently */
     /* when each recursor's failure was last logged; 0 if never */
     clk_ns failure_logged_at[DNS_RECURSORS_MAX];
+    /* when a truncated response was last logged, by the hash of its name; 0 if never */
+    clk_ns truncation_logged_at[DNS_TRUNCATION_SLOTS];
 
     struct dns_stats stats;
 };
@@ -178,6 +181,7 @@ struct dns_response_builder {
     uint16_t flags;
     /* true if the response depends on the client's subnet; see dnsmsg_response_rcode_and_flags */
     bool is_for_subnet;
+    bool omits_answers; /* some answer records did not fit, even if the TC flag is not set */
 };
 
 /* The owner name of the records being written, and the message section they go in. */

@@ -116,6 +116,7 @@ static void mark_response_truncated(const struct dns_answer_section_builder *ans
 {
     struct dns_response_builder *reply = answer->reply;
     bool is_empty = reply->w.counts[DNSMSG_ANSWER] == 0;
+    reply->omits_answers = reply->omits_answers || answer->owner->section == DNSMSG_ANSWER;
     if (answer->owner->section == DNSMSG_ANSWER && reply->request->conn == NULL &&
         (is_empty || !reply->cfg->never_truncates)) {
         reply->flags |= DNSMSG_TC;

@@ -4,6 +4,9 @@
 
 #include "clk/clk_now.h"
 #include "dns/dns_agent_override.h"
+#include "log/log.h"
+
+#define TRUNCATION_LOG_PAUSE CLK_S(60)
 
 /* Extended DNS Error codes (RFC 8914 section 4). */
 enum {
@@ -57,8 +60,56 @@ static void begin_response(struct dns_response_builder *reply, struct dns_reques
 {
     reply->request = request;
     reply->is_for_subnet = false;
+    reply->omits_answers = false;
     reply->flags = DNSMSG_QR | (can_recurse(request) || request->agent_recurses ? DNSMSG_RA : 0);
     dnsmsg_write_begin(&reply->w, dns_response_buffer(request), request->max, &request->query);
+}
+
+/* Writes the name in lower case with dots between its labels, and returns the text. */
+static struct bytes format_name(const struct dnsmsg_name *name, struct dnsmsg_name *dest)
+{
+    dnsmsg_name_lower(name, dest);
+    for (size_t at = 0; at < name->len && name->wire[at] > 0; at += 1u + name->wire[at]) {
+        dest->wire[at] = '.';
+    }
+    return name->len > 2 ? bytes_of(dest->wire + 1, name->len - 2u) : BYTES_LITERAL(".");
+}
+
+static const char *truncation_reason(const struct dns_request *request, enum dns_outcome outcome)
+{
+    if (outcome == DNS_SENT_TO_TCP) {
+        return "rate";
+    }
+    if (request->conn != NULL) {
+        return "size";
+    }
+    if (!request->query.has_edns) {
+        return "no_edns";
+    }
+    return request->may_recurse ? "size" : "untrusted";
+}
+
+static void log_truncation(const struct dns_request *request, enum dns_outcome outcome)
+{
+    struct dns_thread_state *edge = request->edge;
+    struct dnsmsg_name text;
+    char client[NET_IP_TEXT_MAX];
+    /* A query that an agent forwards to its own recursors has no address here. */
+    if (!request->query.has_question || request->forward != NULL) {
+        return;
+    }
+    const struct bytes name = format_name(&request->query.question.name, &text);
+    const clk_ns now = loop_now(edge->loop);
+    clk_ns *logged_at =
+        &edge->truncation_logged_at[hash_bytes(edge->cache.seed, name) % DNS_TRUNCATION_SLOTS];
+    if (*logged_at == 0 || now - *logged_at >= TRUNCATION_LOG_PAUSE) {
+        struct net_addr peer = request->path.peer;
+        net_addr_unmap(&peer);
+        *logged_at = now;
+        log_event(LOG_DNS_RESPONSE_TRUNCATED, "name=%.*s client=%s reason=%s max_bytes=%zu",
+                  BYTES_PRINT(name), net_ip_format(&peer, client),
+                  truncation_reason(request, outcome), request->max);
+    }
 }
 
 static void finish_and_send_response(struct dns_response_builder *reply, enum dns_outcome outcome)
@@ -73,6 +124,9 @@ static void finish_and_send_response(struct dns_response_builder *reply, enum dn
         .is_for_subnet = reply->is_for_subnet};
     metric_add(&stats->outcomes[outcome], 1);
     metric_add(&stats->truncated, (reply->flags & DNSMSG_TC) != 0 ? 1 : 0);
+    if (reply->omits_answers || outcome == DNS_SENT_TO_TCP) {
+        log_truncation(reply->request, outcome);
+    }
     dns_send_response(reply->request, dnsmsg_write_end(&reply->w, &end));
 }
 
