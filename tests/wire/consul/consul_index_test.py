@@ -15,7 +15,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import rig  # noqa: E402
 
-KEYS = ["kv/app/key", "kv/app/?recurse", "kv/app/?keys", "kv/app/gone", "kv/none/?recurse"]
+KEYS = ["kv/app/key", "kv/app/?recurse", "kv/app/?keys", "kv/app/gone", "kv/none"]
 SERVICES = ["health/service/web", "health/checks/web", "catalog/service/web", "health/service/gone", "health/service/none"]
 LISTS = ["catalog/services", "catalog/nodes", "catalog/node/n1", "health/node/n1", "health/state/any", "health/service/consul"]
 

@@ -63,6 +63,23 @@ def the_servers_wake_for_their_own_checks():
         equal([one["Status"] for one in rows[0]["Checks"][1:]], states)
 
 
+def a_missing_prefix_has_the_index_of_the_whole_store():
+    node = shared()
+
+    def read(query=""):
+        answer = rig.ask(node.http, "GET", f"/v1/kv/config/cart/?recurse{query}", None, node.headers)
+        equal(answer.status, 404)
+        return int(answer.headers["X-Consul-Index"])
+
+    before = read()
+    node.call("PUT", "kv/elsewhere", 1)
+    check(read(f"&index={before}&wait=10m") >= index_of("kv/elsewhere") > before, "an older index does not block")
+    waits = POOL.submit(read, f"&index={read()}&wait=10m")
+    concurrent.futures.wait([waits], QUIET_S)
+    node.call("PUT", "kv/config/application/a", 1)
+    check(waits.result() > before, "a key in the parent folder ends the wait")
+
+
 def a_node_that_is_missing_is_waited_for():
     for number, path in enumerate(("catalog/node", "health/node")):
         wakes(f"{path}/late{number}", functools.partial(machine, f"late{number}"), functools.partial(machine, f"early{number}"))
@@ -250,7 +267,8 @@ def one_service_with_too_many_tags_does_not_end_the_list_of_all():
     equal((set(services["tagged"]) == set(itertools.chain(*tags)), services["then"]), (True, ["0-0"]))
 
 
-CASES = [the_servers_wake_for_their_own_checks, a_node_that_is_missing_is_waited_for, coordinates_have_positions_in_the_log,
+CASES = [the_servers_wake_for_their_own_checks, a_missing_prefix_has_the_index_of_the_whole_store,
+         a_node_that_is_missing_is_waited_for, coordinates_have_positions_in_the_log,
          a_query_and_the_sessions_of_a_node_wake_for_themselves, tokens_policies_and_roles_block, the_index_of_events_stays_when_they_are_pushed_out,
          a_node_that_is_registered_again_is_still_waited_for, a_query_chooses_in_parts, others_are_served_while_a_filter_goes_through_one_service,
          sums_over_a_large_service_are_whole, the_names_of_a_template_share_a_tenth_of_the_time_of_dns,

@@ -5,6 +5,7 @@
 #include "consul_kv/consul_kv.h"
 #include "check/check.h"
 #include "config_release/config_release.h"
+#include "consul_kv/consul_kv_missing.h"
 #include "consul_kv/consul_session.h"
 #include "http/http_query.h"
 #include "kv/kv.h"
@@ -311,7 +312,7 @@ static enum err index_of_list(struct web_read *web_read, struct table_txn *txn, 
         memset(read->runs, 0, 2 * sizeof(*read->runs));
         err = see_releases(read, txn, ret_index);
     }
-    return err;
+    return err == ERR_OK ? consul_kv_raise_index_if_missing(read, txn, ret_index) : err;
 }
 
 /* What a read of many keys needs. False: refused. */
@@ -400,6 +401,9 @@ static void get(struct web_ask *ask)
     }
     if (read->tidy.data != NULL) {
         consul_read_watch(read, TABLE_KV, read->tidy, keys || recurse);
+    }
+    if (keys || recurse) {
+        consul_kv_watch_parent_if_missing(read);
     }
     if (!read->general) {
         consul_read_watch(read, TABLE_RELEASES, bytes_of(NULL, 0), true);
