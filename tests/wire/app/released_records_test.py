@@ -247,7 +247,7 @@ def status_shows_the_commits_while_nodes_differ() -> str | None:
         mixed = [f"{own['version']}+{own['commit']}", f"0.1.0+{SECOND}", f"0.1.0+{THIRD}"]
         check_same([mixed, mixed], lambda: [versions("status"), versions("members", "ls")])
         check_same({"version": own["version"], "commit": own["commit"]}, lambda: new.members()[0])
-        check(ask(new, "GET", "/v1/agent/self").json()["Member"]["Tags"]["build"] == own["version"], "Consul clients see no commit")
+        check(ask(new, "GET", "/v1/agent/self").json()["Member"]["Tags"]["build"] == f"1.15.0:flotilla-{own['version']}", "Consul clients see no commit")
         check(f'version="{own["version"]}"' in ask(new, "GET", "/metrics").text(), "the metric has no commit")
         for node in old:
             released.replace(cluster, node, PROGRAM)

@@ -16,6 +16,7 @@ from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import consul_agent  # noqa: E402
+import dns_rig  # noqa: E402
 import limits  # noqa: E402
 import released  # noqa: E402
 import rig  # noqa: E402
@@ -123,6 +124,34 @@ def consul_does_the_same() -> None:
     outage_story(os.environ["CONSUL"], Consul)
 
 
+def tags_that_were_set_in_the_catalog_survive_restarts() -> None:
+    with consul_agent.Yard(PROGRAM) as yard:
+        server, agent = pair(yard)
+
+        def start(port: int) -> None:
+            agent.write("db.json", {"service": {"name": "db", "port": port, "tags": ["replica"], "enable_tag_override": True}})
+            agent.start()
+            becomes(server, {"db": port})
+
+        start(1)
+        put(server, "catalog/register", {"Node": "app", "SkipNodeUpdate": True,
+                                         "Service": {"Service": "db", "Port": 1, "Tags": ["master"], "EnableTagOverride": True}})
+        for port, end in ((2, agent.kill), (3, agent.stop)):
+            end()
+            start(port)
+            equal(server.get("/v1/catalog/service/db")[0]["ServiceTags"], ["master"])
+
+
+def a_large_dns_response_passes_through_an_agent() -> None:
+    with consul_agent.Yard(PROGRAM) as yard:
+        server, agent = pair(yard)
+        agent.start_and_join()
+        put(server, "txn", [{"Node": {"Verb": "set", "Node": {"Node": "far", "Address": "10.0.0.1"}}},
+                            *({"Service": {"Verb": "set", "Node": "far", "Service": {"Service": "web", "ID": f"w{port}", "Port": port}}}
+                              for port in range(1, 101))])
+        agent.wait("it has all records", lambda: len(dns_rig.query(agent.dns, "web.service.consul", "SRV", size=8192).data) == 100)
+
+
 def the_catalog_is_corrected_but_a_reaped_service_stays_away() -> None:
     with consul_agent.Yard(PROGRAM) as yard:
         server, agent = pair(yard)
@@ -131,6 +160,7 @@ def the_catalog_is_corrected_but_a_reaped_service_stays_away() -> None:
         becomes(server, {"file": 1})
         put(agent, "agent/service/register", {"Name": "web", "Port": 2, "Check": {"TTL": "1h"}})
         equal(agent.request("PUT", "//v1/agent/service/register", {"Name": "slashes", "Port": 3}).status, 200)
+        put(server, "flotilla/settings/checks.deregister_min_ms", {"value": "100"})
         put(agent, "agent/service/register", {"Name": "dead", "Check": {"TTL": "1h", "DeregisterCriticalServiceAfter": "2s"}})
         put(agent, "agent/check/pass/service:web")
         wanted = {"file": 1, "web": 2, "slashes": 3, "service:web": "passing"}
@@ -309,6 +339,7 @@ def without_a_server_a_token_reaches_only_its_own_services() -> None:
 
 CASES = [registrations_survive_a_leave_an_outage_and_the_loss_of_the_servers,
          *([consul_does_the_same] if "CONSUL" in os.environ else []),
+         tags_that_were_set_in_the_catalog_survive_restarts, a_large_dns_response_passes_through_an_agent,
          the_catalog_is_corrected_but_a_reaped_service_stays_away, the_agent_keeps_what_an_operator_does_in_the_console,
          a_corrupt_file_is_reported_with_the_cause, a_zero_byte_in_a_check_output_does_not_cost_the_registrations,
          an_agent_stores_entries_up_to_the_limit, an_agent_stores_bytes_up_to_the_limit,

@@ -5,8 +5,7 @@ second of their kind, <index KEY> is that key's ModifyIndex now.
 
 Left out, because two Consuls would not agree either: whatever ends with time, and checks that are really run. And what Consul's agent undoes
 by itself a moment later: writes to the catalog that name its own node. An ID keeps its service's name and tags: Consul's checks go on showing the
-old ones, ours follow. A check keeps its service: one that moves keeps its status there, and is a new one here. Maintenance
-never meets replace-existing-checks, which ends it there and not here.
+old ones, ours follow. A check keeps its service: one that moves keeps its status there, and is a new one here.
 """
 
 import json

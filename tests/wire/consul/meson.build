@@ -16,5 +16,6 @@ rows = {
   'wire_locks': {'tags': ['smoke']},
   'wire_login': {},
   'wire_operator': {},
+  'wire_other_machine': {},
   'wire_same_id': {},
 }

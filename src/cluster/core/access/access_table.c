@@ -6,6 +6,7 @@
  * name with that prefix also has that prefix. */
 #include "access/access_table.h"
 
+#include "access/access_read_only.h"
 #include "access/access_template.h"
 #include "check/check.h"
 #include "list/list.h"
@@ -458,6 +459,9 @@ enum err access_table_build(struct table_txn *txn, const char *datacenter,
     enum err err = access_state_get(txn, &table->state);
     if (err == ERR_OK && table->state.on) {
         err = access_each(txn, ACCESS_POLICY, add_policy, table);
+        if (err == ERR_OK) {
+            err = access_visit_read_only(txn, add_policy, table);
+        }
         if (err == ERR_OK) {
             err = access_each(txn, ACCESS_ROLE, add_role, table);
         }

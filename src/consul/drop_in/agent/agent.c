@@ -203,7 +203,8 @@ static void agent_on_signal(struct process_signals *signals, int signal)
 {
     struct agent *agent = CONTAINER_OF(signals, struct agent, signals);
     if (signal != SIGHUP && signal != SIGUSR1) {
-        agent_stop(agent, agent->conf->leaves || agent->all_of_files);
+        agent_stop(agent,
+                   agent->conf->leaves || (agent->all_of_files && !agent_has_tag_override(agent)));
         return;
     }
     struct tls_context *fresh = NULL;

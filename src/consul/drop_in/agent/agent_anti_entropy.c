@@ -51,6 +51,22 @@ void agent_catalog_resync_all(struct agent *agent)
     agent->listing_etag[0] = '\0';
 }
 
+bool agent_has_tag_override(const struct agent *agent)
+{
+    struct arena arena;
+    bool has = false;
+    arena_init(&arena, 4096, AGENT_DECODED_MAX);
+    AGENT_STORE_FOREACH (&agent->store, key, entry) {
+        struct registry_instance instance;
+        has = has ||
+              (!agent_key_is_check(key) && agent_entry_decode_service(entry, &arena, &instance) &&
+               instance.enable_tag_override);
+        arena_reset(&arena);
+    }
+    arena_done(&arena);
+    return has;
+}
+
 /* Returns the keys in a listing as a JSON object. The value is true for services and node checks.
  * It is false for the checks of services, which the agent never sweeps: they are listed only if
  * probed, or for maintenance mode, which an operator can also start at a server. */

@@ -255,9 +255,10 @@ static void apply_local_change(struct agent *agent, struct http_request *request
     }
     AGENT_STORE_FOREACH (&agent->store, key, entry) {
         if (change->replaces.len > 0 && agent_entry_is_check_of(entry, change->replaces) &&
-            json_object_get(change->entries, key) == NULL &&
-            !agent_is_maintenance_check_id(agent_key_id(key))) {
-            agent_store_remove(agent, key, from_catalog);
+            json_object_get(change->entries, key) == NULL) {
+            /* A server does not always end maintenance mode for such a request. */
+            agent_store_remove(agent, key,
+                               from_catalog || agent_is_maintenance_check_id(agent_key_id(key)));
         }
     }
     agent_store_put(agent, change->entries, web_presented_token(request, true),

@@ -233,6 +233,8 @@ bool agent_store_can_reregister_all(const struct agent *agent);
 void agent_import_catalog_registrations(struct agent *agent, struct bytes answer);
 /* Schedules the registration of the whole store. Defined in agent_anti_entropy.c. */
 void agent_catalog_resync_all(struct agent *agent);
+/* True if a service has EnableTagOverride, so that only the catalog may know its tags. */
+bool agent_has_tag_override(const struct agent *agent);
 /* Schedules the updates that a valid response to CONSUL_AGENT_CHECKS shows to be necessary. */
 void agent_reconcile_with_catalog(struct agent *agent, struct bytes listing);
 

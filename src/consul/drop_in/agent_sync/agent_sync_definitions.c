@@ -312,8 +312,9 @@ static enum err register_definition(struct agent_sync_thread_state *syncer, cons
     struct http_reply reply = {.status = 0};
     const struct api_request request = {
         .method = HTTP1_METHOD_PUT,
-        .path = key[0] == 'c' ? "/v1/agent/check/register"
-                              : "/v1/agent/service/register?replace-existing-checks",
+        .path = key[0] == 'c'
+                    ? "/v1/agent/check/register"
+                    : "/v1/agent/service/register?replace-existing-checks&" CONSUL_FROM_FILES,
         .token = json_object_get(entry, "token"),
         .body = json_object_get(entry, "body")};
     enum err err = send_api_request(syncer, &request, &reply, note);

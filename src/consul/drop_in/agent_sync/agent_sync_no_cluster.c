@@ -31,8 +31,7 @@ static json_t *build_member_json(const struct agent_conf *conf,
     return json_pack("{ss ss si si si s{ss ss ss ss}}", "Name", conf->config.cluster.name, "Addr",
                      net_ip_format(&plan->own, ip), "Port", conf->serf_port, "Status", STATUS_ALIVE,
                      "ProtocolCur", SERF_PROTOCOL, "Tags", "role", conf->server ? "consul" : "node",
-                     "dc", conf->config.cluster.datacenter, "vsn", "2", "build",
-                     CONSUL_API_VERSION);
+                     "dc", conf->config.cluster.datacenter, "vsn", "2", "build", CONSUL_BUILD_TAG);
 }
 
 /* Builds the response of /v1/agent/self. Takes over the reference to `member`. */

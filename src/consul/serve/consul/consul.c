@@ -166,6 +166,14 @@ static void on_request(struct web_frontend *door, struct http_request *request)
     web_refuse_path(door, request);
 }
 
+/* Not every handler of these paths looks at the data center or the namespace. */
+static bool refuses(const struct web_ask *ask)
+{
+    bool is_scoped = bytes_has_prefix(ask->http->path, BYTES_LITERAL("/v1/operator/")) ||
+                     bytes_has_prefix(ask->http->path, BYTES_LITERAL("/v1/acl/"));
+    return (is_scoped && consul_refuse_scope(ask)) || consul_refuse_agent(ask);
+}
+
 void consul_mount(struct consul *consul, struct web *web)
 {
     consul->frontend = (struct web_frontend){
@@ -175,7 +183,7 @@ void consul_mount(struct consul *consul, struct web *web)
         .on_request = on_request,
         .lane_of = consul_kv_lane,
         .wants_pieces = consul_wants_pieces,
-        .refuses = consul_refuse_agent,
+        .refuses = refuses,
     };
     consul->seed = (struct hash_seed){rnd_u64(loop_rnd(web->loop)), rnd_u64(loop_rnd(web->loop))};
     lock_expiry_renewals_init(&consul->renewals, web->edge);

@@ -4,6 +4,7 @@
  * creates the token or presents the secret. */
 #include "consul_acl/consul_acl.h"
 
+#include "access/access_read_only.h"
 #include "access/access_template.h"
 #include "clk/clk_now.h"
 #include "map/map.h"
@@ -51,7 +52,7 @@ static void write_policy_or_role_links(struct json_out *out, struct table_txn *t
             continue;
         }
         memcpy(id.bytes, grant.text.data, sizeof(id.bytes));
-        if (access_get(txn, kind, &id, &linked) == ERR_OK) {
+        if (access_get_or_builtin(txn, kind, &id, &linked) == ERR_OK) {
             json_out_object(out);
             write_id(out, "ID", &id);
             json_out_field_bytes(out, "Name", linked.name);
@@ -165,13 +166,12 @@ static void write_acl_hash(struct json_out *out, const struct access_object *obj
     json_out_field_base64(out, "Hash", bytes_of(raw, sizeof(raw)));
 }
 
-void consul_acl_write_json(struct json_out *out, struct table_txn *txn,
-                           const struct access_object *object, struct bytes secret,
-                           enum consul_acl_detail_level detail)
+void consul_acl_write_fields(struct json_out *out, struct table_txn *txn,
+                             const struct access_object *object, struct bytes secret,
+                             enum consul_acl_detail_level detail)
 {
     bool is_token = object->kind == ACCESS_TOKEN;
     struct access_id spelled;
-    json_out_object(out);
     if (object->kind == ACCESS_METHOD) {
         consul_method_write_json(out, object, detail);
     } else if (is_token && access_id_parse(object->rules, &spelled) &&
@@ -213,5 +213,13 @@ void consul_acl_write_json(struct json_out *out, struct table_txn *txn,
     }
     json_out_field_u64(out, "CreateIndex", object->create_index);
     json_out_field_u64(out, "ModifyIndex", object->modify_index);
+}
+
+void consul_acl_write_json(struct json_out *out, struct table_txn *txn,
+                           const struct access_object *object, struct bytes secret,
+                           enum consul_acl_detail_level detail)
+{
+    json_out_object(out);
+    consul_acl_write_fields(out, txn, object, secret, detail);
     json_out_object_end(out);
 }

@@ -20,6 +20,13 @@ enum consul_acl_detail_level {
 void consul_acl_write_json(struct json_out *out, struct table_txn *txn,
                            const struct access_object *object, struct bytes secret,
                            enum consul_acl_detail_level detail);
+/* Like consul_acl_write_json for a token, and adds the policies and roles that apply to it. */
+void consul_acl_write_expanded_token(const struct consul_read *read, struct consul_view *view,
+                                     const struct access_object *token);
+/* Like consul_acl_write_json, but the caller opens and closes the JSON object. */
+void consul_acl_write_fields(struct json_out *out, struct table_txn *txn,
+                             const struct access_object *object, struct bytes secret,
+                             enum consul_acl_detail_level detail);
 /* Returns the name of an object kind as a static string, such as "token" or "auth_method". */
 const char *consul_acl_kind_name(enum access_object_kind kind);
 /* Responds with the ACL object that the request path names. */

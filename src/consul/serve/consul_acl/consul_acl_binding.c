@@ -4,6 +4,7 @@
  * Source: Consul's HTTP API, "ACL Binding Rules". Of Consul's template language for names, only
  * ${VARIABLE} is supported. A new rule is validated by evaluating it on an identity whose values
  * are all "fake". */
+#include "access/access_read_only.h"
 #include "access/access_template.h"
 #include "consul_acl/consul_acl_auth.h"
 #include "filter/filter.h"
@@ -48,6 +49,7 @@ static enum err decode_binding_rule(struct binding_rule *binding, struct err_not
         {"bindvars", WEB_OBJECT, &variables},
     };
     TRY(web_json_fields(binding->root, fields, COUNT_OF(fields), note));
+    TRY(consul_check_body_scope(binding->root, note));
     return variables != NULL ? web_json_fields(variables, &variable, 1, note) : ERR_OK;
 }
 
@@ -186,8 +188,8 @@ static enum err grant_role_or_policy(struct binding_evaluation *run, bool is_rol
     if (!charge_evaluation_steps(run, LOOKUP_STEPS)) {
         return ERR_TOO_LARGE;
     }
-    enum err err =
-        access_find_by_name(run->binder->txn, is_role ? ACCESS_ROLE : ACCESS_POLICY, name, &found);
+    enum err err = access_find_by_name_or_builtin(
+        run->binder->txn, is_role ? ACCESS_ROLE : ACCESS_POLICY, name, &found);
     const struct access_grant grant = {is_role ? ACCESS_GRANT_ROLE : ACCESS_GRANT_POLICY,
                                        bytes_of(found.id.bytes, ACCESS_ID_BYTES)};
     if (err != ERR_OK) {
@@ -203,8 +205,9 @@ static enum err grant_by_bind_type(struct binding_evaluation *run, const struct 
     bool is_role = bytes_eq_str(rule->type, "role");
     bool is_node = bytes_eq_str(rule->type, "node");
     if (is_role || bytes_eq_str(rule->type, "policy")) {
-        return access_name_ok(name) ? grant_role_or_policy(run, is_role, name, to)
-                                    : err_note_set(note, ERR_BAD_INPUT, "invalid BindName");
+        return access_name_ok(name) || bytes_eq_str(name, ACCESS_READ_ONLY_NAME)
+                   ? grant_role_or_policy(run, is_role, name, to)
+                   : err_note_set(note, ERR_BAD_INPUT, "invalid BindName");
     }
     if (is_node || bytes_eq_str(rule->type, "service")) {
         const struct access_grant grant = {is_node ? ACCESS_GRANT_NODE : ACCESS_GRANT_SERVICE,

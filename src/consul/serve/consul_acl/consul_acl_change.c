@@ -5,6 +5,7 @@
  * applied. */
 #include "consul_acl/consul_acl_change.h"
 
+#include "access/access_read_only.h"
 #include "access/access_template.h"
 #include "clk/clk_now.h"
 #include "json_in/json_in.h"
@@ -178,6 +179,10 @@ static enum err decode_policy_or_role_link(struct acl_request_body *body, const 
                          bytes_of(id.bytes, sizeof(id.bytes)));
     }
     name = id_text.len > 0 ? id_text : name;
+    if (!is_role && bytes_eq_nocase(name, BYTES_LITERAL(ACCESS_READ_ONLY_NAME))) {
+        return add_grant(body, ACCESS_GRANT_POLICY,
+                         bytes_of(ACCESS_READ_ONLY.bytes, ACCESS_ID_BYTES));
+    }
     return name.len > 0
                ? add_grant(body, is_role ? ACCESS_GRANT_ROLE_BY_NAME : ACCESS_GRANT_POLICY_BY_NAME,
                            name)
@@ -338,11 +343,18 @@ static enum err decode_token_policy_or_role(struct acl_request_body *body, struc
 static bool parse_acl_body_or_reject(const struct web_ask *request, enum access_object_kind kind,
                                      struct acl_request_body *body)
 {
+    static const char *const UNSUPPORTED_IN_TOKEN[] = {"Name", NULL};
     *body = (struct acl_request_body){.object = {.kind = kind}};
     buf_init(&body->grants, ACCESS_GRANTS_BYTES_MAX);
     enum err err = web_json_parse(request->http->body, &body->root, &body->note);
     if (err == ERR_OK) {
         err = decode_token_policy_or_role(body, request->http->arena);
+    }
+    if (err == ERR_OK) {
+        err = consul_check_body_scope(body->root, &body->note);
+    }
+    if (err == ERR_OK && kind == ACCESS_TOKEN) {
+        err = consul_check_unsupported(body->root, UNSUPPORTED_IN_TOKEN, &body->note);
     }
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "Request decode failed: %s",
@@ -505,16 +517,49 @@ void consul_acl_propose_put(const struct web_ask *request, enum access_put_mode 
     }
 }
 
+/* Returns ERR_BAD_INPUT with a note if an update has another secret or expiry than the token. */
+static enum err check_fixed_token_fields(void *context, struct table_txn *txn)
+{
+    enum {
+        EXPIRY_TOLERANCE_MS = 2000 /* clients round the time, and nodes convert it separately */
+    };
+    struct acl_request_body *body = context;
+    struct access_object old;
+    uint8_t hash[ACCESS_HASH_BYTES];
+    TRY(access_get(txn, ACCESS_TOKEN, &body->object.id, &old));
+    token_cache_hash_secret(body->secret, hash);
+    if (body->secret.len > 0 && !bytes_eq_str(body->secret, "<hidden>") &&
+        !access_id_eq(&old.id, &ACCESS_ANONYMOUS) && memcmp(hash, old.secret, sizeof(hash)) != 0) {
+        return err_note_set(&body->note, ERR_BAD_INPUT, "SecretID");
+    }
+    clk_ms end_ms = old.expires_ms;
+    const bool is_time =
+        body->end.len > 0 && parse_expiry_as_cluster_time(body->end, &end_ms) == ERR_OK;
+    if (body->ttl_ms > 0 ||
+        (is_time &&
+         max_u64(end_ms, old.expires_ms) - min_u64(end_ms, old.expires_ms) > EXPIRY_TOLERANCE_MS)) {
+        return err_note_set(&body->note, ERR_BAD_INPUT, "expiration time");
+    }
+    return ERR_OK;
+}
+
 static void update_acl_object(const struct web_ask *request, enum access_object_kind kind,
                               const struct access_id *id)
 {
     struct acl_request_body body;
-    if (parse_acl_body_or_reject(request, kind, &body)) {
-        body.object.id = *id;
+    if (!parse_acl_body_or_reject(request, kind, &body)) {
+        return;
+    }
+    body.object.id = *id;
+    if (kind == ACCESS_TOKEN && node_peek(request->frontend->web->edge, 0, check_fixed_token_fields,
+                                          &body) == ERR_BAD_INPUT) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "Cannot change the %s of a token: create a new token instead", body.note.text);
+    } else {
         keep_accessor_id_case(&body.object, body.id.len > 0 ? body.id : request->rest);
         consul_acl_propose_put(request, ACCESS_UPDATE, &body.object);
-        free_acl_request_body(&body);
     }
+    free_acl_request_body(&body);
 }
 
 /* Handles a rejected removal. As in Consul, removing an auth method or binding rule that does not
@@ -643,6 +688,9 @@ void consul_acl_handle_write_request(const struct web_ask *request, enum access_
     if (!access_id_parse(rest, &id)) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "\"%.*s\" is not a valid UUID",
                    BYTES_PRINT(rest));
+    } else if (kind == ACCESS_POLICY && access_id_eq(&id, &ACCESS_READ_ONLY)) {
+        web_refuse_by_rule(request->frontend, request->http, ERR_DENIED,
+                           "the policy " ACCESS_READ_ONLY_NAME " cannot be changed or removed");
     } else if (request->http->method != HTTP1_METHOD_PUT) {
         consul_acl_remove(request, kind, &id);
     } else if (clones) {

@@ -194,7 +194,10 @@ static enum err decode_top_level_fields(struct consul_auth_method *method, struc
         {"config", WEB_OBJECT, &method->config},
         {"namespacerules", WEB_ARRAY, &namespaces},
     };
+    static const char *const UNSUPPORTED[] = {"TokenNameFormat", NULL};
     TRY(web_json_fields(method->root, FIELDS(fields), note));
+    TRY(consul_check_body_scope(method->root, note));
+    TRY(consul_check_unsupported(method->root, UNSUPPORTED, note));
     return json_array_size(namespaces) > 0
                ? err_note_set(note, ERR_BAD_INPUT,
                               "NamespaceRules is not supported: Flotilla has no namespaces")

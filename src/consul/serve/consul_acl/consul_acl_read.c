@@ -2,8 +2,10 @@
  * role to consul_acl_change.c.
  *
  * Source: Consul's HTTP API, "ACLs". */
+#include "access/access_read_only.h"
 #include "clk/clk_now.h"
 #include "consul_acl/consul_acl.h"
+#include "web/web_params.h"
 
 /* ---- reading one object ---------------------------------------------------------------------- */
 
@@ -13,11 +15,17 @@ static enum err render_acl_object(struct consul_read *read, struct consul_view *
     struct access_id id;
     enum err err = ERR_NOT_FOUND;
     if (read->keys) {
-        err = access_find_by_name(view->txn, read->acl_kind, read->ask.rest, &object);
+        err = access_find_by_name_or_builtin(view->txn, read->acl_kind, read->ask.rest, &object);
     } else if (access_id_parse(read->ask.rest, &id)) {
-        err = access_get(view->txn, read->acl_kind, &id, &object);
+        err = access_get_or_builtin(view->txn, read->acl_kind, &id, &object);
     }
     TRY(err);
+    /* Any token may read itself, but only a reader of ACLs may see the rules. */
+    if (object.kind == ACCESS_TOKEN && web_flag(&read->ask, "expanded") &&
+        web_may(&read->ask, ACCESS_ACL, ACCESS_READ, bytes_of(NULL, 0))) {
+        consul_acl_write_expanded_token(read, view, &object);
+        return ERR_OK;
+    }
     bool writes = web_may(&read->ask, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0));
     consul_acl_write_json(view->out, view->txn, &object, read->secret,
                           writes ? CONSUL_ACL_SECRETS : CONSUL_ACL_WHOLE);
@@ -145,7 +153,17 @@ struct acl_list_filter {
     struct bytes role;
     /* list only tokens and binding rules of this auth method; empty for no filter */
     struct bytes method;
+    struct bytes service; /* list only tokens with this service identity; empty for no filter */
 };
+
+static bool matches_service_filter(struct bytes grants, struct bytes service)
+{
+    bool matches = service.len == 0;
+    for (struct access_grant grant; !matches && access_grant_next(&grants, &grant);) {
+        matches = grant.kind == ACCESS_GRANT_SERVICE && bytes_eq_nocase(grant.text, service);
+    }
+    return matches;
+}
 
 static bool matches_grant_filter(struct bytes grants, enum access_grant_kind kind,
                                  struct bytes id_text)
@@ -169,7 +187,7 @@ static enum err write_acl_object_if_matching(void *context, const struct access_
     clk_ms now_ms = clk_cluster_ms();
     bool gone = object->expires_ms > 0 && object->expires_ms <= now_ms;
     bool of_method = list->method.len == 0 || bytes_eq_nocase(list->method, object->name);
-    if (!gone && of_method &&
+    if (!gone && of_method && matches_service_filter(object->grants, list->service) &&
         matches_grant_filter(object->grants, ACCESS_GRANT_POLICY, list->policy) &&
         matches_grant_filter(object->grants, ACCESS_GRANT_ROLE, list->role)) {
         consul_acl_write_json(list->view->out, list->view->txn, object, bytes_of(NULL, 0),
@@ -189,38 +207,72 @@ static enum err render_acl_object_list(struct consul_read *read, struct consul_v
     }
     if (read->acl_kind == ACCESS_TOKEN) {
         (void)web_param(&read->ask, "role", &list.role);
+        (void)web_param(&read->ask, "servicename", &list.service);
     }
     if (consul_begins(read)) {
         json_out_array(view->out);
+        if (read->acl_kind == ACCESS_POLICY) {
+            TRY(access_visit_read_only(view->txn, write_acl_object_if_matching, &list));
+        }
     }
     TRY(access_each(view->txn, read->acl_kind, write_acl_object_if_matching, &list));
     json_out_array_end(view->out);
     return ERR_OK;
 }
 
+/* Rejects a filter that cannot be decoded, since the list would otherwise have all objects. Returns
+ * true if the request was rejected. */
+static bool reject_bad_list_filter(const struct web_ask *request)
+{
+    static const char *const NAMES[] = {"policy", "role", "authmethod", "servicename"};
+    size_t given = 0;
+    struct bytes value = {NULL, 0};
+    for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
+        value.len = 0;
+        if (!web_params_parse_text(request, NAMES[i], SIZE_MAX, &value)) {
+            return true;
+        }
+        given += value.len > 0 ? 1 : 0;
+    }
+    /* Older versions combined the other filters, so only servicename must be alone. */
+    if (value.len > 0 && given > 1) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "can only filter by one of policy, role, serviceName, or methodName at a time");
+        return true;
+    }
+    return false;
+}
+
+static void start_acl_list(const struct web_ask *request, enum access_object_kind kind)
+{
+    if (!reject_bad_list_filter(request)) {
+        start_acl_read(request, kind, render_acl_object_list, false);
+    }
+}
+
 void consul_acl_tokens(const struct web_ask *request)
 {
-    start_acl_read(request, ACCESS_TOKEN, render_acl_object_list, false);
+    start_acl_list(request, ACCESS_TOKEN);
 }
 
 void consul_acl_policies(const struct web_ask *request)
 {
-    start_acl_read(request, ACCESS_POLICY, render_acl_object_list, false);
+    start_acl_list(request, ACCESS_POLICY);
 }
 
 void consul_acl_roles(const struct web_ask *request)
 {
-    start_acl_read(request, ACCESS_ROLE, render_acl_object_list, false);
+    start_acl_list(request, ACCESS_ROLE);
 }
 
 void consul_acl_methods(const struct web_ask *request)
 {
-    start_acl_read(request, ACCESS_METHOD, render_acl_object_list, false);
+    start_acl_list(request, ACCESS_METHOD);
 }
 
 void consul_acl_bindings(const struct web_ask *request)
 {
-    start_acl_read(request, ACCESS_BINDING, render_acl_object_list, false);
+    start_acl_list(request, ACCESS_BINDING);
 }
 
 /* Reports that ACL replication is disabled, because there is only one data center. */

@@ -3,6 +3,7 @@ serve_sources += files(
   'consul_acl_binding.c',
   'consul_acl_bootstrap.c',
   'consul_acl_change.c',
+  'consul_acl_expanded.c',
   'consul_acl_legacy.c',
   'consul_acl_limits.c',
   'consul_acl_login.c',

@@ -44,6 +44,10 @@ static void write_member_tags(struct consul_view *view, const struct member *mem
 {
     struct json_out *out = view->out;
     char port[8];
+    char build[96];
+    (void)snprintf(build, sizeof(build), CONSUL_BUILD_TAG "%s%.*s",
+                   member->version.len > 0 ? "-" : "",
+                   BYTES_PRINT(member_version_number(member->version)));
     (void)snprintf(port, sizeof(port), "%u", (unsigned)consul_port_of(member->peer_address));
     json_out_key(out, "Tags");
     json_out_object(out);
@@ -53,9 +57,7 @@ static void write_member_tags(struct consul_view *view, const struct member *mem
     json_out_field_str(out, "port", port);
     json_out_field_str(out, "vsn", "2");
     json_out_field_str(out, "raft_vsn", "3");
-    json_out_field_bytes(out, "build",
-                         member->version.len > 0 ? member_version_number(member->version)
-                                                 : BYTES_LITERAL(CONSUL_API_VERSION));
+    json_out_field_str(out, "build", build);
     json_out_object_end(out);
 }
 
@@ -99,9 +101,10 @@ static enum err visit_member(void *context, const struct member *found)
     }
     (void)snprintf(wide, sizeof(wide), "%.*s.%s", BYTES_PRINT(member->name),
                    rows->view->cfg->datacenter);
+    const struct consul_row row = consul_row_begin(rows->view, NULL);
     write_member(rows->view, member,
                  web_flag(&rows->read->ask, "wan") ? bytes_of_str(wide) : member->name);
-    return ERR_OK;
+    return consul_row_end(rows->read, rows->view, &row, NULL);
 }
 
 static enum err render_members(struct consul_read *read, struct consul_view *view)
@@ -144,12 +147,13 @@ static void start_scan(const struct web_ask *ask, enum table_id table,
 
 void consul_agent_members(const struct web_ask *ask)
 {
-    struct consul_read *read = consul_agent_read_new(ask);
-    if (read != NULL) {
-        read->render = render_members;
-        consul_read_scans(read, TABLE_NODES);
-        consul_read_start(read);
+    struct bytes segment;
+    if (web_param(ask, "segment", &segment) && segment.len > 0 && !bytes_eq_str(segment, "_all")) {
+        web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
+                   "network segments are not supported by Flotilla: omit the segment parameter");
+        return;
     }
+    start_scan(ask, TABLE_NODES, &CONSUL_ROW_MEMBER, render_members);
 }
 
 /* ---- self ------------------------------------------------------------------------------------ */

@@ -1,6 +1,7 @@
 /* The Consul door: what /v1/agent changes: services, checks, maintenance, and leases. */
 #include "check/check.h"
 #include "consul_agent/consul_agent.h"
+#include "consul_agent/consul_reregister.h"
 #include "http/http_query.h"
 #include "level/level.h"
 #include "machine/machine.h"
@@ -206,6 +207,20 @@ static void propose_targeted(const struct web_ask *ask, const struct agent_targe
 
 /* ---- services -------------------------------------------------------------------------------- */
 
+static void end_maintenance(struct web_write *write, const struct node_result *result)
+{
+    (void)result;
+    struct agent_write *self = agent_write_of(write);
+    const struct registry_maintenance maintenance = {.node = consul_self(&self->ask),
+                                                     .instance_id = self->target.id};
+    struct buf body;
+    buf_init(&body, COMMAND_MAX);
+    write->done = answer_registered;
+    enum err err = registry_maintenance_encode(&maintenance, &body);
+    web_registration_start(&self->registration, err, REGISTRY_CMD_MAINTENANCE, buf_bytes(&body));
+    buf_done(&body);
+}
+
 static void propose_registration(const struct web_ask *ask,
                                  const struct consul_registration *registration)
 {
@@ -216,7 +231,8 @@ static void propose_registration(const struct web_ask *ask,
     struct bytes id = registration->instance.id;
     const uint8_t *subject = arena_dup(ask->http->arena, id);
     write->target.id = bytes_of(subject, subject == NULL ? 0 : id.len);
-    write->registration.write.done = answer_registered;
+    write->registration.write.done =
+        consul_registration_ends_maintenance(ask, id) ? end_maintenance : answer_registered;
     struct registry_register reg = {
         .level = registration->level,
         .instance = &registration->instance,
@@ -255,7 +271,8 @@ void consul_service_register(const struct web_ask *ask)
         if (!consul_refuse_registration(ask, instance) &&
             !consul_refuse_checks(ask, instance->node, instance->id, registration.checks,
                                   registration.check_count) &&
-            !refuse_scripts(ask, registration.checks, registration.check_count)) {
+            !refuse_scripts(ask, registration.checks, registration.check_count) &&
+            consul_keep_overridden_tags(ask, &registration.instance)) {
             consul_lend_token(ask, registration.checks, registration.check_count);
             propose_registration(ask, &registration);
         }
@@ -272,6 +289,13 @@ void consul_service_deregister(const struct web_ask *ask)
     }
     struct agent_target target = {.kind = REGISTRY_CMD_SERVICE_DEREGISTER, .id = ask->rest};
     if (!choose_target(ask, &target)) {
+        return;
+    }
+    if (consul_is_other_machines_instance(ask, target.node, target.id)) {
+        web_refuse(ask->frontend, ask->http, ERR_NOT_FOUND,
+                   CONSUL_UNKNOWN_SERVICE " Another machine has this ID: add ?node=NAME to "
+                                          "deregister that instance.",
+                   BYTES_PRINT(target.id));
         return;
     }
     struct buf body;

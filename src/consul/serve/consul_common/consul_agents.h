@@ -20,6 +20,8 @@
 
 /* The Consul version that the API reports. Clients compare it with the version that they need. */
 #define CONSUL_API_VERSION "1.15.0"
+/* The start of the member tag "build". Nomad and the consul command expect VERSION:REVISION. */
+#define CONSUL_BUILD_TAG CONSUL_API_VERSION ":flotilla"
 
 #define CONSUL_AGENT_NAME WEB_BY_AGENT
 /* header: the agent is willing to run this script */
@@ -27,6 +29,10 @@
 /* rejection reason: the agent has no node in the catalog */
 #define CONSUL_AGENT_UNKNOWN "unknown_agent"
 #define CONSUL_AGENT_BEAT    "serfHealth"
+
+/* parameter of a registration: it repeats a definition of the configuration files, so it keeps
+ * maintenance mode and overridden tags */
+#define CONSUL_FROM_FILES "from-files"
 
 #define CONSUL_AGENT_CLAIM  "/v1/agent/flotilla/claim/"
 #define CONSUL_AGENT_CHECKS "/v1/agent/flotilla/checks"

@@ -67,6 +67,8 @@ struct consul_view {
     const struct node_cfg *cfg;
     struct json_out *out;
     struct arena *arena;
+    /* the request, if its caller's permissions may reveal the secrets of checks; otherwise NULL */
+    const struct web_ask *request;
 };
 
 /* The standard Consul headers of a response. */
@@ -187,6 +189,16 @@ static inline bool consul_begins(struct consul_read *read)
  * rejected. */
 bool consul_refuse_scope(const struct web_ask *ask);
 
+/* Returns ERR_BAD_INPUT with a note if an object of a request body names another namespace or
+ * partition, or a peer. Defined in consul_fields.c. */
+ERR_CHECKED enum err consul_check_body_scope(const json_t *object, struct err_note *note);
+/* Returns ERR_BAD_INPUT with a note if `object` has a value in one of these fields, which Flotilla
+ * does not implement. `names` is spelled as in Consul's API, and ends with NULL. */
+ERR_CHECKED enum err consul_check_unsupported(const json_t *object, const char *const *names,
+                                              struct err_note *note);
+/* True for NULL, null, false, 0, "", an empty list, and an object that has only such values. */
+bool consul_json_is_zero(const json_t *value);
+
 /* Rejects the request if the name at the end of its path is empty or too long. Returns true if it
  * was rejected. */
 bool consul_refuse_name(const struct web_ask *ask, const char *what);
@@ -249,8 +261,7 @@ void consul_lend_token(const struct web_ask *request, struct registry_check *che
 
 /* ---- agents: consul_agents.c ----------------------------------------------------------------- */
 
-/* Rejects a request that needs an agent's node if that agent has no node. Used as the `refuses`
- * callback of `web_frontend`. */
+/* Rejects a request that needs an agent's node if that agent has no node. */
 bool consul_refuse_agent(const struct web_ask *request);
 /* Returns whether `member` is an agent's node. If so, sets `member->state` from the agent's
  * heartbeat check. */

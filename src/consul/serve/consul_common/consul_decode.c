@@ -4,6 +4,7 @@
  * is Consul's; limits and forms are the registry's (registry_instance_check,
  * registry_check_check). */
 #include "check/check.h"
+#include "consul_common/consul_check_def.h"
 #include "consul_common/consul_common.h"
 #include "consul_common/consul_mesh.h"
 #include "level/level.h"
@@ -145,11 +146,7 @@ struct check_fields {
     const json_t *header;
     const json_t *args;
     const json_t *script_args;
-    struct bytes udp;
-    struct bytes grpc;
-    struct bytes h2ping;
-    bool grpc_tls;
-    bool h2ping_tls;
+    struct consul_check_targets to;
     struct bytes script; /* this and the next two are not built */
     struct bytes docker;
     struct bytes os_service;
@@ -189,7 +186,7 @@ static enum err decode_headers(const json_t *object, struct arena *arena,
     buf_init(&items, LIST_BYTES_MAX);
     json_object_foreach(tree, name, value)
     {
-        if (!json_is_array(value)) {
+        if (!json_is_array(value) && !json_is_null(value)) {
             err = add_header(headers, name, value, &items);
         }
         for (size_t i = 0; err == ERR_OK && i < json_array_size(value); i++) {
@@ -221,9 +218,9 @@ static enum err decide_type(struct registry_check *check, const struct check_fie
         [REGISTRY_CHECK_TTL] = def->ttl_ms > 0 ? 1 : 0,
         [REGISTRY_CHECK_HTTP] = def->http.len,
         [REGISTRY_CHECK_TCP] = def->tcp.len,
-        [REGISTRY_CHECK_UDP] = found->udp.len,
-        [REGISTRY_CHECK_GRPC] = found->grpc.len,
-        [REGISTRY_CHECK_H2PING] = found->h2ping.len,
+        [REGISTRY_CHECK_UDP] = found->to.udp.len,
+        [REGISTRY_CHECK_GRPC] = found->to.grpc.len,
+        [REGISTRY_CHECK_H2PING] = found->to.h2ping.len,
         [REGISTRY_CHECK_SCRIPT] = def->args.count,
         [REGISTRY_CHECK_ALIAS] = def->alias_node.len + def->alias_service.len,
     };
@@ -250,10 +247,10 @@ static enum err decide_type(struct registry_check *check, const struct check_fie
     }
     if (check->type == REGISTRY_CHECK_GRPC || check->type == REGISTRY_CHECK_H2PING) {
         bool is_grpc = check->type == REGISTRY_CHECK_GRPC;
-        def->target = is_grpc ? found->grpc : found->h2ping;
-        def->tcp_tls = is_grpc ? found->grpc_tls : found->h2ping_tls;
+        def->target = is_grpc ? found->to.grpc : found->to.h2ping;
+        def->tcp_tls = is_grpc ? found->to.grpc_tls : found->to.h2ping_tls;
     } else {
-        def->target = found->udp;
+        def->target = found->to.udp;
     }
     return check->type == REGISTRY_CHECK_HTTP ? check_http(def, note) : ERR_OK;
 }
@@ -269,25 +266,24 @@ static enum err decode_status(struct bytes status, struct registry_check *check,
                         "Status must be \"passing\", \"warning\" or \"critical\"");
 }
 
-enum err consul_decode_check(const json_t *object, bool run, struct arena *arena,
-                             struct registry_check *check, struct err_note *note)
+static enum err read_check_fields(const json_t *object, struct registry_check *check,
+                                  struct check_fields *found, struct err_note *note)
 {
-    struct check_fields found = {.h2ping_tls = true};
     struct registry_check_def *def = &check->def;
     const struct web_field fields[] = {
-        {"id", WEB_STRING, &found.id},
-        {"checkid", WEB_STRING, &found.check_id},
+        {"id", WEB_STRING, &found->id},
+        {"checkid", WEB_STRING, &found->check_id},
         {"name", WEB_STRING, &check->name},
         {"notes", WEB_STRING, &check->notes},
         {"output", WEB_STRING, &check->output},
         {"serviceid", WEB_STRING, &check->instance_id},
-        {"status", WEB_STRING, &found.status},
+        {"status", WEB_STRING, &found->status},
         {"ttl", WEB_DURATION, &def->ttl_ms},
         {"interval", WEB_DURATION, &def->interval_ms},
         {"timeout", WEB_DURATION, &def->timeout_ms},
         {"http", WEB_STRING, &def->http},
         {"method", WEB_STRING, &def->method},
-        {"header", WEB_OBJECT, &found.header},
+        {"header", WEB_OBJECT, &found->header},
         {"body", WEB_STRING, &def->body},
         {"disableredirects", WEB_BOOL, &def->stays},
         {"tcp", WEB_STRING, &def->tcp},
@@ -299,21 +295,33 @@ enum err consul_decode_check(const json_t *object, bool run, struct arena *arena
         {"successbeforepassing", WEB_COUNT, &def->success_before_passing},
         {"failuresbeforewarning", WEB_COUNT, &def->failures_before_warning},
         {"failuresbeforecritical", WEB_COUNT, &def->failures_before_critical},
-        {"args", WEB_ARRAY, &found.args},
-        {"scriptargs", WEB_ARRAY, &found.script_args},
-        {"udp", WEB_STRING, &found.udp},
-        {"grpc", WEB_STRING, &found.grpc},
-        {"grpcusetls", WEB_BOOL, &found.grpc_tls},
-        {"h2ping", WEB_STRING, &found.h2ping},
-        {"h2pingusetls", WEB_BOOL, &found.h2ping_tls},
+        {"args", WEB_ARRAY, &found->args},
+        {"scriptargs", WEB_ARRAY, &found->script_args},
+        {"udp", WEB_STRING, &found->to.udp},
+        {"grpc", WEB_STRING, &found->to.grpc},
+        {"grpcusetls", WEB_BOOL, &found->to.grpc_tls},
+        {"h2ping", WEB_STRING, &found->to.h2ping},
+        {"h2pingusetls", WEB_BOOL, &found->to.h2ping_tls},
         {"aliasservice", WEB_STRING, &def->alias_service},
         {"aliasnode", WEB_STRING, &def->alias_node},
-        {"script", WEB_STRING, &found.script},
-        {"dockercontainerid", WEB_STRING, &found.docker},
-        {"osservice", WEB_STRING, &found.os_service},
+        {"script", WEB_STRING, &found->script},
+        {"dockercontainerid", WEB_STRING, &found->docker},
+        {"osservice", WEB_STRING, &found->os_service},
     };
+    return web_json_fields(object, fields, COUNT_OF(fields), note);
+}
+
+enum err consul_decode_check(const json_t *object, bool run, struct arena *arena,
+                             struct registry_check *check, struct err_note *note)
+{
+    static const char *const unsupported[] = {"SessionName", NULL};
+    struct check_fields found = {.to.h2ping_tls = true};
+    struct registry_check_def *def = &check->def;
     *check = (struct registry_check){.type = REGISTRY_CHECK_NONE};
-    enum err err = web_json_fields(object, fields, COUNT_OF(fields), note);
+    enum err err = read_check_fields(object, check, &found, note);
+    err = err == ERR_OK ? consul_check_body_scope(object, note) : err;
+    err = err == ERR_OK ? consul_check_unsupported(object, unsupported, note) : err;
+    err = err == ERR_OK ? consul_normalize_check(def, arena) : err;
     if (err == ERR_OK) {
         check->id = found.check_id.len > 0 ? found.check_id : found.id;
         err = decode_status(found.status, check, note);
@@ -328,6 +336,9 @@ enum err consul_decode_check(const json_t *object, bool run, struct arena *arena
     if (err == ERR_OK && run) {
         const json_t *args = json_array_size(found.args) > 0 ? found.args : found.script_args;
         err = decode_strings(args, "Args", arena, &def->args, note);
+        consul_keep_first_target(def, &found.to);
+    } else if (err == ERR_OK) {
+        consul_store_monitored_target(def, &found.to);
     }
     return err == ERR_OK && run ? decide_type(check, &found, note) : err;
 }
@@ -407,8 +418,8 @@ static void drop_replaced_checks(struct consul_registration *registration)
 static enum err add_checks(struct consul_registration *registration, const json_t *one,
                            const json_t *several, struct err_note *note)
 {
-    /* Clients send an empty object for "no check". */
-    bool has_one = one != NULL && json_object_size(one) > 0;
+    /* Clients send an object without values for "no check". */
+    bool has_one = !consul_json_is_zero(one);
     size_t count = json_array_size(several) + (has_one ? 1 : 0);
     size_t most = registration->level > 1 ? REGISTRY_CHECKS_MAX : REGISTRY_CHECKS_FIRST;
     if (count > most) {
@@ -455,6 +466,7 @@ static enum err judge_instance(const struct registry_instance *instance, uint32_
 enum err consul_decode_service(const json_t *root, struct consul_registration *registration,
                                struct err_note *note)
 {
+    static const char *const unsupported[] = {"Ports", "AI", NULL};
     struct registry_instance *instance = &registration->instance;
     const json_t *tags = NULL;
     const json_t *meta = NULL;
@@ -484,6 +496,8 @@ enum err consul_decode_service(const json_t *root, struct consul_registration *r
     err = err == ERR_OK ? err : err_note_wrap(note, err, "Request decode failed");
     instance->service = instance->service.len == 0 ? service : instance->service;
     instance->id = instance->id.len == 0 ? instance->service : instance->id;
+    err = err == ERR_OK ? consul_check_body_scope(root, note) : err;
+    err = err == ERR_OK ? consul_check_unsupported(root, unsupported, note) : err;
     if (err == ERR_OK) {
         err = decode_strings(tags, "Tags", registration->arena, &instance->tags, note);
     }

@@ -58,6 +58,7 @@ enum err consul_ops_decode_node(struct consul_ops *ops, const json_t *object,
     };
     *ret_node = (struct external_node_node){.node = 0};
     TRY(web_json_fields(object, fields, COUNT_OF(fields), &ops->note));
+    TRY(consul_check_body_scope(object, &ops->note));
     if (ret_node->name.len == 0) {
         return err_note_set(&ops->note, ERR_REFUSED, "Must provide node");
     }

@@ -24,7 +24,8 @@ bool consul_refuse_scope(const struct web_ask *ask)
                           "No path to datacenter");
         return true;
     }
-    static const char *const scopes[] = {"ns", "partition", "peer", "sg"};
+    static const char *const scopes[] = {"ns", "partition",      "peer",
+                                         "sg", "sameness-group", "authmethod-ns"};
     for (size_t i = 0; i < sizeof(scopes) / sizeof(scopes[0]); i++) {
         if (web_param(ask, scopes[i], &value) && value.len > 0 && !bytes_eq_str(value, "default")) {
             web_refuse(ask->frontend, ask->http, ERR_BAD_INPUT,
@@ -349,6 +350,7 @@ static enum err render_some(struct consul_read *read, const struct node_snapshot
         .cfg = consul_cfg(&read->ask),
         .out = out,
         .arena = read->ask.http->arena,
+        .request = &read->ask,
     };
     return read->render(read, &view);
 }

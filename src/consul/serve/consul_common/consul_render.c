@@ -1,5 +1,6 @@
 /* The Consul door: rows of the tables as Consul's JSON objects. Lists are never null. */
 #include "check/check.h"
+#include "consul_common/consul_check_def.h"
 #include "consul_common/consul_common.h"
 #include "consul_common/consul_mesh.h"
 #include "text/text.h"
@@ -297,7 +298,8 @@ static void write_duration_or_empty(struct json_out *out, const char *key, uint6
 }
 
 /* {"Name": ["value", ...]}: values of one name stand together, as they were decoded. */
-static void write_check_headers(struct json_out *out, const struct registry_check_def *def)
+static void write_check_headers(struct json_out *out, const struct registry_check_def *def,
+                                bool whole)
 {
     json_out_key(out, "Header");
     json_out_object(out);
@@ -314,7 +316,7 @@ static void write_check_headers(struct json_out *out, const struct registry_chec
             json_out_array(out);
         }
         name = header.key;
-        bool hidden = registry_name_is_secret(name);
+        bool hidden = !whole && registry_name_is_secret(name);
         json_out_bytes(out, hidden ? BYTES_LITERAL("hidden") : header.value);
     }
     if (name.len > 0) {
@@ -323,11 +325,11 @@ static void write_check_headers(struct json_out *out, const struct registry_chec
     json_out_object_end(out);
 }
 
-static void write_url(struct json_out *out, struct bytes url)
+static void write_url(struct json_out *out, struct bytes url, bool whole)
 {
     struct buf text;
     buf_init(&text, (size_t)REGISTRY_URL_MAX * 8);
-    json_out_field_bytes(out, "HTTP", registry_url_shown(url, &text));
+    json_out_field_bytes(out, "HTTP", whole ? url : registry_url_shown(url, &text));
     buf_done(&text);
 }
 
@@ -340,7 +342,9 @@ static void write_check_target(struct json_out *out, const struct registry_check
         [REGISTRY_CHECK_H2PING] = {"H2PING", "H2PingUseTLS"},
     };
     const struct registry_check_def *def = &check->def;
-    bool has_target = keys[check->type][0] != NULL;
+    struct bytes target;
+    enum registry_check_type type = consul_check_target(check, &target);
+    bool has_target = keys[type][0] != NULL;
     const struct bytes texts[] = {def->tcp, def->alias_node, def->alias_service};
     const char *const names[] = {"TCP", "AliasNode", "AliasService"};
     for (size_t i = 0; i < sizeof(texts) / sizeof(texts[0]); i++) {
@@ -349,15 +353,26 @@ static void write_check_target(struct json_out *out, const struct registry_check
         }
     }
     if (has_target) {
-        json_out_field_bytes(out, keys[check->type][0], def->target);
+        json_out_field_bytes(out, keys[type][0], target);
     }
     if (def->tcp_tls) {
-        json_out_field_bool(out, has_target ? keys[check->type][1] : "TCPUseTLS", true);
+        json_out_field_bool(out, has_target ? keys[type][1] : "TCPUseTLS", true);
     }
 }
 
-/* Only what was given, as in Consul, and without its secrets. */
-static void write_definition(struct json_out *out, const struct registry_check *check)
+/* An external monitor reads the definition that it runs, and writes it back with the result. It
+ * therefore gets the secrets of the checks that it may write, unless a node runs them. */
+static bool shows_secrets(const struct consul_view *view, const struct registry_check *check,
+                          struct bytes node_name)
+{
+    return check->type == REGISTRY_CHECK_NONE && check->def.http.len > 0 && view->request != NULL &&
+           (check->instance_id.len > 0
+                ? web_may(view->request, ACCESS_SERVICE, ACCESS_WRITE, check->service)
+                : web_may(view->request, ACCESS_NODE, ACCESS_WRITE, node_name));
+}
+
+/* Only what was given, as in Consul, and without its secrets unless `whole` is set. */
+static void write_definition(struct json_out *out, const struct registry_check *check, bool whole)
 {
     const struct registry_check_def *def = &check->def;
     json_out_key(out, "Definition");
@@ -375,11 +390,11 @@ static void write_definition(struct json_out *out, const struct registry_check *
         write_duration(out, "TTL", def->ttl_ms);
     }
     if (def->http.len > 0) {
-        write_url(out, def->http);
+        write_url(out, def->http, whole);
         json_out_field_bytes(out, "Method", def->method);
-        write_check_headers(out, def);
+        write_check_headers(out, def, whole);
         if (def->body.len > 0) {
-            json_out_field_str(out, "Body", "hidden");
+            json_out_field_bytes(out, "Body", whole ? def->body : BYTES_LITERAL("hidden"));
         }
     }
     write_check_target(out, check);
@@ -424,7 +439,7 @@ void consul_write_check_on(struct consul_view *view, const struct registry_check
     write_duration_or_empty(out, "Interval", check->def.interval_ms);
     write_duration_or_empty(out, "Timeout", check->def.timeout_ms);
     json_out_field_u64(out, "ExposedPort", 0);
-    write_definition(out, check);
+    write_definition(out, check, shows_secrets(view, check, node_name));
     write_indices(out, check->create_index, check->modify_index);
     json_out_object_end(out);
 }

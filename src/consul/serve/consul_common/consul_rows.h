@@ -16,6 +16,7 @@ extern const struct filter_type CONSUL_ROW_SERVICE;
 extern const struct filter_type CONSUL_ROW_CATALOG;
 extern const struct filter_type CONSUL_ROW_CHECK;
 extern const struct filter_type CONSUL_ROW_HEALTH;
+extern const struct filter_type CONSUL_ROW_MEMBER;
 
 /* Flags for the parameters that an endpoint accepts in addition to `filter`. */
 enum {

@@ -98,4 +98,11 @@ static const struct filter_schema_field health_fields[] = {
     {"Node", &CONSUL_ROW_NODE}, {"Service", &CONSUL_ROW_SERVICE}, {"Checks", &checks_type},
     {NULL, NULL}};
 const struct filter_type CONSUL_ROW_HEALTH = {FILTER_RECORD, health_fields, NULL};
+
+static const struct filter_schema_field member_fields[] = {
+    {"Name", &text_type}, {"Addr", &text_type}, {"Port", &number_type}, {"Tags", &pairs_type},
+    {"Status", &number_type}, {"ProtocolMin", &number_type}, {"ProtocolMax", &number_type},
+    {"ProtocolCur", &number_type}, {"DelegateMin", &number_type}, {"DelegateMax", &number_type},
+    {"DelegateCur", &number_type}, {NULL, NULL}};
+const struct filter_type CONSUL_ROW_MEMBER = {FILTER_RECORD, member_fields, NULL};
 /* clang-format on */

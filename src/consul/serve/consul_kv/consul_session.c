@@ -308,6 +308,7 @@ static enum err decode_check_ids(const json_t *array, struct registry_list *ids,
         struct bytes id = json_is_string(item) ? web_json_text(item) : bytes_of(NULL, 0);
         if (json_is_object(item)) {
             TRY(web_json_fields(item, &(struct web_field){"id", WEB_STRING, &id}, 1, note));
+            TRY(consul_check_body_scope(item, note));
         }
         const char *too_long = registry_check_id_length_fault(id.len, LEVEL_NEWEST);
         if (too_long != NULL) {
@@ -379,6 +380,7 @@ static enum err decode_session(const json_t *root, struct session_create_body *i
     /* Consul's Go client sends the body `null` when no options are set. */
     if (root != NULL && !json_is_null(root)) {
         TRY(web_json_fields(root, fields, COUNT_OF(fields), note));
+        TRY(consul_check_body_scope(root, note));
     }
     if (input->session.name.len > LOCK_NAME_MAX) {
         return err_note_set(note, ERR_TOO_LARGE, "the session name exceeds %d bytes",

@@ -177,6 +177,8 @@ static enum err add_op(struct consul_txn *txn, const json_t *object, struct txn_
                                        {"node", WEB_STRING, &op->node}};
     size_t count = op->what == TXN_KEY ? 1 : op->what == TXN_SERVICE ? 3 : 2;
     TRY(web_json_fields(object, fields, count, note));
+    TRY(consul_check_body_scope(object, note));
+    TRY(consul_check_body_scope(inner, note));
     for (size_t i = 0; i < (op->what == TXN_KEY ? TXN_DELETE_TREE : TXN_DELETE_CAS); i++) {
         op->verb = bytes_eq_str(verb, verb_names[i]) ? (enum txn_verb)(i + 1) : op->verb;
     }

@@ -20,7 +20,7 @@ static const char *const MIGRATION_FIELDS[MIGRATION_KINDS] = {
     [MIGRATION_KEY]     = "Flags,Value",
     [MIGRATION_NODE]    = "ID,Node,Address,TaggedAddresses,NodeMeta",
     [MIGRATION_SERVICE] = "ID,Service,Kind,Tags,Address,Port,Meta,TaggedAddresses,Weights,"
-                          "EnableTagOverride",
+                          "EnableTagOverride,Ports",
     [MIGRATION_CHECK]   = "CheckID,Name,Status,Notes,Output,ServiceID,Definition",
     [MIGRATION_POLICY]  = "ID,Name,Description,Rules,Datacenters,Idle",
     [MIGRATION_ROLE]    = "ID,Name,Description,Policies,ServiceIdentities,NodeIdentities,"
@@ -153,7 +153,9 @@ void migration_add(struct migration_object_set *migration, enum migration_object
         body = json_pack("{sssbso}", "Node", on, "SkipNodeUpdate", true,
                          kind == MIGRATION_SERVICE ? "Service" : "Check", body);
     }
-    if (!migration_is_builtin(kind, object) && json_string_length(name) > 0) {
+    bool is_read_only = kind == MIGRATION_POLICY &&
+                        strcmp(migration_string_field(object, "ID"), MIGRATION_READ_ONLY_ID) == 0;
+    if (!migration_is_builtin(kind, object) && !is_read_only && json_string_length(name) > 0) {
         size_t before = json_object_size(migration->of[kind]);
         (void)json_object_setn_nocheck(migration->of[kind], json_string_value(name),
                                        json_string_length(name), body);

@@ -9,6 +9,7 @@ enum {
 };
 
 #define MIGRATION_MANAGEMENT_ID "00000000-0000-0000-0000-000000000001"
+#define MIGRATION_READ_ONLY_ID  "00000000-0000-0000-0000-000000000002"
 #define MIGRATION_ANONYMOUS_ID  "00000000-0000-0000-0000-000000000002"
 
 /* The first object kind of each area. The last entry marks the end of the last area. */

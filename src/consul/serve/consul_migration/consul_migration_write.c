@@ -175,6 +175,10 @@ static json_t *convert_links_to_names(const struct category_import_state *self, 
     json_t *named = json_array();
     for (size_t i = 0; i < json_array_size(links); i++) {
         const char *id = migration_string_field(json_array_get(links, i), "ID");
+        if (strcmp(id, MIGRATION_READ_ONLY_ID) == 0) {
+            (void)json_array_append_new(named, json_pack("{ss}", "ID", id));
+            continue;
+        }
         const char *name = strcmp(id, MIGRATION_MANAGEMENT_ID) == 0 ? "global-management" : NULL;
         for (void *at = json_object_iter(objects); at != NULL && name == NULL;
              at = json_object_iter_next(objects, at)) {
@@ -201,7 +205,7 @@ static bool lacks_restricting_policy_or_role(const struct category_import_state 
     for (size_t i = 0; i < json_array_size(links); i++) {
         const char *id = migration_string_field(json_array_get(links, i), "ID");
         void *at = json_object_iter(objects);
-        if (strcmp(id, MIGRATION_MANAGEMENT_ID) == 0) {
+        if (strcmp(id, MIGRATION_MANAGEMENT_ID) == 0 || strcmp(id, MIGRATION_READ_ONLY_ID) == 0) {
             continue;
         }
         while (at != NULL &&

@@ -237,6 +237,9 @@ static enum err decode_coordinate_update(struct coordinate_update *update, struc
         err = web_json_fields(root, fields, 3, note);
     }
     if (err == ERR_OK) {
+        err = consul_check_body_scope(root, note);
+    }
+    if (err == ERR_OK) {
         err = decode_coordinate(coord, &update->at, note);
     }
     if (err == ERR_OK && (segment.len > 0 || update->node.len > EXTERNAL_NODE_NAME_MAX)) {

@@ -57,6 +57,7 @@ static enum err decode_query_service(const json_t *object, struct query_request_
         {"targets", WEB_ARRAY, &input->targets},
     };
     TRY(FIELDS(object, of_service, note));
+    TRY(consul_check_body_scope(object, note));
     TRY(FIELDS(failover, as_given, note));
     if (json_integer_value(nearest) < 0) {
         return err_note_set(note, ERR_REFUSED,
