@@ -70,6 +70,15 @@ def lines_are_found_by_text_level_and_trace(world, tab):
     tab.see(MARKUP)
 
 
+def a_stack_trace_opens_with_its_line_breaks(world, tab):
+    trace = "ERROR failed\njava.io.IOException: gone\n\tat demo.App.main(App.java:3)"
+    push(world, "lg-trace", [(NOW, trace)])
+    tab.open("/ui/logs?service=lg-trace")
+    tab.see("3 lines")
+    tab.click("", within=".lines summary")
+    tab.until("the entry is open", lambda: tab.js("document.querySelector('.opened pre')?.innerText") == trace)
+
+
 def older_lines_come_once_also_among_equal_times(world, tab):
     texts = [f"n={n}" for n in range(150)] + ["same"] * 150 + [f"m={n}" for n in range(150)]
     push(world, "lg-many", [(NOW - n, text) for n, text in enumerate(texts) if text != "same"])
@@ -174,7 +183,8 @@ def a_tail_shows_its_token_but_not_in_its_url(world, tab):
     tab.see("Permission denied", "logs:read")
 
 
-CASES = [lines_are_found_by_text_level_and_trace, older_lines_come_once_also_among_equal_times, a_tail_pauses_goes_on_and_stays_bounded,
+CASES = [lines_are_found_by_text_level_and_trace, a_stack_trace_opens_with_its_line_breaks,
+         older_lines_come_once_also_among_equal_times, a_tail_pauses_goes_on_and_stays_bounded,
          a_query_is_plotted_and_read_by_keyboard, rules_show_what_they_find_and_are_added_and_removed]
 HARMFUL = [a_tail_outlives_its_node_and_names_who_is_silent]
 WITH_TOKENS = [a_tail_shows_its_token_but_not_in_its_url]
