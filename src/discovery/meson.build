@@ -16,6 +16,7 @@ modules = [
   'control/curator_mirror',
   'control/discovery',
   'control/health',
+  'control/host_check',
   'control/query_controller',
   'control/service_summary',
   'serve/discovery_api',

@@ -372,6 +372,9 @@
       "every 10 seconds.")                                                                         \
     X(LOG_RESTORE_LEFT_OUT, "restore_left_out", WARN,                                              \
       "An unsupported item in a Consul snapshot was skipped. The rest is restored.")               \
+    X(LOG_INSTANCE_HOST_NAME_USED, "instance_host_name_used", INFO,                                \
+      "A Eureka instance accepts connections at its hostName, which does not resolve to its "      \
+      "ipAddr. The gateway and clients of other protocols now use the host name.")                 \
     X(LOG_INSTANCE_DATA_OMITTED, "instance_data_omitted", WARN,                                    \
       "Clients of other protocols do not see an instance, or some of its metadata. The detail "    \
       "names the limit or the conflict. Clients of the instance's own protocol see everything.")   \

@@ -65,7 +65,8 @@ def released_members_get_only_what_they_accept() -> None:
         refused = request()
         check(refused.status >= 400 and "feature version 4" in refused.text(), refused.text())
     wait_everywhere("consul-app", pairs(256), "h15.example")
-    wait_everywhere("eureka-app", pairs(100), "h15.example")
+    wait_everywhere("eureka-app", pairs(100) | {"flotilla-host-name": "host", "flotilla-health-url": "http://host:8080/actuator/health"},
+                    "h15.example")
 
 
 def the_limits_rise_after_the_upgrade() -> None:

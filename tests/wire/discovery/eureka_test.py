@@ -387,7 +387,8 @@ def consul_and_eureka_see_each_other_with_one_override():
     first.eureka_client.register(instance("mixed", "e", 1, metadata={"management.port": "2", "zone": "z1", "tags": "a, b", "management_port": "3"}))
     seen = consul(second, "mixed")[0]["Service"]
     equal((seen["ID"], seen["Address"], seen["Port"], seen["Tags"], seen["Meta"]),
-         ("e", "127.0.0.1", 1, ["zone=z1", "a", "b"], {"management_port": "2", "zone": "z1", "tags": "a, b"}))
+         ("e", "127.0.0.1", 1, ["zone=z1", "a", "b"], {"management_port": "2", "zone": "z1", "tags": "a, b", "management.port": "2",
+                                                        "flotilla-host-name": "host", "flotilla-health-url": "http://host:1/actuator/health"}))
     equal(metric(first, "metadata_left_out_total"), 1)
     for node, port in ((first, 2), (second, 3)):
         body = {"Name": "Mixed", "ID": "c", "Port": port, "Tags": ["v1", "v2"], "Meta": {"k": "v"}}

@@ -205,7 +205,7 @@ def a_dubbo_application_lists_each_interface_once() -> None:
     equal([link.hear().error for _ in paths], [0] * len(paths))
     link.close()
     wait_until("each interface is listed once", lambda: [interfaces] == [
-        sorted(one["Service"]["Meta"].values()) for one in get(FIRST, f"health/service/{name}")])
+        sorted(value for key, value in one["Service"]["Meta"].items() if key != "dubbo.protocol") for one in get(FIRST, f"health/service/{name}")])
 
 
 def the_newest_of_duplicate_registrations_is_shown() -> None:

@@ -2,6 +2,7 @@
 rows = {
   'wire_access_instances': {'timeout': 600},
   'wire_checks': {'tags': ['smoke']},
+  'wire_config_readers': {},
   'wire_discovery': {'tags': ['smoke']},
   'wire_discovery_limits': {},
   'wire_discovery_limits_upgrade': {'tags': ['released'], 'timeout': 1200},
@@ -13,6 +14,7 @@ rows = {
     'priority': 1},
   'wire_import_eureka': {'timeout': 400},
   'wire_curator_mirror': {'args': [flotilla_exe, wire_build / 'mirror']},
+  'wire_instance_fields': {},
   'wire_long_names': {'timeout': 400},
   'wire_names': {},
   'wire_overload': {},

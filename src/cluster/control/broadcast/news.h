@@ -52,7 +52,10 @@ enum news_topic {
      * and there is no value. */
     NEWS_ALERTS = 20,
     /* A service has a high error rate or latency. Sent by the gateway; see anomaly.h. */
-    NEWS_ANOMALIES = 21
+    NEWS_ANOMALIES = 21,
+    /* An address or the host name of the node's machine, as the key. Sent while a configuration
+     * release is open; see config_release.h. */
+    BROADCAST_MACHINE_ADDRESS = 22
 };
 
 enum {

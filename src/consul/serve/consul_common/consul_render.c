@@ -1,4 +1,5 @@
 /* The Consul door: rows of the tables as Consul's JSON objects. Lists are never null. */
+#include "catalog/instance.h"
 #include "check/check.h"
 #include "consul_common/consul_check_def.h"
 #include "consul_common/consul_common.h"
@@ -233,7 +234,7 @@ static void write_service_fields(struct json_out *out, const struct registry_ins
     write_tags(out, "Tags", instance);
     write_pairs(out, "Meta", instance->meta);
     json_out_field_u64(out, "Port", instance->port);
-    json_out_field_bytes(out, "Address", instance->address);
+    json_out_field_bytes(out, "Address", instance_address_for_callers(instance));
     write_tagged(out, "TaggedAddresses", instance);
     write_weights(out, "Weights", instance);
     json_out_field_bool(out, "EnableTagOverride", instance->enable_tag_override);
@@ -267,7 +268,7 @@ void consul_write_catalog_row(struct consul_view *view, const struct member *mem
     json_out_field_bytes(out, "ServiceID", instance->id);
     json_out_field_bytes(out, "ServiceName", instance->service);
     write_tags(out, "ServiceTags", instance);
-    json_out_field_bytes(out, "ServiceAddress", instance->address);
+    json_out_field_bytes(out, "ServiceAddress", instance_address_for_callers(instance));
     write_tagged(out, "ServiceTaggedAddresses", instance);
     write_weights(out, "ServiceWeights", instance);
     write_pairs(out, "ServiceMeta", instance->meta);

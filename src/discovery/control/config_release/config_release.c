@@ -4,6 +4,8 @@
 
 #include "catalog/catalog.h"
 #include "catalog/catalog_with_state.h"
+#include "catalog/instance.h"
+#include "config_release/config_release_machine.h"
 #include "controller/controller.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -48,6 +50,9 @@ struct config_release_controller {
     struct resolver *resolver; /* the resolver; NULL until it is first needed */
     struct list hosts;
     size_t host_count;
+    struct buf announced;             /* this machine's addresses, as last broadcast */
+    struct loop_timer machines_timer; /* repeats on every node while a release is open */
+    uint64_t machines_digest;
 };
 
 static void on_reader_scan_timer(struct loop_timer *timer);
@@ -149,6 +154,8 @@ struct canary_config_reader_search {
     bool is_resolving;      /* the first DNS lookup of a host name is still in progress */
     bool omits_readers;     /* a release in this scan has exceeded a limit */
     struct bytes host;      /* the host that add_member_if_on_host searches for */
+    uint32_t node;          /* the node through which the current instance was registered */
+    bool has_host[MEMBER_COUNT_MAX + 1]; /* the nodes whose machines have `host` */
 };
 
 static void report_reader_limit(struct canary_config_reader_search *search, const char *unit,
@@ -181,16 +188,41 @@ static enum err add_member_if_on_host(void *context, const struct member *member
 {
     struct canary_config_reader_search *search = context;
     char buffer[CONFIG_RELEASE_NODE_MAX];
-    if (bytes_eq_nocase(search->host, member_host(member)) ||
+    if (search->has_host[member->node] || bytes_eq_nocase(search->host, member_host(member)) ||
         bytes_eq(search->host, text_host_of(member->peer_address))) {
         add_reader_address(search, config_release_format_node_id(member->node, buffer));
     }
     return ERR_OK;
 }
 
+/* Every machine can have the same address, such as that of Docker's bridge. The address then stands
+ * only for the machine through which the instance was registered, if that is known. */
+static void discard_ambiguous_machines(struct canary_config_reader_search *search)
+{
+    struct bytes first = {NULL, 0};
+    bool is_ambiguous = false;
+    for (uint32_t node = 1; node <= MEMBER_COUNT_MAX; node++) {
+        struct member member;
+        if (search->has_host[node] && member_get(search->replicated, node, &member) == ERR_OK) {
+            const struct bytes host = text_host_of(member.peer_address);
+            first = first.data != NULL ? first : host;
+            is_ambiguous =
+                is_ambiguous || !(bytes_eq(first, host) ||
+                                  (text_is_this_machine(first) && text_is_this_machine(host)));
+        }
+    }
+    for (uint32_t node = 1; is_ambiguous && node <= MEMBER_COUNT_MAX; node++) {
+        search->has_host[node] = search->has_host[node] && node == search->node;
+    }
+}
+
 static enum err add_members_on_host(struct canary_config_reader_search *search, struct bytes host)
 {
     search->host = host;
+    if (config_release_find_machine(search->releases->controller.edge, host, search->has_host) >
+        1) {
+        discard_ambiguous_machines(search);
+    }
     return member_each(search->replicated, add_member_if_on_host, search);
 }
 
@@ -257,6 +289,11 @@ static enum err add_instance_if_labeled(void *context, const struct registry_ins
     TRY(catalog_address(search->catalog, instance, &host));
     if (config_release_is_loopback(host) && instance->node <= NODE_ID_MAX) {
         add_reader_address(search, config_release_format_node_id(instance->node, text));
+    }
+    search->node = instance->node;
+    const struct bytes name = instance_meta_get(instance, INSTANCE_META_HOST_NAME);
+    if (name.len > 0 && !text_is_this_machine(name)) {
+        TRY(add_members_on_host(search, name));
     }
     if (net_addr_make(host, 0, &addr) == ERR_OK) {
         net_addr_unmap(&addr);
@@ -351,6 +388,42 @@ static enum err scan_open_releases(void *context, const struct node_snapshot *re
     return err;
 }
 
+static enum err note_open_release(void *context, const struct shared_config_canary_release *release)
+{
+    bool *any_open = context;
+    *any_open = *any_open || release->items.len > 0;
+    return ERR_OK;
+}
+
+static enum err find_open_release(void *any_open, struct table_txn *replicated)
+{
+    return shared_config_each_release(replicated, note_open_release, any_open);
+}
+
+/* Broadcasts this machine's addresses, and schedules a scan if any machine's have changed. */
+static void on_machines_timer(struct loop_timer *timer)
+{
+    struct config_release_controller *releases =
+        CONTAINER_OF(timer, struct config_release_controller, machines_timer);
+    struct node_edge *edge = releases->controller.edge;
+    bool any_open = false;
+    if (node_peek(edge, 0, find_open_release, &any_open) != ERR_OK || any_open) {
+        loop_timer_after(releases->controller.loop, timer, RETRY, on_machines_timer);
+    }
+    config_release_announce_machine(edge, any_open, &releases->announced);
+    const uint64_t digest = config_release_machines_digest(edge);
+    if (digest != releases->machines_digest) {
+        releases->machines_digest = digest;
+        schedule_reader_scan(releases, 0);
+    }
+}
+
+static void review_releases(struct config_release_controller *releases, clk_ns time)
+{
+    loop_timer_after(releases->controller.loop, &releases->machines_timer, 0, on_machines_timer);
+    schedule_reader_scan(releases, time);
+}
+
 static void on_reader_scan_timer(struct loop_timer *timer)
 {
     struct config_release_controller *releases =
@@ -373,7 +446,7 @@ static void on_reader_scan_timer(struct loop_timer *timer)
 static void on_release_changed(struct controller *controller, const struct apply_change *change)
 {
     (void)change;
-    schedule_reader_scan(CONTAINER_OF(controller, struct config_release_controller, controller), 0);
+    review_releases(CONTAINER_OF(controller, struct config_release_controller, controller), 0);
 }
 
 static void on_service_changed(struct controller *controller, const struct apply_change *change)
@@ -389,8 +462,7 @@ static void on_service_changed(struct controller *controller, const struct apply
 static void on_releases_resync(struct controller *controller, enum node_event event)
 {
     (void)event;
-    schedule_reader_scan(CONTAINER_OF(controller, struct config_release_controller, controller),
-                         SOON);
+    review_releases(CONTAINER_OF(controller, struct config_release_controller, controller), SOON);
 }
 
 /* ---- start and stop -------------------------------------------------------------------------- */
@@ -404,7 +476,7 @@ static void open_release_controller(struct controller *controller)
     controller_watch(controller, 0, TABLE_RELEASES, all, on_release_changed);
     controller_watch(controller, CATALOG_GROUP, TABLE_SERVICES, all, on_service_changed);
     releases->started = loop_now(controller->loop);
-    schedule_reader_scan(releases, SOON);
+    review_releases(releases, SOON);
 }
 
 static void close_release_controller(struct controller *controller)
@@ -412,6 +484,8 @@ static void close_release_controller(struct controller *controller)
     struct config_release_controller *releases =
         CONTAINER_OF(controller, struct config_release_controller, controller);
     loop_timer_cancel(controller->loop, &releases->timer);
+    loop_timer_cancel(controller->loop, &releases->machines_timer);
+    buf_done(&releases->announced);
     evict_unused_hosts(releases, CLK_NEVER);
     if (releases->resolver != NULL) {
         resolver_close(releases->resolver, controller_end, controller);

@@ -4,6 +4,7 @@
  * Dubbo's application-level registration. These clients reject unknown fields. */
 #include "catalog/instance.h"
 #include "curator_mirror/curator_mirror_priv.h"
+#include "text/text.h"
 #include "json/json_out.h"
 
 /* The metadata key of Spring's instance status. Spring's load balancer skips an instance whose
@@ -20,6 +21,24 @@ bool curator_mirror_can_write_instance(enum curator_mirror_payload_format dialec
         fits = bytes_has_prefix(pair.key, BYTES_LITERAL("dubbo."));
     }
     return fits;
+}
+
+/* Writes the metadata that monitoring tools need, unless the instance already has these keys. */
+static void write_management(const struct curator_mirror_document *document, struct json_out *out)
+{
+    const struct catalog_management *management = &document->management;
+    char digits[TEXT_U64_MAX];
+    const struct registry_pair pairs[] = {
+        {INSTANCE_META_HEALTH_URL, management->health_url},
+        {INSTANCE_META_MANAGEMENT_PORT,
+         management->port != 0 ? text_u64(management->port, digits) : BYTES_LITERAL("")}};
+    for (size_t i = 0; i < COUNT_OF(pairs); i++) {
+        if (pairs[i].value.len > 0 &&
+            instance_meta_get(document->instance, pairs[i].key).data == NULL) {
+            json_out_key_bytes(out, pairs[i].key);
+            json_out_bytes(out, pairs[i].value);
+        }
+    }
 }
 
 static void write_payload(const struct curator_mirror_document *document, struct json_out *out)
@@ -41,6 +60,7 @@ static void write_payload(const struct curator_mirror_document *document, struct
         }
     }
     if (of_spring) {
+        write_management(document, out);
         json_out_field_str(out, SPRING_STATUS, "UP");
     }
     json_out_object_end(out);
@@ -69,7 +89,12 @@ enum err curator_mirror_document_write(const struct curator_mirror_document *doc
                                        struct buf *to)
 {
     const struct registry_instance *instance = document->instance;
-    struct bytes address = document->address;
+    const uint16_t secure_port = instance_secure_port(instance);
+    /* Spring prefers the HTTPS port, whose certificate has the host name. */
+    const struct bytes name = instance_meta_get(instance, INSTANCE_META_HOST_NAME);
+    const bool needs_name =
+        secure_port != 0 && name.len > 0 && instance->origin == REGISTRY_ORIGIN_EUREKA;
+    const struct bytes address = needs_name ? name : document->address;
     struct json_out out;
     json_out_init(&out, to, false);
     json_out_object(&out);
@@ -78,8 +103,8 @@ enum err curator_mirror_document_write(const struct curator_mirror_document *doc
     json_out_field_bytes(&out, "address", address);
     json_out_field_u64(&out, "port", instance->port);
     json_out_key(&out, "sslPort");
-    if (instance_is_secure(instance)) {
-        json_out_u64(&out, instance->port);
+    if (secure_port != 0) {
+        json_out_u64(&out, secure_port);
     } else {
         json_out_null(&out);
     }

@@ -60,6 +60,7 @@ struct mirror_plan_builder {
     struct arena arena;
     struct buf path;
     struct buf data;
+    struct buf health_url;
 };
 
 static bool synced_znode_has_path(const struct map_node *node, const void *key)
@@ -144,16 +145,13 @@ static enum err plan_znode_upsert(struct mirror_plan_builder *p, struct bytes pa
     return add_znode_op(p, &op);
 }
 
-/* Builds the instance's znode path in p->path, and sets the document's service and id to match.
- * Eureka names are case-insensitive, and Spring requests them in lower case. Returns ERR_BAD_INPUT
- * if the service name is not a valid znode name. */
+/* Builds the instance's znode path in p->path, and sets the document's id to match. Returns
+ * ERR_BAD_INPUT if the service name is not a valid znode name. */
 static enum err build_instance_path(struct mirror_plan_builder *p,
                                     const struct registry_instance *instance)
 {
     struct curator_mirror_document *document = &p->document;
     struct bytes id = instance->id;
-    document->service =
-        instance->origin == REGISTRY_ORIGIN_EUREKA ? p->plan->key : instance->service;
     buf_clear(&p->path);
     enum err err =
         buf_printf(&p->path, "%.*s/%.*s/", BYTES_PRINT(p->plan->roots->of[document->dialect]),
@@ -176,6 +174,19 @@ static enum err build_instance_path(struct mirror_plan_builder *p,
     return err == ERR_OK && !is_path ? ERR_BAD_INPUT : err;
 }
 
+/* Plans the znode of p->document under this spelling of the service's name. */
+static enum err plan_znode_under_name(struct mirror_plan_builder *p, struct bytes name)
+{
+    p->document.service = name;
+    enum err err = build_instance_path(p, p->document.instance);
+    if (err != ERR_OK || is_znode_synced(p, buf_bytes(&p->path))) {
+        return err == ERR_BAD_INPUT ? ERR_OK : err;
+    }
+    buf_clear(&p->data);
+    TRY(curator_mirror_document_write(&p->document, &p->data));
+    return plan_znode_upsert(p, buf_bytes(&p->path), buf_bytes(&p->data));
+}
+
 static enum err plan_instance_znode(void *context, const struct registry_instance *instance,
                                     enum registry_status status)
 {
@@ -192,13 +203,13 @@ static enum err plan_instance_znode(void *context, const struct registry_instanc
     if (state.state != REGISTRY_UP || p->document.address.len == 0) {
         return ERR_OK;
     }
-    enum err err = build_instance_path(p, instance);
-    if (err != ERR_OK || is_znode_synced(p, buf_bytes(&p->path))) {
-        return err == ERR_BAD_INPUT ? ERR_OK : err;
+    TRY(catalog_management_get(p->plan->catalog, instance, &p->health_url,
+                               &p->document.management));
+    if (instance->origin == REGISTRY_ORIGIN_EUREKA) {
+        /* Eureka names are case-insensitive, so callers may also use the name in lower case. */
+        TRY(plan_znode_under_name(p, p->plan->key));
     }
-    buf_clear(&p->data);
-    TRY(curator_mirror_document_write(&p->document, &p->data));
-    return plan_znode_upsert(p, buf_bytes(&p->path), buf_bytes(&p->data));
+    return plan_znode_under_name(p, instance->service);
 }
 
 static enum err delete_obsolete_znode(void *context, struct bytes path)
@@ -244,6 +255,7 @@ enum err curator_mirror_plan_step(struct curator_mirror_service_sync_plan *plan)
     arena_init(&p.arena, PATHS_CHUNK, PATHS_BYTES);
     buf_init(&p.path, PATH_BYTES);
     buf_init(&p.data, TREE_DATA_MAX);
+    buf_init(&p.health_url, CATALOG_HEALTH_URL_MAX);
     buf_clear(plan->command);
     tree_change_begin(&p.change, &client, plan->command);
     tree_change_newest(&p.change);
@@ -255,6 +267,7 @@ enum err curator_mirror_plan_step(struct curator_mirror_service_sync_plan *plan)
     arena_done(&p.arena);
     buf_done(&p.path);
     buf_done(&p.data);
+    buf_done(&p.health_url);
     TRY(err_ignore(err, ERR_CANCELED));
     return tree_change_end(&p.change);
 }

@@ -3,7 +3,7 @@
 #ifndef CURATOR_MIRROR_CURATOR_MIRROR_PRIV_H
 #define CURATOR_MIRROR_CURATOR_MIRROR_PRIV_H
 
-#include "catalog/catalog.h"
+#include "catalog/catalog_healthy.h"
 #include "tree/tree.h"
 
 /* The payload format of a mirrored znode. Clients deserialize the payload into the Java class that
@@ -40,6 +40,7 @@ struct curator_mirror_document {
     struct bytes service; /* the service name as spelled in the znode's path */
     struct bytes id;
     struct bytes address;
+    struct catalog_management management;
 };
 
 /* True if clients of this dialect can use the instance. */

@@ -4,7 +4,9 @@
  * An instance with checks of its own is judged by those checks, on whichever node they run. If it
  * has no checks, or has a check that only its own node can run, its node must also be alive
  * (catalog_is_watched). Unless a service named "consul" is registered, that name lists the
- * cluster's nodes. */
+ * cluster's nodes.
+ *
+ * Also finds the URL at which an instance reports its health. */
 #ifndef CATALOG_CATALOG_HEALTHY_H
 #define CATALOG_CATALOG_HEALTHY_H
 
@@ -35,5 +37,22 @@ ERR_CHECKED enum err catalog_each_healthy(struct table_txn *txn,
                                           const struct catalog_healthy_query *choice);
 /* Presents a cluster node as an instance of the service "consul". */
 struct registry_instance catalog_member_as_instance(const struct member *member);
+
+/* Where monitoring tools find an instance's health and management endpoints. */
+struct catalog_management {
+    struct bytes health_url; /* without credentials; empty if unknown */
+    uint16_t port;           /* the port of Spring's actuator; 0 if unknown */
+};
+
+enum {
+    CATALOG_HEALTH_URL_MAX = 8 * REGISTRY_URL_MAX
+};
+
+/* Reads these from the instance's metadata, or else from its first HTTP check. The result may point
+ * into `text`, whose size limit must be at least CATALOG_HEALTH_URL_MAX. */
+ERR_CHECKED enum err catalog_management_get(struct table_txn *txn,
+                                            const struct registry_instance *instance,
+                                            struct buf *text,
+                                            struct catalog_management *ret_management);
 
 #endif

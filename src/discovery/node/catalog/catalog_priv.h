@@ -19,7 +19,7 @@
  *
  * TABLE_SOURCES  a key of catalog_record.h -> lapsed u8 | value
  *                'z' | id                                       -> entry of a znode instance
- *                'p' | id | 0 | interface | 0 | hash of its URL -> empty: a Dubbo provider
+ *                'p' | id | 0 | interface | 0 | hash of its URL -> uses TLS u8 | protocol
  *                'k' | layout u8 | key of a znode               -> empty: znode was processed
  *                'd' | id | 0 -> who, principal, URL blobs: a Dubbo instance to be rebuilt
  * TABLE_PLACES   'w' | node u32 be | id -> source, in both, lease u8 | its process match |

@@ -18,6 +18,7 @@ enum {
     /* bytes of an instance ID and an interface name together */
     PROVIDER_NAMES_MAX = REGISTRY_ID_MAX + REGISTRY_NAME_MAX,
     PROVIDER_KEY_MAX = PROVIDER_NAMES_MAX + 20,
+    PROTOCOLS_MAX = 128, /* bytes of the protocol names of one port */
     PROVIDED_MAX = REGISTRY_META_MAX * PROVIDER_KEY_MAX,
     /* Providers scanned per instance. Limited because each change triggers a scan. */
     PROVIDERS_SEEN_MAX = 4 * REGISTRY_META_MAX
@@ -178,7 +179,44 @@ struct dubbo_instance_builder {
     struct buf meta;
     struct bytes last; /* the previous interface name; points into the table */
     size_t seen;
+    bool uses_tls;
+    size_t protocols_len;
+    uint8_t protocols[PROTOCOLS_MAX]; /* separated by commas */
 };
+
+/* Notes the protocol of one provider. `row` is the provider's value in TABLE_SOURCES. */
+static void add_dubbo_protocol(struct dubbo_instance_builder *provided, struct bytes row)
+{
+    const struct bytes protocol = bytes_from(row, 1);
+    struct bytes known = bytes_of(provided->protocols, provided->protocols_len);
+    provided->uses_tls = provided->uses_tls || row.data[0] != 0;
+    for (struct bytes one; known.len > 0 && text_next_item(&known, &one);) {
+        if (bytes_eq(one, protocol)) {
+            return;
+        }
+    }
+    if (provided->protocols_len + 1 + protocol.len <= PROTOCOLS_MAX) {
+        if (provided->protocols_len > 0) {
+            provided->protocols[provided->protocols_len++] = ',';
+        }
+        bytes_copy(provided->protocols + provided->protocols_len, protocol);
+        provided->protocols_len += protocol.len;
+    }
+}
+
+/* Adds the metadata and tags that say what the port speaks, if the interfaces leave space. */
+static enum err describe_dubbo_protocols(struct dubbo_instance_builder *provided)
+{
+    struct registry_list *meta = &provided->instance.meta;
+    const struct registry_pair pairs[] = {
+        {INSTANCE_META_DUBBO_PROTOCOL, bytes_of(provided->protocols, provided->protocols_len)},
+        {BYTES_LITERAL("secure"), BYTES_LITERAL("true")}};
+    for (size_t i = 0; i < (provided->uses_tls ? 2u : 1u) && meta->count < REGISTRY_META_MAX; i++) {
+        TRY(registry_pair_add(meta, &pairs[i], &provided->meta));
+    }
+    provided->instance.tags = instance_dubbo_tags(&provided->instance);
+    return ERR_OK;
+}
 
 static bool has_meta_value(struct registry_list meta, struct bytes value)
 {
@@ -194,8 +232,8 @@ static bool has_meta_value(struct registry_list meta, struct bytes value)
  * at a limit. */
 static enum err add_dubbo_interface(void *context, struct bytes key, struct bytes value)
 {
-    (void)value;
     struct dubbo_instance_builder *provided = context;
+    add_dubbo_protocol(provided, value);
     struct registry_list *meta = &provided->instance.meta;
     struct bytes interface = bytes_from(key, 1 + provided->instance.id.len + 1);
     interface.len = bytes_find(interface, 0);
@@ -227,7 +265,6 @@ static enum err rebuild_dubbo_instance(struct catalog *c, struct bytes prefix,
                 .id = bytes_of(prefix.data + 1, prefix.len - 2),
                 .address = bytes_of_str(provider->host),
                 .port = provider->port,
-                .tags = INSTANCE_OF_DUBBO,
                 .who = who,
             },
     };
@@ -239,10 +276,11 @@ static enum err rebuild_dubbo_instance(struct catalog *c, struct bytes prefix,
                     "provider URLs",
                     REGISTRY_META_MAX, PROVIDERS_SEEN_MAX);
     }
-    if (err == ERR_OK || err == ERR_INCOMPLETE) {
-        err = provided.instance.meta.count == 0
-                  ? remove_znode_instance(c, provided.instance.id)
-                  : store_znode_instance(c, &provided.instance, false);
+    err = err_ignore(err, ERR_INCOMPLETE);
+    if (err == ERR_OK && provided.instance.meta.count == 0) {
+        err = remove_znode_instance(c, provided.instance.id);
+    } else if (err == ERR_OK && (err = describe_dubbo_protocols(&provided)) == ERR_OK) {
+        err = store_znode_instance(c, &provided.instance, false);
     }
     buf_done(&provided.meta);
     return err;
@@ -335,8 +373,11 @@ static enum err sync_dubbo_provider(struct catalog *c, const struct instance_zno
         return ERR_OK;
     }
     struct bytes key = bytes_of(row, (size_t)row_len);
+    const struct bytes protocol = text_truncate(provider.protocol, PROTOCOLS_MAX - 1);
+    uint8_t value[PROTOCOLS_MAX] = {provider.uses_tls};
+    bytes_copy(value + 1, protocol);
     enum err err = znode->is_readable && !provider.disabled
-                       ? table_put(c->a.txn, TABLE_SOURCES, key, no_value)
+                       ? table_put(c->a.txn, TABLE_SOURCES, key, bytes_of(value, 1 + protocol.len))
                        : table_delete(c->a.txn, TABLE_SOURCES, key);
     if (err != ERR_OK) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;

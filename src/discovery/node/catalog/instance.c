@@ -55,14 +55,23 @@ static bool parse_java_boolean(struct bytes text)
     return bytes_eq_nocase(text, BYTES_LITERAL("true"));
 }
 
-bool instance_is_secure(const struct registry_instance *instance)
+struct bytes instance_meta_get(const struct registry_instance *instance, struct bytes key)
 {
     struct registry_pair pair;
-    struct bytes tag;
     for (struct registry_list meta = instance->meta; registry_pair_next(&meta, &pair);) {
-        if (bytes_eq_str(pair.key, "secure")) {
-            return parse_java_boolean(pair.value);
+        if (bytes_eq(pair.key, key)) {
+            return pair.value.len > 0 ? pair.value : BYTES_LITERAL("");
         }
+    }
+    return bytes_of(NULL, 0);
+}
+
+bool instance_is_secure(const struct registry_instance *instance)
+{
+    const struct bytes secure = instance_meta_get(instance, BYTES_LITERAL("secure"));
+    struct bytes tag;
+    if (secure.data != NULL) {
+        return parse_java_boolean(secure);
     }
     for (struct registry_list tags = instance->tags; registry_tag_next(&tags, &tag);) {
         if (bytes_eq_nocase(tag, BYTES_LITERAL("secure=true"))) {
@@ -70,6 +79,108 @@ bool instance_is_secure(const struct registry_instance *instance)
         }
     }
     return false;
+}
+
+uint16_t instance_secure_port(const struct registry_instance *instance)
+{
+    struct registry_tagged tagged;
+    if (instance_is_secure(instance)) {
+        return instance->port;
+    }
+    for (struct registry_list all = instance->tagged; registry_tagged_next(&all, &tagged);) {
+        if (bytes_eq(tagged.tag, INSTANCE_TAGGED_SECURE)) {
+            return tagged.port;
+        }
+    }
+    return 0;
+}
+
+struct bytes instance_address_for_callers(const struct registry_instance *instance)
+{
+    if (instance->origin != REGISTRY_ORIGIN_EUREKA || !instance_is_secure(instance)) {
+        return instance->address;
+    }
+    const struct bytes name = instance_meta_get(instance, INSTANCE_META_HOST_NAME);
+    return name.len > 0 ? name : instance->address;
+}
+
+/* ---- Dubbo's protocols ----------------------------------------------------------------------- */
+
+/* Describes a port with this Dubbo protocol. An unknown protocol is assumed to be based on HTTP, as
+ * "rest", "jsonrpc", "hessian" and "webservice" are. */
+static struct instance_http_port describe_dubbo_port(struct bytes protocol, uint16_t number)
+{
+    static const char *const binary[] = {"dubbo", "rmi",   "thrift",   "native-thrift",
+                                         "avro",  "redis", "memcached"};
+    for (size_t i = 0; i < COUNT_OF(binary); i++) {
+        if (bytes_eq_str(protocol, binary[i])) {
+            return (struct instance_http_port){.number = 0};
+        }
+    }
+    return (struct instance_http_port){number, bytes_eq_str(protocol, "tri") ||
+                                                   bytes_eq_str(protocol, "grpc")};
+}
+
+/* What Dubbo's metadata says about the ports of a process. One port can have several protocols. */
+struct dubbo_ports {
+    bool is_own_listed;
+    struct instance_http_port own;
+    struct instance_http_port other; /* the first other HTTP port */
+};
+
+static void add_dubbo_port(struct dubbo_ports *ports, bool is_own, struct instance_http_port port)
+{
+    struct instance_http_port *kept = is_own ? &ports->own : &ports->other;
+    ports->is_own_listed = ports->is_own_listed || is_own;
+    if (kept->number == 0 || (kept->number == port.number && port.accepts_grpc)) {
+        *kept = port;
+    }
+}
+
+/* "dubbo.endpoints" has the form [{"port":20880,"protocol":"dubbo"},...]. */
+static void read_dubbo_endpoints(const struct registry_instance *instance,
+                                 struct dubbo_ports *ports)
+{
+    const struct bytes text = instance_meta_get(instance, BYTES_LITERAL("dubbo.endpoints"));
+    json_t *endpoints = NULL;
+    if (text.len == 0 || json_in_parse(text, INSTANCE_DEPTH_MAX, &endpoints, NULL) != ERR_OK) {
+        return;
+    }
+    for (size_t i = 0; i < json_array_size(endpoints); i++) {
+        const json_t *endpoint = json_array_get(endpoints, i);
+        const json_int_t port = json_integer_value(json_object_get(endpoint, "port"));
+        const struct bytes protocol = json_in_text(json_object_get(endpoint, "protocol"));
+        if (port > 0 && port <= UINT16_MAX) {
+            add_dubbo_port(ports, port == instance->port,
+                           describe_dubbo_port(protocol, (uint16_t)port));
+        }
+    }
+    json_decref(endpoints);
+}
+
+static struct dubbo_ports read_dubbo_ports(const struct registry_instance *instance)
+{
+    struct dubbo_ports ports = {.is_own_listed = false};
+    struct bytes protocols = instance_meta_get(instance, INSTANCE_META_DUBBO_PROTOCOL);
+    for (struct bytes protocol; protocols.len > 0 && text_next_item(&protocols, &protocol);) {
+        add_dubbo_port(&ports, true, describe_dubbo_port(protocol, instance->port));
+    }
+    read_dubbo_endpoints(instance, &ports);
+    return ports;
+}
+
+struct instance_http_port instance_http_port(const struct registry_instance *instance)
+{
+    const struct dubbo_ports ports = read_dubbo_ports(instance);
+    if (!ports.is_own_listed) {
+        return (struct instance_http_port){.number = instance->port};
+    }
+    return ports.own.number != 0 ? ports.own : ports.other;
+}
+
+struct registry_list instance_dubbo_tags(const struct registry_instance *instance)
+{
+    return read_dubbo_ports(instance).own.number != 0 ? INSTANCE_OF_DUBBO_HTTP : INSTANCE_OF_DUBBO;
 }
 
 /* ---- Curator's document ---------------------------------------------------------------------- */
@@ -124,8 +235,13 @@ enum err instance_document_read(struct bytes data, struct instance_document *ret
             is_marked_out_of_service(metadata) || json_is_false(json_object_get(root, "enabled")),
     };
     buf_init(&ret_doc->meta, SIZE_MAX); /* bounded by `data` */
+    buf_init(&ret_doc->tagged, SIZE_MAX);
     enum err err = ERR_OK;
-    if (port != 0 && port == secure_port && json_object_get(metadata, "secure") == NULL) {
+    if (secure_port > 0 && secure_port <= UINT16_MAX && secure_port != port) {
+        const struct registry_tagged tagged = {INSTANCE_TAGGED_SECURE, address,
+                                               (uint16_t)secure_port};
+        err = registry_tagged_add(&ret_doc->instance.tagged, &tagged, &ret_doc->tagged);
+    } else if (port != 0 && port == secure_port && json_object_get(metadata, "secure") == NULL) {
         const struct registry_pair pair = {BYTES_LITERAL("secure"), BYTES_LITERAL("true")};
         err = registry_pair_add(&ret_doc->instance.meta, &pair, &ret_doc->meta);
     }
@@ -134,7 +250,7 @@ enum err instance_document_read(struct bytes data, struct instance_document *ret
     }
     struct bytes class = json_in_text(json_object_get(payload, "@class"));
     if (bytes_has_prefix(class, BYTES_LITERAL("org.apache.dubbo."))) {
-        ret_doc->instance.tags = INSTANCE_OF_DUBBO;
+        ret_doc->instance.tags = instance_dubbo_tags(&ret_doc->instance);
     }
     if (err != ERR_OK) {
         instance_document_done(ret_doc);
@@ -147,6 +263,7 @@ void instance_document_done(struct instance_document *doc)
     json_decref(doc->root);
     doc->root = NULL;
     buf_done(&doc->meta);
+    buf_done(&doc->tagged);
 }
 
 /* ---- Dubbo's URL ----------------------------------------------------------------------------- */
@@ -169,7 +286,7 @@ enum err instance_provider_read(struct bytes url, struct buf *text,
     buf_clear(text);
     enum err err = text_percent_decode(url, false, text);
     struct bytes rest = buf_bytes(text);
-    (void)split_off_before(&rest, ':');
+    provider.protocol = split_off_before(&rest, ':');
     if (err != ERR_OK || !bytes_has_prefix(rest, BYTES_LITERAL("//"))) {
         return err == ERR_OK ? ERR_BAD_INPUT : err;
     }
@@ -192,6 +309,8 @@ enum err instance_provider_read(struct bytes url, struct buf *text,
             disabled = value;
         } else if (bytes_eq_str(name, "enabled")) {
             enabled = value;
+        } else if (bytes_eq_str(name, "ssl-enabled")) {
+            provider.uses_tls = parse_java_boolean(value);
         }
     }
     /* As in Dubbo's RegistryDirectory, "disabled" takes precedence and an empty value is absent. */

@@ -3,20 +3,10 @@
  * The IP address is the default, because it needs no name resolution. But containers on different
  * hosts often report the same IP address and port, and only their host names tell them apart. A
  * restarted process that left an old registration looks the same, except that the old registration
- * sends no heartbeats (ADR 0092). */
+ * sends no heartbeats (ADR 0092). An IP address that is simply wrong is found by host_check.h. */
 #include "eureka/eureka_priv.h"
 
 #include "catalog/catalog_eureka_marks.h"
-
-static bool is_valid_address_text(struct bytes host)
-{
-    for (size_t i = 0; i < host.len; i++) {
-        if (host.data[i] <= ' ' || host.data[i] == 0x7f) {
-            return false;
-        }
-    }
-    return host.len > 0 && host.len <= REGISTRY_ADDRESS_MAX;
-}
 
 struct shared_ip_host_name_check {
     const struct registry_instance *instance;
@@ -48,7 +38,7 @@ enum err eureka_must_list_by_host_name(struct table_txn *txn,
 {
     struct shared_ip_host_name_check search = {.instance = instance, .host = host};
     bool is_shared = false;
-    if (is_valid_address_text(host)) {
+    if (eureka_is_valid_address(host)) {
         TRY(catalog_ip_is_shared(txn, instance, &is_shared));
         if (!is_shared && has_renewed) {
             TRY(err_ignore(catalog_doubles(txn, instance, compare_host_of_newest_instance, &search),

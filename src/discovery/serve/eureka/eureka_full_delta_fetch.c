@@ -11,6 +11,7 @@
  * change for later delta requests. */
 #include "eureka/eureka_priv.h"
 
+#include "catalog/catalog_healthy.h"
 #include "catalog_watch/catalog_watch.h"
 #include "discovery/discovery_list_reads.h"
 #include "eureka/eureka_body.h"
@@ -154,6 +155,10 @@ static enum err add_non_eureka_instance(const struct registry_cache_update_conte
     if (err != ERR_OK || place.address.len == 0) {
         return err == ERR_NOT_FOUND ? ERR_OK : err;
     }
+    struct catalog_management management;
+    TRY(catalog_management_get(update->txn, instance, &update->lists->scratch.group, &management));
+    place.health_url = management.health_url;
+    place.management_port = management.port;
     if (eureka_from_registry(instance, &place, &update->lists->scratch, &document) == ERR_OK) {
         (void)eureka_scan_upsert_instance(&update->lists->scan, instance, document, now);
     }

@@ -81,6 +81,16 @@ bool eureka_is_allowed_metadata_key(struct bytes key)
            !bytes_has_prefix(key, BYTES_LITERAL(EUREKA_RESERVED_PREFIX));
 }
 
+bool eureka_is_valid_address(struct bytes host)
+{
+    for (size_t i = 0; i < host.len; i++) {
+        if (host.data[i] <= ' ' || host.data[i] == 0x7f) {
+            return false;
+        }
+    }
+    return host.len > 0 && host.len <= REGISTRY_ADDRESS_MAX;
+}
+
 /* ---- the stored document --------------------------------------------------------------------- */
 
 static void write_pairs(struct writer *w, const struct registry_list *pairs)
@@ -238,6 +248,64 @@ static void add_converted_tag(struct metadata_conversion *view, struct bytes key
     }
 }
 
+/* Adds a pair that the client did not send in this form, if the key is unused and the pair fits the
+ * limits. */
+static void add_extra_metadata(struct metadata_conversion *view, struct registry_pair pair)
+{
+    struct registry_list *shown = &view->instance->meta;
+    if (pair.value.data != NULL && shown->count < view->limits.pairs &&
+        pair.key.len <= view->limits.key && pair.value.len <= view->limits.value &&
+        find_metadata_value(*shown, pair.key).data == NULL) {
+        CHECK_OK(registry_pair_add(shown, &pair, &view->scratch->meta));
+    }
+}
+
+/* Adds the host name and the health URL, and each key with a dot in its original spelling. */
+static void derive_extra_metadata(struct metadata_conversion *view,
+                                  const struct eureka_instance *instance)
+{
+    const struct bytes host = instance->texts[EUREKA_HOST];
+    const struct bytes secure_url = instance->texts[EUREKA_SECURE_HEALTH_URL];
+    const struct bytes url = secure_url.len > 0 && instance->secure_port.enabled
+                                 ? secure_url
+                                 : instance->texts[EUREKA_HEALTH_URL];
+    struct registry_pair pair;
+    if (eureka_is_valid_address(host) && !bytes_eq_nocase(host, instance->texts[EUREKA_IP])) {
+        add_extra_metadata(view, (struct registry_pair){INSTANCE_META_HOST_NAME, host});
+    }
+    if (url.len > 0 && url.len <= REGISTRY_URL_MAX) {
+        add_extra_metadata(view, (struct registry_pair){INSTANCE_META_HEALTH_URL, url});
+    }
+    for (struct registry_list all = instance->meta; registry_pair_next(&all, &pair);) {
+        if (bytes_find(pair.key, '.') < pair.key.len) {
+            add_extra_metadata(view, pair);
+        }
+    }
+}
+
+static bool has_lowercase_letter(struct bytes text)
+{
+    for (size_t i = 0; i < text.len; i++) {
+        if (text.data[i] >= 'a' && text.data[i] <= 'z') {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct bytes eureka_service_name(const struct eureka_instance *instance, struct bytes key)
+{
+    struct bytes names = instance->texts[EUREKA_VIP].len > 0 ? instance->texts[EUREKA_VIP]
+                                                             : instance->texts[EUREKA_SECURE_VIP];
+    for (struct bytes name; names.len > 0 && text_next_item(&names, &name);) {
+        /* A name in upper case only repeats the app name. */
+        if (bytes_eq_nocase(name, key) && has_lowercase_letter(name)) {
+            return name;
+        }
+    }
+    return key;
+}
+
 /* Derives the instance's tags by Spring Cloud's conventions: "secure=true", "zone=...", and the
  * items of the "tags" metadata. */
 static void derive_tags(struct metadata_conversion *view, const struct eureka_instance *instance,
@@ -265,7 +333,10 @@ enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t lev
                             struct registry_instance *ret_instance,
                             struct eureka_omitted_metadata *ret_omitted)
 {
-    bool secure = instance->secure_port.enabled && !instance->port.enabled;
+    /* Spring enables both ports with the same number, unless the plain port is switched off. */
+    bool secure =
+        instance->secure_port.enabled &&
+        (!instance->port.enabled || instance->port.number == instance->secure_port.number);
     struct registry_instance made = {.service = instance->texts[EUREKA_APP],
                                      .id = instance->texts[EUREKA_ID],
                                      .address = instance->texts[EUREKA_IP],
@@ -289,7 +360,7 @@ enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t lev
         err = registry_tagged_add(&made.tagged, &tagged, &scratch->tagged);
     }
     if (err == ERR_OK && instance->secure_port.enabled) {
-        const struct registry_tagged tagged = {BYTES_LITERAL("secure"), made.address,
+        const struct registry_tagged tagged = {INSTANCE_TAGGED_SECURE, made.address,
                                                instance->secure_port.number};
         err = registry_tagged_add(&made.tagged, &tagged, &scratch->tagged);
     }
@@ -306,6 +377,7 @@ enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t lev
     for (struct registry_list all = instance->meta; registry_pair_next(&all, &pair);) {
         add_converted_metadata(&view, pair);
     }
+    derive_extra_metadata(&view, instance);
     derive_tags(&view, instance, secure);
     *ret_omitted = view.omitted;
     made.document = buf_bytes(&scratch->document);
@@ -316,6 +388,7 @@ enum err eureka_to_registry(const struct eureka_instance *instance, uint32_t lev
 /* ---- showing other protocols' instances to Eureka -------------------------------------------- */
 
 static enum err derive_eureka_metadata(const struct registry_instance *instance,
+                                       uint16_t management_port,
                                        struct eureka_scratch_buffers *scratch,
                                        struct registry_list *ret_meta)
 {
@@ -328,6 +401,13 @@ static enum err derive_eureka_metadata(const struct registry_instance *instance,
         if (eureka_is_allowed_metadata_key(pair.key) && !bytes_eq(pair.key, tags_key)) {
             err = registry_pair_add(ret_meta, &pair, &scratch->meta);
         }
+    }
+    if (err == ERR_OK && management_port != 0 &&
+        instance_meta_get(instance, INSTANCE_META_MANAGEMENT_PORT).data == NULL) {
+        char digits[TEXT_U64_MAX];
+        pair = (struct registry_pair){INSTANCE_META_MANAGEMENT_PORT,
+                                      text_u64(management_port, digits)};
+        err = registry_pair_add(ret_meta, &pair, &scratch->meta);
     }
     struct writer w = writer_of_cleared_buf(&scratch->tags);
     struct bytes tag;
@@ -357,34 +437,83 @@ bool eureka_is_derived_id(struct bytes id, const struct registry_instance *insta
            bytes_eq(bytes_from(id, id_at), instance->id);
 }
 
+/* Sets the ports of `made`. Eureka clients call over HTTP, so a port with a binary protocol is
+ * replaced by the HTTP port of the same process, or else is not enabled. */
+static void derive_ports(const struct registry_instance *instance, struct eureka_instance *made)
+{
+    const uint16_t http = instance_http_port(instance).number;
+    const bool is_secure = instance_is_secure(instance);
+    const uint16_t secure = is_secure ? http : instance_secure_port(instance);
+    made->port = (struct eureka_port){http != 0 ? http : instance->port, !is_secure && http != 0};
+    made->secure_port = (struct eureka_port){secure != 0 ? secure : 443, secure != 0};
+}
+
+static enum err append_origin(struct buf *to, bool is_secure, struct bytes address, uint16_t port)
+{
+    const bool bracketed = bytes_find(address, ':') < address.len;
+    return buf_printf(to, "%s://%s%.*s%s:%u", is_secure ? "https" : "http", bracketed ? "[" : "",
+                      BYTES_PRINT(address), bracketed ? "]" : "", port);
+}
+
+/* Appends the URL that Spring's client registers by default. Spring Boot Admin fails on an instance
+ * without a health URL. */
+static enum err append_default_health_url(const struct registry_instance *instance,
+                                          const struct eureka_instance_node_and_address *place,
+                                          uint16_t port, struct buf *to)
+{
+    const struct bytes base = instance_meta_get(instance, BYTES_LITERAL("management.context-path"));
+    TRY(append_origin(to, instance_is_secure(instance), place->address,
+                      place->management_port != 0 ? place->management_port : port));
+    TRY(buf_append(to,
+                   bytes_has_prefix(base, BYTES_LITERAL("/")) ? base : BYTES_LITERAL("/actuator")));
+    return buf_append(to, to->data[to->len - 1] == '/' ? BYTES_LITERAL("health")
+                                                       : BYTES_LITERAL("/health"));
+}
+
+/* Sets the ID and the URLs of `made`, which then point into `texts` or `place`. */
+static enum err derive_id_and_urls(const struct registry_instance *instance,
+                                   const struct eureka_instance_node_and_address *place,
+                                   struct buf *texts, struct eureka_instance *made)
+{
+    const bool has_http = made->port.enabled || made->secure_port.enabled;
+    const uint16_t port = made->port.enabled ? made->port.number : made->secure_port.number;
+    buf_clear(texts);
+    TRY(buf_printf(texts, "%.*s:%.*s:%.*s", BYTES_PRINT(place->node),
+                   BYTES_PRINT(made->texts[EUREKA_APP]), BYTES_PRINT(instance->id)));
+    const size_t home_at = texts->len;
+    TRY(append_origin(texts, !made->port.enabled, place->address, port));
+    TRY(buf_append(texts, BYTES_LITERAL("/")));
+    const size_t health_at = texts->len;
+    TRY(append_default_health_url(instance, place, port, texts));
+    made->texts[EUREKA_ID] = bytes_of(texts->data, home_at);
+    if (has_http) {
+        made->texts[EUREKA_HOME_URL] = bytes_of(texts->data + home_at, health_at - home_at);
+        made->texts[EUREKA_HEALTH_URL] = bytes_from(buf_bytes(texts), health_at);
+    }
+    if (place->health_url.len > 0) {
+        made->texts[EUREKA_HEALTH_URL] = place->health_url;
+    }
+    if (bytes_has_prefix(made->texts[EUREKA_HEALTH_URL], BYTES_LITERAL("https:"))) {
+        made->texts[EUREKA_SECURE_HEALTH_URL] = made->texts[EUREKA_HEALTH_URL];
+    }
+    return ERR_OK;
+}
+
 enum err eureka_from_registry(const struct registry_instance *instance,
                               const struct eureka_instance_node_and_address *place,
                               struct eureka_scratch_buffers *scratch, struct bytes *ret_document)
 {
     uint8_t lower[REGISTRY_NAME_MAX];
-    struct bytes key = BYTES_LITERAL("");
-    (void)eureka_app_to_service_key(instance->service, lower, &key);
-    bool secure = instance_is_secure(instance);
-    bool bracketed = bytes_find(place->address, ':') < place->address.len;
     struct eureka_instance made = EUREKA_DEFAULTS;
-    made.port = (struct eureka_port){instance->port, !secure && instance->port != 0};
-    made.secure_port = (struct eureka_port){secure ? instance->port : 443, secure};
-    buf_clear(&scratch->texts);
-    buf_clear(&scratch->document);
-    TRY(buf_printf(&scratch->texts, "%.*s:%.*s:%.*s", BYTES_PRINT(place->node), BYTES_PRINT(key),
-                   BYTES_PRINT(instance->id)));
-    size_t id_len = scratch->texts.len;
-    TRY(buf_printf(&scratch->texts, "%s://%s%.*s%s:%u/", secure ? "https" : "http",
-                   bracketed ? "[" : "", BYTES_PRINT(place->address), bracketed ? "]" : "",
-                   instance->port));
-    TRY(derive_eureka_metadata(instance, scratch, &made.meta));
-    made.texts[EUREKA_ID] = bytes_of(scratch->texts.data, id_len);
-    if (instance->port != 0) {
-        made.texts[EUREKA_HOME_URL] = bytes_from(buf_bytes(&scratch->texts), id_len);
-    }
+    made.texts[EUREKA_APP] = BYTES_LITERAL("");
+    (void)eureka_app_to_service_key(instance->service, lower, &made.texts[EUREKA_APP]);
+    derive_ports(instance, &made);
+    TRY(derive_id_and_urls(instance, place, &scratch->texts, &made));
+    TRY(derive_eureka_metadata(instance, place->management_port, scratch, &made.meta));
     made.texts[EUREKA_HOST] = made.texts[EUREKA_IP] = place->address;
-    /* Spring's load balancer looks a service up by its virtual address. */
-    made.texts[EUREKA_APP] = made.texts[EUREKA_VIP] = made.texts[EUREKA_SECURE_VIP] = key;
+    /* Clients look a service up by its virtual address, and some of them compare its case. */
+    made.texts[EUREKA_VIP] = made.texts[EUREKA_SECURE_VIP] = instance->service;
+    buf_clear(&scratch->document);
     TRY(eureka_document_encode(&made, &scratch->document));
     *ret_document = buf_bytes(&scratch->document);
     return ERR_OK;

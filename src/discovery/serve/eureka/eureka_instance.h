@@ -166,10 +166,18 @@ ERR_CHECKED enum err eureka_to_registry(const struct eureka_instance *instance, 
                                         struct registry_instance *ret_instance,
                                         struct eureka_omitted_metadata *ret_omitted);
 
+/* Returns the name of the service with this key as the instance spells it. App names are in upper
+ * case, so only a virtual address keeps the spelling. Returns `key` if none does. */
+struct bytes eureka_service_name(const struct eureka_instance *instance, struct bytes key);
+/* True if the registry accepts `host` as an address. */
+bool eureka_is_valid_address(struct bytes host);
+
 /* The location of an instance that was registered through another protocol. */
 struct eureka_instance_node_and_address {
     struct bytes node; /* name of the instance's node */
     struct bytes address;
+    struct bytes health_url;  /* empty if unknown */
+    uint16_t management_port; /* 0 if unknown */
 };
 
 /* Builds a Eureka document, in `scratch`, for an instance that was registered through another

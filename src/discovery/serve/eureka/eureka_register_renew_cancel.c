@@ -167,7 +167,7 @@ static enum err encode_registration(struct planned_registry_command *planned,
     struct eureka_omitted_metadata omitted = {.count = 0};
     eureka_scratch_init(&scratch);
     enum err err = convert_to_registry_instance(planned, instance, &scratch, &made, &omitted);
-    made.service = change->app;
+    made.service = eureka_service_name(instance, change->app);
     made.node = change->node;
     if (err != ERR_OK) {
         change->text = err == ERR_TOO_LARGE ? "the instance exceeds 1024 metadata pairs or 256 KiB "

@@ -8,6 +8,7 @@
 #include "discovery/discovery.h"
 #include "discovery_api/discovery_api.h"
 #include "dns/dns.h"
+#include "host_check/host_check.h"
 #include "text/text.h"
 
 #define EUREKA_DEFAULT "127.0.0.1:8761"
@@ -117,6 +118,7 @@ COMPONENT_START_STOP(discovery_subsystem_state, health,
                      self->plan->check_files, &self->health)
 COMPONENT_START_STOP(discovery_subsystem_state, curator_mirror, &self->curator_mirror)
 COMPONENT_START_STOP(discovery_subsystem_state, config_release, &self->config_release)
+COMPONENT_START_STOP(discovery_subsystem_state, host_check, &self->host_check)
 COMPONENT_STOP(discovery_subsystem_state, eureka)
 COMPONENT_RELEASE(discovery_subsystem_state, eureka)
 COMPONENT_STOP(discovery_subsystem_state, dns)
@@ -201,6 +203,7 @@ static const struct server_component COMPONENTS[] = {
     {500, "health", COMPONENT_CONTROLLER, start_health, .stop = stop_health},
     {540, "mirror", COMPONENT_CONTROLLER, start_curator_mirror, .stop = stop_curator_mirror},
     {550, "releases", COMPONENT_CONTROLLER, start_config_release, .stop = stop_config_release},
+    {553, "hosts", COMPONENT_CONTROLLER, start_host_check, .stop = stop_host_check},
 };
 
 static const struct frontend_spec FRONTENDS[] = {

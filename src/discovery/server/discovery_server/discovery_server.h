@@ -49,6 +49,7 @@ struct discovery_subsystem_state {
     struct health *health;
     struct curator_mirror *curator_mirror;
     struct config_release_controller *config_release;
+    struct host_check *host_check;
     struct eureka_server *eureka;
     struct dns_server *dns; /* NULL if disabled */
 };

@@ -6,6 +6,7 @@
  *
  * The supervisor also describes each process to the catalog (catalog_process.h), which then applies
  * the instance's state to the registrations that the process makes itself. */
+#include "catalog/instance.h"
 #include "deployment_source/deployment_source.h"
 #include "level/level.h"
 #include "net/net_machine_names.h"
@@ -296,6 +297,20 @@ static void publish_process(struct supervised_instance *it, enum catalog_visibil
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
+/* Adds the URL of the readiness probe, for clients that monitor the instance themselves. */
+static enum err add_health_url(struct registry_instance *instance, struct bytes path,
+                               struct buf *meta)
+{
+    char url[REGISTRY_URL_MAX];
+    const bool is_v6 = bytes_find(instance->address, ':') < instance->address.len;
+    const int len = snprintf(url, sizeof(url), "http://%s%.*s%s:%u%.*s", is_v6 ? "[" : "",
+                             BYTES_PRINT(instance->address), is_v6 ? "]" : "", instance->port,
+                             BYTES_PRINT(path));
+    const struct registry_pair pair = {INSTANCE_META_HEALTH_URL, bytes_of_str(url)};
+    return path.len > 0 && len < (int)sizeof(url) ? registry_pair_add(&instance->meta, &pair, meta)
+                                                  : ERR_OK;
+}
+
 static enum err encode_registration(const struct supervised_instance *it, struct buf *to)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
@@ -328,6 +343,7 @@ static enum err encode_registration(const struct supervised_instance *it, struct
                                            text_u64(it->ports[i + 1].number, number)};
         err = registry_pair_add(&instance.meta, &port, &meta);
     }
+    err = err == ERR_OK ? add_health_url(&instance, it->manifest.health.ready.get, &meta) : err;
     if (err == ERR_OK && it->manifest.protocol != MANIFEST_HTTP1) {
         const struct registry_pair protocol = {DEPLOYMENT_META_PROTOCOL, BYTES_LITERAL("h2")};
         err = registry_pair_add(&instance.meta, &protocol, &meta);

@@ -120,7 +120,8 @@ static enum err add_policy(void *context, const struct traffic_row *row)
     }
     struct policy *policy = &service_of(table, keep(table, row->key))->policy;
     enum err err = load_policy(table, row, policy);
-    table->has_given = table->has_given || policy->at.count > 0;
+    table->has_given =
+        table->has_given || policy->at.count > 0 || policy->tcp.port != 0 || policy->tls.given;
     return err;
 }
 
@@ -397,7 +398,7 @@ const struct traffic_service *traffic_table_find(const struct traffic_table *tab
 
 bool traffic_table_has_given(const struct traffic_table *table)
 {
-    return table->has_given;
+    return table->has_given || table->policy.tls.given;
 }
 
 const struct auth_set *traffic_table_auth(const struct traffic_table *table)

@@ -105,7 +105,8 @@ const struct traffic_service *traffic_table_others(const struct traffic_table *t
 const struct traffic_service *traffic_table_find(const struct traffic_table *table,
                                                  struct bytes name);
 /* True if any service exists without needing registration, because it has fixed addresses or a
- * route names its circuit breaker. */
+ * route names its circuit breaker. Also true if a policy decides which port of an instance is
+ * used, by its `tls` or `tcp` settings. */
 bool traffic_table_has_given(const struct traffic_table *table);
 const struct auth_set *traffic_table_auth(const struct traffic_table *table);
 /* Returns the index of the table's guards (traffic_guard.h), or NULL if it has none. */

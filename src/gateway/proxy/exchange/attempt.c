@@ -97,7 +97,8 @@ static void open_connection(struct gw_exchange *ex)
 /* A WebSocket needs an HTTP/1.1 connection of its own. */
 static bool is_multiplexed(const struct gw_exchange *ex)
 {
-    return (policy_of(ex)->protocol != POLICY_HTTP1 || ex->endpoint->speaks_h2) && !ex->upgrade;
+    const bool needs_h2 = ex->endpoint->speaks_h2 || (ex->grpc && ex->endpoint->accepts_grpc);
+    return (policy_of(ex)->protocol != POLICY_HTTP1 || needs_h2) && !ex->upgrade;
 }
 
 /* fresh: on a connection of its own, because a pooled one has just failed. */

@@ -141,7 +141,12 @@ struct gateway_endpoint_def {
     bool down;         /* health checks fail: the instance stays known but gets no requests */
     uint32_t weight;   /* for BALANCE_WEIGHTED; 0 means 1 */
     bool speaks_h2;    /* the instance gets HTTP/2, whatever the policy says */
-    uint32_t release;  /* release number if the service is deployed; otherwise 0 */
+    bool accepts_grpc; /* the instance gets gRPC requests over HTTP/2, whatever the policy says */
+    bool speaks_tls;   /* HTTP requests use TLS, unless the policy turns TLS off */
+    /* The name that the certificate must match if `host` is empty. If this is empty too, the
+     * certificate must match the address. */
+    struct bytes tls_name;
+    uint32_t release; /* release number if the service is deployed; otherwise 0 */
 };
 
 /* A reference-counted routing table that several edge threads share. */

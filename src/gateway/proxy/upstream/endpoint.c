@@ -17,7 +17,8 @@ static const struct hash_seed FIXED_HASH_SEED = {0, 0};
 struct gw_endpoint *gw_endpoint_new(struct gateway_edge *edge,
                                     const struct gateway_endpoint_def *def)
 {
-    struct gw_endpoint *endpoint = mem_alloc(sizeof(*endpoint) + def->id.len + def->host.len + 1);
+    struct gw_endpoint *endpoint =
+        mem_alloc(sizeof(*endpoint) + def->id.len + def->host.len + def->tls_name.len + 1);
     endpoint->edge = edge;
     endpoint->refs = 1;
     endpoint->addr = def->addr;
@@ -37,6 +38,10 @@ struct gw_endpoint *gw_endpoint_new(struct gateway_edge *edge,
     bytes_copy(endpoint->id_data + def->id.len, def->host);
     endpoint->id = bytes_of(endpoint->id_data, def->id.len);
     endpoint->host = bytes_of(endpoint->id_data + def->id.len, def->host.len);
+    uint8_t *tls_name = endpoint->id_data + def->id.len + def->host.len;
+    bytes_copy(tls_name, def->tls_name);
+    endpoint->tls_name = bytes_of(tls_name, def->tls_name.len);
+    endpoint->speaks_tls = def->speaks_tls;
     return endpoint;
 }
 
@@ -47,6 +52,9 @@ bool gw_endpoint_has_address(const struct gw_endpoint *endpoint, const struct ne
 
 struct bytes gw_endpoint_name(const struct gw_endpoint *endpoint)
 {
+    if (endpoint->tls_name.len > 0) {
+        return endpoint->tls_name;
+    }
     /* "localhost" is never resolved, and is the only case in which an endpoint without a host name
      * has two addresses; see net_addr_other. */
     bool is_local = endpoint->host.len == 0 && endpoint->other.len > 0;
@@ -84,6 +92,7 @@ void gw_endpoint_unref(struct gw_endpoint *endpoint)
 bool gw_endpoint_is_same(const struct gw_endpoint *endpoint, const struct gateway_endpoint_def *def)
 {
     return bytes_eq(endpoint->id, def->id) && bytes_eq(endpoint->host, def->host) &&
+           bytes_eq(endpoint->tls_name, def->tls_name) && endpoint->speaks_tls == def->speaks_tls &&
            gw_endpoint_has_address(endpoint, &def->addr) &&
            gw_endpoint_has_address(endpoint, &def->other);
 }

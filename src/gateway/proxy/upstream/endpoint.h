@@ -24,6 +24,8 @@ struct gw_endpoint {
     uint32_t streams_max;    /* the instance's last known limit of streams per connection, or 0 */
     struct list multiplexes; /* HTTP/2 connections that accept new streams */
     bool speaks_h2;          /* see gateway_endpoint_def */
+    bool accepts_grpc;       /* likewise */
+    bool speaks_tls;         /* likewise */
     bool gone;               /* removed from its service's list */
     /* the instance reads request bodies without first sending 100 (Continue) */
     bool never_continues;
@@ -43,8 +45,9 @@ struct gw_endpoint {
     char addr_text[NET_ADDR_TEXT_MAX];
     struct map_node by_id;
     struct bytes id;
-    struct bytes host; /* host name; empty if the instance has only an address */
-    uint8_t id_data[]; /* storage for `id` and `host` */
+    struct bytes host;     /* host name; empty if the instance has only an address */
+    struct bytes tls_name; /* see gateway_endpoint_def */
+    uint8_t id_data[];     /* storage for `id`, `host` and `tls_name` */
 };
 
 /* Creates an endpoint with one reference, which the caller owns. */

@@ -300,7 +300,7 @@ static struct gw_upstream_http2_connection *open_connection(struct gw_endpoint *
     mux->edge = edge;
     mux->endpoint = endpoint;
     mux->addr = *addr;
-    mux->tls_digest = gw_upstream_tls_digest(policy);
+    mux->tls_digest = gw_upstream_tls_digest(endpoint, policy);
     mux->streams_max = endpoint->streams_max != 0 ? endpoint->streams_max : STREAMS_MAX;
     mux->idle_timeout = policy->upstream_keepalive_timeout != 0
                             ? policy->upstream_keepalive_timeout
@@ -355,7 +355,7 @@ static struct gw_upstream_http2_connection *
 find_connection_with_capacity(struct gw_endpoint *endpoint, const struct gw_exchange *exchange,
                               const struct net_addr *opening_to)
 {
-    const uint64_t tls_digest = gw_upstream_tls_digest(&exchange->traffic->policy);
+    const uint64_t tls_digest = gw_upstream_tls_digest(endpoint, &exchange->traffic->policy);
     LIST_FOREACH_ENTRY (struct gw_upstream_http2_connection, mux, &endpoint->multiplexes,
                         in_endpoint) {
         if (mux->stream_count < mux->streams_max && mux->tls_digest == tls_digest &&

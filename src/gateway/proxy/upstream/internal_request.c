@@ -5,6 +5,7 @@
 #include "traffic/traffic_table.h"
 #include "upstream/endpoint.h"
 #include "upstream/service.h"
+#include "upstream/upstream.h"
 
 static const struct gw_endpoint *pick_healthy_endpoint(struct gateway_edge *edge,
                                                        const struct gw_service *service)
@@ -31,7 +32,7 @@ bool gw_side_call_aim(struct gateway_edge *edge, struct bytes name, struct http_
     }
     const struct policy *policy = &service->traffic->policy;
     fetch->addr = endpoint->addr;
-    fetch->fresh = policy_speaks_tls(policy);
+    fetch->fresh = gw_upstream_tls_digest(endpoint, policy) != 0;
     fetch->tls = fetch->fresh ? edge->trust : NULL;
     fetch->server_name = policy->tls.name.len > 0 ? policy->tls.name : gw_endpoint_name(endpoint);
     fetch->unverified = policy->tls.any;

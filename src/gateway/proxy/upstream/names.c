@@ -66,6 +66,9 @@ struct gw_instance {
     bool unresolved;
     bool seen; /* already seen in the current gateway_edge_set_service call */
     bool down;
+    bool speaks_h2;
+    bool accepts_grpc;
+    bool speaks_tls;
     uint16_t port;
     uint32_t weight;
     uint32_t release;
@@ -96,6 +99,9 @@ static void set_resolved_endpoints(struct gw_instance *instance)
             .other = net_addr_with_port(&name->addresses[i].other, instance->port),
             .host = name->host,
             .down = instance->down,
+            .speaks_h2 = instance->speaks_h2,
+            .accepts_grpc = instance->accepts_grpc,
+            .speaks_tls = instance->speaks_tls,
             .weight = instance->weight,
             .release = instance->release};
     }
@@ -315,6 +321,9 @@ static struct gw_instance *upsert_instance(struct gw_service *service,
     struct gw_instance *instance = find_unvisited_instance(service, def);
     instance = instance != NULL ? instance : new_instance(service, def);
     instance->down = def->down;
+    instance->speaks_h2 = def->speaks_h2;
+    instance->accepts_grpc = def->accepts_grpc;
+    instance->speaks_tls = def->speaks_tls;
     instance->port = def->port;
     instance->weight = def->weight;
     instance->release = def->release;

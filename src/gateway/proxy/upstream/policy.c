@@ -617,8 +617,9 @@ const char *gw_endpoint_text(const struct gw_service *service)
     bool none = service != NULL && service->count == 0;
     return none && service->unresolved > 0
                ? "none of the host names of the service's instances resolves"
-           : none && service->unusable > 0 ? "no instance of the service has a port and an address"
-                                           : gateway_reason_text(GATEWAY_REASON_NO_ENDPOINT);
+           : none && service->unusable > 0
+               ? "no instance of the service has a port and an address for HTTP"
+               : gateway_reason_text(GATEWAY_REASON_NO_ENDPOINT);
 }
 
 const char *gw_breaker_text(const struct gw_service *service, const struct gw_service *judge)

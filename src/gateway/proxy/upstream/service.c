@@ -139,6 +139,7 @@ void gw_service_place(struct gw_service *service, struct list *own,
         gw_endpoint_set_down(endpoint, defs[i].down);
         endpoint->load.weight = defs[i].weight > 0 ? defs[i].weight : 1;
         endpoint->speaks_h2 = defs[i].speaks_h2;
+        endpoint->accepts_grpc = defs[i].accepts_grpc;
         gw_endpoint_set_release(endpoint, defs[i].release);
         gw_service_obey_one(service, endpoint);
     }

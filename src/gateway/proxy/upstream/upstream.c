@@ -103,9 +103,10 @@ static void upstream_on_connect(struct conn *net, enum err err)
     gw_on_connected(ex, err);
 }
 
-uint64_t gw_upstream_tls_digest(const struct policy *policy)
+uint64_t gw_upstream_tls_digest(const struct gw_endpoint *endpoint, const struct policy *policy)
 {
-    return policy_speaks_tls(policy) ? policy->tls.digest | 1 : 0;
+    return (policy->tls.given ? !policy->tls.off : endpoint->speaks_tls) ? policy->tls.digest | 1
+                                                                         : 0;
 }
 
 struct tls *gw_upstream_session(const struct gw_endpoint *endpoint, const struct tls_cfg *cfg,
@@ -146,7 +147,9 @@ void gw_upstream_connect(struct gw_endpoint *endpoint, struct gw_exchange *excha
     gw_upstream_count(edge);
     exchange->upstream = upstream;
     const struct policy *policy = &exchange->traffic->policy;
-    upstream->tls_digest = gw_upstream_tls_digest(policy);
+    /* The client of a TCP port makes its own TLS session with an instance that speaks TLS. */
+    upstream->tls_digest =
+        exchange->tcp && !policy_speaks_tls(policy) ? 0 : gw_upstream_tls_digest(endpoint, policy);
     struct bytes protocols = exchange->tcp ? BYTES_LITERAL("") : BYTES_LITERAL("\x08http/1.1");
     struct tls *tls =
         upstream->tls_digest == 0 ? NULL : gw_upstream_session(endpoint, &policy->tls, protocols);
@@ -165,7 +168,7 @@ struct gw_upstream *gw_upstream_take(struct gw_endpoint *endpoint, struct gw_exc
         return NULL;
     }
     struct gw_upstream *upstream = CONTAINER_OF(endpoint->idle.next, struct gw_upstream, in_pool);
-    if (upstream->tls_digest != gw_upstream_tls_digest(&exchange->traffic->policy)) {
+    if (upstream->tls_digest != gw_upstream_tls_digest(endpoint, &exchange->traffic->policy)) {
         gw_upstream_close_idle(endpoint); /* the policy has changed */
         return NULL;
     }

@@ -51,8 +51,8 @@ gw_sent_fn gw_upstream_on_sent;
 
 /* Updates the gauges of open and idle connections. */
 void gw_upstream_count(struct gateway_edge *edge);
-/* Returns a digest of the policy's TLS settings, or 0 for plaintext. */
-uint64_t gw_upstream_tls_digest(const struct policy *policy);
+/* Returns a digest of the TLS settings for HTTP requests to the endpoint, or 0 for plaintext. */
+uint64_t gw_upstream_tls_digest(const struct gw_endpoint *endpoint, const struct policy *policy);
 /* Creates the TLS session for a connection to the endpoint. `protocols` is as in tls_offer. */
 struct tls *gw_upstream_session(const struct gw_endpoint *endpoint, const struct tls_cfg *cfg,
                                 struct bytes protocols);

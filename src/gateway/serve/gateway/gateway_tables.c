@@ -7,6 +7,7 @@
  * An instance's address is its own, or its node's when it has none; a host name is followed by
  * service/names.c. */
 #include "catalog/catalog.h"
+#include "catalog/instance.h"
 #include "gateway/gateway_mount.h"
 #include "log/log.h"
 #include "loop/loop.h"
@@ -30,6 +31,8 @@ static void locate(struct gateway_endpoint_def *def, struct bytes host, uint16_t
 
 struct collector {
     struct table_txn *txn;
+    const struct policy *policy;
+    bool has_binary_port; /* an instance is left out because it does not speak HTTP */
     struct gateway_endpoint_def *list;
     size_t count;
     size_t capacity;
@@ -79,6 +82,26 @@ static bool speaks_h2(const struct registry_instance *instance)
     return false;
 }
 
+/* Chooses the instance's port and how to speak to it. A service with a TCP port keeps the
+ * registered ports, whatever their protocol. */
+static void choose_port(struct collector *c, const struct registry_instance *instance,
+                        struct bytes address, struct gateway_endpoint_def *def)
+{
+    const struct instance_http_port http = instance_http_port(instance);
+    uint16_t port = c->policy->tcp.port != 0 ? instance->port : http.number;
+    def->speaks_tls = instance_is_secure(instance);
+    def->accepts_grpc = http.accepts_grpc && port == http.number;
+    if (policy_speaks_tls(c->policy) && !def->speaks_tls && instance_secure_port(instance) != 0) {
+        port = instance_secure_port(instance);
+    }
+    c->has_binary_port = c->has_binary_port || (port == 0 && instance->port != 0);
+    locate(def, address, port);
+    const struct bytes name = instance_meta_get(instance, INSTANCE_META_HOST_NAME);
+    if (def->host.len == 0 && name.len > 0 && resolver_is_host(name)) {
+        def->tls_name = name;
+    }
+}
+
 static enum err collect(void *context, const struct registry_instance *instance,
                         enum registry_status status)
 {
@@ -98,7 +121,7 @@ static enum err collect(void *context, const struct registry_instance *instance,
                                        .weight = instance->weight_passing,
                                        .speaks_h2 = speaks_h2(instance),
                                        .release = release_of(instance)};
-    locate(&def, address, instance->port);
+    choose_port(c, instance, address, &def);
     collector_add(c, &def);
     return ERR_OK;
 }
@@ -118,7 +141,9 @@ static void hand_over(struct gateway_mount *mount, struct bytes name, struct col
 {
     size_t unusable = gateway_edge_unusable(mount->proxy, name);
     gateway_edge_set_service(mount->proxy, name, c->list, c->count);
-    tell_unusable(mount, name, unusable);
+    if (!c->has_binary_port) {
+        tell_unusable(mount, name, unusable);
+    }
     mem_free(c->list);
 }
 
@@ -169,7 +194,7 @@ static enum err read_service(struct gateway_mount *mount, struct table_txn *txn,
         }
         return ERR_OK;
     }
-    struct collector c = {.txn = txn};
+    struct collector c = {.txn = txn, .policy = &traffic->policy};
     const struct catalog_ask ask = {
         .service = name,
         .visit = collect,
@@ -227,12 +252,14 @@ static enum err read_all_services(struct gateway_mount *mount, struct table_txn 
 static enum err read_seat(struct gateway_mount *mount, struct table_txn *txn,
                           const struct catalog_instance_key *seat)
 {
-    struct collector c = {.txn = txn};
+    const struct traffic_service *traffic =
+        traffic_table_find(gateway_edge_traffic(mount->proxy), seat->service);
+    struct collector c = {.txn = txn, .policy = &traffic->policy};
     struct registry_service service;
     const struct catalog_ask ask = {
         .visit = collect, .context = &c, .audience = CATALOG_FOR_GATEWAY};
     size_t unusable = gateway_edge_unusable(mount->proxy, seat->service);
-    if (is_fixed(traffic_table_find(gateway_edge_traffic(mount->proxy), seat->service))) {
+    if (is_fixed(traffic)) {
         return ERR_OK;
     }
     enum err err = catalog_instance_key_shown(txn, seat, &ask);
@@ -242,7 +269,9 @@ static enum err read_seat(struct gateway_mount *mount, struct table_txn *txn,
         gateway_edge_drop_instance(mount->proxy, seat->service, seat->id, seat->apart);
         err = registry_service_get(txn, seat->service, &service);
     }
-    tell_unusable(mount, seat->service, unusable);
+    if (c.count > 0 && !c.has_binary_port) {
+        tell_unusable(mount, seat->service, unusable);
+    }
     mem_free(c.list);
     return err == ERR_NOT_FOUND ? read_service(mount, txn, seat->service) : err;
 }

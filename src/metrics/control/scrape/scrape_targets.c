@@ -2,7 +2,8 @@
  * scrape_targets.h. */
 #include "scrape/scrape_targets.h"
 
-#include "catalog/catalog.h"
+#include "catalog/catalog_healthy.h"
+#include "catalog/instance.h"
 #include "crc/crc32c.h"
 #include "text/text.h"
 #include "url_fetch/url_fetch.h"
@@ -16,12 +17,12 @@ enum scrape_url_part {
     OPTION_COUNT
 };
 
-/* Instance metadata keys that configure scraping, each in two spellings. Consul keys contain no
- * dots; the dotted keys are what Prometheus users write for Eureka. */
-static const char *const OPTION_KEYS[OPTION_COUNT][2] = {
-    [OPTION_PATH] = {"metrics_path", "prometheus.path"},
-    [OPTION_PORT] = {"metrics_port", "prometheus.port"},
-    [OPTION_SCHEME] = {"metrics_scheme", "prometheus.scheme"},
+/* Instance metadata keys that configure scraping, each in three spellings. Prometheus users write
+ * the dotted keys for Eureka, and Consul allows no dots. */
+static const char *const OPTION_KEYS[OPTION_COUNT][3] = {
+    [OPTION_PATH] = {"metrics_path", "prometheus.path", "prometheus_path"},
+    [OPTION_PORT] = {"metrics_port", "prometheus.port", "prometheus_port"},
+    [OPTION_SCHEME] = {"metrics_scheme", "prometheus.scheme", "prometheus_scheme"},
 };
 
 struct target_search {
@@ -39,7 +40,8 @@ static bool read_scrape_options(const struct registry_instance *instance,
     struct registry_list list = instance->meta;
     struct registry_pair pair;
     while (registry_pair_next(&list, &pair)) {
-        if (bytes_eq_str(pair.key, "prometheus.scrape")) {
+        if (bytes_eq_str(pair.key, "prometheus.scrape") ||
+            bytes_eq_str(pair.key, "prometheus_scrape")) {
             if (text_is_off(pair.value)) {
                 return false;
             }
@@ -47,7 +49,8 @@ static bool read_scrape_options(const struct registry_instance *instance,
         }
         for (size_t i = 0; i < OPTION_COUNT && pair.value.len > 0; i++) {
             if (bytes_eq_str(pair.key, OPTION_KEYS[i][0]) ||
-                bytes_eq_str(pair.key, OPTION_KEYS[i][1])) {
+                bytes_eq_str(pair.key, OPTION_KEYS[i][1]) ||
+                bytes_eq_str(pair.key, OPTION_KEYS[i][2])) {
                 parts[i] = pair.value;
                 exposes_metrics = true;
             }
@@ -78,6 +81,31 @@ static raft_node_id choose_scraper_node(const struct controller_live_nodes *reac
     return best;
 }
 
+/* Sets the port and the scheme where the metadata names none. Spring serves its actuator on the
+ * management port, with the TLS settings of the main port. */
+static enum err add_default_options(struct table_txn *txn, const struct registry_instance *instance,
+                                    struct bytes parts[OPTION_COUNT], char digits[TEXT_U64_MAX])
+{
+    const uint16_t http_port = instance_http_port(instance).number;
+    const struct bytes base = instance_meta_get(instance, BYTES_LITERAL("management.context-path"));
+    struct catalog_management management = {.port = 0};
+    struct buf text;
+    buf_init(&text, CATALOG_HEALTH_URL_MAX);
+    const enum err err = catalog_management_get(txn, instance, &text, &management);
+    buf_done(&text);
+    const bool is_actuator = bytes_has_prefix(parts[OPTION_PATH], BYTES_LITERAL("/actuator/")) ||
+                             (base.len > 0 && bytes_has_prefix(parts[OPTION_PATH], base));
+    const uint16_t own = http_port != 0 ? http_port : instance->port;
+    const struct bytes port =
+        text_u64(is_actuator && management.port != 0 ? management.port : own, digits);
+    parts[OPTION_PORT] = parts[OPTION_PORT].len > 0 ? parts[OPTION_PORT] : port;
+    if (parts[OPTION_SCHEME].len == 0) {
+        const bool is_secure = instance_is_secure(instance) && bytes_eq(parts[OPTION_PORT], port);
+        parts[OPTION_SCHEME] = is_secure ? BYTES_LITERAL("https") : BYTES_LITERAL("http");
+    }
+    return err;
+}
+
 /* Unhealthy instances are scraped too, since their metrics matter most. */
 static enum err add_instance_target(void *context, const struct registry_instance *registered)
 {
@@ -88,14 +116,21 @@ static enum err add_instance_target(void *context, const struct registry_instanc
     bool is_listed = false;
     TRY(catalog_apply_view(search->txn, &query, &merged, &is_listed));
     char digits[TEXT_U64_MAX];
-    struct bytes parts[OPTION_COUNT] = {[OPTION_PATH] = BYTES_LITERAL("/metrics"),
-                                        [OPTION_PORT] = text_u64(instance->port, digits),
-                                        [OPTION_SCHEME] = BYTES_LITERAL("http")};
+    struct bytes parts[OPTION_COUNT] = {[OPTION_PATH] = BYTES_LITERAL("/metrics")};
     if (!is_listed || !read_scrape_options(instance, parts)) {
         return ERR_OK;
     }
+    TRY(add_default_options(search->txn, instance, parts, digits));
+    struct registry_service service = {.key = instance->service};
+    if (instance->origin == REGISTRY_ORIGIN_EUREKA) { /* Eureka names are case-insensitive. */
+        TRY(registry_service_get(search->txn, instance->service, &service));
+    }
     struct bytes host = {NULL, 0};
     enum err err = catalog_address(search->txn, instance, &host);
+    const struct bytes name = instance_meta_get(instance, INSTANCE_META_HOST_NAME);
+    if (name.len > 0 && bytes_eq_str(parts[OPTION_SCHEME], "https")) {
+        host = name; /* the name in the certificate */
+    }
     const bool is_v6 = bytes_find(host, ':') < host.len;
     char address[REGISTRY_ADDRESS_MAX + 16];
     (void)snprintf(address, sizeof(address), "%s%.*s%s:%.*s", is_v6 ? "[" : "", BYTES_PRINT(host),
@@ -111,7 +146,7 @@ static enum err add_instance_target(void *context, const struct registry_instanc
                    parts[OPTION_PATH].data[0] == '/' ? "" : "/", BYTES_PRINT(parts[OPTION_PATH]));
     const size_t before = search->to->len;
     struct writer to = writer_of(search->to);
-    write_blob(&to, instance->service);
+    write_blob(&to, service.key);
     write_blob(&to, bytes_of_str(address));
     write_blob(&to, bytes_of_str(scraper_node == search->reachable->self ? url : ""));
     write_u32(&to, scraper_node);

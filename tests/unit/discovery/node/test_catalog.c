@@ -170,7 +170,7 @@ static enum err add_instance(void *context, const struct registry_instance *inst
     struct registry_list meta = instance->meta;
     struct registry_pair pair;
     while (registry_pair_next(&meta, &pair)) {
-        if (bytes_has_prefix(pair.key, BYTES_LITERAL("dubbo."))) {
+        if (bytes_has_prefix(pair.key, BYTES_LITERAL("dubbo.interface."))) {
             used = strlen(result->text);
             (void)snprintf(result->text + used, sizeof(result->text) - used, ",%.*s",
                            BYTES_PRINT(pair.value));
