@@ -20,7 +20,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test coverage test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test coverage test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
 	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static check-package check-restore check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -84,6 +84,7 @@ Compatibility with third-party software:
   witness-logql         Run the query test scripts of CHECKOUTS="../loki ../prometheus"
   witness-moving        Follow docs/migration with Consul, ZooKeeper, nats-server, nginx, Caddy and Traefik
   witness-nats          Run programs that use the NATS Go client, also during failovers
+  witness-natscli       Run the nats command, and exchange backups with nats-server 2.15
   witness-oauth2-proxy  Log in with a browser, using the oauth2-proxy recipe of the authentication guide
   witness-oidc          Verify tokens of oidc-provider during an outage and a key rotation
   witness-spellings     Check path spellings of protected routes against Express, Django and Spring MVC
@@ -383,6 +384,15 @@ witness-nats: $(MESON_BUILD)
 	tools/bootstrap --witness
 	ninja -C build flotilla
 	python3 tests/wire/queue/nats_clients_test.py build/flotilla go build/tests/wire
+
+build/natscli/nats-server:
+	tools/bootstrap --test --witness
+	GOBIN=$(CURDIR)/build/natscli go install github.com/nats-io/natscli/nats@v0.5.0
+	GOBIN=$(CURDIR)/build/natscli go install github.com/nats-io/nats-server/v2@v2.15.0
+
+witness-natscli: $(MESON_BUILD) build/natscli/nats-server
+	ninja -C build flotilla
+	python3 tests/witness/natscli_witness.py build/flotilla build/natscli
 
 # Debian has no Consul: conda-forge's is taken, unless CONSUL names another.
 build/consul/bin/consul:

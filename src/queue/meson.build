@@ -1,5 +1,6 @@
 # The modules of queue: streams, consumers, NATS and JetStream.
 modules = [
+  'proto/nats_archive',
   'proto/natsmsg',
   'core/consumer',
   'core/offload',

@@ -6,6 +6,7 @@ rows = {
   'wire_nats_ack_order': {'tags': ['released'], 'timeout': 1200},
   'wire_nats_c': {'tags': ['smoke'], 'script': 'nats_clients_test.py', 'args': [flotilla_exe, 'c', wire_build],
     'depends': nats_c, 'timeout': 400},
+  'wire_nats_cli': {},
   'wire_nats_consumers': {'tags': ['smoke']},
   'wire_nats_deliver': {'tags': ['smoke']},
   'wire_nats_diff': {'script': 'nats_diff.py'},

@@ -186,6 +186,8 @@ void broker_deliver_to_client(struct broker *broker, const struct broker_client 
 /* True if some non-local subscription in the cluster would receive a message sent to `subject`. If
  * `queue` is not empty, only members of that queue group count. */
 bool broker_has_interest(struct broker *broker, struct bytes subject, struct bytes queue);
+/* Like broker_has_interest, but subscriptions with wildcards do not count. */
+bool broker_has_exact_interest(struct broker *broker, struct bytes subject);
 
 struct broker_interest_watch {
     /* Called when the result of broker_has_interest for the watched subject may have changed, for

@@ -59,6 +59,19 @@ void broker_watch_remove(struct broker *broker, struct broker_interest_watch *wa
     }
 }
 
+bool broker_has_exact_interest(struct broker *broker, struct bytes subject)
+{
+    struct subject_match_list found = subject_tree_match(broker->tree, subject);
+    for (size_t i = 0; i < found.count; i++) {
+        const struct broker_interest *interest =
+            CONTAINER_OF(found.entries[i], struct broker_interest, entry);
+        if (!interest->local && bytes_eq(subject, broker_interest_filter(interest))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool broker_has_interest(struct broker *broker, struct bytes subject, struct bytes queue)
 {
     struct subject_match_list found = subject_tree_match(broker->tree, subject);
@@ -157,7 +170,7 @@ enum err broker_subscribe(struct broker *broker, struct broker_sub *sub, struct 
 {
     CHECK(sub->interest == NULL && sub->client != NULL && sub->deliver != NULL);
     if (filter.len > BROKER_SUBJECT_MAX || queue.len > BROKER_SUBJECT_MAX ||
-        !subject_is_filter(filter)) {
+        !subject_is_filter(subject_strip_system_prefix(filter))) {
         return ERR_BAD_INPUT;
     }
     struct broker_interest *interest =

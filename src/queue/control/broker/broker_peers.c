@@ -610,7 +610,8 @@ static void on_interest_record(struct broker *broker, struct broker_peer_thread 
     uint16_t queue_len = read_u16(in);
     struct bytes filter = read_raw(in, filter_len);
     struct bytes queue = read_raw(in, queue_len);
-    if (reader_ok(in) && peer->is_connected && subject_is_filter(filter)) {
+    if (reader_ok(in) && peer->is_connected &&
+        subject_is_filter(subject_strip_system_prefix(filter))) {
         broker_set_remote_interest(broker, peer, filter, queue, count);
     }
 }

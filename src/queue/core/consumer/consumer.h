@@ -165,7 +165,10 @@ enum consumer_op_kind {
     CONSUMER_OP_PAUSE,
     /* Like CONSUMER_OP_ACK, but has no effect on a terminated message that waits for its dead
      * letter. Needs feature level 4. */
-    CONSUMER_OP_ACK_LIVE
+    CONSUMER_OP_ACK_LIVE,
+    /* Like CONSUMER_OP_MOVE, but also sets `pause_until_ns` and makes the `saved` messages pending.
+     * Needs feature level 4. */
+    CONSUMER_OP_IMPORT
 };
 
 enum consumer_put_mode {
@@ -224,6 +227,7 @@ struct consumer_op {
      * start position. */
     struct bytes search;
     struct consumer_dead_letter letter;
+    struct bytes saved; /* used by CONSUMER_OP_IMPORT; see consumer_transfer.h */
 };
 
 /* Appends a consumer operation to the batch, like stream_batch_add_op. Also returns ERR_TOO_LARGE

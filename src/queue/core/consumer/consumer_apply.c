@@ -112,6 +112,9 @@ static enum err dispatch_consumer_op(struct consumer_apply_ctx *ctx,
     if (op->kind == CONSUMER_OP_MOVE) {
         return consumer_set_position(ctx, slot, op);
     }
+    if (op->kind == CONSUMER_OP_IMPORT) {
+        return consumer_import(ctx, slot, op);
+    }
     if (op->kind == CONSUMER_OP_PAUSE) {
         slot->consumer.pause_until_ns = op->pause_until_ns;
         slot->is_dirty = true;
@@ -177,7 +180,8 @@ enum err consumer_apply(struct apply *a, uint16_t kind, struct bytes body)
     const struct stream_consumer_hooks hooks = {.operate = apply_consumer_op,
                                                 .needs = consumer_any_needs_message,
                                                 .finish = flush_all_cached_consumers,
-                                                .restore_row = consumer_restore_row};
+                                                .restore_row = consumer_restore_row,
+                                                .retention_changed = consumer_adapt_to_retention};
     struct consumer_apply_ctx ctx = {.a = a};
     buf_init(&ctx.result, (size_t)2 * CONSUMER_CONFIG_MAX);
     enum err err = stream_apply(a, kind, body, &hooks, &ctx);

@@ -153,6 +153,10 @@ static void write_op_fields(struct writer *w, const struct consumer_op *op)
         write_blob(w, op->letter.subject);
         write_blob(w, op->letter.headers);
         write_blob(w, op->letter.data);
+    } else if (op->kind == CONSUMER_OP_IMPORT) {
+        write_varint(w, op->consumer_seq);
+        write_varint(w, op->pause_until_ns);
+        write_blob(w, op->saved);
     } else if (op->kind != CONSUMER_OP_ACK && op->kind != CONSUMER_OP_ACK_LIVE) {
         write_varint(w, op->consumer_seq);
         write_varint(w, op->delay_ms);
@@ -174,11 +178,12 @@ enum err consumer_write_batch_op(struct stream_op_batch *batch, uint64_t stream,
     if (op->name.len > CONSUMER_NAME_MAX || op->count > CONSUMER_BATCH_MAX) {
         return ERR_TOO_LARGE;
     }
-    /* Every operation except PUT and DEAD_LETTER fits in this stack buffer, so an acknowledgement
-     * allocates no memory. */
+    /* Every operation except PUT, DEAD_LETTER and IMPORT fits in this stack buffer, so an
+     * acknowledgement allocates no memory. */
     uint8_t small[CONSUMER_NAME_MAX + 96];
     struct buf body = {.data = small, .cap = sizeof(small), .max = sizeof(small)};
-    bool is_large = op->kind == CONSUMER_OP_PUT || op->kind == CONSUMER_OP_DEAD_LETTER;
+    bool is_large = op->kind == CONSUMER_OP_PUT || op->kind == CONSUMER_OP_DEAD_LETTER ||
+                    op->kind == CONSUMER_OP_IMPORT;
     if (is_large) {
         buf_init(&body, op->kind == CONSUMER_OP_PUT ? CONSUMER_CONFIG_MAX : STREAM_BATCH_BYTES);
     }
@@ -224,6 +229,10 @@ static bool read_op_fields(struct reader *r, struct consumer_op *op, struct byte
         op->letter.subject = read_blob(r, TABLE_VALUE_MAX);
         op->letter.headers = read_blob(r, TABLE_VALUE_MAX);
         op->letter.data = read_blob(r, TABLE_VALUE_MAX);
+    } else if (op->kind == CONSUMER_OP_IMPORT) {
+        op->consumer_seq = read_varint(r);
+        op->pause_until_ns = read_varint(r);
+        op->saved = read_blob(r, STREAM_BATCH_BYTES);
     } else if (op->kind != CONSUMER_OP_ACK && op->kind != CONSUMER_OP_ACK_LIVE) {
         op->consumer_seq = read_varint(r);
         op->delay_ms = read_varint(r);
@@ -238,7 +247,7 @@ bool consumer_op_read(uint8_t number, struct bytes body, struct consumer_op *op,
     *op = (struct consumer_op){.kind = (enum consumer_op_kind)(number - STREAM_OP_CONSUMER)};
     op->name = read_blob(&r, CONSUMER_NAME_MAX);
     op->id = read_varint(&r);
-    return op->kind >= CONSUMER_OP_PUT && op->kind <= CONSUMER_OP_ACK_LIVE &&
+    return op->kind >= CONSUMER_OP_PUT && op->kind <= CONSUMER_OP_IMPORT &&
            read_op_fields(&r, op, ret_config) && apply_body_whole(&r);
 }
 

@@ -399,3 +399,44 @@ enum err consumer_set_position(struct consumer_apply_ctx *ctx, struct consumer_c
     slot->is_dirty = true;
     return ERR_OK;
 }
+
+static enum err collect_consumer_name(void *names, struct bytes name)
+{
+    struct writer w = writer_of(names);
+    write_blob(&w, name);
+    return w.err;
+}
+
+/* A cursor stays a cursor. In an interest stream, it retains messages until it is deleted. */
+static enum err adapt_consumer(struct consumer_apply_ctx *ctx,
+                               struct stream_opened_for_apply *handle, struct bytes name)
+{
+    struct consumer_cache_slot *slot;
+    TRY(consumer_cache_load(ctx, handle, name, &slot));
+    struct consumer *consumer = &slot->consumer;
+    if (!retention_uses_consumers(handle)) {
+        return consumer_filter_index_remove(ctx, consumer);
+    }
+    if (consumer->config.acks == CONSUMER_ACKS_NONE && !consumer->is_cursor) {
+        consumer->sender_acks = true;
+        consumer->version++;
+        slot->is_dirty = true;
+    }
+    return consumer_filter_index_add(ctx, consumer);
+}
+
+enum err consumer_adapt_to_retention(void *self, struct stream_opened_for_apply *handle)
+{
+    struct consumer_apply_ctx *ctx = self;
+    struct buf names; /* copied, because the table is written below */
+    buf_init(&names, (size_t)CONSUMER_PER_STREAM_MAX * (CONSUMER_NAME_MAX + 2));
+    enum err err =
+        consumer_each(ctx->a->txn, stream_handle_state(handle)->id, collect_consumer_name, &names);
+    err = err_ignore(err, ERR_NOT_FOUND); /* the stream was created in this Raft entry */
+    for (struct reader r = reader_of(buf_bytes(&names)); err == ERR_OK && reader_left(&r) > 0;) {
+        err = adapt_consumer(ctx, handle, read_blob(&r, CONSUMER_NAME_MAX));
+    }
+    buf_done(&names);
+    TRY(err);
+    return remove_unneeded_messages(handle);
+}

@@ -327,6 +327,12 @@ ERR_CHECKED enum err consumer_any_needs_message(void *self, struct stream_opened
                                                 uint64_t sequence, struct bytes subject,
                                                 bool *ret_needed);
 
+/* ---- consumer_lifecycle.c ---- */
+
+/* Implements stream_consumer_hooks.retention_changed: builds or removes the filter index. */
+ERR_CHECKED enum err consumer_adapt_to_retention(void *self,
+                                                 struct stream_opened_for_apply *handle);
+
 /* ---- consumer_restore.c ---- */
 
 /* Implements stream_consumer_hooks.restore_row: restores one consumer row from a backup. */
@@ -344,6 +350,9 @@ ERR_CHECKED enum err consumer_delete(struct consumer_apply_ctx *ctx,
 ERR_CHECKED enum err consumer_set_position(struct consumer_apply_ctx *ctx,
                                            struct consumer_cache_slot *slot,
                                            const struct consumer_op *op);
+ERR_CHECKED enum err consumer_import(struct consumer_apply_ctx *ctx,
+                                     struct consumer_cache_slot *slot,
+                                     const struct consumer_op *op);
 ERR_CHECKED enum err consumer_deliver(struct consumer_apply_ctx *ctx,
                                       struct consumer_cache_slot *slot,
                                       const struct consumer_op *op);

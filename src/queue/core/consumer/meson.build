@@ -8,4 +8,5 @@ core_sources += files(
   'consumer_lifecycle.c',
   'consumer_read.c',
   'consumer_apply.c',
+  'consumer_transfer.c',
 )

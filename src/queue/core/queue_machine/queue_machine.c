@@ -15,6 +15,7 @@ static const struct machine_kind STREAMS[] = {
     {STREAM_CMD_BATCH, 2, "stream_batch", consumer_apply, NULL},
     {STREAM_CMD_AGAIN, 2, "stream_again", consumer_apply, consumer_apply},
     {STREAM_CMD_RESTORE_MESSAGE, 2, "stream_message_again", consumer_apply, consumer_apply},
+    {STREAM_CMD_IF_NEW, 4, "stream_if_new", consumer_apply, NULL},
 };
 
 _Static_assert(STREAM_STORED_MAX + 64 <= RESTORE_BODY_MAX, "the largest message can be restored");

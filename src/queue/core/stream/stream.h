@@ -37,7 +37,8 @@ enum {
     STREAM_CMD_BATCH = 0x1805, /* goes to a data group */
     /* this and the next command are used in restores and have no reply */
     STREAM_CMD_AGAIN = 0x1806,
-    STREAM_CMD_RESTORE_MESSAGE = 0x1807
+    STREAM_CMD_RESTORE_MESSAGE = 0x1807,
+    STREAM_CMD_IF_NEW = 0x1808 /* goes to Raft group 1; needs feature level 4 */
 };
 
 enum {
@@ -221,6 +222,10 @@ ERR_CHECKED enum err stream_delete_encode(struct bytes name, struct buf *to);
 /* Encodes a command that removes a deleted stream's directory entry. The command also succeeds if
  * the entry does not exist. Its result has no `more`. */
 ERR_CHECKED enum err stream_remove_entry_encode(struct bytes name, uint64_t id, struct buf *to);
+/* Begins a STREAM_CMD_IF_NEW. The caller appends a command of `kind`, an update or a deletion. That
+ * command is applied only if the stream has this ID and was never updated. Otherwise the result is
+ * STREAM_E_NOT_FOUND. */
+ERR_CHECKED enum err stream_condition_encode(uint64_t id, uint16_t kind, struct buf *to);
 
 /* Decodes a directory entry from a result's `more` or a row of TABLE_STREAM_NAMES. The entry's
  * slices point into `from`. Returns false if the bytes are malformed. */

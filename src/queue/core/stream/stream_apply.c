@@ -64,6 +64,8 @@ static enum err configure_stream(struct stream_apply_ctx *ctx, uint64_t id, stru
         return stream_reject_malformed(result);
     }
     enum err err = stream_handle_get(ctx, id, &handle);
+    const bool changes_retention = err == ERR_OK && (entry.config.retention == STREAM_LIMITS) !=
+                                                        (handle->config.retention == STREAM_LIMITS);
     if (err == ERR_NOT_FOUND) {
         err = was_dropped(ctx->a->txn, id);
         if (err != ERR_NOT_FOUND || entry.deleting) {
@@ -91,6 +93,10 @@ static enum err configure_stream(struct stream_apply_ctx *ctx, uint64_t id, stru
     result->flag = true;
     TRY(table_put(ctx->a->txn, TABLE_STREAM_PARTS,
                   stream_key_begin_with_id(&key, id, STREAM_OWN_ENTRY), body));
+    if (changes_retention) {
+        handle->row.recheck_from = handle->row.recheck_to = 0;
+        TRY(ctx->hooks->retention_changed(ctx->self, handle));
+    }
     return stream_run_pending_removals(handle);
 }
 
@@ -295,16 +301,16 @@ enum err stream_apply(struct apply *a, uint16_t kind, struct bytes body,
                       const struct stream_consumer_hooks *hooks, void *self)
 {
     struct reader r;
-    bool known = kind >= STREAM_CMD_CREATE && kind <= STREAM_CMD_RESTORE_MESSAGE;
-    const bool has_version_4 =
-        kind == STREAM_CMD_AGAIN || kind == STREAM_CMD_CREATE || kind == STREAM_CMD_UPDATE;
+    bool known = kind >= STREAM_CMD_CREATE && kind <= STREAM_CMD_IF_NEW;
+    const bool has_version_4 = kind == STREAM_CMD_AGAIN || kind == STREAM_CMD_CREATE ||
+                               kind == STREAM_CMD_UPDATE || kind == STREAM_CMD_IF_NEW;
     const uint8_t newest = has_version_4 ? LEVEL_FOURTH : APPLY_BODY_VERSION;
     uint8_t version = 0;
     if (!known) {
         return ERR_UNSUPPORTED;
     }
     TRY(apply_body_open_up_to(newest, body, &r, &version));
-    if (kind >= STREAM_CMD_AGAIN) {
+    if (kind == STREAM_CMD_AGAIN || kind == STREAM_CMD_RESTORE_MESSAGE) {
         return stream_restore_apply(a, kind, &r, hooks, self);
     }
     return kind == STREAM_CMD_BATCH ? apply_batch(a, &r, hooks, self)

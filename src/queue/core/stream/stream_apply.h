@@ -39,6 +39,8 @@ struct stream_consumer_hooks {
      * key is longer than a stream ID. Returning ERR_BAD_INPUT rejects the backup. */
     enum err (*restore_row)(void *self, struct stream_opened_for_apply *handle, struct bytes key,
                             struct bytes value);
+    /* Called when an existing stream's retention has changed from or to limits. */
+    enum err (*retention_changed)(void *self, struct stream_opened_for_apply *handle);
 };
 
 /* Applies any STREAM_CMD_* command. */

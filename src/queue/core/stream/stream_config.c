@@ -341,14 +341,17 @@ bool stream_config_normalize_and_validate(struct stream_config *config, struct b
 const char *stream_config_update_error(const struct stream_config *old,
                                        const struct stream_config *config)
 {
-    if (config->max_consumers != old->max_consumers) {
+    if (config->max_consumers != old->max_consumers && !config->is_level_4) {
         return "stream configuration update can not change MaxConsumers";
     }
     if (config->in_memory != old->in_memory) {
         return "stream configuration update can not change storage type";
     }
-    if (config->retention != old->retention) {
+    if (config->retention != old->retention && !config->is_level_4) {
         return "stream configuration update can not change retention policy";
+    }
+    if ((config->retention == STREAM_WORK_QUEUE) != (old->retention == STREAM_WORK_QUEUE)) {
+        return "stream configuration update can not change retention policy to/from workqueue";
     }
     if (old->sealed && !config->sealed) {
         return "stream configuration update can not unseal a sealed stream";

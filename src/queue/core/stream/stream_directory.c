@@ -5,7 +5,8 @@
  *   create:  group u32 | configuration
  *   update:  configuration
  *   delete:  name blob
- *   forget:  name blob | id u64 */
+ *   forget:  name blob | id u64
+ *   if new:  id u64 | kind u16 | the whole body of an update or a delete (version 4) */
 #include "group/group.h"
 #include "level/level.h"
 #include "stream/stream_priv.h"
@@ -50,6 +51,15 @@ enum err stream_remove_entry_encode(struct bytes name, uint64_t id, struct buf *
 {
     struct writer w = {to, stream_delete_encode(name, to)};
     write_u64(&w, id);
+    return w.err;
+}
+
+enum err stream_condition_encode(uint64_t id, uint16_t kind, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    write_u8(&w, LEVEL_FOURTH);
+    write_u64(&w, id);
+    write_u16(&w, kind);
     return w.err;
 }
 
@@ -504,6 +514,12 @@ static enum err remove_dir_entry(struct directory_change *c, uint64_t id)
 static enum err run_directory_command(struct directory_change *c, uint16_t kind, struct reader *r)
 {
     struct stream_config config = {.replicas = 0};
+    const bool is_conditional = kind == STREAM_CMD_IF_NEW;
+    const uint64_t required_id = is_conditional ? read_u64(r) : 0;
+    if (is_conditional) {
+        kind = read_u16(r);
+        r->failed |= read_u8(r) == 0 || (kind != STREAM_CMD_UPDATE && kind != STREAM_CMD_DELETE);
+    }
     uint32_t group = kind == STREAM_CMD_CREATE ? read_u32(r) : 0;
     if (kind == STREAM_CMD_CREATE || kind == STREAM_CMD_UPDATE) {
         config = stream_config_read(r);
@@ -516,6 +532,9 @@ static enum err run_directory_command(struct directory_change *c, uint16_t kind,
         return apply_refuse(c->a, ERR_BAD_INPUT, "the command about a stream is malformed");
     }
     TRY(load_existing_entry(c, config.name));
+    if (is_conditional && (!c->found || c->old.id != required_id || c->old.version != 1)) {
+        return stream_reject_not_found(&c->result);
+    }
     switch (kind) {
     case STREAM_CMD_CREATE:
         return create_stream(c, &config, group);

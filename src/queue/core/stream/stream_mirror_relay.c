@@ -234,9 +234,10 @@ enum err stream_relay_apply(struct stream_opened_for_apply *handle, struct bytes
     }
     bool is_first = position.origin == 0;
     if (relay.origin > position.origin) {
+        const uint64_t restored = position.origin == STREAM_ORIGIN_UNKNOWN ? position.sequence : 0;
         position = (struct stream_source_copy_position){
             .origin = relay.origin,
-            .sequence = entry.config.is_mirror ? handle->row.stream.last : 0,
+            .sequence = entry.config.is_mirror ? handle->row.stream.last : restored,
             .history = relay.history};
     }
     adopt_origin_history(&position, &relay.history, &handle->row.stream);

@@ -26,6 +26,9 @@ enum {
     /* Limit (count): The origins in a chain of mirrors and sources. */
     STREAM_CHAIN_MAX = 31,
     STREAM_ORIGIN_DESTINATIONS_MAX = 2048,
+    /* No stream has this ID. A position in it, which comes from the backup of one stream, is taken
+     * over by the next origin. Needs feature level 4. */
+    STREAM_ORIGIN_UNKNOWN = 1,
     STREAM_RELAY_MESSAGES = 256 /* most messages in one relay operation */
 };
 

@@ -49,6 +49,12 @@ bool subject_is_literal(struct bytes text)
     return is_valid_subject(text, false);
 }
 
+struct bytes subject_strip_system_prefix(struct bytes text)
+{
+    const struct bytes prefix = BYTES_LITERAL(SUBJECT_SYSTEM_PREFIX);
+    return bytes_has_prefix(text, prefix) ? bytes_from(text, prefix.len) : text;
+}
+
 bool subject_matches(struct bytes filter, struct bytes subject)
 {
     if (subject_has_empty_token(subject)) {

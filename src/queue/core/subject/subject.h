@@ -16,6 +16,14 @@ bool subject_is_filter(struct bytes text);
 /* True if `text` is a valid filter without wildcards. */
 bool subject_is_literal(struct bytes text);
 
+/* Inside the broker, the subjects and filters of the system account have this prefix. No valid
+ * subject contains a tab, so clients cannot name them. In a subject tree, no wildcard matches the
+ * prefix. */
+#define SUBJECT_SYSTEM_PREFIX "\t."
+
+/* Returns `text` without SUBJECT_SYSTEM_PREFIX, if it has that prefix. */
+struct bytes subject_strip_system_prefix(struct bytes text);
+
 /* Removes the first token from *rest and stores it in *ret_token. Returns false if *rest is
  * empty. */
 bool subject_next_token(struct bytes *rest, struct bytes *ret_token);

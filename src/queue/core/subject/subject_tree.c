@@ -169,7 +169,7 @@ static struct subject_node *get_or_add_child(struct subject_tree *tree, struct s
 
 void subject_tree_add(struct subject_tree *tree, struct subject_entry *entry, struct bytes filter)
 {
-    CHECK(subject_is_filter(filter));
+    CHECK(subject_is_filter(subject_strip_system_prefix(filter)));
     struct subject_node *node = tree->root;
     struct bytes token;
     while (subject_next_token(&filter, &token)) {
@@ -259,6 +259,10 @@ static struct subject_match_list search_filters(struct subject_tree *tree, struc
     begin_search(tree);
     size_t level = 0;
     struct bytes token;
+    if (subject_strip_system_prefix(subject).len < subject.len &&
+        subject_next_token(&subject, &token)) {
+        enqueue_node(tree, find_literal_child(tree, tree->reached[level++], token));
+    }
     while (level < tree->reached_count && subject_next_token(&subject, &token)) {
         for (size_t end = tree->reached_count; level < end; level++) {
             const struct subject_node *node = tree->reached[level];

@@ -34,6 +34,7 @@ struct nats_conf {
 
     const char *name;
     const char *account; /* the one account besides the system account */
+    const char *system_account;
     const char *host;
     const char *port; /* a port number, or "-1" for any free port */
     const char *monitor_host;

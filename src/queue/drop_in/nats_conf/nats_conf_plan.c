@@ -559,6 +559,7 @@ enum err nats_conf_plan(struct nats_conf *conf, struct server_plan *ret_plan, st
     TRY(build_server_plan(conf, ret_plan, note));
     ret_plan->queue.nats.name = conf->name;
     ret_plan->queue.nats.account = conf->account;
+    ret_plan->queue.nats.system_account = conf->system_account;
     ret_plan->queue.nats.no_jetstream = conf->no_jetstream;
     ret_plan->queue.nats.listens_late = config->cluster.join != NULL && !config->cluster.take_over;
     ret_plan->cluster.node.tolerates_absence = conf->has_founders;

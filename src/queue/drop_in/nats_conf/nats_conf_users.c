@@ -1,8 +1,7 @@
 /* Reads the users and their permissions from a nats-server configuration file.
  *
  * Flotilla has a single subject namespace, so only one account besides the system account is
- * allowed. The system account's users are skipped, because they would see the other account's
- * messages. */
+ * allowed. */
 #include "nats_conf/nats_conf_priv.h"
 #include "subject/subject.h"
 #include "text/text.h"
@@ -19,6 +18,7 @@ struct users_parser {
     struct nats_conf *conf;
     struct err_note *note;
     size_t count;
+    bool is_system; /* the users being read belong to the system account */
 };
 
 /* Rejects any key of `map` that is not in `known`, because an ignored setting might have been meant
@@ -149,6 +149,8 @@ static enum err add_user(struct users_parser *g, const struct conf_value *at,
         }
     }
     *kept = *user;
+    kept->is_system = g->is_system;
+    users->has_application_users |= !g->is_system;
     kept->next = users->first;
     users->first = kept;
     return ERR_OK;
@@ -223,14 +225,40 @@ static enum err parse_authorization(struct users_parser *g, const struct conf_va
     return add_user(g, one, &user);
 }
 
+/* Reads the users of the system account. The server can run without them, so anything that is not
+ * supported there is ignored with a warning. */
+static void parse_system_account(struct users_parser *g, const struct conf_value *account)
+{
+    struct err_note ignored = {{0}};
+    struct users_parser system = {
+        .conf = g->conf, .note = &ignored, .count = g->count, .is_system = true};
+    g->conf->system_account = account->name;
+    if (parse_user_list(&system, account) != ERR_OK ||
+        reject_unknown_keys(account, "users|nkey|default_permissions", &ignored) != ERR_OK) {
+        conf_record_ignored_setting(g->conf, "accounts", account);
+    }
+}
+
+static enum err parse_application_account(struct users_parser *g, const struct conf_value *only)
+{
+    g->conf->account = only->name;
+    if (conf_map_find(only, "jetstream") != NULL &&
+        conf_map_find(only, "jetstream")->kind == CONF_MAP) {
+        conf_record_ignored_setting(g->conf, only->name, conf_map_find(only, "jetstream"));
+    }
+    TRY(reject_unknown_keys(only, "users|jetstream|nkey|default_permissions", g->note));
+    return parse_user_list(g, only);
+}
+
 static enum err parse_accounts(struct users_parser *g, const struct conf_value *accounts)
 {
     struct bytes system = find_text_value(g->conf->root, "system_account|system");
     const struct conf_value *only = NULL;
+    const struct conf_value *system_account = NULL;
     TRY(conf_expect_kind(accounts, CONF_MAP, g->note));
     for (const struct conf_value *each = accounts->first; each != NULL; each = each->next) {
         if (bytes_eq_str(system.len > 0 ? system : BYTES_LITERAL("$SYS"), each->name)) {
-            conf_record_ignored_setting(g->conf, "accounts", each);
+            system_account = each;
         } else if (!each->is_variable && (only != NULL || g->count > 0)) {
             (void)conf_report_error(
                 each, g->note,
@@ -241,16 +269,13 @@ static enum err parse_accounts(struct users_parser *g, const struct conf_value *
             only = each;
         }
     }
-    if (only == NULL) {
-        return ERR_OK;
+    if (only != NULL) {
+        TRY(parse_application_account(g, only));
     }
-    g->conf->account = only->name;
-    if (conf_map_find(only, "jetstream") != NULL &&
-        conf_map_find(only, "jetstream")->kind == CONF_MAP) {
-        conf_record_ignored_setting(g->conf, only->name, conf_map_find(only, "jetstream"));
+    if (system_account != NULL) {
+        parse_system_account(g, system_account);
     }
-    TRY(reject_unknown_keys(only, "users|jetstream|nkey|default_permissions", g->note));
-    return parse_user_list(g, only);
+    return ERR_OK;
 }
 
 enum err conf_apply_users(struct nats_conf *conf, struct err_note *note)

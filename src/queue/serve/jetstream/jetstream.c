@@ -2,6 +2,7 @@
 #include "jetstream/jetstream.h"
 
 #include "jetstream_api/js_api.h"
+#include "jetstream_api/js_snapshot.h"
 #include "jetstream_api/js_streams.h"
 #include "jetstream_delivery/deliver.h"
 #include "jetstream_http/js_web.h"
@@ -50,6 +51,8 @@ static void open_js_edge(void *self)
     buf_init(&edge->lane_frame, JS_LANE_FRAME_MAX);
     list_init(&edge->suspended);
     list_init(&edge->gets);
+    list_init(&edge->backups);
+    list_init(&edge->restores);
     request_table_init(&edge->state_queries, loop_rnd(edge->loop));
     js_usage_open(edge);
     deliver_open(edge);
@@ -66,6 +69,8 @@ static void close_js_edge(void *self)
     js_forward_close(edge);
     js_state_queries_close(edge);
     js_message_gets_close(edge);
+    js_backups_close(edge);
+    js_restores_close(edge);
     js_suspend_close(edge);
     js_directory_close(edge);
     js_api_close(edge);
@@ -137,6 +142,12 @@ void jetstream_mount_monitoring(struct jetstream *jetstream, struct web *web, co
 {
     CHECK(node_edge_number(web->edge) < jetstream->count);
     js_monitor_mount(&jetstream->edges[node_edge_number(web->edge)], web, server_id);
+}
+
+void jetstream_report(struct jetstream *jetstream, const struct json_out *begun, bool is_varz,
+                      struct bytes options, struct bytes reply)
+{
+    js_monitor_report(&jetstream->edges[0], begun, is_varz, options, reply);
 }
 
 void jetstream_mount_queues_http_api(struct jetstream *jetstream, struct web *web,

@@ -15,9 +15,11 @@
 #ifndef JETSTREAM_JETSTREAM_H
 #define JETSTREAM_JETSTREAM_H
 
+#include "bytes/bytes.h"
 #include "jetstream_runtime/js_settings.h"
 
 struct jetstream;
+struct json_out;
 struct node;
 struct web;
 
@@ -28,6 +30,11 @@ struct jetstream *jetstream_start(struct node *node, const struct jetstream_cfg 
  * `server_id` is borrowed. */
 void jetstream_mount_monitoring(struct jetstream *jetstream, struct web *web,
                                 const char *server_id);
+/* Completes a report for the system account with the content of /jsz, or with JetStream's part of
+ * /varz, and publishes it to `reply`. `begun` is open in its object "data", and is copied. Call it
+ * on the first edge thread. */
+void jetstream_report(struct jetstream *jetstream, const struct json_out *begun, bool is_varz,
+                      struct bytes options, struct bytes reply);
 
 /* Mounts /v1/flotilla/queues on `web`. Call it on the edge thread of `web`, and close `web` before
  * jetstream_free. `port` is copied. */

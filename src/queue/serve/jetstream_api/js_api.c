@@ -7,6 +7,7 @@
 
 #include "jetstream_api/js_consumer.h"
 #include "jetstream_api/js_replay_import.h"
+#include "jetstream_api/js_snapshot.h"
 #include "jetstream_api/js_streams.h"
 #include "jetstream_delivery/deliver.h"
 #include "jetstream_runtime/js_home.h"
@@ -41,6 +42,8 @@ static const struct js_api_route JS_ROUTES[] = {
     {API "STREAM.MSG.GET.%s",          "stream_msg_get_response",         HOME_READ,    js_on_message_get},
     {API "STREAM.MSG.DELETE.%s",       "stream_msg_delete_response",      HOME_READ,    js_on_message_delete},
     {API "STREAM.LEADER.STEPDOWN.%s",  "stream_leader_stepdown_response", HOME_READ,    js_on_leader_step_down},
+    {API "STREAM.SNAPSHOT.%s",         "stream_snapshot_response",        HOME_READ,    js_on_stream_snapshot},
+    {API "STREAM.RESTORE.%s",          "stream_restore_response",         0,        js_on_stream_restore},
     {API "STREAM.COPY.%s.>",           "pub_ack_response",                0,        js_on_import_message},
     {API "STREAM.SKIP.%s.>",           "pub_ack_response",                0,        js_on_import_skip_sequences},
     {API "CONSUMER.CREATE.%s",         "consumer_create_response",        HOME_READ,    js_consumer_on_create},
@@ -131,6 +134,17 @@ static void arm_barrier_on_consumer_create(const struct js_request *request)
     }
 }
 
+/* True if the request concerns a stream that is being restored, and must not find it. */
+static bool is_for_hidden_stream(const struct js_request *request)
+{
+    void (*handle)(const struct js_request *request) = request->route->handle;
+    const struct js_cached_stream *stream =
+        request->stream_name.len > 0 ? js_stream_by_name(request->edge, request->stream_name)
+                                     : NULL;
+    return stream != NULL && stream->extra.is_restoring && handle != js_on_stream_restore &&
+           handle != js_on_stream_create && handle != js_on_stream_delete;
+}
+
 static bool on_api_message(struct broker_sub *sub, const struct broker_msg *received)
 {
     const struct js_api_route_subscription *route_sub =
@@ -150,6 +164,8 @@ static bool on_api_message(struct broker_sub *sub, const struct broker_msg *rece
     }
     if (msg.headers.len + msg.data.len > REQUEST_BYTES_MAX) {
         js_reject_with_err(&request, ERR_TOO_LARGE);
+    } else if (is_for_hidden_stream(&request)) {
+        js_reject(&request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if ((route->flags & JS_AT_HOME) != 0) {
         arm_barrier_on_consumer_create(&request);
         js_forward_by_stream_name(&request);

@@ -1,6 +1,6 @@
-/* Fetches one message of a stream, for STREAM.MSG.GET and for DIRECT.GET, which key-value buckets
- * are read with. Both run on the stream's home edge after a linearizable read, so they see all
- * acknowledged writes. */
+/* Fetches messages of a stream, for STREAM.MSG.GET and for DIRECT.GET, which key-value buckets
+ * are read with. A direct get may request a batch (NATS ADR-31). Both run on the stream's home edge
+ * after a linearizable read, so they see all acknowledged writes. */
 #include "jetstream_api/js_streams.h"
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_suspend.h"
@@ -8,6 +8,11 @@
 #include "natsmsg/natsmsg_header.h"
 #include "payloads/payloads.h"
 #include "subject/subject.h"
+
+enum {
+    BATCH_BYTES_MAX = 8 * 1024 * 1024, /* the highest and default max_bytes */
+    BATCH_COUNT_ROWS = 4 * STREAM_STEP_ROWS
+};
 
 enum message_get_error {
     GET_OK,
@@ -35,6 +40,25 @@ struct message_selector {
     uint64_t sequence;
     struct bytes last_of;
     struct bytes next_of;
+    uint64_t start_time_ns;
+    uint64_t batch;
+    uint64_t max_bytes;
+};
+
+/* How far a batch has come. Between two reads, this is the request's `progress`. */
+struct batch_progress {
+    uint64_t stream;
+    uint64_t next; /* the sequence number at which the search continues */
+    uint64_t last; /* of the last message sent; 0 if there is none */
+    uint64_t messages_left;
+    uint64_t bytes_left;
+    uint64_t pending; /* matching messages that have not been sent */
+};
+
+struct batch_read {
+    struct batch_progress progress;
+    struct payloads_read_item items[PAYLOADS_READ_MAX];
+    uint64_t times_ns[PAYLOADS_READ_MAX];
 };
 
 struct pending_message_get {
@@ -43,6 +67,7 @@ struct pending_message_get {
     uint64_t time_ns;
     struct payloads_read_item item;
     struct payloads_read read;
+    struct batch_read *batch; /* replaces `item` and `time_ns`; NULL for a single message */
 };
 
 static bool is_direct_get(const struct js_request *request)
@@ -63,6 +88,12 @@ static void reject_message_get(const struct js_request *request, enum message_ge
     js_respond_raw(request, buf_bytes(block), bytes_of(NULL, 0));
 }
 
+static void write_batch_headers(struct writer *w, const struct batch_progress *progress)
+{
+    natsmsg_header_write_number(w, BYTES_LITERAL("Nats-Num-Pending"), progress->pending);
+    natsmsg_header_write_number(w, BYTES_LITERAL("Nats-Last-Sequence"), progress->last);
+}
+
 static void respond_direct_get(const struct pending_message_get *get,
                                const struct stream_message *message)
 {
@@ -77,6 +108,7 @@ static void respond_direct_get(const struct pending_message_get *get,
     for (size_t at = 0; natsmsg_header_next_field(message->headers, &at, &field);) {
         if (!bytes_eq_str(field.name, "Nats-Stream") && !bytes_eq_str(field.name, "Nats-Subject") &&
             !bytes_eq_str(field.name, "Nats-Sequence") &&
+            (get->batch == NULL || !bytes_eq_str(field.name, "Nats-Last-Sequence")) &&
             !bytes_eq_str(field.name, "Nats-Time-Stamp")) {
             natsmsg_header_write_field(&w, field.name, field.value);
         }
@@ -86,6 +118,9 @@ static void respond_direct_get(const struct pending_message_get *get,
     natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-Sequence"), get->item.seq);
     natsmsg_header_write_field(&w, BYTES_LITERAL("Nats-Time-Stamp"),
                                js_format_time(get->time_ns, time));
+    if (get->batch != NULL) {
+        write_batch_headers(&w, &get->batch->progress);
+    }
     natsmsg_header_end(&w);
     js_respond_raw(request, buf_bytes(block), message->data);
 }
@@ -113,6 +148,7 @@ static void free_message_get(struct pending_message_get *get)
     payloads_read_end(&get->read);
     list_remove(&get->link);
     js_suspended_request_free(get->suspended);
+    mem_free(get->batch);
     mem_free(get);
 }
 
@@ -234,16 +270,179 @@ static void fetch_selected_message(const struct js_request *request,
     }
 }
 
+/* ---- batches --------------------------------------------------------------------------------- */
+
+/* Ends the batch if it is complete, and otherwise handles the request again. */
+static void end_or_continue_batch(const struct js_request *request,
+                                  const struct batch_progress *progress)
+{
+    if (progress->messages_left > 0 && progress->bytes_left > 0 && progress->pending > 0 &&
+        loop_now(request->edge->loop) < request->until) {
+        struct js_request next = *request;
+        next.progress = bytes_of(progress, sizeof(*progress));
+        next.memo = progress->last;
+        js_forward_by_stream_name(&next);
+    } else if (progress->last > 0) {
+        struct writer w = writer_of(js_cleared_scratch_buffer(request->edge));
+        natsmsg_header_begin(&w, 204, "EOB");
+        write_batch_headers(&w, progress);
+        natsmsg_header_end(&w);
+        js_respond_raw(request, buf_bytes(w.to), bytes_of(NULL, 0));
+    } else if (progress->pending == 0) {
+        reject_message_get(request, GET_NO_MESSAGE);
+    } else {
+        js_reject(request, JS_ERR_UNAVAILABLE, NULL);
+    }
+}
+
+static void on_batch_read(struct payloads_read *read)
+{
+    struct pending_message_get *get = CONTAINER_OF(read, struct pending_message_get, read);
+    struct batch_progress *progress = &get->batch->progress;
+    for (uint32_t i = 0; i < read->got && progress->bytes_left > 0; i++) {
+        struct stream_message message;
+        get->item = get->batch->items[i];
+        get->time_ns = get->batch->times_ns[i];
+        const bool is_read =
+            get->item.err == ERR_OK && stream_message_decode(get->item.message, &message);
+        if (!is_read && get->item.err != ERR_NOT_FOUND) {
+            progress->messages_left = 0; /* the message must not be skipped */
+            break;
+        }
+        progress->next = get->item.seq + 1;
+        progress->pending -= min_u64(progress->pending, 1);
+        if (is_read) {
+            respond_direct_get(get, &message);
+            progress->last = get->item.seq;
+            progress->messages_left--;
+            progress->bytes_left -=
+                min_u64(progress->bytes_left, get->item.message.len - STREAM_STORED_HEAD);
+        }
+    }
+    end_or_continue_batch(get->suspended->request, progress);
+    free_message_get(get);
+}
+
+/* Continues the request's batch, or begins it. After a move to another edge thread, only the last
+ * sequence number is known. */
+static enum err load_batch_progress(const struct js_request *request, const struct stream *stream,
+                                    const struct message_selector *selector,
+                                    struct batch_progress *ret_progress)
+{
+    if (request->progress.len == sizeof(*ret_progress)) {
+        memcpy(ret_progress, request->progress.data, sizeof(*ret_progress));
+        return ret_progress->stream == stream->id ? ERR_OK : ERR_NOT_FOUND;
+    }
+    const uint64_t bytes = selector->max_bytes > 0 ? selector->max_bytes : BATCH_BYTES_MAX;
+    struct batch_progress progress = {.stream = stream->id,
+                                      .next = max_u64(selector->sequence, request->memo + 1),
+                                      .last = request->memo,
+                                      .messages_left = request->memo > 0 ? 0 : selector->batch,
+                                      .bytes_left = min_u64(bytes, BATCH_BYTES_MAX),
+                                      .pending = stream->messages};
+    const struct stream_message_filter choice = {
+        .filters = selector->next_of, .from = progress.next, .max_rows = BATCH_COUNT_ROWS};
+    uint64_t count = 0;
+    const enum err err = stream_count_messages(request->txn, stream, &choice, &count);
+    progress.pending = err == ERR_OK ? count : progress.pending; /* otherwise an upper bound */
+    *ret_progress = progress;
+    return err_ignore(err, ERR_INCOMPLETE);
+}
+
+static enum err select_batch(const struct js_request *request, struct bytes filter,
+                             const struct stream *stream, struct batch_read *batch,
+                             uint32_t *ret_count)
+{
+    struct batch_progress *progress = &batch->progress;
+    struct stream_cursor cursor;
+    struct stream_msg_meta item;
+    uint32_t count = 0;
+    enum err err = ERR_OK;
+    stream_cursor_init(&cursor, request->txn, stream,
+                       &(struct stream_message_filter){.filters = filter, .from = progress->next});
+    cursor.budget = STREAM_STEP_ROWS;
+    while (count < min_u64(progress->messages_left, PAYLOADS_READ_MAX) &&
+           (err = stream_cursor_next(&cursor, &item)) == ERR_OK) {
+        batch->items[count].seq = item.sequence;
+        batch->times_ns[count++] = js_group_time_to_wall_ns(request->home, item.time_ns);
+    }
+    if (err == ERR_NOT_FOUND) {
+        progress->pending = count;
+    } else if (err == ERR_INCOMPLETE && count == 0) {
+        progress->next = cursor.next;
+    }
+    *ret_count = count;
+    return err_ignore(err_ignore(err, ERR_NOT_FOUND), ERR_INCOMPLETE);
+}
+
+static void fetch_batch(const struct js_request *request, const struct message_selector *selector)
+{
+    struct batch_read *batch = mem_alloc(sizeof(*batch));
+    struct js_suspended_request *suspended = NULL;
+    struct stream stream;
+    uint32_t count = 0;
+    enum err err = stream_get(request->txn, request->stream->id, &stream);
+    if (err == ERR_OK) {
+        err = load_batch_progress(request, &stream, selector, &batch->progress);
+    }
+    if (err == ERR_OK) {
+        err = select_batch(request, selector->next_of, &stream, batch, &count);
+    }
+    if (err != ERR_OK) {
+        js_reject_with_err(request, err);
+    } else if (count == 0) {
+        end_or_continue_batch(request, &batch->progress);
+    } else {
+        suspended = js_suspended_request_new(request);
+    }
+    if (suspended == NULL) {
+        mem_free(batch);
+        return;
+    }
+    struct pending_message_get *get = mem_alloc(sizeof(*get));
+    get->suspended = suspended;
+    get->batch = batch;
+    get->read = (struct payloads_read){.group = request->stream->group,
+                                       .stream = stream.id,
+                                       .born = stream.born,
+                                       .items = batch->items,
+                                       .count = count,
+                                       .done = on_batch_read};
+    list_push_back(&request->edge->gets, &get->link);
+    if (payloads_read(request->edge->node_edge, &get->read)) {
+        on_batch_read(&get->read);
+    }
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+/* Replaces a start time by the sequence number at which the search begins. */
+static enum err resolve_start_time(const struct js_request *request,
+                                   struct message_selector *selector)
+{
+    struct stream stream;
+    if (selector->start_time_ns == 0) {
+        return ERR_OK;
+    }
+    const uint64_t time_ns =
+        js_wall_to_group_time_ns(request->edge, request->stream->group, selector->start_time_ns);
+    TRY(stream_get(request->txn, request->stream->id, &stream));
+    return stream_first_seq_at_time(request->txn, &stream, time_ns, &selector->sequence);
+}
+
 static enum message_get_error parse_message_selector(json_t *root,
                                                      struct message_selector *selector)
 {
     /* Options of newer NATS servers. They are rejected, because ignoring them would give a
      * different result than the client requested. */
-    static const char *const unsupported[] = {"batch", "multi_last", "start_time", "up_to_seq"};
+    static const char *const unsupported[] = {"multi_last", "up_to_seq", "up_to_time"};
     bool ok = root != NULL;
     js_read_uint_field(root, "seq", &selector->sequence, &ok);
     js_read_string_field(root, "last_by_subj", &selector->last_of, &ok);
     js_read_string_field(root, "next_by_subj", &selector->next_of, &ok);
+    js_read_time_field(root, "start_time", &selector->start_time_ns, &ok);
+    js_read_uint_field(root, "batch", &selector->batch, &ok);
+    js_read_uint_field(root, "max_bytes", &selector->max_bytes, &ok);
     if (!ok) {
         return GET_MALFORMED;
     }
@@ -252,7 +451,14 @@ static enum message_get_error parse_message_selector(json_t *root,
             return GET_BAD;
         }
     }
-    bool has_other = selector->sequence > 0 || selector->next_of.len > 0;
+    const struct bytes filter = selector->next_of;
+    if ((selector->sequence > 0 && selector->start_time_ns > 0) ||
+        (selector->batch > 0 && filter.len > 0 &&
+         (filter.len > STREAM_SUBJECT_MAX || !subject_is_filter(filter)))) {
+        return GET_BAD;
+    }
+    bool has_other = selector->sequence > 0 || filter.len > 0 || selector->start_time_ns > 0 ||
+                     selector->batch > 0;
     if (selector->last_of.len > 0) {
         return has_other ? GET_BAD : GET_OK;
     }
@@ -264,10 +470,15 @@ void js_on_message_get(const struct js_request *request)
     struct message_selector selector = {.sequence = 0};
     json_t *root = js_body_parse(request->msg.data);
     enum message_get_error fault = parse_message_selector(root, &selector);
-    if (fault == GET_OK) {
-        fetch_selected_message(request, &selector);
+    const enum err err = fault == GET_OK ? resolve_start_time(request, &selector) : ERR_OK;
+    if (fault != GET_OK || (selector.batch > 0 && !is_direct_get(request))) {
+        reject_message_get(request, fault != GET_OK ? fault : GET_BAD);
+    } else if (err != ERR_OK) {
+        js_reject_with_err(request, err);
+    } else if (selector.batch > 0) {
+        fetch_batch(request, &selector);
     } else {
-        reject_message_get(request, fault);
+        fetch_selected_message(request, &selector);
     }
     json_decref(root);
 }

@@ -9,6 +9,7 @@
 #include "jetstream_api/js_api.h"
 #include "jetstream_api/js_consumer.h"
 #include "jetstream_api/js_replay_import.h"
+#include "jetstream_api/js_snapshot.h"
 #include "jetstream_api/js_streams.h"
 #include "jetstream_runtime/js_publish.h"
 #include "subject/subject.h"
@@ -42,7 +43,7 @@ static bool may_create_stream_or_consumer(const struct js_request *request)
     return broker_publisher_may_publish(request->edge->broker, bytes_of_str(subject));
 }
 
-static bool may_publish_dead_letters(const struct js_request *request)
+bool js_may_publish_dead_letters(const struct js_request *request)
 {
     json_t *root = js_body_parse(request->msg.data);
     const json_t *metadata = json_object_get(json_object_get(root, "config"), "metadata");
@@ -67,8 +68,10 @@ static bool may_read_source_stream(const struct js_request *request, const json_
 static bool may_read_mirror_and_sources(const struct js_request *request)
 {
     json_t *root = js_body_parse(request->msg.data);
-    const json_t *sources = json_object_get(root, "sources");
-    bool may = may_read_source_stream(request, json_object_get(root, "mirror"));
+    const json_t *config =
+        request->route->handle == js_on_stream_restore ? json_object_get(root, "config") : root;
+    const json_t *sources = json_object_get(config, "sources");
+    bool may = may_read_source_stream(request, json_object_get(config, "mirror"));
     for (size_t i = 0; may && i < json_array_size(sources); i++) {
         may = may_read_source_stream(request, json_array_get(sources, i));
     }
@@ -90,10 +93,11 @@ static const char *find_missing_permission(const struct js_request *request)
         return "publish to the message's subject";
     }
     if ((handle == js_consumer_on_create || handle == js_consumer_on_create_durable) &&
-        !may_publish_dead_letters(request)) {
+        !js_may_publish_dead_letters(request)) {
         return "publish to dead_letter_subject";
     }
-    if ((handle == js_on_stream_create || handle == js_on_stream_update) &&
+    if ((handle == js_on_stream_create || handle == js_on_stream_update ||
+         handle == js_on_stream_restore) &&
         !may_read_mirror_and_sources(request)) {
         return "read the origin of a mirror or source ($JS.API.STREAM.MSG.GET.<origin>)";
     }

@@ -70,8 +70,7 @@ static void configure_stream_in_group(const struct js_request *request,
         on_stream_configured_in_group);
 }
 
-static void on_stream_created(const struct js_request *request,
-                              const struct stream_op_result *result)
+void js_on_stream_created(const struct js_request *request, const struct stream_op_result *result)
 {
     if (result->flag) {
         advisory_publish_lifecycle_event(request->edge, ADVISORY_CREATED, request->stream_name,
@@ -140,8 +139,17 @@ static bool reject_unsupported_mirror_source(const struct js_request *request,
                                          "a mirror or source");
 }
 
-static void place_and_create_stream(const struct js_request *request,
-                                    const struct stream_config *config)
+bool js_reject_unavailable_stream_config(const struct js_request *request,
+                                         const struct stream_config *config)
+{
+    return reject_unsupported_delete_markers(request, config) ||
+           reject_unsupported_mirror_source(request, config) ||
+           reject_if_max_bytes_exceed_store(request, config) ||
+           reject_excess_replicas(request, config, false);
+}
+
+void js_place_and_create_stream(const struct js_request *request,
+                                const struct stream_config *config, js_respond_fn *on_created)
 {
     struct js_thread_state *edge = request->edge;
     struct stream_dir_entry old = {.group = 0};
@@ -155,11 +163,10 @@ static void place_and_create_stream(const struct js_request *request,
     if (err == ERR_OK && !old.deleting) {
         js_propose_command_and_suspend(
             request, STREAM_CMD_CREATE,
-            stream_create_encode(config, group, js_cleared_scratch_buffer(edge)),
-            on_stream_created);
+            stream_create_encode(config, group, js_cleared_scratch_buffer(edge)), on_created);
     } else if (err != ERR_OK && err != ERR_NOT_FOUND) {
         js_reject_with_err(request, err);
-    } else if (!js_retry_after_delay(request, js_on_stream_create)) {
+    } else if (!js_retry_after_delay(request, request->route->handle)) {
         js_reject(request, JS_ERR_UNAVAILABLE, "JetStream system temporarily unavailable: %s",
                   err == ERR_OK
                       ? "a stream of this name is being deleted"
@@ -171,11 +178,8 @@ static void validate_and_create_stream(const struct js_request *request)
 {
     struct js_parsed_stream_config read;
     if (js_stream_config_read(request, &read) &&
-        !reject_unsupported_delete_markers(request, &read.config) &&
-        !reject_unsupported_mirror_source(request, &read.config) &&
-        !reject_if_max_bytes_exceed_store(request, &read.config) &&
-        !reject_excess_replicas(request, &read.config, false)) {
-        place_and_create_stream(request, &read.config);
+        !js_reject_unavailable_stream_config(request, &read.config)) {
+        js_place_and_create_stream(request, &read.config, js_on_stream_created);
     }
     js_stream_config_done(&read);
 }
@@ -208,7 +212,7 @@ static void propose_stream_update(const struct js_request *request,
                                   const struct stream_config *config)
 {
     const struct js_cached_stream *old = js_stream_by_name(request->edge, config->name);
-    if (old == NULL) {
+    if (old == NULL || old->extra.is_restoring) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
     } else if (config->replicas <= old->config.replicas ||
                !reject_excess_replicas(request, config, true)) {

@@ -19,10 +19,8 @@ static uint64_t count_deleted_messages(const struct js_stream_stats *state)
     return state->messages > 0 ? state->last - state->first + 1 - state->messages : 0;
 }
 
-/* Writes the JSON object "state" and leaves it open for more fields. */
-static void out_stream_state(struct json_out *out, const struct js_stream_stats *state)
+void js_out_stream_state_fields(struct json_out *out, const struct js_stream_stats *state)
 {
-    json_out_field_object(out, "state");
     json_out_field_u64(out, "messages", state->messages);
     json_out_field_u64(out, "bytes", state->bytes);
     json_out_field_u64(out, "first_seq", state->first);
@@ -52,7 +50,8 @@ void js_out_stream_info(struct json_out *out, const struct js_cached_stream *str
     const struct stream_dir_entry entry = {
         .group = stream->group, .created_ms = stream->created_ms, .config = stream->config};
     out_stream_config_and_cluster(out, stream->group_state->edge, &entry);
-    out_stream_state(out, state);
+    json_out_field_object(out, "state");
+    js_out_stream_state_fields(out, state);
     json_out_object_end(out);
 }
 
@@ -92,7 +91,8 @@ static bool begin_stream_info(const struct js_request *request, struct stream_in
             "more than 1000000 message IDs arrived within duplicate_window, so "
             "older duplicates may be stored again; shorten the window or split the stream");
     }
-    out_stream_state(view->out, &view->state);
+    json_out_field_object(view->out, "state");
+    js_out_stream_state_fields(view->out, &view->state);
     return true;
 }
 
@@ -167,8 +167,8 @@ static enum err add_to_stream_page(void *context, const struct stream_dir_entry 
     while (!fits && stream_filters_next(&list, &subject)) {
         fits = subject_overlaps(subject, page->subject);
     }
-    if (fits && !entry->deleting && page->total++ >= page->offset &&
-        page->query.count < page->limit) {
+    if (fits && !entry->deleting && !js_extra_config_decode(&entry->config).is_restoring &&
+        page->total++ >= page->offset && page->query.count < page->limit) {
         page->query.states[page->query.count++].id = entry->id;
     }
     return ERR_OK;

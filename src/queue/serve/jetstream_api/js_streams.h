@@ -25,6 +25,14 @@ bool js_reject_if_no_stream_support(const struct js_request *request);
  * `needed`. `feature` names what the request needs that level for. */
 bool js_reject_below_feature_level(const struct js_request *request, uint32_t needed,
                                    enum js_error error, const char *feature);
+/* The three steps of a creation, which a restore shares. The first returns true, and rejects or
+ * postpones the request, if the cluster cannot hold such a stream. The first two run inside a read
+ * of the directory. The last one ends with the response to a STREAM.CREATE request. */
+bool js_reject_unavailable_stream_config(const struct js_request *request,
+                                         const struct stream_config *config);
+void js_place_and_create_stream(const struct js_request *request,
+                                const struct stream_config *config, js_respond_fn *on_created);
+void js_on_stream_created(const struct js_request *request, const struct stream_op_result *result);
 
 /* Defined in js_stream_info.c: */
 void js_on_stream_info(const struct js_request *request);
@@ -34,6 +42,8 @@ void js_on_account_info(const struct js_request *request);
 /* Sends the stream info that is the response to CREATE and UPDATE. Runs on the stream's home
  * edge. */
 void js_respond_stream_info(const struct js_request *request, bool did_create);
+/* Writes the fields of a stream info's JSON object "state". */
+void js_out_stream_state_fields(struct json_out *out, const struct js_stream_stats *state);
 /* Writes the JSON fields of a stream's info from its queried state. */
 void js_out_stream_info(struct json_out *out, const struct js_cached_stream *stream,
                         const struct js_stream_stats *state);

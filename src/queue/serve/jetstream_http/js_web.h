@@ -83,6 +83,9 @@ void js_web_replay_dead_letters(const struct web_ask *request, struct bytes stre
 void js_web_purge_stream(const struct web_ask *request, struct bytes stream);
 
 void js_monitor_mount(struct js_thread_state *edge, struct web *web, const char *server_id);
+/* Implements jetstream_report. */
+void js_monitor_report(struct js_thread_state *edge, const struct json_out *begun, bool is_varz,
+                       struct bytes options, struct bytes reply);
 void js_web_mount(struct js_thread_state *edge, struct web *web);
 
 #endif

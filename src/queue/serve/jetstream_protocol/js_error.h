@@ -16,6 +16,7 @@
     X(CONSUMER_CREATE,      10012, 500, "could not create consumer")                               \
     X(CONSUMER_IN_USE,      10013, 400, "consumer name already in use")                            \
     X(CONSUMER_NOT_FOUND,   10014, 404, "consumer not found")                                      \
+    X(SNAPSHOT_SUBJECT,     10015, 400, "deliver subject not valid")                               \
     X(DURABLE_MISMATCH,     10017, 400,                                                            \
       "consumer name in subject does not match durable name in request")                           \
     X(NOT_DURABLE,          10018, 400,                                                            \
@@ -39,6 +40,8 @@
       "stream name already in use with a different configuration")                                 \
     X(STREAM_NOT_FOUND,     10059, 404, "stream not found")                                        \
     X(WRONG_STREAM,         10060, 400, "expected stream does not match")                          \
+    X(RESTORE_FAILED,       10062, 500, "restore failed")                                          \
+    X(SNAPSHOT_FAILED,      10064, 500, "snapshot failed")                                         \
     X(SUBJECTS_OVERLAP,     10065, 400, "subjects overlap with an existing stream")                \
     X(WRONG_LAST_ID,        10070, 400, "wrong last msg ID")                                       \
     X(WRONG_LAST_SEQ,       10071, 400, "wrong last sequence")                                     \
@@ -79,6 +82,7 @@
     X(REPLICAS_EXCEED,      10126, 400, "consumer config replica count exceeds parent stream")     \
     X(CONSUMER_HAS_PATH,    10127, 400, "Consumer name can not contain path separators")           \
     X(NAME_HAS_PATH,        10128, 400, "Stream name can not contain path separators")             \
+    X(RESTORE_NAME_IN_USE,  10130, 400, "stream name already in use, cannot restore")              \
     X(FILTER_MISMATCH,      10131, 400,                                                            \
       "Consumer create request did not match filtered subject from create subject")                \
     X(NAMES_DIFFER,         10132, 400,                                                            \
@@ -103,6 +107,8 @@
     X(MIRROR_FILTER,        10151, 400, "mirror transform source: invalid subject")                \
     X(MIRROR_OVERLAP,       10152, 400, "mirror subject filters can not overlap")                  \
     X(INACTIVE_EXCEEDS,     10153, 400, "consumer inactive threshold exceeds system limit")        \
+    X(NO_ATOMIC_BATCH,      10174, 400, "atomic publish is disabled")                              \
+    X(NO_FAST_BATCH,        10205, 400, "batch publish is disabled")                               \
     X(MIRROR_DESTINATION,   10154, 400, "mirror transform: invalid mapping destination")           \
     X(POLICY_WITHOUT_GROUP, 10159, 400,                                                            \
       "Setting PriorityPolicy requires at least one PriorityGroup to be set")                      \

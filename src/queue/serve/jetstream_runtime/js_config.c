@@ -11,6 +11,8 @@ enum {
     /* Limit (bytes): The description of a stream, as in nats-server. */
     STREAM_DESCRIPTION_MAX = 4096,
     EXTRA_NUMBERS = 3, /* numeric fields that follow the blobs in `extra` */
+    EXTRA_BLOBS = 6,
+    EXTRA_RESTORING = 128,
     EXTRA_HEADERS_ONLY = 1,
     EXTRA_COMPRESSED = 2
 };
@@ -45,8 +47,8 @@ static const struct stream_flag_field {
 
 /* Settings that nats-server supports and Flotilla rejects unless they have their default
  * value. */
-static const char *const UNSUPPORTED_STREAM_FIELDS[] = {
-    "template_owner", "allow_msg_counter", "allow_atomic", "allow_batched", "allow_msg_schedules"};
+static const char *const UNSUPPORTED_STREAM_FIELDS[] = {"template_owner", "allow_msg_counter",
+                                                        "allow_msg_schedules"};
 
 static const char *const RETENTION_NAMES[] = {"limits", "interest", "workqueue", NULL};
 static const char *const DISCARD_NAMES[] = {"old", "new", NULL};
@@ -443,6 +445,16 @@ bool js_stream_config_read(const struct js_request *request,
     return false;
 }
 
+void js_stream_config_mark_restoring(struct js_parsed_stream_config *read)
+{
+    struct reader r = reader_of(buf_bytes(&read->extra));
+    for (size_t i = 0; i < EXTRA_BLOBS; i++) {
+        (void)read_blob(&r, STREAM_EXTRA_MAX);
+    }
+    read->extra.data[read->extra.len - reader_left(&r)] |= EXTRA_RESTORING;
+    read->config.extra = buf_bytes(&read->extra);
+}
+
 void js_stream_config_done(struct js_parsed_stream_config *config)
 {
     json_decref(config->root);
@@ -465,6 +477,7 @@ struct js_frontend_only_stream_config js_extra_config_decode(const struct stream
     }
     uint8_t flags = read_u8(&r);
     extra.headers_only = (flags & EXTRA_HEADERS_ONLY) != 0;
+    extra.is_restoring = (flags & EXTRA_RESTORING) != 0;
     extra.compressed = (flags & EXTRA_COMPRESSED) != 0;
     extra.max_ack_pending = read_varint(&r);
     extra.inactive_ns = read_varint(&r);

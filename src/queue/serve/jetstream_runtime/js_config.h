@@ -29,6 +29,7 @@ struct js_frontend_only_stream_config {
     struct js_subject_mapping transform;
     bool headers_only; /* republish only the headers of messages */
     bool compressed;   /* the client requested compression; only stored and reported */
+    bool is_restoring; /* a restore has not finished; clients do not see the stream */
     /* Defaults and upper limits for the stream's consumers. 0 means not set. */
     uint64_t max_ack_pending;
     uint64_t inactive_ns;
@@ -51,6 +52,8 @@ struct js_parsed_stream_config {
 bool js_stream_config_read(const struct js_request *request,
                            struct js_parsed_stream_config *ret_config);
 void js_stream_config_done(struct js_parsed_stream_config *config);
+/* Sets is_restoring in a configuration that was parsed successfully. */
+void js_stream_config_mark_restoring(struct js_parsed_stream_config *read);
 
 /* Writes the stream's configuration as the JSON field "config". */
 void js_out_stream_config(struct json_out *out, const struct stream_config *config);

@@ -258,7 +258,8 @@ static enum err cache_and_subscribe_stream(void *context, const struct stream_di
     }
     map_insert(&edge->directory.by_name, &stream->by_name, hash_bytes(edge->seed, stream->name));
     map_insert(&edge->directory.by_id, &stream->by_id, hash_u64(stream->id));
-    if (!entry->deleting && !edge->is_disabled && subscribe_stream(edge, stream) != ERR_OK) {
+    if (!entry->deleting && !stream->extra.is_restoring && !edge->is_disabled &&
+        subscribe_stream(edge, stream) != ERR_OK) {
         edge->directory.is_broker_full = true;
     }
     return ERR_OK;
@@ -325,6 +326,14 @@ void js_stream_create_if_missing(struct js_thread_state *edge, const struct stre
             edge, STREAM_CMD_CREATE,
             stream_create_encode(config, group, js_cleared_scratch_buffer(edge)));
     }
+}
+
+void js_delete_unfinished_restore(struct js_thread_state *edge, struct bytes name, uint64_t id)
+{
+    struct buf *command = js_cleared_scratch_buffer(edge);
+    const enum err err = stream_condition_encode(id, STREAM_CMD_DELETE, command);
+    js_command_propose_no_wait(edge, STREAM_CMD_IF_NEW,
+                               err == ERR_OK ? stream_delete_encode(name, command) : err);
 }
 
 /* ---- watching for changes -------------------------------------------------------------------- */

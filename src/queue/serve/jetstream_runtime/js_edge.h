@@ -77,6 +77,9 @@ struct js_cached_stream {
     bool deleting;
     /* on the home edge: the configuration version that the group is known to have */
     uint64_t reconciled_version;
+    /* on the home edge, during a restore: how far it had come, and until when it may stay there */
+    uint64_t restore_progress;
+    clk_ns restore_deadline;
     struct js_raft_group_state *group_state;
     struct map_node by_name;
     struct map_node by_id;
@@ -180,6 +183,8 @@ struct js_thread_state {
     struct js_batched_log_entry *spare;
     size_t queued_bytes;
     struct list gets;
+    struct list backups;
+    struct list restores;
     struct request_table state_queries;
     size_t queried_streams;   /* total number of streams in all running state queries */
     uint64_t generated_names; /* number of names generated for unnamed consumers */
@@ -215,6 +220,8 @@ const struct js_cached_stream *js_stream_by_id(struct js_thread_state *edge, uin
  * calls again. */
 void js_stream_create_if_missing(struct js_thread_state *edge, const struct stream_config *config,
                                  raft_group_id group);
+/* Deletes the stream `id` unless its restore has finished. There is no completion callback. */
+void js_delete_unfinished_restore(struct js_thread_state *edge, struct bytes name, uint64_t id);
 
 /* Publishes `msg` like a client message into the stream that matches msg->subject. `done` and
  * `note` are as for js_op_end. Returns ERR_NOT_FOUND if no stream matches. */

@@ -3,6 +3,7 @@
 #include "jetstream_runtime/js_maintenance.h"
 
 #include "clk/clk_now.h"
+#include "consumer/consumer.h"
 #include "jetstream_runtime/js_home.h"
 #include "jetstream_runtime/js_metrics.h"
 #include "jetstream_runtime/js_suspend.h"
@@ -21,6 +22,7 @@ enum {
 #define GAUGES_PAUSE      CLK_S(1)
 /* by this age a stream has certainly reached the local directory */
 #define SEARCH_DELAY  CLK_S(5)
+#define RESTORE_STALL CLK_S(30)
 #define TICK_WAIT_MAX CLK_S(60) /* bounded because the wall clock may be adjusted */
 
 static void on_maintenance_timer(struct loop_timer *timer);
@@ -79,8 +81,28 @@ static void submit_maintenance_op(struct js_group_owner_state *home, enum err er
 
 /* ---- reconciling the group with the directory ------------------------------------------------ */
 
+/* Deletes a stream whose restore has stopped adding messages and consumers. The node that ran the
+ * restore has probably failed. */
+static void delete_if_restore_stalled(struct js_group_owner_state *home, struct table_txn *txn,
+                                      struct js_cached_stream *stream)
+{
+    const clk_ns now = loop_now(home->edge->loop);
+    struct stream state;
+    uint64_t consumers = 0;
+    if (stream_get(txn, stream->id, &state) != ERR_OK ||
+        consumer_count_in_stream(txn, stream->id, &consumers) != ERR_OK) {
+        return;
+    }
+    if (stream->restore_deadline == 0 || stream->restore_progress != state.last + consumers) {
+        stream->restore_progress = state.last + consumers;
+        stream->restore_deadline = now + RESTORE_STALL;
+    } else if (now >= stream->restore_deadline) {
+        js_delete_unfinished_restore(home->edge, stream->name, stream->id);
+    }
+}
+
 /* Returns true if the group's copy of the stream matches the directory. Otherwise proposes the
- * operation that updates or drops it. */
+ * operation that updates or drops it. A stream that is being restored is checked repeatedly. */
 static bool reconcile_stream(struct js_group_owner_state *home, struct table_txn *txn,
                              struct js_cached_stream *stream)
 {
@@ -92,6 +114,10 @@ static bool reconcile_stream(struct js_group_owner_state *home, struct table_txn
     }
     if (stream_get_dir_entry(txn, stream->id, &entry) == ERR_OK &&
         entry.version >= stream->version) {
+        if (stream->extra.is_restoring) {
+            delete_if_restore_stalled(home, txn, stream);
+            return false;
+        }
         stream->reconciled_version = stream->version;
         return true;
     }

@@ -678,12 +678,13 @@ static void keep_or_start_relay(struct js_group_owner_state *home, const struct 
 static void keep_or_start_relays_to_target(struct js_group_owner_state *home,
                                            const struct js_cached_stream *target, struct list *kept)
 {
-    struct bytes list = target->config.origins;
+    struct bytes list = target->extra.is_restoring ? bytes_of(NULL, 0) : target->config.origins;
     struct relay_key key = {.target = target->id, .version = target->version};
     for (struct stream_mirror_or_source settings; stream_origin_next(&list, &settings);
          key.index++) {
         const struct js_cached_stream *origin = js_stream_by_name(home->edge, settings.name);
-        if (origin != NULL && origin->group == home->group && js_can_be_origin(origin)) {
+        if (origin != NULL && origin->group == home->group && js_can_be_origin(origin) &&
+            !origin->extra.is_restoring) {
             key.origin = origin->id;
             keep_or_start_relay(home, &key, kept);
         }

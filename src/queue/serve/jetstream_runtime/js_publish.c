@@ -373,16 +373,38 @@ struct bytes js_apply_subject_transform(const struct js_cached_stream *stream, s
                : subject;
 }
 
+/* Rejects a message that belongs to an atomic or a fast batch (NATS ADR-50). Stored like any other
+ * message, it would lack the guarantees that its publisher relies on. */
+static bool reject_batch_message(const struct js_cached_stream *stream,
+                                 const struct broker_msg *msg, struct bytes reply)
+{
+    const struct bytes fast = BYTES_LITERAL(".$FI");
+    struct bytes id;
+    const bool is_atomic = msg->headers.len > 0 &&
+                           natsmsg_find_field(msg->headers, BYTES_LITERAL("Nats-Batch-Id"), &id);
+    if (!is_atomic && (msg->reply.len <= fast.len || get_u32(msg->reply.data + msg->reply.len -
+                                                             fast.len) != get_u32(fast.data))) {
+        return false;
+    }
+    send_puback(stream->group_state->edge, stream->name, reply, NULL,
+                is_atomic ? JS_ERR_NO_ATOMIC_BATCH : JS_ERR_NO_FAST_BATCH);
+    return true;
+}
+
 bool js_publish_on_message(struct broker_sub *sub, const struct broker_msg *msg)
 {
     const struct js_cached_stream *stream = CONTAINER_OF(sub, struct js_stream_sub, sub)->stream;
     uint8_t mapped[JS_MAPPING_MAX];
-    if (bytes_has_prefix(msg->subject, BYTES_LITERAL("$JS.API."))) {
+    if (bytes_has_prefix(msg->subject, BYTES_LITERAL("$JS.API.")) ||
+        bytes_has_prefix(msg->subject, BYTES_LITERAL(JS_RESTORE_SUBJECTS))) {
         /* never store API requests, even in a stream on ">": a request must get only one
          * response */
         return false;
     }
     const struct bytes reply = stream->config.no_ack ? bytes_of(NULL, 0) : msg->reply;
+    if (reject_batch_message(stream, msg, reply)) {
+        return true;
+    }
     const struct bytes subject = js_apply_subject_transform(stream, msg->subject, mapped);
     if (subject.len == 0) {
         reject_too_large(stream, reply, "a transformed subject", JS_MAPPING_MAX);
@@ -404,7 +426,8 @@ enum err js_publish_by_subject(struct js_thread_state *edge, const struct js_msg
     MAP_FOREACH (node, &edge->directory.by_id) {
         const struct js_cached_stream *stream = CONTAINER_OF(node, struct js_cached_stream, by_id);
         uint8_t mapped[JS_MAPPING_MAX];
-        if (!stream->deleting && stream_captures_subject(&stream->config, msg->subject)) {
+        if (!stream->deleting && !stream->extra.is_restoring &&
+            stream_captures_subject(&stream->config, msg->subject)) {
             const struct bytes subject = js_apply_subject_transform(stream, msg->subject, mapped);
             const struct stream_publish publish =
                 js_publish_build_op(subject, msg->headers, msg->data);

@@ -22,6 +22,8 @@ struct js_cached_stream;
 struct stream_op_result;
 struct table_txn;
 
+#define JS_RESTORE_SUBJECTS "$JS.SNAPSHOT.RESTORE." /* prefix of the subjects for chunks */
+
 enum {
     JS_RESPONSE_MAX = 8 * 1024 * 1024,
     JS_NAME_MAX = 255, /* longest stream or consumer name */

@@ -291,6 +291,7 @@ void nats_free(struct nats_frontend *nats)
         buf_done(&edge->unmasked);
         buf_done(&edge->urls);
     }
+    buf_done(&nats->system.response);
     nats_users_free(nats->users);
     (void)sem_destroy(&nats->edge_done);
     mem_free(nats);

@@ -9,6 +9,7 @@
 
 #include "nats/nats_settings.h"
 
+struct json_out;
 struct nats_frontend;
 struct node;
 struct tls_context;
@@ -23,6 +24,11 @@ struct nats_dependencies {
      * port's edge thread before the port listens. `server_id` is the ID that /varz reports, and is
      * valid until nats_free. */
     void (*mount)(void *self, struct web *web, const char *server_id);
+    /* Optional hook (may be NULL) that completes the system account's JSZ or VARZ report and sends
+     * it to `reply`. The report is open in its object "data". `options` is the request's body. Runs
+     * on the first edge thread. */
+    void (*report_jetstream)(void *self, const struct json_out *begun, bool is_varz,
+                             struct bytes options, struct bytes reply);
     void *self;
 };
 
@@ -41,8 +47,8 @@ ERR_CHECKED enum err nats_open_deferred_listeners(struct nats_frontend *nats,
 /* Reloads the users and reauthorizes the open connections. On failure nothing changes. Blocks like
  * nats_start. */
 ERR_CHECKED enum err nats_reload_users(struct nats_frontend *nats, struct err_note *note);
-/* True if users from a configuration file are defined. Call it on the thread of edge number `edge`,
- * before nats_free. */
+/* True if a configuration file defines users for applications. Call it on the thread of edge number
+ * `edge`, before nats_free. */
 bool nats_has_users(const struct nats_frontend *nats, uint32_t edge);
 /* Enters lame duck mode: stops accepting clients, notifies the connected clients, and disconnects
  * them gradually within limits.lame_duck_ms. `on_empty` is called on an edge thread when the last

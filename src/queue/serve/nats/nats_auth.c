@@ -3,7 +3,10 @@
  *
  * A token's secret is sent as auth_token or as the password of any user name. Alternatively, the
  * token names the client's certificate. The connection keeps the secret's hash, so it can be
- * reauthorized whenever the tokens change, including when tokens first become required. */
+ * reauthorized whenever the tokens change, including when tokens first become required.
+ *
+ * A client that is not a user from the file enters the system account with the user name "$SYS".
+ * Its token must have `operator` read permission. */
 #include "nats/nats_priv.h"
 
 #include "clk/clk_now.h"
@@ -13,6 +16,11 @@
 #define LOGIN_TIMEOUT CLK_S(15)
 
 /* ---- users from the configuration file ------------------------------------------------------- */
+
+static bool has_application_users(const struct nats_thread_state *edge)
+{
+    return edge->users != NULL && edge->users->has_application_users;
+}
 
 static const struct nats_user *find_user_by_name(const struct nats_users *users, struct bytes name,
                                                  bool is_key)
@@ -111,7 +119,7 @@ static const struct access_holder *find_token_by_credentials(const struct nats_c
         return access_by_secret(table, conn->identity.secret, clk_cluster_ms());
     }
     const struct access_holder *holder = identify_by_certificate(conn, table).holder;
-    if (holder != NULL || conn->edge->users != NULL) {
+    if (holder != NULL || has_application_users(conn->edge)) {
         return holder;
     }
     holder = access_anonymous_token(table);
@@ -129,7 +137,12 @@ static bool authenticate_by_token(struct nats_conn *conn)
     if ((!is_on || token_cache_unmet(edge->node) != NULL) && is_forbidden_remote_client(conn)) {
         return false;
     }
-    if (holder == NULL && (is_on || edge->users != NULL)) {
+    if (holder == NULL &&
+        (is_on || (conn->stats.is_system ? edge->users != NULL : has_application_users(edge)))) {
+        return false;
+    }
+    if (holder != NULL && conn->stats.is_system &&
+        !access_may(holder, ACCESS_OPERATOR, ACCESS_READ, BYTES_LITERAL(""))) {
         return false;
     }
     conn->identity.has_token = holder != NULL;
@@ -161,12 +174,12 @@ struct bytes nats_user_or_token_name(const struct nats_conn *conn)
 
 bool nats_requires_auth(const struct nats_thread_state *edge)
 {
-    return edge->users != NULL || access_is_on(token_cache_table_unconfirmed(edge->node));
+    return has_application_users(edge) || access_is_on(token_cache_table_unconfirmed(edge->node));
 }
 
 bool nats_has_users(const struct nats_frontend *nats, uint32_t edge)
 {
-    return nats->edges[edge].users != NULL;
+    return has_application_users(&nats->edges[edge]);
 }
 
 static void make_nonce_if_nkey_users_exist(struct nats_conn *conn)
@@ -202,6 +215,7 @@ void nats_auth_on_tokens_loaded(struct nats_conn *conn)
     conn->is_early = false;
     if (conn->has_connected) {
         nats_reauthorize(conn);
+        nats_publish_connect_event(conn);
     } else {
         nats_auth_begin(conn);
     }
@@ -223,6 +237,7 @@ void nats_login_accept_or_deny(struct nats_conn *conn, bool is_admitted)
     conn->identity.is_admitted = true;
     conn->identity.publishes_all = nats_may_publish_to_all_subjects(conn);
     nats_conn_set_timer(conn);
+    nats_publish_connect_event(conn);
     if (conn->verbose) {
         nats_send(conn, BYTES_LITERAL("+OK\r\n"));
     }
@@ -246,6 +261,22 @@ static void suspend_login(struct nats_conn *conn)
     nats_conn_set_timer(conn);
 }
 
+/* Moves the connection into the account that its credentials request. A wrong password for a user
+ * of the system account does not lead into the other account, even if that one is open to all. */
+static void select_account(struct nats_conn *conn, const struct nats_credentials *credentials)
+{
+    const struct nats_user *user = conn->identity.user;
+    if (user == NULL && !access_is_on(token_cache_table_unconfirmed(conn->edge->node))) {
+        user = find_user_by_name(conn->edge->users, credentials->user, false);
+    }
+    const bool is_system = user != NULL ? user->is_system : bytes_eq_str(credentials->user, "$SYS");
+    if (is_system != conn->stats.is_system) {
+        nats_unsubscribe_all(conn);
+        nats_clear_reply_grants(conn);
+    }
+    conn->stats.is_system = is_system;
+}
+
 void nats_login(struct nats_conn *conn, const struct nats_credentials *credentials)
 {
     const struct nats_users *users = conn->edge->users;
@@ -253,7 +284,7 @@ void nats_login(struct nats_conn *conn, const struct nats_credentials *credentia
     struct nats_identity *identity = &conn->identity;
     struct bytes secret = credentials->token.len > 0 ? credentials->token : credentials->password;
     bool is_slow = false;
-    if (nats_requires_auth(conn->edge)) { /* the client's identity may change */
+    if (users != NULL || nats_requires_auth(conn->edge)) { /* the client's identity may change */
         nats_unsubscribe_all(conn);
         nats_clear_reply_grants(conn);
     }
@@ -272,7 +303,8 @@ void nats_login(struct nats_conn *conn, const struct nats_credentials *credentia
         identity->user = NULL; /* the secret belongs to a token, not to the file's user */
         is_slow = false;
     }
-    bool may_have_token = users == NULL || identity->has_secret;
+    select_account(conn, credentials);
+    bool may_have_token = !has_application_users(conn->edge) || identity->has_secret;
     if (is_slow) {
         suspend_login(conn);
         nats_verify_bcrypt_password(conn, secret);
@@ -295,7 +327,7 @@ void nats_login(struct nats_conn *conn, const struct nats_credentials *credentia
 static void reauthorize_subscriptions(struct nats_conn *conn)
 {
     LIST_FOREACH_ENTRY_SAFE (struct nats_sub, sub, &conn->subs, link) {
-        struct bytes filter = broker_sub_filter(&sub->sub);
+        struct bytes filter = subject_strip_system_prefix(broker_sub_filter(&sub->sub));
         struct bytes queue = broker_sub_queue_group(&sub->sub);
         enum nats_subscribe_access_extent access = nats_may_subscribe(conn, filter, queue);
         sub->checks_each_message = access == NATS_ACCESS_SOME;
@@ -307,7 +339,7 @@ static void reauthorize_subscriptions(struct nats_conn *conn)
 }
 
 /* Looks up the connection's user in the reloaded users. Returns false if the user was removed, has
- * a different secret, or is no longer the default for clients without credentials. */
+ * a different secret or account, or is no longer the default for clients without credentials. */
 static bool rebind_reloaded_user(struct nats_conn *conn)
 {
     const struct nats_users *users = conn->edge->users;
@@ -315,16 +347,19 @@ static bool rebind_reloaded_user(struct nats_conn *conn)
     if (was == NULL) {
         bool shows_none = users != NULL && conn->identity.is_admitted &&
                           !conn->identity.has_secret && !conn->identity.has_token;
-        conn->identity.user = shows_none ? users->default_user : NULL;
+        const struct nats_user *fallback = shows_none ? users->default_user : NULL;
+        conn->identity.user =
+            fallback != NULL && fallback->is_system == conn->stats.is_system ? fallback : NULL;
         conn->identity.is_default_user = conn->identity.user != NULL;
         return true;
     }
     const struct nats_user *user = find_user_by_name(users, was->name, was->is_key);
-    bool is_same =
-        user != NULL && (conn->identity.is_default_user ? user == users->default_user
-                                                        : bytes_eq(user->secret, was->secret));
+    bool is_same = user != NULL && user->is_system == was->is_system &&
+                   (conn->identity.is_default_user ? user == users->default_user
+                                                   : bytes_eq(user->secret, was->secret));
     conn->identity.user = is_same ? user : NULL;
-    return conn->identity.user != NULL || (users == NULL && conn->identity.is_admitted);
+    return conn->identity.user != NULL ||
+           (!has_application_users(conn->edge) && !was->is_system && conn->identity.is_admitted);
 }
 
 void nats_reauthorize(struct nats_conn *conn)

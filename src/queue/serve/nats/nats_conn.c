@@ -128,6 +128,7 @@ static void on_client_closed(struct conn *net)
     struct nats_thread_state *edge = conn->edge;
     CHECK(conn->out.sending == 0 && conn->memory == 0);
     nats_unsubscribe_all(conn);
+    nats_publish_disconnect_event(conn);
     broker_remove_from_wait_list(&conn->client);
     nats_auth_free_conn_state(conn);
     loop_call_cancel(&conn->resume);

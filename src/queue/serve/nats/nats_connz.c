@@ -3,7 +3,8 @@
  * requested page.
  *
  * If /connz includes subscriptions, it makes a second scan to collect those of the connections
- * on the page. */
+ * on the page. A NATS client can request both reports too (nats_system.c). */
+#include "json_in/json_in.h"
 #include "nats/nats_priv.h"
 #include "text/text.h"
 #include "web/web_route.h"
@@ -38,7 +39,8 @@ struct connz_row {
 struct connz_subsz_collector {
     struct nats_frontend *nats;
     struct connz_subsz_request *pending; /* the waiting HTTP request; NULL if it was cancelled */
-    uint32_t next;                       /* index of the next edge thread to visit */
+    char *reply;   /* instead of `pending`: the reply subject of a NATS client's request */
+    uint32_t next; /* index of the next edge thread to visit */
     void (*visit)(struct connz_subsz_collector *scan, struct nats_thread_state *edge);
     void (*on_complete)(struct connz_subsz_collector *scan);
     enum err err;
@@ -51,7 +53,10 @@ struct connz_subsz_collector {
     bool closed;
     bool with_user;
     enum subscription_listing_level listed;
-    char *match; /* filter: a user for /connz, a subject for /subsz; NULL for all */
+    char *match;   /* filter: a user for /connz, a subject for /subsz; NULL for all */
+    char *subject; /* report only connections that subscribe to it; NULL for all */
+    bool hides_application;
+    bool hides_system;
     /* The data collected for the response. */
     struct buf rows;
     struct buf texts;
@@ -114,6 +119,8 @@ static void free_thread_scan(struct connz_subsz_collector *scan)
     buf_done(&scan->texts);
     buf_done(&scan->subs);
     mem_free(scan->match);
+    mem_free(scan->subject);
+    mem_free(scan->reply);
     mem_free(scan);
     nats->monitor.scans--;
     nats_edge_finish_drain_if_empty(&nats->edges[0]);
@@ -123,14 +130,18 @@ static void on_thread_scan_complete(void *self)
 {
     struct connz_subsz_collector *scan = self;
     struct connz_subsz_request *pending = scan->pending;
-    if (pending != NULL && scan->err == ERR_OK) {
+    const char *too_large = "the response is too large: paginate with limit and offset";
+    if ((pending != NULL || scan->reply != NULL) && scan->err == ERR_OK) {
         scan->on_complete(scan);
         return;
     }
+    if (scan->reply != NULL) {
+        nats_report_error(scan->nats, bytes_of_str(scan->reply), 500, too_large);
+    }
     if (pending != NULL) {
         web_op_end(&pending->op);
-        web_refuse(pending->request.frontend, pending->request.http, ERR_TOO_LARGE,
-                   "the response is too large: paginate with limit and offset");
+        web_refuse(pending->request.frontend, pending->request.http, ERR_TOO_LARGE, "%s",
+                   too_large);
     }
     free_thread_scan(scan);
 }
@@ -145,13 +156,41 @@ static void scan_next_thread(struct connz_subsz_collector *scan)
                  : node_edge_post(nats->edges[0].node, on_thread_scan_complete, scan));
 }
 
+static void begin_scan_response(struct connz_subsz_collector *scan, struct json_out *ret_out)
+{
+    if (scan->reply != NULL) {
+        nats_report_begin(scan->nats, ret_out);
+    } else {
+        nats_monitor_response_begin(&scan->pending->request, ret_out);
+    }
+}
+
 static void finish_scan_response(struct connz_subsz_collector *scan, struct json_out *out)
 {
-    struct web_ask request = scan->pending->request;
-    json_out_object_end(out);
-    web_op_end(&scan->pending->op);
-    web_answer_json(&request, out, NULL, 0);
+    if (scan->reply != NULL) {
+        nats_report_end(scan->nats, out, bytes_of_str(scan->reply));
+    } else {
+        struct web_ask request = scan->pending->request;
+        json_out_object_end(out);
+        web_op_end(&scan->pending->op);
+        web_answer_json(&request, out, NULL, 0);
+    }
     free_thread_scan(scan);
+}
+
+/* Allocates a scan with a copy of `options`. The caller starts it with scan_next_thread. */
+static struct connz_subsz_collector *new_thread_scan(struct nats_frontend *nats,
+                                                     const struct connz_subsz_collector *options)
+{
+    struct connz_subsz_collector *scan = mem_alloc(sizeof(*scan));
+    *scan = *options;
+    scan->nats = nats;
+    scan->limit = scan->limit == 0 ? PAGE_DEFAULT : scan->limit;
+    buf_init(&scan->rows, ROWS_BYTES_MAX);
+    buf_init(&scan->texts, ROWS_BYTES_MAX);
+    buf_init(&scan->subs, ROWS_BYTES_MAX);
+    nats->monitor.scans++;
+    return scan;
 }
 
 static void cancel_thread_scan(struct web_op *op)
@@ -193,24 +232,74 @@ static void start_thread_scan(const struct web_ask *request, struct connz_subsz_
     if (pending == NULL) {
         return;
     }
-    struct connz_subsz_collector *scan = pending->scan = mem_alloc(sizeof(*scan));
-    *scan = *options;
-    scan->nats = nats;
+    struct connz_subsz_collector *scan = pending->scan = new_thread_scan(nats, options);
     scan->pending = pending;
-    scan->limit = scan->limit == 0 ? PAGE_DEFAULT : scan->limit;
     if (web_param(request, "subs", &text) && web_flag(request, "subs")) {
         scan->listed = bytes_eq_str(text, "detail") ? LISTS_DETAILS : LISTS_SUBJECTS;
     }
     scan->match = web_param(request, match, &text) && text.len > 0 ? mem_dup_bytes(text) : NULL;
-    buf_init(&scan->rows, ROWS_BYTES_MAX);
-    buf_init(&scan->texts, ROWS_BYTES_MAX);
-    buf_init(&scan->subs, ROWS_BYTES_MAX);
     pending->request = *request;
     pending->op.cancel = cancel_thread_scan;
     pending->op.for_client_only = true;
     web_op_begin(&pending->op);
-    nats->monitor.scans++;
     scan_next_thread(scan);
+}
+
+static uint64_t read_number_option(const json_t *body, const char *name)
+{
+    const json_int_t value = json_integer_value(json_object_get(body, name));
+    return value > 0 ? (uint64_t)value : 0;
+}
+
+/* Returns a copy of a text option, or NULL if the option is missing or empty. */
+static char *copy_text_option(const json_t *body, const char *name)
+{
+    const struct bytes text = json_in_text(json_object_get(body, name));
+    return text.len > 0 ? mem_dup_bytes(text) : NULL;
+}
+
+/* Like start_thread_scan, for the request of a NATS client. */
+static void start_report_scan(struct nats_frontend *nats, const json_t *body,
+                              struct connz_subsz_collector *options, const char *match,
+                              struct bytes reply)
+{
+    if (nats->monitor.scans >= THREAD_SCANS_MAX) {
+        nats_report_error(nats, reply, 503, "too many reports are in progress: try again");
+        return;
+    }
+    options->offset = read_number_option(body, "offset");
+    options->limit = read_number_option(body, "limit");
+    options->cid = read_number_option(body, "cid");
+    struct connz_subsz_collector *scan = new_thread_scan(nats, options);
+    if (json_is_true(json_object_get(body, "subscriptions_detail"))) {
+        scan->listed = LISTS_DETAILS;
+    } else if (json_is_true(json_object_get(body, "subscriptions"))) {
+        scan->listed = LISTS_SUBJECTS;
+    }
+    scan->match = copy_text_option(body, match);
+    scan->subject = copy_text_option(body, "filter_subject");
+    scan->reply = mem_dup_bytes(reply);
+    scan_next_thread(scan);
+}
+
+/* Restricts the scan to the account with this name, unless the name is empty. */
+static void restrict_to_account(struct connz_subsz_collector *scan,
+                                const struct nats_frontend *nats, struct bytes account)
+{
+    scan->hides_application |=
+        account.len > 0 && !bytes_eq_str(account, nats_account_name(nats, false));
+    scan->hides_system |= account.len > 0 && !bytes_eq_str(account, nats_account_name(nats, true));
+}
+
+static bool is_account_hidden(const struct connz_subsz_collector *scan,
+                              const struct nats_conn_stats *stats)
+{
+    return stats->is_system ? scan->hides_system : scan->hides_application;
+}
+
+static struct bytes client_filter(const struct nats_sub *sub)
+{
+    return subject_strip_system_prefix(broker_sub_filter(&sub->sub));
 }
 
 /* ---- subscriptions --------------------------------------------------------------------------- */
@@ -219,7 +308,7 @@ static void add_sub_row(struct connz_subsz_collector *scan, const struct nats_co
                         const struct nats_sub *sub)
 {
     struct writer w = {&scan->subs, scan->err};
-    write_blob(&w, broker_sub_filter(&sub->sub));
+    write_blob(&w, client_filter(sub));
     write_blob(&w, broker_sub_queue_group(&sub->sub));
     write_blob(&w, bytes_of(sub->sid, sub->sid_len));
     write_varint(&w, sub->delivered);
@@ -266,8 +355,9 @@ static void collect_subs(struct connz_subsz_collector *scan, struct nats_thread_
          link = link->next) {
         const struct nats_conn *conn = CONTAINER_OF(link, struct nats_conn, link);
         LIST_FOREACH_ENTRY (const struct nats_sub, sub, &conn->subs, link) {
-            bool fits = scan->match == NULL ||
-                        subject_matches(broker_sub_filter(&sub->sub), bytes_of_str(scan->match));
+            bool fits = !is_account_hidden(scan, &conn->stats) &&
+                        (scan->match == NULL ||
+                         subject_matches(client_filter(sub), bytes_of_str(scan->match)));
             if (fits && scan->total++ >= scan->offset &&
                 scan->total - scan->offset <= scan->limit) {
                 add_sub_row(scan, conn, sub);
@@ -279,7 +369,7 @@ static void collect_subs(struct connz_subsz_collector *scan, struct nats_thread_
 static void write_subsz(struct connz_subsz_collector *scan)
 {
     struct json_out out;
-    nats_monitor_response_begin(&scan->pending->request, &out);
+    begin_scan_response(scan, &out);
     json_out_field_u64(&out, "num_subscriptions", scan->all_subs);
     json_out_field_u64(&out, "total", scan->total);
     json_out_field_u64(&out, "offset", scan->offset);
@@ -303,12 +393,19 @@ void nats_handle_subsz(const struct web_ask *request)
     start_thread_scan(request, &options, "test");
 }
 
+void nats_report_subsz(struct nats_frontend *nats, const json_t *options, struct bytes reply)
+{
+    struct connz_subsz_collector scan = {.visit = collect_subs, .on_complete = write_subsz};
+    restrict_to_account(&scan, nats, json_in_text(json_object_get(options, "account")));
+    start_report_scan(nats, options, &scan, "test", reply);
+}
+
 /* ---- connections ----------------------------------------------------------------------------- */
 
 static void add_conn_row(struct connz_subsz_collector *scan, struct connz_row *row,
                          struct bytes user)
 {
-    if ((scan->cid != 0 && row->stats.cid != scan->cid) ||
+    if ((scan->cid != 0 && row->stats.cid != scan->cid) || is_account_hidden(scan, &row->stats) ||
         (scan->match != NULL && !bytes_eq_str(user, scan->match))) {
         return;
     }
@@ -326,6 +423,16 @@ static void add_conn_row(struct connz_subsz_collector *scan, struct connz_row *r
     }
 }
 
+static bool subscribes_to(const struct nats_conn *conn, const char *subject)
+{
+    LIST_FOREACH_ENTRY (const struct nats_sub, sub, &conn->subs, link) {
+        if (subject_overlaps(client_filter(sub), bytes_of_str(subject))) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void collect_conns(struct connz_subsz_collector *scan, struct nats_thread_state *edge)
 {
     LIST_FOREACH_ENTRY (const struct nats_conn, conn, &edge->conns, link) {
@@ -334,11 +441,13 @@ static void collect_conns(struct connz_subsz_collector *scan, struct nats_thread
             row.stats.pending = nats_output_pending_bytes(conn);
             row.stats.subs = conn->subs_by_sid.count;
         }
-        if (conn->state < NATS_LEAVING ? scan->open : scan->closed) {
+        if ((conn->state < NATS_LEAVING ? scan->open : scan->closed) &&
+            (scan->subject == NULL || subscribes_to(conn, scan->subject))) {
             add_conn_row(scan, &row, nats_user_or_token_name(conn));
         }
     }
-    for (size_t i = 0; scan->closed && i < edge->ended_count && i < NATS_ENDED_KEPT; i++) {
+    const bool lists_closed = scan->closed && scan->subject == NULL;
+    for (size_t i = 0; lists_closed && i < edge->ended_count && i < NATS_ENDED_KEPT; i++) {
         add_conn_row(scan, &(struct connz_row){.stats = edge->ended[i]}, bytes_of(NULL, 0));
     }
 }
@@ -429,6 +538,9 @@ static void write_conn_row(const struct connz_subsz_collector *scan, const struc
             json_out_field_bytes(out, TEXTS[i], text);
         }
     }
+    if (scan->with_user) {
+        json_out_field_str(out, "account", nats_account_name(scan->nats, stats->is_system));
+    }
     if (row->subs_len > 0) {
         json_out_key(out, scan->listed == LISTS_DETAILS ? "subscriptions_list_detail"
                                                         : "subscriptions_list");
@@ -440,7 +552,7 @@ static void write_conn_row(const struct connz_subsz_collector *scan, const struc
 static void write_connz(struct connz_subsz_collector *scan)
 {
     struct json_out out;
-    nats_monitor_response_begin(&scan->pending->request, &out);
+    begin_scan_response(scan, &out);
     json_out_field_u64(&out, "num_connections", scan->page_len);
     json_out_field_u64(&out, "total", scan->total);
     json_out_field_u64(&out, "offset", scan->offset);
@@ -473,6 +585,36 @@ static void sort_and_select_page(struct connz_subsz_collector *scan)
     scan_next_thread(scan);
 }
 
+/* Returns the index in SORTS, or SORT_COUNT if there is no such order. */
+static size_t find_sort_order(struct bytes name)
+{
+    size_t index = 0;
+    while (name.len > 0 && index < SORT_COUNT && !bytes_eq_str(name, SORTS[index].name)) {
+        index++;
+    }
+    return index;
+}
+
+void nats_report_connz(struct nats_frontend *nats, const json_t *options, struct bytes account,
+                       struct bytes reply)
+{
+    const uint64_t state = read_number_option(options, "state"); /* 0 open, 1 closed, 2 all */
+    struct connz_subsz_collector scan = {
+        .visit = collect_conns,
+        .on_complete = sort_and_select_page,
+        .sort = find_sort_order(json_in_text(json_object_get(options, "sort"))),
+        .open = state != 1,
+        .closed = state != 0,
+        .with_user = json_is_true(json_object_get(options, "auth"))};
+    restrict_to_account(&scan, nats, account);
+    restrict_to_account(&scan, nats, json_in_text(json_object_get(options, "acc")));
+    if (scan.sort == SORT_COUNT) {
+        nats_report_error(nats, reply, 400, "invalid sorting option");
+    } else {
+        start_report_scan(nats, options, &scan, "user", reply);
+    }
+}
+
 void nats_handle_connz(const struct web_ask *request)
 {
     struct connz_subsz_collector options = {.visit = collect_conns,
@@ -481,10 +623,7 @@ void nats_handle_connz(const struct web_ask *request)
     struct bytes state = BYTES_LITERAL("");
     (void)web_param(request, "sort", &sort);
     (void)web_param(request, "state", &state);
-    while (sort.len > 0 && options.sort < SORT_COUNT &&
-           !bytes_eq_str(sort, SORTS[options.sort].name)) {
-        options.sort++;
-    }
+    options.sort = find_sort_order(sort);
     bool both = bytes_eq_str(state, "any") || bytes_eq_str(state, "all");
     options.open = both || state.len == 0 || bytes_eq_str(state, "open");
     options.closed = both || bytes_eq_str(state, "closed");

@@ -224,6 +224,9 @@ void nats_edge_open(struct nats_thread_state *edge)
         broker_watch_node_links(edge->broker, schedule_url_refresh, edge);
         refresh_connect_urls(&edge->refresh_urls);
     }
+    if (edge == &nats->edges[0]) {
+        nats_system_open(nats);
+    }
     if (!nats->cfg.listens_late) {
         nats_edge_listen(edge);
     }
@@ -317,6 +320,7 @@ void nats_edge_stop(struct nats_thread_state *edge)
     edge->is_stopping = true;
     if (edge == &edge->nats->edges[0]) {
         nats_monitor_close(edge->nats);
+        nats_system_close(edge->nats);
     }
     nats_edge_drain(edge, 0);
 }

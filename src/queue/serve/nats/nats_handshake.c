@@ -52,7 +52,7 @@ void nats_send_info(struct nats_conn *conn)
     json_out_field_str(&out, "server_id", edge->nats->id);
     nats_write_server_info(edge, conn, &out);
     /* otherwise some clients do not send their credentials */
-    if (conn->is_early && !nats_requires_auth(edge)) {
+    if ((conn->is_early || edge->users != NULL) && !nats_requires_auth(edge)) {
         json_out_field_bool(&out, "auth_required", true);
     }
     json_out_field_bool(&out, "headers", true);
@@ -170,6 +170,7 @@ void nats_handle_connect(struct nats_conn *conn, struct bytes json)
     struct connect_options options = {0};
     struct nats_credentials credentials;
     struct err_note note = {{0}};
+    nats_publish_disconnect_event(conn); /* a second CONNECT may change the identity */
     bool is_object = json_in_parse(json, CONNECT_DEPTH_MAX, &options.root, &note) == ERR_OK &&
                      json_is_object(options.root);
     enum nats_close_reason end =

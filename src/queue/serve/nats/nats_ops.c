@@ -100,6 +100,13 @@ static bool deliver_to_client(struct broker_sub *to, const struct broker_msg *ms
     struct nats_conn *conn = CONTAINER_OF(to->client, struct nats_conn, client);
     struct nats_metrics *metrics = &conn->edge->metrics;
     struct natsmsg_op op; /* only the fields that a MSG uses are set */
+    struct broker_msg stripped;
+    if (conn->stats.is_system) {
+        stripped = *msg;
+        stripped.subject = subject_strip_system_prefix(msg->subject);
+        stripped.reply = subject_strip_system_prefix(msg->reply);
+        msg = &stripped;
+    }
     if (sub->checks_each_message &&
         nats_may_subscribe(conn, msg->subject, broker_sub_queue_group(to)) != NATS_ACCESS_ALL) {
         return false;
@@ -159,7 +166,10 @@ static enum err add_sub(struct nats_conn *conn, const struct natsmsg_op *op,
     sub->bytes = (uint32_t)bytes;
     sub->sid_len = (uint32_t)op->sid.len;
     memcpy(sub->sid, op->sid.data, op->sid.len);
-    enum err err = broker_subscribe(edge->broker, &sub->sub, op->subject, op->queue);
+    uint8_t prefixed[BROKER_SUBJECT_MAX];
+    const struct bytes filter =
+        conn->stats.is_system ? nats_system_subject(op->subject, prefixed) : op->subject;
+    enum err err = broker_subscribe(edge->broker, &sub->sub, filter, op->queue);
     if (err != ERR_OK) {
         mem_free(sub);
         return err;
@@ -253,6 +263,15 @@ static struct bytes strip_jetstream_domain(struct nats_thread_state *edge, struc
     return buf_bytes(w.to);
 }
 
+static __attribute__((noinline)) void send_no_responders(struct nats_conn *conn, struct bytes reply)
+{
+    uint8_t prefixed[BROKER_SUBJECT_MAX];
+    const struct broker_msg none = {
+        .subject = conn->stats.is_system ? nats_system_subject(reply, prefixed) : reply,
+        .headers = NATSMSG_NO_RESPONDERS};
+    broker_deliver_to_client(conn->edge->broker, &conn->client, &none);
+}
+
 static void publish_message(struct nats_conn *conn, struct natsmsg_op *op)
 {
     struct nats_thread_state *edge = conn->edge;
@@ -268,10 +287,13 @@ static void publish_message(struct nats_conn *conn, struct natsmsg_op *op)
     }
     const struct broker_msg msg = {
         .subject = op->subject, .reply = op->reply, .headers = op->headers, .data = op->data};
-    if (!broker_publish(edge->broker, &conn->client, &msg) && op->reply.len > 0 &&
-        conn->no_responders) {
-        const struct broker_msg none = {.subject = op->reply, .headers = NATSMSG_NO_RESPONDERS};
-        broker_deliver_to_client(edge->broker, &conn->client, &none);
+    bool is_taken = conn->stats.is_system ? nats_system_publish(conn, &msg)
+                                          : broker_publish(edge->broker, &conn->client, &msg);
+    if (op->subject.data[0] == '$' && nats_serve_account_request(conn, &msg)) {
+        is_taken = true;
+    }
+    if (!is_taken && op->reply.len > 0 && conn->no_responders) {
+        send_no_responders(conn, op->reply);
     }
 }
 

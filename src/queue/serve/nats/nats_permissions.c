@@ -3,7 +3,7 @@
  * A token has rules for the `subject` resource: read allows subscribing, and write also allows
  * publishing. A user from a nats-server configuration file has allow and deny lists. Both can be
  * granted temporary permission to reply to the requests that they receive; otherwise every service
- * would need access to all inboxes. */
+ * would need access to all inboxes. A token's rules do not apply in the system account. */
 #include "map/map_hashed.h"
 #include "nats/nats_priv.h"
 
@@ -181,7 +181,7 @@ bool nats_may_publish_to_all_subjects(const struct nats_conn *conn)
     if (user != NULL) {
         return !user->publish.is_listed && user->publish.deny == NULL;
     }
-    return !conn->identity.has_token ||
+    return !conn->identity.has_token || conn->stats.is_system ||
            (holder != NULL &&
             access_allows_whole_prefix(holder, ACCESS_SUBJECT, ACCESS_WRITE, BYTES_LITERAL("")));
 }
@@ -205,6 +205,7 @@ enum nats_subscribe_access_extent nats_may_subscribe(const struct nats_conn *con
     if (conn->identity.user != NULL) {
         return access_by_user_rules(&conn->identity.user->subscribe, filter, queue);
     }
-    return conn->identity.has_token ? subscribe_access_of_token(nats_conn_acl_token(conn), filter)
-                                    : NATS_ACCESS_ALL;
+    return conn->identity.has_token && !conn->stats.is_system
+               ? subscribe_access_of_token(nats_conn_acl_token(conn), filter)
+               : NATS_ACCESS_ALL;
 }

@@ -12,6 +12,7 @@
  *   nats_websocket.c    WebSocket handshake and framing
  *   nats_monitor.c      the monitoring port
  *   nats_connz.c        collects rows for the monitoring port from all edge threads
+ *   nats_system.c       the system account: its subjects, events and requests
  *
  * Connection states:
  *
@@ -43,6 +44,7 @@ enum {
     NATS_BLOCK_SIZES = 3,
     NATS_ENDED_KEPT = 256, /* closed connections that an edge remembers */
     NATS_METRICS = 11,
+    NATS_SYSTEM_FILTERS = 4,
     /* memory limit for all subscriptions of one edge thread */
     NATS_SUBS_BYTES_MAX = 256 * 1024 * 1024
 };
@@ -95,6 +97,7 @@ struct nats_conn_stats {
     uint64_t subs;
     enum nats_close_reason end;
     bool is_websocket;
+    bool is_system;   /* belongs to the system account */
     struct buf texts; /* blobs: name, language, version; empty before CONNECT */
 };
 
@@ -184,6 +187,7 @@ struct nats_conn {
     bool accepts_info;
     bool has_pong; /* a PONG was sent; before the first PONG, clients cannot handle a second INFO */
     bool has_connected;
+    bool owes_disconnect_event;
     bool is_waiting; /* its CONNECT is still being authenticated */
     /* INFO was sent before the tokens were known; only CONNECT and PING are served so far */
     bool is_early;
@@ -302,6 +306,20 @@ struct nats_monitor {
     double cpu;
 };
 
+/* The responder to the system account's requests, which runs on the first edge thread. */
+struct nats_system {
+    struct broker_client client;
+
+    struct nats_system_sub {
+        struct broker_sub sub;
+        struct nats_frontend *nats;
+    } subs[NATS_SYSTEM_FILTERS];
+
+    struct buf response;
+    _Atomic uint64_t sequence; /* numbers this server's events and responses; any thread */
+    _Atomic uint64_t clients;  /* connections of the system account; any thread */
+};
+
 /* The NATS frontend of a node: the state that its edge threads share. */
 struct nats_frontend {
     struct node *node;
@@ -324,6 +342,7 @@ struct nats_frontend {
     void (*on_stopped)(void *self);
     void *on_stopped_self;
     struct nats_monitor monitor;
+    struct nats_system system;
     struct nats_thread_state edges[NODE_EDGES_MAX];
 };
 
@@ -425,7 +444,7 @@ struct nats_credentials {
     struct bytes signature;
 };
 
-/* True if clients must authenticate. */
+/* True if clients outside the system account must authenticate. */
 bool nats_requires_auth(const struct nats_thread_state *edge);
 /* Call before sending INFO. Admits the client if it needs no CONNECT, and otherwise sets the
  * deadline conn->connect_deadline. */
@@ -486,11 +505,48 @@ ERR_CHECKED enum err nats_monitor_open(struct nats_frontend *nats, struct err_no
 void nats_monitor_close(struct nats_frontend *nats);
 void nats_handle_connz(const struct web_ask *request);
 void nats_handle_subsz(const struct web_ask *request);
+/* These two functions serve the same reports to a request from a NATS client. `options` is the
+ * request's body. Unless `account` is empty, only that account's connections are reported. */
+struct json_t;
+void nats_report_connz(struct nats_frontend *nats, const struct json_t *options,
+                       struct bytes account, struct bytes reply);
+void nats_report_subsz(struct nats_frontend *nats, const struct json_t *options,
+                       struct bytes reply);
+/* These functions write the JSON fields of a report. Call them on the first edge thread. */
+void nats_write_varz(struct nats_frontend *nats, struct json_out *out);
+void nats_write_routez(struct nats_frontend *nats, struct json_out *out);
+void nats_write_healthz(struct nats_frontend *nats, struct json_out *out);
+void nats_write_statsz(struct nats_frontend *nats, struct json_out *out);
+void nats_write_account_statz(struct nats_frontend *nats, struct json_out *out);
 /* Opens the JSON object of a monitoring response and writes the fields common to all responses. */
 void nats_monitor_response_begin(const struct web_ask *request, struct json_out *ret_out);
 /* These two functions write JSON fields in nats-server's formats: a timestamp, and a duration such
  * as "1d2h3m4s". */
 void nats_write_time_field(struct json_out *out, const char *key, clk_ms time_ms);
 void nats_write_duration_field(struct json_out *out, const char *key, clk_ms from_ms, clk_ms to_ms);
+
+/* ---- nats_system.c --------------------------------------------------------------------------- */
+
+/* Start and stop the responder, on the first edge thread. */
+void nats_system_open(struct nats_frontend *nats);
+void nats_system_close(struct nats_frontend *nats);
+const char *nats_account_name(const struct nats_frontend *nats, bool is_system);
+/* Returns the subject or filter as the broker knows it for the system account. The result is in
+ * `dest`. An empty `subject` stays empty. The result is also empty if it would be too long. */
+struct bytes nats_system_subject(struct bytes subject, uint8_t dest[BROKER_SUBJECT_MAX]);
+/* Publishes a message of a client of the system account. Returns false for "no responders". */
+bool nats_system_publish(struct nats_conn *conn, const struct broker_msg *msg);
+/* Serves the message if it is one of the requests that every account may send. */
+bool nats_serve_account_request(struct nats_conn *conn, const struct broker_msg *msg);
+/* Publish the events of a client that has logged in, and of its end. They do nothing if that event
+ * is not due. Do not call them inside a delivery. */
+void nats_publish_connect_event(struct nats_conn *conn);
+void nats_publish_disconnect_event(struct nats_conn *conn);
+/* nats_report_begin opens a response and its object "data". nats_report_end closes both and sends
+ * the response. Call them on the first edge thread, with no other response between them. */
+void nats_report_begin(struct nats_frontend *nats, struct json_out *ret_out);
+void nats_report_end(struct nats_frontend *nats, struct json_out *out, struct bytes reply);
+void nats_report_error(struct nats_frontend *nats, struct bytes reply, unsigned code,
+                       const char *description);
 
 #endif

@@ -56,6 +56,7 @@ struct nats_user {
     struct bytes name;   /* if empty, `secret` is a token */
     struct bytes secret; /* plain text or a bcrypt hash */
     bool is_key;         /* the name is an nkey, and there is no secret */
+    bool is_system;      /* belongs to the system account */
     struct nats_permissions publish;
     struct nats_permissions subscribe;
     uint64_t replies_max; /* replies allowed per received request, regardless of `publish` */
@@ -67,8 +68,9 @@ struct nats_users {
     const struct nats_user *first;
     /* user for clients without credentials; if NULL, they are rejected */
     const struct nats_user *default_user;
-    bool by_certificate; /* a name in the client's certificate selects the user */
-    struct arena arena;  /* owns the memory of all fields above */
+    bool has_application_users; /* some user is outside the system account */
+    bool by_certificate;        /* a name in the client's certificate selects the user */
+    struct arena arena;         /* owns the memory of all fields above */
 };
 
 /* Frees the users. Accepts NULL. */
@@ -101,9 +103,10 @@ struct nats_cfg {
     const char *domain; /* makes $JS.DOMAIN.API an alias of $JS.API; NULL for none. Borrowed. */
     /* name of the one account, for monitoring; NULL for "$G". Borrowed. */
     const char *account;
-    bool no_jetstream;         /* clients cannot use JetStream */
-    uint64_t file_store_max;   /* most bytes in all file streams together; 0 for no limit */
-    uint64_t memory_store_max; /* the same for memory streams */
+    const char *system_account; /* its name; NULL for "$SYS". Borrowed. */
+    bool no_jetstream;          /* clients cannot use JetStream */
+    uint64_t file_store_max;    /* most bytes in all file streams together; 0 for no limit */
+    uint64_t memory_store_max;  /* the same for memory streams */
     struct nats_limits limits;
     struct nats_users_loader *users; /* NULL if there are no local users. Borrowed. */
 };

@@ -224,6 +224,12 @@ static void mount_jetstream_monitoring(void *self, struct web *web, const char *
     jetstream_mount_monitoring(self, web, server_id);
 }
 
+static void report_jetstream(void *self, const struct json_out *begun, bool is_varz,
+                             struct bytes options, struct bytes reply)
+{
+    jetstream_report(self, begun, is_varz, options, reply);
+}
+
 static void log_client_ports(const struct nats_cfg *cfg)
 {
     listeners_log("nats", &cfg->addr);
@@ -235,6 +241,7 @@ static enum err start_nats(void *state, struct err_note *note)
     struct queue_server *self = state;
     const struct nats_dependencies extras = {.tls = self->cluster->certificates.serving,
                                              .mount = mount_jetstream_monitoring,
+                                             .report_jetstream = report_jetstream,
                                              .self = self->jetstream};
     if (self->cfg->addr.len == 0) {
         return ERR_OK;

@@ -301,13 +301,13 @@ static void operations_cut_short_or_unknown_are_refused(void **state)
     struct consumer_config config = worker_config("c", "s.a");
     struct stream_op_batch whole;
     stream_batch_init(&whole);
-    for (unsigned kind = 0; kind <= CONSUMER_OP_ACK_LIVE + 1; kind++) {
+    for (unsigned kind = 0; kind <= CONSUMER_OP_IMPORT + 1; kind++) {
         struct consumer_op op = {
             .kind = (enum consumer_op_kind)kind, .name = NAME, .config = &config};
         stream_batch_clear(&whole);
         assert_int_equal(consumer_write_batch_op(&whole, RIG_STREAM, &op), ERR_OK);
         struct bytes body = bytes_from(buf_bytes(&whole.body), 7); /* behind the batch's heads */
-        size_t cuts = body.len + (kind == 0 || kind > CONSUMER_OP_ACK_LIVE);
+        size_t cuts = body.len + (kind == 0 || kind > CONSUMER_OP_IMPORT);
         for (size_t len = 0; len < cuts; len++) {
             uint8_t number = (uint8_t)(STREAM_OP_CONSUMER + kind);
             assert_int_equal(
@@ -341,7 +341,7 @@ static void add_odd_operation(struct rig *r, struct rnd *rnd)
     config.key_tokens = rnd_below(rnd, 2) * odd_number(rnd);
     struct consumer_op op = {
         .name = NAME, .config = &config, .letter.subject = BYTES_LITERAL("s.a")};
-    op.kind = (enum consumer_op_kind)rnd_range(rnd, CONSUMER_OP_PUT, CONSUMER_OP_ACK_LIVE);
+    op.kind = (enum consumer_op_kind)rnd_range(rnd, CONSUMER_OP_PUT, CONSUMER_OP_IMPORT);
     op.kind =
         op.kind == CONSUMER_OP_DELETE && rnd_below(rnd, 8) > 0 ? CONSUMER_OP_DELIVER : op.kind;
     op.seq = odd_number(rnd);

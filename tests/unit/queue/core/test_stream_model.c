@@ -366,7 +366,7 @@ static void on_message(struct apply_sink *self, const struct apply_message *mess
 
 static void run_batch(struct model *m)
 {
-    static const struct stream_consumer_hooks hooks = {on_operate, on_needs, on_finish, NULL};
+    static const struct stream_consumer_hooks hooks = {on_operate, on_needs, on_finish, NULL, NULL};
     struct world *w = m->w;
     struct apply_result outcome = {.err = ERR_OK};
     struct apply a = {.txn = &w->txn,
