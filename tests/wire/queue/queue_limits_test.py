@@ -263,7 +263,7 @@ def commands_and_files() -> None:
         ])
 
 
-def long_consumer_lists_wait_for_feature_version_4() -> str | None:
+def newer_settings_wait_for_feature_version_4() -> str | None:
     program = released.program(released.THIRD)
     if program is None:
         return "the history lacks the released version"
@@ -278,13 +278,18 @@ def long_consumer_lists_wait_for_feature_version_4() -> str | None:
             rig.check(not add_stream(link, "C") + add_consumer(link, "C", filter_subjects=subjects(256), backoff=[10 ** 9] * 64), "no consumer")
             for error in (add_consumer(link, "C", filter_subjects=subjects(257)), add_consumer(link, "C", backoff=[10 ** 9] * 65)):
                 rig.check("requires feature version 4" in error, error)
+            error = add_consumer(link, "C", priority_policy="overflow", priority_groups=["g"])
+            rig.check("priority_policy requires feature version 4" in error, error)
+            rig.check(not add_stream(link, "T", allow_msg_ttl=True, subject_delete_marker_ttl=10 ** 9, retention="workqueue"), "no stream")
+            rig.check(b"10166" in (response := link.request("T", b"", {"Nats-TTL": "5"}).data), response)
+            rig.check("limits retention" in (error := add_stream(link, "M", mirror={"name": "T"})), error)
     return None
 
 
 CASES = (consumer_configurations, stream_configurations, messages, a_consumer_that_a_fixed_limit_holds_up_is_logged,
          a_consumer_learns_of_the_pending_limit_when_it_is_created, a_copy_that_a_limit_changes_or_skips_is_logged,
          alternates_and_client_names_are_complete, lists_say_what_they_omit, commands_and_files, a_stream_reports_more_ids_than_it_can_remember,
-         long_consumer_lists_wait_for_feature_version_4)
+         newer_settings_wait_for_feature_version_4)
 
 if __name__ == "__main__":
     with CLUSTER:
