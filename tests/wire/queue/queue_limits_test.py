@@ -169,6 +169,17 @@ def a_consumer_learns_of_the_pending_limit_when_it_is_created() -> None:
     rig.check("warning: past: max_ack_pending" in shown and "warning: at:" not in shown, shown)
 
 
+def priority_groups_are_limited() -> None:
+    longest, most = limits.value("PRIORITY_GROUP_MAX"), limits.value("CONSUMER_GROUPS_BYTES_MAX")
+    many = ["g"] * (most // 2 - 1)
+    with connect() as link:
+        rig.check(not add_stream(link, "groups"), "no stream")
+        for fitting, text in ((["g" * longest], f"exceed {longest} characters"), ([*many, "gg"], "exceed 4 KiB")):
+            rig.check(not (error := add_consumer(link, "groups", priority_policy="overflow", priority_groups=fitting)), error)
+            longer = [*fitting[:-1], fitting[-1] + "g"]
+            rig.check(text in (error := add_consumer(link, "groups", priority_policy="overflow", priority_groups=longer)), error)
+
+
 def a_stream_reports_more_ids_than_it_can_remember() -> None:
     most = limits.value("STREAM_MSG_IDS")
     with connect(timeout_s=300) as link:
@@ -289,7 +300,7 @@ def newer_settings_wait_for_feature_version_4() -> str | None:
 CASES = (consumer_configurations, stream_configurations, messages, a_consumer_that_a_fixed_limit_holds_up_is_logged,
          a_consumer_learns_of_the_pending_limit_when_it_is_created, a_copy_that_a_limit_changes_or_skips_is_logged,
          alternates_and_client_names_are_complete, lists_say_what_they_omit, commands_and_files, a_stream_reports_more_ids_than_it_can_remember,
-         newer_settings_wait_for_feature_version_4)
+         priority_groups_are_limited, newer_settings_wait_for_feature_version_4)
 
 if __name__ == "__main__":
     with CLUSTER:

@@ -362,7 +362,7 @@ const char *stream_config_update_error(const struct stream_config *old,
     if (old->deny_purge && !config->deny_purge) {
         return "stream configuration update can not cancel deny purge";
     }
-    if (old->allow_msg_ttl && !config->allow_msg_ttl) {
+    if (old->allow_msg_ttl && !stream_allows_msg_ttl(config)) {
         return "message TTL status can not be disabled";
     }
     bool limited = config->max_messages != old->max_messages ||

@@ -266,8 +266,9 @@ static bool read_stream_fields(struct js_parsed_stream_config *read,
     js_read_int_field(root, "subject_delete_marker_ttl", &draft->marker_ttl, &ok);
     config->marker_ttl_ns = (uint64_t)draft->marker_ttl;
     js_read_bool_field(root, "allow_msg_ttl", &config->allow_msg_ttl, &ok);
-    /* The Python client sets allow_msg_ttl on every bucket, so lower levels ignore it. */
-    config->allow_msg_ttl = config->is_level_4 && stream_allows_msg_ttl(config);
+    /* The Python client sets allow_msg_ttl on every bucket, so lower levels ignore it. Delete
+     * markers imply it, which keeps such a configuration readable at feature level 3. */
+    config->allow_msg_ttl &= config->is_level_4 && config->marker_ttl_ns == 0;
     config->max_age_ns = (uint64_t)draft->max_age;
     config->duplicate_window_ns = (uint64_t)draft->window;
     config->replicas = (uint32_t)draft->replicas;
@@ -561,7 +562,7 @@ void js_out_stream_config(struct json_out *out, const struct stream_config *conf
     if (config->marker_ttl_ns > 0) {
         json_out_field_u64(out, "subject_delete_marker_ttl", config->marker_ttl_ns);
     }
-    if (config->allow_msg_ttl) {
+    if (stream_allows_msg_ttl(config)) {
         json_out_field_bool(out, "allow_msg_ttl", true);
     }
     if (config->first_sequence > 1) {
