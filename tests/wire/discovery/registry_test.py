@@ -212,11 +212,11 @@ def dubbo_registers(link, port, started):
     takes for that of its last session."""
     nodes = {}
     for interface in ("com.shop.Cart", "com.shop.Orders"):
-        url = (f"dubbo://127.0.0.1:{port}/{interface}?application=shop-provider&deprecated=false&dubbo=2.0.2&dynamic=true&generic=false"
+        url = (f"tri://127.0.0.1:{port}/{interface}?application=shop-provider&deprecated=false&dubbo=2.0.2&dynamic=true&generic=false"
                f"&interface={interface}&methods=find,place&release=3.3.6&side=provider&timestamp={started}")
         nodes[f"/dubbo/{interface}/providers/{urllib.parse.quote_plus(url)}"] = b"127.0.0.1"
     place = {"name": "shop-provider", "id": f"127.0.0.1:{port}"}
-    metadata = {"dubbo.endpoints": json.dumps([{"port": port, "protocol": "dubbo"}]), "dubbo.metadata.revision": "5c0d", "timestamp": str(started)}
+    metadata = {"dubbo.endpoints": json.dumps([{"port": port, "protocol": "tri"}]), "dubbo.metadata.revision": "5c0d", "timestamp": str(started)}
     nodes[f"/services/shop-provider/127.0.0.1:{port}"] = json.dumps({
         **place, "address": "127.0.0.1", "port": port, "sslPort": None, "registrationTimeUTC": started, "serviceType": "DYNAMIC", "uriSpec": None,
         "payload": {"@class": "org.apache.dubbo.registry.zookeeper.ZookeeperInstance", **place, "metadata": metadata}}).encode()
@@ -235,7 +235,7 @@ def a_provider_of_dubbo_is_one_instance_also_beside_its_last_session():
         all_show("shop-provider", [20880])
     old.call("close")
     for node in cluster.nodes:
-        equal([row["ServiceTags"] for row in consul(node, "GET", "catalog/service/shop-provider?consistent").json()], [["dubbo"]])
+        equal([row["ServiceTags"] for row in consul(node, "GET", "catalog/service/shop-provider?consistent").json()], [["dubbo", "http"]])
         equal(by_eureka(node, "shop-provider"), [20880])
     new.call("close")
     all_show("shop-provider", [])
