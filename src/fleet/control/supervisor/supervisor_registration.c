@@ -311,6 +311,24 @@ static enum err add_health_url(struct registry_instance *instance, struct bytes 
                                                   : ERR_OK;
 }
 
+static enum err add_named_ports(const struct supervised_instance *it,
+                                struct registry_instance *instance, struct buf *meta)
+{
+    char number[TEXT_U64_MAX];
+    struct buf key;
+    enum err err = ERR_OK;
+    buf_init(&key, REGISTRATION_BYTES_MAX);
+    for (uint32_t i = 0; i < it->manifest.ports.count && err == ERR_OK; i++) {
+        buf_clear(&key);
+        err = buf_printf(&key, "%.*s_port", BYTES_PRINT(it->manifest.ports.at[i].name));
+        const struct registry_pair port = {buf_bytes(&key),
+                                           text_u64(it->ports[i + 1].number, number)};
+        err = err == ERR_OK ? registry_pair_add(&instance->meta, &port, meta) : err;
+    }
+    buf_done(&key);
+    return err;
+}
+
 static enum err encode_registration(const struct supervised_instance *it, struct buf *to)
 {
     uint8_t id[REGISTRY_CHECK_ID_MAX];
@@ -336,13 +354,7 @@ static enum err encode_registration(const struct supervised_instance *it, struct
     (void)snprintf(notes, sizeof(notes), NOTES_PREFIX "%u", shim_status(it->shim)->pid);
     check.notes = bytes_of_str(notes);
     enum err err = registry_pair_add(&instance.meta, &release, &meta);
-    for (uint32_t i = 0; i < it->manifest.ports.count && err == ERR_OK; i++) {
-        char name[REGISTRY_META_KEY_MAX];
-        (void)snprintf(name, sizeof(name), "%.*s_port", BYTES_PRINT(it->manifest.ports.at[i].name));
-        const struct registry_pair port = {bytes_of_str(name),
-                                           text_u64(it->ports[i + 1].number, number)};
-        err = registry_pair_add(&instance.meta, &port, &meta);
-    }
+    err = err == ERR_OK ? add_named_ports(it, &instance, &meta) : err;
     err = err == ERR_OK ? add_health_url(&instance, it->manifest.health.ready.get, &meta) : err;
     if (err == ERR_OK && it->manifest.protocol != MANIFEST_HTTP1) {
         const struct registry_pair protocol = {DEPLOYMENT_META_PROTOCOL, BYTES_LITERAL("h2")};
