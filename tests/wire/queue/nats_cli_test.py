@@ -248,6 +248,16 @@ def a_restored_stream_continues_its_sources() -> None:
             equal([base64.b64decode(message["data"]) for message in describe_messages(link, name, 2)], [b"old", b"new"])
 
 
+def a_restored_message_keeps_its_ttl() -> None:
+    with connect() as link:
+        api(link, "STREAM.CREATE.TTL", {"name": "TTL", "subject_delete_marker_ttl": 10**9})
+        link.request("TTL", "x", {"Nats-TTL": "2s"})
+        backup = back_up(link, "TTL")
+        api(link, "STREAM.DELETE.TTL")
+        check("error" not in (response := restore(link, *backup)), response)
+        wait_until("the message has expired", lambda: "error" in link.api("STREAM.MSG.GET.TTL", {"seq": 1}))
+
+
 def a_key_that_is_written_during_a_backup_is_kept() -> None:
     with connect(0) as link, connect(1) as writer:
         api(link, "STREAM.CREATE.KV", {"name": "KV", "subjects": ["kv.*"], "max_msgs_per_subject": 1})
@@ -434,7 +444,7 @@ def main() -> int:
                 batches_are_rejected_by_the_stream_of_bench, a_direct_get_returns_a_batch, an_update_changes_retention_and_max_consumers,
                 a_restore_keeps_messages_gaps_and_consumers, the_backup_of_nats_server_is_restored,
                 a_failed_restore_leaves_no_stream, an_unfinished_restore_is_hidden_and_can_be_repeated, a_restored_stream_continues_its_sources,
-                a_key_that_is_written_during_a_backup_is_kept, the_consumers_of_a_restore_are_limited]),
+                a_restored_message_keeps_its_ttl, a_key_that_is_written_during_a_backup_is_kept, the_consumers_of_a_restore_are_limited]),
             any_user_gets_the_connections_of_the_account, every_node_reports_to_the_system_account, only_the_system_account_gets_the_events,
             concurrent_backups_are_limited, the_configuration_file_names_the_system_users, tokens_limit_the_system_account_and_restores])
 

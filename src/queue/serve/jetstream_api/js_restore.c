@@ -599,6 +599,7 @@ static void create_hidden_stream(const struct js_request *request)
     if (read_restored_config(request, &read) &&
         !js_reject_unavailable_stream_config(request, &read.config)) {
         read.config.sealed = false;
+        read.config.allow_msg_ttl = stream_allows_msg_ttl(&read.config);
         read.config.max_message_size = read.config.max_age_ns = read.config.marker_ttl_ns = 0;
         js_stream_config_mark_restoring(&read);
         js_place_and_create_stream(request, &read.config, on_hidden_stream_created);
