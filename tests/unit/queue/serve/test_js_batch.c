@@ -218,7 +218,7 @@ static const char *apply_mapping(const char *from, const char *to, const char *s
 {
     static uint8_t text[JS_MAPPING_MAX + 1];
     const struct js_subject_mapping mapping = {bytes_of_str(from), bytes_of_str(to)};
-    if (!js_mapping_is_valid(&mapping)) {
+    if (!js_mapping_is_valid(&mapping, false)) {
         return "invalid";
     }
     text[js_mapping_apply(&mapping, bytes_of_str(subject), text).len] = '\0';
