@@ -12,7 +12,7 @@ import rig  # noqa: E402
 import zookeeper_rig  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
-NO_NODE, NO_AUTH, NODE_EXISTS, EPHEMERAL = -101, -102, -110, 1
+NO_NODE, NO_AUTH, NODE_EXISTS, EPHEMERAL, SEQUENTIAL = -101, -102, -110, 1, 2
 CREATOR_ONLY = [(31, "auth", "")]
 DOCUMENT = json.dumps({"address": "127.0.0.1", "port": 9000}).encode()
 TOKENS: dict[str, str] = {}
@@ -74,6 +74,11 @@ def znode_acls_apply_elsewhere_and_without_a_token() -> None:
     check(other.call("get", "/dubbox", False).error == NO_AUTH, "a path that only begins like a root")
     mixed = other.call("multi", [("set", "/services/private", b"", -1), ("set", "/dubbox", b"", -1)])
     check(owner.call("get", "/dubbox", False).body[0] == b"secret", f"a multi that reaches outside: {mixed}")
+    check(owner.call("set_acl", "/", CREATOR_ONLY, -1).error == 0, "the owner protects the top")
+    beside_root, below_root = create(other, "/dubbo", mode=SEQUENTIAL), create(other, "/services/private/", mode=SEQUENTIAL)
+    check(owner.call("set_acl", "/", jute.OPEN, -1).error == 0 and (beside_root, below_root) == (NO_AUTH, 0), "sequential znodes")
+    acl = call_api("GET", "/v1/flotilla/tree?path=/services/private")["acl"]
+    check(acl[0]["id"] == "any", f"the hash of the owner's password is shown: {acl}")
     call_api("PUT", "/v1/acl/token/00000000-0000-0000-0000-000000000002", {"Policies": [{"Name": "other"}]})
     check(connect("no token").call("get", "/services/private", False).error == NO_AUTH, "the anonymous token")
     call_api("PUT", "/v1/acl/token/00000000-0000-0000-0000-000000000002", {"Policies": []})
@@ -86,10 +91,13 @@ def a_services_token_is_enough_for_spring() -> None:
     for request in (("exists", "/", False), ("get", "/zookeeper/config", True), ("children", "/services", True),
                     ("children", "/services/stock", True), ("get", "/services/stock/1", True)):
         check(orders.call(*request).error == 0, request)
-    check(create(connect(TOKENS["root"]), "/services/stock/password", b"secret") == 0, "no instance")
+    for path in ("/services/stock/password", "/services/password"):
+        check(create(connect(TOKENS["root"]), path, b"secret") == 0, path)
+    check(create(orders, "/services/tax", b"10.0.0.1") == 0 and stock.call("get", "/services/tax", True).error == 0, "Curator's default data")
     for request in (("children", "/", False), ("get", "/services/stock/password", False), ("delete", "/services/stock/1", -1),
                     ("delete", "/services/stock", -1), ("create", "/services/stock/2", DOCUMENT, jute.OPEN, 0),
                     ("create", "/services/orders/data", b"text", jute.OPEN, 0), ("create", "/elsewhere", b"", jute.OPEN, 0),
+                    ("get", "/services/password", False), ("create", "/services/text", b"text", jute.OPEN, 0),
                     ("create", "/services/future", b"", jute.OPEN, EPHEMERAL)):
         check(orders.call(*request).error == NO_AUTH, request)
     check(stock.call("delete", "/services/stock/1", -1).error == 0, "it deregisters")

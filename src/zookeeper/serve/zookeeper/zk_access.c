@@ -88,15 +88,27 @@ bool zk_token_decides(const struct zk_conn *conn, struct bytes path)
     return zk_discovery_token_decides(&conn->edge->roots, client_token(conn), path);
 }
 
+static bool token_decides_write(const struct zk_conn *conn, const struct jute_request *request)
+{
+    const struct bytes path = request->path;
+    if (!zk_token_decides(conn, path)) {
+        return false;
+    }
+    /* With a sequence number, the path of a root names a znode next to that root. */
+    const uint8_t *slash = memrchr(path.data, '/', path.len);
+    return !zk_tree_op(conn->edge, request).sequential ||
+           zk_token_decides(conn, bytes_of(path.data, (size_t)(slash - path.data)));
+}
+
 struct tree_client zk_writing_client(const struct zk_conn *conn, const struct jute_request *request,
                                      struct tree_id *ids)
 {
     struct tree_client client = zk_client(conn, ids);
     struct reader r = reader_of(request->multi);
     struct jute_request part;
-    bool decides = request->op == JUTE_MULTI || zk_token_decides(conn, request->path);
+    bool decides = request->op == JUTE_MULTI || token_decides_write(conn, request);
     while (decides && request->op == JUTE_MULTI && jute_multi_next(&r, &part) == ERR_OK) {
-        decides = zk_token_decides(conn, part.path);
+        decides = token_decides_write(conn, &part);
     }
     if (decides && client.id_count < ZK_IDS_MAX) {
         ids[client.id_count++] = (struct tree_id){BYTES_LITERAL("super"), BYTES_LITERAL("")};

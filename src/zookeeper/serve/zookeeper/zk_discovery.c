@@ -127,6 +127,24 @@ static bool is_instance_or_absent(struct table_txn *txn, struct bytes path)
     return err == ERR_NOT_FOUND || (err == ERR_OK && is_instance_document(node.data));
 }
 
+/* True for the data of a parent that a discovery client has created: nothing, or the client's IP
+ * address, which is Curator's default. */
+static bool is_parent_data(struct bytes data)
+{
+    struct net_addr addr;
+    return data.len == 0 ||
+           (data.len <= NET_ADDR_TEXT_MAX &&
+            net_addr_make(bytes_of(data.data, bytes_find(data, '%')), 0, &addr) == ERR_OK);
+}
+
+/* True if the znode does not exist or has only the data of a parent. */
+static bool is_parent_or_absent(struct table_txn *txn, struct bytes path)
+{
+    struct tree_node node;
+    enum err err = tree_get(txn, path, &node);
+    return err == ERR_NOT_FOUND || (err == ERR_OK && is_parent_data(node.data));
+}
+
 bool zk_discovery_may_read(const struct zk_discovery_roots *roots, const struct access_holder *who,
                            struct table_txn *txn, const struct jute_request *request)
 {
@@ -136,9 +154,14 @@ bool zk_discovery_may_read(const struct zk_discovery_roots *roots, const struct 
         return request->op == JUTE_EXISTS && may_inherit_from_services(who, request->path) &&
                access_allows_any_name(who, ACCESS_SERVICE);
     }
-    return zk_discovery_may_see(roots, who, request->path) &&
-           (at.level != PATH_INSTANCE || request->op == JUTE_EXISTS ||
-            is_instance_or_absent(txn, request->path));
+    if (!zk_discovery_may_see(roots, who, request->path)) {
+        return false;
+    }
+    if (at.level == PATH_INSTANCE) {
+        return request->op == JUTE_EXISTS || is_instance_or_absent(txn, request->path);
+    }
+    return at.level == PATH_UNRELATED || request->op != JUTE_GET_DATA ||
+           is_parent_or_absent(txn, request->path);
 }
 
 bool zk_discovery_may_write(const struct zk_discovery_roots *roots, const struct access_holder *who,
@@ -158,8 +181,7 @@ bool zk_discovery_may_write(const struct zk_discovery_roots *roots, const struct
      * have no children. */
     return op->kind == TREE_OP_CREATE &&
            (op->node_kind == TREE_PERSISTENT || op->node_kind == TREE_CONTAINER) &&
-           op->data.len <= NET_IP_TEXT_MAX /* Curator's default data is the client's address */ &&
-           access_may_write_any_name(who, ACCESS_SERVICE) &&
+           is_parent_data(op->data) && access_may_write_any_name(who, ACCESS_SERVICE) &&
            (at.level != PATH_SERVICE || access_may(who, ACCESS_SERVICE, ACCESS_READ, at.service));
 }
 

@@ -30,6 +30,7 @@ struct znode_http_caller {
     struct bytes path;
     struct tree_client client;
     struct tree_id ids[WEB_IDS_MAX];
+    uint32_t own_id_count; /* without the identity that replaces the ACL of a discovery root */
     uint8_t digest[TREE_ID_MAX];
 };
 
@@ -104,6 +105,7 @@ static bool parse_path_and_caller(const struct web_ask *request, enum access_lev
     if (web_refuse_access(request, ACCESS_ZNODE, need, caller->path)) {
         return false;
     }
+    caller->own_id_count = caller->client.id_count;
     struct token_decision decision = {web_asks(request) ? web_caller(request->http) : NULL, caller};
     enum err err =
         node_peek(request->frontend->web->edge, 0, bypass_acl_if_token_decides, &decision);
@@ -251,7 +253,10 @@ static void respond_with_znode(struct web_read *read, const struct node_snapshot
         json_out_field_bytes(out, "path", znode_read->caller.path);
         write_znode_stat(out, &node);
         if (tree_may(node.acl, client, TREE_READ | TREE_ADMIN)) {
-            write_znode_acl(out, node.acl, tree_may(node.acl, client, TREE_ADMIN));
+            /* A password's hash may also protect znodes outside the discovery roots. */
+            const struct tree_client own = {.id_count = znode_read->caller.own_id_count,
+                                            .ids = client->ids};
+            write_znode_acl(out, node.acl, tree_may(node.acl, &own, TREE_ADMIN));
         }
         err = tree_may(node.acl, client, TREE_READ) ? write_data_and_children(znode_read, &node)
                                                     : ERR_OK;
