@@ -40,8 +40,8 @@ struct discovery {
     uint32_t proposal_count;
 
     struct map lease_counts; /* lease counts per service: struct flock in discovery_lease.c */
+    clk_ns log_hold_at;      /* when the extension of a lease may be logged again */
     /* keys (as blobs) of expired leases whose instances are to be removed */
-    clk_ns log_hold_at; /* when the extension of a lease may be logged again */
     struct buf expired_keys;
     struct loop_call remove_expired;
     /* rate limits for heartbeat notes: see discovery_heartbeat_note_limit.c */
