@@ -20,6 +20,7 @@ NEW_KEYS = {"image": {"image": "oci:missing:1"}, "port": {"port": 8000}, "limit.
             "health.ready.host": {"health": {"ready": {"get": "/", "host": "shop.example"}}}}
 MODEL = random.Random(1).randbytes(3 << 20)  # large enough for several frames and an index
 PAGES = ("services/kept", "services/kept/releases/1", "services/task/runs/1")
+SPRING_JOB = "{name: spring, run: 'echo platform=$HC_LANDSCAPE. %d', job: {}}"
 VOLATILE = ("index", "since", "reason")
 
 
@@ -90,6 +91,8 @@ def the_new_cli_deploys_to_old_nodes() -> None:
     (file / "flotilla.yaml").write_text("services:\n  task: {run: 'echo $WORD \"$@\"', job: {}, env_file: vars}")
     cli(NEW, node, "deploy", file)
     check("from-the-file" in cli(NEW, node, "job", "run", "task"), "the variable is missing")
+    (project("spring") / "flotilla.yaml").write_text(SPRING_JOB % 1)
+    cli(NEW, node, "deploy", fleet.root / "spring")
     check_new_keys_are_rejected(node, "older version")
 
 
@@ -127,10 +130,20 @@ def new_keys_work_once_the_feature_version_is_raised() -> None:
         cli(OLD, node, *args)
 
 
+def only_releases_from_after_the_upgrade_get_the_variables_for_spring() -> None:
+    node = fleet.nodes[0]
+    check("platform=." in cli(NEW, node, "job", "run", "spring"), "the upgrade has changed the environment")
+    (fleet.root / "spring/flotilla.yaml").write_text(SPRING_JOB % 2)
+    cli(NEW, node, "deploy", fleet.root / "spring")
+    cli(NEW, node, "members", "level", "--raise")
+    check("platform=flotilla." in cli(NEW, node, "job", "run", "spring"), "the variable is missing")
+
+
 if __name__ == "__main__":
     OLD = released.program(released.SECOND)
     if OLD is None:
         sys.exit(skip_all("the history does not have the released version"))
     with Fleet(OLD) as fleet:
         sys.exit(run_cases([the_new_cli_deploys_to_old_nodes, an_upgraded_node_keeps_its_instances_and_its_responses,
-                            both_clis_deploy_to_a_mixed_cluster_under_either_leader, new_keys_work_once_the_feature_version_is_raised]))
+                            both_clis_deploy_to_a_mixed_cluster_under_either_leader, new_keys_work_once_the_feature_version_is_raised,
+                            only_releases_from_after_the_upgrade_get_the_variables_for_spring]))

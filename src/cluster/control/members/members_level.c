@@ -3,7 +3,8 @@
  * period. Only the leader proposes the raise. */
 #include "members/members_priv.h"
 
-#include "level/level.h"
+#include "clk/clk_now.h"
+#include "level/level_upgrade.h"
 
 #include <stdio.h>
 
@@ -29,15 +30,16 @@ static void on_level_raised(struct node_proposal *proposal, enum err err,
     CONTAINER_OF(proposal, struct members, raise)->raising = false;
 }
 
-static void propose_level_raise(struct members *members, uint32_t level)
+static void propose_level_raise(struct members *members, const struct level_raise_inputs *view)
 {
     struct node_call call = members_call(members);
     struct buf body;
     buf_init(&body, MEMBERS_BODY_MAX);
     members->raise.done = on_level_raised;
-    members->raising = level_raise_encode(level, &body) == ERR_OK &&
-                       node_propose(members->edge, &call, SETTING_CMD_PUT, buf_bytes(&body),
-                                    &members->raise) == ERR_OK;
+    const enum err err = view->is_new ? level_raise_encode(view->known, &body)
+                                      : level_upgrade_encode(view->known, clk_meta_ms(), &body);
+    members->raising = err == ERR_OK && node_propose(members->edge, &call, SETTING_CMD_PUT,
+                                                     buf_bytes(&body), &members->raise) == ERR_OK;
     buf_done(&body);
 }
 
@@ -152,6 +154,6 @@ void members_level_tick(struct members *members)
     scan.view.known_since = members->all_know.since;
     publish_why_level_raise_waits(members, &scan, now);
     if (!members->raising && node_is_leader(members->node) && level_raise_is_due(&scan.view, now)) {
-        propose_level_raise(members, scan.view.known);
+        propose_level_raise(members, &scan.view);
     }
 }

@@ -6,7 +6,8 @@
 #include "cluster_api/cluster_api.h"
 
 #include "api/api_describe.h"
-#include "level/level.h"
+#include "clk/clk_now.h"
+#include "level/level_upgrade.h"
 #include "setting/setting.h"
 #include "web/web_json.h"
 
@@ -56,6 +57,11 @@ static enum err parse_level_request(const struct web_ask *request, bool *ret_rai
     return ERR_OK;
 }
 
+static enum err read_upgrade_time(void *ret_time_ms, struct table_txn *txn)
+{
+    return level_read_upgrade_time(txn, LEVEL_NEWEST, ret_time_ms);
+}
+
 static void raise_feature_level(const struct web_ask *request, struct buf *body)
 {
     const struct node_status *status = get_node_status(request);
@@ -70,7 +76,13 @@ static void raise_feature_level(const struct web_ask *request, struct buf *body)
                                                 : "this node has only just started: try again");
         return;
     }
-    web_propose(request, SETTING_CMD_PUT, level_raise_encode(known, body), body);
+    /* A repeated request must keep the time of the upgrade. */
+    clk_ms upgraded_ms = UINT64_MAX;
+    enum err err = node_peek(request->frontend->web->edge, 0, read_upgrade_time, &upgraded_ms);
+    if (err == ERR_OK) {
+        err = level_upgrade_encode(known, min_u64(upgraded_ms, clk_meta_ms()), body);
+    }
+    web_propose(request, SETTING_CMD_PUT, err, body);
 }
 
 void api_get_or_set_feature_level(const struct web_ask *request)

@@ -388,11 +388,11 @@ static void extend_list_variable(struct launch_context *launch, const char *name
     }
 }
 
-static void add_telemetry_variables(struct launch_context *launch)
+static void add_telemetry_variables(struct launch_context *launch, bool with_spring)
 {
     struct telemetry_variables defaults;
     supervised_telemetry_variables(launch->it, get_launch_env_variables(launch), launch->count,
-                                   &defaults);
+                                   with_spring, &defaults);
     for (size_t i = 0; i < defaults.count; i++) {
         if (strcmp(defaults.at[i].name, TELEMETRY_RESOURCE_VARIABLE) == 0) {
             extend_list_variable(launch, defaults.at[i].name, defaults.at[i].value);
@@ -424,7 +424,9 @@ static enum err build_instance_env_variables(void *context, struct table_txn *tx
     TRY(level_read_active(txn, &level));
     add_dependency_urls(launch, level);
     add_image_variables(launch);
-    add_telemetry_variables(launch);
+    bool with_spring = false;
+    TRY(supervised_gets_spring_variables(txn, &row, &with_spring));
+    add_telemetry_variables(launch, with_spring);
     return launch->err;
 }
 

@@ -1,6 +1,7 @@
 /* Chooses the telemetry settings of an instance. See supervisor_telemetry.h. */
 #include "supervisor/supervisor_telemetry.h"
 
+#include "level/level_upgrade.h"
 #include "service_file/span_destination.h"
 #include "supervisor/supervisor_network.h"
 #include "text/text.h"
@@ -124,8 +125,7 @@ static void add_spring_exporter_variables(const struct supervised_instance *it, 
     add_default_variable(to, "SPRING_SLEUTH_PROPAGATION_TYPE", "B3,W3C");
 }
 
-static void add_exporter_variables(const struct supervised_instance *it,
-                                   const struct given_settings *given,
+static void add_exporter_variables(const struct supervised_instance *it, bool with_spring,
                                    struct telemetry_variables *to)
 {
     const struct supervisor *s = it->supervisor;
@@ -140,22 +140,55 @@ static void add_exporter_variables(const struct supervised_instance *it,
         key[0] = '\0';
     }
     add_otel_exporter_variables(addr, key, to);
-    if (!given->has_span_destination) {
+    if (with_spring) {
         add_spring_exporter_variables(it, addr, key, to);
     }
 }
 
-void supervised_telemetry_variables(const struct supervised_instance *it,
-                                    const struct shim_env_variable *given, size_t count,
-                                    struct telemetry_variables *ret_variables)
+struct older_release_search {
+    const struct fleet_release *release;
+    clk_ms upgraded_ms;
+};
+
+/* Returns ERR_EXISTS if the row is from before the upgrade, and differs at most in its secrets. */
+static enum err match_older_release(void *context, const struct fleet_row *row)
 {
-    ret_variables->count = 0;
+    const struct older_release_search *search = context;
+    const bool matches = row->release.created_ms < search->upgraded_ms &&
+                         bytes_eq(row->release.manifest, search->release->manifest) &&
+                         bytes_eq(row->release.artifact, search->release->artifact);
+    return matches ? ERR_EXISTS : ERR_OK;
+}
+
+enum err supervised_gets_spring_variables(struct table_txn *txn, const struct fleet_row *release,
+                                          bool *ret_gets)
+{
+    struct older_release_search search = {.release = &release->release};
+    TRY(level_read_upgrade_time(txn, LEVEL_FOURTH, &search.upgraded_ms));
+    const enum err err =
+        fleet_each_row(txn, FLEET_RELEASE, release->name, match_older_release, &search);
+    *ret_gets = err == ERR_OK;
+    return err_ignore(err, ERR_EXISTS);
+}
+
+static void add_spring_default_variables(struct telemetry_variables *to)
+{
     /* Spring Boot honours forwarding headers on the platforms that it detects. This variable is the
      * only sign of a platform that all versions know and that has no other effect. Unlike
      * SERVER_FORWARD_HEADERS_STRATEGY, it yields to the application's own configuration. */
-    add_default_variable(ret_variables, "HC_LANDSCAPE", "flotilla");
+    add_default_variable(to, "HC_LANDSCAPE", "flotilla");
     /* Logback reads this variable only if logging.pattern.level is not set. */
-    add_default_variable(ret_variables, "LOG_LEVEL_PATTERN", "%s", SPRING_LEVEL_PATTERN);
+    add_default_variable(to, "LOG_LEVEL_PATTERN", "%s", SPRING_LEVEL_PATTERN);
+}
+
+void supervised_telemetry_variables(const struct supervised_instance *it,
+                                    const struct shim_env_variable *given, size_t count,
+                                    bool with_spring, struct telemetry_variables *ret_variables)
+{
+    ret_variables->count = 0;
+    if (with_spring) {
+        add_spring_default_variables(ret_variables);
+    }
     if (it->supervisor->deps.otlp.len == 0) {
         return;
     }
@@ -163,7 +196,7 @@ void supervised_telemetry_variables(const struct supervised_instance *it,
     add_resource_variables(it, settings.attributes, ret_variables);
     /* Another collector may expect gRPC or logs, and must not see the sender key. */
     if (!settings.has_otlp_endpoint) {
-        add_exporter_variables(it, &settings, ret_variables);
+        add_exporter_variables(it, with_spring && !settings.has_span_destination, ret_variables);
     }
 }
 

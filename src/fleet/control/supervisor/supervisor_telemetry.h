@@ -25,12 +25,18 @@ struct telemetry_variables {
     } at[TELEMETRY_VARIABLES_MAX];
 };
 
+/* Reads whether the instances of `release` get the variables for Spring Boot. They do not if its
+ * service file and its files were already deployed below feature level 4: the variables would
+ * override settings that have worked, without a warning from `flotilla deploy`. */
+ERR_CHECKED enum err supervised_gets_spring_variables(struct table_txn *txn,
+                                                      const struct fleet_row *release,
+                                                      bool *ret_gets);
 /* Returns the defaults that suit the `count` variables in `given`, which take precedence over
  * them. TELEMETRY_RESOURCE_VARIABLE has only the attributes that its given value lacks. There are
  * no exporter settings if the node's OTLP/HTTP listener is disabled. */
 void supervised_telemetry_variables(const struct supervised_instance *it,
                                     const struct shim_env_variable *given, size_t count,
-                                    struct telemetry_variables *ret_variables);
+                                    bool with_spring, struct telemetry_variables *ret_variables);
 /* Adds the service file's `meta` and `metrics` to `meta`, like registry_pair_add. */
 ERR_CHECKED enum err supervised_add_file_meta(const struct supervised_instance *it,
                                               struct registry_list *meta, struct buf *to);

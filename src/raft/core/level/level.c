@@ -2,17 +2,25 @@
 #include "level/level.h"
 
 #include "check/check.h"
+#include "level/level_upgrade.h"
 #include "text/text.h"
 
 #define ROW_PREFIX SETTING_OF_CLUSTER "level."
 #define KEEP_ROW   ROW_PREFIX "keep"
 
-enum err level_raise_encode(uint32_t level, struct buf *to)
+enum err level_upgrade_encode(uint32_t level, clk_ms now_ms, struct buf *to)
 {
     struct err_note name = {{0}};
+    struct err_note value = {{0}};
     CHECK(level > LEVEL_FIRST);
     (void)err_note_set(&name, ERR_OK, ROW_PREFIX "%u", level);
-    return setting_put_encode(bytes_of_str(name.text), BYTES_LITERAL("1"), to);
+    (void)err_note_set(&value, ERR_OK, "%llu", (unsigned long long)now_ms);
+    return setting_put_encode(bytes_of_str(name.text), bytes_of_str(value.text), to);
+}
+
+enum err level_raise_encode(uint32_t level, struct buf *to)
+{
+    return level_upgrade_encode(level, 1, to);
 }
 
 enum err level_encode_hold_command(uint32_t level, struct buf *to)
@@ -55,6 +63,37 @@ enum err level_read_active(struct table_txn *txn, uint32_t *ret_level)
     uint32_t highest = LEVEL_FIRST;
     TRY(table_each(txn, TABLE_SETTINGS, bytes_of_str(ROW_PREFIX), update_highest_level, &highest));
     *ret_level = highest;
+    return ERR_OK;
+}
+
+struct upgrade_time_search {
+    struct table_txn *txn;
+    uint32_t level;
+    clk_ms earliest_ms;
+};
+
+static enum err update_upgrade_time(void *context, struct bytes key, struct bytes row)
+{
+    struct upgrade_time_search *search = context;
+    struct bytes text;
+    uint64_t time_ms = 0;
+    (void)row;
+    if (level_from_setting_name(key) < search->level) {
+        return ERR_OK;
+    }
+    TRY(setting_text(search->txn, key, &text));
+    if (text_parse_u64(text, &time_ms) != ERR_OK) {
+        return ERR_CORRUPT;
+    }
+    search->earliest_ms = min_u64(search->earliest_ms, time_ms);
+    return ERR_OK;
+}
+
+enum err level_read_upgrade_time(struct table_txn *txn, uint32_t level, clk_ms *ret_time_ms)
+{
+    struct upgrade_time_search search = {txn, level, UINT64_MAX};
+    TRY(table_each(txn, TABLE_SETTINGS, bytes_of_str(ROW_PREFIX), update_upgrade_time, &search));
+    *ret_time_ms = search.earliest_ms;
     return ERR_OK;
 }
 
