@@ -134,6 +134,18 @@ def a_process_that_has_its_own_node_gets_no_second_one():
     become(link(C), "/services/both", ["by-consul", "twin", "twin@3"])
 
 
+def a_service_with_a_dubbo_znode_gets_no_spring_znodes():
+    zk = link(C)
+    register(A, "tax", "web", 88)
+    become(zk, "/services/tax", ["web"])
+    payload = {"@class": "org.apache.dubbo.registry.zookeeper.ZookeeperInstance", "metadata": {"dubbo.metadata.revision": "1"}}
+    own = json.dumps({"name": "tax", "id": "own", "address": "127.0.0.5", "port": 20880, "payload": payload}).encode()
+    check(zk.call("create", "/services/tax/own", own, jute.OPEN, EPHEMERAL).error == 0, "the provider registers")
+    become(zk, "/services/tax", ["own"])
+    zk.call("close")
+    become(link(C), "/services/tax", ["web"])
+
+
 def they_follow_at_once():
     zk, times = link(C), []
     for i in range(20):
@@ -184,6 +196,7 @@ with zookeeper_rig.Cluster(PROGRAM, start=False) as CLUSTER:
         eurekas_instances_are_there_while_they_are_up,
         dubbo_gets_those_that_it_can_call,
         a_process_that_has_its_own_node_gets_no_second_one,
+        a_service_with_a_dubbo_znode_gets_no_spring_znodes,
         they_follow_at_once,
         they_outlive_the_leader_and_go_with_the_setting,
     ])

@@ -225,8 +225,21 @@ static enum err delete_obsolete_znode(void *context, struct bytes path)
                      p, &(struct tree_op){.kind = TREE_OP_DELETE, .path = path, .version = -1});
 }
 
+static enum err find_dubbo_znode(void *context, const struct registry_instance *instance,
+                                 enum registry_status status)
+{
+    bool *is_found = context;
+    (void)status;
+    /* The id of a provider in Dubbo's other layout is a URL. */
+    *is_found = *is_found || (instance->origin == REGISTRY_ORIGIN_ZOOKEEPER &&
+                              bytes_has_prefix(instance->id, BYTES_LITERAL("/")) &&
+                              curator_mirror_can_write_instance(CURATOR_MIRROR_DUBBO, instance));
+    return ERR_OK;
+}
+
 /* Plans the znodes of all instances of the service under each root. A process that has registered
- * its own znode under a root does not get a second znode there. */
+ * its own znode under a root does not get a second znode there. Dubbo's consumers fail on a service
+ * that has any znode with another payload, so none is added next to a provider's. */
 static enum err plan_service_znodes(struct mirror_plan_builder *p)
 {
     const struct curator_mirror_service_sync_plan *plan = p->plan;
@@ -238,7 +251,14 @@ static enum err plan_service_znodes(struct mirror_plan_builder *p)
                                           .visit = plan_instance_znode,
                                           .context = p};
         p->document.dialect = (enum curator_mirror_payload_format)i;
-        if (plan->roots->of[i].len > 0) {
+        bool has_dubbo_znode = false;
+        if (plan->roots->of[i].len > 0 && is_native && i != CURATOR_MIRROR_DUBBO) {
+            struct catalog_ask search = query;
+            search.visit = find_dubbo_znode;
+            search.context = &has_dubbo_znode;
+            TRY(catalog_instances(plan->catalog, &search));
+        }
+        if (plan->roots->of[i].len > 0 && !has_dubbo_znode) {
             TRY(catalog_instances(plan->catalog, &query));
         }
     }
