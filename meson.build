@@ -102,8 +102,10 @@ elif profile in ['release', 'dev']
 endif
 # `flotilla dev --demo` prefers these files, or those beside the build directory, to its embedded copy.
 install_subdir('demo', install_dir: get_option('datadir') / 'flotilla', exclude_directories: '__pycache__')
-install_subdir('examples', install_dir: get_option('datadir') / 'flotilla', exclude_directories: ['shop/backend/__pycache__'],
-  exclude_files: ['fleet/static/.gitignore', 'shop/compose/.gitignore'])
+install_subdir('examples', install_dir: get_option('datadir') / 'flotilla',
+  exclude_directories: ['shop/backend/__pycache__', 'spring/billing/target', 'spring/orders/target', 'spring/stock/target',
+    'spring/storefront/target', 'spring/target', 'spring/tax/target', 'spring/tax-api/target'],
+  exclude_files: ['fleet/static/.gitignore', 'shop/compose/.gitignore', 'spring/.gitignore'])
 subdir('system')
 
 if not get_option('tests').disabled()

@@ -25,7 +25,7 @@ esac
 
 
 class InstalledMachine(Machine):
-    HOLDER = ("unshare", "-n", "-m", "-p", "--kill-child", "--mount-proc", "bash", "-c", "while :; do sleep 600; done")
+    HOLDER = ("unshare", "-n", "-m", "-u", "-p", "--kill-child", "--mount-proc", "bash", "-c", "while :; do sleep 600; done")
 
     def __init__(self, root, number):
         super().__init__(root, number)
@@ -47,12 +47,16 @@ class InstalledMachine(Machine):
         children = pathlib.Path(f"/proc/{self.holder.pid}/task/{self.holder.pid}/children")
         self.init = wait_until("it has begun", lambda: [pid for pid in children.read_text().split()
                                                         if pathlib.Path(f"/proc/{pid}/comm").read_text() == "bash\n"])[0]
+        self.prepare()
         self.sh(f"mount --bind {self.lib} /var/lib && mount --bind {PROGRAM} /var/lib/bin/flotilla && mount --bind {self.etc} /etc")
         self.sh("systemctl start flotilla")
 
+    def prepare(self):
+        """Lets a subclass change the machine before its server starts."""
+
     def sh(self, line, expected=0, given="", limit_s=200):
         env = {key: value for key, value in os.environ.items() if not key.startswith("FLOTILLA_")}
-        done = subprocess.run(["nsenter", "-t", self.init, "-n", "-m", "-p", "bash", "-c", f"cd /var/lib/home 2>/dev/null\n{line}"], input=given,
+        done = subprocess.run(["nsenter", "-t", self.init, "-n", "-m", "-u", "-p", "bash", "-c", f"cd /var/lib/home 2>/dev/null\n{line}"], input=given,
                               env={**env, "PATH": "/var/lib/bin:/usr/bin:/bin:/usr/sbin"}, capture_output=True, text=True, timeout=limit_s)
         check(expected is None or done.returncode == expected, f"{line}: {done.returncode} {done.stdout}{done.stderr}")
         return done.stdout + done.stderr

@@ -123,9 +123,14 @@ class Machines:
 
 def run_cases(cases):
     """rig.run_cases inside of a network namespace of its own. Returns the exit status."""
+    return run_in_own_network(lambda: rig.run_cases([case for case in cases if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))
+
+
+def run_in_own_network(main):
+    """Starts the script again in a new network namespace, and calls main() there. Returns the exit status."""
     if INSIDE in os.environ:
         run("ip", "link", "set", "lo", "up")
-        return rig.run_cases([case for case in cases if not sys.argv[2:] or case.__name__ in sys.argv[2:]])
+        return main()
     if subprocess.run(["unshare", "-n", "true"], capture_output=True).returncode != 0:
         return rig.skip_all("no network namespaces here")
     return subprocess.run(["unshare", "-n", sys.executable, *sys.argv], env={**os.environ, INSIDE: "1"}).returncode

@@ -19,7 +19,6 @@ import with_npm
 import with_patroni
 import with_prometheus
 import with_spark
-import with_spring
 import with_terraform
 import with_traefik
 import with_vault
@@ -28,7 +27,6 @@ WITNESSES = {
     "traefik": with_traefik.witness,
     "prometheus": with_prometheus.witness,
     "ansible": with_ansible.witness,
-    "spring": with_spring.witness,
     "npm": with_npm.witness,
     "commands": with_commands.witness,
     "locks": with_locks.witness,

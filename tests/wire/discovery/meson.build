@@ -22,4 +22,5 @@ rows = {
   'wire_registry': {'timeout': 400},
   'wire_service': {},
   'wire_services': {'tags': ['smoke']},
+  'wire_spring_replay': {},
 }

@@ -1,0 +1,43 @@
+# gateway -> storefront -> orders -> stock -> billing -> tax. See docs/guides/spring.md.
+x-spring: &spring
+  # The first two flags make a small service start faster, at the cost of its peak throughput.
+  run: java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -Xmx192m -jar $SERVICE.jar
+  health: /actuator/health/readiness
+  metrics: /actuator/prometheus
+  limit: {memory: 512MiB}
+  scale: 2
+  # Spring's callers ignore weights, so a canary cannot get less than one instance's share of their calls.
+  rollout: {steps: [50% for 30s], hold_max: 90s, watch: 30s}
+
+services:
+  storefront:
+    <<: *spring
+    dir: storefront/target/app
+    needs: registry:eureka
+    env: {TOKEN: "secret:storefront/token"}
+    route: /buy/*
+    # The first call through five new JVMs can take longer than the default of 15 s on a busy machine.
+    gateway: {timeout: 1m}
+  orders:
+    <<: *spring
+    dir: orders/target/app
+    needs: registry:consul
+    env: {TOKEN: "secret:orders/token"}
+  stock:
+    <<: *spring
+    dir: stock/target/app
+    needs: registry:zookeeper
+    env: {TOKEN: "secret:stock/token"}
+  billing:
+    <<: *spring
+    dir: billing/target/app
+    needs: registry:zookeeper
+    env: {TOKEN: "secret:billing/token"}
+    # By default, a Dubbo consumer does not start without a provider.
+    after: tax
+  tax:
+    <<: *spring
+    dir: tax/target/app
+    needs: registry:zookeeper
+    env: {TOKEN: "secret:tax/token"}
+    ports: dubbo

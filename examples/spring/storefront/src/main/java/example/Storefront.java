@@ -1,0 +1,33 @@
+package example;
+
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.boot.web.client.RestTemplateBuilder;
+import org.springframework.cloud.client.loadbalancer.LoadBalanced;
+import org.springframework.context.annotation.Bean;
+import org.springframework.web.bind.annotation.GetMapping;
+import org.springframework.web.bind.annotation.PathVariable;
+import org.springframework.web.bind.annotation.RestController;
+import org.springframework.web.client.RestTemplate;
+
+/** A Eureka client that calls orders. */
+@SpringBootApplication
+public class Storefront {
+    public static void main(String[] args) {
+        SpringApplication.run(Storefront.class, args);
+    }
+
+    @Bean
+    @LoadBalanced
+    RestTemplate services(RestTemplateBuilder builder) {
+        return builder.build();
+    }
+
+    @RestController
+    record Api(RestTemplate services) {
+        @GetMapping("/buy/{item}")
+        String buy(@PathVariable String item) {
+            return services.getForObject("http://orders/quote/{item}", String.class, item);
+        }
+    }
+}
