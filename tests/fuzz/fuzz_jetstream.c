@@ -15,6 +15,7 @@
 #include "jetstream_api/js_consumer.h"
 #include "jetstream_delivery/deliver.h"
 #include "jetstream_runtime/js_edge.h"
+#include "level/level.h"
 #include "machine/machine.h"
 #include "member/member.h"
 #include "subject/subject.h"
@@ -42,6 +43,26 @@ static struct {
     struct js_cached_stream stream; /* its id is 0 until it is made */
     struct js_thread_state edge;
 } world;
+
+/* The edge has no node, so the linker redirects these two functions. */
+/* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp): the linker's names */
+uint32_t __wrap_node_level(const struct node *node);
+const struct node_cfg *__wrap_node_config(const struct node *node);
+
+uint32_t __wrap_node_level(const struct node *node)
+{
+    (void)node;
+    return LEVEL_FOURTH;
+}
+
+const struct node_cfg *__wrap_node_config(const struct node *node)
+{
+    static const struct node_cfg cfg = {.datacenter = "dc1"};
+    (void)node;
+    return &cfg;
+}
+
+/* NOLINTEND(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 
 /* ---- the log --------------------------------------------------------------------------------- */
 

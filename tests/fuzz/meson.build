@@ -38,7 +38,7 @@ fuzz_targets = [
   ['instance', 'discovery', [node_dep], 'instance'],
   ['dns_override', 'discovery', [serve_dep], 'dns_override', 'dnsmsg'],
   ['eureka', 'discovery', [serve_dep], 'eureka'],
-  ['jetstream', 'queue', [serve_dep], 'jetstream'],
+  ['jetstream', 'queue', [serve_dep, declare_dependency(link_args: '-Wl,--wrap=node_level,--wrap=node_config')], 'jetstream'],
   ['nats', 'queue', [serve_dep, declare_dependency(sources: files('../lib/mem_node.c'))], 'nats', 'natsmsg'],
   ['archive', 'format', [io_dep], 'archive'],
   ['static_site', 'fleet', [io_dep], 'static_site'],
