@@ -168,7 +168,7 @@ class Operator:
 
     def begin(self):
         self.deploy_shop()
-        self.deploy("steady", scale=3, rollout=AT_ONCE)
+        self.deploy("steady", scale=3, stop={"delay": "0s"}, rollout=AT_ONCE)  # wait_steady lists it as a Consul client
         self.deploy_single()
         for name in ("shop", "steady", "single"):
             self.wait_release(name, 1, "stable")

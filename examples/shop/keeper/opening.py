@@ -264,7 +264,7 @@ def deploy(cluster, names, edition=1):
 def open_shop(cluster, port_base=None):
     """port_base: that of the shop's own cluster, or None for an existing cluster."""
     began, is_own = time.monotonic(), port_base is not None
-    wait_until("feature version 3 (see flotilla members level)", lambda: cluster.get("/v1/flotilla/level")["level"] >= 3)
+    wait_until("feature version 4 (see flotilla members level)", lambda: cluster.get("/v1/flotilla/level")["level"] >= 4)
     https = {"address": f"127.0.0.1:{port_base + PORT_HTTPS}", "certificate": add_certificate(cluster)} if is_own else None
     cluster.call("PUT", OPEN, {"own_nodes": is_own, "https": https, "sets_mirror": not mirror_root(cluster),
                                "makes_root": not zk(cluster, "stat", ROOT)})

@@ -12,7 +12,7 @@ import urllib.parse
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import dns_rig  # noqa: E402
 import jute  # noqa: E402
-from fleet_rig import AT_ONCE, Fleet  # noqa: E402
+from fleet_rig import AT_ONCE, RUN, Fleet  # noqa: E402
 from rig import ask, check, free_ports, run_cases, wait_until  # noqa: E402
 
 WAITS = "waiting for direct callers: "
@@ -48,7 +48,7 @@ def wait_end(name: str, number: int, meanwhile=lambda: None) -> dict:
 def run_command(*args: str) -> str:
     done = subprocess.run([sys.argv[1], *args, "--addr", f"127.0.0.1:{fleet.nodes[0].http}"], capture_output=True, text=True, timeout=120, check=False)
     check(done.returncode == 0, done)
-    return done.stdout
+    return done.stdout + done.stderr
 
 
 def a_service_that_nobody_has_listed_stops_without_a_wait() -> None:
@@ -100,6 +100,7 @@ def a_canary_is_listed_only_within_its_share() -> None:
     wait_until("the second node knows the canary",
                lambda: ask(fleet.nodes[1].http, "GET", "/v1/flotilla/services/shared").text().count('"flotilla-release"') >= 3)
     check(set(fleet.nodes[1].registered("shared")) == stable, "the canary is listed at 5%")
+    fleet.wait("shared", "the release says so", lambda it: "direct callers do not reach the canary" in it["release"]["reason"])
     fleet.deploy("shared", scale=2, rollout={**AT_ONCE, "steps": ["34% for 1h"]})
     service = fleet.wait("shared", "the next canary starts", lambda it: any(one["release"] == 3 for one in it["instances"]) and it)
     wait_consul_lists("shared", stable | {it["id"] for it in service["instances"] if it["release"] == 3})
@@ -133,6 +134,15 @@ def own_znodes_are_deleted_before_the_wait_and_allow_no_standby() -> None:
     wait_until("the znodes of the canary and of the standbys are deleted", lambda: listed() == [0, 0], 60)
     wait_awaiting("own", "ZooKeeper clients")
     link.close()
+
+
+def deploy_warns_of_a_registration_on_an_undeclared_port() -> None:
+    file = fleet.root / "dubbo.yaml"
+    file.write_text(json.dumps({"name": "dubbo", "run": RUN, "rollout": AT_ONCE}))
+    check("has a registration" not in run_command("deploy", str(file)), "deploy warns of its own registration")
+    ask(fleet.nodes[0].http, "PUT", "/v1/agent/service/register", json.dumps({"Name": "dubbo", "Port": 20880}))
+    wait_until("the node has the registration", lambda: "20880" in run_command("services", "dubbo"))
+    check("dubbo has a registration on port 20880" in run_command("deploy", str(file), "--force"), "deploy does not warn")
 
 
 def send_span(instance: str, parent: str, status: int) -> None:
@@ -178,6 +188,7 @@ def a_full_list_of_eureka_counts_for_every_service() -> None:
 CASES = [a_service_that_nobody_has_listed_stops_without_a_wait, a_read_on_another_node_delays_the_stop, stop_delay_sets_the_time,
          the_only_instance_does_not_delay_its_successor, the_spans_of_direct_calls_roll_a_release_back,
          a_canary_is_listed_only_within_its_share, own_znodes_are_deleted_before_the_wait_and_allow_no_standby,
+         deploy_warns_of_a_registration_on_an_undeclared_port,
          a_release_without_calls_says_that_nothing_was_measured, a_full_list_of_eureka_counts_for_every_service]
 
 

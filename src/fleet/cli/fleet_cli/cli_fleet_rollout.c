@@ -149,6 +149,29 @@ static void print_rollout_stage(struct rollout_follower *f)
     }
 }
 
+/* A registration on a port that no instance was given belongs to no deployed process. Dubbo's
+ * default port and every port of a service with `listen: none` are such ports. */
+static void warn_of_unknown_registration(const struct rollout_follower *f)
+{
+    char path[CLI_FLEET_PATH_MAX];
+    (void)snprintf(path, sizeof(path), "/v1/flotilla/services/%s?stale", f->name);
+    json_t *answer = cli_fleet_try_get(&f->watch->client, path);
+    const json_t *instances = json_object_get(answer, "instances");
+    JSON_IN_FOREACH (one, instances) {
+        if (cli_fleet_field_is_truthy(one, "served") &&
+            json_object_get(json_object_get(one, "meta"), "flotilla-release") == NULL) {
+            (void)client_fail(&f->work->client, CLIENT_OK,
+                              "warning: %s has a registration on port %u that belongs to no "
+                              "deployed instance, so canaries and stop delays do not protect its "
+                              "callers; if the application registers itself, make it use $PORT or "
+                              "one of its \"ports\", without \"listen: none\"",
+                              f->name, cli_fleet_uint_field(one, "port"));
+            break;
+        }
+    }
+    json_decref(answer);
+}
+
 static int print_rollout_outcome(const struct rollout_follower *f, int code)
 {
     const json_t *service = f->watch->now;
@@ -166,6 +189,7 @@ static int print_rollout_outcome(const struct rollout_follower *f, int code)
     if (code == CLIENT_OK && cli_fleet_field_is(service, "kind", "job")) {
         cli_fleet_print(f->work, "%s: release %u is %s", f->name, f->number, phase);
     } else if (code == CLIENT_OK) {
+        warn_of_unknown_registration(f);
         const char *note = strstr(client_text(f->release, "reason"), FLEET_NOT_MEASURED);
         if (note != NULL && strcmp(phase, "watching") != 0) {
             cli_fleet_print(f->work, "  %s", note);

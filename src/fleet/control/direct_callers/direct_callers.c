@@ -121,6 +121,23 @@ static bool has_fixed_delay(const struct instance_lifecycle *lifecycle)
     return lifecycle->manifest != NULL && lifecycle->manifest->stop.delay != CLK_NEVER;
 }
 
+static void raise_expiry_by_all_names(const struct direct_callers *callers, clk_ns unlisted_at,
+                                      struct list_cache_expiry *expiry)
+{
+    struct list_reads *reads = list_reads_of(node_edge_node(callers->edge));
+    list_reads_raise_expiry(reads, list_reads_key(callers->service), unlisted_at, expiry);
+    for (size_t at = 0; at < callers->names.len; at += sizeof(uint64_t)) {
+        list_reads_raise_expiry(reads, get_u64(callers->names.data + at), unlisted_at, expiry);
+    }
+}
+
+static bool has_clients(const struct direct_callers *callers, clk_ns now)
+{
+    struct list_cache_expiry expiry = {0};
+    raise_expiry_by_all_names(callers, now, &expiry);
+    return expiry.at > now;
+}
+
 static clk_ns end_of_calls(struct direct_callers *callers,
                            const struct instance_lifecycle *lifecycle)
 {
@@ -133,14 +150,8 @@ static clk_ns end_of_calls(struct direct_callers *callers,
         (lifecycle->manifest != NULL && lifecycle->manifest->exclusive)) {
         return 0;
     }
-    struct list_reads *reads = list_reads_of(node_edge_node(callers->edge));
     callers->expiry = (struct list_cache_expiry){callers->resumed_until, LIST_PROTOCOLS};
-    list_reads_raise_expiry(reads, list_reads_key(callers->service), callers->listed_at,
-                            &callers->expiry);
-    for (size_t at = 0; at < callers->names.len; at += sizeof(uint64_t)) {
-        list_reads_raise_expiry(reads, get_u64(callers->names.data + at), callers->listed_at,
-                                &callers->expiry);
-    }
+    raise_expiry_by_all_names(callers, callers->listed_at, &callers->expiry);
     return callers->expiry.at;
 }
 
@@ -183,6 +194,8 @@ clk_ns direct_callers_update(struct direct_callers *callers, struct instance_lif
         callers->listed_at = is_stopping ? min_u64(now, lifecycle->gone_at + UNLISTING_TIME) : now;
     }
     callers->is_listed = is_listed;
+    callers->is_withheld =
+        lifecycle->desired == FLEET_SERVING && !may_be_listed && has_clients(callers, now);
     lifecycle->called_until =
         is_stopping && callers->listed_at != 0 ? end_of_calls(callers, lifecycle) : 0;
     return callers->scan_at != 0 ? callers->scan_at : CLK_NEVER;

@@ -18,6 +18,8 @@ struct direct_callers {
     bool is_over_share;
     /* true if the instance is a canary or hidden, and ZooKeeper clients can call it anyway */
     bool has_own_znode;
+    /* true if the instance is over its share, and clients are listing the service */
+    bool is_withheld;
     /* The remaining fields are private. */
     struct node_edge *edge;
     struct bytes service;

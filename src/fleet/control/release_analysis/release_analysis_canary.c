@@ -175,6 +175,8 @@ void canary_analysis_get_verdict(struct service_analysis_state *service,
     ret_advice->verdict = canary->verdict;
     ret_advice->verdict_reason = buf_bytes(&canary->reason);
     ret_advice->is_unmeasured = canary->all.candidate.responses == 0 && !canary->spans.has_counted;
+    ret_advice->is_gateway_idle =
+        canary->step.candidate.responses == 0 && canary->step.stable.responses == 0;
     ret_advice->baseline = canary_counts_encode(&canary->baseline, canary->baseline_bytes);
 }
 

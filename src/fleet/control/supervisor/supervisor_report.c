@@ -5,6 +5,7 @@
  * kind is in flight. */
 #include "log/log.h"
 #include "process/machine.h"
+#include "rollout/rollout.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
 
@@ -84,6 +85,8 @@ static struct fleet_row build_instance_report(const struct supervised_instance *
         row.report.text = direct_callers_describe_wait(&it->callers, &it->lifecycle, texts->wait);
     } else if (it->callers.has_own_znode && it->state == FLEET_READY) {
         row.report.text = BYTES_LITERAL(FLEET_HAS_OWN_ZNODE);
+    } else if (it->callers.is_withheld && it->state == FLEET_READY) {
+        row.report.text = BYTES_LITERAL(ROLLOUT_WITHHELD);
     }
     return row;
 }

@@ -195,6 +195,10 @@ static const char *validate_manifest(const struct manifest *m)
     if (portless && (m->route.count > 0 || m->ports.count > 0 || m->test.smoke.len > 0)) {
         return "a job, or a service with listen: none, has no route, ports or test.smoke";
     }
+    if (portless && m->stop.delay > 0 && m->stop.delay != CLK_NEVER) {
+        return "\"stop.delay\" is not allowed in a job or with \"listen: none\", because only an "
+               "instance with a port can be removed from the registry";
+    }
     if (m->job.given && (m->exclusive || m->scale.min != 1 || m->scale.max != 1)) {
         return "a job is not scaled, nor exclusive: job.count says how many tasks a run has";
     }

@@ -9,6 +9,9 @@
 
 #include "fleet/fleet.h"
 
+/* The report text of a canary that is hidden from the clients that are listing its service. */
+#define ROLLOUT_WITHHELD "not in discovery lists, where it would get more than its share of calls"
+
 enum rollout_canary_verdict {
     ROLLOUT_NO_DATA, /* no data yet; the canary step does not end, except at the rollout deadline */
     ROLLOUT_TOO_FEW, /* too few requests for a verdict, and no other sign of failure */
@@ -29,6 +32,8 @@ struct rollout_analysis_result {
     struct bytes verdict_reason;
     /* true if neither a gateway nor a span has shown a response of the candidate so far */
     bool is_unmeasured;
+    /* true if the gateways have sent no request to either release during the current step */
+    bool is_gateway_idle;
     /* canary baseline to store in the deployment row; empty to keep the stored baseline */
     struct bytes baseline;
 };

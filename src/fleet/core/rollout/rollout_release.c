@@ -15,7 +15,7 @@
  * deadline. */
 #include "rollout/rollout_priv.h"
 
-#define ZOOKEEPER_SHARE "; ZooKeeper clients send the canary about "
+#define DIRECT_CALLERS  "; direct callers "
 #define RUNNING_COMMAND BYTES_LITERAL("running the release command")
 
 enum {
@@ -479,9 +479,24 @@ static void advance_placing_phase(struct rollout_service_evaluation *eval,
     }
 }
 
-/* Ends the reason of a canary step with the share that ZooKeeper clients give to the canaries, if
- * those cannot be hidden and the share is larger than the step's. */
-static void show_share_of_zookeeper_calls(struct rollout_service_evaluation *eval)
+/* True if clients list the service, and their lists contain none of the serving canaries. */
+static bool are_canaries_withheld(const struct rollout_service_evaluation *eval)
+{
+    bool has_canary = false;
+    for (const struct rollout_instance *it = eval->instances; it != NULL; it = it->next) {
+        if (it->release == eval->candidate && rollout_is_serving(it)) {
+            if (!bytes_eq_str(it->report.text, ROLLOUT_WITHHELD)) {
+                return false;
+            }
+            has_canary = true;
+        }
+    }
+    return has_canary;
+}
+
+/* Ends the reason of a canary step with a note if direct callers do not reach the canaries, or give
+ * them more than the step's share. */
+static void show_share_of_direct_calls(struct rollout_service_evaluation *eval)
 {
     uint32_t canaries = 0;
     uint32_t others = 0;
@@ -495,19 +510,32 @@ static void show_share_of_zookeeper_calls(struct rollout_service_evaluation *eva
     struct fleet_release *row = &eval->candidate->row;
     struct bytes reason = row->reason;
     for (size_t i = 0; i < reason.len; i++) {
-        reason.len = bytes_has_prefix(bytes_from(reason, i), BYTES_LITERAL(ZOOKEEPER_SHARE))
-                         ? i
-                         : reason.len;
+        reason.len =
+            bytes_has_prefix(bytes_from(reason, i), BYTES_LITERAL(DIRECT_CALLERS)) ? i : reason.len;
     }
     if (manifest_canary_step_at(eval->candidate->manifest, eval->deployment.step, &step) &&
         share > step.share) {
         reason = ROLLOUT_FORMAT(eval,
-                                "%.*s" ZOOKEEPER_SHARE "%u%% of their calls (%u of %u instances), "
-                                "because it registers its own znode",
+                                "%.*s" DIRECT_CALLERS "that use ZooKeeper send the canary about "
+                                "%u%% of their calls (%u of %u instances), because it registers "
+                                "its own znode",
                                 BYTES_PRINT(reason), (share + 5) / 10, canaries, canaries + others);
+    } else if (are_canaries_withheld(eval)) {
+        reason = ROLLOUT_FORMAT(eval,
+                                "%.*s" DIRECT_CALLERS "do not reach the canary; a step of at "
+                                "least %u%% would include them",
+                                BYTES_PRINT(reason), (100 + others) / (1 + others));
     }
     eval->candidate->is_changed = eval->candidate->is_changed || !bytes_eq(reason, row->reason);
     row->reason = reason;
+}
+
+/* True if a longer step would bring the canary no requests. A new leader counts requests from zero,
+ * so it watches the gateways for a whole step first. */
+static bool is_canary_unreachable(struct rollout_service_evaluation *eval, clk_ns hold)
+{
+    return eval->analysis.is_gateway_idle && are_canaries_withheld(eval) &&
+           rollout_is_due_else_schedule(eval, eval->round->input->led_ms + rollout_ns_to_ms(hold));
 }
 
 static void advance_canary_step(struct rollout_service_evaluation *eval,
@@ -531,6 +559,9 @@ static void advance_canary_step(struct rollout_service_evaluation *eval,
         return;
     } else if (!rollout_has_low_traffic(eval)) {
         begin_canary_step(eval, deployment->step + 1, "the previous step passed");
+    } else if (manifest->rollout.low_traffic == MANIFEST_PROMOTE &&
+               is_canary_unreachable(eval, step.hold)) {
+        begin_canary_step(eval, deployment->step + 1, "no caller could reach the previous step");
     } else if (manifest->rollout.low_traffic == MANIFEST_PROMOTE &&
                rollout_has_step_reached_max_duration(eval)) {
         begin_canary_step(eval, deployment->step + 1,
@@ -711,7 +742,7 @@ void rollout_advance_releases(struct rollout_service_evaluation *eval)
         advance_candidate(eval, canary.is_canary ? &canary : &leading);
     }
     if (eval->candidate != NULL && eval->candidate->row.phase == FLEET_CANARY) {
-        show_share_of_zookeeper_calls(eval);
+        show_share_of_direct_calls(eval);
     }
     update_traffic_split(eval);
 }

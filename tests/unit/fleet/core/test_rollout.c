@@ -31,8 +31,8 @@ static struct test_cluster {
     struct rollout_outage_history presences[NODES];
     bool is_broken[NODES]; /* instances never become ready on it */
     bool rebalances;
-    bool awaits_callers; /* stopped instances keep running */
-    bool has_znodes;
+    bool awaits_callers;    /* stopped instances keep running */
+    const char *ready_text; /* what ready instances report; may be NULL */
     clk_ms led_ms;
     clk_ms due_ms;
     struct rollout_analysis_result advice;
@@ -192,8 +192,8 @@ static enum err simulate_instance(void *context, const struct fleet_row *row)
         now.report = report_for(instance, BYTES_LITERAL("hang"));
     }
     now.report.created_index = instance->created_index;
-    if (s.has_znodes && now.report.state == FLEET_READY) {
-        now.report.text = BYTES_LITERAL(FLEET_HAS_OWN_ZNODE);
+    if (s.ready_text != NULL && now.report.state == FLEET_READY) {
+        now.report.text = bytes_of_str(s.ready_text);
     }
     if (instance->desired == FLEET_GONE) {
         now.report.cause = was.cause == FLEET_NOT_ENDED ? FLEET_SIGNALED : was.cause;
@@ -374,16 +374,32 @@ static void a_wait_for_direct_callers_does_not_use_up_the_deadline(void **state)
 static void instances_with_own_znodes_show_their_share_and_are_no_standbys(void **state)
 {
     (void)state;
-    s.has_znodes = true;
+    s.ready_text = FLEET_HAS_OWN_ZNODE;
     deploy("scale.min=2", 1000);
     deploy("scale.min=2", 11000);
     assert_ended(2, FLEET_CANARY,
-                 "5% for 1m0s; the new release is ready for traffic; ZooKeeper clients send the "
-                 "canary about 33% of their calls (1 of 3 instances), because it registers its own "
+                 "5% for 1m0s; the new release is ready for traffic; direct callers that use "
+                 "ZooKeeper send the canary about 33% of their calls (1 of 3 instances), because "
+                 "it registers its own "
                  "znode");
     advance_time(5 * MINUTES);
     assert_int_equal(phase_of(2), FLEET_WATCHING);
     assert_int_equal(summarize_service(1, FLEET_HIDDEN).on[0], 0);
+}
+
+static void a_step_that_no_caller_can_reach_is_not_extended(void **state)
+{
+    (void)state;
+    s.ready_text = ROLLOUT_WITHHELD;
+    deploy("scale.min=2", 1000);
+    s.advice.verdict = ROLLOUT_TOO_FEW;
+    deploy("scale.min=2", 5 * MINUTES);
+    assert_ended(2, FLEET_CANARY,
+                 "5% for 1m0s; the new release is ready for traffic; direct callers do not reach "
+                 "the canary; a step of at least 34% would include them");
+    s.advice.is_gateway_idle = true;
+    deploy("scale.min=2", 5 * MINUTES);
+    assert_int_equal(phase_of(3), FLEET_WATCHING);
 }
 
 static void a_rollout_takes_its_waits_and_no_more(void **state)
@@ -1139,6 +1155,7 @@ int main(void)
         STORY(a_rollout_takes_its_waits_and_no_more),
         STORY(a_wait_for_direct_callers_does_not_use_up_the_deadline),
         STORY(instances_with_own_znodes_show_their_share_and_are_no_standbys),
+        STORY(a_step_that_no_caller_can_reach_is_not_extended),
         STORY(a_rollback_to_warm_standbys_takes_one_plan),
         STORY(a_manual_rollback_marks_the_stable_release),
         STORY(a_step_with_too_few_requests_ends_as_the_file_says),

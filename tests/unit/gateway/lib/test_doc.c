@@ -607,6 +607,7 @@ static void wrong_service_files_are_refused_with_place_and_reason(void **state)
         {SERVICE "metrics: /a\nmeta: {metrics_path: /b}", "both \"metrics\" and \"meta\""},
         {SERVICE "ports: [a]\nmeta: {a_port: 1}", "\"meta\" has the key NAME_port"},
         {SERVICE "listen: none\nmetrics: /a", "\"meta\" and \"metrics\" are not allowed"},
+        {SERVICE "listen: none\nstop: {delay: 1s}", "\"stop.delay\" is not allowed"},
         {SERVICE "env: {PORT: 80}", "line 3, column 7: PORT is assigned automatically"},
         {SERVICE "route: [/a, '/b/{id}']", "line 3, column 13: no request can match this"},
     };
