@@ -164,6 +164,9 @@ def a_consumer_learns_of_the_pending_limit_when_it_is_created() -> None:
             config = {"durable_name": name, "ack_policy": "explicit", "max_ack_pending": requested}
             made = link.api(f"CONSUMER.CREATE.P.{name}", {"stream_name": "P", "config": config})
             rig.check((f"limit of {most}" in made.get("warning", "")) == (requested != most), made)
+        config |= {"durable_name": "keyed", "metadata": {"key_shared": "subject"}}
+        made = link.api("CONSUMER.CREATE.P.keyed", {"stream_name": "P", "config": config})
+        rig.check("limit of 65536" in made["warning"], made)
     rig.wait_until("the limit is logged", lambda: f"stream=P consumer=past limit={most}" in CLUSTER.nodes[0].log())
     shown = run("queue", "info", "P", "--addr", f"127.0.0.1:{CLUSTER.nodes[0].http}")
     rig.check("warning: past: max_ack_pending" in shown and "warning: at:" not in shown, shown)

@@ -40,10 +40,11 @@ enum {
     /* Limit (count): The consumers of a stream. */
     CONSUMER_PER_STREAM_MAX = 100000,
     /* Limit (count): The unacknowledged messages of a consumer, even if `max_ack_pending` is higher
-     * or unlimited. Further deliveries wait, and the consumer then reports this value as its
-     * `max_ack_pending`. */
+     * or unlimited. With `key_shared`, the limit is 65,536. Further deliveries wait, and the
+     * consumer then reports the limit as its `max_ack_pending`. */
     CONSUMER_PENDING_MAX = 1024 * 1024,
-    CONSUMER_PENDING_LEVEL_3 = 65536, /* that limit below feature level 4 */
+    /* that limit below feature level 4; see consumer_pending_cap */
+    CONSUMER_PENDING_LEVEL_3 = 65536,
     /* Limit (count): The messages of a consumer that wait for an earlier message with the same key.
      * Further deliveries wait, and the leader logs `queue_limit_reached`. */
     CONSUMER_HELD_MAX = 4096,
@@ -343,10 +344,17 @@ struct consumer {
     /* Optional hint from the caller: this view has no message for the consumer after this sequence
      * number. 0 if unknown. */
     uint64_t none_after;
-    /* Not stored: the most messages in flight, whatever the configuration allows. Reads set it to
-     * CONSUMER_PENDING_MAX, and the caller lowers it below feature level 4. */
-    uint32_t pending_max;
+    /* Not stored. Reads clear it, and the caller sets it below feature level 4. */
+    bool is_below_level_4;
 };
+
+/* Returns the most messages in flight, whatever the configuration allows. A consumer with ordering
+ * keys has the lower limit, because each of its deliveries decodes all pending messages. */
+static inline uint32_t consumer_pending_cap(const struct consumer *consumer)
+{
+    return consumer->is_below_level_4 || consumer->config.key_tokens != 0 ? CONSUMER_PENDING_LEVEL_3
+                                                                          : CONSUMER_PENDING_MAX;
+}
 
 /* Returns how long the consumer stays paused, or 0 if it is not paused. */
 static inline uint64_t consumer_pause_left_ns(const struct consumer *consumer, clk_ms now_ms)

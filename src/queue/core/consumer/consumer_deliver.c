@@ -241,7 +241,7 @@ enum err consumer_deliver(struct consumer_apply_ctx *ctx, struct consumer_cache_
     const struct stream *stream = stream_handle_state(slot->handle);
     bool has_time = ctx->delivery_cost < DELIVERY_BUDGET;
     struct consumer_pending_scan_result summary;
-    consumer->pending_max = op->is_level_4 ? CONSUMER_PENDING_MAX : CONSUMER_PENDING_LEVEL_3;
+    consumer->is_below_level_4 = !op->is_level_4;
     enum err err = stream_flush_cache(slot->handle);
     if (err == ERR_OK) {
         err = consumer_page_store_if_dirty(ctx->a, consumer, &slot->page);

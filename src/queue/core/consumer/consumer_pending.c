@@ -57,7 +57,7 @@ bool consumer_retries_exhausted(const struct consumer *consumer,
 uint64_t consumer_max_in_flight(const struct consumer *consumer)
 {
     uint64_t requested = consumer->config.max_ack_pending;
-    return requested == 0 || requested > consumer->pending_max ? consumer->pending_max : requested;
+    return min_u64(requested == 0 ? UINT64_MAX : requested, consumer_pending_cap(consumer));
 }
 
 struct consumer_position consumer_ack_floor(const struct consumer *consumer,

@@ -63,7 +63,7 @@ enum err consumer_state_get(struct table_txn *txn, uint64_t stream, struct bytes
     uint8_t flags = read_u8(&r);
     consumer->stream = stream;
     consumer->none_after = 0;
-    consumer->pending_max = CONSUMER_PENDING_MAX;
+    consumer->is_below_level_4 = false;
     consumer->is_cursor = (flags & STATE_IS_CURSOR) != 0;
     consumer->sender_acks = (flags & STATE_SENDER_ACKS) != 0;
     consumer->id = read_varint(&r);

@@ -102,6 +102,55 @@ enum err stream_get_copy_state(struct stream_opened_for_apply *handle,
     return ERR_OK;
 }
 
+/* ---- acknowledged messages of a work queue --------------------------------------------------- */
+
+static struct bytes acked_key(struct stream_row_key *key, const struct stream *stream,
+                              uint64_t sequence)
+{
+    stream_key_begin_with_generation(key, stream, STREAM_GEN_ACKED);
+    return stream_key_add_u64(key, sequence);
+}
+
+enum err stream_acked_contains(struct stream_opened_for_apply *handle, uint64_t sequence,
+                               bool *ret_is_acked)
+{
+    struct stream_row_key key;
+    struct bytes value;
+    enum err err = ERR_NOT_FOUND;
+    if (handle->row.acked > 0) {
+        handle->ctx->budget -= STREAM_COST_READ;
+        err = table_get(handle->ctx->a->txn, TABLE_STREAM_PARTS,
+                        acked_key(&key, &handle->row.stream, sequence), &value);
+    }
+    *ret_is_acked = err == ERR_OK;
+    return err_ignore(err, ERR_NOT_FOUND);
+}
+
+enum err stream_acked_add(struct stream_opened_for_apply *handle, uint64_t sequence)
+{
+    struct stream_row_key key;
+    bool is_acked = false;
+    TRY(stream_acked_contains(handle, sequence, &is_acked));
+    handle->row.acked += is_acked ? 0 : 1;
+    stream_mark_dirty(handle, 0);
+    return table_put(handle->ctx->a->txn, TABLE_STREAM_PARTS,
+                     acked_key(&key, &handle->row.stream, sequence), bytes_of(NULL, 0));
+}
+
+enum err stream_acked_remove(struct stream_opened_for_apply *handle, uint64_t sequence)
+{
+    struct stream_row_key key;
+    bool is_acked = false;
+    TRY(stream_acked_contains(handle, sequence, &is_acked));
+    if (!is_acked) {
+        return ERR_OK;
+    }
+    handle->row.acked--;
+    handle->ctx->budget -= STREAM_COST_ROW;
+    return table_delete(handle->ctx->a->txn, TABLE_STREAM_PARTS,
+                        acked_key(&key, &handle->row.stream, sequence));
+}
+
 /* ---- changes --------------------------------------------------------------------------------- */
 
 /* Reads the stored hold with the key of `hold`. Returns ERR_NOT_FOUND if there is none. */

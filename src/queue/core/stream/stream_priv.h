@@ -28,6 +28,7 @@
  *     'p' id 's' gen   'n' number u32               -> subject
  *     'p' id 's' gen   't' sequence                 -> deadline u64, in ms, of the message's TTL
  *     'p' id 's' gen   'e' deadline, sequence       -> empty
+ *     'p' id 's' gen   'w' sequence                 -> empty; acknowledged, but waits for a copy
  *
  * `gen` is the generation of a stream's range and subject rows. A full purge starts a new
  * generation, and the old one becomes garbage. Message IDs are looked up in the two newest ID
@@ -103,6 +104,7 @@ enum {
     STREAM_GEN_NAME = 'n',
     STREAM_GEN_TTL = 't',
     STREAM_GEN_EXPIRY = 'e',
+    STREAM_GEN_ACKED = 'w',
     STREAM_OWN_BYTES = 1 + 8 + 1,
     STREAM_GEN_BYTES = STREAM_OWN_BYTES + 8 + 1
 };
@@ -151,8 +153,9 @@ struct stream_row {
      * the next message's time. Both are encoded last, and only if either is not 0. */
     uint64_t aged;
     uint64_t aged_ns;
-    /* The remaining fields are encoded after those, and only if either of the first two is not 0.
+    /* The remaining fields are encoded after those, and only if one of the first three is not 0.
      * They need feature level 4. */
+    uint64_t acked;    /* number of live messages with a row of STREAM_GEN_ACKED */
     uint64_t holds;    /* number of holds on the stream */
     uint64_t own_ttls; /* number of live messages with their own TTL */
     clk_ms ttl_due_ms; /* lower bound of their deadlines */
@@ -160,6 +163,11 @@ struct stream_row {
     uint64_t outlived;
     uint64_t outlived_ns;
 };
+
+static inline bool stream_row_has_level_4_fields(const struct stream_row *row)
+{
+    return row->acked > 0 || row->holds > 0 || row->own_ttls > 0;
+}
 
 void stream_row_encode(const struct stream_row *row, struct writer *w);
 bool stream_row_decode(struct bytes key, struct bytes value, struct stream_row *ret_row);
@@ -520,6 +528,12 @@ ERR_CHECKED enum err stream_get_copy_state(struct stream_opened_for_apply *handl
                                            enum stream_copy_state *ret_state);
 ERR_CHECKED enum err stream_hold_apply(struct stream_opened_for_apply *handle, struct bytes body,
                                        struct stream_op_result *result);
+/* Records that a work queue keeps an acknowledged message only because a hold awaits it. */
+ERR_CHECKED enum err stream_acked_add(struct stream_opened_for_apply *handle, uint64_t sequence);
+ERR_CHECKED enum err stream_acked_contains(struct stream_opened_for_apply *handle,
+                                           uint64_t sequence, bool *ret_is_acked);
+/* Deletes that record, if there is one, for a message that is being removed. */
+ERR_CHECKED enum err stream_acked_remove(struct stream_opened_for_apply *handle, uint64_t sequence);
 /* Restores a hold's row. Returns ERR_BAD_INPUT if the row is not valid. */
 ERR_CHECKED enum err stream_hold_restore(struct stream_opened_for_apply *handle,
                                          struct bytes value);

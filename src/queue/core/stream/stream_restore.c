@@ -80,11 +80,11 @@ bool stream_row_needs_level_4(enum table_id table, struct bytes key, struct byte
     }
     if (table == TABLE_STREAMS) {
         struct stream_row row;
-        return stream_row_decode(key, value, &row) && (row.holds > 0 || row.own_ttls > 0);
+        return stream_row_decode(key, value, &row) && stream_row_has_level_4_fields(&row);
     }
     if (what == STREAM_OWN_GENERATION && key.len > STREAM_GEN_BYTES) {
         const uint8_t kind = key.data[STREAM_GEN_BYTES - 1];
-        return kind == STREAM_GEN_TTL || kind == STREAM_GEN_EXPIRY;
+        return kind == STREAM_GEN_TTL || kind == STREAM_GEN_EXPIRY || kind == STREAM_GEN_ACKED;
     }
     return what == STREAM_OWN_HOLD;
 }
@@ -135,7 +135,7 @@ static enum err restore_stream(struct stream_apply_ctx *ctx, uint64_t id, struct
     row.stream.born = ctx->a->index;
     row.stream.messages = row.stream.bytes = row.stream.subjects = row.stream.first_ns = 0;
     row.stream.first = row.stream.last > 0 ? row.stream.last + 1 : 0;
-    row.last_subject_number = row.weight = row.holds = row.own_ttls = 0;
+    row.last_subject_number = row.weight = row.holds = row.own_ttls = row.acked = 0;
     row.sweep_subject = row.sweep_subject > 0 ? 1 : 0;
     row.due_ms = UINT64_MAX;
     struct stream_opened_for_apply *handle = stream_handle_new(ctx, &row);
@@ -229,6 +229,12 @@ static enum err restore_subject_or_meta_page_row(struct stream_opened_for_apply 
     }
     if (what == STREAM_GEN_TTL && rest.len == 1 + ID_BYTES) {
         return stream_ttl_restore(handle, get_u64_be(rest.data + 1), value);
+    }
+    if (what == STREAM_GEN_ACKED && rest.len == 1 + ID_BYTES) {
+        struct stream_msg_meta item;
+        enum err err = stream_peek_message_meta(handle, get_u64_be(rest.data + 1), &item, NULL);
+        TRY(err == ERR_NOT_FOUND ? ERR_BAD_INPUT : err);
+        return stream_acked_add(handle, item.sequence);
     }
     if (what == STREAM_GEN_EXPIRY) {
         return ERR_OK; /* derived from the rows of STREAM_GEN_TTL */

@@ -193,6 +193,7 @@ static enum err remove_message_of_loaded_subject(struct stream_opened_for_apply 
     TRY(stream_mark_subject_dirty(handle, cached));
     TRY(stream_clear_live_bit(handle, sequence, &size));
     TRY(stream_ttl_remove(handle, sequence));
+    TRY(stream_acked_remove(handle, sequence));
     stream_mark_dirty(handle, STREAM_CHANGE_REMOVED);
     handle->ctx->budget--;
     stream->messages--;
@@ -241,7 +242,8 @@ enum err stream_remove_all(struct stream_opened_for_apply *handle)
     stream->messages = stream->bytes = stream->subjects = stream->first_ns = 0;
     stream->first = stream->last + 1;
     stream->front_removals++;
-    handle->row.sweep_subject = handle->row.recheck_to = handle->row.own_ttls = 0;
+    handle->row.sweep_subject = handle->row.recheck_to = 0;
+    handle->row.own_ttls = handle->row.acked = 0;
     return stream_garbage_add(handle->ctx->a->txn, TABLE_STREAM_PARTS,
                               stream_key_add_u64(&key, stream->row_generation++));
 }
@@ -402,8 +404,11 @@ static enum err remove_unless_needed(struct stream_opened_for_apply *handle,
     TRY(stream_load_subject_by_number(handle, item->subject, &cached));
     TRY(stream_get_copy_state(handle, item, stream_cached_subject_name(cached), &copy));
     /* A work queue keeps a message that nothing has taken, for a future consumer. */
-    if (copy == STREAM_COPY_AWAITED ||
-        (copy == STREAM_COPY_UNWANTED && handle->config.retention == STREAM_WORK_QUEUE)) {
+    bool may_remove = copy != STREAM_COPY_AWAITED;
+    if (copy == STREAM_COPY_UNWANTED && handle->config.retention == STREAM_WORK_QUEUE) {
+        TRY(stream_acked_contains(handle, item->sequence, &may_remove));
+    }
+    if (!may_remove) {
         return ERR_OK;
     }
     TRY(check_consumers_need_message(handle, item->sequence, stream_cached_subject_name(cached),
@@ -425,7 +430,8 @@ static enum err remove_from_work_queue(struct stream_opened_for_apply *handle,
         TRY(stream_load_subject_by_number(handle, item->subject, &cached));
         TRY(stream_get_copy_state(handle, item, stream_cached_subject_name(cached), &copy));
     }
-    return copy == STREAM_COPY_AWAITED ? ERR_OK : stream_remove_message(handle, item, true);
+    return copy == STREAM_COPY_AWAITED ? stream_acked_add(handle, item->sequence)
+                                       : stream_remove_message(handle, item, true);
 }
 
 enum err stream_search_ahead_for_ack_removal(struct stream_opened_for_apply *handle,

@@ -94,7 +94,7 @@ static const size_t row_numbers[] = {
 static const size_t level_4_numbers[] = {
     offsetof(struct stream_row, holds),       offsetof(struct stream_row, own_ttls),
     offsetof(struct stream_row, ttl_due_ms),  offsetof(struct stream_row, outlived),
-    offsetof(struct stream_row, outlived_ns),
+    offsetof(struct stream_row, outlived_ns), offsetof(struct stream_row, acked),
 };
 
 void stream_row_encode(const struct stream_row *row, struct writer *w)
@@ -104,7 +104,7 @@ void stream_row_encode(const struct stream_row *row, struct writer *w)
         write_varint(w, get_u64((const uint8_t *)row + row_numbers[i]));
     }
     write_blob(w, bytes_of(row->stream.common, row->stream.common_len));
-    const bool is_level_4 = row->holds != 0 || row->own_ttls != 0;
+    const bool is_level_4 = stream_row_has_level_4_fields(row);
     if (row->aged != 0 || row->aged_ns != 0 || is_level_4) {
         write_varint(w, row->aged);
         write_varint(w, row->aged_ns);

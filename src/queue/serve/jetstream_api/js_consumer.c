@@ -70,18 +70,14 @@ static bool may_wait_for_num_pending(const struct js_request *request)
     return loop_now(request->edge->loop) + JS_REQUEST_TIMEOUT / 2 < request->until;
 }
 
-/* Returns the most unacknowledged messages that a consumer can have. */
-static uint32_t pending_cap(const struct js_request *request)
+/* Returns the consumer's cap on unacknowledged messages if max_ack_pending exceeds it, or 0. */
+static uint32_t exceeded_pending_cap(const struct js_request *request, struct consumer *consumer)
 {
-    return node_level(request->edge->node) >= LEVEL_FOURTH ? CONSUMER_PENDING_MAX
-                                                           : CONSUMER_PENDING_LEVEL_3;
-}
-
-static bool max_ack_pending_exceeds_cap(const struct js_request *request,
-                                        const struct consumer_config *config)
-{
-    return config->acks != CONSUMER_ACKS_NONE &&
-           (config->max_ack_pending == 0 || config->max_ack_pending > pending_cap(request));
+    const struct consumer_config *config = &consumer->config;
+    consumer->is_below_level_4 = node_level(request->edge->node) < LEVEL_FOURTH;
+    const uint32_t cap = consumer_pending_cap(consumer);
+    const bool exceeds = config->max_ack_pending == 0 || config->max_ack_pending > cap;
+    return config->acks != CONSUMER_ACKS_NONE && exceeds ? cap : 0;
 }
 
 /* Writes the JSON fields "config" and "warning". A consumer whose deliveries wait at the cap
@@ -90,15 +86,16 @@ static void out_config_and_warning(struct json_out *out, const struct js_request
                                    struct consumer *consumer, uint64_t ack_pending)
 {
     struct consumer_config *config = &consumer->config;
-    if (max_ack_pending_exceeds_cap(request, config)) {
+    const uint32_t cap = exceeded_pending_cap(request, consumer);
+    if (cap > 0) {
         char warning[128];
         (void)snprintf(warning, sizeof(warning),
                        "max_ack_pending exceeds the limit of %u; deliveries wait while that many "
                        "messages are unacknowledged",
-                       pending_cap(request));
+                       cap);
         json_out_field_str(out, "warning", warning);
-        if (ack_pending >= pending_cap(request)) {
-            config->max_ack_pending = pending_cap(request);
+        if (ack_pending >= cap) {
+            config->max_ack_pending = cap;
         }
     }
     config->start_time_ns = js_group_time_to_wall_ns(request->home, config->start_time_ns);
@@ -502,10 +499,11 @@ static void on_consumer_put(const struct js_request *request, const struct strea
     struct consumer made;
     if (verdict == CONSUMER_CREATED &&
         consumer_get(request->txn, request->stream->id, request->consumer_name, &made) == ERR_OK &&
-        max_ack_pending_exceeds_cap(request, &made.config)) {
+        exceeded_pending_cap(request, &made) > 0) {
         log_event(LOG_QUEUE_LIMIT_REACHED, "stream=%.*s consumer=%.*s limit=%d detail=%s",
                   BYTES_PRINT(request->stream_name), BYTES_PRINT(request->consumer_name),
-                  (int)pending_cap(request), "unacknowledged messages; max_ack_pending is higher");
+                  (int)consumer_pending_cap(&made),
+                  "unacknowledged messages; max_ack_pending is higher");
     }
     respond_consumer_info(request);
     if (verdict == CONSUMER_CREATED) {

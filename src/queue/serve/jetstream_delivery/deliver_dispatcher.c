@@ -147,9 +147,8 @@ static enum err dispatcher_read_snapshot(struct consumer_dispatcher *dispatcher,
         memcpy(watcher->name, entry.config.name.data, watcher->name_len);
     }
     TRY(consumer_get(snapshot->txn, watcher->id, dispatcher_name(dispatcher), &snapshot->consumer));
-    if (node_level(dispatcher_edge(dispatcher)->node) < LEVEL_FOURTH) {
-        snapshot->consumer.pending_max = CONSUMER_PENDING_LEVEL_3;
-    }
+    snapshot->consumer.is_below_level_4 =
+        node_level(dispatcher_edge(dispatcher)->node) < LEVEL_FOURTH;
     dispatcher_sync_with_consumer_row(dispatcher, snapshot);
     dispatcher_update_pause(dispatcher, snapshot);
     priority_expire_pin(dispatcher, snapshot);
@@ -289,7 +288,7 @@ static void dispatcher_warn_of_pending_cap(struct consumer_dispatcher *dispatche
                                            const struct stream_and_consumer_snapshot *snapshot)
 {
     const bool is_held = snapshot->status.held >= CONSUMER_HELD_MAX;
-    const uint32_t most = snapshot->consumer.pending_max;
+    const uint32_t most = consumer_pending_cap(&snapshot->consumer);
     const bool is_capped =
         snapshot->status.ack_pending >= most && snapshot->consumer.config.max_ack_pending != most;
     if (!dispatcher->has_warned && (is_held || is_capped)) {

@@ -889,6 +889,28 @@ static void a_work_queue_keeps_a_message_until_it_is_copied_and_acknowledged(voi
     expect_after(w, 0, 4, 4, 1);
 }
 
+static void a_removed_hold_releases_only_the_acknowledged_messages(void **state)
+{
+    const struct consumer_config config = {
+        .name = str("c"), .acks = CONSUMER_ACKS_EXPLICIT, .max_deliver = 1};
+    struct stream_hold hold = {.target = OTHER, .version = 1};
+    struct world *w = *state;
+    struct world *from = world_new();
+    stream_test_configure(from, ID, (struct stream_config){.retention = STREAM_WORK_QUEUE});
+    (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_PUT, .config = &config});
+    assert_int_equal(apply_hold(from, hold), 0);
+    stream_test_fill(from, ID, 3, 1);
+    (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_DELIVER, .count = 2});
+    (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_ACK, .seq = 1});
+    (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_NAK, .seq = 2});
+    (void)consume(from, (struct consumer_op){.kind = CONSUMER_OP_DELIVER, .count = 1});
+    move_by_restore(from, w);
+    expect_after(w, 0, 1, 3, 3);
+    hold.is_removed = true;
+    assert_int_equal(apply_hold(w, hold), 0);
+    expect_after(w, 0, 2, 3, 2); /* message 2 has reached max_deliver */
+}
+
 static void a_hold_is_interest_until_a_current_operation_removes_it(void **state)
 {
     struct stream_hold hold = {.target = OTHER, .version = 5, .settings.start_sequence = 2};
@@ -1164,6 +1186,7 @@ int main(void)
         WORLD_TEST(a_replaced_or_purged_message_takes_its_ttl_along),
         WORLD_TEST(creating_an_older_stream_again_allows_ttls),
         WORLD_TEST(a_work_queue_keeps_a_message_until_it_is_copied_and_acknowledged),
+        WORLD_TEST(a_removed_hold_releases_only_the_acknowledged_messages),
         WORLD_TEST(a_hold_is_interest_until_a_current_operation_removes_it),
         WORLD_TEST(consumers_come_back_whole_or_not_at_all),
         WORLD_TEST(pages_that_wait_for_a_tick_do_not_come_back),
