@@ -556,16 +556,19 @@ def a_pull_consumer_is_active_until_its_last_ack_wait_ends(s: Stream) -> None:
 @ours
 def an_observer_does_not_revive_the_pull_of_a_client_that_left(s: Stream) -> None:
     s.consumer(ack_policy="none")
-    s.link.send("SUB left.client.* left\r\n")
-    s.link.publish(f"$JS.API.CONSUMER.MSG.NEXT.{s.name}.c", "", "left.client.1")
-    s.until(num_waiting=1)
-    s.link.send("UNSUB left\r\n")
-    s.until(num_waiting=0)
-    s.link.send("SUB left.> observer\r\n")
-    s.link.flush()
-    s.put("job")
-    s.pull({"no_wait": True})
-    equal(summary(s.next()), "job")
+    for inbox, observed in (("left.client.1", "left.>"), ("_INBOX.left", "_INBOX.*")):
+        s.link.send(f"SUB {inbox} left\r\n")
+        s.link.publish(f"$JS.API.CONSUMER.MSG.NEXT.{s.name}.c", "", inbox)
+        s.until(num_waiting=1)
+        s.link.send("UNSUB left\r\n")
+        s.until(num_waiting=0)
+        s.link.send(f"SUB {observed} observer\r\n")
+        s.link.flush()
+        s.put("job")
+        s.pull({"no_wait": True})
+        equal(summary(job := s.next()), "job")
+        equal(job.sid == "observer", False)
+        s.link.send("UNSUB observer\r\n")
 
 
 @ours

@@ -331,7 +331,9 @@ static bool has_catch_all_subscriber(const struct client_pull *pull)
     const struct bytes reply = pull->reply;
     const size_t second = min_u64(bytes_find(reply, '.') + 1, reply.len);
     const bool has_third = bytes_find(bytes_from(reply, second), '.') < reply.len - second;
-    const size_t at = has_third ? second : 0;
+    /* A client owns "_INBOX.id" and "prefix.id.*", but may also own all of "prefix.*". */
+    const bool is_default = second < reply.len && bytes_has_prefix(reply, BYTES_LITERAL("_INBOX."));
+    const size_t at = has_third || is_default ? second : 0;
     bytes_copy(other, reply);
     other[at] = reply.data[at] == '~' ? '^' : '~';
     return broker_has_interest(pull->deliver->edge->broker, bytes_of(other, reply.len),
