@@ -121,6 +121,29 @@ def a_copy_on_a_single_server_keeps_one_replica() -> None:
     api(OURS, "STREAM.DELETE.triple")
 
 
+def a_message_expires_by_its_ttl_only_if_the_stream_allows_ttls() -> None:
+    def allow_ttls(_: str, response: dict) -> None:
+        """nats-server 2.9.10 stores the header, but does not know the setting."""
+        for info in (response, *(response.get("streams") or () if "total" in response else ())):
+            if isinstance(info, dict) and info.get("config", {}).get("name") == "timed":
+                info["config"]["allow_msg_ttl"] = True
+
+    for stream in ("plain", "timed"):
+        create(THEIRS, stream)
+        for ttl in ("never", "1", "invalid", "1h"):
+            THEIRS.request(f"{stream}.a", "data", headers={"Nats-TTL": ttl})
+    with relay(allow_ttls) as port:
+        run_import(port, "plain")
+        # This source expires nothing, so the final count fails if the copy's message has already expired.
+        subprocess.run(command(port, "timed"), capture_output=True, env=CLEAN, timeout=120, preexec_fn=rig.die_with_parent)
+    check(copy_of("timed", "last_seq") == 4, "not all messages were copied")
+    rig.wait_until("the message expires", lambda: copy_of("timed", "messages") == 3)
+    check(copy_of("plain", "messages") == 4, "a message expired in a stream without TTLs")
+    for stream in ("plain", "timed"):
+        api(THEIRS, f"STREAM.DELETE.{stream}")
+        api(OURS, f"STREAM.DELETE.{stream}")
+
+
 def messages_above_a_lowered_max_msg_size_are_copied() -> None:
     for stream, sealed in (("lowered", False), ("sealed", True)):
         create(THEIRS, stream, "small", "x" * 1000, "small")
@@ -189,7 +212,7 @@ def a_source_that_lost_its_data_deletes_nothing() -> None:
 CASES = [all_pages_of_a_clusters_consumers_are_copied, messages_above_a_lowered_max_msg_size_are_copied,
          messages_beyond_a_later_max_msgs_per_subject_fail_every_run,
          a_list_of_streams_that_is_shorter_than_the_count_fails, a_login_that_may_only_copy_gets_warnings,
-         a_copy_on_a_single_server_keeps_one_replica,
+         a_copy_on_a_single_server_keeps_one_replica, a_message_expires_by_its_ttl_only_if_the_stream_allows_ttls,
          a_consumer_that_is_missing_from_a_list_is_reported_and_kept, a_source_that_lost_its_data_deletes_nothing]
 
 with nats_rig.Real() as REAL, nats_rig.Cluster(PROGRAM, size=1) as CLUSTER:
