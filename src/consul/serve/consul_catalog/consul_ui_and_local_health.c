@@ -392,7 +392,9 @@ static struct ui_node_list_progress *get_or_create_node_list_progress(struct con
 {
     struct ui_node_list_progress *rows = read->progress;
     if (rows == NULL && (rows = arena_alloc(view->arena, sizeof(*rows))) != NULL) {
-        *rows = (struct ui_node_list_progress){.read = read, .has_more = true};
+        memset(rows, 0, sizeof(*rows)); /* a compound literal may be built on the stack */
+        rows->read = read;
+        rows->has_more = true;
         read->progress = rows;
     }
     if (rows != NULL) {
