@@ -73,7 +73,10 @@ def a_missing_prefix_has_the_index_of_the_whole_store():
 
     before = read()
     node.call("PUT", "kv/elsewhere", 1)
-    check(read(f"&index={before}&wait=10m") >= index_of("kv/elsewhere") > before, "an older index does not block")
+    began = time.monotonic()
+    after = read(f"&index={before}&wait=10m")
+    check(time.monotonic() - began >= 0.09, "a client with an older index cannot repeat its read without a pause")
+    check(after >= index_of("kv/elsewhere") > before, "an older index does not block")
     waits = POOL.submit(read, f"&index={read()}&wait=10m")
     concurrent.futures.wait([waits], QUIET_S)
     node.call("PUT", "kv/config/application/a", 1)

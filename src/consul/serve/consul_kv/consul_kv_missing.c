@@ -1,6 +1,12 @@
 /* Implements the index and the watches of a read of a prefix without keys. */
 #include "consul_kv/consul_kv_missing.h"
 
+enum {
+    /* Every write to the Raft log raises the index of a missing prefix. Without this delay, a
+     * client of a busy cluster would repeat its read as fast as it can. */
+    OUTDATED_WAIT_MS = 100
+};
+
 static enum err stop_at_first_key(void *context, struct bytes key, const struct kv_record *record)
 {
     (void)context;
@@ -49,15 +55,27 @@ static struct bytes parent_folder(struct bytes prefix)
     return len > 0 ? bytes_of(prefix.data, len) : prefix;
 }
 
+struct missing_prefix_lookup {
+    const struct consul_read *read;
+    uint64_t applied;
+};
+
 static enum err find_missing_prefix(void *context, struct table_txn *txn)
 {
-    return is_prefix_missing(context, txn) ? ERR_OK : ERR_EXISTS;
+    struct missing_prefix_lookup *lookup = context;
+    return is_prefix_missing(lookup->read, txn) ? table_applied(txn, &lookup->applied) : ERR_EXISTS;
 }
 
 void consul_kv_watch_parent_if_missing(struct consul_read *read)
 {
+    struct missing_prefix_lookup lookup = {.read = read};
     if (read->read.min_index == 0 ||
-        node_peek(read->ask.frontend->web->edge, 0, find_missing_prefix, read) != ERR_OK) {
+        node_peek(read->ask.frontend->web->edge, 0, find_missing_prefix, &lookup) != ERR_OK) {
+        return;
+    }
+    if (lookup.applied > read->read.min_index) {
+        read->read.min_index = UINT64_MAX; /* only the timeout ends the wait */
+        read->read.wait_ms = min_u64(read->read.wait_ms, OUTDATED_WAIT_MS);
         return;
     }
     for (size_t i = 0; i < read->read.topic_count; i++) {

@@ -11,8 +11,9 @@
 /* If the read's prefix has no keys, raises `*index` to the last applied index. */
 ERR_CHECKED enum err consul_kv_raise_index_if_missing(const struct consul_read *read,
                                                       struct table_txn *txn, uint64_t *index);
-/* If the prefix of a blocking read has no keys, widens its watches to the parent folder. Call this
- * after the prefix is watched, and before the read starts. */
+/* If the prefix of a blocking read has no keys, widens its watches to the parent folder, or delays
+ * the response briefly if the client's index is already outdated. Call this after the prefix is
+ * watched, and before the read starts. */
 void consul_kv_watch_parent_if_missing(struct consul_read *read);
 
 #endif
