@@ -525,20 +525,23 @@ def an_alias_sees_what_its_token_may_read_today():
         own = 'service "mine" { policy = "write" } '
         token = make_token(node, root, own)
         policy = done(node, "GET", f"/v1/acl/policy/{token['Policies'][0]['ID']}", token=root)
-        aliases = [{"AliasService": "db"}, {"AliasService": "db", "AliasNode": "n1"}]
+        aliases = [{"AliasService": "db"}, {"AliasService": "db", "AliasNode": "n1"}, {"AliasNode": "n1"}]
         done(node, "PUT", "/v1/agent/service/register", {"Name": "mine", "Checks": aliases}, token["SecretID"])
 
         def until_shown(*parts):
             wait_until(f"they say {parts}", lambda: all(part in one["Output"] for part, one in zip(parts, done(node, "GET", "/v1/health/checks/mine", token=root))))
 
         hidden = "could not be found on node n1 with the token"
-        until_shown(hidden, hidden)
+        status_only = "the token of the alias may not read the service"
+        until_shown(status_only, hidden, "No checks found")
+        rows = done(node, "GET", "/v1/health/checks/mine", token=root)
+        check([row["Status"] for row in rows] == ["warning", "critical", "passing"], rows)
         for rules, parts in (('service "db" { policy = "read" }', ("secret", hidden)),
                              ('service "db" { policy = "read" } node "n1" { policy = "read" }', ("secret", "secret"))):
             done(node, "PUT", f"/v1/acl/policy/{policy['ID']}", {**policy, "Rules": own + rules}, root)
             until_shown(*parts)
         done(node, "DELETE", f"/v1/acl/token/{token['AccessorID']}", token=root)
-        until_shown(hidden, hidden)
+        until_shown(status_only, hidden, "Node n1 could not be found")
 
 
 CASES = [no_token_is_required_until_the_single_bootstrap, a_token_may_what_its_policy_says_and_lists_leave_out_the_rest, what_is_taken_away_ends_at_once,

@@ -4,9 +4,10 @@
  * All aliases are evaluated together, shortly after a change; the delay grows with the number of
  * aliases. An alias ignores its own status.
  *
- * An alias sees only what the token that registered it may currently read; anything else is treated
- * as missing. The controller thread loads the tokens only while there are aliases that have a
- * token. */
+ * An alias shows names and outputs only if the token that registered it may currently read them. As
+ * in Consul, an alias without AliasNode follows the status of its target whatever the token, and an
+ * alias of a node that the token may not read has no checks to follow. The controller thread loads
+ * the tokens only while there are aliases that have a token. */
 #include "catalog/catalog.h"
 #include "clk/clk_now.h"
 #include "health/health_priv.h"
@@ -23,6 +24,7 @@ struct alias_evaluation {
     bool checks_acl;                 /* true if ACLs must be checked for this alias */
     const struct access_holder *who; /* the alias's token; NULL if that token no longer exists */
     bool may_read_node;
+    bool hides_service; /* the token may not read the aliased service */
     bool any;
     enum registry_status status;
     char output[REGISTRY_OUTPUT_MAX + 1];
@@ -54,7 +56,10 @@ static enum err merge_aliased_check(void *context, const struct registry_check *
     struct alias_evaluation *evaluation = context;
     bool is_itself =
         check->node == evaluation->alias->node && bytes_eq(check->id, evaluation->alias->id);
-    if (!is_itself && (check->instance_id.len > 0 || evaluation->may_read_node)) {
+    if (!is_itself && check->instance_id.len > 0 && evaluation->hides_service) {
+        keep_worst_status(evaluation, BYTES_LITERAL("hidden"), check->status,
+                          BYTES_LITERAL("the token of the alias may not read the service"));
+    } else if (!is_itself && (check->instance_id.len > 0 || evaluation->may_read_node)) {
         keep_worst_status(evaluation, check->name, check->status,
                           check->type == REGISTRY_CHECK_ALIAS ? BYTES_LITERAL("an alias")
                                                               : check->output);
@@ -75,12 +80,18 @@ static enum err compute_alias_status(struct table_txn *txn, struct alias_evaluat
     enum err err = def->alias_node.len > 0 ? external_node_any_find(txn, def->alias_node, &member)
                                            : catalog_member(txn, evaluation->alias->node, &member);
     evaluation->may_read_node = alias_may_read(evaluation, ACCESS_NODE, member.name);
+    if (def->alias_service.len == 0 && evaluation->who != NULL &&
+        !alias_may_read(evaluation, ACCESS_NODE, def->alias_node)) {
+        return ERR_OK;
+    }
     if (err == ERR_OK && def->alias_node.len > 0 && !evaluation->may_read_node) {
         err = ERR_NOT_FOUND;
     }
     if (err == ERR_OK && def->alias_service.len > 0) {
         err = registry_instance_on(txn, member.node, def->alias_service, &instance);
-        if (err == ERR_OK && !alias_may_read(evaluation, ACCESS_SERVICE, instance.service)) {
+        evaluation->hides_service =
+            err == ERR_OK && !alias_may_read(evaluation, ACCESS_SERVICE, instance.service);
+        if (evaluation->hides_service && def->alias_node.len > 0) {
             err = ERR_NOT_FOUND;
         }
     }
@@ -91,7 +102,9 @@ static enum err compute_alias_status(struct table_txn *txn, struct alias_evaluat
                                                   : "Node %.*s%.*s could not be found%s",
                        BYTES_PRINT(def->alias_service),
                        BYTES_PRINT(def->alias_node.len > 0 ? def->alias_node : member.name),
-                       evaluation->checks_acl ? " with the token that registered this check" : "");
+                       evaluation->checks_acl && def->alias_node.len > 0
+                           ? " with the token that registered this check"
+                           : "");
         return ERR_OK;
     }
     TRY(err);
