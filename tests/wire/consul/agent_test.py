@@ -8,6 +8,7 @@ import concurrent.futures
 import contextlib
 import http.client
 import json
+import os
 import pathlib
 import resource
 import select
@@ -141,9 +142,16 @@ def an_empty_file_is_taken_with_a_warning():
 
 
 def it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files():
+    docker = YARD.root / "bin" / "docker"
+    docker.parent.mkdir()
+    docker.write_text("#!/bin/sh\necho Docker was called >&2; exit 1\n")
+    docker.chmod(0o755)
+    os.environ["PATH"] = f"{docker.parent}:{os.environ['PATH']}"
     with socket.create_server(("127.0.0.1", 0)) as listener:
         port = listener.getsockname()[1]
-        one = agent("c", "-enable-local-script-checks", files={"job.hcl": 'service { name = "job", check { args = ["true"], interval = "1s" } }'})
+        job = 'service { name = "job", check { args = ["true"], interval = "1s" } }\n'
+        job += f'service {{ name = "box", check {{ docker_container_id = "x", args = ["touch", "{YARD.root}/ran"], interval = "1s" }} }}'
+        one = agent("c", "-enable-local-script-checks", files={"job.hcl": job})
         register(one, {"Name": "port", "Check": {"TCP": f"127.0.0.1:{port}", "Interval": "1s"}})
         one.wait("both pass", lambda: passing("port") == ["c"] and passing("job") == ["c"])
     one.wait("a closed port fails", lambda: passing("port") == [])
@@ -151,9 +159,14 @@ def it_runs_the_checks_of_its_machine_and_only_scripts_of_its_files():
     script = '{"Name": "x", "Args": ["touch", "%s/ran"], "Interval": "1s"}' % YARD.root
     headers = {"X-Flotilla-Agent": "c", "X-Flotilla-Scripts": "1"}
     equal(rig.ask(one.http, "PUT", "/v1/agent/check/register", script, headers).status, 500)
-    equal(rig.ask(SERVERS[0].http, "PUT", "/v1/agent/check/register", script, headers).status, 200)
-    one.wait("it says why it does not run one that the servers have", lambda: one.get("/v1/agent/checks").get("x", {}).get("Output"))
+
+    def registered_output():  # The agent may deregister a check that it does not know before it reports on it.
+        equal(rig.ask(SERVERS[0].http, "PUT", "/v1/agent/check/register", script, headers).status, 200)
+        return one.get("/v1/agent/checks").get("x", {}).get("Output")
+
+    one.wait("it says why it does not run one that the servers have", registered_output)
     check(not (YARD.root / "ran").exists(), "it has not run")
+    one.wait("the Docker check of a file runs", lambda: "Docker was called" in one.get("/v1/agent/checks")["service:box"]["Output"])
     (one.files / "job.hcl").unlink()
     equal((one.request("PUT", "/v1/agent/reload").status, sorted(one.get("/v1/agent/services"))), (200, ["port"]))
     equal(one.stop(), 0)

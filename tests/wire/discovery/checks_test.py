@@ -246,6 +246,23 @@ def scripts_are_judged_bounded_and_killed():
     wait_until("it goes with its check", lambda: not is_alive(stopped))
 
 
+def docker_checks_run_in_their_container():
+    docker = shared["root"] / "bin" / "docker"
+    docker.parent.mkdir()
+    docker.write_text("""#!/bin/sh
+case "$1 $5" in
+"inspect missing") echo "No such object" >&2; exit 1;;
+inspect*) echo "$5";;
+*) shift 2; echo "in $1"; shift; exec "$@";;
+esac
+""")
+    docker.chmod(0o755)
+    judged(({"DockerContainerID": "running", "Shell": "/bin/sh", "Args": ["echo", "a  b"]}, "passing", "in running\na  b\n"),
+           ({"DockerContainerID": "running", "Args": ["false"]}, "warning", "in running"),
+           ({"DockerContainerID": "exited", "Args": ["true"]}, "critical", "container exited is exited"),
+           ({"DockerContainerID": "missing", "Args": ["true"]}, "critical", "No such object"))
+
+
 def more_scripts_than_may_run_wait_for_their_turn():
     node, folder = shared["nodes"][0], shared["root"] / "turns"
     folder.mkdir()
@@ -357,7 +374,7 @@ def nobody_runs_the_script_of_a_dead_node():
 
 CASES = [http_checks_accept_the_responses_that_consul_accepts, http_checks_identify_themselves_and_keep_secrets_from_other_hosts,
          a_service_is_not_deregistered_before_the_minimum_time, grpc_and_h2ping_plain_and_over_tls, udp_fails_only_when_it_is_refused,
-         scripts_are_judged_bounded_and_killed, more_scripts_than_may_run_wait_for_their_turn,
+         scripts_are_judged_bounded_and_killed, docker_checks_run_in_their_container, more_scripts_than_may_run_wait_for_their_turn,
          no_script_runs_where_it_is_not_allowed, an_alias_follows_a_service_or_a_node,
          checks_that_begin_together_spread_over_their_interval, service_mesh_settings_are_read_back,
          a_node_that_was_paused_repeats_its_request, nobody_runs_the_script_of_a_dead_node]
@@ -366,6 +383,7 @@ CASES = [http_checks_accept_the_responses_that_consul_accepts, http_checks_ident
 def main():
     os.environ.update(FLOTILLA_HIDDEN="no", SHOWN="yes")
     with Cluster(sys.argv[1], start=False) as cluster:
+        os.environ["PATH"] = f"{cluster.root / 'bin'}:{os.environ['PATH']}"
         authority = certificate(cluster.root, "authority")
         shared.update(nodes=cluster.nodes, root=cluster.root, own=certificate(cluster.root, "own", authority))
         shared.update(plain=Pages(), secure=Pages(secure=True))

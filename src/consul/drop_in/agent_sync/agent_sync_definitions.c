@@ -6,6 +6,7 @@
 #include "agent_sync/agent_sync_priv.h"
 
 #include "consul_common/consul_agents.h"
+#include "consul_common/consul_check_def.h"
 #include "file/file.h"
 #include "json_in/json_in.h"
 #include "log/log.h"
@@ -126,14 +127,17 @@ bool agent_sync_has_definition(struct agent_sync_thread_state *syncer, struct by
     return defines;
 }
 
-static bool check_runs_command(const json_t *check, const json_t *args)
+static bool check_runs_command(const json_t *check, struct bytes container, const json_t *args)
 {
-    return json_equal(json_object_get(check, "args"), args) ||
-           json_equal(json_object_get(check, "script_args"), args);
+    const json_t *defined = json_object_get(check, "docker_container_id");
+    return bytes_eq(bytes_of(json_string_value(defined), json_string_length(defined)), container) &&
+           (json_equal(json_object_get(check, "args"), args) ||
+            json_equal(json_object_get(check, "script_args"), args));
 }
 
 bool agent_sync_defines_script(struct agent_sync_thread_state *syncer, struct registry_list command)
 {
+    const struct bytes container = consul_take_container(&command);
     json_t *args = json_array();
     bool whole = true;
     bool defines = false;
@@ -146,9 +150,9 @@ bool agent_sync_defines_script(struct agent_sync_thread_state *syncer, struct re
          at = json_object_iter_next(syncer->wanted, at)) {
         const json_t *body = json_object_get(json_object_iter_value(at), "body");
         const json_t *checks = json_object_get(body, "checks");
-        defines = check_runs_command(body, args);
+        defines = check_runs_command(body, container, args);
         for (size_t i = 0; i < json_array_size(checks); i++) {
-            defines = defines || check_runs_command(json_array_get(checks, i), args);
+            defines = defines || check_runs_command(json_array_get(checks, i), container, args);
         }
     }
     (void)pthread_mutex_unlock(&syncer->lock);

@@ -51,6 +51,55 @@ void consul_keep_first_target(struct registry_check_def *def, struct consul_chec
     def->args.count = def->args.items.len > 0 ? def->args.count : 0;
 }
 
+/* "docker exec" exits with 1 if the container does not run, which would be only a warning. */
+static const char DOCKER_SCRIPT[] =
+    "state=$(docker inspect --format '{{.State.Status}}' -- \"$0\") || exit 2; "
+    "[ \"$state\" = running ] || { echo \"container $0 is $state\"; exit 2; }; "
+    "exec docker exec -- \"$0\" \"$@\"";
+static const char *const DOCKER_COMMAND[] = {"sh", "-c", DOCKER_SCRIPT};
+
+struct bytes consul_take_container(struct registry_list *args)
+{
+    struct registry_list rest = *args;
+    struct bytes arg;
+    for (size_t i = 0; registry_tag_next(&rest, &arg); i++) {
+        if (i == COUNT_OF(DOCKER_COMMAND)) {
+            *args = arg.len > 0 ? rest : *args;
+            return arg;
+        }
+        if (!bytes_eq_str(arg, DOCKER_COMMAND[i])) {
+            break;
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+enum err consul_run_args_in_container(struct registry_check_def *def, struct bytes container,
+                                      struct arena *arena)
+{
+    if (container.len == 0 || def->args.count == 0) {
+        return ERR_OK;
+    }
+    struct registry_list args = {.count = 0};
+    struct buf items;
+    enum err err = ERR_OK;
+    buf_init(&items, REGISTRY_DOCUMENT_MAX);
+    for (size_t i = 0; err == ERR_OK && i < COUNT_OF(DOCKER_COMMAND); i++) {
+        err = registry_tag_add(&args, bytes_of_str(DOCKER_COMMAND[i]), &items);
+    }
+    err = err == ERR_OK ? registry_tag_add(&args, container, &items) : err;
+    for (struct bytes arg; err == ERR_OK && registry_tag_next(&def->args, &arg);) {
+        err = registry_tag_add(&args, arg, &items);
+    }
+    args.items.data = err == ERR_OK ? arena_dup(arena, args.items) : NULL;
+    buf_done(&items);
+    if (args.items.data == NULL) {
+        return err == ERR_OK ? ERR_FULL : err;
+    }
+    def->args = args;
+    return ERR_OK;
+}
+
 static const char *const TARGET_FIELDS[] = {[REGISTRY_CHECK_UDP] = "UDP",
                                             [REGISTRY_CHECK_GRPC] = "GRPC",
                                             [REGISTRY_CHECK_H2PING] = "H2PING"};

@@ -19,6 +19,13 @@ ERR_CHECKED enum err consul_normalize_check(struct registry_check_def *def, stru
 /* Of several things to probe, keeps the one that Consul probes: the first of HTTP, TCP, UDP, GRPC,
  * Args and H2PING. */
 void consul_keep_first_target(struct registry_check_def *def, struct consul_check_targets *targets);
+/* Turns a Docker check into a script check that runs its Args with "docker exec". Does nothing if
+ * `container` or Args is empty. Returns ERR_FULL if the arena is full. */
+ERR_CHECKED enum err consul_run_args_in_container(struct registry_check_def *def,
+                                                  struct bytes container, struct arena *arena);
+/* Reverses consul_run_args_in_container: removes the call of Docker from `*args`, and returns the
+ * container. Returns an empty slice for any other command. */
+struct bytes consul_take_container(struct registry_list *args);
 /* Stores the UDP, GRPC or H2PING target of a check that only an external monitor runs. Such a check
  * has no type, and the registry stores no `target` for it. `body` therefore holds the target, and
  * `method` the name of its field. */

@@ -147,19 +147,18 @@ struct check_fields {
     const json_t *args;
     const json_t *script_args;
     struct consul_check_targets to;
-    struct bytes script; /* this and the next two are not built */
     struct bytes docker;
+    struct bytes script; /* this and the next are not supported */
     struct bytes os_service;
 };
 
 /* Clients send every field they know, empty ones too. */
 static enum err refuse_foreign(const struct check_fields *fields, struct err_note *note)
 {
-    if (fields->docker.len > 0 || fields->os_service.len > 0) {
+    if (fields->os_service.len > 0) {
         return err_note_set(
             note, ERR_BAD_INPUT,
-            "%s checks are not supported by Flotilla: use a script check (Args) instead",
-            fields->docker.len > 0 ? "Docker" : "OS service");
+            "OS service checks are not supported by Flotilla: use a script check (Args) instead");
     }
     return fields->script.len == 0
                ? ERR_OK
@@ -337,6 +336,7 @@ enum err consul_decode_check(const json_t *object, bool run, struct arena *arena
         const json_t *args = json_array_size(found.args) > 0 ? found.args : found.script_args;
         err = decode_strings(args, "Args", arena, &def->args, note);
         consul_keep_first_target(def, &found.to);
+        err = err == ERR_OK ? consul_run_args_in_container(def, found.docker, arena) : err;
     } else if (err == ERR_OK) {
         consul_store_monitored_target(def, &found.to);
     }

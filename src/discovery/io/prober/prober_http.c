@@ -3,7 +3,7 @@
  * As in Consul, 2xx is passing, 429 is warning, and every other status or failure is critical.
  * Redirects are followed to any host. A check's output is visible to other users, so a service must
  * not be able to read other hosts through it: the body that another host returns is not shown.
- * Secrets of the definition are sent neither to another host nor, after HTTPS, without TLS. */
+ * Headers that hold a secret are sent neither to another host nor, after HTTPS, without TLS. */
 #include "check/check.h"
 #include "mem/mem.h"
 #include "prober/prober_exchange.h"

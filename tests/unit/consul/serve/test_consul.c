@@ -437,7 +437,7 @@ static void bad_registrations_are_refused(void **state)
          "Args must be a list of strings"},
         {"{\"Name\":\"a\",\"Check\":{\"Script\":\"true\",\"Interval\":\"1s\"}}", "in Args"},
         {"{\"Name\":\"a\",\"Check\":{\"AliasService\":\"b\",\"Interval\":\"1s\"}}", "Alias"},
-        {"{\"Name\":\"a\",\"Check\":{\"DockerContainerID\":\"x\"}}", "Docker checks"},
+        {"{\"Name\":\"a\",\"Check\":{\"OSService\":\"x\"}}", "OS service checks"},
         {"{\"Name\":\"a\",\"Connect\":{\"SidecarService\":{}}}", "Connect.SidecarService"},
         {"{\"Name\":\"a\",\"Checks\":[{\"TTL\":\"1s\"},{\"Name\":\"up\",\"GRPC\":\"x:1\"}]}",
          "nothing was registered: check 2, up: Interval must be > 0"},
