@@ -1,6 +1,8 @@
 /* Looks up what the catalog has for an instance that is registered again. */
 #include "consul_agent/consul_reregister.h"
 
+#include "consul_common/consul_local_address.h"
+
 struct instance_lookup {
     const struct web_ask *request;
     uint32_t node;
@@ -79,7 +81,8 @@ static enum err find_on_other_machine(void *context, struct table_txn *txn)
     TRY(registry_instance_on(txn, lookup->node, lookup->id, &instance));
     TRY(member_get(txn, consul_self(lookup->request), &self));
     TRY(member_get(txn, lookup->node, &owner));
-    const bool is_at_owner = instance.address.len == 0 || text_is_this_machine(instance.address) ||
+    const bool is_at_owner = instance.address.len == 0 ||
+                             consul_is_local_address(lookup->request, instance.address) ||
                              bytes_eq_nocase(instance.address, member_host(&owner));
     return is_at_owner && owner.state == MEMBER_ALIVE &&
                    !bytes_eq_nocase(member_host(&owner), member_host(&self))
@@ -91,8 +94,7 @@ bool consul_is_other_machines_instance(const struct web_ask *request, uint32_t n
                                        struct bytes id)
 {
     struct instance_lookup lookup = {.request = request, .node = node, .id = id};
-    const struct net_addr peer = http_request_peer(request->http);
     return node != consul_self(request) && !consul_is_one_machine(request) &&
-           !http_query_has(request->http->query, "node") && net_addr_is_loopback(&peer) &&
+           !http_query_has(request->http->query, "node") && consul_is_local_caller(request) &&
            peek_catalog(&lookup, find_on_other_machine) == ERR_OK;
 }

@@ -13,6 +13,7 @@
  * holds for an ID that this node had recently, unless the instance on another node is the same
  * process: it has the former instance's address and port, or the request comes from its address. */
 #include "consul_common/consul_common.h"
+#include "consul_common/consul_local_address.h"
 #include "consul_common/consul_state.h"
 #include "registry/registry_entry.h"
 #include "web/web_params.h"
@@ -55,7 +56,7 @@ static bool has_moved_to_other_node(const struct web_ask *request,
         consul_former_id_find(&frontend_of_request(request)->former_ids, instance->id, false);
     return former != NULL && former->address_hash != 0 &&
            former->address_hash == registry_address_hash(instance) &&
-           (consul_is_one_machine(request) || !text_is_this_machine(instance->address));
+           (consul_is_one_machine(request) || !consul_is_local_address(request, instance->address));
 }
 
 struct node_search_by_registration_id {
@@ -113,14 +114,14 @@ static enum err match_candidate_node(void *context, const struct member *member)
     return ERR_OK;
 }
 
-/* Sets `search->caller` to the caller's address. A caller on loopback is on this node's machine, so
- * it gets this node's address. */
+/* Sets `search->caller` to the caller's address. A caller on this node's machine gets this node's
+ * address. */
 static enum err set_caller_address(struct node_search_by_registration_id *search,
                                    char text[NET_IP_TEXT_MAX])
 {
     struct member self;
     struct net_addr peer = http_request_peer(search->request->http);
-    if (peer.len > 0 && !net_addr_is_loopback(&peer)) {
+    if (peer.len > 0 && !consul_is_local_caller(search->request)) {
         search->caller = bytes_of_str(net_ip_format(&peer, text));
         return ERR_OK;
     }

@@ -21,6 +21,7 @@
 #include "level/level.h"
 #include "log/log.h"
 #include "mem/mem.h"
+#include "registry/registry_bridge.h"
 #include "text/text.h"
 
 #define ROUND_EVERY CLK_S(30)
@@ -108,9 +109,8 @@ static enum err encode_registration(struct reconcile_context *t, struct bytes he
     struct registry_instance_with_checks entry;
     struct registry_check shown;
     struct registry_check *checks = mem_alloc_array(REGISTRY_CHECKS_MAX + 1, sizeof(*checks));
-    /* The command gets version 4 only if the instance was accepted at that level. */
     struct registry_register reg = {
-        .level = LEVEL_FOURTH, .instance = &entry.instance, .checks = checks};
+        .level = node_level(t->discovery->node), .instance = &entry.instance, .checks = checks};
     enum err err = registry_entry_decode(held, &entry);
     /* A Eureka instance may have been given another pseudo node number. */
     entry.instance.node = t->instance->node;
@@ -141,6 +141,8 @@ static enum err find_newer_cp_registration(void *context, const struct registry_
     struct catalog_where where = {.source = CATALOG_SOFT};
     bool is_twin = other->origin == t->instance->origin && bytes_eq(other->id, t->instance->id) &&
                    other->address.len > 0 && !text_is_this_machine(other->address) &&
+                   !(registry_is_bridge_address(other->address) &&
+                     node_level(t->discovery->node) >= LEVEL_FOURTH) &&
                    bytes_eq_nocase(other->address, t->instance->address);
     enum err err = is_twin ? catalog_where_get(t->txn, other->node, other->id, &where) : ERR_OK;
     return err == ERR_OK && where.source == CATALOG_STRONG ? ERR_EXISTS : err;

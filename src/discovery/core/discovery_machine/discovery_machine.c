@@ -4,10 +4,12 @@
 
 #include "coordinate/coordinate.h"
 #include "external_node/external_node.h"
+#include "level/level.h"
 #include "lock/lock.h"
 #include "machine_hooks/machine_hooks.h"
 #include "prepared_query/prepared_query.h"
 #include "registry/registry.h"
+#include "registry/registry_bridge.h"
 #include "restore/restore_rows.h"
 
 static const struct machine_kind REGISTRY[] = {
@@ -56,7 +58,11 @@ static enum err encode_row_for_restore(struct restore_rows *rows, enum table_id 
     switch ((int)table) {
     case TABLE_INSTANCES:
         *ret_kind = REGISTRY_CMD_SERVICE_REGISTER;
-        return registry_instance_again_encode(value, &rows->body);
+        TRY(registry_instance_again_encode(value, &rows->body));
+        if (rows->cluster_level >= LEVEL_FOURTH) {
+            registry_bridge_keep_apart(value, rows->body.data);
+        }
+        return ERR_OK;
     case TABLE_CHECKS:
         *ret_kind = REGISTRY_CMD_CHECK_REGISTER;
         return registry_check_again_encode(key, value, &rows->body);

@@ -2,6 +2,8 @@
  *
  * Place: core; see registry.h. */
 #include "check/check.h"
+#include "level/level.h"
+#include "registry/registry_bridge.h"
 #include "registry/registry_priv.h"
 #include "text/text.h"
 
@@ -146,8 +148,11 @@ static enum err find_twin(struct apply *a, const struct registration *reg,
     const struct registry_instance *instance = &reg->instance;
     struct registry_key prefix;
     struct table_scan scan;
+    const bool is_local =
+        text_is_this_machine(instance->address) ||
+        (reg->version >= LEVEL_FOURTH && registry_is_bridge_address(instance->address));
     if (instance->address.len == 0 || registry_is_outside(instance->node) ||
-        (!reg->one_machine && text_is_this_machine(instance->address))) {
+        (!reg->one_machine && is_local)) {
         return ERR_NOT_FOUND;
     }
     registry_key_by_id_prefix(&prefix, APPLY_INDEX_INSTANCE_BY_ID, instance->id);

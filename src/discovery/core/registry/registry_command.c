@@ -12,6 +12,7 @@
  *   reassign:           from u32 | to u32
  *   reap:               node u32 | check id blob | owner u32 | epoch u64
  * Those of clients may end with a byte more: registry_node_command.c. */
+#include "registry/registry_bridge.h"
 #include "registry/registry_priv.h"
 
 static struct writer open_body(struct buf *to, uint8_t version)
@@ -76,7 +77,11 @@ enum err registry_register_encode(const struct registry_register *reg, struct bu
         return ERR_TOO_LARGE;
     }
     enum err err = validate_registration(reg, version);
-    if (err == ERR_TOO_LARGE && reg->level >= LEVEL_FOURTH) {
+    /* An older version would move another machine's container that has the same address. */
+    const bool is_on_bridge = reg->instance->origin == REGISTRY_ORIGIN_CONSUL &&
+                              !registry_is_outside(reg->instance->node) &&
+                              registry_is_bridge_address(reg->instance->address);
+    if ((err == ERR_TOO_LARGE || is_on_bridge) && reg->level >= LEVEL_FOURTH) {
         version = LEVEL_FOURTH;
         err = validate_registration(reg, version);
     }
@@ -265,10 +270,12 @@ enum err registry_instance_again_encode(struct bytes row, struct buf *to)
         return err;
     }
     const char *reason = NULL;
-    bool first =
-        !instance.apart && registry_instance_check(&instance, LEVEL_FIRST, &reason) == ERR_OK;
-    const struct registry_register reg = {.level = first ? LEVEL_FIRST : LEVEL_FOURTH,
-                                          .instance = &instance};
+    struct registry_register reg = {.level = LEVEL_FOURTH, .instance = &instance};
+    if (!instance.apart && registry_instance_check(&instance, LEVEL_FIRST, &reason) == ERR_OK) {
+        reg.level = LEVEL_FIRST;
+    } else if (registry_instance_check(&instance, LEVEL_SECOND, &reason) == ERR_OK) {
+        reg.level = LEVEL_SECOND;
+    }
     return registry_register_encode(&reg, to);
 }
 
