@@ -389,7 +389,6 @@ if __name__ == "__main__":
         prepare_machine(pathlib.Path(FILES))
         AUTHORITY = certificate(pathlib.Path(FILES), "authority")
         CERTIFICATE = certificate(pathlib.Path(FILES), "app", AUTHORITY, f"DNS:{NAME}")
-        os.environ["SSL_CERT_FILE"] = str(AUTHORITY["pem"])  # The scraper trusts the system's CAs.
         FLAGS = {name: f"127.0.0.1:{port}" for name, port in (("eureka", EUREKA), ("zookeeper", ZOOKEEPER), ("dns", DNS), ("loki", LOKI))}
         FLAGS.update(tls_servers=str(AUTHORITY["pem"]), scrape_every="300ms", gateway_tcp="127.0.0.1:7001-7002")
         with fleet_rig.Fleet(PROGRAM, 1, lambda number: FLAGS) as FLEET:

@@ -163,8 +163,9 @@ static enum err start_scrape(void *state, struct err_note *note)
     struct logs_server *self = state;
     const clk_ns every = CLK_MS(self->plan->scrape_every_ms);
     (void)note;
-    return every > 0 ? scrape_start(self->cluster->node, self->ingest, self->searches, every,
-                                    &self->scrape)
+    struct node *node = self->cluster->node;
+    struct tls_context *trust = self->cluster->certificates.outgoing[node_edge_count(node)];
+    return every > 0 ? scrape_start(node, self->ingest, self->searches, trust, every, &self->scrape)
                      : ERR_OK;
 }
 

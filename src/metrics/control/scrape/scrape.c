@@ -51,6 +51,7 @@ struct scrape_controller {
     struct controller controller;
     struct ingest *ingest;
     struct search_service *searches;
+    struct tls_context *trust;
     clk_ns every;
     clk_ns next_round;
     struct loop_timer timer;
@@ -172,6 +173,7 @@ static void fetch_metrics(struct concurrent_scrape_slot *slot, struct bytes url)
         &(struct url_fetch_request){.url = url,
                                     .accept = BYTES_LITERAL("text/plain;version=0.0.4, */*;q=0.1"),
                                     .answer_max = SCRAPE_RESPONSE_MAX,
+                                    .trust = slot->scrape->trust,
                                     .timeout = slot->deadline > now ? slot->deadline - now : 1});
 }
 
@@ -452,7 +454,8 @@ static void close_scrape_controller(struct controller *controller)
 }
 
 enum err scrape_start(struct node *node, struct ingest *ingest, struct search_service *searches,
-                      clk_ns every, struct scrape_controller **ret_scrape)
+                      struct tls_context *trust, clk_ns every,
+                      struct scrape_controller **ret_scrape)
 {
     static const struct controller_kind kind = {open_scrape_controller, NULL,
                                                 close_scrape_controller};
@@ -460,6 +463,7 @@ enum err scrape_start(struct node *node, struct ingest *ingest, struct search_se
     struct scrape_controller *scrape = mem_alloc(sizeof(*scrape));
     scrape->ingest = ingest;
     scrape->searches = searches;
+    scrape->trust = trust;
     scrape->every = every;
     process_random(&scrape->series.seed, sizeof(scrape->series.seed));
     scrape->catalog_read = (struct node_look){

@@ -19,12 +19,14 @@
 
 struct scrape_controller;
 struct search_service;
+struct tls_context;
 
-/* Starts scraping at the interval `every`, which must be greater than 0. Returns ERR_FULL if the
- * controller cannot be started. */
+/* Starts scraping at the interval `every`, which must be greater than 0. `trust` verifies HTTPS
+ * targets; it belongs to the controller thread and is borrowed. Returns ERR_FULL if the controller
+ * cannot be started. */
 ERR_CHECKED enum err scrape_start(struct node *node, struct ingest *ingest,
-                                  struct search_service *searches, clk_ns every,
-                                  struct scrape_controller **ret_scrape);
+                                  struct search_service *searches, struct tls_context *trust,
+                                  clk_ns every, struct scrape_controller **ret_scrape);
 void scrape_stop(struct scrape_controller *scrape, void (*on_stopped)(void *self), void *self);
 
 #endif

@@ -177,11 +177,12 @@ static void start_http_request(struct fetch_operation *operation, size_t addr_co
         operation->fields[count++] =
             (struct http_field){BYTES_LITERAL("Authorization"), request->bearer};
     }
-    if (operation->url.tls && operation->fetcher->trust == NULL) {
+    if (operation->url.tls && request->trust == NULL && operation->fetcher->trust == NULL) {
         /* cannot fail, because there is no file to read */
         CHECK_OK(tls_context_trust(&(struct tls_trust){NULL, NULL, NULL},
                                    &operation->fetcher->trust, NULL));
     }
+    struct tls_context *trust = request->trust != NULL ? request->trust : operation->fetcher->trust;
     operation->has_http_started = true;
     operation->fetch = (struct http_fetch){
         .addr = operation->addrs[0],
@@ -196,7 +197,7 @@ static void start_http_request(struct fetch_operation *operation, size_t addr_co
         .timeout = request->timeout,
         .body_max = request->answer_max,
         .fresh = true,
-        .tls = operation->url.tls ? operation->fetcher->trust : NULL,
+        .tls = operation->url.tls ? trust : NULL,
         .server_name = bytes_of_str(operation->host),
         .authorities = request->authorities,
         .on_done = on_http_response,
@@ -259,6 +260,7 @@ static bool copy_request(struct fetch_operation *operation, const struct url_fet
     }
     operation->request.answer_max = request->answer_max;
     operation->request.timeout = request->timeout;
+    operation->request.trust = request->trust;
     operation->request.custom = request->custom;
     return w.err == ERR_OK && text_url_split(operation->request.url, &operation->url);
 }

@@ -24,6 +24,7 @@ enum {
 
 struct http_fetch;
 struct http_field;
+struct tls_context;
 struct url_fetcher;
 
 /* The parts of a request that its caller chooses freely. They mean the same as in struct
@@ -46,6 +47,9 @@ struct url_fetch_request {
     struct bytes type;        /* Content-Type of `body`; empty for application/json */
     size_t answer_max;        /* maximum size of the response body, in bytes */
     clk_ns timeout;
+    /* If not NULL, replaces the system's CAs. It must belong to the client's loop, and outlive the
+     * client. */
+    struct tls_context *trust;
     /* If not NULL, replaces the method, the headers and the body. It is not copied: it must stay
      * valid until done() is called or, after a cancellation, until the client has closed. */
     const struct url_fetch_overrides *custom;
