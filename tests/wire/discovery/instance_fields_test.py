@@ -181,6 +181,7 @@ def rows() -> list[Row]:
             differs={"consul": f"http://{NAME}:9006", "dns": (NAME, 9006), "gateway": "port 9006"}),
         Row("DubboTriple", f"http://{IP}:9007", by_dubbo_interface(f"tri://{IP}:9007"), {"dubbo.protocol": "tri"}, is_znode=True),
         Row("dubbo-one-port", f"http://{IP}:9007", by_dubbo_interface(f"dubbo://{IP}:9007", f"rest://{IP}:9007"), is_znode=True),
+        Row("dubbo-two-ports", f"http://{IP}:9007", by_dubbo_interface(f"tri://{IP}:9007", f"dubbo://{IP}:20880"), is_znode=True),
         Row("dubbo-tls", f"https://{NAME}:9446", by_dubbo_interface(f"tri://{NAME}:9446", query="&ssl-enabled=true"), is_znode=True),
         Row("dubbo-binary", None, by_dubbo_interface(f"dubbo://{IP}:20880"), {"dubbo.protocol": "dubbo"}, is_znode=True,
             differs={"dns": (IP, 20880)}),
@@ -315,6 +316,21 @@ def grpc_requests_reach_a_triple_port_over_http2() -> None:
         wait_until("the provider gets the preface of HTTP/2", lambda: first_bytes() == b"PRI")
 
 
+def a_binary_dubbo_port_is_listed_only_while_its_host_has_no_http_port() -> None:
+    def expect_ports(*wanted: int) -> None:
+        wait_until(f"Consul lists {wanted}", lambda: sorted(one["ServicePort"] for one in api("GET", "catalog/service/moving")) == list(wanted))
+        wait_until(f"Eureka lists {wanted}", lambda: list(wanted) == sorted(
+            one["port"]["$"] for one in eureka_rig.instances_of(CLIENT.listed("/vips/moving")).values()))
+
+    by_dubbo_interface(f"dubbo://{IP}:20880", "dubbo://10.0.0.8:20881")("moving")
+    expect_ports(20880, 20881)
+    by_dubbo_interface(f"rest://{IP}:9007")("moving")
+    expect_ports(9007, 20881)
+    folder = "/dubbo/demo.moving/providers"
+    equal(zookeeper("delete", f"{folder}/{max(zookeeper('children', folder, False).body[0])}", -1).error, 0)
+    expect_ports(20880, 20881)
+
+
 def tcp_ports_relay_binary_protocols_and_tls_unchanged() -> None:
     serve(20880)
     configure_gateway({"dubbo-binary": {"tcp": {"port": 7001}}, "eureka_tls": {"tcp": {"port": 7002}}})
@@ -366,6 +382,7 @@ CASES = [consul_clients_see_name_scheme_address_and_metadata, eureka_clients_see
          curator_clients_see_name_scheme_address_metadata_and_health_url, dns_clients_see_address_and_port,
          the_gateway_speaks_the_protocol_of_each_port, the_gateway_file_overrides_what_an_instance_registers,
          grpc_requests_reach_a_triple_port_over_http2, tcp_ports_relay_binary_protocols_and_tls_unchanged,
+         a_binary_dubbo_port_is_listed_only_while_its_host_has_no_http_port,
          the_scraper_uses_scheme_host_name_and_management_port,
          an_instance_that_listens_late_moves_to_its_host_name_and_stays_there,
          a_configuration_canary_reaches_an_application_that_connects_over_loopback]

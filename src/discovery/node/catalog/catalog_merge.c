@@ -455,7 +455,9 @@ static struct bytes view_key(uint32_t node, struct bytes id, uint8_t dest[VIEW_K
     return bytes_of(dest, 1 + sizeof(node) + id.len);
 }
 
-static enum err encode_view(struct catalog *c, const struct registry_instance *instance)
+/* `omitted` holds the bits of readers that must not list the registration. */
+static enum err encode_view(struct catalog *c, const struct registry_instance *instance,
+                            uint8_t omitted)
 {
     struct registration_group group;
     enum catalog_visibility visibility = CATALOG_VISIBLE_TO_ALL;
@@ -465,7 +467,7 @@ static enum err encode_view(struct catalog *c, const struct registry_instance *i
     /* A container's own address leads nowhere on other machines. */
     const bool is_moved = group.location.process.is_in_container &&
                           !text_is_this_machine(group.stored.process.address);
-    write_u8(&w, choose_readers(&group, visibility));
+    write_u8(&w, (uint8_t)(choose_readers(&group, visibility) & ~omitted));
     write_u16(&w, is_moved ? group.location.process.host_port : instance->port);
     write_blob(&w, is_moved ? group.stored.process.address : instance->address);
     TRY(write_merged_lists(c, &group, &w));
@@ -478,17 +480,24 @@ enum err catalog_store_view(struct catalog *c, const struct registry_instance *i
     uint8_t buffer[VIEW_KEY_MAX];
     const struct bytes key = view_key(instance->node, instance->id, buffer);
     struct bytes old = {NULL, 0};
+    const uint8_t http_callers = reader_bit(CATALOG_FOR_CLIENTS, REGISTRY_ORIGIN_CONSUL) |
+                                 reader_bit(CATALOG_FOR_CLIENTS, REGISTRY_ORIGIN_EUREKA);
+    bool is_shadowed = false;
+    if (!is_merged) {
+        TRY(catalog_is_shadowed_dubbo_port(c->a.txn, instance, &is_shadowed));
+    }
+    const bool has_view = is_merged || is_shadowed;
     buf_clear(&c->entry);
-    if (is_merged) {
-        TRY(encode_view(c, instance));
+    if (has_view) {
+        TRY(encode_view(c, instance, is_shadowed ? http_callers : 0));
     }
     TRY(err_ignore(table_get(c->a.txn, TABLE_PLACES, key, &old), ERR_NOT_FOUND));
     if (bytes_eq(old, buf_bytes(&c->entry))) {
         return ERR_OK;
     }
     c->change_count++;
-    TRY(is_merged ? table_put(c->a.txn, TABLE_PLACES, key, buf_bytes(&c->entry))
-                  : table_delete(c->a.txn, TABLE_PLACES, key));
+    TRY(has_view ? table_put(c->a.txn, TABLE_PLACES, key, buf_bytes(&c->entry))
+                 : table_delete(c->a.txn, TABLE_PLACES, key));
     return registry_report_instance_changed(&c->a, instance->service);
 }
 

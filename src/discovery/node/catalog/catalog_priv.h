@@ -22,6 +22,8 @@
  *                'p' | id | 0 | interface | 0 | hash of its URL -> uses TLS u8 | protocol
  *                'k' | layout u8 | key of a znode               -> empty: znode was processed
  *                'd' | id | 0 -> who, principal, URL blobs: a Dubbo instance to be rebuilt
+ *                'b' | hash of host and application u64 | speaks HTTP u8 | port u16
+ *                                                               -> empty: a Dubbo instance's port
  * TABLE_PLACES   'w' | node u32 be | id -> source, in both, lease u8 | its process match |
  *                                          service blob | its 's' and 'a' keys, blobs | its 'p' key
  *                'p' | place | origin u8 | ~create index u64 be | node u32 be | id -> empty
@@ -58,6 +60,7 @@ enum {
     CATALOG_ZNODE_PROVIDER = 'p',
     CATALOG_ZNODE_KNOWN = 'k',
     CATALOG_ZNODE_DUE = 'd',
+    CATALOG_ZNODE_PORT = 'b',
     CATALOG_WHERE = 'w',
     CATALOG_PLACE = 'p',
     CATALOG_SHARED = 's',
@@ -211,7 +214,8 @@ ERR_CHECKED enum err catalog_process_redirect_probe(struct catalog *c,
 ERR_CHECKED enum err catalog_inherit_checks(struct catalog *c,
                                             const struct registry_instance *instance,
                                             bool has_maintenance);
-/* Updates the view of a stored instance, which has one only if `is_merged`. Uses c->entry. */
+/* Updates the view of a stored instance, which has one only if `is_merged` or if it is a shadowed
+ * Dubbo port. Uses c->entry. */
 ERR_CHECKED enum err catalog_store_view(struct catalog *c, const struct registry_instance *instance,
                                         bool is_merged);
 ERR_CHECKED enum err catalog_remove_view(struct catalog *c, uint32_t node, struct bytes id);
@@ -249,6 +253,11 @@ ERR_CHECKED enum err catalog_sync_znode(struct catalog *c, enum catalog_znode_la
                                         struct bytes key);
 /* Rebuilds each Dubbo instance whose providers catalog_sync_znode has changed. */
 ERR_CHECKED enum err catalog_rebuild_dubbo_instances(struct catalog *c);
+/* Sets `*ret_shadowed` if `instance` is a binary port of an interface-level Dubbo provider whose
+ * application also has an HTTP port on that host. */
+ERR_CHECKED enum err catalog_is_shadowed_dubbo_port(struct table_txn *txn,
+                                                    const struct registry_instance *instance,
+                                                    bool *ret_shadowed);
 /* Builds in `dest` the TABLE_SOURCES key for the entry of an instance stored in znodes. */
 struct bytes catalog_znode_entry_key(struct bytes id, uint8_t dest[1 + REGISTRY_ID_MAX]);
 

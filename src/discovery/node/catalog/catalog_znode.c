@@ -18,7 +18,9 @@ enum {
     /* bytes of an instance ID and an interface name together */
     PROVIDER_NAMES_MAX = REGISTRY_ID_MAX + REGISTRY_NAME_MAX,
     PROVIDER_KEY_MAX = PROVIDER_NAMES_MAX + 20,
-    PROTOCOLS_MAX = 128, /* bytes of the protocol names of one port */
+    PROTOCOLS_MAX = 128,           /* bytes of the protocol names of one port */
+    PORT_PREFIX_BYTES = 1 + 8 + 1, /* of a 'b' key, before the port */
+    PORT_KEY_BYTES = PORT_PREFIX_BYTES + 2,
     PROVIDED_MAX = REGISTRY_META_MAX * PROVIDER_KEY_MAX,
     /* Providers scanned per instance. Limited because each change triggers a scan. */
     PROVIDERS_SEEN_MAX = 4 * REGISTRY_META_MAX
@@ -118,6 +120,86 @@ static enum err store_znode_instance(struct catalog *c, struct registry_instance
     TRY(encode_znode_instance(c, instance, out_of_service));
     TRY(table_put(c->a.txn, TABLE_SOURCES, key, buf_bytes(&c->entry)));
     return catalog_rebuild_instance(c, CATALOG_ZOOKEEPER_NODE, instance->id);
+}
+
+/* ---- the ports of a Dubbo application on one host -------------------------------------------- */
+
+/* Builds the 'b' key of the instance's port. Provider URLs do not identify their process, so host
+ * and application stand for it. */
+static struct bytes dubbo_port_key(const struct registry_instance *instance, bool speaks_http,
+                                   uint8_t dest[PORT_KEY_BYTES])
+{
+    const uint64_t host = hash_bytes((struct hash_seed){1, 2}, instance->address);
+    dest[0] = CATALOG_ZNODE_PORT;
+    put_u64(dest + 1, hash_bytes((struct hash_seed){host, 0}, instance->service));
+    dest[PORT_PREFIX_BYTES - 1] = speaks_http ? 1 : 0;
+    put_u16(dest + PORT_PREFIX_BYTES, instance->port);
+    return bytes_of(dest, PORT_KEY_BYTES);
+}
+
+static enum err has_http_dubbo_port(struct table_txn *txn, const struct registry_instance *instance,
+                                    bool *ret_any)
+{
+    uint8_t key[PORT_KEY_BYTES];
+    struct table_scan scan;
+    const struct bytes prefix =
+        bytes_of(dubbo_port_key(instance, true, key).data, PORT_PREFIX_BYTES);
+    const enum err err = table_scan(&scan, txn, TABLE_SOURCES, prefix);
+    table_scan_end(&scan);
+    *ret_any = err == ERR_OK;
+    return err_ignore(err, ERR_NOT_FOUND);
+}
+
+enum err catalog_is_shadowed_dubbo_port(struct table_txn *txn,
+                                        const struct registry_instance *instance,
+                                        bool *ret_shadowed)
+{
+    *ret_shadowed = false;
+    const bool is_binary = instance->origin == REGISTRY_ORIGIN_ZOOKEEPER &&
+                           bytes_has_prefix(instance->id, BYTES_LITERAL("dubbo://")) &&
+                           instance_http_port(instance).number == 0;
+    return is_binary ? has_http_dubbo_port(txn, instance, ret_shadowed) : ERR_OK;
+}
+
+static enum err collect_dubbo_port(void *context, struct bytes key, struct bytes value)
+{
+    (void)value;
+    return buf_append(context, bytes_from(key, PORT_PREFIX_BYTES));
+}
+
+static enum err schedule_binary_dubbo_ports(struct catalog *c,
+                                            const struct registry_instance *instance)
+{
+    uint8_t key[PORT_KEY_BYTES];
+    struct buf ports;
+    const struct bytes prefix =
+        bytes_of(dubbo_port_key(instance, false, key).data, PORT_PREFIX_BYTES);
+    buf_init(&ports, SIZE_MAX); /* bounded by the number of ports */
+    enum err err = table_each(c->a.txn, TABLE_SOURCES, prefix, collect_dubbo_port, &ports);
+    for (struct reader r = reader_of(buf_bytes(&ports)); err == ERR_OK && reader_left(&r) > 0;) {
+        err = catalog_schedule_address(c, read_u16(&r), instance->address);
+    }
+    buf_done(&ports);
+    return err;
+}
+
+/* Updates the 'b' row of a Dubbo instance. An instance without metadata has no providers left. */
+static enum err index_dubbo_port(struct catalog *c, const struct registry_instance *instance)
+{
+    struct table_txn *txn = c->a.txn;
+    uint8_t buffer[PORT_KEY_BYTES];
+    const bool speaks_http = instance_http_port(instance).number != 0;
+    bool had_http = false;
+    bool has_http = false;
+    TRY(has_http_dubbo_port(txn, instance, &had_http));
+    for (int is_http = 0; is_http < 2; is_http++) {
+        const struct bytes key = dubbo_port_key(instance, is_http == 1, buffer);
+        TRY(instance->meta.count > 0 && speaks_http == (is_http == 1)
+                ? table_put(txn, TABLE_SOURCES, key, no_value)
+                : err_ignore(table_delete(txn, TABLE_SOURCES, key), ERR_NOT_FOUND));
+    }
+    TRY(has_http_dubbo_port(txn, instance, &has_http));
+    return has_http == had_http ? ERR_OK : schedule_binary_dubbo_ports(c, instance);
 }
 
 /* ---- from a znode to an entry ---------------------------------------------------------------- */
@@ -277,10 +359,16 @@ static enum err rebuild_dubbo_instance(struct catalog *c, struct bytes prefix,
                     REGISTRY_META_MAX, PROVIDERS_SEEN_MAX);
     }
     err = err_ignore(err, ERR_INCOMPLETE);
-    if (err == ERR_OK && provided.instance.meta.count == 0) {
-        err = remove_znode_instance(c, provided.instance.id);
-    } else if (err == ERR_OK && (err = describe_dubbo_protocols(&provided)) == ERR_OK) {
-        err = store_znode_instance(c, &provided.instance, false);
+    const bool has_providers = provided.instance.meta.count > 0;
+    if (err == ERR_OK && has_providers) {
+        err = describe_dubbo_protocols(&provided);
+    }
+    if (err == ERR_OK) {
+        err = index_dubbo_port(c, &provided.instance);
+    }
+    if (err == ERR_OK) {
+        err = has_providers ? store_znode_instance(c, &provided.instance, false)
+                            : remove_znode_instance(c, provided.instance.id);
     }
     buf_done(&provided.meta);
     return err;
