@@ -6,10 +6,12 @@
  * replay dead letters. All go by their own node's rows, however old those are. */
 #include "sim_stream.h"
 
+#include "stream/stream_origin.h"
+
 enum {
     PUBLISHES_MAX = 4,
     DEAD_LETTERS_MAX = 3,
-    HOME_STEPS_MAX = 1 + DEAD_LETTERS_MAX /* for one stream */
+    HOME_STEPS_MAX = 2 + DEAD_LETTERS_MAX /* for one stream */
 };
 
 #define STALLED_AFTER CLK_S(15)
@@ -59,14 +61,23 @@ static void add_publish(struct sim_streams *s, struct batch_step step)
     struct stream_publish publish = {
         .message = stream_model_message(step.letter, buffer),
         .msg_id = bytes_of(&step.letter, step.other == 0 ? sizeof(step.letter) : 0),
+        .ttl_s = step.ttl_s,
         .move_from_stream = step.other,
         .move_from_seq = step.seq};
     step.op = STREAM_OP_PUBLISH;
     record_step(s, stream_batch_add_publish(&s->batch, step.stream, &publish), step);
 }
 
-static void add_set_up(struct sim_streams *s, uint8_t id)
+/* TTLs and holds need feature level 4, which not every node has in a run with older programs. */
+static bool has_level_4(const struct sim *sim)
 {
+    return !sim->params.levels;
+}
+
+static void add_set_up(struct sim *sim, uint8_t id)
+{
+    struct sim_streams *s = sim->streams;
+
     static const enum stream_retention retentions[KINDS] = {
         [QUEUE] = STREAM_WORK_QUEUE, [KEYED] = STREAM_INTEREST};
     enum stream_kind kind = kind_of(id);
@@ -77,6 +88,7 @@ static void add_set_up(struct sim_streams *s, uint8_t id)
                    .retention = retentions[kind],
                    .max_messages = kind == LOG ? s->log_messages : 0,
                    .max_per_subject = kind == BUCKET ? s->history : 0,
+                   .allow_msg_ttl = kind == BUCKET && has_level_4(sim),
                    .duplicate_window_ns = CLK_MS(WINDOW_MS)}};
     const struct consumer_config config = {.name = CONSUMER_NAME,
                                            .is_durable = true,
@@ -143,7 +155,9 @@ static void add_new_publish(struct sim_node *node, uint32_t group)
     static const enum stream_kind kinds[] = {LOG, LOG, QUEUE, QUEUE, BUCKET, BUCKET, KEYED};
     struct sim *sim = node->sim;
     enum stream_kind kind = kinds[rnd_below(&sim->rnd, sizeof(kinds) / sizeof(kinds[0]))];
-    add_publish(sim->streams, (struct batch_step){.stream = stream_model_id(sim, group, kind),
+    const uint64_t ttl_s = kind == BUCKET && has_level_4(sim) ? rnd_below(&sim->rnd, 3) : 0;
+    add_publish(sim->streams, (struct batch_step){.ttl_s = (uint8_t)ttl_s,
+                                                  .stream = stream_model_id(sim, group, kind),
                                                   .node = (uint8_t)node->id,
                                                   .letter = ++sim->streams->letters});
 }
@@ -263,6 +277,21 @@ static void add_dead_letter_ops(struct sim_node *node, uint32_t group, const str
     }
 }
 
+/* Places, advances or removes the hold of an imagined copy that lags a little. */
+static void add_hold_op(struct sim *sim, const struct stream *stream)
+{
+    struct sim_streams *s = sim->streams;
+    const struct stream_hold hold = {.target = SIM_STREAMS + 1,
+                                     .position = stream->last -
+                                                 min_u64(stream->last, rnd_below(&sim->rnd, 10)),
+                                     .is_removed = sim_chance(sim, 20)};
+    record_step(s, stream_batch_add_hold(&s->batch, stream->id, &hold),
+                (struct batch_step){.op = STREAM_OP_HOLD,
+                                    .stream = (uint8_t)stream->id,
+                                    .seq = (uint32_t)hold.position,
+                                    .ends_hold = hold.is_removed});
+}
+
 static void add_leader_ops(struct sim_node *node, uint32_t group)
 {
     struct sim_streams *s = node->sim->streams;
@@ -277,6 +306,9 @@ static void add_leader_ops(struct sim_node *node, uint32_t group)
          stream_get_next_by_id(&txn, stream.id, &stream) == ERR_OK;) {
         if (s->draft.count + HOME_STEPS_MAX > STEPS_MAX || s->batch.body.len > ENOUGH_BYTES) {
             send_batch(node, group);
+        }
+        if (kind_of(stream.id) == QUEUE && has_level_4(node->sim) && sim_chance(node->sim, 20)) {
+            add_hold_op(node->sim, &stream);
         }
         if (has_dead_letters(stream.id)) {
             add_dead_letter_ops(node, group, &stream);
@@ -346,7 +378,7 @@ static void generate_group_load(struct sim_node *node, uint32_t group)
         struct stream stream;
         uint8_t id = stream_model_id(sim, group, kind);
         if (stream_get(&txn, id, &stream) != ERR_OK) {
-            add_set_up(s, id);
+            add_set_up(sim, id);
         }
     }
     for (uint64_t i = s->publishing ? rnd_below(&sim->rnd, PUBLISHES_MAX + 1) : 0; i > 0; i--) {

@@ -11,9 +11,9 @@
 
 enum stream_kind {
     LOG,    /* keeps its newest messages, and has a consumer */
-    QUEUE,  /* a work queue; its consumer has dead letters */
+    QUEUE,  /* a work queue; its consumer has dead letters, and at times a copy holds it */
     KEYED,  /* keeps by interest; its consumer has them too, and goes by keys: the subjects */
-    BUCKET, /* keeps the newest messages of each subject */
+    BUCKET, /* keeps the newest messages of each subject; some have a TTL */
     DEAD,   /* gets the dead letters; people replay them into the queue */
     KINDS
 };
@@ -29,13 +29,15 @@ enum {
 
 /* An operation of a batch. */
 struct batch_step {
-    uint8_t op;      /* of core/stream, or STREAM_OP_CONSUMER + a kind of core/consumer */
-    uint8_t stream;  /* its id */
-    uint8_t other;   /* the stream that a dead letter goes to, or a replay takes it from */
-    uint8_t node;    /* that publishes for the first time; 0: it is sent again */
-    char subject;    /* of a purge; 0: all */
-    uint8_t keep;    /* likewise */
-    uint32_t seq;    /* that is answered, deleted or replayed; a purge stays below it */
+    uint8_t op;     /* of core/stream, or STREAM_OP_CONSUMER + a kind of core/consumer */
+    uint8_t stream; /* its id */
+    uint8_t other;  /* the stream that a dead letter goes to, or a replay takes it from */
+    uint8_t node;   /* that publishes for the first time; 0: it is sent again */
+    char subject;   /* of a purge; 0: all */
+    uint8_t keep;   /* likewise */
+    uint32_t seq;   /* that is answered, deleted, replayed or copied; a purge stays below it */
+    uint8_t ttl_s;  /* of a publish; 0: none */
+    bool ends_hold;
     uint32_t letter; /* the message's bytes follow from this number */
 };
 

@@ -7,6 +7,10 @@
 #include "restore/restore_rows.h"
 #include "sim_stream.h"
 
+enum {
+    EXPIRY_DELAY_MS = 100 /* a tick removes every message whose TTL ended this long ago */
+};
+
 /* A sequence of a stream. */
 struct model_message {
     uint32_t letter;
@@ -15,7 +19,8 @@ struct model_message {
     bool ended; /* by its consumer: acknowledged or dead-lettered */
     bool terminated;
     uint32_t deliveries;
-    clk_ms id_ms; /* when it was stored under an id; 0: it had none */
+    clk_ms id_ms;      /* when it was stored under an id; 0: it had none */
+    clk_ms expires_ms; /* 0: it has no TTL */
 };
 
 struct model_stream {
@@ -27,6 +32,8 @@ struct model_stream {
     uint64_t last;
     uint64_t messages;
     uint64_t consumer_seq;
+    bool has_hold;
+    uint64_t copied;             /* the hold's position */
     uint32_t newest[PUBLISHERS]; /* letter that was stored at its first try */
 };
 
@@ -226,6 +233,8 @@ static void verify_publish(const struct stream_check *t, const struct batch_step
                       result->value, "was published before an earlier one");
     t->known->newest[step->node] = step->letter;
     append_model_message(t, step->letter, time_ms);
+    t->known->places[t->known->last].expires_ms =
+        step->ttl_s > 0 ? time_ms + (clk_ms)step->ttl_s * 1000 : 0;
 }
 
 static void verify_replay(const struct stream_check *t, const struct batch_step *step,
@@ -271,6 +280,41 @@ static void verify_purge(const struct stream_check *t, const struct batch_step *
     }
     require_invariant(t, gone == result->value, below, "ends a purge that tells a wrong count");
     t->sim->coverage->purges++;
+}
+
+static void verify_hold(const struct stream_check *t, const struct batch_step *step)
+{
+    struct model_stream *known = t->known;
+    known->has_hold = !step->ends_hold;
+    known->copied = step->ends_hold ? 0 : max_u64(known->copied, step->seq);
+    for (uint64_t seq = known->first; seq <= known->last; seq++) {
+        if (known->places[seq].ended && (step->ends_hold || seq <= known->copied)) {
+            remove_model_message(known, seq);
+        }
+    }
+}
+
+/* Ticks are rounded, so the rows decide about a message whose TTL has just ended. No later step of
+ * a tick's batch changes the bucket. */
+static void verify_expiry(struct sim_node *node, uint32_t group, clk_ms time_ms)
+{
+    struct table_txn txn = sim_state_txn(node, group, true);
+    const struct stream_check t =
+        stream_check_of(node->sim, group, stream_model_id(node->sim, group, BUCKET));
+    struct stream stream;
+    struct stream_msg_meta item;
+    if (!t.known->there || stream_get(&txn, t.id, &stream) != ERR_OK) {
+        return;
+    }
+    for (uint64_t seq = t.known->first; seq <= t.known->last; seq++) {
+        const clk_ms expires_ms = is_live(t.known, seq) ? t.known->places[seq].expires_ms : 0;
+        if (expires_ms > 0 && stream_msg_meta_get(&txn, &stream, seq, &item) == ERR_OK) {
+            require_invariant(&t, time_ms < expires_ms + EXPIRY_DELAY_MS, seq, "outlives its TTL");
+        } else if (expires_ms > 0) {
+            require_invariant(&t, time_ms >= expires_ms, seq, "is removed before its TTL ends");
+            remove_model_message(t.known, seq);
+        }
+    }
 }
 
 /* ---- consumers ------------------------------------------------------------------------------- */
@@ -338,7 +382,7 @@ static void verify_acknowledgement(const struct stream_check *t, const struct ba
     if (kind == CONSUMER_OP_ACK ||
         (kind == CONSUMER_OP_DEAD_LETTER && verify_dead_letter(t, step, verdict))) {
         place->ended = true;
-        if (kind_of(t->id) != LOG) {
+        if (kind_of(t->id) != LOG && (!t->known->has_hold || step->seq <= t->known->copied)) {
             remove_model_message(t->known, step->seq);
         }
     } else if (kind != CONSUMER_OP_NAK) {
@@ -491,6 +535,8 @@ static void verify_step(const struct stream_check *t, const struct batch_step *s
         verify_publish(t, step, result, entry->time_ms);
     } else if (step->op == STREAM_OP_PURGE) {
         verify_purge(t, step, result);
+    } else if (step->op == STREAM_OP_HOLD) {
+        verify_hold(t, step);
     } else {
         verify_consumer(t, step, result->more);
     }
@@ -523,6 +569,8 @@ void stream_model_apply(struct sim_node *node, uint32_t group, const struct engi
         if (step->stream != 0) {
             const struct stream_check t = stream_check_of(node->sim, group, step->stream);
             verify_step(&t, step, &result, entry);
+        } else {
+            verify_expiry(node, group, entry->time_ms);
         }
     }
     for (const struct batch_step *step = steps; step < steps + count; step++) {
