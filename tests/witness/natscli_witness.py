@@ -4,13 +4,16 @@
 natscli_witness.py FLOTILLA BIN [CASE...]: prints TAP. BIN is a directory with `nats` and `nats-server`.
 """
 
+import concurrent.futures
 import contextlib
 import json
 import os
 import pathlib
+import random
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Iterator
 from typing import Any
 
@@ -135,6 +138,32 @@ def backups_move_between_both_servers() -> None:
             check(describe(source, name) == describe(target, name), f"{name} differs")
 
 
+def a_busy_bucket_is_restored() -> None:
+    def values() -> int:
+        return json.loads(nats("stream info KV_busy --json"))["state"]["num_subjects"]
+
+    def write() -> None:
+        with Link(CLUSTER.nodes[1].nats) as link:
+            while not done.is_set():
+                nats_rig.request_all(link, [(f"$KV.busy.{number}", bytes(random.randrange(4000))) for number in random.sample(range(2000), 50)])
+
+    done = threading.Event()
+    nats("kv add busy --max-bucket-size=5MB")
+    with Link(CLUSTER.nodes[0].nats) as link:
+        nats_rig.request_all(link, [(f"$KV.busy.{number}", bytes(2000)) for number in range(2000)])
+    with tempfile.TemporaryDirectory() as folder, concurrent.futures.ThreadPoolExecutor() as pool:
+        writer = pool.submit(write)
+        try:
+            nats(f"stream backup KV_busy {folder} --no-progress")
+        finally:
+            done.set()
+        writer.result()
+        nats(f"backup validate {folder} --no-progress")
+        nats("kv del busy --force")
+        nats(f"stream restore {folder} --no-progress")
+    check(values() == 2000, f"the bucket has {values()} keys")
+
+
 def an_account_is_restored() -> None:
     wait_until("the streams are gone", CLUSTER.has_no_streams)
     port = CLUSTER.nodes[0].nats
@@ -173,7 +202,7 @@ def the_restore_of_a_dead_node_is_removed() -> None:
 
 def main() -> int:
     cases = [bench_runs, edit_changes_streams_consumers_and_buckets, reports_show_the_cluster, backups_move_between_both_servers,
-             an_account_is_restored, an_older_backup_is_refused, the_restore_of_a_dead_node_is_removed]
+             a_busy_bucket_is_restored, an_account_is_restored, an_older_backup_is_refused, the_restore_of_a_dead_node_is_removed]
     with CLUSTER:
         CLUSTER.wait_ready()
         CLUSTER.wait_balanced()

@@ -6,12 +6,13 @@ nats_cli_test.py FLOTILLA: prints TAP. tests/witness/natscli_witness.py runs the
 
 import base64
 import contextlib
+import datetime
 import functools
 import json
 import pathlib
 import sys
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
@@ -43,12 +44,14 @@ def error_code(response: dict[str, Any]) -> int | None:
     return response.get("error", {}).get("err_code")
 
 
-def back_up(link: Link, name: str, **options: Any) -> tuple[dict[str, Any], bytes]:
-    """Returns the metadata and the archive. Like the command, subscribes only after the response."""
-    meta = api(link, f"STREAM.SNAPSHOT.{name}", {"deliver_subject": f"backup.{name}", "chunk_size": 131072, **options})
+def back_up(link: Link, name: str, meanwhile: Callable[[], Any] = lambda: None, **options: Any) -> tuple[dict[str, Any], bytes]:
+    """Returns the metadata and the archive. Calls `meanwhile` before it acknowledges the first chunk."""
     link.send(f"SUB backup.{name} backup\r\n")
+    link.flush()
+    meta = api(link, f"STREAM.SNAPSHOT.{name}", {"deliver_subject": f"backup.{name}", "chunk_size": 131072, **options})
+    meanwhile()
     archive = b""
-    while (chunk := link.hear()).data:
+    while (chunk := link.others.pop(0) if link.others else link.hear()).data:
         archive += chunk.data
         link.publish(chunk.reply)
     link.send("UNSUB backup\r\n")
@@ -92,9 +95,12 @@ def describe_consumer(link: Link, stream: str, name: str) -> list[Any]:
 
 
 def describe_messages(link: Link, stream: str, last: int) -> list[Any]:
-    """Timestamps are cut to seconds, because each node converts them with its own clock."""
     messages = [link.api(f"STREAM.MSG.GET.{stream}", {"seq": seq}).get("message") for seq in range(1, last + 1)]
-    return [message and {**message, "time": message["time"][:19]} for message in messages]
+    return [message and {**message, "time": None} for message in messages]
+
+
+def seconds_of(message: dict[str, Any]) -> float:
+    return datetime.datetime.fromisoformat(message["time"][:19]).timestamp()
 
 
 def receive(link: Link, sid: str, count: int) -> list[Msg]:
@@ -140,6 +146,18 @@ def a_direct_get_returns_a_batch() -> None:
         equal(get(seq=1095, batch=9, next_by_subj="b.0")[:3], [[1096, 1098, 1100], "NATS/1.0 204 EOB", "Nats-Num-Pending: 0"])
         equal(get(start_time="2020-01-01T00:00:00Z", batch=9, max_bytes=5)[0], [1, 2])
         equal(get(seq=1101, batch=9), [[], "NATS/1.0 404 Message Not Found"])
+        equal(get(multi_last=["b.0", "b.*", "b.none"]),
+              [[1099, 1100], "NATS/1.0 204 EOB", "Nats-Num-Pending: 0", "Nats-Last-Sequence: 1100", "Nats-UpTo-Sequence: 1100"])
+        equal(get(multi_last=[">"], up_to_seq=300, batch=1)[:3], [[299], "NATS/1.0 204 EOB", "Nats-Num-Pending: 1"])
+        equal(get(multi_last=[">"], up_to_seq=300, seq=300)[0], [300])
+        equal(get(multi_last=[">"], up_to_time="2020-01-01T00:00:00Z"), [[], "NATS/1.0 404 No Results"])
+        equal(get(multi_last=["b b"]), [[], "NATS/1.0 408 Bad Request"])
+        nats_rig.request_all(link, [(f"b.k{number}", b"%d" % number + b" " * 2000) for number in range(1022)])
+        equal(get(multi_last=["b.*"])[0], [1099, 1100, *range(1022)])
+        link.request("b.0", "0")
+        equal(get(multi_last=["b.0"], up_to_seq=2000)[0], [1100])
+        link.request("b.excess", "0")
+        equal(get(multi_last=["b.*"]), [[], "NATS/1.0 413 Too Many Results"])
 
 
 # ---- edit ----
@@ -160,6 +178,9 @@ def an_update_changes_retention_and_max_consumers() -> None:
         api(link, "CONSUMER.DELETE.EDIT.worker")
         equal([update(), update(retention="interest")], [1, 0])
         equal(error_code(link.api("STREAM.UPDATE.EDIT", {"name": "EDIT", "retention": "workqueue"})), 10052)
+        update()
+        api(link, "STREAM.CREATE.LAGS", {"name": "LAGS", "sources": [{"name": "EDIT"}]})
+        equal(error_code(link.api("STREAM.UPDATE.EDIT", {"name": "EDIT", "retention": "interest"})), 10052)
 
 
 # ---- backup and restore ----
@@ -178,12 +199,15 @@ def a_restore_keeps_messages_gaps_and_consumers() -> None:
         link.request(fourth.reply, "-NAK")
         equal(pull(link, "A", "busy").data, b"4")
         before = [describe_messages(link, "A", 8), describe_consumer(link, "A", "busy"), describe_consumer(link, "A", "idle")]
+        stored = seconds_of(api(link, "STREAM.MSG.GET.A", {"seq": 2})["message"])
         meta, archive = back_up(link, "A", chunk_size=4096, window_size=8192)
         equal(error_code(other.api("STREAM.RESTORE.A", meta)), 10130)
         api(link, "STREAM.DELETE.A")
         info = restore(other, meta, archive)
         equal([info["type"], info["config"]], ["io.nats.jetstream.api.v1.stream_create_response", meta["config"]])
         equal([describe_messages(other, "A", 8), describe_consumer(other, "A", "busy"), describe_consumer(other, "A", "idle")], before)
+        # Each node converts timestamps with its own clock.
+        check(abs(seconds_of(api(other, "STREAM.MSG.GET.A", {"seq": 2})["message"]) - stored) <= 1, "the timestamp has changed")
         other.request(second.reply, "-NAK")
         equal([pull(other, "A", "busy").data[:1] for _ in range(2)], [b"2", b"6"])
         equal(json.loads(other.request("a.9", "9").data)["seq"], 9)
@@ -208,8 +232,14 @@ def a_failed_restore_leaves_no_stream() -> None:
             error = restore(link, meta, archive)["error"]
             check(error["err_code"] == 10062 and reason in error["description"], error)
             equal(error_code(link.api("STREAM.INFO.BAD")), 10059)
-        error = restore(link, {"config": {"name": "BAD", "max_msgs": 1, "discard": "new"}}, REAL_ARCHIVE)["error"]
-        check("message 3: maximum messages exceeded" in error["description"], error)
+        dense, state = b'{"a":[' + b"0," * 81920 + b"0]}", entry(b"state.json", b"{}")
+        for entries, reason in (([entry(b"state.json", dense)], "valid state.json"),
+                                ([state, entry(b"consumers/c", dense)], "too many JSON values"),
+                                ([state, *[entry(b"consumers/c", b"")] * 100_001], "more than 100000 consumers"),
+                                ([state, entry(b"a b", b"", 1)], "message 1"), ([state, entry(b"", b"", 1)], "message 1"),
+                                ([state, entry(b"a", b"", 2**64 - 1)], "message 1844"), ([state, *[entry(b"a", b"", 1)] * 2], "corrupt")):
+            error = restore(link, meta, ARCHIVE_START + b"".join(entries) + entry(b"", b""), 1 << 20)["error"]
+            check(reason in error["description"], error)
         wait_until("the name is free", lambda: "config" in link.api("STREAM.CREATE.BAD", {"name": "BAD"}))
 
 
@@ -259,18 +289,32 @@ def a_restored_message_keeps_its_ttl() -> None:
 
 
 def a_key_that_is_written_during_a_backup_is_kept() -> None:
+    """The long descriptions of the consumers fill the window, so each backup waits before it reads a message."""
+    def write(*pairs: tuple[str, int]) -> None:
+        for key, size in pairs:
+            check(b"error" not in (ack := writer.request(f"kv.{key}", "x" * size).data), ack)
+
+    config = {"name": "KV", "subjects": ["kv.*"], "max_msgs_per_subject": 1, "max_bytes": 5000, "discard": "new"}
+    window = {"chunk_size": 1024, "window_size": 1024}
     with connect(0) as link, connect(1) as writer:
-        api(link, "STREAM.CREATE.KV", {"name": "KV", "subjects": ["kv.*"], "max_msgs_per_subject": 1})
-        link.request("kv.hot", "old")
-        meta = api(link, "STREAM.SNAPSHOT.KV", {"deliver_subject": "late"})
-        writer.request("kv.hot", "new")
-        link.send("SUB late late\r\n")
-        archive = b""
-        while (chunk := link.hear()).data:
-            archive += chunk.data
-            link.publish(chunk.reply)
+        api(link, "STREAM.CREATE.KV", config)
+        for name in ("one", "two"):
+            add_consumer(link, "KV", name, description="x" * 2000)
+        api(link, "CONSUMER.CREATE.KV.watch", {"stream_name": "KV", "config": {
+            "name": "watch", "ack_policy": "none", "deliver_policy": "last_per_subject", "filter_subject": "kv.*", "deliver_subject": "watch",
+            "flow_control": True, "idle_heartbeat": 5 * 10**9, "inactive_threshold": 3600 * 10**9, "mem_storage": True, "num_replicas": 1}})
+        api(link, "STREAM.UPDATE.KV", {**config, "max_consumers": 1})
+        # `nats backup validate` rejects a message after a state with first_seq 0.
+        check(b"kv.hot" not in back_up(link, "KV", lambda: write(("hot", 1), ("hot", 1)), **window)[1], "the empty bucket has a key")
+        backup = back_up(link, "KV", lambda: write(("hot", 2)), **window)
         api(link, "STREAM.DELETE.KV")
-        equal(restore(link, meta, archive)["state"]["messages"], 1)
+        state = restore(link, *backup)["state"]
+        equal([state["messages"], state["consumer_count"]], [1, 3])
+        api(link, "STREAM.DELETE.KV")
+        # The backup has read the large value of one key before that value made way for another key.
+        messages = entry(b"full.a", bytes(4000), 1) + entry(b"full.b", bytes(4000), 3) + entry(b"full.a", b"", 4)
+        archive = ARCHIVE_START + entry(b"state.json", b"{}") + messages + entry(b"", b"")
+        equal(restore(link, {"config": {**config, "name": "FULL", "subjects": ["full.*"]}}, archive)["state"]["messages"], 2)
 
 
 @functools.cache
@@ -289,15 +333,24 @@ def varint(number: int) -> bytes:
     return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
 
 
+def entry(name: bytes, data: bytes, sequence: int = 0) -> bytes:
+    head = frame(varint(len(name)) + b"\0" + varint(sequence) + b"\0" + varint(len(data)) + name)
+    return head + b"".join(frame(data[at:at + 4096]) for at in range(0, len(data), 4096))
+
+
+ARCHIVE_START = b"\xff\6\0\0S2sTwO" + frame(b"NATSARC1")
+
+
 def the_consumers_of_a_restore_are_limited() -> None:
     def consumer(size: int) -> bytes:
-        return frame(b"\x0b\0\0\0" + varint(size) + b"consumers/c") + frame(bytes(4096)) * (size // 4096) + frame(bytes(size % 4096))
+        return entry(b"consumers/c", bytes(size))
 
-    start = b"\xff\6\0\0S2sTwO" + frame(b"NATSARC1\x0a\0\0\0\2state.json{}")
-    size = limits.value("JS_SNAPSHOT_CONSUMERS_MAX") // 4 - 6  # the name and the two lengths count too
-    with connect() as link:
+    start = ARCHIVE_START + entry(b"state.json", b"{}")
+    size = limits.value("JS_SNAPSHOT_CONSUMERS_MAX") // 64 - 5  # the name and the two lengths count too
+    with server_with("") as port, Link(port) as link:
+        wait_until("a stream is created", lambda: "config" in link.api("STREAM.CREATE.FIRST", {"name": "FIRST"}))
         for excess, reason in ((0, "no valid configuration"), (1, "the consumers exceed")):
-            archive = start + consumer(size) * 3 + consumer(size + excess) + frame(bytes(5))
+            archive = start + consumer(size) * 63 + consumer(size + excess) + frame(bytes(5))
             error = restore(link, {"config": {"name": f"LARGE{excess}"}}, archive, 1 << 20)["error"]
             check(reason in error["description"], error)
 
@@ -343,6 +396,18 @@ def every_node_reports_to_the_system_account() -> None:
         equal([report["error"]["code"] for report in request_from_all(admin, "$SYS.REQ.SERVER.PING.CONNZ", "{")], [400] * 3)
 
 
+def a_stream_counts_once_for_each_replica() -> None:
+    def reported() -> list[str]:
+        reports = request_from_all(admin, "$SYS.REQ.SERVER.PING.JSZ", {"streams": True})
+        names = [stream["name"] for report in reports for stream in report["data"]["account_details"][0]["stream_detail"]]
+        return sorted(name for name in names if name in ("R1", "R3"))
+
+    with connect() as link, connect(**SYSTEM) as admin:
+        for replicas in (1, 3):
+            api(link, f"STREAM.CREATE.R{replicas}", {"name": f"R{replicas}", "num_replicas": replicas})
+        wait_until("each replica is reported once", lambda: reported() == ["R1", "R3", "R3", "R3"])
+
+
 def only_the_system_account_gets_the_events() -> None:
     with connect(0, **SYSTEM) as admin, connect(0) as application:
         admin.send("SUB > all\r\n")
@@ -362,7 +427,9 @@ def only_the_system_account_gets_the_events() -> None:
         equal(events[1]["sent"], {"msgs": 2, "bytes": 7})
         admin.publish("from.admin", "x")
         admin.flush()
-        equal({message.data for message in application.flush() if message.subject != "from.admin" or check(False, message)}, {b"x", b"forged"})
+        # The streams of earlier cases may still send advisories and responses.
+        equal({(message.subject, message.data) for message in application.flush() if not message.subject.startswith(("$JS.", "_INBOX."))},
+              {("secret", b"x"), ("$SYS.ACCOUNT.$G.CONNECT", b"forged")})
     with connect(0, **SYSTEM) as admin:
         check(admin.request("$JS.API.STREAM.NAMES").headers.startswith("NATS/1.0 503"), "the system account reaches JetStream")
 
@@ -444,9 +511,10 @@ def main() -> int:
                 batches_are_rejected_by_the_stream_of_bench, a_direct_get_returns_a_batch, an_update_changes_retention_and_max_consumers,
                 a_restore_keeps_messages_gaps_and_consumers, the_backup_of_nats_server_is_restored,
                 a_failed_restore_leaves_no_stream, an_unfinished_restore_is_hidden_and_can_be_repeated, a_restored_stream_continues_its_sources,
-                a_restored_message_keeps_its_ttl, a_key_that_is_written_during_a_backup_is_kept, the_consumers_of_a_restore_are_limited]),
+                a_restored_message_keeps_its_ttl, a_key_that_is_written_during_a_backup_is_kept, a_stream_counts_once_for_each_replica]),
             any_user_gets_the_connections_of_the_account, every_node_reports_to_the_system_account, only_the_system_account_gets_the_events,
-            concurrent_backups_are_limited, the_configuration_file_names_the_system_users, tokens_limit_the_system_account_and_restores])
+            the_consumers_of_a_restore_are_limited, concurrent_backups_are_limited,
+            the_configuration_file_names_the_system_users, tokens_limit_the_system_account_and_restores])
 
 
 if __name__ == "__main__":

@@ -294,6 +294,7 @@ def newer_settings_wait_for_feature_version_4() -> str | None:
                 rig.check("requires feature version 4" in error, error)
             error = add_consumer(link, "C", priority_policy="overflow", priority_groups=["g"])
             rig.check("priority_policy requires feature version 4" in error, error)
+            rig.check("requires feature version 4" in str(backup := link.api("STREAM.SNAPSHOT.C", {"deliver_subject": "d"})), backup)
             rig.check(not add_stream(link, "T", allow_msg_ttl=True, subject_delete_marker_ttl=10 ** 9, retention="workqueue"), "no stream")
             rig.check(b"10166" in (response := link.request("T", b"", {"Nats-TTL": "5"}).data), response)
             rig.check("limits retention" in (error := add_stream(link, "M", mirror={"name": "T"})), error)

@@ -14,6 +14,7 @@
 #include "jetstream_runtime/js_publish.h"
 #include "jetstream_runtime/js_state_query.h"
 #include "jetstream_runtime/js_suspend.h"
+#include "level/level.h"
 #include "mem/mem.h"
 #include "subject/subject.h"
 
@@ -160,6 +161,12 @@ static bool on_api_message(struct broker_sub *sub, const struct broker_msg *rece
         metric_add(&route_sub->edge->counts.api_requests, 1);
     }
     if (js_reject_if_forbidden(&request)) {
+        return true;
+    }
+    /* The stream's home could be a node of an earlier version, which would not respond. */
+    if (route->handle == js_on_stream_snapshot &&
+        js_reject_below_feature_level(&request, LEVEL_FOURTH, JS_ERR_SNAPSHOT_FAILED,
+                                      "backing up a stream")) {
         return true;
     }
     if (msg.headers.len + msg.data.len > REQUEST_BYTES_MAX) {

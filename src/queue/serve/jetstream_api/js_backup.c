@@ -27,6 +27,8 @@ enum {
     BACKUP_CHUNK_MAX = 1024 * 1024,
     BACKUP_WINDOW_MAX = 4 * 1024 * 1024,
     BACKUP_EXTENSIONS_MAX = 8,
+    /* A restore writes a consumer's state in one operation, which has up to 27% of this size. */
+    BACKUP_CONSUMER_JSON_MAX = 24 * 1024 * 1024,
     ACK_SUBJECT_MAX = STREAM_NAME_MAX + 64
 };
 
@@ -335,7 +337,7 @@ static enum err write_archive_head(struct js_backup *backup, const struct js_req
 {
     struct archive_head_writer head = {.request = request, .plain = writer_of(&backup->plain)};
     struct writer framed = writer_of(&backup->framed);
-    buf_init(&head.json, NATS_ARCHIVE_ENTRY_MAX - 2 * CONSUMER_NAME_MAX);
+    buf_init(&head.json, BACKUP_CONSUMER_JSON_MAX);
     nats_archive_write_start(&framed);
     enum err err = append_state_entry(&head, state);
     if (err == ERR_OK && state->consumers > 0) {
@@ -368,8 +370,10 @@ static struct js_backup *new_backup(const struct js_request *request,
     backup->edge = edge;
     backup->group = request->stream->group;
     backup->stream = *stream;
-    backup->extensions =
-        config->max_per_subject > 0 || config->allow_rollup ? BACKUP_EXTENSIONS_MAX : 0;
+    /* An empty stream has no value to lose, and its state may rule out any message. */
+    if (stream->messages > 0 && (config->max_per_subject > 0 || config->allow_rollup)) {
+        backup->extensions = BACKUP_EXTENSIONS_MAX;
+    }
     backup->clock_offset_ns = (int64_t)(js_group_time_to_wall_ns(request->home, now_ns) - now_ns);
     backup->deliver_subject = mem_dup_bytes(options->deliver_subject);
     backup->chunk_size = min_u64(max_u64(chunk, BACKUP_CHUNK_MIN), BACKUP_CHUNK_MAX);
@@ -402,7 +406,7 @@ static void start_backup(const struct js_request *request, const struct backup_o
         js_reject(request, JS_ERR_SNAPSHOT_FAILED,
                   "snapshot failed: the consumers exceed %d MiB, or one exceeds %d MiB; back up "
                   "the stream without consumers",
-                  JS_SNAPSHOT_CONSUMERS_MAX >> 20, NATS_ARCHIVE_ENTRY_MAX >> 20);
+                  JS_SNAPSHOT_CONSUMERS_MAX >> 20, BACKUP_CONSUMER_JSON_MAX >> 20);
     } else if (err != ERR_OK ||
                broker_subscribe(request->edge->broker, &backup->acks, bytes_of_str(filter),
                                 bytes_of(NULL, 0)) != ERR_OK) {

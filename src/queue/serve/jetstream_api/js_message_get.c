@@ -9,9 +9,12 @@
 #include "payloads/payloads.h"
 #include "subject/subject.h"
 
+#include <stdlib.h>
+
 enum {
     BATCH_BYTES_MAX = 8 * 1024 * 1024, /* the highest and default max_bytes */
-    BATCH_COUNT_ROWS = 4 * STREAM_STEP_ROWS
+    BATCH_COUNT_ROWS = 4 * STREAM_STEP_ROWS,
+    MULTI_LAST_ROWS = 8 * STREAM_STEP_ROWS /* the rows that one search for multi_last may read */
 };
 
 enum message_get_error {
@@ -19,7 +22,9 @@ enum message_get_error {
     GET_EMPTY,
     GET_MALFORMED,
     GET_BAD,
-    GET_NO_MESSAGE
+    GET_NO_MESSAGE,
+    GET_NO_RESULTS,
+    GET_TOO_MANY
 };
 
 /* clang-format off */
@@ -32,6 +37,8 @@ static const struct {
     [GET_MALFORMED]  = {JS_ERR_INVALID_JSON, 408, "Malformed Request"},
     [GET_BAD]        = {JS_ERR_BAD_REQUEST,  408, "Bad Request"},
     [GET_NO_MESSAGE] = {JS_ERR_NO_MESSAGE,   404, "Message Not Found"},
+    [GET_NO_RESULTS] = {JS_ERR_NO_MESSAGE,   404, "No Results"},
+    [GET_TOO_MANY]   = {JS_ERR_BAD_REQUEST,  413, "Too Many Results"},
 };
 
 /* clang-format on */
@@ -43,6 +50,9 @@ struct message_selector {
     uint64_t start_time_ns;
     uint64_t batch;
     uint64_t max_bytes;
+    const json_t *multi_last; /* an array of valid filters that is not empty, or NULL */
+    uint64_t up_to_sequence;
+    uint64_t up_to_time_ns;
 };
 
 /* How far a batch has come. Between two reads, this is the request's `progress`. */
@@ -53,6 +63,7 @@ struct batch_progress {
     uint64_t messages_left;
     uint64_t bytes_left;
     uint64_t pending; /* matching messages that have not been sent */
+    uint64_t up_to;   /* the highest sequence number of a multi_last request; otherwise 0 */
 };
 
 struct batch_read {
@@ -69,6 +80,12 @@ struct pending_message_get {
     struct payloads_read read;
     struct batch_read *batch; /* replaces `item` and `time_ns`; NULL for a single message */
 };
+
+static uint64_t batch_bytes_max(const struct message_selector *selector)
+{
+    return selector->max_bytes > 0 ? min_u64(selector->max_bytes, BATCH_BYTES_MAX)
+                                   : BATCH_BYTES_MAX;
+}
 
 static bool is_direct_get(const struct js_request *request)
 {
@@ -270,6 +287,149 @@ static void fetch_selected_message(const struct js_request *request,
     }
 }
 
+/* ---- the last messages of several subjects --------------------------------------------------- */
+
+struct subject_last {
+    uint64_t sequence;
+    uint32_t subject;
+};
+
+struct multi_last_search {
+    const struct batch_progress *progress;
+    struct stream_last_message_search scan;
+    uint32_t count;
+    struct subject_last found[PAYLOADS_READ_MAX];
+};
+
+static enum err add_subject_last(void *context, const struct stream_subject_info *subject)
+{
+    struct multi_last_search *search = context;
+    bool is_skipped =
+        subject->last < search->progress->next || subject->first > search->progress->up_to;
+    for (uint32_t i = 0; i < search->count && !is_skipped; i++) {
+        is_skipped = search->found[i].subject == subject->number;
+    }
+    if (is_skipped) {
+        return ERR_OK;
+    }
+    if (search->count == COUNT_OF(search->found)) {
+        return ERR_FULL;
+    }
+    search->found[search->count++] = (struct subject_last){subject->last, subject->number};
+    return ERR_OK;
+}
+
+/* Lowers last->sequence to the subject's last message in the batch's range, or to 0. A cursor only
+ * moves forward, so the search goes back in windows of growing width. */
+static enum err find_earlier_last(struct table_txn *txn, const struct stream *stream,
+                                  struct multi_last_search *search, struct subject_last *last)
+{
+    const uint64_t lowest = search->progress->next;
+    struct stream_message_filter window = {.from = search->progress->up_to + 1};
+    TRY(stream_subject_name(txn, stream, last->subject, &window.filters));
+    last->sequence = 0;
+    for (uint64_t width = STREAM_RANGE; last->sequence == 0 && window.from > lowest;
+         width = 2 * min_u64(width, window.from)) {
+        struct stream_cursor cursor;
+        struct stream_msg_meta item;
+        enum err err;
+        window.to = window.from - 1;
+        window.from -= min_u64(width, window.from - lowest);
+        stream_cursor_init(&cursor, txn, stream, &window);
+        cursor.budget = search->scan.rows;
+        while ((err = stream_cursor_next(&cursor, &item)) == ERR_OK) {
+            last->sequence = item.sequence;
+        }
+        search->scan.rows = cursor.budget;
+        TRY(err_ignore(err, ERR_NOT_FOUND));
+    }
+    return ERR_OK;
+}
+
+static int compare_subject_lasts(const void *left, const void *right)
+{
+    const uint64_t a = ((const struct subject_last *)left)->sequence;
+    const uint64_t b = ((const struct subject_last *)right)->sequence;
+    return (a > b) - (a < b);
+}
+
+/* Selects the last message of every matching subject, all in one transaction. Returns ERR_FULL or
+ * ERR_INCOMPLETE if there are too many subjects or rows. */
+static enum err select_multi_last(const struct js_request *request, const json_t *filters,
+                                  const struct stream *stream, struct batch_read *batch,
+                                  uint32_t *ret_count)
+{
+    struct multi_last_search *search = mem_alloc(sizeof(*search));
+    enum err err = ERR_OK;
+    search->progress = &batch->progress;
+    search->scan.rows = MULTI_LAST_ROWS;
+    for (size_t i = 0; err == ERR_OK && i < json_array_size(filters); i++) {
+        search->scan.len = 0;
+        err =
+            stream_subject_scan_step(request->txn, stream, json_in_text(json_array_get(filters, i)),
+                                     &search->scan, add_subject_last, search);
+    }
+    for (uint32_t i = 0; err == ERR_OK && i < search->count; i++) {
+        if (search->found[i].sequence > batch->progress.up_to) {
+            err = find_earlier_last(request->txn, stream, search, &search->found[i]);
+        }
+    }
+    qsort(search->found, search->count, sizeof(search->found[0]), compare_subject_lasts);
+    uint32_t count = 0;
+    for (uint32_t i = 0; err == ERR_OK && i < search->count; i++) {
+        struct stream_msg_meta item = {.sequence = search->found[i].sequence};
+        if (item.sequence > 0) {
+            err = stream_msg_meta_get(request->txn, stream, item.sequence, &item);
+            batch->items[count].seq = item.sequence;
+            batch->times_ns[count++] = js_group_time_to_wall_ns(request->home, item.time_ns);
+        }
+    }
+    mem_free(search);
+    *ret_count = count;
+    return err;
+}
+
+/* Begins or continues a multi_last request like select_batch. Returns ERR_CONFLICT if a selected
+ * message was removed after others were sent, because the response would lack a subject. */
+static enum err select_multi_last_batch(const struct js_request *request,
+                                        const struct message_selector *selector,
+                                        const struct stream *stream, struct batch_read *batch,
+                                        uint32_t *ret_count)
+{
+    struct batch_progress *progress = &batch->progress;
+    const bool continues = request->memo > 0;
+    uint32_t count = 0;
+    if (continues && request->progress.len != sizeof(*progress)) {
+        return ERR_CONFLICT;
+    }
+    if (continues) {
+        memcpy(progress, request->progress.data, sizeof(*progress));
+    } else {
+        uint64_t end = UINT64_MAX;
+        if (selector->up_to_time_ns > 0) {
+            TRY(stream_first_seq_at_time(request->txn, stream,
+                                         js_wall_to_group_time_ns(request->edge,
+                                                                  request->stream->group,
+                                                                  selector->up_to_time_ns),
+                                         &end));
+        }
+        const uint64_t up_to = selector->up_to_sequence > 0 ? selector->up_to_sequence : end - 1;
+        *progress = (struct batch_progress){.stream = stream->id,
+                                            .next = max_u64(selector->sequence, 1),
+                                            .messages_left =
+                                                selector->batch > 0 ? selector->batch : UINT64_MAX,
+                                            .bytes_left = batch_bytes_max(selector),
+                                            .up_to = min_u64(up_to, stream->last)};
+    }
+    TRY(select_multi_last(request, selector->multi_last, stream, batch, &count));
+    if (continues && (count != progress->pending || progress->stream != stream->id)) {
+        return ERR_CONFLICT;
+    }
+    progress->pending = count;
+    *ret_count = (uint32_t)min_u64(count, progress->messages_left);
+    return ERR_OK;
+}
+
 /* ---- batches --------------------------------------------------------------------------------- */
 
 /* Ends the batch if it is complete, and otherwise handles the request again. */
@@ -286,6 +446,9 @@ static void end_or_continue_batch(const struct js_request *request,
         struct writer w = writer_of(js_cleared_scratch_buffer(request->edge));
         natsmsg_header_begin(&w, 204, "EOB");
         write_batch_headers(&w, progress);
+        if (progress->up_to > 0) {
+            natsmsg_header_write_number(&w, BYTES_LITERAL("Nats-UpTo-Sequence"), progress->up_to);
+        }
         natsmsg_header_end(&w);
         js_respond_raw(request, buf_bytes(w.to), bytes_of(NULL, 0));
     } else if (progress->pending == 0) {
@@ -308,6 +471,9 @@ static void on_batch_read(struct payloads_read *read)
         if (!is_read && get->item.err != ERR_NOT_FOUND) {
             progress->messages_left = 0; /* the message must not be skipped */
             break;
+        }
+        if (!is_read && progress->up_to > 0) {
+            break; /* the next step begins again, or fails if it has sent messages */
         }
         progress->next = get->item.seq + 1;
         progress->pending -= min_u64(progress->pending, 1);
@@ -333,12 +499,11 @@ static enum err load_batch_progress(const struct js_request *request, const stru
         memcpy(ret_progress, request->progress.data, sizeof(*ret_progress));
         return ret_progress->stream == stream->id ? ERR_OK : ERR_NOT_FOUND;
     }
-    const uint64_t bytes = selector->max_bytes > 0 ? selector->max_bytes : BATCH_BYTES_MAX;
     struct batch_progress progress = {.stream = stream->id,
                                       .next = max_u64(selector->sequence, request->memo + 1),
                                       .last = request->memo,
                                       .messages_left = request->memo > 0 ? 0 : selector->batch,
-                                      .bytes_left = min_u64(bytes, BATCH_BYTES_MAX),
+                                      .bytes_left = batch_bytes_max(selector),
                                       .pending = stream->messages};
     const struct stream_message_filter choice = {
         .filters = selector->next_of, .from = progress.next, .max_rows = BATCH_COUNT_ROWS};
@@ -382,14 +547,22 @@ static void fetch_batch(const struct js_request *request, const struct message_s
     struct stream stream;
     uint32_t count = 0;
     enum err err = stream_get(request->txn, request->stream->id, &stream);
-    if (err == ERR_OK) {
+    if (err == ERR_OK && selector->multi_last != NULL) {
+        err = select_multi_last_batch(request, selector, &stream, batch, &count);
+    } else if (err == ERR_OK) {
         err = load_batch_progress(request, &stream, selector, &batch->progress);
+        if (err == ERR_OK) {
+            err = select_batch(request, selector->next_of, &stream, batch, &count);
+        }
     }
-    if (err == ERR_OK) {
-        err = select_batch(request, selector->next_of, &stream, batch, &count);
-    }
-    if (err != ERR_OK) {
+    if (err == ERR_FULL || err == ERR_INCOMPLETE) {
+        reject_message_get(request, GET_TOO_MANY);
+    } else if (err == ERR_CONFLICT) {
+        js_reject(request, JS_ERR_UNAVAILABLE, NULL);
+    } else if (err != ERR_OK) {
         js_reject_with_err(request, err);
+    } else if (count == 0 && selector->multi_last != NULL) {
+        reject_message_get(request, GET_NO_RESULTS);
     } else if (count == 0) {
         end_or_continue_batch(request, &batch->progress);
     } else {
@@ -430,12 +603,24 @@ static enum err resolve_start_time(const struct js_request *request,
     return stream_first_seq_at_time(request->txn, &stream, time_ns, &selector->sequence);
 }
 
+static enum message_get_error check_multi_last(const struct message_selector *selector)
+{
+    JSON_IN_FOREACH (item, selector->multi_last) {
+        const struct bytes filter = json_in_text(item);
+        if (filter.len > STREAM_SUBJECT_MAX || !subject_is_filter(filter)) {
+            return GET_BAD;
+        }
+    }
+    if (selector->last_of.len > 0 || selector->next_of.len > 0 ||
+        (selector->up_to_sequence > 0 && selector->up_to_time_ns > 0)) {
+        return GET_BAD;
+    }
+    return json_array_size(selector->multi_last) > PAYLOADS_READ_MAX ? GET_TOO_MANY : GET_OK;
+}
+
 static enum message_get_error parse_message_selector(json_t *root,
                                                      struct message_selector *selector)
 {
-    /* Options of newer NATS servers. They are rejected, because ignoring them would give a
-     * different result than the client requested. */
-    static const char *const unsupported[] = {"multi_last", "up_to_seq", "up_to_time"};
     bool ok = root != NULL;
     js_read_uint_field(root, "seq", &selector->sequence, &ok);
     js_read_string_field(root, "last_by_subj", &selector->last_of, &ok);
@@ -443,16 +628,19 @@ static enum message_get_error parse_message_selector(json_t *root,
     js_read_time_field(root, "start_time", &selector->start_time_ns, &ok);
     js_read_uint_field(root, "batch", &selector->batch, &ok);
     js_read_uint_field(root, "max_bytes", &selector->max_bytes, &ok);
+    js_read_uint_field(root, "up_to_seq", &selector->up_to_sequence, &ok);
+    js_read_time_field(root, "up_to_time", &selector->up_to_time_ns, &ok);
+    const json_t *multi_last = js_read_typed_field(root, "multi_last", JSON_ARRAY, &ok);
     if (!ok) {
         return GET_MALFORMED;
     }
-    for (size_t i = 0; i < COUNT_OF(unsupported); i++) {
-        if (!js_is_default_value(json_object_get(root, unsupported[i]))) {
-            return GET_BAD;
-        }
+    if (json_array_size(multi_last) > 0) {
+        selector->multi_last = multi_last;
+        return check_multi_last(selector);
     }
     const struct bytes filter = selector->next_of;
-    if ((selector->sequence > 0 && selector->start_time_ns > 0) ||
+    if (selector->up_to_sequence > 0 || selector->up_to_time_ns > 0 ||
+        (selector->sequence > 0 && selector->start_time_ns > 0) ||
         (selector->batch > 0 && filter.len > 0 &&
          (filter.len > STREAM_SUBJECT_MAX || !subject_is_filter(filter)))) {
         return GET_BAD;
@@ -471,11 +659,12 @@ void js_on_message_get(const struct js_request *request)
     json_t *root = js_body_parse(request->msg.data);
     enum message_get_error fault = parse_message_selector(root, &selector);
     const enum err err = fault == GET_OK ? resolve_start_time(request, &selector) : ERR_OK;
-    if (fault != GET_OK || (selector.batch > 0 && !is_direct_get(request))) {
+    const bool is_batch = selector.batch > 0 || selector.multi_last != NULL;
+    if (fault != GET_OK || (is_batch && !is_direct_get(request))) {
         reject_message_get(request, fault != GET_OK ? fault : GET_BAD);
     } else if (err != ERR_OK) {
         js_reject_with_err(request, err);
-    } else if (selector.batch > 0) {
+    } else if (is_batch) {
         fetch_batch(request, &selector);
     } else {
         fetch_selected_message(request, &selector);

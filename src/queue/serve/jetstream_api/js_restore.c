@@ -29,7 +29,10 @@ enum {
     RESTORE_OP_BYTES_MAX = 4 * 1024 * 1024,
     /* a chunk is confirmed when at most this much input waits */
     RESTORE_READ_AHEAD = 8 * 1024 * 1024,
-    RESTORE_ERROR_MAX = 384
+    RESTORE_ERROR_MAX = 384,
+    /* A JSON entry may have this many values, and one more for every JSON_BYTES_PER_VALUE bytes. */
+    JSON_FREE_VALUES = 65536,
+    JSON_BYTES_PER_VALUE = 16
 };
 
 enum restore_phase {
@@ -60,6 +63,7 @@ struct js_restore {
     uint64_t positions[STREAM_ORIGINS_MAX];
     struct buf consumers; /* two blobs for each: the name and the JSON */
     size_t consumers_at;
+    uint32_t consumer_count;
     bool is_consumer_created; /* the consumer at consumers_at exists, and lacks its state */
     uint32_t ops;
     uint64_t op_bytes;
@@ -192,9 +196,20 @@ static void submit_restore_op(struct js_restore *restore, enum err err, uint64_t
 
 /* ---- reading the archive --------------------------------------------------------------------- */
 
+/* True if the JSON has more values than a backup of its size can have. A few compressed bytes could
+ * otherwise become a tree of several gigabytes. */
+static bool has_too_many_values(struct bytes json)
+{
+    size_t values = 0;
+    for (size_t i = 0; i < json.len; i++) {
+        values += json.data[i] == ',' || json.data[i] == '{' || json.data[i] == '[';
+    }
+    return values > JSON_FREE_VALUES + json.len / JSON_BYTES_PER_VALUE;
+}
+
 static void read_state_entry(struct js_restore *restore, const struct nats_archive_entry *entry)
 {
-    json_t *root = js_body_parse(entry->data);
+    json_t *root = has_too_many_values(entry->data) ? NULL : js_body_parse(entry->data);
     bool ok = root != NULL && bytes_eq_str(entry->name, NATS_ARCHIVE_STATE);
     struct bytes list = restore->own.config.origins;
     struct stream_mirror_or_source origin;
@@ -223,6 +238,10 @@ static void keep_consumer_entry(struct js_restore *restore, const struct nats_ar
     write_blob(&w, entry->data);
     if (!stream_name_is_valid(name)) {
         fail_restore(restore, "the backup has a consumer with an invalid name");
+    } else if (++restore->consumer_count > CONSUMER_PER_STREAM_MAX) {
+        fail_restore(restore, "the backup has more than %d consumers", CONSUMER_PER_STREAM_MAX);
+    } else if (has_too_many_values(entry->data)) {
+        fail_restore(restore, "consumer %.*s has too many JSON values", BYTES_PRINT(name));
     } else if (w.err != ERR_OK) {
         fail_restore(restore, "the consumers exceed %d MiB", JS_SNAPSHOT_CONSUMERS_MAX >> 20);
     } else if (!js_may_publish_dead_letters(&request)) {
@@ -592,13 +611,19 @@ static void on_hidden_stream_created(const struct js_request *request,
         start_receiving);
 }
 
-/* Creates the stream without the settings that would reject or expire messages meanwhile. */
+/* Creates the stream without the settings that would reject or expire messages meanwhile. The
+ * backup of a stream that was being written can exceed the limits until its last message, and a
+ * stream keeps its consumers when max_consumers is lowered. */
 static void create_hidden_stream(const struct js_request *request)
 {
     struct js_parsed_stream_config read;
     if (read_restored_config(request, &read) &&
         !js_reject_unavailable_stream_config(request, &read.config)) {
-        read.config.sealed = false;
+        if (read.config.discard_new) {
+            read.config.max_messages = read.config.max_bytes = 0;
+        }
+        read.config.sealed = read.config.discard_new_per_subject = false;
+        read.config.max_consumers = 0;
         read.config.allow_msg_ttl = stream_allows_msg_ttl(&read.config);
         read.config.max_message_size = read.config.max_age_ns = read.config.marker_ttl_ns = 0;
         js_stream_config_mark_restoring(&read);

@@ -15,6 +15,7 @@
 #include "level/level.h"
 #include "machine/machine.h"
 #include "node/node_ext.h"
+#include "stream/stream_origin.h"
 #include "subject/subject.h"
 
 bool js_reject_if_no_stream_support(const struct js_request *request)
@@ -208,12 +209,38 @@ bool js_create_missing_dead_letter_stream(const struct js_request *request)
     return is_missing;
 }
 
+/* Returns a stream that copies the stream `name`, or NULL. */
+static const struct js_cached_stream *find_copying_stream(struct js_thread_state *edge,
+                                                          struct bytes name)
+{
+    MAP_FOREACH (node, &edge->directory.by_id) {
+        const struct js_cached_stream *target = CONTAINER_OF(node, struct js_cached_stream, by_id);
+        struct stream_mirror_or_source origin;
+        for (struct bytes list = target->config.origins; stream_origin_next(&list, &origin);) {
+            if (!target->deleting && !target->config.sealed && bytes_eq(origin.name, name)) {
+                return target;
+            }
+        }
+    }
+    return NULL;
+}
+
 static void propose_stream_update(const struct js_request *request,
                                   const struct stream_config *config)
 {
     const struct js_cached_stream *old = js_stream_by_name(request->edge, config->name);
+    /* A limits stream has no holds, so the change would remove messages before they are copied. */
+    const struct js_cached_stream *copy = old != NULL && old->config.retention == STREAM_LIMITS &&
+                                                  config->retention == STREAM_INTEREST
+                                              ? find_copying_stream(request->edge, config->name)
+                                              : NULL;
     if (old == NULL || old->extra.is_restoring) {
         js_reject(request, JS_ERR_STREAM_NOT_FOUND, NULL);
+    } else if (copy != NULL) {
+        js_reject(request, JS_ERR_STREAM_CONFIG,
+                  "stream configuration update can not change retention policy to interest while "
+                  "stream %.*s copies this stream; remove that mirror or source first",
+                  BYTES_PRINT(copy->name));
     } else if (config->replicas <= old->config.replicas ||
                !reject_excess_replicas(request, config, true)) {
         js_propose_command_and_suspend(

@@ -185,8 +185,25 @@ static enum err read_members(void *edge, struct table_txn *txn)
     return js_directory_reload_cluster_info(edge, txn);
 }
 
+/* True if the stream counts on this node. Tools add up the reports of all nodes, so a stream counts
+ * on num_replicas nodes, as in nats-server: its leader, and the first other members of its
+ * group. */
+static bool counts_on_this_node(const struct js_thread_state *edge,
+                                const struct js_cached_stream *stream)
+{
+    const struct group_observed *seen = &stream->group_state->row.seen;
+    uint32_t rank = seen->leader != 0 ? 1 : 0;
+    for (uint32_t i = 0; i < seen->member_count && rank < stream->config.replicas; i++) {
+        if (seen->members[i].node == edge->self.node) {
+            return true;
+        }
+        rank += seen->members[i].node != seen->leader;
+    }
+    return seen->leader == edge->self.node || edge->directory.members <= 1;
+}
+
 /* Starts the query for a report. Returns false if too many queries are in progress. */
-static bool start_jsz_query(struct js_stream_states_query *query)
+static bool start_jsz_query(struct js_stream_states_query *query, bool covers_cluster)
 {
     struct js_thread_state *edge = query->edge;
     if (edge->directory.groups.count == 0) {
@@ -196,6 +213,14 @@ static bool start_jsz_query(struct js_stream_states_query *query)
     }
     query->consumer_list_body = BYTES_LITERAL("{\"long_page\":true}");
     js_state_query_select_all_streams(query);
+    size_t kept = 0;
+    for (size_t i = 0; i < query->count; i++) {
+        if (covers_cluster ||
+            counts_on_this_node(edge, js_stream_by_id(edge, query->states[i].id))) {
+            query->states[kept++] = query->states[i];
+        }
+    }
+    query->count = kept;
     return js_state_query_start(query);
 }
 
@@ -211,7 +236,7 @@ static void handle_jsz(const struct web_ask *request)
     jsz->query.edge = CONTAINER_OF(request->frontend, struct js_thread_state, monitor);
     jsz->query.done = respond_jsz;
     jsz->query.with_consumers = web_flag(request, "consumers");
-    if (start_jsz_query(&jsz->query)) {
+    if (start_jsz_query(&jsz->query, true)) {
         web_op_begin(&jsz->op);
     } else {
         web_refuse(request->frontend, request->http, ERR_FULL, NULL);
@@ -302,7 +327,7 @@ void js_monitor_report(struct js_thread_state *edge, const struct json_out *begu
     json_decref(root);
     report->query.edge = edge;
     report->query.done = on_jsz_report_queried;
-    if (!start_jsz_query(&report->query)) {
+    if (!start_jsz_query(&report->query, false)) {
         (void)send_jsz_report(report, "too many reports are in progress: try again");
         mem_free(report);
     }
