@@ -32,6 +32,7 @@ import jute  # noqa: E402
 import rig  # noqa: E402
 from assertions import equal  # noqa: E402
 from certificates import certificate  # noqa: E402
+from nameserver import NameServer  # noqa: E402
 from rig import Failure, check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
@@ -378,6 +379,45 @@ def a_configuration_canary_reaches_an_application_that_connects_over_loopback() 
         wait_until(f"{address} reads {value}", lambda value=value: rig.ask(NODE.http, "GET", "/v1/kv/config/pool?raw").text() == value)
 
 
+def listed_ids(service: str) -> list[str]:
+    return sorted(row["Service"]["ID"] for row in api("GET", f"health/service/{service}?passing"))
+
+
+def a_deployed_process_owns_a_name_that_only_dns_knows() -> None:
+    NAME_SERVER.names.update({"machine.test": [IP], "other.test": ["10.0.0.8"], "both.test": [IP, "10.0.0.8"]})
+    FLEET.deploy("named", env={"AFTER": f"{FILES}/never"})
+    port = int(FLEET.wait_instance("named", "it starts", lambda it: it["pid"])["address"].rpartition(":")[2])
+    for host in ("other", "both", "machine"):
+        by_consul(port, f"{host}.test", ID=host)("named")
+    wait_until("the unready process is hidden", lambda: listed_ids("named") == ["both", "other"])
+
+
+def a_dubbo_service_gets_no_spring_znode() -> None:
+    def znodes(service: str) -> list[str]:
+        reply = zookeeper("children", f"/services/{service}", False)
+        return sorted(reply.body[0]) if reply.error == 0 else []
+
+    by_consul(9001)("provider")
+    wait_until("it is mirrored", lambda: znodes("provider") == ["provider"])
+    by_dubbo_application(("dubbo", 20880))("provider")
+    wait_until("only Dubbo's znode remains", lambda: znodes("provider") == ["a"])
+
+
+def both_layouts_of_a_dubbo_provider_are_current() -> None:
+    by_dubbo_application(("dubbo", 20880))("layouts")
+    by_dubbo_interface(f"dubbo://{IP}:20880")("layouts")
+    doubles = wait_until("they are merged", lambda: api("GET", "flotilla/services/layouts")["instances"][0]["doubles"])
+    equal([double["ghost"] for double in doubles], [False])
+
+
+def a_service_that_moves_to_consul_does_not_inherit_its_last_eureka_status() -> None:
+    for name, address in (("moved-by-ip", IP), ("moved-by-name", NAME)):
+        by_eureka(9001, status="DOWN")(name)
+        wait_until("it is registered", lambda name=name: api("GET", f"health/service/{name}"))
+        by_consul(9001, address)(name)
+        wait_until("it is healthy", lambda name=name: listed_ids(name) == [name])
+
+
 CASES = [consul_clients_see_name_scheme_address_and_metadata, eureka_clients_see_name_scheme_address_metadata_and_health_url,
          curator_clients_see_name_scheme_address_metadata_and_health_url, dns_clients_see_address_and_port,
          the_gateway_speaks_the_protocol_of_each_port, the_gateway_file_overrides_what_an_instance_registers,
@@ -385,7 +425,9 @@ CASES = [consul_clients_see_name_scheme_address_and_metadata, eureka_clients_see
          a_binary_dubbo_port_is_listed_only_while_its_host_has_no_http_port,
          the_scraper_uses_scheme_host_name_and_management_port,
          an_instance_that_listens_late_moves_to_its_host_name_and_stays_there,
-         a_configuration_canary_reaches_an_application_that_connects_over_loopback]
+         a_configuration_canary_reaches_an_application_that_connects_over_loopback,
+         a_deployed_process_owns_a_name_that_only_dns_knows, a_dubbo_service_gets_no_spring_znode,
+         both_layouts_of_a_dubbo_provider_are_current, a_service_that_moves_to_consul_does_not_inherit_its_last_eureka_status]
 
 
 def prepare_machine(folder: pathlib.Path) -> None:
@@ -404,6 +446,7 @@ if __name__ == "__main__":
         os.execvp("unshare", ["unshare", "-mn", sys.executable, *sys.argv])
     with tempfile.TemporaryDirectory(prefix="flotilla-test-") as FILES:
         prepare_machine(pathlib.Path(FILES))
+        NAME_SERVER = NameServer()
         AUTHORITY = certificate(pathlib.Path(FILES), "authority")
         CERTIFICATE = certificate(pathlib.Path(FILES), "app", AUTHORITY, f"DNS:{NAME}")
         FLAGS = {name: f"127.0.0.1:{port}" for name, port in (("eureka", EUREKA), ("zookeeper", ZOOKEEPER), ("dns", DNS), ("loki", LOKI))}

@@ -1,9 +1,11 @@
 #!/usr/bin/env python3
 """A deployed process and its own registrations are one instance. self_registration_test.py PROGRAM [CASE...]."""
 
+import concurrent.futures
 import json
 import pathlib
 import socket
+import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
@@ -69,7 +71,41 @@ def maintenance_under_another_name_drains_the_process():
     fleet.remove("cart")
 
 
-CASES = [registrations_are_listed_only_while_the_process_is_ready, maintenance_under_another_name_drains_the_process]
+def a_stop_waits_for_requests_under_another_name():
+    name, port, may_listen = start_unready("mail")
+    may_listen.touch()
+    eureka.register(eureka_rig.instance("mail-service", "e", port, hostName="127.0.0.1"))
+    wait_until("it serves", lambda: node.through("mail-service").text() == name)
+    may_respond = fleet.root / "may-respond"
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        response = pool.submit(node.through, "mail-service", f"/until{may_respond}")
+        try:
+            wait_until("the request has arrived", may_respond.with_suffix(".asked").exists)
+            fleet.order("DELETE", "services/mail")
+            wait_until("it is unlisted", lambda: not node.registered("mail-service"))
+            concurrent.futures.wait([response], timeout=1)  # A stop that does not wait ends the request in this time.
+        finally:
+            may_respond.touch()
+        check(response.result().text() == name, response.result().text())
+
+
+def an_ejection_reaches_a_registration_at_another_address():
+    name, port, may_listen = start_unready("search")
+    may_listen.touch()
+    eureka.register(eureka_rig.instance("search", "e", port, ipAddr="127.0.0.2", hostName="127.0.0.2"))
+    eureka.register(eureka_rig.instance("search", "spare", 1, hostName="127.0.0.1"))
+    wait_until("it is listed", lambda: name in node.registered("search") and in_eureka("search").get("e", {}).get("status") == "UP")
+
+    def run(*arguments):
+        return subprocess.run([sys.argv[1], *arguments, "--addr", f"127.0.0.1:{node.http}"], capture_output=True).returncode == 0
+
+    check(run("settings", "set", "services.show_ejected", "1"), "ejections are shown")
+    wait_until("the breaker is open", lambda: run("breaker", "open", "search", name))
+    wait_until("Eureka clients avoid it", lambda: in_eureka("search")["e"]["status"] == "DOWN")
+
+
+CASES = [registrations_are_listed_only_while_the_process_is_ready, maintenance_under_another_name_drains_the_process,
+         a_stop_waits_for_requests_under_another_name, an_ejection_reaches_a_registration_at_another_address]
 
 
 def main():

@@ -24,6 +24,7 @@
 #define PAUSE_PER_INSTANCE CLK_US(100)
 
 enum {
+    PEERS_MAX = 16, /* registrations of one process that are searched for an ejection */
     /* The most failing or ejected instances that a node tracks. Further instances get no extra
      * health check that reports their flapping or ejection. */
     UNSTABLE_MAX = 32768,
@@ -232,22 +233,60 @@ static enum err note_if_check_is_critical(void *context, const struct registry_c
     return ERR_OK;
 }
 
+struct ejection_search {
+    const struct service_flap_scan *scan;
+    enum discovery_ejection_reason reason;
+    size_t peers; /* registrations of the process that have been visited */
+};
+
+/* Returns ERR_EXISTS if the gateways have ejected the address of this registration. */
+static enum err stop_if_ejected(void *context, const struct registry_instance *instance,
+                                enum registry_status status)
+{
+    (void)status;
+    struct ejection_search *search = context;
+    const struct service_flap_scan *s = search->scan;
+    struct bytes host;
+    TRY(catalog_address(s->txn, instance, &host));
+    search->reason = discovery_ejection_lookup(
+        &s->monitor->ejections, bytes_of(s->service->key, s->service->len), host, instance->port);
+    return search->reason != DISCOVERY_NOT_EJECTED ? ERR_EXISTS : ERR_OK;
+}
+
+static enum err stop_if_peer_is_ejected(void *context, const struct registry_instance *instance,
+                                        enum registry_status status)
+{
+    struct ejection_search *search = context;
+    return ++search->peers > PEERS_MAX ? ERR_EXISTS : stop_if_ejected(context, instance, status);
+}
+
+/* The gateways call only one registration of a process, and the others may have other addresses. */
+static enum err find_ejection(const struct service_flap_scan *s,
+                              const struct registry_instance *instance,
+                              enum discovery_ejection_reason *ret_reason)
+{
+    struct ejection_search search = {.scan = s, .reason = DISCOVERY_NOT_EJECTED};
+    enum err err = stop_if_ejected(&search, instance, REGISTRY_PASSING);
+    if (err == ERR_OK) {
+        err = catalog_doubles(s->txn, instance, stop_if_peer_is_ejected, &search);
+    }
+    *ret_reason = search.reason;
+    return err_ignore(err, ERR_EXISTS);
+}
+
 static enum err update_instance_flap_state(void *context, const struct registry_instance *instance,
                                            enum registry_status status)
 {
     struct service_flap_scan *s = context;
     struct discovery_flap_monitor *w = s->monitor;
     enum discovery_ejection_reason ejected = DISCOVERY_NOT_EJECTED;
-    struct bytes host;
     bool failing = false;
     enum err err =
         status == REGISTRY_CRITICAL && w->cfg.falls > 0
             ? registry_instance_checks(s->txn, instance, note_if_check_is_critical, &failing)
             : ERR_OK;
     if (err == ERR_OK && w->ejections.by_address.count > 0) {
-        const struct bytes key = bytes_of(s->service->key, s->service->len);
-        err = catalog_address(s->txn, instance, &host);
-        ejected = discovery_ejection_lookup(&w->ejections, key, host, instance->port);
+        err = find_ejection(s, instance, &ejected);
     }
     s->scanned++;
     struct flapping_or_ejected_instance *unstable = find_unstable_instance(w, instance);

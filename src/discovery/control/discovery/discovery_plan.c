@@ -146,6 +146,7 @@ static enum err add_removal_steps(struct write_plan_builder *p,
 {
     struct buf body;
     struct discovery_command command = p->command;
+    command.node = check_id.len > 0 ? command.node : instance->node;
     buf_init(&body, SMALL_BODY_MAX);
     enum err err = check_id.len > 0
                        ? registry_check_deregister_encode(command.node, check_id, &body)
@@ -183,6 +184,31 @@ static enum err plan_conflicting_check_removal(void *context, struct bytes check
         return ERR_OK;
     }
     return add_removal_steps(p, &placement, &holder, check_id);
+}
+
+/* Plans the removal of a Eureka registration that is DOWN at the address of a new Consul
+ * registration, which would inherit that status. A Eureka client reports DOWN when it shuts down.
+ * If the client still runs, its next heartbeat fails, and it registers again. */
+static enum err plan_leftover_removal(struct write_plan_builder *p)
+{
+    const struct registry_subject *subject = &p->subject;
+    const struct registry_instance fresh = {.service = subject->service,
+                                            .node = subject->node,
+                                            .address = subject->address,
+                                            .port = subject->port};
+    struct registry_instance eureka;
+    struct catalog_state state;
+    struct discovery_instance_storage placement;
+    if (subject->origin != REGISTRY_ORIGIN_CONSUL || p->is_cut_off) {
+        return ERR_OK;
+    }
+    TRY(catalog_find_eureka_peer(p->txn, &fresh, &eureka));
+    TRY(catalog_state_of(p->txn, &eureka, &state));
+    if (eureka.said != REGISTRY_DOWN || state.override != 0) {
+        return ERR_OK;
+    }
+    TRY(discovery_locate_instance_store(p->txn, &eureka, &placement));
+    return add_removal_steps(p, &placement, &eureka, bytes_of(NULL, 0));
 }
 
 /* ---- the command itself ---------------------------------------------------------------------- */
@@ -228,6 +254,8 @@ static enum err plan_registration(struct write_plan_builder *p)
     }
     if (err == ERR_OK && (placement.is_migrating || placement.mode != fresh.mode)) {
         err = add_removal_steps(p, &placement, &old, bytes_of(NULL, 0));
+    } else if (err == ERR_NOT_FOUND) {
+        err = plan_leftover_removal(p);
     }
     TRY(err_ignore(err, ERR_NOT_FOUND));
     return add_client_command_steps(p, &fresh);

@@ -504,6 +504,8 @@ struct registry_subject {
     uint32_t node;
     struct bytes service;        /* set for a service registration; otherwise empty */
     enum registry_origin origin; /* set for a service registration only */
+    struct bytes address;        /* set for a service registration only */
+    uint16_t port;               /* set for a service registration only */
     struct bytes instance_id;    /* empty if the command refers to a check or to the node */
     struct bytes check_id;       /* set for a check deregistration; otherwise empty */
     struct registry_maintenance maintenance; /* set for a maintenance command only */

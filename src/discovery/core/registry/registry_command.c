@@ -243,6 +243,8 @@ enum err registry_subject_of(uint16_t kind, struct bytes body, struct registry_s
         registry_instance_read(&r, version, &instance);
         subject.service = instance.service;
         subject.origin = instance.origin;
+        subject.address = instance.address;
+        subject.port = instance.port;
         subject.instance_id = instance.id;
     } else if (kind == REGISTRY_CMD_CHECK_DEREGISTER) {
         subject.check_id = read_blob(&r, REGISTRY_CHECK_ID_MAX);

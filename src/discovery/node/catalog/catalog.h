@@ -114,6 +114,12 @@ ERR_CHECKED enum err catalog_doubles(struct table_txn *txn,
                                      const struct registry_instance *instance,
                                      registry_instance_fn *visit, void *context);
 
+/* Finds a Eureka registration with the service, address and port of `instance`, which need not be
+ * registered. Returns ERR_NOT_FOUND if there is none. */
+ERR_CHECKED enum err catalog_find_eureka_peer(struct table_txn *txn,
+                                              const struct registry_instance *instance,
+                                              struct registry_instance *ret_eureka);
+
 /* Where the registration of a catalog instance is stored: in the replicated state, the AP store, or
  * a znode. */
 enum catalog_backing_store {

@@ -455,6 +455,30 @@ static enum err find_by_alias(struct table_txn *txn, const struct registry_insta
     return registry_instance_on(txn, first.node, first.id, ret_eureka);
 }
 
+enum err catalog_find_eureka_peer(struct table_txn *txn, const struct registry_instance *instance,
+                                  struct registry_instance *ret_eureka)
+{
+    uint8_t buffer[CATALOG_PLACE_MAX];
+    struct buf place = CATALOG_FIXED_BUF(buffer);
+    struct writer w = writer_of(&place);
+    struct catalog_instance_at_address newest;
+    struct bytes address;
+    TRY(catalog_address(txn, instance, &address));
+    if (instance->port == 0 || address.len == 0 || address.len > REGISTRY_ADDRESS_MAX ||
+        instance->service.len > REGISTRY_NAME_MAX) {
+        return ERR_NOT_FOUND;
+    }
+    write_address_key(&w, CATALOG_PLACE, instance->service, instance->port, address);
+    CHECK(w.err == ERR_OK);
+    const enum err err = catalog_each_of_protocol(txn, buf_bytes(&place), REGISTRY_ORIGIN_EUREKA,
+                                                  take_first_registration, &newest);
+    if (err == ERR_EXISTS) {
+        return registry_instance_on(txn, newest.node, newest.id, ret_eureka);
+    }
+    TRY(err);
+    return find_by_alias(txn, instance, address, ret_eureka);
+}
+
 struct instance_place_choice {
     struct catalog_host_names names;
     struct catalog_process_match process;

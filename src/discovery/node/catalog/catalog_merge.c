@@ -256,7 +256,11 @@ static enum err inherit_from_speaker(struct catalog *c, const struct registratio
         search.maintenance.instance_id.len == 0 && source->node == group->self->node;
     if (search.maintenance.status != 0 && !*has_maintenance && !has_it_from_node) {
         struct registry_check check = catalog_synthetic_check(group->self);
-        registry_maintenance_check(&check, group->self->id, search.maintenance.notes, id);
+        /* A token for this service may have no right to read the reason given for another. */
+        const struct bytes reason = bytes_eq_nocase(source->service, group->self->service)
+                                        ? search.maintenance.notes
+                                        : BYTES_LITERAL("Set on the deployed instance");
+        registry_maintenance_check(&check, group->self->id, reason, id);
         TRY(append_inherited_check(c, &check, source, &search.maintenance));
         *has_maintenance = true;
     }
@@ -371,6 +375,9 @@ struct list_union {
     size_t slots;
     struct registry_list list;
     struct buf items;
+    /* if not NULL, metadata that names this process's container is redirected to its host ports */
+    const struct catalog_process *process;
+    struct buf value;
 };
 
 /* Returns false if `text` was added before. */
@@ -390,30 +397,47 @@ static enum err add_list_to_union(struct list_union *all, struct registry_list l
 {
     struct registry_pair pair;
     while (is_meta ? registry_pair_next(&list, &pair) : registry_tag_next(&list, &pair.key)) {
-        if (add_to_seen(all, pair.key)) {
-            TRY(is_meta ? registry_pair_add(&all->list, &pair, &all->items)
-                        : registry_tag_add(&all->list, pair.key, &all->items));
+        if (!add_to_seen(all, pair.key)) {
+            continue;
         }
+        if (is_meta && all->process != NULL) {
+            TRY(catalog_process_redirect_pair(all->process, &pair, &all->value));
+        }
+        TRY(is_meta ? registry_pair_add(&all->list, &pair, &all->items)
+                    : registry_tag_add(&all->list, pair.key, &all->items));
     }
     return ERR_OK;
 }
 
+/* A container's own address leads nowhere on other machines. */
+static bool is_listed_at_host_ports(const struct registration_group *group)
+{
+    return group->location.process.node != 0 && group->stored.process.container_address.len > 0 &&
+           !text_is_this_machine(group->stored.process.address);
+}
+
 static enum err write_union(struct writer *w, struct hash_seed seed,
+                            const struct registration_group *group,
                             const struct registry_list lists[LISTS], bool is_meta)
 {
-    struct list_union all = {.seed = seed, .slots = 1};
+    struct list_union all = {.seed = seed,
+                             .slots = 1,
+                             .process =
+                                 is_listed_at_host_ports(group) ? &group->stored.process : NULL};
     enum err err = ERR_OK;
     for (size_t i = 0; i < LISTS; i++) {
         all.slots += 2 * (size_t)lists[i].count;
     }
     all.seen = mem_alloc_array(all.slots, sizeof(*all.seen));
     buf_init(&all.items, SIZE_MAX); /* bounded by the lists */
+    buf_init(&all.value, SIZE_MAX);
     for (size_t i = 0; i < LISTS && err == ERR_OK; i++) {
         err = add_list_to_union(&all, lists[i], is_meta);
     }
     write_u32(w, all.list.count);
     write_blob(w, all.list.items);
     buf_done(&all.items);
+    buf_done(&all.value);
     mem_free(all.seen);
     return err;
 }
@@ -440,8 +464,8 @@ static enum err write_merged_lists(struct catalog *c, const struct registration_
             meta[i] = speaker->instance.meta;
         }
     }
-    TRY(write_union(w, c->seed, tags, false));
-    return write_union(w, c->seed, meta, true);
+    TRY(write_union(w, c->seed, group, tags, false));
+    return write_union(w, c->seed, group, meta, true);
 }
 
 /* ---- views ----------------------------------------------------------------------------------- */
@@ -464,9 +488,7 @@ static enum err encode_view(struct catalog *c, const struct registry_instance *i
     struct writer w = writer_of(&c->entry);
     TRY(read_group(c->a.txn, instance, &group));
     TRY(read_visibility(&group, &visibility));
-    /* A container's own address leads nowhere on other machines. */
-    const bool is_moved = group.location.process.is_in_container &&
-                          !text_is_this_machine(group.stored.process.address);
+    const bool is_moved = group.location.process.is_in_container && is_listed_at_host_ports(&group);
     write_u8(&w, (uint8_t)(choose_readers(&group, visibility) & ~omitted));
     write_u16(&w, is_moved ? group.location.process.host_port : instance->port);
     write_blob(&w, is_moved ? group.stored.process.address : instance->address);

@@ -202,8 +202,12 @@ ERR_CHECKED enum err catalog_process_find(struct catalog *c,
                                           const struct registry_instance *instance,
                                           struct catalog_host_names names,
                                           struct catalog_process_match *ret_match);
-/* If a check of `instance` probes its container's host name, which only that container can resolve,
- * points the check at the host port instead. The new target is in c->record. */
+/* If `pair` is a health URL or a management port of the process's container, gives it a value in
+ * `to` that names the host port. */
+ERR_CHECKED enum err catalog_process_redirect_pair(const struct catalog_process *process,
+                                                   struct registry_pair *pair, struct buf *to);
+/* If a check of `instance` probes its container's name or address, which other machines cannot
+ * reach, points the check at the host port instead. The new target is in c->record. */
 ERR_CHECKED enum err catalog_process_redirect_probe(struct catalog *c,
                                                     const struct registry_instance *instance,
                                                     struct registry_check *check);

@@ -6,7 +6,9 @@
 #include "catalog/catalog_process.h"
 
 #include "catalog/catalog_priv.h"
+#include "catalog/instance.h"
 #include "text/text.h"
+#include "text/url.h"
 
 enum {
     PORT_BYTES = 2 * sizeof(uint16_t),
@@ -328,18 +330,91 @@ enum err catalog_process_peers(struct table_txn *txn, const struct registry_inst
                : catalog_doubles(txn, instance, visit, context);
 }
 
-/* ---- probes of containers -------------------------------------------------------------------- */
+enum err catalog_process_id_of(struct table_txn *txn, const struct registry_instance *instance,
+                               struct bytes *ret_id)
+{
+    struct catalog_location location;
+    struct catalog_stored_process stored;
+    TRY(catalog_location_get(txn, instance->node, instance->id, &location));
+    if (location.process.node == 0) {
+        return ERR_NOT_FOUND;
+    }
+    TRY(catalog_process_get(txn, location.process.node, location.process.first_port, &stored));
+    *ret_id = stored.process.id;
+    return ERR_OK;
+}
 
-/* Returns 0 if no host port leads to the container's port. */
-static uint16_t find_host_port(const struct catalog_process *process, uint64_t container_port)
+enum err catalog_process_has_port(struct table_txn *txn, uint32_t node, uint16_t port,
+                                  bool *ret_has_port)
+{
+    uint8_t buffer[CLAIM_KEY_MAX];
+    struct buf prefix = CATALOG_FIXED_BUF(buffer);
+    struct writer w = writer_of(&prefix);
+    write_claim_prefix(&w, port, bytes_of(NULL, 0));
+    write_u32(&w, node);
+    CHECK(w.err == ERR_OK);
+    return catalog_has_place_rows(txn, buf_bytes(&prefix), ret_has_port);
+}
+
+/* ---- addresses of containers ----------------------------------------------------------------- */
+
+/* Returns 0 if no host port leads to the container's port, which is given in decimal. */
+static uint16_t find_host_port(const struct catalog_process *process, struct bytes digits)
 {
     struct catalog_process_port port;
+    uint64_t container_port = 0;
+    if (text_parse_u64(digits, &container_port) != ERR_OK) {
+        return 0;
+    }
     for (struct reader ports = reader_of(process->ports); next_port(&ports, &port);) {
         if (port.container != 0 && port.container == container_port) {
             return port.host;
         }
     }
     return 0;
+}
+
+/* If `*target` names a port of the container, replaces it with a text in `to` that names the host
+ * port. `host` is a part of `*target`. */
+static enum err redirect_target(const struct catalog_process *process, struct bytes host,
+                                struct bytes *target, struct buf *to)
+{
+    if (host.len == 0 || !(bytes_eq_nocase(host, process->container_name) ||
+                           bytes_eq(host, process->container_address))) {
+        return ERR_OK;
+    }
+    const struct bytes before = bytes_of(target->data, (size_t)(host.data - target->data));
+    const struct bytes after = bytes_from(*target, before.len + host.len);
+    const size_t path_at = bytes_find(after, '/');
+    const uint16_t host_port =
+        path_at > 1 ? find_host_port(process, bytes_of(after.data + 1, path_at - 1)) : 0;
+    const bool is_v6 = bytes_find(process->address, ':') < process->address.len;
+    buf_clear(to);
+    TRY(buf_printf(to, "%.*s%s%.*s%s:%u%.*s", BYTES_PRINT(before), is_v6 ? "[" : "",
+                   BYTES_PRINT(process->address), is_v6 ? "]" : "", host_port,
+                   BYTES_PRINT(bytes_from(after, path_at))));
+    if (host_port != 0 && to->len <= max_u64(target->len, REGISTRY_ADDRESS_MAX)) {
+        *target = buf_bytes(to);
+    }
+    return ERR_OK;
+}
+
+enum err catalog_process_redirect_pair(const struct catalog_process *process,
+                                       struct registry_pair *pair, struct buf *to)
+{
+    struct text_url url;
+    if (bytes_eq(pair->key, INSTANCE_META_HEALTH_URL) && text_url_split(pair->value, &url)) {
+        return redirect_target(process, text_host_of(url.authority), &pair->value, to);
+    }
+    const uint16_t host_port = bytes_eq(pair->key, INSTANCE_META_MANAGEMENT_PORT)
+                                   ? find_host_port(process, pair->value)
+                                   : 0;
+    if (host_port != 0) {
+        buf_clear(to);
+        TRY(buf_printf(to, "%u", host_port));
+        pair->value = buf_bytes(to);
+    }
+    return ERR_OK;
 }
 
 enum err catalog_process_redirect_probe(struct catalog *c, const struct registry_instance *instance,
@@ -355,23 +430,5 @@ enum err catalog_process_redirect_probe(struct catalog *c, const struct registry
         return ERR_OK;
     }
     TRY(catalog_process_get(c->a.txn, location.process.node, location.process.first_port, &stored));
-    const struct bytes host = registry_probed_host(check);
-    if (host.len == 0 || !bytes_eq_nocase(host, stored.process.container_name)) {
-        return ERR_OK;
-    }
-    const struct bytes before = bytes_of(target->data, (size_t)(host.data - target->data));
-    const struct bytes after = bytes_from(*target, before.len + host.len);
-    const size_t path_at = bytes_find(after, '/');
-    uint64_t port = 0;
-    const bool has_port =
-        path_at > 1 && text_parse_u64(bytes_of(after.data + 1, path_at - 1), &port) == ERR_OK;
-    const uint16_t host_port = has_port ? find_host_port(&stored.process, port) : 0;
-    buf_clear(&c->record);
-    TRY(buf_printf(&c->record, "%.*s%.*s:%u%.*s", BYTES_PRINT(before),
-                   BYTES_PRINT(stored.process.address), host_port,
-                   BYTES_PRINT(bytes_from(after, path_at))));
-    if (host_port != 0 && c->record.len <= max_u64(target->len, REGISTRY_ADDRESS_MAX)) {
-        *target = buf_bytes(&c->record);
-    }
-    return ERR_OK;
+    return redirect_target(&stored.process, registry_probed_host(check), target, &c->record);
 }

@@ -61,5 +61,13 @@ ERR_CHECKED enum err catalog_process_registrations(struct table_txn *txn, uint32
 ERR_CHECKED enum err catalog_process_peers(struct table_txn *txn,
                                            const struct registry_instance *instance,
                                            registry_instance_fn *visit, void *context);
+/* Gets the id of the deployed instance whose process `instance` belongs to. Returns ERR_NOT_FOUND
+ * if there is no such process. */
+ERR_CHECKED enum err catalog_process_id_of(struct table_txn *txn,
+                                           const struct registry_instance *instance,
+                                           struct bytes *ret_id);
+/* Sets `*ret_has_port` if a process on `node` has this host port. */
+ERR_CHECKED enum err catalog_process_has_port(struct table_txn *txn, uint32_t node, uint16_t port,
+                                              bool *ret_has_port);
 
 #endif

@@ -2,6 +2,7 @@
  * (ADR 0121): their metadata and, for a container, the address at which other machines reach it. */
 #include "eureka/eureka_priv.h"
 
+#include "catalog/instance.h"
 #include "text/text.h"
 #include "text/url.h"
 
@@ -23,14 +24,12 @@ static enum err add_merged_metadata(struct eureka_instance *instance,
     const struct registry_list own = instance->meta;
     struct registry_list converted = stored->meta;
     struct registry_pair pair;
-    char old_port[TEXT_U64_MAX];
-    char new_port[TEXT_U64_MAX];
+    const struct bytes management_port = instance_meta_get(merged, INSTANCE_META_MANAGEMENT_PORT);
     buf_clear(to);
     instance->meta = (struct registry_list){.count = 0};
     for (struct registry_list all = own; registry_pair_next(&all, &pair);) {
-        if (bytes_eq_str(pair.key, "management.port") &&
-            bytes_eq(pair.value, text_u64(stored->port, old_port))) {
-            pair.value = text_u64(merged->port, new_port);
+        if (bytes_eq(pair.key, INSTANCE_META_MANAGEMENT_PORT) && management_port.len > 0) {
+            pair.value = management_port;
         }
         TRY(registry_pair_add(&instance->meta, &pair, to));
     }
@@ -44,11 +43,22 @@ static enum err add_merged_metadata(struct eureka_instance *instance,
     return ERR_OK;
 }
 
-/* Replaces the registered address and port, also in the URLs that have that port. */
-static enum err move_to_address(struct eureka_instance *instance, uint16_t old_port,
+/* Returns 0 if the instance names no management port. */
+static uint16_t management_port_of(const struct registry_instance *instance)
+{
+    uint64_t port = 0;
+    const struct bytes text = instance_meta_get(instance, INSTANCE_META_MANAGEMENT_PORT);
+    return text_parse_u64(text, &port) == ERR_OK && port <= UINT16_MAX ? (uint16_t)port : 0;
+}
+
+/* Replaces the registered address and port, also in the URLs that have that port or the management
+ * port. */
+static enum err move_to_address(struct eureka_instance *instance,
+                                const struct registry_instance *stored,
                                 const struct registry_instance *merged, struct buf *texts)
 {
     size_t ends[EUREKA_TEXTS] = {0};
+    const bool is_v6 = bytes_find(merged->address, ':') < merged->address.len;
     buf_clear(texts);
     for (size_t i = EUREKA_HOME_URL; i <= EUREKA_SECURE_HEALTH_URL; i++) {
         char host[REGISTRY_ADDRESS_MAX + 1];
@@ -56,9 +66,12 @@ static enum err move_to_address(struct eureka_instance *instance, uint16_t old_p
         uint16_t port = 0;
         if (text_url_split(instance->texts[i], &url) &&
             text_parse_host_port(url.authority, host, sizeof(host), &port) == ERR_OK &&
-            port == old_port) {
-            TRY(buf_printf(texts, "%s://%.*s:%u%.*s", url.tls ? "https" : "http",
-                           BYTES_PRINT(merged->address), merged->port, BYTES_PRINT(url.path)));
+            (port == stored->port || port == management_port_of(stored))) {
+            TRY(buf_printf(
+                texts, "%s://%s%.*s%s:%u%.*s", url.tls ? "https" : "http", is_v6 ? "[" : "",
+                BYTES_PRINT(merged->address), is_v6 ? "]" : "",
+                (unsigned)(port == stored->port ? merged->port : management_port_of(merged)),
+                BYTES_PRINT(url.path)));
         }
         ends[i] = texts->len;
     }
@@ -88,7 +101,7 @@ struct bytes eureka_merged_document(struct table_txn *txn, const struct registry
     buf_clear(&scratch->document);
     enum err err = add_merged_metadata(&instance, &stored, merged, &scratch->meta);
     if (err == ERR_OK && is_moved) {
-        err = move_to_address(&instance, stored.port, merged, &scratch->texts);
+        err = move_to_address(&instance, &stored, merged, &scratch->texts);
     }
     if (err == ERR_OK) {
         err = eureka_document_encode(&instance, &scratch->document);

@@ -65,6 +65,7 @@ static void open_supervisor(struct controller *controller)
     controller_watch(controller, CATALOG_GROUP, TABLE_CHECKS, bytes_of(NULL, 0),
                      supervisor_on_registry_change);
     load_report_set_cpu_meter(s->deps.reporter, supervisor_measure_usage, s);
+    supervisor_names_open(s);
     supervisor_volumes_open(s);
     s->exec = (struct tunnel_handler){.kind = EXEC_TUNNEL_KIND, .open = supervisor_exec_open};
     tunnel_handler_add(s->deps.tunnels, &s->exec);
@@ -124,8 +125,8 @@ static void close_supervisor(struct controller *controller)
     loop_timer_cancel(controller->loop, &s->heartbeat_timer);
     loop_timer_cancel(controller->loop, &s->evaluate_timer);
     buf_done(&s->shared_releases);
-    buf_done(&s->machine_names);
     s->closing = s->shims != NULL ? 2 : 1;
+    supervisor_names_close(s);
     supervisor_volumes_close(s);
     supervisor_network_close(s);
     ports_done(&s->ports);
@@ -145,7 +146,6 @@ enum err supervisor_start(struct node *node, const struct supervisor_cfg *cfg,
     process_random(&s->seed, sizeof(s->seed));
     changed_keys_init(&s->rows);
     changed_keys_init(&s->catalog);
-    buf_init(&s->machine_names, SUPERVISOR_MACHINE_NAMES_BYTES);
     list_init(&s->due);
     list_init(&s->metered);
     list_init(&s->registered);

@@ -51,8 +51,7 @@ enum {
     SUPERVISED_MAPPED_MAX = MANIFEST_CONTAINER_PORTS_MAX,
     /* the limit below feature level 4, whose nodes ignore further ports in the registry */
     SUPERVISED_MAPPED_THIRD = 32,
-    SUPERVISOR_EVICTIONS_KEPT = 16,
-    SUPERVISOR_MACHINE_NAMES_BYTES = 4096
+    SUPERVISOR_EVICTIONS_KEPT = 16
 };
 
 /* Identifies an instance by its service name and number. */
@@ -279,8 +278,7 @@ struct supervisor {
     struct changed_instance_keys catalog;
     struct list registered;
     struct loop_timer heartbeat_timer;
-    struct buf machine_names; /* from net_list_machine_names */
-    clk_ns machine_names_until;
+    struct supervisor_names *names;
 
     struct list unreported;
     struct list reporting;
@@ -433,6 +431,9 @@ void supervisor_on_registry_change(struct controller *controller,
  * `is_listed` is true if the instance should be in the registry. */
 enum catalog_visibility supervised_visibility(const struct supervised_instance *it, bool is_listed);
 void supervised_sync_registration(struct supervised_instance *it, bool is_listed);
+/* Create and free the list of names under which a process may register this machine. */
+void supervisor_names_open(struct supervisor *s);
+void supervisor_names_close(struct supervisor *s);
 bool supervised_is_ready_and_registered(const struct supervised_instance *it);
 
 /* supervisor_exec.c */

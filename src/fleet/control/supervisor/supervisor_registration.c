@@ -7,9 +7,12 @@
  * The supervisor also describes each process to the catalog (catalog_process.h), which then applies
  * the instance's state to the registrations that the process makes itself. */
 #include "catalog/instance.h"
+#include "catalog_watch/catalog_watch.h"
 #include "deployment_source/deployment_source.h"
 #include "level/level.h"
+#include "mem/mem.h"
 #include "net/net_machine_names.h"
+#include "resolver/resolver.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
 #include "supervisor/supervisor_telemetry.h"
@@ -208,6 +211,241 @@ void supervisor_on_registry_change(struct controller *controller, const struct a
     }
 }
 
+/* ---- the names of this machine --------------------------------------------------------------- */
+
+#define READ_DELAY       CLK_MS(10)
+#define RETRY_INTERVAL   CLK_S(2)
+#define LIST_VALID       CLK_S(10)
+#define RESOLVE_INTERVAL CLK_S(60)
+
+enum {
+    LIST_BYTES_MAX = 4096,
+    DNS_NAMES_MAX = 256
+};
+
+/* The kernel and /etc/hosts provide most names. Only DNS knows the others, so the supervisor
+ * resolves each unknown host name that is registered with a port of one of its processes. This is a
+ * name that is being resolved, or that resolves to this machine only. */
+struct dns_name {
+    struct list link;
+    struct supervisor_names *names;
+    struct resolver_lookup lookup;
+    struct loop_timer timer;
+    bool is_own;
+    char text[RESOLVER_HOST_MAX + 1];
+};
+
+struct supervisor_names {
+    struct supervisor *supervisor;
+    struct buf all;
+    clk_ns valid_until; /* of `all` */
+    struct catalog_watch watch;
+    struct loop_timer read_timer;
+    struct resolver *resolver; /* NULL until it is first needed */
+    struct list dns_names;
+    size_t dns_name_count;
+};
+
+/* Returns the host names and IP addresses of this machine as blobs, valid until the next call. */
+static struct bytes current_machine_names(struct supervisor *s)
+{
+    struct supervisor_names *names = s->names;
+    if (loop_now(s->controller.loop) >= names->valid_until) {
+        net_list_machine_names(&names->all);
+        LIST_FOREACH_ENTRY (struct dns_name, name, &names->dns_names, link) {
+            if (name->is_own) {
+                net_add_machine_name(&names->all, bytes_of_str(name->text));
+            }
+        }
+        names->valid_until = loop_now(s->controller.loop) + LIST_VALID;
+    }
+    return buf_bytes(&names->all);
+}
+
+static void free_dns_name(struct dns_name *name)
+{
+    resolver_cancel(&name->lookup);
+    loop_timer_cancel(name->names->supervisor->controller.loop, &name->timer);
+    list_remove(&name->link);
+    name->names->dns_name_count--;
+    mem_free(name);
+}
+
+/* A name that also leads to other machines stands for a service, and not for this machine. */
+static bool has_only_own_addresses(struct supervisor *s, const struct resolver_result *found)
+{
+    (void)current_machine_names(s);
+    for (size_t i = 0; i < found->count; i++) {
+        char text[NET_IP_TEXT_MAX];
+        const struct bytes ip = bytes_of_str(net_ip_format(&found->addrs[i], text));
+        if (!net_has_machine_name(&s->names->all, ip) && !bytes_eq_str(ip, s->advertised_host)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void on_lookup_due(struct loop_timer *timer);
+
+static void on_name_resolved(struct resolver_lookup *lookup, enum err err,
+                             const struct resolver_result *found)
+{
+    struct dns_name *name = CONTAINER_OF(lookup, struct dns_name, lookup);
+    struct supervisor *s = name->names->supervisor;
+    if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        loop_timer_after(s->controller.loop, &name->timer, RETRY_INTERVAL, on_lookup_due);
+        return;
+    }
+    const bool is_own = err == ERR_OK && has_only_own_addresses(s, found);
+    if (is_own != name->is_own) {
+        name->is_own = is_own;
+        s->names->valid_until = 0;
+        MAP_FOREACH (node, &s->instances) {
+            supervised_schedule_evaluation(CONTAINER_OF(node, struct supervised_instance, by_key));
+        }
+    }
+    if (is_own) {
+        loop_timer_after(s->controller.loop, &name->timer, RESOLVE_INTERVAL, on_lookup_due);
+    } else {
+        free_dns_name(name);
+    }
+}
+
+static void on_lookup_due(struct loop_timer *timer)
+{
+    struct dns_name *name = CONTAINER_OF(timer, struct dns_name, timer);
+    struct supervisor_names *names = name->names;
+    if (names->resolver == NULL) {
+        names->resolver = resolver_new(names->supervisor->controller.loop);
+    }
+    resolver_start_lookup(names->resolver, name->text, &name->lookup, on_name_resolved);
+}
+
+static void add_dns_name(struct supervisor_names *names, struct bytes host)
+{
+    LIST_FOREACH_ENTRY (struct dns_name, name, &names->dns_names, link) {
+        if (bytes_eq_nocase(host, bytes_of_str(name->text))) {
+            return;
+        }
+    }
+    if (names->dns_name_count < DNS_NAMES_MAX && host.len <= RESOLVER_HOST_MAX) {
+        struct dns_name *name = mem_alloc(sizeof(*name));
+        name->names = names;
+        CHECK_OK(bytes_to_cstr(host, name->text, sizeof(name->text)));
+        list_push_back(&names->dns_names, &name->link);
+        names->dns_name_count++;
+        loop_timer_after(names->supervisor->controller.loop, &name->timer, 0, on_lookup_due);
+    }
+}
+
+struct name_search {
+    struct supervisor_names *names;
+    struct table_txn *txn;
+};
+
+static enum err consider_definition(void *context, const struct registry_instance *instance)
+{
+    const struct name_search *search = context;
+    const uint32_t self = node_config(search->names->supervisor->controller.node)->id;
+    struct catalog_where where;
+    bool has_port = false;
+    if (resolver_is_host(instance->address)) {
+        TRY(catalog_process_has_port(search->txn, self, instance->port, &has_port));
+    }
+    if (has_port) {
+        TRY(catalog_where_get(search->txn, instance->node, instance->id, &where));
+        if (!where.is_deployed) {
+            add_dns_name(search->names, instance->address);
+        }
+    }
+    return ERR_OK;
+}
+
+static enum err consider_registration(void *context, const struct registry_instance *instance,
+                                      enum registry_status status)
+{
+    (void)status;
+    return consider_definition(context, instance);
+}
+
+static enum err find_unknown_names(void *context, struct table_txn *txn)
+{
+    struct name_search search = {context, txn};
+    struct list due;
+    list_init(&due);
+    const bool is_all_due = catalog_watch_take(&search.names->watch, &due);
+    enum err err = is_all_due ? registry_definitions(txn, consider_definition, &search) : ERR_OK;
+    for (struct list *link = due.next; link != &due && err == ERR_OK; link = link->next) {
+        const struct catalog_watch_due *changed =
+            CONTAINER_OF(link, struct catalog_watch_due, link);
+        err = err_ignore(catalog_visit_instance_by_key(txn, &changed->instance_key,
+                                                       consider_registration, &search),
+                         ERR_NOT_FOUND);
+    }
+    catalog_watch_drop(&due);
+    return err;
+}
+
+static void on_catalog_read_due(struct loop_timer *timer)
+{
+    struct supervisor_names *names = CONTAINER_OF(timer, struct supervisor_names, read_timer);
+    const struct controller *controller = &names->supervisor->controller;
+    if (node_peek(controller->edge, CATALOG_GROUP, find_unknown_names, names) != ERR_OK) {
+        names->watch.all_due = true;
+        loop_timer_after(controller->loop, timer, RETRY_INTERVAL, on_catalog_read_due);
+    }
+}
+
+static void on_registrations_changed(struct catalog_watch *watch)
+{
+    struct supervisor_names *names = CONTAINER_OF(watch, struct supervisor_names, watch);
+    loop_timer_after_if_unset(names->supervisor->controller.loop, &names->read_timer, READ_DELAY,
+                              on_catalog_read_due);
+}
+
+/* Only a node with processes calls this, so other nodes do no work for each registration. */
+static void watch_registered_names(struct supervisor *s)
+{
+    struct catalog_watch *watch = &s->names->watch;
+    if (watch->due == NULL) {
+        watch->due = on_registrations_changed;
+        CHECK_OK(catalog_watch_open(watch, s->controller.edge));
+        on_registrations_changed(watch);
+    }
+}
+
+void supervisor_names_open(struct supervisor *s)
+{
+    s->names = mem_alloc(sizeof(*s->names));
+    s->names->supervisor = s;
+    buf_init(&s->names->all, LIST_BYTES_MAX);
+    list_init(&s->names->dns_names);
+}
+
+static void on_names_resolver_closed(void *self)
+{
+    supervisor_component_closed(self);
+}
+
+void supervisor_names_close(struct supervisor *s)
+{
+    struct supervisor_names *names = s->names;
+    LIST_FOREACH_SAFE (link, after, &names->dns_names) {
+        free_dns_name(CONTAINER_OF(link, struct dns_name, link));
+    }
+    if (names->resolver != NULL) {
+        s->closing++;
+        resolver_close(names->resolver, on_names_resolver_closed, s);
+    }
+    if (names->watch.due != NULL) {
+        catalog_watch_close(&names->watch);
+    }
+    loop_timer_cancel(s->controller.loop, &names->read_timer);
+    buf_done(&names->all);
+    mem_free(names);
+    s->names = NULL;
+}
+
 /* ---- describing the process ------------------------------------------------------------------ */
 
 enum catalog_visibility supervised_visibility(const struct supervised_instance *it, bool is_listed)
@@ -216,15 +454,6 @@ enum catalog_visibility supervised_visibility(const struct supervised_instance *
         return CATALOG_VISIBLE_TO_NOBODY;
     }
     return it->callers.is_over_share ? CATALOG_VISIBLE_TO_GATEWAY : CATALOG_VISIBLE_TO_ALL;
-}
-
-static struct bytes current_machine_names(struct supervisor *s)
-{
-    if (loop_now(s->controller.loop) >= s->machine_names_until) {
-        net_list_machine_names(&s->machine_names);
-        s->machine_names_until = loop_now(s->controller.loop) + PUBLISH_INTERVAL;
-    }
-    return buf_bytes(&s->machine_names);
 }
 
 static enum err encode_process(const struct supervised_instance *it,
@@ -283,6 +512,7 @@ static void publish_process(struct supervised_instance *it, enum catalog_visibil
         supervised_schedule_evaluation_at(it, now + PUBLISH_INTERVAL);
         return;
     }
+    watch_registered_names(s);
     buf_init(&value, REGISTRATION_BYTES_MAX);
     enum err err = encode_process(it, visibility, &value);
     const uint64_t hash = hash_bytes(s->seed, buf_bytes(&value));

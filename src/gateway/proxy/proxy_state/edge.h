@@ -147,7 +147,13 @@ struct gateway_endpoint_def {
      * certificate must match the address. */
     struct bytes tls_name;
     uint32_t release; /* release number if the service is deployed; otherwise 0 */
+    /* If a deployed process has registered this instance itself: the gateway_deployed_key of its
+     * deployed instance. Otherwise 0. */
+    uint64_t deployed_key;
 };
+
+/* Returns a number other than 0 that stands for the ID of a deployed instance. */
+uint64_t gateway_deployed_key(struct bytes id);
 
 /* A reference-counted routing table that several edge threads share. */
 struct gateway_table {

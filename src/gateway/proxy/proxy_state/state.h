@@ -95,9 +95,9 @@ struct gateway_edge {
     clk_ns header_timeout;
     uint32_t hsts_s; /* max-age of Strict-Transport-Security; 0 for no such header */
     struct map services;
-    struct map released;  /* every struct gw_endpoint that has had a release, even if removed */
-    struct list counting; /* each struct gw_service that has per-release counters */
-    struct map names;     /* struct gw_resolved_host */
+    struct map released;       /* every struct gw_endpoint of a deployed process, even if removed */
+    struct list counting;      /* each struct gw_service that has per-release counters */
+    struct map names;          /* struct gw_resolved_host */
     struct resolver *resolver; /* NULL until the first host name lookup */
     struct hash_seed seed;
     struct list clients;

@@ -81,7 +81,7 @@ void gw_endpoint_unref(struct gw_endpoint *endpoint)
     endpoint->refs--;
     if (endpoint->refs == 0) {
         CHECK(endpoint->open_count == 0 && endpoint->load.in_flight == 0);
-        if (endpoint->listed) {
+        if (endpoint->deployed_key != 0) {
             map_remove(&endpoint->edge->released, &endpoint->by_id);
         }
         gw_tally_drop(endpoint->tally);

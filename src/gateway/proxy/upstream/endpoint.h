@@ -29,13 +29,13 @@ struct gw_endpoint {
     bool gone;               /* removed from its service's list */
     /* the instance reads request bodies without first sending 100 (Continue) */
     bool never_continues;
-    bool down;           /* the instance's health checks fail */
-    bool counts_up;      /* included in its service's `up` count */
-    bool counts_ejected; /* included in its service's `ejected` count */
-    bool listed;         /* in edge->released */
-    uint32_t release;    /* release number; 0 if not deployed */
-    size_t at;           /* index in its service's endpoint list */
-    struct list sibling; /* links the endpoints of the same instance */
+    bool down;             /* the instance's health checks fail */
+    bool counts_up;        /* included in its service's `up` count */
+    bool counts_ejected;   /* included in its service's `ejected` count */
+    uint32_t release;      /* release number; 0 if not deployed */
+    uint64_t deployed_key; /* the key in edge->released; 0 if the endpoint is not there */
+    size_t at;             /* index in its service's endpoint list */
+    struct list sibling;   /* links the endpoints of the same instance */
     struct gw_breaker breaker;
     struct gw_service *service; /* valid until `gone` is set */
     struct gw_tally *tally;     /* metrics; NULL until the first attempt */

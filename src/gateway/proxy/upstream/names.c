@@ -72,6 +72,7 @@ struct gw_instance {
     uint16_t port;
     uint32_t weight;
     uint32_t release;
+    uint64_t deployed_key;
     uint32_t apart;
     size_t len;
     uint8_t id[];
@@ -103,7 +104,8 @@ static void set_resolved_endpoints(struct gw_instance *instance)
             .accepts_grpc = instance->accepts_grpc,
             .speaks_tls = instance->speaks_tls,
             .weight = instance->weight,
-            .release = instance->release};
+            .release = instance->release,
+            .deployed_key = instance->deployed_key};
     }
     set_flag_and_adjust_count(&instance->service->unresolved, &instance->unresolved,
                               name->count == 0);
@@ -327,6 +329,7 @@ static struct gw_instance *upsert_instance(struct gw_service *service,
     instance->port = def->port;
     instance->weight = def->weight;
     instance->release = def->release;
+    instance->deployed_key = def->deployed_key;
     set_instance_host(instance,
                       def->host.len > 0 ? find_or_add_host(service->edge, def->host) : NULL);
     set_flag_and_adjust_count(&service->unusable, &instance->unusable,

@@ -261,24 +261,36 @@ void gw_deployed_set_timeouts(struct gw_exchange *ex)
 
 /* --- instances in use --- */
 
-void gw_endpoint_set_release(struct gw_endpoint *endpoint, uint32_t release)
+uint64_t gateway_deployed_key(struct bytes id)
 {
-    struct gateway_edge *edge = endpoint->edge;
-    if (release != 0 && !endpoint->listed) {
-        endpoint->listed = true;
-        map_insert(&edge->released, &endpoint->by_id, hash_bytes(edge->seed, endpoint->id));
+    return max_u64(hash_bytes((struct hash_seed){0, 0}, id), 1);
+}
+
+void gw_endpoint_set_release(struct gw_endpoint *endpoint, const struct gateway_endpoint_def *def)
+{
+    struct map *released = &endpoint->edge->released;
+    const uint64_t key = def->deployed_key == 0 && def->release != 0
+                             ? gateway_deployed_key(endpoint->id)
+                             : def->deployed_key;
+    if (key != 0 && key != endpoint->deployed_key) {
+        if (endpoint->deployed_key != 0) {
+            map_remove(released, &endpoint->by_id);
+        }
+        endpoint->deployed_key = key;
+        map_insert(released, &endpoint->by_id, key);
     }
-    endpoint->release = release;
+    endpoint->release = def->release;
     endpoint->service->deployed.parted = false;
 }
 
-static bool endpoint_has_id(const struct map_node *node, const void *key)
+static bool endpoint_has_key(const struct map_node *node, const void *key)
 {
-    return bytes_eq(CONTAINER_OF_CONST(node, struct gw_endpoint, by_id)->id,
-                    *(const struct bytes *)key);
+    return CONTAINER_OF_CONST(node, struct gw_endpoint, by_id)->deployed_key ==
+           *(const uint64_t *)key;
 }
 
 bool gateway_edge_uses_instance(const struct gateway_edge *edge, struct bytes id)
 {
-    return map_find(&edge->released, hash_bytes(edge->seed, id), endpoint_has_id, &id) != NULL;
+    const uint64_t key = gateway_deployed_key(id);
+    return map_find(&edge->released, key, endpoint_has_key, &key) != NULL;
 }

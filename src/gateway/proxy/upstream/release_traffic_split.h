@@ -63,6 +63,6 @@ void gw_deployed_set_timeouts(struct gw_exchange *ex);
 bool gw_deployed_is_on_trial(const struct gw_exchange *ex);
 
 /* Sets the endpoint's release. The endpoint must be in its service's list. */
-void gw_endpoint_set_release(struct gw_endpoint *endpoint, uint32_t release);
+void gw_endpoint_set_release(struct gw_endpoint *endpoint, const struct gateway_endpoint_def *def);
 
 #endif

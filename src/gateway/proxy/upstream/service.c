@@ -140,7 +140,7 @@ void gw_service_place(struct gw_service *service, struct list *own,
         endpoint->load.weight = defs[i].weight > 0 ? defs[i].weight : 1;
         endpoint->speaks_h2 = defs[i].speaks_h2;
         endpoint->accepts_grpc = defs[i].accepts_grpc;
-        gw_endpoint_set_release(endpoint, defs[i].release);
+        gw_endpoint_set_release(endpoint, &defs[i]);
         gw_service_obey_one(service, endpoint);
     }
     for (struct list *link; (link = list_pop_front(&old)) != NULL;) {

@@ -7,6 +7,7 @@
  * An instance's address is its own, or its node's when it has none; a host name is followed by
  * service/names.c. */
 #include "catalog/catalog.h"
+#include "catalog/catalog_process.h"
 #include "catalog/instance.h"
 #include "gateway/gateway_mount.h"
 #include "log/log.h"
@@ -112,6 +113,10 @@ static enum err collect(void *context, const struct registry_instance *instance,
     if (err == ERR_OK && status == REGISTRY_WARNING) {
         err = registry_instance_checks(c->txn, instance, find_objection, &down);
     }
+    struct bytes deployed_id = {NULL, 0};
+    if (err == ERR_OK && instance->origin != REGISTRY_ORIGIN_FLEET) {
+        err = err_ignore(catalog_process_id_of(c->txn, instance, &deployed_id), ERR_NOT_FOUND);
+    }
     if (err != ERR_OK) {
         return err;
     }
@@ -121,6 +126,7 @@ static enum err collect(void *context, const struct registry_instance *instance,
                                        .weight = instance->weight_passing,
                                        .speaks_h2 = speaks_h2(instance),
                                        .release = release_of(instance)};
+    def.deployed_key = deployed_id.len > 0 ? gateway_deployed_key(deployed_id) : 0;
     choose_port(c, instance, address, &def);
     collector_add(c, &def);
     return ERR_OK;

@@ -13,7 +13,7 @@ enum {
     HOSTS_BYTES_MAX = 256 * 1024 /* of a longer file, only the beginning is read */
 };
 
-static bool has_name(const struct buf *names, struct bytes name)
+bool net_has_machine_name(const struct buf *names, struct bytes name)
 {
     for (struct reader r = reader_of(buf_bytes(names)); reader_left(&r) > 0;) {
         if (bytes_eq_nocase(read_blob(&r, NAME_BYTES_MAX), name)) {
@@ -23,12 +23,12 @@ static bool has_name(const struct buf *names, struct bytes name)
     return false;
 }
 
-static void add_name(struct buf *names, struct bytes name)
+void net_add_machine_name(struct buf *names, struct bytes name)
 {
     const size_t before = names->len;
     struct writer w = writer_of(names);
     if (name.len > 0 && name.len <= NAME_BYTES_MAX && !text_is_this_machine(name) &&
-        !has_name(names, name)) {
+        !net_has_machine_name(names, name)) {
         write_blob(&w, name);
     }
     names->len = w.err == ERR_OK ? names->len : before;
@@ -56,11 +56,11 @@ void net_add_names_from_hosts(struct bytes hosts, struct buf *names)
         hosts = bytes_from(hosts, end < hosts.len ? end + 1 : end);
         const struct bytes address = next_field(&line);
         if (net_addr_make(address, 0, &addr) != ERR_OK ||
-            (!net_addr_is_loopback(&addr) && !has_name(names, address))) {
+            (!net_addr_is_loopback(&addr) && !net_has_machine_name(names, address))) {
             continue;
         }
         for (struct bytes name = next_field(&line); name.len > 0; name = next_field(&line)) {
-            add_name(names, name);
+            net_add_machine_name(names, name);
         }
     }
 }
@@ -80,7 +80,7 @@ static void add_interface_addresses(struct buf *names)
         struct net_addr addr = {.len = family == AF_INET ? sizeof(addr.sa.v4) : sizeof(addr.sa.v6)};
         memcpy(&addr.sa, at->ifa_addr, addr.len);
         if (family == AF_INET || !IN6_IS_ADDR_LINKLOCAL(&addr.sa.v6.sin6_addr)) {
-            add_name(names, bytes_of_str(net_ip_format(&addr, text)));
+            net_add_machine_name(names, bytes_of_str(net_ip_format(&addr, text)));
         }
     }
     freeifaddrs(all);
@@ -93,7 +93,7 @@ void net_list_machine_names(struct buf *to)
     struct buf hosts;
     buf_clear(to);
     if (gethostname(host, sizeof(host) - 1) == 0) {
-        add_name(to, bytes_of_str(host));
+        net_add_machine_name(to, bytes_of_str(host));
     }
     add_interface_addresses(to);
     buf_init(&hosts, HOSTS_BYTES_MAX);

@@ -8,6 +8,9 @@
  * interfaces, and the names that /etc/hosts gives to those addresses or to loopback. The list omits
  * loopback addresses and "localhost", and ends where `to` is full. No name server is queried. */
 void net_list_machine_names(struct buf *to);
+bool net_has_machine_name(const struct buf *names, struct bytes name);
+/* Appends `name` to the list, unless the list has it, omits such names or is full. */
+void net_add_machine_name(struct buf *names, struct bytes name);
 /* Appends to the list `names` what the text of a hosts file adds to it. */
 void net_add_names_from_hosts(struct bytes hosts, struct buf *names);
 

@@ -5,6 +5,7 @@
 
 #include "catalog/catalog_instance_key.h"
 #include "catalog/catalog_process.h"
+#include "catalog/instance.h"
 #include "level/level.h"
 #include "list/list.h"
 #include "map/map.h"
@@ -477,6 +478,8 @@ static void the_state_of_a_deployed_process_applies_to_its_registrations(void **
     set_maintenance(fixture, "web-1", true);
     assert_string_equal(lists_of(fixture, "web"), "web-1! | e! | web-1! | web-1!");
     assert_string_equal(lists_of(fixture, "other"), "r! | r! | r! | r!");
+    assert_true(bytes_eq_str(shown_check(fixture, 1, "_service_maintenance:r").notes,
+                             "Set on the deployed instance"));
     set_maintenance(fixture, "web-1", false);
 
     const uint64_t index = web_index(fixture);
@@ -502,6 +505,10 @@ static void a_container_is_listed_and_probed_at_its_host_port(void **state)
         .status = REGISTRY_PASSING,
         .def = {.interval_ms = 1000, .http = BYTES_LITERAL("http://web-1:8081/health")}};
     bool is_listed = false;
+    instance.meta = (struct registry_list){
+        BYTES_LITERAL(
+            "\017management.port\0048081\023flotilla-health-url\030http://10.213.0.1:8081/h"),
+        2};
     write_process(fixture, 1, 20000, process_on_1("web", "web-1"), false);
     register_in_cp_store(fixture, &instance, &probe, 1);
     update_catalog(fixture, &fixture->made);
@@ -513,6 +520,9 @@ static void a_container_is_listed_and_probed_at_its_host_port(void **state)
                      ERR_OK);
     assert_true(bytes_eq_str(instance.address, "10.0.0.1"));
     assert_int_equal(instance.port, 20000);
+    assert_true(bytes_eq_str(instance_meta_get(&instance, INSTANCE_META_MANAGEMENT_PORT), "20001"));
+    assert_true(bytes_eq_str(instance_meta_get(&instance, INSTANCE_META_HEALTH_URL),
+                             "http://10.0.0.1:20001/h"));
 }
 
 static void a_host_name_and_its_ip_address_are_one_instance(void **state)
