@@ -56,10 +56,12 @@ void raft_set_overloaded(struct raft_host *host, bool is_overloaded)
  * own vote could not become durable. Dissertation 4.2.2: "a server that is not part of its own
  * latest configuration should still start new elections, as it might still be needed until the Cnew
  * entry is committed": it alone may have the log that the others need. It does not count its own
- * vote then (raft_quorum_reached). */
+ * vote then (raft_quorum_reached). With an empty log, only the state knows the time of the last
+ * entry. A leader's entries must not have an earlier time, so the node first installs its state. */
 static bool may_campaign(const struct raft_group *g, clk_ns now)
 {
-    return g->self_stands && !g->repairing && !g->host->retires &&
+    const bool knows_last_entry = g->installing == NULL || g->log.last > g->log.base;
+    return g->self_stands && !g->repairing && knows_last_entry && !g->host->retires &&
            !raft_disk_stalled(g->host, now) && raft_log_has_room(&g->log, 1);
 }
 

@@ -602,6 +602,18 @@ static void state_machine_behind_the_snapshot_is_reinstalled_at_boot(void **stat
     lone_free(l);
 }
 
+static void node_with_an_empty_log_installs_before_it_campaigns(void **state)
+{
+    (void)state;
+    struct lone *l = lone_new(&(struct lone_options){.voters = 3, .snapshot = 10, .applied = 4});
+    lone_pass_ms(l, 1000);
+    assert_int_equal(lone_view(l).role, RAFT_FOLLOWER);
+    applied(l, 10);
+    lone_pass_ms(l, 1000);
+    assert_int_equal(lone_view(l).role, RAFT_PRECANDIDATE);
+    lone_free(l);
+}
+
 static raft_index commit_at_boot(struct raft_position committed, enum raft_boot_verdict verdict)
 {
     struct lone_options options = {
@@ -737,6 +749,7 @@ int main(void)
         cmocka_unit_test(late_or_matching_snapshots_replace_nothing),
         cmocka_unit_test(configuration_comes_from_the_snapshot),
         cmocka_unit_test(state_machine_behind_the_snapshot_is_reinstalled_at_boot),
+        cmocka_unit_test(node_with_an_empty_log_installs_before_it_campaigns),
         cmocka_unit_test(a_whole_log_is_applied_at_boot_up_to_an_entry_known_as_committed),
         cmocka_unit_test(compaction_keeps_what_was_asked_for),
         cmocka_unit_test(damaged_node_neither_votes_nor_campaigns_and_says_so),

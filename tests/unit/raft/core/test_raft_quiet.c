@@ -304,8 +304,11 @@ static void leader_stays_awake_for_one_who_is_not_well(void **state)
 static void leader_stays_awake_until_its_own_state_is_loaded(void **state)
 {
     (void)state;
-    struct lone *l = leader_at_rest(
-        &(struct lone_options){.voters = 3, .quiet_after_ms = QUIET_MS, .snapshot = 5}, true);
+    struct lone *l = leader_at_rest(&(struct lone_options){.voters = 3,
+                                                           .quiet_after_ms = QUIET_MS,
+                                                           .snapshot = 5,
+                                                           .log = (const raft_term[]){1, 0}},
+                                    true);
     assert_false(lone_view(l).quiet);
     const struct raft_input loaded = {.kind = RAFT_IN_APPLIED, .group = 1, .index = 5};
     assert_int_equal(lone_feed(l, &loaded), ERR_OK);
