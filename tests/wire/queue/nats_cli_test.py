@@ -498,6 +498,8 @@ def tokens_limit_the_system_account_and_restores() -> None:
             check("permissions violation" in response["error"]["description"], response)
     with connect(**{"user": "$SYS", "pass": operator["SecretID"]}) as admin:
         equal(len(request_from_all(admin, "$SYS.REQ.SERVER.PING")), 3)
+        admin.publish("$SYS.ACCOUNT.$G.CONNECT", "{}")
+        check("Permissions Violation" in str(admin.hear()), "a token that may only read publishes an event")
         acl("DELETE", f"token/{operator['AccessorID']}")
         check("Revoked" in str(admin.hear()), "the connection outlives its token")
 

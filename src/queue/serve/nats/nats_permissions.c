@@ -181,8 +181,8 @@ bool nats_may_publish_to_all_subjects(const struct nats_conn *conn)
     if (user != NULL) {
         return !user->publish.is_listed && user->publish.deny == NULL;
     }
-    return !conn->identity.has_token || conn->stats.is_system ||
-           (holder != NULL &&
+    return !conn->identity.has_token ||
+           (holder != NULL && !conn->stats.is_system &&
             access_allows_whole_prefix(holder, ACCESS_SUBJECT, ACCESS_WRITE, BYTES_LITERAL("")));
 }
 
@@ -195,6 +195,12 @@ bool nats_may_publish(struct nats_conn *conn, struct bytes subject)
     }
     if (user != NULL) {
         return access_by_user_rules(&user->publish, subject, bytes_of(NULL, 0)) == NATS_ACCESS_ALL;
+    }
+    if (conn->stats.is_system) {
+        /* The token may only read, so it must not imitate the nodes' events. */
+        const struct bytes sent = subject_strip_system_prefix(subject);
+        return !bytes_has_prefix(sent, BYTES_LITERAL("$SYS.")) ||
+               bytes_has_prefix(sent, BYTES_LITERAL("$SYS.REQ."));
     }
     return holder != NULL && access_may(holder, ACCESS_SUBJECT, ACCESS_WRITE, subject);
 }
