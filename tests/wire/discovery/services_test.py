@@ -76,7 +76,8 @@ def an_id_means_the_callers_own_instance(one, two, three):
     check("n1, n2" in refusal.text(), refusal.text())
     equal(two.request("PUT", "/v1/agent/service/deregister/twin").status, 200)
     equal(rows(three, "twin"), [("n1", "10.0.0.1")])
-    equal(three.request("PUT", "/v1/agent/service/deregister/twin").status, 200)
+    equal(three.request("PUT", "/v1/agent/service/deregister/twin").status, 404)
+    equal(three.request("PUT", "/v1/agent/service/deregister/twin?node=n1").status, 200)
     # Two others have it: the one at the caller's address is meant.
     register(one, Name="guest", Port=80)
     register(two, Name="guest", Address="10.0.0.3", Port=80)
