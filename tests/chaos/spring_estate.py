@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Deploys examples/spring on three machines with ACLs, and operates it while calls pass through all of its services.
 
-Usage: spring_estate.py PROGRAM [STEP...]. The steps are drain, scale_down, release, broken_canaries and machine_loss; the default is all.
+Usage: spring_estate.py PROGRAM [STEP...]. The steps are machine_loss, scale_down, release, broken_canaries and drain; the default is all.
 Needs root and Java 17. Build the example first, as `make check-spring` does.
 """
 
@@ -13,7 +13,6 @@ import os
 import pathlib
 import re
 import shutil
-import signal
 import sys
 import threading
 import time
@@ -55,6 +54,9 @@ class Host(InstalledMachine):
 
     def shell(self, line: str, expected: int | None = 0) -> str:
         return self.sh(f"read -r FLOTILLA_TOKEN; export FLOTILLA_TOKEN; {line}", expected, f"{self.token}\n", limit_s=LIMIT_S)
+
+    def wait_for_cluster(self) -> None:
+        wait_until("all nodes are reachable", lambda: "3 of 3 nodes reachable" in self.shell("flotilla status", None), 120, 0.5)
 
     def api(self, path: str) -> Any:
         def response() -> rig.Answer | bool:
@@ -119,13 +121,20 @@ class Estate:
         self.hosts, self.first, self.caller, self.scale = hosts, hosts[0], Caller(hosts), 2
         self.project = self.first.lib / "home/spring"
 
-    def deploy(self, flags: str = "", expected: int = 0, **variables: str) -> str:
-        """Deploys the service file with further variables. The name of each argument is that of a service."""
+    def add_variables(self, **variables: str) -> None:
+        """Writes the example's service file with further variables. The name of each argument is that of a service."""
         text = (EXAMPLE / "flotilla.yaml").read_text()
         for name, variable in variables.items():
             text = text.replace(f'"secret:{name}/token"', f'"secret:{name}/token", {variable}')
         (self.project / "flotilla.yaml").write_text(text)
-        return self.first.shell(f"cd spring && flotilla deploy --timeout {LIMIT_S}s {flags}", expected)
+
+    def flotilla(self, arguments: str, expected: int = 0) -> str:
+        return self.first.shell(f"cd spring && flotilla {arguments} --timeout {LIMIT_S}s", expected)
+
+    def for_each_service(self, arguments: str) -> None:
+        """Runs the commands at the same time, with the service's name in place of {}."""
+        with concurrent.futures.ThreadPoolExecutor(len(APPLICATIONS)) as pool:
+            list(pool.map(lambda name: self.flotilla(arguments.format(name)), APPLICATIONS))
 
     def wait_settled(self) -> None:
         """Waits until all surplus instances have exited, and further calls were made."""
@@ -141,36 +150,37 @@ class Estate:
         check(not self.caller.failures, f"{len(self.caller.failures)} calls failed")
 
     def first_deployment(self) -> None:
-        wait_until("the cluster has formed", lambda: "3 of 3 nodes reachable" in self.first.shell("flotilla status", None), 120, 0.5)
+        self.first.wait_for_cluster()
         Host.token = json.loads(self.first.sh("flotilla access init --json"))["SecretID"]
         shutil.copytree(EXAMPLE, self.project)
         self.first.shell("spring/setup")
-        self.deploy()
+        self.flotilla("deploy")
         self.caller.start()
         self.wait_settled()
 
     def drain(self) -> None:
         node = collections.Counter(one["node"] for one in self.first.instances()).most_common(1)[0][0]
-        self.first.shell(f"flotilla drain {node} --timeout {LIMIT_S}s")
+        self.flotilla(f"drain {node}")
         self.check_no_failure()
         check(all(one["node"] != node for one in self.first.instances()), f"{node} still has instances")
 
     def scale_down(self) -> None:
         self.scale = 1
-        with concurrent.futures.ThreadPoolExecutor(len(APPLICATIONS)) as pool:
-            list(pool.map(lambda name: self.first.shell(f"flotilla scale {name} 1 --timeout {LIMIT_S}s"), APPLICATIONS))
+        self.for_each_service("scale {} 1")
         self.check_no_failure()
 
     def release(self) -> None:
         old = {one["id"] for one in self.first.instances()}
-        self.deploy(**dict.fromkeys(APPLICATIONS, "VERSION: second"))
+        self.add_variables(**dict.fromkeys(APPLICATIONS, "VERSION: second"))
+        self.for_each_service("deploy --only {}")
         self.check_no_failure()
         check(not old & {one["id"] for one in self.first.instances()}, "an old instance still runs")
 
     def broken_canaries(self) -> None:
         """Both are ready, and fail every call. The gateway calls storefront, but only storefront's own balancer calls orders."""
         stable = {one["id"] for one in self.first.instances()}
-        output = self.deploy("--only storefront,orders", 1, storefront='EUREKA_CLIENT_FETCHREGISTRY: "false"', orders="SHOP_CURRENCY: EURO")
+        self.add_variables(storefront='EUREKA_CLIENT_FETCHREGISTRY: "false"', orders="SHOP_CURRENCY: EURO")
+        output = self.flotilla("deploy --only storefront,orders", expected=1)
         for name in ("storefront", "orders"):
             check(line := re.search(rf"{name}: release \d+ was ROLLED BACK.*", output), output)
             print(f"# {line[0]}")
@@ -189,32 +199,33 @@ class Estate:
         zone = ",".join(f"http://any:{token}@{host.name}:8761/eureka" for host in others)
         shutil.copy(EXAMPLE / "storefront/target/app/storefront.jar", home.lib / "home")
         home.sh(f"PORT={KIOSK_PORT} setsid java -XX:TieredStopAtLevel=1 -XX:+UseSerialGC -jar storefront.jar --spring.application.name=kiosk "
-                f"--eureka.client.service-url.defaultZone={zone} </dev/null >kiosk.log 2>&1 &")
+                f"--eureka.client.service-url.defaultZone={zone} </dev/null >kiosk.log 2>&1 & echo $! >kiosk.pid")
         wait_until("kiosk is listed", lambda: sum(name == "kiosk" for _, name, _ in home.healthy_instances()) == 2, LIMIT_S, 1)
         return wait_until("kiosk has a connection", connected, 60, 0.5)
 
     def machine_loss(self) -> None:
-        """Calls may fail while cached lists name the lost instances."""
-        for node in self.first.api("/v1/fleet/nodes")["nodes"]:
-            if node["draining"]:
-                self.first.shell(f"flotilla drain {node['name']} --undo")
+        """Calls may fail while cached lists name the lost instances. Afterwards the machine restarts."""
         counts = collections.Counter(one["node_id"] for one in self.first.instances())
         home = min(self.hosts, key=lambda host: counts[host.number])
         lost = self.start_kiosk(home)
-        self.wait_settled()
-        self.first = home
         self.hosts.remove(lost)
         healthy = {one for one in home.healthy_instances() if one[2].rpartition(":")[0] not in (lost.name, lost.address)}
+        check({name for _, name, _ in healthy} == {*APPLICATIONS, "kiosk"}, f"the other machines lack a service: {healthy}")
         lost.on("ip", "link", "set", "eth0", "down")
-        os.kill(int(lost.init), signal.SIGKILL)
+        lost.end_processes()
         start = time.monotonic()
         while time.monotonic() < start + EVICTION_S:
             for host in self.hosts:
                 missing = healthy - host.healthy_instances()
                 check(not missing, f"{time.monotonic() - start:.0f} s after the loss of {lost.name}, {host.name} does not list {missing}")
             time.sleep(1)
-        self.wait_settled()
+        self.caller.wait_for_successes()
         print(f"# {lost.name} had {counts[lost.number]} instances; calls failed for {max(0.0, self.caller.last_failure - start):.0f} s")
+        home.sh("kill $(cat kiosk.pid)")
+        lost.sh("ip link set eth0 up; rm /var/lib/flotilla/flotilla.pid; systemctl start flotilla")
+        lost.wait_for_cluster()
+        self.wait_settled()
+        self.hosts.append(lost)
 
     def run_step(self, name: str) -> None:
         start, calls = time.monotonic(), self.caller.calls
@@ -223,12 +234,12 @@ class Estate:
             getattr(self, name)()
         except Exception:
             print("\n".join(self.caller.failures[:20]))
-            print(self.first.shell("flotilla ps; flotilla changes; flotilla logs --level error --since 5m | cut -c -300 | tail -n 60", None))
+            print(self.hosts[0].shell("flotilla ps; flotilla changes; flotilla logs --level error --since 5m | cut -c -300 | tail -n 60", None))
             raise
         print(f"{name}: {time.monotonic() - start:.0f} s, {len(self.caller.failures)} of {self.caller.calls - calls} calls failed", flush=True)
 
 
-STEPS = ["drain", "scale_down", "release", "broken_canaries", "machine_loss"]
+STEPS = ["machine_loss", "scale_down", "release", "broken_canaries", "drain"]
 
 
 def main() -> int:

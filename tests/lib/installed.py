@@ -1,8 +1,10 @@
 """A machine as the package leaves it, with its own network, files and processes. A script stands in for systemctl. Needs root."""
 
+import contextlib
 import os
 import pathlib
 import shutil
+import signal
 import subprocess
 
 from machines import PROGRAM, Machine
@@ -53,6 +55,14 @@ class InstalledMachine(Machine):
 
     def prepare(self):
         """Lets a subclass change the machine before its server starts."""
+
+    def end_processes(self):
+        """Kills the processes of this machine's PID namespace, except its first one."""
+        namespace = os.readlink(f"/proc/{self.init}/ns/pid")
+        for entry in pathlib.Path("/proc").glob("[0-9]*"):
+            with contextlib.suppress(OSError):
+                if entry.name != self.init and os.readlink(entry / "ns/pid") == namespace:
+                    os.kill(int(entry.name), signal.SIGKILL)
 
     def sh(self, line, expected=0, given="", limit_s=200):
         env = {key: value for key, value in os.environ.items() if not key.startswith("FLOTILLA_")}

@@ -4,10 +4,8 @@ Each machine reaches the repository through an SFTP server on its own loopback a
 """
 
 import concurrent.futures
-import contextlib
 import json
 import os
-import pathlib
 import shutil
 import signal
 
@@ -97,14 +95,6 @@ class Site(InstalledMachine):
             for task in (*joins, command):
                 task.result()
         return output.read_text()
-
-    def end_processes(self):
-        """Kills the processes of this machine's PID namespace, except its first one."""
-        namespace = os.readlink(f"/proc/{self.init}/ns/pid")
-        for entry in pathlib.Path("/proc").glob("[0-9]*"):
-            with contextlib.suppress(OSError):
-                if entry.name != self.init and os.readlink(entry / "ns/pid") == namespace:
-                    os.kill(int(entry.name), signal.SIGKILL)
 
     def destroy(self):
         self.on("ip", "link", "set", "eth0", "down")
