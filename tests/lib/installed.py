@@ -27,7 +27,7 @@ esac
 
 
 class InstalledMachine(Machine):
-    HOLDER = ("unshare", "-n", "-m", "-u", "-p", "--kill-child", "--mount-proc", "bash", "-c", "while :; do sleep 600; done")
+    HOLDER = ("unshare", "-n", "-m", "-u", "-p", "--kill-child", "--mount-proc", "bash", "-c", "while :; do sleep 600; done 2>/dev/null")
 
     def __init__(self, root, number):
         super().__init__(root, number)

@@ -53,8 +53,13 @@ class Replay:
             text = text.replace(placeholder, secret)
         return json.loads(text)
 
+    def keep_sessions_alive(self) -> None:
+        for session in self.sessions.values():
+            session.call("ping")
+
     def send_http(self, line: Line) -> Any:
         """Returns the parsed response, if it is JSON. Blocking queries are shortened."""
+        self.keep_sessions_alive()
         method, target, headers, body = line["http"]
         path = target.partition("?")[0]
         target = re.sub(r"wait=\d+s", "wait=10ms", target).replace("$INDEX", self.indexes.get(path, "1"))
@@ -73,6 +78,8 @@ class Replay:
         fields = [value.encode() if kind == "d" and value is not None else value for kind, value in zip(jute.REQUESTS[name][1], fields)]
         error = self.sessions[line["session"]].call(name, *fields).error
         check(error in ((0, TIMING_DEPENDENT[name]) if name in TIMING_DEPENDENT else (line["result"],)), f"{line}: {error}")
+        if name == "close":
+            self.sessions.pop(line["session"]).close()
 
     def repeat_request(self, client: str, part: str) -> Any:
         """Sends the client's last recorded HTTP request whose target contains `part`."""
@@ -145,6 +152,10 @@ def replay(recording: str) -> None:
             orders.shutdown()
 
 
+def boot_2_7_with_cloud_2021_and_dubbo_2_7() -> None:
+    replay("boot-2.7")
+
+
 def boot_3_5_with_cloud_2025_and_dubbo_3_3() -> None:
     replay("boot-3.5")
 
@@ -154,4 +165,4 @@ def boot_4_2_with_cloud_2026() -> None:
 
 
 if __name__ == "__main__":
-    sys.exit(rig.run_cases([boot_3_5_with_cloud_2025_and_dubbo_3_3, boot_4_2_with_cloud_2026]))
+    sys.exit(rig.run_cases([boot_2_7_with_cloud_2021_and_dubbo_2_7, boot_3_5_with_cloud_2025_and_dubbo_3_3, boot_4_2_with_cloud_2026]))
