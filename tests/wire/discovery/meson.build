@@ -22,5 +22,5 @@ rows = {
   'wire_registry': {'timeout': 400},
   'wire_service': {},
   'wire_services': {'tags': ['smoke']},
-  'wire_spring_replay': {},
+  'wire_spring_replay': {'tags': ['smoke']},
 }
