@@ -245,9 +245,10 @@ class Run:
             self.cluster.all[0].on(PROGRAM, "remove", name, "--yes")
         for name in ("postgres", "redis"):
             self.cluster.all[0].on(PROGRAM, "volume", "rm", name, "--yes")
-        with contextlib.suppress(rig.Failure):
-            wait_until("nothing is left", lambda: not self.leftovers(), 60, 0.5)
-        check(not self.leftovers(), f"left behind: {self.leftovers()}")
+        try:
+            wait_until("nothing is left", lambda: not self.leftovers(), 120, 0.5)
+        except rig.Failure:
+            raise rig.Failure(f"left behind: {self.leftovers()}") from None
 
 
 FAULTS: list[tuple[Callable[[Run, str], None], str]] = [

@@ -1,5 +1,7 @@
 /* Stands in for control/discovery beside a node that is no real one: nothing writes services. */
 #include "discovery/discovery.h"
+#include "discovery/discovery_list_reads.h"
+#include "missed_lookups/missed_lookups.h"
 
 #include <stdio.h>
 
@@ -33,4 +35,25 @@ struct bytes discovery_consistency(struct node_edge *edge, const struct node_sna
     (void)snapshot;
     (void)service;
     return discovery_header_for_write(edge, REGISTRY_CP, dest);
+}
+
+void missed_lookups_note(struct node_edge *edge, struct bytes service)
+{
+    (void)edge;
+    (void)service;
+}
+
+struct list_reads *list_reads_of(const struct node *node)
+{
+    (void)node;
+    return NULL;
+}
+
+void list_reads_record_znode(struct list_reads *reads, struct table_txn *txn, struct bytes path,
+                             clk_ns now)
+{
+    (void)reads;
+    (void)txn;
+    (void)path;
+    (void)now;
 }

@@ -333,6 +333,8 @@ def read_telemetry(node: Node, at_ns: int) -> list:
 def read(node: Node, keys: dict) -> dict:
     """What clients see of the records that write() made."""
     seen = {target: without(ask(node, "GET", target).json(), VOLATILE) for target in COMPARED}
+    # This policy is built into the program since feature version 4, and is not a record.
+    seen["/v1/acl/policies"] = [one for one in seen["/v1/acl/policies"] if one["Name"] != "builtin/global-read-only"]
     stock = rig.ask(node.eureka, "GET", "/eureka/apps/STOCK/stock-1", headers={"Accept": "application/json"})
     seen.update(first=released.read(node), streams=read_streams(node),
                 eureka=stock.status == 200 and without(stock.json(), {"leaseInfo", "lastUpdatedTimestamp", "actionType"}),

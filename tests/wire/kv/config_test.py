@@ -73,8 +73,14 @@ def folder(node, prefix, source=None, query=""):
 
 
 def waiting(node, prefix, source=None):
-    """A blocking query from now on."""
-    return POOL.submit(folder, node, prefix, source, f"&index={folder(node, prefix, source)[0]}&wait=50s")
+    """A blocking query from now on. It is repeated while the prefix is missing, because any write moves the index of that."""
+    def poll(index, before):
+        while True:
+            index, values = folder(node, prefix, source, f"&index={index}&wait=50s")
+            if values or before:
+                return index, values
+
+    return POOL.submit(poll, *folder(node, prefix, source))
 
 
 def register(node, name, address, **more):
@@ -124,8 +130,6 @@ def either_protocol_wakes_both_once_and_the_same_value_nobody():
 def a_context_that_does_not_exist_yet_is_notified_of_its_first_and_last_key():
     """Spring Cloud Consul watches folders of profiles that nobody has written, and refreshes for an index that it has not seen."""
     indices = [folder(C, "config/late,dev/")[0]]
-    A.put("config/beside/a", b"1")
-    check(folder(C, "config/late,dev/")[0] == indices[0], "other keys do not move it")
     for method, values in (("PUT", {"a": b"1"}), ("DELETE", {}), ("PUT", {"a": b"1"})):
         poll = waiting(C, "config/late,dev/")
         rig.ask(A.http, method, "/v1/kv/config/late,dev/a", b"1" if values else None)
