@@ -520,7 +520,7 @@ static void zipkin_members_become_those_of_a_span(void **state)
         ZIPKIN,
         json_from_single_quotes(
             "[7,{'traceId':'1'},{'traceId':'1','id':'12345678901234567'},{'traceId':'1','id':'"
-            "1','tags':[]},"
+            "1','tags':[1]},"
             "{'traceId':'1','id':'1','duration':-1},{'traceId':'" TRACE_HEX "','id':'" SPAN_HEX
             "','timestamp':1}]"),
         5, BARE_SPAN);
