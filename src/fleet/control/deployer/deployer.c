@@ -77,6 +77,10 @@ struct deployer {
     clk_ms silences[MEMBER_COUNT_MAX];
     /* outage records, indexed by node ID */
     struct rollout_outage_history presences[NODE_ID_MAX + 1];
+    uint64_t boot_counts[NODE_ID_MAX + 1]; /* indexed by node ID; 0 if unknown */
+    /* A node can restart too quickly to be found unreachable, and the requests that failed
+     * meanwhile are reported up to a tick later. This counts the ticks that are still affected. */
+    uint32_t ticks_after_restart;
     size_t member_count;
     /* the members' names are valid only while a plan is being built */
     struct rollout_member_status members[MEMBER_COUNT_MAX];
@@ -291,6 +295,11 @@ static enum err add_node_status_for_planning(void *context, const struct member 
         const clk_ms silent_ms = node_unreachable_ms(deployer, member->node);
         struct rollout_outage_history *presence =
             &deployer->presences[member->node % (NODE_ID_MAX + 1)];
+        uint64_t *boot_count = &deployer->boot_counts[member->node % (NODE_ID_MAX + 1)];
+        if (*boot_count != 0 && *boot_count != member->boot_count) {
+            deployer->ticks_after_restart = 2;
+        }
+        *boot_count = member->boot_count;
         deployer->members[deployer->member_count++] = (struct rollout_member_status){
             .id = member->node,
             .name = member->name,
@@ -471,7 +480,8 @@ static void evaluate_stale_services(struct loop_timer *timer)
 static void on_deployer_tick(struct loop_timer *timer)
 {
     struct deployer *deployer = CONTAINER_OF(timer, struct deployer, tick_timer);
-    bool all_nodes_up = true;
+    bool all_nodes_up = deployer->ticks_after_restart == 0;
+    deployer->ticks_after_restart -= all_nodes_up ? 0 : 1;
     for (size_t i = 0; i < deployer->member_count; i++) {
         const struct rollout_member_status *member = &deployer->members[i];
         const clk_ms silence = node_unreachable_ms(deployer, member->id);

@@ -43,7 +43,7 @@ void release_analysis_get_advice(struct release_analysis *analysis,
                                  struct rollout_analysis_result *ret_advice);
 void release_analysis_drop_service(struct release_analysis *analysis, struct bytes name);
 /* Updates the analysis of all services; call once per second. `all_nodes_up` is true if every node
- * that is not lost was reachable in the last second and is sending load reports. */
+ * that is not lost was reachable in the last second, has not just restarted and sends reports. */
 void release_analysis_tick(struct release_analysis *analysis, bool all_nodes_up);
 /* Records the backlog of the queue by which the service `name` is scaled. The arguments are those
  * of backlog_response_fn. */
