@@ -1,7 +1,4 @@
-/* Translates the ports and host names of a Compose service.
- *
- * In Docker, every port of a container is reachable. In Flotilla only the listed ports are, so the
- * translation also lists the ports that the other services' settings mention. */
+/* Translates the ports and host names of a Compose service. */
 #include "compose/compose_priv.h"
 
 #include "manifest/manifest.h"
@@ -110,56 +107,6 @@ static void translate_expose_entry(struct compose_service *service, const char *
     }
 }
 
-/* Adds each port that a text below `value` mentions as "HOST:PORT". */
-static void add_ports_of_host_references(struct compose_service *service, const char *host,
-                                         json_t *value)
-{
-    const char *key;
-    size_t index;
-    json_t *item;
-    json_object_foreach(value, key, item)
-    {
-        add_ports_of_host_references(service, host, item);
-    }
-    json_array_foreach(value, index, item)
-    {
-        add_ports_of_host_references(service, host, item);
-    }
-    const char *text = json_string_value(value);
-    for (const char *at = text; at != NULL && (at = strstr(at, host)) != NULL; at++) {
-        const unsigned port = read_port(at + strlen(host));
-        /* In "//postgres:1234@db", the number is a password. */
-        const char after = at[strlen(host) + strspn(at + strlen(host), "0123456789")];
-        if (port > 0 && (at == text || strchr("/@=,; \"'", at[-1]) != NULL) &&
-            strchr("/,;?) \"'\n", after) != NULL) {
-            (void)add_port(service, port, "");
-        }
-    }
-}
-
-static void infer_ports_from_host_references(struct compose_service *service)
-{
-    static const char *const HOSTS[] = {"container_name", "hostname"};
-    static const char *const SETTINGS[] = {"environment", "command", "entrypoint"};
-    struct compose_project *project = service->project;
-    for (size_t i = 0; i <= COUNT_OF(HOSTS); i++) {
-        const char *host = i == 0 ? service->original
-                                  : json_string_value(json_object_get(service->in, HOSTS[i - 1]));
-        if (host == NULL) {
-            continue;
-        }
-        const char *mention = compose_sprintf(project, "%s:", host);
-        const char *name;
-        json_t *other;
-        json_object_foreach(json_object_get(project->whole, "services"), name, other)
-        {
-            for (size_t k = 0; k < COUNT_OF(SETTINGS); k++) {
-                add_ports_of_host_references(service, mention, json_object_get(other, SETTINGS[k]));
-            }
-        }
-    }
-}
-
 /* True if a text below `value` contains `part`. */
 static bool json_contains_text(json_t *value, const char *part)
 {
@@ -242,7 +189,6 @@ void compose_translate_ports(struct compose_service *service)
                                    ? json_string_value(entry)
                                    : compose_sprintf(project, "%lld", json_integer_value(entry)));
     }
-    infer_ports_from_host_references(service);
     if (json_object_get(service->out, "port") != NULL) {
         return;
     }

@@ -198,7 +198,7 @@ static void passwords_and_secrets_are_named(void **state)
     expect_contains(&result.report, "hush", false);
 }
 
-static void ports_come_from_ports_expose_and_the_other_services(void **state)
+static void ports_come_from_the_service_itself(void **state)
 {
     (void)state;
     import_services(
@@ -208,7 +208,7 @@ static void ports_come_from_ports_expose_and_the_other_services(void **state)
         "'expose': ['90-91']}, 'db': {'image': 'x'}, 'worker': {'image': 'x'}");
     assert_int_equal(result.imported, 3);
     HAS("port: 81\n    expose: [80, 53/udp, 90, 91]\n    publish: [8080:80, 53:53/udp]\n");
-    HAS("  db:\n    image: x\n    port: 5432\n    rollout");
+    HAS("  db:\n    image: x\n    rollout");
     HAS("  worker:\n    image: x\n    rollout");
     REPORTS("a port for 127.0.0.1 only is not published");
     import_services("'a': {'image': 'x', 'expose': ['2-1']}");
@@ -372,7 +372,7 @@ int main(void)
         cmocka_unit_test(names_become_unique_labels_and_remain_aliases),
         cmocka_unit_test(any_text_survives_the_service_file),
         cmocka_unit_test(passwords_and_secrets_are_named),
-        cmocka_unit_test(ports_come_from_ports_expose_and_the_other_services),
+        cmocka_unit_test(ports_come_from_the_service_itself),
         cmocka_unit_test(all_ports_are_imported_or_the_service_is_rejected),
         cmocka_unit_test(a_number_that_is_lowered_is_reported),
         cmocka_unit_test(a_service_that_others_wait_to_complete_becomes_a_job),
