@@ -46,8 +46,10 @@ static struct manifest default_manifest(void)
                     .batch = 250,
                     .watch = CLK_S(600),
                     .warm = ALL,
-                    .sticky = true},
+                    .sticky = true,
+                    .order = MANIFEST_ORDER_UNSET},
         .job = {.count = 1, .timeout = CLK_S(3600)},
+        .container = {.init = true},
     };
 }
 

@@ -191,6 +191,13 @@ enum manifest_low_traffic_policy {
     MANIFEST_ROLLBACK
 };
 
+/* Whether a new instance starts before or after the instance that it replaces has stopped. */
+enum manifest_rollout_order {
+    MANIFEST_START_FIRST,
+    MANIFEST_STOP_FIRST,
+    MANIFEST_ORDER_UNSET /* stop first if the service is exclusive or has volumes */
+};
+
 /* The conditions under which a canary counts as failed. */
 struct manifest_fail {
     uint32_t errors;   /* error rate limit, in thousandths of the canary's requests */
@@ -215,7 +222,8 @@ struct manifest_rollout {
     /* Share of the old instances, in thousandths, that keeps running during `watch` if capacity
      * allows. */
     uint32_t warm;
-    bool sticky; /* a browser stays with one release during a rollout */
+    bool sticky;   /* a browser stays with one release during a rollout */
+    uint8_t order; /* enum manifest_rollout_order */
 };
 
 struct manifest_job {
@@ -264,6 +272,9 @@ struct manifest_container {
     struct shape_list ulimits; /* names such as "memlock", mapped to "LIMIT" or "SOFT:HARD" */
     struct shape_list hosts;   /* additional entries of /etc/hosts, as "NAME:ADDRESS" */
     struct shape_list mounts;  /* read-only mounts of files in `dir`, as "PATH:/TARGET" */
+    struct bytes hostname;
+    struct shape_list volumes; /* directories whose data belongs to one instance */
+    bool init;                 /* false if the entrypoint is process 1 */
 };
 
 /* Settings of a static site, which Flotilla's own file server serves. */
@@ -334,6 +345,9 @@ struct manifest {
     struct manifest_backup backup;
     struct manifest_static site; /* the key `static` */
     uint8_t protocol;            /* enum manifest_protocol */
+    struct bytes project;        /* empty if the service belongs to none */
+    struct bytes short_name;     /* the name within the project; empty if it is `name` */
+    struct bytes sidecar_of;     /* the service whose network the instances share */
     /* rules of job.timezone (timezone.h), filled in by the node that receives the service file */
     struct bytes timezone_rules;
 };

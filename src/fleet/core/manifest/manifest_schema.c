@@ -180,6 +180,7 @@ static const char *const WHEN_NAMES[] = {"always", "on-failure", "never", NULL};
 static const char *const SIGNAL_NAMES[] = {"SIGTERM", "SIGINT",  "SIGQUIT", "SIGHUP",
                                            "SIGUSR1", "SIGUSR2", NULL};
 static const char *const PROTOCOL_NAMES[] = {"http1", "h2", NULL};
+static const char *const ORDER_NAMES[] = {"start-first", "stop-first", NULL};
 static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", NULL};
 
 /* Defines a schema field that is named after its struct member. `part` is the suffix of the
@@ -201,6 +202,8 @@ static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", N
         .fault = validate_variable_name, .text_fault = validate_no_nul
 #define THIRD(part, member, its_number, its_kind)                                                  \
     FIELD(part, member, its_number, its_kind), .level = LEVEL_THIRD
+#define FOURTH(part, member, its_number, its_kind)                                                 \
+    FIELD(part, member, its_number, its_kind), .level = LEVEL_FOURTH
 #define ARG_LIST(part, member, its_number)                                                         \
     THIRD(part, member, its_number, TEXTS), .items = MANIFEST_ARGS_MAX, .was_items = OLD_ARGS_MAX, \
                                             .most = MANIFEST_VALUE_MAX,                            \
@@ -316,6 +319,7 @@ static const struct shape_field ROLLOUT_FIELDS[] = {
     {TIME(_rollout, watch, 8, 0)},
     {FIELD(_rollout, warm, 9, SHARE), .most = 1000},
     {THIRD(_rollout, sticky, 10, FLAG)},
+    {FOURTH(_rollout, order, 11, CHOICE), .names = ORDER_NAMES},
 };
 static const struct shape ROLLOUT = SHAPE_OF(ROLLOUT_FIELDS);
 
@@ -352,6 +356,10 @@ static const struct shape_field CONTAINER_FIELDS[] = {
      .most = WORD_MAX, .fault = manifest_validate_ulimit_name, .text_fault = manifest_validate_ulimit},
     {LIST(_container, hosts, 11, manifest_validate_hosts)},
     {LIST(_container, mounts, 12, manifest_validate_mount)},
+    {FOURTH(_container, hostname, 13, TEXT), .most = MANIFEST_NAME_MAX, .fault = manifest_validate_alias},
+    {FOURTH(_container, volumes, 14, TEXTS), .items = MANIFEST_VOLUMES_MAX, .most = PATH_BYTES_MAX,
+     .fault = manifest_validate_workdir},
+    {FOURTH(_container, init, 20, FLAG)},
 };
 static const struct shape CONTAINER = SHAPE_OF(CONTAINER_FIELDS);
 
@@ -436,6 +444,9 @@ static const struct shape_field FIELDS[] = {
      .items = MANIFEST_META_MAX, .most = MANIFEST_META_VALUE_MAX, .fault = validate_meta_key,
      .text_fault = validate_no_nul},
     {FIELD(, metrics, 96, TEXT), .level = LEVEL_FOURTH, .fault = validate_metrics_path},
+    {FOURTH(, project, 100, TEXT), .fault = manifest_validate_name},
+    {FOURTH(, short_name, 101, TEXT), .fault = manifest_validate_name},
+    {FOURTH(, sidecar_of, 110, TEXT), .fault = manifest_validate_name},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,
      .fault = timezone_validation_error},
 };
