@@ -124,6 +124,19 @@ def consul_does_the_same() -> None:
     outage_story(os.environ["CONSUL"], Consul)
 
 
+def a_ttl_check_that_is_registered_again_keeps_its_status() -> None:
+    with consul_agent.Yard(PROGRAM) as yard:
+        server, agent = pair(yard)
+        agent.start_and_join()
+        put(agent, "agent/service/register", {"Name": "db", "Port": 3, "Checks": [{"TTL": "1h"}, {"TTL": "1h"}]})
+        put(agent, "agent/check/pass/service:db:1")
+        put(agent, "agent/check/pass/service:db:2")
+        equal(agent.stop(), 0)
+        put(server, "catalog/deregister", {"Node": "app", "CheckID": "service:db:1"})
+        agent.start()
+        becomes(server, {"db": 3, "service:db:1": "passing", "service:db:2": "passing"})
+
+
 def tags_that_were_set_in_the_catalog_survive_restarts() -> None:
     with consul_agent.Yard(PROGRAM) as yard:
         server, agent = pair(yard)
@@ -339,6 +352,7 @@ def without_a_server_a_token_reaches_only_its_own_services() -> None:
 
 CASES = [registrations_survive_a_leave_an_outage_and_the_loss_of_the_servers,
          *([consul_does_the_same] if "CONSUL" in os.environ else []),
+         a_ttl_check_that_is_registered_again_keeps_its_status,
          tags_that_were_set_in_the_catalog_survive_restarts, a_large_dns_response_passes_through_an_agent,
          the_catalog_is_corrected_but_a_reaped_service_stays_away, the_agent_keeps_what_an_operator_does_in_the_console,
          a_corrupt_file_is_reported_with_the_cause, a_zero_byte_in_a_check_output_does_not_cost_the_registrations,

@@ -266,6 +266,22 @@ static void on_catalog_update_response(struct agent_rpc *rpc, enum err err)
     }
 }
 
+/* Returns the registration of a check. A TTL check starts with its current status if the catalog
+ * lacks it, which no listing may have shown. The catalog keeps the status of a check that it
+ * has. */
+static json_t *catalog_check_body(const json_t *entry)
+{
+    json_t *body = json_copy(json_object_get(entry, "body"));
+    struct registry_check check;
+    struct arena arena;
+    arena_init(&arena, 4096, AGENT_DECODED_MAX);
+    if (agent_entry_decode_check(entry, &arena, &check) && check.type == REGISTRY_CHECK_TTL) {
+        (void)json_object_set_new(body, "Status", json_string(registry_status_name(check.status)));
+    }
+    arena_done(&arena);
+    return body;
+}
+
 /* Returns the registration of a service with its checks, so that the catalog never has the service
  * without them. Adds the checks to `sent`. */
 static json_t *catalog_service_body(struct agent_store *store, struct bytes id, json_t *service)
@@ -276,7 +292,7 @@ static json_t *catalog_service_body(struct agent_store *store, struct bytes id, 
         if (agent_entry_is_check_of(entry, id) &&
             !agent_is_maintenance_check_id(agent_key_id(key)) &&
             json_array_size(checks) < REGISTRY_CHECKS_MAX) {
-            (void)json_array_append(checks, json_object_get(entry, "body"));
+            (void)json_array_append_new(checks, catalog_check_body(entry));
             (void)json_array_append(store->sent, entry);
         }
     }
@@ -327,7 +343,7 @@ static void catalog_send_entry(struct agent *agent, const char *key, json_t *ent
         text->len = build_maintenance_request_url(entry, text) == ERR_OK ? text->len : 0;
     } else {
         CHECK_OK(buf_printf(text, "/v1/agent/%s/register", is_check ? "check" : "service"));
-        body = is_check ? json_incref(json_object_get(entry, "body"))
+        body = is_check ? catalog_check_body(entry)
                         : catalog_service_body(store, agent_key_id(key), entry);
     }
     size_t target_len = text->len;
