@@ -146,8 +146,9 @@ static bool is_ready_or_failed(const json_t *service, const void *unused)
 static int deploy_dump_loader_service(struct offsite_command_context *o, const char *loader,
                                       const json_t *release, json_t *parts)
 {
-    static const char *const OMITTED[] = {"route", "auth", "gateway", "aliases", "publish",
-                                          "tags",  "test", "release", "scale",   "place"};
+    static const char *const OMITTED[] = {"route",   "auth",  "gateway",   "aliases",
+                                          "publish", "tags",  "test",      "release",
+                                          "scale",   "place", "short_name"};
     json_t *file =
         offsite_keep_json_until_exit(o, json_deep_copy(json_object_get(release, "file")));
     const char *artifact = client_text(release, "artifact");

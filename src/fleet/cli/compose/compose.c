@@ -213,6 +213,7 @@ static void validate_translated_service(struct compose_service *service)
     struct buf text;
     json_t *named = retain_json_in_project(service->project, json_copy(service->out));
     (void)json_object_set_new(named, "name", json_string(service->name));
+    (void)json_object_set_new(named, "project", json_string(compose_project_key(service->project)));
     buf_init(&text, COMPOSE_BYTES_MAX);
     arena_init(&arena, MANIFEST_CHUNK_BYTES, CHECK_TREE_MAX);
     struct writer w = writer_of(&text);
@@ -250,6 +251,7 @@ static void translate_service(struct compose_service *service)
         compose_set_output(service, "rollout.watch", "off");
     }
     (void)json_object_update_recursive(service->out, overrides);
+    compose_mark_external_volumes(service);
     if (!service->is_rejected) {
         validate_translated_service(service);
     }
@@ -305,7 +307,11 @@ static enum err write_service_file_and_report(struct compose_project *project)
     struct compose_result *result = project->result;
     struct writer w = writer_of(&result->file);
     write_raw(&w, BYTES_LITERAL("# Created by flotilla import compose. For all keys, run: "
-                                "flotilla help service-file\nservices:"));
+                                "flotilla help service-file\n"));
+    compose_write_yaml(project, &w, "",
+                       retain_json_in_project(
+                           project, json_pack("{ss}", "project", compose_project_key(project))));
+    write_raw(&w, BYTES_LITERAL("services:"));
     for (size_t i = 0; i < project->count; i++) {
         const struct compose_service *service = &project->services[i];
         const bool is_left_out = service->is_rejected || service->is_disabled;

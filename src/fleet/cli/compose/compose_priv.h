@@ -96,6 +96,13 @@ const char *compose_add_file(struct compose_service *service, const char *name,
 /* Returns `text` as one word for a POSIX shell. */
 const char *compose_shell_quote(struct compose_project *project, const char *text);
 
+/* ---- compose_project.c ----------------------------------------------------------------------- */
+
+/* Returns the value of the service file's key `project`. */
+const char *compose_project_key(struct compose_project *project);
+/* Lists those of the service's volumes in `external_volumes` that are not the project's own. */
+void compose_mark_external_volumes(struct compose_service *service);
+
 /* ---- compose_report.c ------------------------------------------------------------------------ */
 
 /* Adds a message about the service to the report. */

@@ -326,10 +326,17 @@ static enum err write_service_entry(const struct deploy_command *d,
 
 static enum err write_all_services(const struct deploy_command *d, struct json_out *out)
 {
+    const struct bytes project = d->services->manifest.project;
     if (d->work->options.json) {
         json_out_object(out);
+        if (project.len > 0) {
+            json_out_field_bytes(out, "project", project);
+        }
         json_out_field_object(out, "services");
     } else {
+        if (project.len > 0) {
+            TRY(buf_printf(out->to, "project: \"%.*s\"\n", BYTES_PRINT(project)));
+        }
         TRY(buf_printf(out->to, "services:\n"));
     }
     for (size_t i = 0; i < d->count; i++) {

@@ -24,6 +24,7 @@ static const char *const KEYS[][2] = {
     {"image_blobs", "Digests of the image's configuration and layers; flotilla deploy sets this key"},
     {"project", "Project to which the names of services, volumes and secrets belong"},
     {"short_name", "Set by deployments: the name of the service within its project"},
+    {"external_volumes", "Volumes whose names are used as written, so that projects can share them"},
     {"build.context", "Directory from which buildah, podman or docker builds the image"},
     {"build.file", "Containerfile or Dockerfile, relative to build.context"},
     {"build.target", "Stage of a multi-stage build"},
@@ -241,7 +242,7 @@ static void write_help_for_all_keys(struct writer *w)
     cli_write_help_row(w, "env_file: [FILE, ...]", KEY_COLUMN,
                        "Files with NAME=VALUE lines to add to env; env takes precedence");
     cli_write_help_row(w, "services: {NAME: {...}, ...}", KEY_COLUMN,
-                       "Several services in one file; must be the only top-level key");
+                       "Several services in one file; only project may stand beside it");
     cli_write_help_row(w, "after: [NAME, ...]", KEY_COLUMN,
                        "Services of the file that must be ready first; a job named here is run and "
                        "must succeed");

@@ -6,6 +6,7 @@
 
 #include "manifest/manifest_container.h"
 #include "manifest/manifest_network.h"
+#include "manifest/manifest_project.h"
 #include "manifest/manifest_static.h"
 #include "manifest/manifest_volume.h"
 #include "text/text.h"
@@ -233,6 +234,7 @@ static const char *validate_manifest(const struct manifest *m)
     fault = fault != NULL ? fault : manifest_validate_container(m);
     fault = fault != NULL ? fault : manifest_validate_volumes(m);
     fault = fault != NULL ? fault : manifest_validate_network(m);
+    fault = fault != NULL ? fault : manifest_validate_project(m);
     fault = fault != NULL ? fault : validate_meta(m);
     return fault != NULL ? fault : validate_canary_steps(&m->rollout.steps);
 }

@@ -343,11 +343,12 @@ struct manifest {
     struct bytes release;       /* command that runs once before a rollout, such as a migration */
     struct manifest_gateway gateway;
     struct manifest_backup backup;
-    struct manifest_static site; /* the key `static` */
-    uint8_t protocol;            /* enum manifest_protocol */
-    struct bytes project;        /* empty if the service belongs to none */
-    struct bytes short_name;     /* the name within the project; empty if it is `name` */
-    struct bytes sidecar_of;     /* the service whose network the instances share */
+    struct manifest_static site;        /* the key `static` */
+    uint8_t protocol;                   /* enum manifest_protocol */
+    struct bytes project;               /* empty if the service belongs to none */
+    struct bytes short_name;            /* the name within the project; empty if it is `name` */
+    struct shape_list external_volumes; /* volumes that do not belong to the project */
+    struct bytes sidecar_of;            /* the service whose network the instances share */
     /* rules of job.timezone (timezone.h), filled in by the node that receives the service file */
     struct bytes timezone_rules;
 };

@@ -8,6 +8,7 @@
 #include "level/level.h"
 #include "manifest/manifest_container.h"
 #include "manifest/manifest_network.h"
+#include "manifest/manifest_project.h"
 #include "manifest/manifest_static.h"
 #include "manifest/manifest_volume.h"
 #include "route/route.h"
@@ -444,8 +445,10 @@ static const struct shape_field FIELDS[] = {
      .items = MANIFEST_META_MAX, .most = MANIFEST_META_VALUE_MAX, .fault = validate_meta_key,
      .text_fault = validate_no_nul},
     {FIELD(, metrics, 96, TEXT), .level = LEVEL_FOURTH, .fault = validate_metrics_path},
-    {FOURTH(, project, 100, TEXT), .fault = manifest_validate_name},
+    {FOURTH(, project, 100, TEXT), .fault = manifest_validate_project_name},
     {FOURTH(, short_name, 101, TEXT), .fault = manifest_validate_name},
+    {FOURTH(, external_volumes, 102, TEXTS), .items = MANIFEST_VOLUMES_MAX,
+     .fault = manifest_validate_name},
     {FOURTH(, sidecar_of, 110, TEXT), .fault = manifest_validate_name},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,
      .fault = timezone_validation_error},

@@ -2,6 +2,7 @@
 #include "service_file/doc_services.h"
 
 #include "gateway_file/doc_shorthand.h"
+#include "manifest/manifest_project.h"
 #include "service_file/doc_manifest_priv.h"
 #include "text/text.h"
 
@@ -59,22 +60,21 @@ static enum err extract_string_list(struct doc *map, const char *key, const stru
     return ERR_OK;
 }
 
-/* Sets the key `name` of a service to the key under which `services` lists the service. */
-static enum err set_name_from_key(struct doc *service, struct arena *arena, struct err_note *note)
+/* Sets `key` of a service to `value`. If the service has another value, fails with `conflict`. */
+static enum err set_service_key(struct doc *service, const char *key, const struct doc *value,
+                                const char *conflict, struct arena *arena, struct err_note *note)
 {
-    const struct doc *given = doc_find(service, "name");
+    const struct doc *given = doc_find(service, key);
     if (given != NULL) {
-        return bytes_eq(given->text, service->name->text)
-                   ? ERR_OK
-                   : reject_service_key(given, note,
-                                        "the key under \"services\" is the name: remove \"name\"");
+        return bytes_eq(given->text, value->text) ? ERR_OK
+                                                  : reject_service_key(given, note, conflict);
     }
     struct doc *pair = arena_alloc(arena, 2 * sizeof(*pair));
     if (pair == NULL) {
         return err_note_set(note, ERR_TOO_LARGE, "the file is too large");
     }
-    pair[0] = pair[1] = *service->name;
-    pair[0].text = BYTES_LITERAL("name");
+    pair[0] = pair[1] = *value;
+    pair[0].text = bytes_of_str(key);
     pair[1].name = &pair[0];
     pair[1].next = service->first;
     service->first = &pair[1];
@@ -124,7 +124,9 @@ static enum err read_one_service(const struct doc *services, struct doc *map, st
         }
     }
     if (services != NULL) {
-        TRY(set_name_from_key(map, arena, note));
+        TRY(set_service_key(map, "name", map->name,
+                            "the key under \"services\" is the name: remove \"name\"", arena,
+                            note));
     }
     return doc_manifest_from_tree(map, arena, &service->fields, &service->manifest, note);
 }
@@ -227,19 +229,43 @@ static enum err read_service_list(struct doc *services, struct arena *arena,
     return check_no_cycle(file, services, note);
 }
 
+/* Gives every service the file's top-level `project`, which may be NULL. */
+static enum err set_project(struct doc *services, const struct doc *project, struct arena *arena,
+                            struct err_note *note)
+{
+    const char *fault = project != NULL ? manifest_validate_project_name(project->text) : NULL;
+    if (fault != NULL) {
+        return reject_service_key(project, note, fault);
+    }
+    for (struct doc *at = services->first; at != NULL; at = at->next) {
+        const struct doc *own = doc_find(at, "project");
+        if (project != NULL) {
+            TRY(set_service_key(at, "project", project,
+                                "the file has another project: remove the service's \"project\"",
+                                arena, note));
+        } else if (own != NULL) {
+            return reject_service_key(own->name, note,
+                                      "a file has one project: move the key to the top level");
+        }
+    }
+    return ERR_OK;
+}
+
 enum err doc_services(struct bytes text, struct arena *arena, struct doc_services *ret_services,
                       struct err_note *note)
 {
     struct doc *root = NULL;
     TRY(doc_written_parse(text, arena, &root, note));
     struct doc *services = remove_mapping_key(root, "services");
+    const struct doc *project = services != NULL ? remove_mapping_key(root, "project") : NULL;
     if (services != NULL && root->first != NULL) {
         return reject_service_key(root->first->name, note,
-                                  "\"services\" must be the only top-level key; to convert a "
-                                  "Compose file, run flotilla import compose");
+                                  "\"services\" and \"project\" must be the only top-level keys; "
+                                  "to convert a Compose file, run flotilla import compose");
     }
     if (services != NULL) {
         TRY(check_service_list(services, note));
+        TRY(set_project(services, project, arena, note));
     }
     struct doc_services file = {.count = services != NULL ? services->count : 1,
                                 .is_several = services != NULL};

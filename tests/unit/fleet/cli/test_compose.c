@@ -252,6 +252,26 @@ static void a_service_that_others_wait_to_complete_becomes_a_job(void **state)
     REPORTS("a job has no ports");
 }
 
+static void the_file_names_the_project_and_the_volumes_outside_it(void **state)
+{
+    (void)state;
+    struct err_note note = {{0}};
+    import_project("'a': {'image': 'x', 'volumes': ["
+                   "{'type': 'volume', 'source': 'own', 'target': '/o'},"
+                   "{'type': 'volume', 'source': 'named', 'target': '/n'},"
+                   "{'type': 'volume', 'source': 'other', 'target': '/e'}]}",
+                   ", 'volumes': {'own': {'name': 'p_own'}, 'named': {'name': 'media'},"
+                   "'other': {'name': 'p_q_data', 'external': true}}");
+    HAS("\nproject: p\nservices:\n");
+    HAS("external_volumes: [media, p-q-data]");
+    assert_int_equal(translate("{'name': 'my_p', 'services': {'a': {'image': 'x'}}}", &note),
+                     ERR_OK);
+    HAS("\nproject: my_p\n");
+    assert_int_equal(translate("{'name': 'My P', 'services': {'a': {'image': 'x'}}}", &note),
+                     ERR_OK);
+    HAS("\nproject: my-p-");
+}
+
 static void data_becomes_volumes_and_project_files_become_mounts(void **state)
 {
     (void)state;
@@ -376,6 +396,7 @@ int main(void)
         cmocka_unit_test(all_ports_are_imported_or_the_service_is_rejected),
         cmocka_unit_test(a_number_that_is_lowered_is_reported),
         cmocka_unit_test(a_service_that_others_wait_to_complete_becomes_a_job),
+        cmocka_unit_test(the_file_names_the_project_and_the_volumes_outside_it),
         cmocka_unit_test(data_becomes_volumes_and_project_files_become_mounts),
         cmocka_unit_test(source_code_is_never_taken_for_data_and_mount_points_are_named),
         cmocka_unit_test(a_second_command_in_a_built_image_is_a_worker_unless_it_is_called),

@@ -1,0 +1,52 @@
+/* Names the project in the service file, and marks the volumes that do not belong to it. */
+#include "compose/compose_priv.h"
+
+#include "crc/crc32c.h"
+#include "manifest/manifest_project.h"
+
+enum {
+    SUFFIX_LEN = 9 /* a hyphen and a checksum */
+};
+
+const char *compose_project_key(struct compose_project *project)
+{
+    const struct bytes name = json_in_text(json_object_get(project->whole, "name"));
+    if (manifest_validate_project_name(name) == NULL) {
+        return (const char *)name.data;
+    }
+    /* The checksum keeps projects apart whose names convert to the same label. */
+    return compose_sprintf(project, "%.*s-%08x", MANIFEST_NAME_MAX - SUFFIX_LEN, project->name,
+                           crc32c(0, name.data, name.len));
+}
+
+/* True if the compose file declares the Docker volume `origin` as external. */
+static bool is_declared_external(const struct compose_project *project, struct bytes origin)
+{
+    const char *key;
+    const json_t *definition;
+    json_object_foreach(json_object_get(project->whole, "volumes"), key, definition)
+    {
+        const json_t *name = json_object_get(definition, "name");
+        if (json_is_true(json_object_get(definition, "external")) &&
+            bytes_eq(origin, name != NULL ? json_in_text(name) : bytes_of_str(key))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void compose_mark_external_volumes(struct compose_service *service)
+{
+    struct compose_project *project = service->project;
+    const struct bytes key = bytes_of_str(compose_project_key(project));
+    JSON_IN_FOREACH (entry, json_object_get(service->out, "volumes")) {
+        const char *text = json_is_string(entry) ? json_string_value(entry) : "";
+        const struct bytes name = bytes_of(text, strcspn(text, ":/"));
+        const json_t *origin = json_object_getn(project->volumes, text, name.len);
+        if (manifest_strip_project(key, name).len == name.len ||
+            (origin != NULL && is_declared_external(project, json_in_text(origin)))) {
+            compose_append_output_if_new(service, "external_volumes",
+                                         compose_sprintf(project, "%.*s", BYTES_PRINT(name)));
+        }
+    }
+}

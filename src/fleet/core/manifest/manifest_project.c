@@ -1,0 +1,52 @@
+/* Validates the project keys of a service file, and converts names. See manifest_project.h. */
+#include "manifest/manifest_project.h"
+
+#include "text/text.h"
+
+struct bytes manifest_project_label(struct bytes project, char dest[MANIFEST_NAME_MAX])
+{
+    size_t len = 0;
+    for (size_t i = 0; i < project.len && len < MANIFEST_NAME_MAX; i++) {
+        dest[len++] = (char)(project.data[i] == '_' ? '-' : project.data[i]);
+    }
+    return bytes_of(dest, len);
+}
+
+struct bytes manifest_strip_project(struct bytes project, struct bytes name)
+{
+    char text[MANIFEST_NAME_MAX];
+    const struct bytes label = manifest_project_label(project, text);
+    const bool has_label = label.len > 0 && name.len > label.len + 1 &&
+                           bytes_has_prefix(name, label) && name.data[label.len] == '-';
+    return bytes_from(name, has_label ? label.len + 1 : 0);
+}
+
+bool manifest_is_volume_external(const struct manifest *manifest, struct bytes name)
+{
+    for (uint32_t i = 0; i < manifest->external_volumes.count; i++) {
+        if (bytes_eq(manifest->external_volumes.at[i].name, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+const char *manifest_validate_project_name(struct bytes text)
+{
+    bool ok = text.len > 0 && text.len <= MANIFEST_NAME_MAX;
+    for (size_t i = 0; i < text.len && ok; i++) {
+        const uint8_t c = text.data[i];
+        ok = (c >= 'a' && c <= 'z') || text_is_digit(c) || (i > 0 && (c == '-' || c == '_'));
+    }
+    return ok ? NULL
+              : "a project's name must have 1 to 63 characters from a-z, 0-9, - and _, and must "
+                "begin with a letter or a digit";
+}
+
+const char *manifest_validate_project(const struct manifest *manifest)
+{
+    return manifest->project.len == 0 &&
+                   manifest->short_name.len + manifest->external_volumes.count > 0
+               ? "\"short_name\" and \"external_volumes\" need \"project\""
+               : NULL;
+}

@@ -1,0 +1,30 @@
+/* Defines how the names in a service file relate to its project.
+ *
+ * A stored manifest has only cluster-wide names. A project's own volumes, and those of its services
+ * whose name was taken, begin with the project's label and a hyphen. Its secrets are below the
+ * label. See docs/adr/0129-projects.md. */
+#ifndef MANIFEST_MANIFEST_PROJECT_H
+#define MANIFEST_MANIFEST_PROJECT_H
+
+#include "manifest/manifest.h"
+
+/* Returns the name by which the service is known within its project. */
+static inline struct bytes manifest_short_name(const struct manifest *manifest)
+{
+    return manifest->short_name.len > 0 ? manifest->short_name : manifest->name;
+}
+
+/* Converts a valid project name to a DNS label in `dest`: "my_shop" becomes "my-shop". */
+struct bytes manifest_project_label(struct bytes project, char dest[MANIFEST_NAME_MAX]);
+/* Returns `name` without the project's label and the hyphen after it. Returns all of `name` if it
+ * does not begin with those, or if `project` is empty. */
+struct bytes manifest_strip_project(struct bytes project, struct bytes name);
+/* True if `external_volumes` lists the volume. */
+bool manifest_is_volume_external(const struct manifest *manifest, struct bytes name);
+
+/* Return a message that says why a project's name, or the project keys together, are invalid;
+ * otherwise NULL. */
+shape_fault_fn manifest_validate_project_name;
+const char *manifest_validate_project(const struct manifest *manifest);
+
+#endif
