@@ -88,14 +88,37 @@ static enum err pin_manifest_secrets(struct table_txn *txn, const struct manifes
                               environment, most);
 }
 
+/* True for a field that does not affect what runs, so that its change alone is no new release. */
+static bool is_hint(const struct shape_field *field)
+{
+    return field->at == offsetof(struct manifest, image_digest);
+}
+
+static void copy_manifest_without_hints(struct bytes manifest, struct buf *to)
+{
+    const struct shape_field *field = NULL;
+    struct bytes value;
+    struct reader r = reader_of(manifest);
+    struct writer w = writer_of(to);
+    for (const uint8_t *start = r.at; shape_next(&MANIFEST_SHAPE, &r, &field, &value);
+         start = r.at) {
+        write_raw(&w, bytes_of(start, is_hint(field) ? 0 : (size_t)(r.at - start)));
+    }
+    check_allocated(w.err == ERR_OK);
+}
+
 static void hash_release(const struct fleet_release *release, uint8_t hash[FLEET_HASH_BYTES])
 {
-    const struct bytes parts[] = {release->manifest, release->artifact, release->secrets};
+    struct buf manifest;
+    buf_init(&manifest, SIZE_MAX);
+    copy_manifest_without_hints(release->manifest, &manifest);
+    const struct bytes parts[] = {buf_bytes(&manifest), release->artifact, release->secrets};
     uint8_t sums[3][SHA256_DIGEST_LENGTH];
     for (size_t i = 0; i < 3; i++) {
         (void)SHA256(parts[i].data, parts[i].len, sums[i]);
     }
     (void)SHA256((const uint8_t *)sums, sizeof(sums), hash);
+    buf_done(&manifest);
 }
 
 enum err secret_manager_pin_versions(struct table_txn *txn, struct arena *arena,

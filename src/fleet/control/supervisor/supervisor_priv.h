@@ -288,7 +288,8 @@ struct supervisor {
     struct loop_timer report_timer;
     struct node_proposal offer;
     bool is_offering;
-    clk_ns offer_at; /* earliest time for proposing this node's resource offer again */
+    bool is_offer_requested; /* offer the node's resources even if the cluster has no service */
+    clk_ns offer_at;         /* earliest time for proposing this node's resource offer again */
     struct loop_timer offer_timer;
 
     struct list outputs;

@@ -281,7 +281,7 @@ static enum err encode_offer_if_changed(void *context, struct table_txn *txn)
     if (err == ERR_NOT_FOUND) {
         uint32_t services = 0;
         err = fleet_count_services(txn, &services);
-        if (err == ERR_OK && services > 0) {
+        if (err == ERR_OK && (services > 0 || s->is_offer_requested)) {
             encode_resource_offer(s, &comparison->body);
         }
         return err;

@@ -25,6 +25,9 @@ enum {
     /* Limit (count): The entries of `files`, `needs`, `tags`, `ignore`, `aliases`, `place.require`,
      * `container.mounts`, `container.tmpfs` or `container.hosts`. */
     MANIFEST_ITEMS_MAX = 1024,
+    /* Limit (count): The entries of `container.permissions`. `keep_permissions` adds one for each
+     * file whose owner or mode does not follow from its directory's. */
+    MANIFEST_PERMISSIONS_MAX = 8192,
     /* Limit (count): The entries of `meta`. The registry needs the rest for ports. */
     MANIFEST_META_MAX = 180,
     /* Limit (bytes): A value in `meta`. */
@@ -248,6 +251,13 @@ struct manifest_gateway {
     clk_ns body_timeout;
 };
 
+/* When the CLI contacts the registry of an image that the cluster has. */
+enum manifest_pull_policy {
+    MANIFEST_PULL_ALWAYS,
+    MANIFEST_PULL_MISSING,
+    MANIFEST_PULL_NEVER
+};
+
 /* How the CLI builds the service's image. */
 struct manifest_build {
     bool given;
@@ -269,9 +279,13 @@ struct manifest_container {
     uint64_t shm_size;
     struct shape_list cap_add;
     struct shape_list cap_drop;
-    struct shape_list ulimits; /* names such as "memlock", mapped to "LIMIT" or "SOFT:HARD" */
-    struct shape_list hosts;   /* additional entries of /etc/hosts, as "NAME:ADDRESS" */
-    struct shape_list mounts;  /* read-only mounts of files in `dir`, as "PATH:/TARGET" */
+    struct shape_list ulimits;     /* names such as "memlock", mapped to "LIMIT" or "SOFT:HARD" */
+    struct shape_list permissions; /* owners and modes of mounted files, as "/PATH:OPTIONS" */
+    bool keep_permissions;         /* the CLI adds those of the local files to `permissions` */
+    struct shape_list secrets;     /* further paths of the secrets in `files`, as "NAME:/TARGET" */
+    bool no_new_privileges;        /* ignore the image's file capabilities */
+    struct shape_list hosts;       /* additional entries of /etc/hosts, as "NAME:ADDRESS" */
+    struct shape_list mounts;      /* read-only mounts of files in `dir`, as "PATH:/TARGET" */
     struct bytes hostname;
     struct shape_list volumes; /* directories whose data belongs to one instance */
     bool init;                 /* false if the entrypoint is process 1 */
@@ -332,6 +346,10 @@ struct manifest {
     struct bytes image; /* the image's name as the user wrote it */
     /* hexadecimal SHA-256 of the image's configuration, then of its layers from the bottom up */
     struct shape_list image_blobs;
+    /* hexadecimal SHA-256 of the image's manifest in its registry; not part of a release's hash */
+    struct bytes image_digest;
+    uint8_t pull;           /* enum manifest_pull_policy */
+    struct shape_list seed; /* maps volumes to the directories from which the CLI creates them */
     struct manifest_build build;
     struct manifest_container container;
     struct shape_list volumes;  /* "NAME" or "NAME:PATH" */

@@ -189,6 +189,117 @@ const char *manifest_validate_mount(struct bytes text)
                : "expected PATH:/TARGET, with a PATH below \"dir\"; mounts are always read-only";
 }
 
+const char *manifest_validate_secret_mount(struct bytes text)
+{
+    return manifest_validate_mount(text) == NULL && bytes_find(text, '/') > bytes_find(text, ':')
+               ? NULL
+               : "expected NAME:/TARGET, with a NAME from \"files\"";
+}
+
+static bool parse_permission_option(struct bytes option, struct manifest_permissions *permissions)
+{
+    const struct manifest_text_pair pair = manifest_split_at_separator(option, '=');
+    const bool is_mode = bytes_eq_str(pair.first, "mode");
+    uint32_t *field = is_mode                           ? &permissions->mode
+                      : bytes_eq_str(pair.first, "uid") ? &permissions->uid
+                      : bytes_eq_str(pair.first, "gid") ? &permissions->gid
+                                                        : NULL;
+    if (field == NULL || pair.second.len > 5 ||
+        !consists_of(pair.second, is_mode ? "01234567" : DIGITS)) {
+        return false;
+    }
+    *field = 0;
+    for (size_t i = 0; i < pair.second.len; i++) {
+        *field = *field * (is_mode ? 8 : 10) + (uint32_t)(pair.second.data[i] - '0');
+    }
+    return *field <= (is_mode ? 0777 : UINT16_MAX);
+}
+
+bool manifest_parse_permissions(struct bytes text, struct manifest_permissions *ret_permissions)
+{
+    size_t options = text.len; /* a file's name may have a colon */
+    while (options > 0 && text.data[options - 1] != ':') {
+        options--;
+    }
+    struct manifest_permissions parsed = {bytes_of(text.data, options > 0 ? options - 1 : 0),
+                                          MANIFEST_NOT_SET, MANIFEST_NOT_SET, MANIFEST_NOT_SET};
+    struct manifest_text_pair pair = {.second = bytes_from(text, options)};
+    bool ok = pair.second.len > 0 && is_valid_mount_target(parsed.path);
+    while (ok && pair.second.len > 0) {
+        pair = manifest_split_at_separator(pair.second, ',');
+        ok = parse_permission_option(pair.first, &parsed);
+    }
+    if (ok) {
+        *ret_permissions = parsed;
+    }
+    return ok;
+}
+
+const char *manifest_validate_permissions(struct bytes text)
+{
+    struct manifest_permissions permissions;
+    return manifest_parse_permissions(text, &permissions)
+               ? NULL
+               : "expected /PATH:OPTIONS, with options such as uid=999,gid=999,mode=0400; an ID is "
+                 "at most 65535, and a mode at most 0777";
+}
+
+uint32_t manifest_inherited_mode(uint32_t directory_mode, bool is_executable_or_directory)
+{
+    return directory_mode & (is_executable_or_directory ? 0777 : 0666);
+}
+
+bool manifest_is_path_within(struct bytes path, struct bytes directory)
+{
+    while (directory.len > 0 && directory.data[directory.len - 1] == '/') {
+        directory.len--;
+    }
+    return bytes_has_prefix(path, directory) &&
+           (path.len == directory.len || path.data[directory.len] == '/');
+}
+
+static bool is_within_a_target(struct bytes path, const struct shape_list *mounts)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < mounts->count && !found; i++) {
+        found = manifest_is_path_within(
+            path, manifest_split_at_separator(mounts->at[i].name, ':').second);
+    }
+    return found;
+}
+
+static bool has_secret_file(const struct manifest *m, struct bytes name)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < m->files.count && !found; i++) {
+        found = bytes_eq(m->files.at[i].name, name);
+    }
+    return found;
+}
+
+static const char *validate_mounted_files(const struct manifest *m)
+{
+    const struct manifest_container *container = &m->container;
+    const struct bytes secrets = BYTES_LITERAL("/run/secrets/");
+    for (uint32_t i = 0; i < container->secrets.count; i++) {
+        const struct bytes entry = container->secrets.at[i].name;
+        if (!has_secret_file(m, manifest_split_at_separator(entry, ':').first)) {
+            return "\"container.secrets\" names a secret that is not in \"files\"";
+        }
+    }
+    for (uint32_t i = 0; i < container->permissions.count; i++) {
+        struct manifest_permissions entry;
+        if (manifest_parse_permissions(container->permissions.at[i].name, &entry) &&
+            !is_within_a_target(entry.path, &container->mounts) &&
+            !(bytes_has_prefix(entry.path, secrets) &&
+              has_secret_file(m, bytes_from(entry.path, secrets.len)))) {
+            return "a path in \"container.permissions\" must be in a target of "
+                   "\"container.mounts\", or be /run/secrets/NAME with a NAME from \"files\"";
+        }
+    }
+    return NULL;
+}
+
 static bool fits_probe_command_size_limit(const struct shape_list *args)
 {
     size_t size = 0;
@@ -215,6 +326,10 @@ const char *manifest_validate_container(const struct manifest *m)
     }
     if (m->container.mounts.count > 0 && m->dir.len == 0) {
         return "\"container.mounts\" takes its files from \"dir\": add \"dir: .\"";
+    }
+    const char *fault = validate_mounted_files(m);
+    if (fault != NULL) {
+        return fault;
     }
     if (m->listen == MANIFEST_LISTEN_INHERIT || health->ready.notify ||
         (health->watchdog != 0 && health->watchdog != CLK_NEVER)) {

@@ -35,7 +35,26 @@ size_t manifest_find_ulimit(struct bytes name);
 /* Parses "LIMIT" or "SOFT:HARD", where -1 is MANIFEST_UNLIMITED. Returns false if it is invalid. */
 bool manifest_parse_ulimit(struct bytes text, uint64_t *ret_cur_limit, uint64_t *ret_max_limit);
 
+#define MANIFEST_NOT_SET UINT32_MAX
+
+/* An entry of container.permissions. A number that the entry omits is MANIFEST_NOT_SET. */
+struct manifest_permissions {
+    struct bytes path;
+    uint32_t uid;
+    uint32_t gid;
+    uint32_t mode;
+};
+
+/* Parses "/PATH:uid=N,gid=N,mode=OCTAL". Returns false if it is invalid. */
+bool manifest_parse_permissions(struct bytes text, struct manifest_permissions *ret_permissions);
+/* Returns the mode of a mounted file that has no entry of its own, from that of its directory. */
+uint32_t manifest_inherited_mode(uint32_t directory_mode, bool is_executable_or_directory);
+/* True if `path` is `directory` or is below it. */
+bool manifest_is_path_within(struct bytes path, struct bytes directory);
+
 /* Validators of single values. */
+shape_fault_fn manifest_validate_permissions;
+shape_fault_fn manifest_validate_secret_mount;
 shape_fault_fn manifest_validate_workdir;
 shape_fault_fn manifest_validate_tmpfs;
 shape_fault_fn manifest_validate_cap_add;

@@ -182,6 +182,7 @@ static const char *const SIGNAL_NAMES[] = {"SIGTERM", "SIGINT",  "SIGQUIT", "SIG
                                            "SIGUSR1", "SIGUSR2", NULL};
 static const char *const PROTOCOL_NAMES[] = {"http1", "h2", NULL};
 static const char *const ORDER_NAMES[] = {"start-first", "stop-first", NULL};
+static const char *const PULL_NAMES[] = {"always", "missing", "never", NULL};
 static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", NULL};
 
 /* Defines a schema field that is named after its struct member. `part` is the suffix of the
@@ -361,6 +362,12 @@ static const struct shape_field CONTAINER_FIELDS[] = {
     {FOURTH(_container, volumes, 14, TEXTS), .items = MANIFEST_VOLUMES_MAX, .most = PATH_BYTES_MAX,
      .fault = manifest_validate_workdir},
     {FOURTH(_container, init, 20, FLAG)},
+    {FOURTH(_container, permissions, 40, TEXTS), .items = MANIFEST_PERMISSIONS_MAX, .most = LONG_PATH_MAX,
+     .fault = manifest_validate_permissions},
+    {FOURTH(_container, keep_permissions, 41, FLAG)},
+    {FOURTH(_container, secrets, 42, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = PATH_BYTES_MAX,
+     .fault = manifest_validate_secret_mount},
+    {FOURTH(_container, no_new_privileges, 43, FLAG)},
 };
 static const struct shape CONTAINER = SHAPE_OF(CONTAINER_FIELDS);
 
@@ -450,6 +457,10 @@ static const struct shape_field FIELDS[] = {
     {FOURTH(, external_volumes, 102, TEXTS), .items = MANIFEST_VOLUMES_MAX,
      .fault = manifest_validate_name},
     {FOURTH(, sidecar_of, 110, TEXT), .fault = manifest_validate_name},
+    {FOURTH(, image_digest, 140, TEXT), .fault = validate_digest},
+    {FOURTH(, pull, 141, CHOICE), .names = PULL_NAMES},
+    {FOURTH(, seed, 142, MAP), .of = SHAPE_TEXT, .form = SHAPE_CASED, .items = MANIFEST_VOLUMES_MAX,
+     .most = LONG_PATH_MAX, .fault = manifest_validate_name, .text_fault = validate_no_nul},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,
      .fault = timezone_validation_error},
 };

@@ -21,8 +21,11 @@ struct container_spec {
     struct bytes tmpfs;   /* list of "/PATH" or "/PATH:OPTIONS" */
     struct bytes mounts;  /* list of "PATH:/TARGET", where PATH is below the instance's directory */
     struct bytes ulimits; /* list of "NAME=LIMIT" or "NAME=SOFT:HARD" */
-    uint64_t capabilities; /* bit N is set if the container has capability N */
-    uint64_t shm_size;     /* size of /dev/shm in bytes; 0 for the default */
+    struct bytes permissions; /* list of "/PATH:OPTIONS", for files of `mounts` and secrets */
+    struct bytes secrets;     /* list of "NAME:/TARGET": further paths of secret files */
+    bool no_new_privileges;   /* true to ignore the image's file capabilities */
+    uint64_t capabilities;    /* bit N is set if the container has capability N */
+    uint64_t shm_size;        /* size of /dev/shm in bytes; 0 for the default */
     bool read_only;
 };
 

@@ -3,6 +3,7 @@
  *   DATA/shims/layers/          belongs to root; the server may only list it
  *     DIGEST/fs/                the layer's files
  *     DIGEST/implied            the directories that the archive omits, each followed by NUL
+ *     DIGEST/capabilities       an empty file; exists if a program has file capabilities
  *     DIGEST/sums               the checksums of the layer's files (file_tree.h)
  *     DIGEST.tmp/               being unpacked or removed
  *
@@ -11,7 +12,8 @@
  * Invariants:
  *   1. A directory that is named by a digest is complete and synced, and only root can enter it.
  *   2. Its files belong to the IDs from MANIFEST_CONTAINER_ID_BASE up. They include no devices but
- *      whiteouts, and no extended attributes from the archive.
+ *      whiteouts, and no extended attributes from the archive but file capabilities, which are
+ *      valid only in the containers' user namespace.
  *   3. A layer is not removed while it is open.
  *
  * Sources: the OCI image format specification 1.0, layer.md; Linux, filesystems/overlayfs.rst. */
@@ -30,6 +32,7 @@ enum {
 struct image_layer_fds {
     int fds[LAYERS_MAX]; /* the DIGEST directories, each with a shared lock; close-on-exec */
     size_t count;
+    bool has_file_capabilities; /* true if a program in one of the layers has any */
 };
 
 /* Opens and locks layers. `digests` are hexadecimal and go from the bottom up, like image_blobs

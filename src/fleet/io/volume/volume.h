@@ -46,6 +46,10 @@ ERR_CHECKED enum err volume_backup(const char *path, int to, struct err_note *no
 /* Creates the directory from an untrusted tar archive, and syncs it. Leaves nothing on failure. */
 ERR_CHECKED enum err volume_restore(const char *path, int from, struct err_note *note);
 
+/* Writes any directory as an archive for volume_restore. The archive has the user and group IDs
+ * that a container sees, so other tools can use it. */
+ERR_CHECKED enum err volume_pack(int dir, int to, struct err_note *note);
+
 struct volume_owner_options {
     uid_t uid;
     gid_t gid;

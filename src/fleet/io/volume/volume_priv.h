@@ -49,8 +49,6 @@ ERR_CHECKED enum err volume_delete_contents(int dir, struct err_note *note);
 /* Changes the owner of everything below `dir`, and then of `dir` itself. */
 ERR_CHECKED enum err volume_chown(int dir, uid_t uid, gid_t gid, struct err_note *note);
 
-/* An archive has the user and group IDs that a container sees, so other tools can use it. */
-ERR_CHECKED enum err volume_pack(int dir, int to, struct err_note *note);
 /* Unpacks into `dir`, replacing files of the same names, and reads `from` to its end. */
 ERR_CHECKED enum err volume_unpack(int dir, int from, struct err_note *note);
 

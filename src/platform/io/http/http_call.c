@@ -103,6 +103,7 @@ static void call_start(struct call_fetch *one)
         .tls = call->trust != NULL || call->keys != NULL ? one->run->tls : NULL,
         .keyed = call->keys != NULL,
         .server_name = call->server_name,
+        .unverified = call->unverified,
         .take = call->take != NULL ? call_take : NULL,
         .on_done = call_on_done,
     };

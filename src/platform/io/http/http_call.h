@@ -31,6 +31,7 @@ struct http_call {
      * NULL for plain HTTP. */
     const struct tls_trust *trust;
     struct bytes server_name;
+    bool unverified; /* accept any server certificate */
     /* pre-shared TLS keys, instead of `trust`; must be the same for all calls made together */
     const struct tls_keys *keys;
     clk_ns timeout;  /* for the whole request; must be above 0 */
