@@ -35,12 +35,13 @@ void record_available_instances(struct fleet_simulation *w)
 
 static bool is_single_instance(const struct release_spec *spec)
 {
-    return spec->is_exclusive || spec->volumes != 0;
+    return spec->is_single;
 }
 
 static bool is_exclusive_release(const struct sim_service *app, uint32_t release)
 {
-    return release != 0 && is_single_instance(app->specs[release]);
+    return release != 0 &&
+           (is_single_instance(app->specs[release]) || app->specs[release]->stops_first);
 }
 
 static void check_availability(struct fleet_simulation *w, const struct sim_service *app)
@@ -61,6 +62,7 @@ static void check_availability(struct fleet_simulation *w, const struct sim_serv
             before++;
             after += stays;
         }
+        is_free = is_free || (p->app == app && p->has_row && p->spec->stops_first);
     }
     if (!is_free && after < before && after < d->count) {
         w->coverage->without_surge++;
@@ -152,7 +154,8 @@ static void check_volumes_at_start(struct fleet_simulation *w, const struct sim_
     }
     PROCS_FOREACH (w, p) {
         if (p != proc && p->app == proc->app && p->runs && p->row.role == FLEET_SERVER &&
-            proc->row.role == FLEET_SERVER && (volumes_of(p) & volumes_of(proc)) != 0) {
+            proc->row.role == FLEET_SERVER && (volumes_of(p) & volumes_of(proc)) != 0 &&
+            (p->spec->is_single || proc->spec->is_single)) {
             report_violation(w, "%.*s-%u starts while %.*s-%u writes", NAMED(proc), NAMED(p));
         }
     }
@@ -191,9 +194,26 @@ void check_start(struct fleet_simulation *w, const struct sim_instance *proc)
     }
 }
 
+/* A new instance of a release that stops first takes the place of an instance that has ended. */
+static void check_vacancy(struct fleet_simulation *w, const struct sim_instance *placed)
+{
+    const uint32_t count = placed->app->deployment.count;
+    uint32_t others = 0;
+    PROCS_FOREACH (w, p) {
+        others += p != placed && p->app == placed->app && p->runs && p->row.role == FLEET_SERVER &&
+                  !p->is_written_off && !p->is_abandoned;
+    }
+    if (others > 0 && others >= count) {
+        report_violation(w, "%.*s-%u is placed beside %u of %u", NAMED(placed), others, count);
+    }
+}
+
 void check_move(struct fleet_simulation *w, const struct sim_instance *placed)
 {
     const struct sim_service *app = placed->app;
+    if (placed->spec->stops_first && placed->row.role == FLEET_SERVER) {
+        check_vacancy(w, placed);
+    }
     if (!rollout_is_rebalance_replacement(&placed->row)) {
         return;
     }
@@ -407,7 +427,8 @@ static void check_service_steady_state(struct fleet_simulation *w, const struct 
         report_violation(w, "%.*s shall have %u: %u run, %u as they should", BYTES_PRINT(app->name),
                          count, running, fresh);
     }
-    if (is_met && count > 1) {
+    /* A service that stops first is not moved to a node on which it has failed. */
+    if (is_met && count > 1 && !(app->specs[d->stable]->stops_first && rows > running)) {
         check_spread(w, app);
     }
     if (rows > running + FAILURES_SHOWN || app->service.removed || app->open_runs > 0) {

@@ -24,15 +24,17 @@ enum fault {
 #define ALL       ((1U << FAULTS) - 1)
 
 static const struct fault_profile PROFILES[] = {
-    {"nodes", NODES, false, false, 0, false},
-    {"programs", PROGRAMS | OF(LOAD), false, false, 0, false},
-    {"people", OF(ORDERS) | OF(LOAD) | OF(FLAWS) | OF(LEADER), false, false, 10, false},
-    {"exclusive", NODES | OF(ORDERS) | OF(FLAWS), false, false, 100, false},
-    {"full", ALL, true, false, 10, false},
-    {"jobs", ALL, false, true, 0, false},
-    {"everything", ALL, false, false, 20, false},
-    {"crowded", ALL, true, true, 20, false},
-    {"volumes", ALL, false, false, 20, true},
+    {"nodes", NODES, false, false, 0, false, false},
+    {"programs", PROGRAMS | OF(LOAD), false, false, 0, false, false},
+    {"people", OF(ORDERS) | OF(LOAD) | OF(FLAWS) | OF(LEADER), false, false, 10, false, false},
+    {"exclusive", NODES | OF(ORDERS) | OF(FLAWS), false, false, 100, false, false},
+    {"full", ALL, true, false, 10, false, false},
+    {"jobs", ALL, false, true, 0, false, false},
+    {"everything", ALL, false, false, 20, false, false},
+    {"crowded", ALL, true, true, 20, false, false},
+    {"volumes", ALL, false, false, 20, true, false},
+    {"stop-first", ALL, false, false, 10, false, true},
+    {"shared-volumes", ALL, false, false, 10, true, true},
 };
 
 size_t sim_profile_count(void)
@@ -47,9 +49,9 @@ const char *sim_profile_name(size_t profile)
 
 size_t sim_profile_by_seed(uint64_t seed)
 {
-    /* The last profile takes half of the seeds of "everything". */
-    const size_t last = sim_profile_count() - 1;
-    return seed % (2 * last) == 2 * last - 2 ? last : seed % last;
+    /* The last three profiles take half of the seeds of "everything", "nodes" and "programs". */
+    static const uint8_t PLACES[] = {0, 1, 2, 3, 4, 5, 6, 7, 9, 10, 2, 3, 4, 5, 8, 7};
+    return PLACES[seed % COUNT_OF(PLACES)];
 }
 
 const struct fault_profile *profile_at(size_t place)
@@ -98,7 +100,13 @@ static void describe_service(struct fleet_simulation *w, const struct sim_servic
     spec->is_exclusive = app->is_exclusive && with_probability(w, 80);
     spec->is_portless = spec->flaw != FLAW_SMOKE && with_probability(w, 10);
     spec->lease_ms = (clk_ms)random_between(w, 2, 25) * 1000;
-    const bool is_single = spec->is_exclusive || spec->volumes != 0;
+    const bool has_order = w->profile->has_orders && !spec->is_exclusive && with_probability(w, 80);
+    const bool is_single = !has_order && (spec->is_exclusive || spec->volumes != 0);
+    spec->is_single = is_single;
+    spec->stops_first = has_order && with_probability(w, 70);
+    if (has_order) {
+        MUST(buf_printf(to, "rollout.order=%s;", spec->stops_first ? "stop-first" : "start-first"));
+    }
     uint32_t min = random_between(w, spec->is_portless, is_single ? 1 : 3);
     MUST(buf_printf(to, "scale.min=%u;scale.max=%u;stop.grace=1s;lease=%ums;", min,
                     is_single ? 1 : random_between(w, 3, 5), (unsigned)spec->lease_ms));

@@ -70,6 +70,8 @@ enum release_flaw {
 struct release_spec {
     enum release_flaw flaw;
     bool is_exclusive;
+    bool is_single;   /* exclusive, or the sole writer of its volumes */
+    bool stops_first; /* by rollout.order */
     bool is_portless;
     bool has_command;
     bool has_migrated; /* its release command has succeeded */
@@ -153,6 +155,7 @@ struct fault_profile {
     bool has_jobs;
     uint32_t exclusive_percent;
     bool has_volumes;
+    bool has_orders; /* releases set rollout.order */
 };
 
 struct fleet_simulation {

@@ -433,7 +433,8 @@ static enum err add_volumes_to_spec(const struct supervised_instance *it,
                        BYTES_PRINT(spec->volumes[0].name));
         spec->service = bytes_of_str(texts->account);
     }
-    spec->volume_writer = bytes_of_str(it->memo.role == FLEET_SERVER ? it->key.name : "");
+    const bool is_alone = it->memo.role == FLEET_SERVER && manifest_is_sole_writer(m);
+    spec->volume_writer = bytes_of_str(is_alone ? it->key.name : "");
     return choose_volume_location(it->supervisor, &spec->volumes_in_data, note);
 }
 

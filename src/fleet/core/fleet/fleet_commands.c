@@ -8,6 +8,7 @@
 #include "fleet/fleet_priv.h"
 #include "fleet/fleet_rollback.h"
 #include "level/level.h"
+#include "manifest/manifest_volume.h"
 
 /* The state of a service, loaded before a command changes it. The slices in its releases are valid
  * until the first write to the transaction. */
@@ -364,7 +365,7 @@ static const char *validate_operation(const struct loaded_service *w,
         !uses_shell_parameters(w->manifest.run)) {
         return "the job's \"run\" command would ignore the arguments: add \"$@\" to it";
     }
-    if (operation == FLEET_PIN && number > 1 && w->manifest.volumes.count > 0) {
+    if (operation == FLEET_PIN && number > 1 && manifest_is_sole_writer(&w->manifest)) {
         return "a service with volumes has one instance at most";
     }
     if (operation == FLEET_PIN && number > (w->manifest.exclusive ? 1 : MANIFEST_COUNT_MAX)) {

@@ -123,6 +123,9 @@ static const char *validate_scale(const struct manifest *m)
     if (m->exclusive && m->scale.max > 1) {
         return "an exclusive service has one instance at most: scale.max is 1";
     }
+    if (m->exclusive && m->rollout.order == MANIFEST_START_FIRST) {
+        return "\"exclusive\" stops the old instance first: remove \"rollout.order: start-first\"";
+    }
     if ((on->query.len > 0) != (on->each > 0)) {
         return "scale.on.query goes with scale.on.each: how much of it one instance is for";
     }

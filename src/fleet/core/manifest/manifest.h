@@ -198,7 +198,8 @@ enum manifest_low_traffic_policy {
 enum manifest_rollout_order {
     MANIFEST_START_FIRST,
     MANIFEST_STOP_FIRST,
-    MANIFEST_ORDER_UNSET /* stop first if the service is exclusive or has volumes */
+    MANIFEST_ORDER_AUTO, /* the CLI chooses by the image's ports; a node takes it as stop-first */
+    MANIFEST_ORDER_UNSET /* stop first if the service is exclusive or writes to volumes */
 };
 
 /* The conditions under which a canary counts as failed. */
@@ -309,6 +310,15 @@ struct manifest_backup {
     struct shape_list staged;
 };
 
+/* What the services of one file that are connected by shared volumes need from their node. This is
+ * a hint for placing new volumes, and is not part of a release's hash. */
+struct manifest_volume_group {
+    struct shape_list volumes;
+    struct shape_list require; /* labels, as in place.require */
+    uint64_t memory;
+    uint32_t cpu;
+};
+
 /* A decoded service file. Its slices and lists are borrowed from the row and the arena that were
  * passed to manifest_load. */
 struct manifest {
@@ -352,7 +362,7 @@ struct manifest {
     struct shape_list seed; /* maps volumes to the directories from which the CLI creates them */
     struct manifest_build build;
     struct manifest_container container;
-    struct shape_list volumes;  /* "NAME" or "NAME:PATH" */
+    struct shape_list volumes;  /* see struct manifest_volume */
     struct shape_list writable; /* directories below `dir` that an instance may write to */
     uint32_t port;              /* the port at which other services reach this one; 0 if not set */
     struct shape_list expose;   /* further such ports: "9090" or "53/udp" */
@@ -367,6 +377,7 @@ struct manifest {
     struct bytes short_name;            /* the name within the project; empty if it is `name` */
     struct shape_list external_volumes; /* volumes that do not belong to the project */
     struct bytes sidecar_of;            /* the service whose network the instances share */
+    struct manifest_volume_group volume_group;
     /* rules of job.timezone (timezone.h), filled in by the node that receives the service file */
     struct bytes timezone_rules;
 };

@@ -24,6 +24,19 @@ bool manifest_is_volume_staged(const struct manifest *manifest, struct bytes nam
     return false;
 }
 
+bool manifest_stops_first(const struct manifest *manifest)
+{
+    return manifest->rollout.order == MANIFEST_ORDER_UNSET
+               ? manifest->exclusive || manifest->volumes.count > 0
+               : manifest->rollout.order != MANIFEST_START_FIRST;
+}
+
+bool manifest_is_sole_writer(const struct manifest *manifest)
+{
+    return manifest->volumes.count > 0 && manifest_stops_first(manifest) &&
+           manifest->scale.max <= 1;
+}
+
 static bool is_normalized_path(struct bytes path)
 {
     for (size_t i = 0; i < path.len; i++) {
@@ -104,7 +117,7 @@ static const char *validate_volume_path(const struct manifest *m, struct bytes p
 
 const char *manifest_validate_volumes(const struct manifest *m)
 {
-    if (m->volumes.count > 0 && m->scale.max > 1) {
+    if (m->volumes.count > 0 && m->scale.max > 1 && m->rollout.order == MANIFEST_ORDER_UNSET) {
         return "a service with volumes has one instance: scale.min and scale.max must be at most 1";
     }
     if (m->volumes.count > 0 && m->job.each_node) {

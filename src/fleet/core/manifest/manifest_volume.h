@@ -24,10 +24,15 @@ struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint3
 /* True if `backup.staged` lists the volume. */
 bool manifest_is_volume_staged(const struct manifest *manifest, struct bytes name);
 
+/* True if an instance stops before its successor starts. */
+bool manifest_stops_first(const struct manifest *manifest);
+/* True if only one instance of the service may use its volumes at a time. */
+bool manifest_is_sole_writer(const struct manifest *manifest);
+
 /* True if the service has one instance at most, which stops before its successor starts. */
 static inline bool manifest_is_single_instance(const struct manifest *manifest)
 {
-    return manifest->exclusive || manifest->volumes.count > 0;
+    return manifest->exclusive || manifest_is_sole_writer(manifest);
 }
 
 /* Return a message that says why one entry, or the list as a whole, is invalid; otherwise NULL. */

@@ -109,23 +109,33 @@ static struct bytes format_instance_and_node(struct rollout_service_evaluation *
     return ROLLOUT_FORMAT(eval, "%.*s on %.*s", BYTES_PRINT(name), BYTES_PRINT(node));
 }
 
+void rollout_explain_awaited_exit(struct rollout_service_evaluation *eval, const char *cause,
+                                  const struct rollout_instance *instance)
+{
+    struct bytes who = format_instance_and_node(eval, instance);
+    const bool expires = holds_exclusive_lease(instance) && !rollout_has_volumes(instance);
+    rollout_explain_lost_volumes(eval, instance);
+    rollout_set_wait_reason(eval, ROLLOUT_FORMAT(eval, "%s: waiting for %.*s to exit%s", cause,
+                                                 BYTES_PRINT(who),
+                                                 expires ? ", or for its lease to expire" : ""));
+    /* No event signals that an unreachable node has become lost. */
+    if (!rollout_is_lost(instance) && instance->machine->is_unreachable) {
+        rollout_is_due_else_schedule(eval, eval->now_ms + UNREACHABLE_POLL_MS);
+    }
+}
+
 bool rollout_awaits_old_instance_exit(struct rollout_service_evaluation *eval,
                                       const struct rollout_release *release)
 {
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
         const bool is_exclusive = release->manifest->exclusive || holds_exclusive_lease(instance);
-        const bool is_writer = release->manifest->volumes.count > 0 ||
-                               (rollout_has_volumes(instance) && !rollout_is_lost(instance));
+        const bool is_writer =
+            manifest_is_sole_writer(release->manifest) ||
+            (manifest_is_sole_writer(instance->release->manifest) && !rollout_is_lost(instance));
         if (instance->row.role == FLEET_SERVER && (is_exclusive || is_writer) &&
             rollout_may_be_running(eval, instance)) {
-            struct bytes who = format_instance_and_node(eval, instance);
-            const bool expires = holds_exclusive_lease(instance) && !rollout_has_volumes(instance);
-            rollout_explain_lost_volumes(eval, instance);
-            rollout_set_wait_reason(
-                eval, ROLLOUT_FORMAT(eval, "%s: waiting for %.*s to exit%s",
-                                     is_exclusive ? "exclusive" : "volumes", BYTES_PRINT(who),
-                                     expires ? ", or for its lease to expire" : ""));
+            rollout_explain_awaited_exit(eval, is_exclusive ? "exclusive" : "volumes", instance);
             return true;
         }
     }

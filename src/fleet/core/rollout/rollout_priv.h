@@ -210,6 +210,9 @@ bool rollout_cannot_start(const struct rollout_instance *instance);
  * either instance is exclusive. */
 bool rollout_may_be_running(struct rollout_service_evaluation *eval,
                             const struct rollout_instance *instance);
+/* Records, as the reason for waiting, that `cause` requires the instance to end first. */
+void rollout_explain_awaited_exit(struct rollout_service_evaluation *eval, const char *cause,
+                                  const struct rollout_instance *instance);
 /* True if `exclusive` or a volume requires a new instance of this release to wait until another
  * instance has ended. Records that as the reason for waiting. */
 bool rollout_awaits_old_instance_exit(struct rollout_service_evaluation *eval,

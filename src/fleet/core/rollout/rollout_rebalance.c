@@ -1,6 +1,7 @@
 /* Rebalances services across nodes. An instance is moved by starting a replacement on a better
  * node; the old instance stops when the replacement has been healthy for rollout.healthy (ADR
- * 0065).
+ * 0065). If the service stops first, the move only stops the old instance, and ordinary placement
+ * starts the replacement.
  *
  * A move is recorded in the replacement's row: `task` is the number of the instance that it
  * replaces, and `run` counts the attempts on its node. The row of a failed replacement is kept, and
@@ -78,7 +79,7 @@ static bool may_rebalance(const struct rollout_service_evaluation *eval,
                           const struct rollout_instance_group *group)
 {
     return eval->round->input->rebalances && eval->candidate == NULL && group->count > 1 &&
-           !group->release->manifest->exclusive;
+           !group->release->manifest->exclusive && group->release->manifest->volumes.count == 0;
 }
 
 /* True if the instance is a live instance of the stable release, and no drain or restart is about
@@ -244,24 +245,28 @@ static void start_replacement(struct rollout_service_evaluation *eval,
     struct fleet_instance prototype = {.role = FLEET_SERVER,
                                        .run = failed == NULL ? 1 : failed->row.run + 1,
                                        .desired = FLEET_SERVING};
-    for (const struct rollout_instance *instance = eval->instances; prototype.task == 0;
-         instance = instance->next) {
-        CHECK(instance != NULL);
-        prototype.task = is_server_not_marked_for_stop(instance) && instance->machine == from
-                             ? instance->number
-                             : 0;
+    struct rollout_instance *old = eval->instances;
+    while (!is_server_not_marked_for_stop(old) || old->machine != from) {
+        old = old->next;
+        CHECK(old != NULL);
     }
+    if (manifest_stops_first(eval->stable->manifest)) {
+        rollout_set_desired(eval, old, FLEET_GONE);
+        return;
+    }
+    prototype.task = old->number;
     to->arrivals++;
     rollout_place_instance(eval, eval->stable, &prototype, to);
 }
 
-/* True if the instance is up. An instance that has crashed before must also have stayed up for a
- * while. */
+/* True if the instance is up. An instance that has crashed before, or whose service stops first,
+ * must also have stayed up for a while. */
 static bool is_healthy(struct rollout_service_evaluation *eval,
                        const struct rollout_instance *instance)
 {
-    return instance->report.restarts == 0 ? rollout_is_serving(instance)
-                                          : has_stayed_healthy(eval, instance);
+    return instance->report.restarts == 0 && !manifest_stops_first(instance->release->manifest)
+               ? rollout_is_serving(instance)
+               : has_stayed_healthy(eval, instance);
 }
 
 static bool is_service_steady(struct rollout_service_evaluation *eval,
@@ -291,7 +296,10 @@ void rollout_start_move(struct rollout_service_evaluation *eval,
     rollout_prepare_placement(eval, group->release, FLEET_SERVER);
     for (size_t i = 0; i < round->machine_count; i++) {
         const bool is_busy = round->machines[i].arrivals >= ARRIVALS_MAX;
-        if (is_busy || earliest_move_ms(eval, &round->machines[i]) > eval->now_ms) {
+        /* Placement avoids a node on which an instance has failed, and would undo the move. */
+        const bool is_avoided =
+            round->nodes[i].has_failed && manifest_stops_first(group->release->manifest);
+        if (is_busy || is_avoided || earliest_move_ms(eval, &round->machines[i]) > eval->now_ms) {
             round->nodes[i].closed = BYTES_LITERAL("temporarily excluded from rebalancing");
         }
         is_any_busy = is_any_busy || is_busy;

@@ -4,10 +4,12 @@
  * instance that has been ready long enough.
  *
  * An instance that is up is therefore never stopped if fewer than the desired count would remain,
- * with two exceptions:
- *   1. An instance that is exclusive or has volumes stops first, because its successor may start
- *      only after it has ended.
- *   2. If no node has capacity for an extra instance, old instances stop one at a time. */
+ * with three exceptions:
+ *   1. An instance that is exclusive or the sole writer of volumes stops first, because its
+ *      successor may start only after it has ended.
+ *   2. With `rollout.order: stop-first` in the old or the new release, one batch stops first, and
+ *      no more instances than the count run on nodes that are not lost.
+ *   3. If no node has capacity for an extra instance, old instances stop one at a time. */
 #include "rollout/rollout_priv.h"
 
 #include "text/text.h"
@@ -40,6 +42,7 @@ struct group_reconciliation {
     uint32_t batch;
     bool is_urgent;
     bool is_exclusive; /* true if the release, or a release that it replaces, is single */
+    bool stops_first;  /* true if the release, or a release that still runs, stops first */
 };
 
 static uint32_t missing_instance_count(uint32_t count, uint32_t there)
@@ -74,6 +77,14 @@ static bool can_be_warm_standby(const struct group_reconciliation *k,
     return instance->release == k->eval->stable && k->counts[SERVER_WARM] < k->warm_max &&
            rollout_is_alive(instance) && !instance->machine->is_draining &&
            !predates_restart_command(k->eval, instance) && !rollout_has_own_znode(instance);
+}
+
+/* True if the instance is a server that is starting, running or stopping on a node that is not
+ * lost. */
+static bool is_present_server(const struct rollout_instance *instance)
+{
+    return instance->row.role == FLEET_SERVER && !rollout_has_ended(instance) &&
+           !rollout_is_lost(instance);
 }
 
 /* ---- classifying instances ------------------------------------------------------------------- */
@@ -143,6 +154,8 @@ static void classify_instances(struct group_reconciliation *k)
             k->is_exclusive =
                 k->is_exclusive || manifest_is_single_instance(instance->release->manifest);
         }
+        k->stops_first = k->stops_first || (!group->is_canary && is_present_server(instance) &&
+                                            manifest_stops_first(instance->release->manifest));
     }
     for (struct rollout_instance *instance = k->eval->instances; instance != NULL;
          instance = instance->next) {
@@ -164,7 +177,7 @@ static void classify_instances(struct group_reconciliation *k)
             }
         }
     }
-    k->batch = (uint32_t)max_u64(k->is_urgent ? group->count : k->batch, 1);
+    k->batch = (uint32_t)max_u64(k->is_urgent && !k->stops_first ? group->count : k->batch, 1);
 }
 
 static uint32_t count_instances_ready_long_enough(const struct group_reconciliation *k)
@@ -327,9 +340,9 @@ static void remove_excess_instances(struct group_reconciliation *k,
     }
 }
 
-/* Stops the outdated instances of an exclusive service before the successor starts, but only if
- * some node will then have capacity for the successor. */
-static void stop_exclusive_predecessors(struct group_reconciliation *k)
+/* Stops all but `left` outdated instances before their successors start, but only if some node will
+ * then have capacity for a successor. */
+static void stop_predecessors(struct group_reconciliation *k, uint32_t left)
 {
     struct rollout_planning_round *round = k->eval->round;
     const struct rollout_release *release = k->group->release;
@@ -342,7 +355,7 @@ static void stop_exclusive_predecessors(struct group_reconciliation *k)
     }
     if (place_choose_node(round->nodes, round->machine_count, release->manifest,
                           PLACE_WITHOUT_STANDBYS)) {
-        remove_excess_instances(k, SERVER_STALE, 0);
+        remove_excess_instances(k, SERVER_STALE, left);
     } else {
         rollout_explain_rejections(k->eval, release);
     }
@@ -386,6 +399,26 @@ static void stop_one_to_free_capacity(struct group_reconciliation *k)
     }
 }
 
+/* Returns how many of `missing` instances can start without exceeding the group's count. If that is
+ * not all, records the instance that has to end first. */
+static uint32_t limit_to_vacancies(const struct group_reconciliation *k, uint32_t missing)
+{
+    const struct rollout_instance *stopping = NULL;
+    uint32_t present = 0;
+    for (const struct rollout_instance *instance = k->eval->instances; instance != NULL;
+         instance = instance->next) {
+        if (is_present_server(instance)) {
+            present++;
+            stopping = instance->row.desired == FLEET_GONE ? instance : stopping;
+        }
+    }
+    const uint32_t vacancies = missing_instance_count(k->group->count, present);
+    if (vacancies < missing && stopping != NULL) {
+        rollout_explain_awaited_exit(k->eval, "stop-first", stopping);
+    }
+    return (uint32_t)min_u64(missing, vacancies);
+}
+
 static void add_instances(struct group_reconciliation *k, uint32_t missing)
 {
     struct rollout_service_evaluation *eval = k->eval;
@@ -395,7 +428,9 @@ static void add_instances(struct group_reconciliation *k, uint32_t missing)
         rollout_awaits_node_offers(eval, group->release)) {
         return;
     }
-    bool is_coming = false;
+    const uint32_t allowed = k->stops_first ? limit_to_vacancies(k, missing) : missing;
+    bool is_coming = allowed < missing;
+    missing = allowed;
     enum rollout_placement_result placed = ROLLOUT_PLACED;
     rollout_prepare_placement(eval, group->release, FLEET_SERVER);
     for (; missing > 0 && placed != ROLLOUT_FULL; missing--) {
@@ -422,8 +457,8 @@ static uint32_t desired_standby_count(const struct rollout_service_evaluation *e
      * from the registry. */
     const struct manifest *old = eval->stable->manifest;
     const struct manifest *new = group->release->manifest;
-    bool can = old->listen != MANIFEST_LISTEN_NONE && !manifest_is_single_instance(old) &&
-               !manifest_is_single_instance(new);
+    bool can = old->listen != MANIFEST_LISTEN_NONE && !manifest_stops_first(old) &&
+               !manifest_stops_first(new);
     return can ? rollout_permille_rounded_up(group->count, new->rollout.warm) : 0;
 }
 
@@ -450,6 +485,7 @@ void rollout_reconcile_group(struct rollout_service_evaluation *eval,
         .is_urgent = group->is_urgent,
         .is_exclusive =
             group->release != NULL && manifest_is_single_instance(group->release->manifest),
+        .stops_first = group->release != NULL && manifest_stops_first(group->release->manifest),
     };
     rollout_advance_move(eval, group);
     classify_instances(&k);
@@ -462,8 +498,10 @@ void rollout_reconcile_group(struct rollout_service_evaluation *eval,
     bool replaces = group->desired == FLEET_SERVING;
     remove_excess_instances(&k, SERVER_STALE,
                             missing_instance_count(min, replaces ? group->settled : 0));
-    if (k.is_exclusive && k.counts[SERVER_STALE] > 0) {
-        stop_exclusive_predecessors(&k);
+    const uint32_t kept =
+        k.is_exclusive ? 0 : missing_instance_count(min, (replaces ? group->settled : 0) + k.batch);
+    if ((k.is_exclusive || k.stops_first) && k.counts[SERVER_STALE] > kept) {
+        stop_predecessors(&k, kept);
     }
     uint32_t wanted = missing_instance_count(
         group->count, missing_instance_count(k.counts[SERVER_STALE], k.batch));

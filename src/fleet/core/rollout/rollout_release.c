@@ -7,9 +7,9 @@
  * The testing phase runs test.gate and then the `release` command.
  *
  * Canaries run alongside the stable release's instances. If there are no such instances (a first
- * release, or a service scaled to zero), or if nothing may run alongside them (an exclusive
- * service), the candidate replaces them immediately and has no canary steps. A release that repeats
- * an earlier release, such as a rollback, starts at promoting.
+ * release, or a service scaled to zero), or if nothing may run alongside them (a service that
+ * stops first), the candidate replaces them immediately and has no canary steps. A release that
+ * repeats an earlier release, such as a rollback, starts at promoting.
  *
  * Node failures count against a release only if they hit its release command, but each phase has a
  * deadline. */
@@ -217,8 +217,8 @@ static bool has_canaries(const struct rollout_service_evaluation *eval)
     if (candidate == NULL || candidate->row.phase != FLEET_PLACING) {
         return candidate != NULL && candidate->row.phase == FLEET_CANARY;
     }
-    if (eval->stable == NULL || manifest_is_single_instance(eval->stable->manifest) ||
-        manifest_is_single_instance(candidate->manifest)) {
+    if (eval->stable == NULL || manifest_stops_first(eval->stable->manifest) ||
+        manifest_stops_first(candidate->manifest)) {
         return false;
     }
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;

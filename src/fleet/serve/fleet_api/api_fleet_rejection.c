@@ -23,6 +23,7 @@ static const char *const MESSAGES[][2] = {
     {"this is a job, which is run", "a job cannot be scaled or restarted: use flotilla job run"},
     {"this is a service, no job", "this is a service, not a job"},
     {"a service has at most 2000 instances, and an exclusive one has one", "too many instances: the limit is 2000, or 1 for an exclusive service"},
+    {"a service with volumes has one instance at most", "a service with volumes has one instance at most: if several can share the volumes, deploy it with \"rollout.order\" and a higher \"scale.max\""},
     {"no release is on its way", "no rollout is in progress"},
     {"nothing is deployed under this name", API_FLEET_NO_SUCH_SERVICE},
     {"no service has been deployed since this node is there", "cannot drain the node, because no service has been deployed since it joined"},
