@@ -21,6 +21,7 @@ rows = {
   'wire_rebalance': {},
   'wire_resources': {'timeout': 600},
   'wire_rollouts': {},
+  'wire_router': {'timeout': 600},
   'wire_self_registration': {},
   'wire_service_file': {'tags': ['smoke']},
   'wire_shipping': {'timeout': 400},

@@ -3,6 +3,7 @@
 #include "file/file.h"
 #include "fleet_cli/cli_deploy.h"
 #include "json_in/json_in.h"
+#include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
 #include "service_file/dotenv.h"
 #include "zoneinfo/zoneinfo.h"
@@ -151,6 +152,40 @@ static int merge_env_files(struct deploy_command *d, struct deploy_service_defin
     return code;
 }
 
+/* ---- project_names --------------------------------------------------------------------------- */
+
+static json_t *list_project_names(const struct deploy_command *d, struct bytes project)
+{
+    json_t *names = json_array();
+    for (size_t i = 0; i < d->count; i++) {
+        const struct manifest *m = &d->services[i].manifest;
+        const struct bytes name = manifest_short_name(m);
+        if (m->job.given || !bytes_eq(m->project, project)) {
+            continue;
+        }
+        (void)json_array_append_new(names, json_sprintf("%.*s", BYTES_PRINT(name)));
+        for (uint32_t k = 0; k < m->aliases.count; k++) {
+            (void)json_array_append_new(
+                names,
+                json_sprintf("%.*s:%.*s", BYTES_PRINT(m->aliases.at[k].name), BYTES_PRINT(name)));
+        }
+    }
+    return names;
+}
+
+/* Lets a container of a project resolve the services of its file before they are deployed. */
+static void add_project_names(const struct deploy_command *d, struct deploy_service_definition *s)
+{
+    if (!d->is_several || s->manifest.project.len == 0 || !manifest_is_container(&s->manifest)) {
+        return;
+    }
+    json_t *names = list_project_names(d, s->manifest.project);
+    if (json_array_size(names) > 0) {
+        (void)json_object_set(s->json, "project_names", names);
+    }
+    json_decref(names);
+}
+
 /* ---- the file -------------------------------------------------------------------------------- */
 
 static void init_service_definition(const struct deploy_command *d, const struct doc_service *read,
@@ -256,6 +291,7 @@ int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const
         if (s->json == NULL) {
             return client_fail(&s->work.client, CLIENT_FAILED, "the service is too large");
         }
+        add_project_names(d, s);
         if (s->is_chosen && file.at[i].env_files != NULL) {
             CLIENT_TRY(merge_env_files(d, s, file.at[i].env_files));
         }

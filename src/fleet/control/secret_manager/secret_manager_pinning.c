@@ -91,7 +91,8 @@ static enum err pin_manifest_secrets(struct table_txn *txn, const struct manifes
 /* True for a field that does not affect what runs, so that its change alone is no new release. */
 static bool is_hint(const struct shape_field *field)
 {
-    return field->at == offsetof(struct manifest, image_digest);
+    return field->at == offsetof(struct manifest, image_digest) ||
+           field->at == offsetof(struct manifest, project_names);
 }
 
 static void copy_manifest_without_hints(struct bytes manifest, struct buf *to)

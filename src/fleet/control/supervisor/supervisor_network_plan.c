@@ -1,7 +1,9 @@
 /* Computes this node's network plan from its instances, the deployed services and the registry. See
  * supervisor_network.h. */
 #include "manifest/manifest_network.h"
+#include "manifest/manifest_project.h"
 #include "mem/mem.h"
+#include "netplan/netplan_names.h"
 #include "supervisor/supervisor_network.h"
 #include "text/text.h"
 
@@ -23,8 +25,9 @@ struct network_plan_builder {
     struct writer plan;
     bool has_containers;
     uint32_t own_address;
-    uint32_t addresses[FLEET_SERVICES_MAX]; /* the virtual addresses that are taken */
+    uint32_t addresses[2 * FLEET_SERVICES_MAX]; /* the virtual addresses that are taken */
     size_t address_count;
+    struct netplan_projects projects;
 
     /* The service that is being planned: */
     struct arena arena;
@@ -105,6 +108,9 @@ static void plan_instance_ports(struct network_plan_builder *p,
                                        supervisor_dependency_listener(p->supervisor, need));
     }
     plan_container_loopback_access(p, slot, &p->supervisor->deps.otlp);
+    if (it->lifecycle.manifest != NULL) {
+        netplan_write_project_member(&p->plan, &p->projects, &it->manifest, slot);
+    }
 }
 
 /* ---- the instances of a service -------------------------------------------------------------- */
@@ -276,12 +282,15 @@ static void plan_published_ports(struct network_plan_builder *p, struct bytes na
     for (uint32_t i = 0; i < p->manifest.publish.count; i++) {
         struct manifest_port port;
         if (manifest_parse_port(p->manifest.publish.at[i].name, &port)) {
-            const struct netplan_entry entry = {.kind = NETPLAN_RELAY,
-                                                .is_udp = port.is_udp,
-                                                .address = p->supervisor->cfg.publish_address,
-                                                .port = port.node_port != 0 ? port.node_port
-                                                                            : port.number,
-                                                .name = name};
+            const uint8_t proxy =
+                port.is_udp ? 0 : manifest_proxy_protocol_version(&p->manifest, port.number);
+            const struct netplan_entry entry = {
+                .kind = proxy != 0 ? NETPLAN_PROXY_RELAY : NETPLAN_RELAY,
+                .slot = proxy,
+                .is_udp = port.is_udp,
+                .address = p->supervisor->cfg.publish_address,
+                .port = port.node_port != 0 ? port.node_port : port.number,
+                .name = name};
             write_entry_for_backends(p, entry, port.number);
         }
     }
@@ -299,14 +308,24 @@ static bool load_release_manifest(struct network_plan_builder *p, struct bytes n
            !p->manifest.job.given;
 }
 
-static void plan_aliases(struct network_plan_builder *p, uint32_t address)
+/* Plans the names of p->manifest. `address` is the service's address, and `*in_project` is its
+ * address within its project, which the first release that has a project allocates. */
+static void plan_release_names(struct network_plan_builder *p, uint32_t address,
+                               uint32_t *in_project)
 {
-    for (uint32_t i = 0; i < p->manifest.aliases.count; i++) {
-        netplan_write_entry(&p->plan,
-                            &(struct netplan_entry){.kind = NETPLAN_ALIAS,
-                                                    .address = address,
-                                                    .name = p->manifest.aliases.at[i].name});
+    const struct manifest *m = &p->manifest;
+    const uint16_t project = netplan_project_number(&p->projects, m->project);
+    char key[NETPLAN_PROJECT_KEY_MAX];
+    netplan_write_aliases(&p->plan, m, address);
+    if (project == 0) {
+        return;
     }
+    if (*in_project == 0) {
+        *in_project = allocate_virtual_address(
+            p, netplan_project_key(m->project, manifest_short_name(m), key));
+        plan_virtual_ports(p, *in_project);
+    }
+    netplan_write_project_names(&p->plan, m, project, *in_project);
 }
 
 /* The stable release decides about ports, or else the first candidate. Aliases of both count. */
@@ -318,7 +337,7 @@ static enum err plan_service_ports_and_aliases(void *context, const struct fleet
     if (link != NULL) {
         link->is_used = true;
     }
-    if (p->address_count == FLEET_SERVICES_MAX ||
+    if (p->address_count + 2 > COUNT_OF(p->addresses) ||
         !load_release_manifest(p, row->name, d->stable != 0 ? d->stable : d->candidate) ||
         (!p->has_containers && p->manifest.publish.count == 0)) {
         return ERR_OK;
@@ -331,9 +350,10 @@ static enum err plan_service_ports_and_aliases(void *context, const struct fleet
             &p->plan,
             &(struct netplan_entry){.kind = NETPLAN_NAME, .address = address, .name = row->name});
         plan_virtual_ports(p, address);
-        plan_aliases(p, address);
+        uint32_t in_project = 0;
+        plan_release_names(p, address, &in_project);
         if (d->stable != 0 && load_release_manifest(p, row->name, d->candidate)) {
-            plan_aliases(p, address);
+            plan_release_names(p, address, &in_project);
         }
     }
     return ERR_OK;
@@ -404,6 +424,7 @@ enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to)
     p->supervisor = s;
     p->plan = writer_of(to);
     manifest_arena_init(&p->arena);
+    netplan_projects_init(&p->projects);
     buf_init(&p->backends, SIZE_MAX);
     buf_init(&p->ports, SIZE_MAX);
     buf_init(&p->targets, SIZE_MAX);
@@ -413,6 +434,7 @@ enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to)
     buf_done(&p->ports);
     buf_done(&p->targets);
     arena_done(&p->arena);
+    netplan_projects_done(&p->projects);
     mem_free(p);
     return err;
 }

@@ -378,6 +378,9 @@ struct manifest {
     struct shape_list external_volumes; /* volumes that do not belong to the project */
     struct bytes sidecar_of;            /* the service whose network the instances share */
     struct manifest_volume_group volume_group;
+    /* the DNS names of the services in the same file, as "SERVICE" or "ALIAS:SERVICE" */
+    struct shape_list project_names;
+    struct shape_list proxy_protocol; /* published ports that get a PROXY header: "443", "25/v1" */
     /* rules of job.timezone (timezone.h), filled in by the node that receives the service file */
     struct bytes timezone_rules;
 };

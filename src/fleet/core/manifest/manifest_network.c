@@ -58,8 +58,69 @@ const char *manifest_validate_alias(struct bytes text)
     return ok && label > 0 ? NULL : "an alias must be a DNS name made of a-z, 0-9, -, _ and dots";
 }
 
+const char *manifest_validate_project_name_entry(struct bytes text)
+{
+    const size_t colon = bytes_find(text, ':');
+    const char *fault = manifest_validate_alias(bytes_of(text.data, colon));
+    return fault == NULL && colon < text.len ? manifest_validate_name(bytes_from(text, colon + 1))
+                                             : fault;
+}
+
+/* Parses "PORT[/v1|/v2]", and returns the version, or 0 if the text has another form. */
+static uint8_t parse_proxy_protocol(struct bytes text, uint16_t *ret_number)
+{
+    const struct bytes suffix = bytes_from(text, bytes_find(text, '/'));
+    if (!read_port_number(bytes_of(text.data, text.len - suffix.len), ret_number)) {
+        return 0;
+    }
+    if (bytes_eq_str(suffix, "/v1")) {
+        return 1;
+    }
+    return suffix.len == 0 || bytes_eq_str(suffix, "/v2") ? 2 : 0;
+}
+
+const char *manifest_validate_proxy_protocol(struct bytes text)
+{
+    uint16_t number = 0;
+    return parse_proxy_protocol(text, &number) != 0
+               ? NULL
+               : "expected a port of the service, such as 443, or 443/v1 for version 1";
+}
+
+uint8_t manifest_proxy_protocol_version(const struct manifest *manifest, uint16_t number)
+{
+    for (uint32_t i = 0; i < manifest->proxy_protocol.count; i++) {
+        uint16_t listed = 0;
+        const uint8_t version = parse_proxy_protocol(manifest->proxy_protocol.at[i].name, &listed);
+        if (listed == number) {
+            return version;
+        }
+    }
+    return 0;
+}
+
+static bool is_proxy_protocol_port_published(const struct manifest *m, struct bytes text)
+{
+    uint16_t number = 0;
+    (void)parse_proxy_protocol(text, &number);
+    for (uint32_t i = 0; i < m->publish.count; i++) {
+        struct manifest_port port;
+        if (manifest_parse_port(m->publish.at[i].name, &port) && !port.is_udp &&
+            port.number == number) {
+            return true;
+        }
+    }
+    return false;
+}
+
 const char *manifest_validate_network(const struct manifest *m)
 {
+    for (uint32_t i = 0; i < m->proxy_protocol.count; i++) {
+        if (!is_proxy_protocol_port_published(m, m->proxy_protocol.at[i].name)) {
+            return "each port in \"proxy_protocol\" must be a TCP port of the service that is in "
+                   "\"publish\": for \"publish: 8443:443\", write \"proxy_protocol: 443\"";
+        }
+    }
     if ((m->listen == MANIFEST_LISTEN_NONE || m->job.given) &&
         m->port + m->expose.count + m->publish.count + m->aliases.count > 0) {
         return "port, expose, publish and aliases are not allowed in a job or with \"listen: "

@@ -1,4 +1,4 @@
-/* Parses and validates the keys `port`, `expose`, `publish` and `aliases` of a service file. */
+/* Parses and validates the keys of a service file that name ports and DNS names. */
 #ifndef MANIFEST_MANIFEST_NETWORK_H
 #define MANIFEST_MANIFEST_NETWORK_H
 
@@ -17,11 +17,17 @@ struct manifest_port {
 /* Parses "[OUTER:]PORT[/tcp|/udp]". Returns false if the text has another form. */
 bool manifest_parse_port(struct bytes text, struct manifest_port *ret_port);
 
+/* Returns the version of the PROXY protocol with which connections to the published TCP port
+ * `number` of the service begin, or 0 for none. */
+uint8_t manifest_proxy_protocol_version(const struct manifest *manifest, uint16_t number);
+
 /* Return a message that says why one entry, or the combination of keys, is invalid; otherwise
  * NULL. */
 shape_fault_fn manifest_validate_expose;
 shape_fault_fn manifest_validate_publish;
 shape_fault_fn manifest_validate_alias;
+shape_fault_fn manifest_validate_project_name_entry;
+shape_fault_fn manifest_validate_proxy_protocol;
 const char *manifest_validate_network(const struct manifest *manifest);
 
 #endif

@@ -3,6 +3,7 @@
  *   netlink.c           requests to the kernel
  *   veth.c              the links of containers
  *   router.c            the router's main loop, and its connection to the server
+ *   router_dns.c        DNS over TCP
  *   router_firewall.c   loading the nftables table
  *   router_relay.c      the router's sockets: TCP and UDP relays, and DNS */
 #ifndef NETWORK_NETWORK_PRIV_H
@@ -101,6 +102,8 @@ struct router {
     size_t connection_count;
     struct list flows; /* UDP flows, least recently used first */
     size_t flow_count;
+    struct list dns_connections; /* oldest first */
+    size_t dns_connection_count;
     struct net_addr resolvers[ROUTER_RESOLVERS_MAX];
     size_t resolver_count;
     clk_ns resolvers_due; /* time at which resolv.conf is read again */
@@ -123,6 +126,13 @@ void router_firewall_reload_if_missing(struct router *router);
 /* Returns whether the table is only kept for the next container. */
 bool router_firewall_has_unneeded_rules(const struct router *router);
 
+/* Accepts a connection on the TCP port for DNS. */
+void router_dns_accept(struct router *router, struct router_fd_watch *watch);
+/* Handles the timeouts of DNS connections. */
+void router_dns_tick(struct router *router);
+
+/* Brings `router->resolvers` up to date, and returns their number. */
+size_t router_count_resolvers(struct router *router);
 /* Opens and closes sockets as `plan` requires, and stores the result in `router->plan`. */
 void router_relay_apply_plan(struct router *router, struct bytes plan);
 /* Handles the timeouts of connection attempts and of UDP flows. */

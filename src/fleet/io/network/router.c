@@ -203,6 +203,7 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
     list_init(&router->ports);
     list_init(&router->connections);
     list_init(&router->flows);
+    list_init(&router->dns_connections);
     if (setsid() < 0 || !drop_root_privileges(owner, group) ||
         !enter_and_lock_shims_dir(home, owner) || fcntl(listener, F_SETFL, O_NONBLOCK) != 0 ||
         !router_watch_start(router, &router->listener, EPOLLIN)) {
@@ -219,6 +220,7 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
             break;
         }
         router_relay_tick(router);
+        router_dns_tick(router);
         router_firewall_reload_if_missing(router);
         tick_at = router->now + CLK_MS(TICK_MS);
     }

@@ -43,7 +43,8 @@ struct router_port {
     struct netplan_endpoint at; /* as planned; the port is 0 for DNS */
     uint16_t bound;
     bool is_planned;
-    struct buf name; /* of the service */
+    uint8_t proxy_version; /* of the PROXY protocol; 0 for none */
+    struct buf name;       /* of the service */
     struct buf targets;
     size_t turn; /* selects the next target */
 };
@@ -85,6 +86,11 @@ static struct net_addr address_of_endpoint(struct netplan_endpoint at)
                              .len = sizeof(struct sockaddr_in)};
 }
 
+static struct netplan_endpoint endpoint_of_address(const struct net_addr *addr)
+{
+    return (struct netplan_endpoint){ntohl(addr->sa.v4.sin_addr.s_addr), net_addr_port(addr)};
+}
+
 static void add_upstream_dns_server(void *context, struct bytes text)
 {
     struct router *router = context;
@@ -95,11 +101,8 @@ static void add_upstream_dns_server(void *context, struct bytes text)
     }
 }
 
-static size_t refresh_and_count_targets(struct router *router, const struct router_port *port)
+size_t router_count_resolvers(struct router *router)
 {
-    if (port->use != PORT_DNS) {
-        return netplan_target_count(buf_bytes(&port->targets));
-    }
     if (router->now >= router->resolvers_due) {
         router->resolvers_due = router->now + RESOLVERS_TIME;
         router->resolver_count = 0;
@@ -122,7 +125,8 @@ static void warn_of_refusal(struct router *router, const struct router_port *por
 static int connect_to_next_target(struct router *router, struct router_port *port,
                                   struct net_addr *ret_target)
 {
-    const size_t count = refresh_and_count_targets(router, port);
+    const size_t count = port->use == PORT_DNS ? router_count_resolvers(router)
+                                               : netplan_target_count(buf_bytes(&port->targets));
     if (count == 0) {
         return -1;
     }
@@ -170,7 +174,6 @@ static void try_next_target(struct router *router, struct relay_connection *conn
 {
     struct router_fd_watch *watch = &connection->target.watch;
     struct net_addr target;
-    connection->port->turn += connection->port->use == PORT_DNS && connection->tries > 0;
     router_watch_close(router, watch);
     while (watch->fd < 0 && connection->tries++ < TRIES_MAX) {
         watch->fd = connect_to_next_target(router, connection->port, &target);
@@ -215,6 +218,22 @@ static void set_tcp_options(int fd)
     (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &(int){1}, sizeof(int));
 }
 
+/* The header fits into the empty buffer of a new connection. */
+static bool send_proxy_header(const struct relay_connection *connection)
+{
+    struct net_addr from = {.len = sizeof(from.sa)};
+    struct net_addr to = {.len = sizeof(to.sa)};
+    uint8_t header[NETPLAN_PROXY_HEADER_MAX];
+    if (getpeername(connection->client.watch.fd, &from.sa.any, &from.len) != 0 ||
+        getsockname(connection->client.watch.fd, &to.sa.any, &to.len) != 0) {
+        return false;
+    }
+    const size_t len =
+        netplan_write_proxy_header(connection->port->proxy_version, endpoint_of_address(&from),
+                                   endpoint_of_address(&to), header);
+    return send(connection->target.watch.fd, header, len, MSG_NOSIGNAL) == (ssize_t)len;
+}
+
 static void on_tcp_relay_socket_ready(struct router *router, struct router_fd_watch *watch)
 {
     struct relay_connection *connection =
@@ -229,10 +248,11 @@ static void on_tcp_relay_socket_ready(struct router *router, struct router_fd_wa
             try_next_target(router, connection);
             return;
         }
+        ok = connection->port->proxy_version == 0 || send_proxy_header(connection);
         connection->port = NULL;
         set_tcp_options(client->watch.fd);
         set_tcp_options(target->watch.fd);
-        ok = router_watch_start(router, &client->watch, STREAM_EVENTS);
+        ok = ok && router_watch_start(router, &client->watch, STREAM_EVENTS);
     }
     ok = ok && relay_stream_data(router, target, client) &&
          relay_stream_data(router, client, target);
@@ -333,8 +353,10 @@ static void handle_client_datagram(struct router *router, struct router_fd_watch
     }
     const struct bytes datagram = bytes_of(router->buffer, (size_t)got);
     const struct bytes plan = buf_bytes(&router->plan);
-    size_t len =
-        port->use == PORT_DNS ? netplan_build_dns_response(plan, datagram, false, response) : 0;
+    const uint32_t source = ntohl(client.sa.v4.sin_addr.s_addr);
+    size_t len = port->use == PORT_DNS
+                     ? netplan_build_dns_response(plan, source, datagram, false, response)
+                     : 0;
     struct udp_client_session *flow = len == 0 ? find_or_create_flow(router, port, &client) : NULL;
     if (flow != NULL) {
         flow->used_at = router->now;
@@ -343,7 +365,7 @@ static void handle_client_datagram(struct router *router, struct router_fd_watch
         return;
     }
     len = len == 0 && port->use == PORT_DNS
-              ? netplan_build_dns_response(plan, datagram, true, response)
+              ? netplan_build_dns_response(plan, source, datagram, true, response)
               : len;
     if (len > 0) {
         (void)sendto(watch->fd, response, len, 0, &client.sa.any, client.len);
@@ -409,6 +431,9 @@ static bool bind_port(struct router *router, struct router_port *port)
         AF_INET, (port->is_udp ? SOCK_DGRAM : SOCK_STREAM) | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     port->watch =
         (struct router_fd_watch){fd, port->is_udp ? handle_client_datagram : on_client_connects};
+    if (port->use == PORT_DNS && !port->is_udp) {
+        port->watch.on_ready = router_dns_accept;
+    }
     if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){listens}, sizeof(int)) != 0 ||
         bind(fd, &addr.sa.any, addr.len) != 0 || getsockname(fd, &addr.sa.any, &addr.len) != 0) {
         return false;
@@ -475,13 +500,14 @@ void router_relay_apply_plan(struct router *router, struct bytes plan)
         port->is_planned = false;
     }
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
-        const bool is_relay = entry.kind == NETPLAN_RELAY;
+        const bool is_relay = entry.kind == NETPLAN_RELAY || entry.kind == NETPLAN_PROXY_RELAY;
         if (is_relay || entry.kind == NETPLAN_HOST_PORT) {
             struct router_port *port =
                 find_or_open_port(router, is_relay ? PORT_RELAY : PORT_HELD, &entry);
             if (port != NULL) {
                 struct writer targets = writer_of_cleared_buf(&port->targets);
                 write_raw(&targets, entry.targets);
+                port->proxy_version = entry.kind == NETPLAN_PROXY_RELAY ? (uint8_t)entry.slot : 0;
                 ports++;
             } else {
                 entry.targets.len = 0; /* the port belongs to another program */

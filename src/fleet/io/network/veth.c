@@ -91,15 +91,15 @@ static bool create_veth_pair(const char *name, int space)
     return netlink_call(NETLINK_ROUTE, &request);
 }
 
-/* Brings the link up. On the node's end, also lets packets from and to 127.0.0.1 pass. */
-static bool bring_link_up(const char *name, bool is_outer)
+/* Brings the link up, and lets packets from and to loopback addresses pass. */
+static bool bring_link_up(const char *name)
 {
     struct netlink_request request;
     begin_link_request(&request, RTM_SETLINK, 0, name);
     const size_t families = netlink_put_attribute(&request, IFLA_AF_SPEC, NO_VALUE);
     const size_t family = netlink_put_attribute(&request, AF_INET, NO_VALUE);
     const size_t settings = netlink_put_attribute(&request, IFLA_INET_CONF, NO_VALUE);
-    netlink_put_u32(&request, IPV4_DEVCONF_ROUTE_LOCALNET, is_outer);
+    netlink_put_u32(&request, IPV4_DEVCONF_ROUTE_LOCALNET, 1);
     netlink_end_nested(&request, settings);
     netlink_end_nested(&request, family);
     netlink_end_nested(&request, families);
@@ -123,7 +123,7 @@ static bool configure_veth_end(const char *name, uint32_t own, uint32_t other)
     struct netlink_request request;
     netlink_begin(&request, RTM_NEWADDR, NLM_F_CREATE, bytes_of(&address, sizeof(address)));
     netlink_put_u32(&request, IFA_LOCAL, htonl(own));
-    if (!bring_link_up(name, is_outer) || !netlink_call(NETLINK_ROUTE, &request)) {
+    if (!bring_link_up(name) || !netlink_call(NETLINK_ROUTE, &request)) {
         return false;
     }
     netlink_begin(&request, RTM_NEWROUTE, NLM_F_CREATE | NLM_F_EXCL,
@@ -133,14 +133,35 @@ static bool configure_veth_end(const char *name, uint32_t own, uint32_t other)
     return netlink_call(NETLINK_ROUTE, &request);
 }
 
+/* Sends the container's packets for 127.0.0.11 to the node. The route is more specific than the
+ * one that keeps 127.0.0.0/8 in the container. */
+static bool route_docker_dns_to_node(uint32_t own)
+{
+    const struct rtmsg route = {.rtm_family = AF_INET,
+                                .rtm_dst_len = 32,
+                                .rtm_table = RT_TABLE_LOCAL,
+                                .rtm_protocol = RTPROT_STATIC,
+                                .rtm_type = RTN_UNICAST,
+                                .rtm_flags = RTNH_F_ONLINK};
+    struct netlink_request request;
+    netlink_begin(&request, RTM_NEWROUTE, NLM_F_CREATE | NLM_F_EXCL,
+                  bytes_of(&route, sizeof(route)));
+    netlink_put_u32(&request, RTA_DST, htonl(NETPLAN_DOCKER_DNS));
+    netlink_put_u32(&request, RTA_GATEWAY, htonl(NETPLAN_GATEWAY));
+    netlink_put_u32(&request, RTA_PREFSRC, htonl(own));
+    netlink_put_u32(&request, RTA_OIF, if_nametoindex(INNER_LINK));
+    return netlink_call(NETLINK_ROUTE, &request);
+}
+
 static bool configure_container_end(int space, uint32_t address)
 {
     const int own = open("/proc/thread-self/ns/net", O_RDONLY | O_CLOEXEC);
     if (own < 0) {
         return false;
     }
-    bool ok =
-        setns(space, CLONE_NEWNET) == 0 && configure_veth_end(INNER_LINK, address, NETPLAN_GATEWAY);
+    bool ok = setns(space, CLONE_NEWNET) == 0 &&
+              configure_veth_end(INNER_LINK, address, NETPLAN_GATEWAY) &&
+              route_docker_dns_to_node(address);
     const int cause = errno;
     ok = setns(own, CLONE_NEWNET) == 0 && ok;
     (void)close(own);

@@ -1,1 +1,1 @@
-lib_sources += files('netplan.c', 'netplan_rules.c')
+lib_sources += files('netplan.c', 'netplan_names.c', 'netplan_rules.c')

@@ -4,6 +4,8 @@
 #include "dnsmsg/dnsmsg.h"
 #include "map/map.h"
 
+#include <stdio.h>
+
 enum {
     NAME_TTL_S = 5 /* short, because an alias can move to another service */
 };
@@ -41,6 +43,8 @@ static bool affects_only_own_traffic(const struct netplan_entry *entry)
     switch (entry->kind) {
     case NETPLAN_NAME:
     case NETPLAN_ALIAS:
+    case NETPLAN_PROJECT_MEMBER:
+    case NETPLAN_PROJECT_NAME:
         return true;
     case NETPLAN_SERVICE:
         return entry->address == NETPLAN_GATEWAY ||
@@ -53,6 +57,8 @@ static bool affects_only_own_traffic(const struct netplan_entry *entry)
         return has_slot && entry->address == NETPLAN_GATEWAY;
     case NETPLAN_RELAY:
         return entry->port > 0;
+    case NETPLAN_PROXY_RELAY:
+        return entry->port > 0 && !entry->is_udp && (entry->slot == 1 || entry->slot == 2);
     default:
         return false;
     }
@@ -100,27 +106,72 @@ uint32_t netplan_service_virtual_ip(struct bytes name, uint32_t attempt)
     return NETPLAN_SERVICES | ((uint32_t)hash & ~NETPLAN_SERVICES_MASK);
 }
 
-/* Returns the address of the name, or 0 if the plan does not have the name. */
-static uint32_t resolve_name_in_plan(struct bytes plan, const struct dnsmsg_name *wanted)
+static bool has_dns_name(const struct netplan_entry *entry, const struct dnsmsg_name *wanted)
+{
+    struct dnsmsg_name name;
+    return dnsmsg_name_from_text(entry->name, &name) &&
+           bytes_eq_nocase(dnsmsg_name_bytes(&name), dnsmsg_name_bytes(wanted));
+}
+
+/* Returns the number of the project of the container at `source`, or 0 if it has none. */
+static uint16_t find_project_of(struct bytes plan, uint32_t source)
+{
+    struct reader r = reader_of(plan);
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (entry.kind == NETPLAN_PROJECT_MEMBER && source == (NETPLAN_CONTAINERS | entry.slot)) {
+            return entry.port;
+        }
+    }
+    return 0;
+}
+
+static uint32_t resolve_name_in_project(struct bytes plan, uint16_t project,
+                                        const struct dnsmsg_name *wanted)
+{
+    struct reader r = reader_of(plan);
+    struct netplan_entry best = {.port = UINT16_MAX};
+    for (struct netplan_entry entry; project != 0 && netplan_read_entry(&r, &entry);) {
+        if (entry.kind == NETPLAN_PROJECT_NAME && entry.slot == project && entry.port < best.port &&
+            has_dns_name(&entry, wanted)) {
+            best = entry;
+        }
+    }
+    return best.address;
+}
+
+static uint32_t resolve_name_in_cluster(struct bytes plan, const struct dnsmsg_name *wanted)
 {
     struct reader r = reader_of(plan);
     uint32_t aliased = 0;
+    uint32_t unique = 0;
+    bool is_ambiguous = false;
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
-        struct dnsmsg_name name;
-        if (entry.kind > NETPLAN_ALIAS || !dnsmsg_name_from_text(entry.name, &name) ||
-            !bytes_eq_nocase(dnsmsg_name_bytes(&name), dnsmsg_name_bytes(wanted))) {
+        if (entry.kind > NETPLAN_ALIAS || !has_dns_name(&entry, wanted)) {
             continue;
         }
         if (entry.kind == NETPLAN_NAME) {
             return entry.address;
         }
-        aliased = aliased != 0 ? aliased : entry.address;
+        if (entry.port == NETPLAN_IF_UNIQUE) {
+            is_ambiguous = is_ambiguous || (unique != 0 && unique != entry.address);
+            unique = entry.address;
+        } else if (aliased == 0) {
+            aliased = entry.address;
+        }
     }
-    return aliased;
+    return aliased != 0 || is_ambiguous ? aliased : unique;
 }
 
-size_t netplan_build_dns_response(struct bytes plan, struct bytes query, bool must_respond,
-                                  uint8_t *dest)
+/* Returns the address of the name, or 0 if the plan does not have the name. */
+static uint32_t resolve_name_in_plan(struct bytes plan, uint32_t source,
+                                     const struct dnsmsg_name *wanted)
+{
+    const uint32_t address = resolve_name_in_project(plan, find_project_of(plan, source), wanted);
+    return address != 0 ? address : resolve_name_in_cluster(plan, wanted);
+}
+
+size_t netplan_build_dns_response(struct bytes plan, uint32_t source, struct bytes query,
+                                  bool must_respond, uint8_t *dest)
 {
     struct dnsmsg_query parsed_query;
     struct dnsmsg_writer w;
@@ -129,7 +180,7 @@ size_t netplan_build_dns_response(struct bytes plan, struct bytes query, bool mu
     if (!dnsmsg_read_query(query, &parsed_query, &code) || code != DNSMSG_NOERROR) {
         return 0;
     }
-    const uint32_t address = resolve_name_in_plan(plan, &parsed_query.question.name);
+    const uint32_t address = resolve_name_in_plan(plan, source, &parsed_query.question.name);
     if (address == 0 && !must_respond) {
         return 0;
     }
@@ -147,4 +198,24 @@ size_t netplan_build_dns_response(struct bytes plan, struct bytes query, bool mu
     const struct dnsmsg_response_rcode_and_flags end = {
         .flags = DNSMSG_QR | DNSMSG_RA, .code = address != 0 ? DNSMSG_NOERROR : DNSMSG_SERVFAIL};
     return dnsmsg_write_end(&w, &end);
+}
+
+/* Source: HAProxy's "The PROXY protocol", sections 2.1 and 2.2. */
+size_t netplan_write_proxy_header(uint8_t version, struct netplan_endpoint client,
+                                  struct netplan_endpoint server,
+                                  uint8_t dest[NETPLAN_PROXY_HEADER_MAX])
+{
+    if (version == 1) {
+        return (size_t)snprintf((char *)dest, NETPLAN_PROXY_HEADER_MAX,
+                                "PROXY TCP4 " NETPLAN_IP " " NETPLAN_IP " %u %u\r\n",
+                                NETPLAN_IP_PRINT(client.address), NETPLAN_IP_PRINT(server.address),
+                                client.port, server.port);
+    }
+    /* the signature, the command PROXY, TCP over IPv4, and the length of the addresses */
+    const struct bytes start = BYTES_LITERAL("\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c");
+    bytes_copy(dest, start);
+    put_u32_be(dest + start.len, client.address);
+    put_u32_be(dest + start.len + 4, server.address);
+    put_u32_be(dest + start.len + 8, (uint32_t)client.port << 16 | server.port);
+    return start.len + 12;
 }

@@ -14,7 +14,8 @@
 
 #include "bytes/bytes.h"
 
-#define NETPLAN_LOOPBACK UINT32_C(0x7f000001)
+#define NETPLAN_LOOPBACK   UINT32_C(0x7f000001)
+#define NETPLAN_DOCKER_DNS UINT32_C(0x7f00000b) /* 127.0.0.11, the resolver in Docker containers */
 /* 10.213.0.0/16. The low 16 bits of a container's address are its slot, which is the number of a
  * host port that the container holds. Slots are therefore unique on a machine. */
 #define NETPLAN_CONTAINERS UINT32_C(0x0ad50000)
@@ -35,7 +36,8 @@ enum {
     NETPLAN_BYTES_MAX = 8 * 1024 * 1024,
     NETPLAN_SLOT_MIN = 1024,
     NETPLAN_NAME_MAX = 253,
-    NETPLAN_TARGET_BYTES = 6
+    NETPLAN_TARGET_BYTES = 6,
+    NETPLAN_PROXY_HEADER_MAX = 64
 };
 
 enum netplan_entry_kind {
@@ -46,7 +48,26 @@ enum netplan_entry_kind {
      * if it has one, is a port of that container. */
     NETPLAN_HOST_PORT,
     NETPLAN_FRONTEND, /* only the container `slot` reaches the target at `address` and `port` */
-    NETPLAN_RELAY     /* the router listens at `address` and `port`, for the service `name` */
+    NETPLAN_RELAY,    /* the router listens at `address` and `port`, for the service `name` */
+    NETPLAN_PROJECT_MEMBER, /* the container `slot` belongs to the project with the number `port` */
+    /* The containers of the project with the number `slot` resolve `name` to `address`. `port` is
+     * an enum netplan_rank. */
+    NETPLAN_PROJECT_NAME,
+    /* Like NETPLAN_RELAY, but each connection begins with a header of version `slot` of the PROXY
+     * protocol. */
+    NETPLAN_PROXY_RELAY
+};
+
+/* Of a project's entries for one name, the first with the lowest rank counts. */
+enum netplan_rank {
+    NETPLAN_RANK_NAME,
+    NETPLAN_RANK_ALIAS,
+    NETPLAN_RANK_DECLARED /* in the project's file, but perhaps not deployed */
+};
+
+enum {
+    /* As the `port` of a NETPLAN_ALIAS: the entry counts only if no other address has its name. */
+    NETPLAN_IF_UNIQUE = 1
 };
 
 struct netplan_endpoint {
@@ -86,11 +107,17 @@ bool netplan_is_valid(struct bytes plan);
 /* Returns the virtual address of the service `name`. It depends only on the name and on `attempt`,
  * which is 0 unless earlier attempts gave the address of another service. */
 uint32_t netplan_service_virtual_ip(struct bytes name, uint32_t attempt);
-/* Writes the response to a DNS query into `dest`, which has 512 bytes, and returns its length.
- * Returns 0 if the query is not for a name in the plan, unless `must_respond` asks for a SERVFAIL
- * response then. */
-size_t netplan_build_dns_response(struct bytes plan, struct bytes query, bool must_respond,
-                                  uint8_t *dest);
+/* Writes the response to a DNS query from the address `source` into `dest`, which has 512 bytes,
+ * and returns its length. Returns 0 if the query is not for a name in the plan, unless
+ * `must_respond` asks for a SERVFAIL response then. */
+size_t netplan_build_dns_response(struct bytes plan, uint32_t source, struct bytes query,
+                                  bool must_respond, uint8_t *dest);
+
+/* Writes a header of the PROXY protocol, version 1 or 2, for a TCP connection of `client` to
+ * `server`, and returns its length. */
+size_t netplan_write_proxy_header(uint8_t version, struct netplan_endpoint client,
+                                  struct netplan_endpoint server,
+                                  uint8_t dest[NETPLAN_PROXY_HEADER_MAX]);
 
 struct netplan_node_params {
     uint32_t tag;     /* distinguishes the nodes of one machine */

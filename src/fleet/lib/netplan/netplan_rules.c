@@ -8,15 +8,17 @@
  * The links have route_localnet set, so that 127.0.0.1:PORT can lead to a container. The chain
  * `guard` keeps containers from using that setting to reach loopback ports, and from forging their
  * source address. The chain `entering` makes a container a local client of the listeners in its
- * `needs`, as a process is: the gateway lets only local clients call services by name. */
+ * `needs`, as a process is: the gateway lets only local clients call services by name. DNS queries
+ * keep their source, which selects the project. */
 /* clang-format off */
 static const char FIXED_RULES[] =
     "chain guard { type filter hook prerouting priority -300;\n"
     "  iifname != $links accept\n"
     "  meta nfproto != ipv4 drop\n"
-    "  ip daddr 127.0.0.0/8 drop\n"
     "  ip saddr != 10.213.0.0/16 drop\n"
     "  fib saddr . iif oif missing drop\n"
+    "  ip daddr 127.0.0.11 meta l4proto { tcp, udp } th dport 53 accept\n"
+    "  ip daddr 127.0.0.0/8 drop\n"
     "}\n"
     "chain arriving { type nat hook prerouting priority -101;\n"
     "  iifname $links jump services\n"
@@ -35,7 +37,7 @@ static const char FIXED_RULES[] =
     " ct status & dnat == 0 drop\n"
     "}\n"
     "chain entering { type nat hook input priority 99;\n"
-    "  iifname $links meta l4proto tcp ip daddr 127.0.0.0/8 snat ip to 127.0.0.1\n"
+    "  iifname $links tcp dport != $dns_tcp ip daddr 127.0.0.0/8 snat ip to 127.0.0.1\n"
     "}\n"
     "chain leaving { type nat hook postrouting priority 99;\n"
     "  iifname $links masquerade\n"
@@ -102,11 +104,13 @@ enum err netplan_write_nft_rules(struct bytes plan, const struct netplan_node_pa
         return ERR_OK;
     }
     TRY(buf_printf(to, "define links = \"" NETPLAN_LINK_FORMAT "*\"\n", node->tag));
+    TRY(buf_printf(to, "define dns_tcp = %u\n", node->dns_tcp));
     TRY(buf_printf(to, "table inet " NETPLAN_TABLE_FORMAT " {\nchain services {\n", node->tag));
     for (int is_udp = 0; is_udp <= 1; is_udp++) {
-        TRY(buf_printf(to, "ip daddr " NETPLAN_IP " %s dport 53 dnat ip to 127.0.0.1:%u\n",
-                       NETPLAN_IP_PRINT(NETPLAN_GATEWAY), is_udp ? "udp" : "tcp",
-                       (unsigned)(is_udp ? node->dns_udp : node->dns_tcp)));
+        TRY(buf_printf(
+            to, "ip daddr { " NETPLAN_IP ", 127.0.0.11 } %s dport 53 dnat ip to 127.0.0.1:%u\n",
+            NETPLAN_IP_PRINT(NETPLAN_GATEWAY), is_udp ? "udp" : "tcp",
+            (unsigned)(is_udp ? node->dns_udp : node->dns_tcp)));
     }
     TRY(write_dnat_rules(plan, NETPLAN_FRONTEND, to));
     TRY(write_dnat_rules(plan, NETPLAN_SERVICE, to));

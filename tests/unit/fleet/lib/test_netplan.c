@@ -1,7 +1,7 @@
 /* Tests the validation of network plans, and the DNS responses and nftables rules made from
  * them. */
 #include "dnsmsg/dnsmsg.h"
-#include "netplan/netplan.h"
+#include "netplan/netplan_names.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -16,6 +16,7 @@ enum {
 };
 
 static struct buf plan;
+static uint32_t source; /* of DNS queries */
 
 static int empty_plan(void **state)
 {
@@ -61,8 +62,8 @@ static struct bytes query_for(const char *text, uint16_t type)
 static void check_response(struct bytes query, enum dnsmsg_rcode code, uint32_t address)
 {
     uint8_t response[DNSMSG_PLAIN_MAX];
-    const size_t len =
-        netplan_build_dns_response(buf_bytes(&plan), query, code != DNSMSG_NOERROR, response);
+    const size_t len = netplan_build_dns_response(buf_bytes(&plan), source, query,
+                                                  code != DNSMSG_NOERROR, response);
     assert_true(len >= query.len);
     assert_int_equal(dnsmsg_get_u16(response), 0x1234);
     assert_int_equal(dnsmsg_get_u16(response + 2), DNSMSG_QR | DNSMSG_RD | DNSMSG_RA | (int)code);
@@ -92,16 +93,76 @@ static void a_name_wins_over_an_alias_and_the_first_alias_over_the_second(void *
     check_response(query_for("my_store.internal", DNSMSG_A), DNSMSG_NOERROR, CACHE);
 }
 
+static void a_project_resolves_its_own_names_first_even_before_they_are_deployed(void **state)
+{
+    (void)state;
+    const struct shape_item declared[] = {{.name = BYTES_LITERAL("db")},
+                                          {.name = BYTES_LITERAL("postgres:db")}};
+    const struct manifest web = {.project = BYTES_LITERAL("shop"), .project_names = {declared, 2}};
+    const struct manifest cache = {.name = BYTES_LITERAL("shop-cache"),
+                                   .project = web.project,
+                                   .short_name = BYTES_LITERAL("cache")};
+    const uint32_t own_db = netplan_service_virtual_ip(BYTES_LITERAL("shop/db"), 0);
+    struct netplan_projects projects;
+    netplan_projects_init(&projects);
+    add_name(NETPLAN_NAME, "db", DB);
+    add_name(NETPLAN_NAME, "cache", DB);
+    add_name(NETPLAN_NAME, "mail", DB);
+    struct writer w = writer_of(&plan);
+    netplan_write_project_member(&w, &projects, &web, SLOT);
+    netplan_write_project_member(&w, &projects, &web, SLOT + 1);
+    netplan_write_project_names(&w, &cache, netplan_project_number(&projects, web.project), CACHE);
+    netplan_projects_done(&projects);
+
+    source = NETPLAN_CONTAINERS | (SLOT + 1);
+    check_response(query_for("db", DNSMSG_A), DNSMSG_NOERROR, own_db);
+    check_response(query_for("postgres", DNSMSG_A), DNSMSG_NOERROR, own_db);
+    check_response(query_for("cache", DNSMSG_A), DNSMSG_NOERROR, CACHE);
+    check_response(query_for("mail", DNSMSG_A), DNSMSG_NOERROR, DB);
+    source++;
+    check_response(query_for("db", DNSMSG_A), DNSMSG_NOERROR, DB);
+    check_response(query_for("postgres", DNSMSG_A), DNSMSG_SERVFAIL, 0);
+}
+
+static void a_short_name_resolves_outside_its_project_only_if_it_is_unique(void **state)
+{
+    (void)state;
+    const struct manifest db = {.project = BYTES_LITERAL("shop"),
+                                .short_name = BYTES_LITERAL("db")};
+    struct writer w = writer_of(&plan);
+    netplan_write_aliases(&w, &db, DB);
+    netplan_write_aliases(&w, &db, DB);
+    check_response(query_for("db", DNSMSG_A), DNSMSG_NOERROR, DB);
+    netplan_write_aliases(&w, &db, CACHE);
+    check_response(query_for("db", DNSMSG_A), DNSMSG_SERVFAIL, 0);
+}
+
+static void a_proxy_header_names_the_client_and_the_published_port(void **state)
+{
+    (void)state;
+    const struct netplan_endpoint client = {0xc0000207, 0xabcd};
+    const struct netplan_endpoint server = {0x0a000001, 443};
+    uint8_t header[NETPLAN_PROXY_HEADER_MAX];
+    assert_true(
+        bytes_eq_str(bytes_of(header, netplan_write_proxy_header(1, client, server, header)),
+                     "PROXY TCP4 192.0.2.7 10.0.0.1 43981 443\r\n"));
+    assert_int_equal(netplan_write_proxy_header(2, client, server, header), 28);
+    assert_memory_equal(header + 12, "\x21\x11\0\x0c\xc0\0\x02\x07\x0a\0\0\x01\xab\xcd\x01\xbb",
+                        16);
+}
+
 static void other_names_and_truncated_queries_are_left_to_the_resolver(void **state)
 {
     (void)state;
     uint8_t response[DNSMSG_PLAIN_MAX];
     add_name(NETPLAN_NAME, "db", DB);
     struct bytes query = query_for("db.example.com", DNSMSG_A);
-    assert_int_equal(netplan_build_dns_response(buf_bytes(&plan), query, false, response), 0);
+    assert_int_equal(netplan_build_dns_response(buf_bytes(&plan), source, query, false, response),
+                     0);
     check_response(query, DNSMSG_SERVFAIL, 0);
     for (query = query_for("db", DNSMSG_A); query.len-- > 0;) {
-        assert_int_equal(netplan_build_dns_response(buf_bytes(&plan), query, true, response), 0);
+        assert_int_equal(
+            netplan_build_dns_response(buf_bytes(&plan), source, query, true, response), 0);
     }
 }
 
@@ -115,7 +176,7 @@ static void a_plan_cannot_divert_the_traffic_of_other_programs(void **state)
         {{.kind = NETPLAN_HOST_PORT, .port = 22, .slot = SLOT}, NETPLAN_CONTAINERS | SLOT},
         {{.kind = NETPLAN_HOST_PORT, .port = SLOT, .slot = SLOT}, 0x0a000001},
         {{.kind = NETPLAN_FRONTEND, .address = NETPLAN_GATEWAY, .port = 80}, NETPLAN_LOOPBACK},
-        {{.kind = NETPLAN_RELAY + 1}, NETPLAN_LOOPBACK}};
+        {{.kind = UINT8_MAX}, NETPLAN_LOOPBACK}};
 
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
         (void)empty_plan(state);
@@ -166,6 +227,9 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(a_service_has_an_ipv4_address_only),
         TEST(a_name_wins_over_an_alias_and_the_first_alias_over_the_second),
+        TEST(a_project_resolves_its_own_names_first_even_before_they_are_deployed),
+        TEST(a_short_name_resolves_outside_its_project_only_if_it_is_unique),
+        TEST(a_proxy_header_names_the_client_and_the_published_port),
         TEST(other_names_and_truncated_queries_are_left_to_the_resolver),
         TEST(a_plan_cannot_divert_the_traffic_of_other_programs),
         TEST(rules_exist_only_with_a_container_and_hold_no_text_of_the_plan)};
