@@ -19,11 +19,14 @@ function newest({ release, stable, step, steps }) {
     stable > 0 && stable !== release.number && h('span.muted.nowrap', ' ', t`(stable: #${stable})`)];
 }
 
+const projectName = one => (one.project ? `${one.project}/${one.short_name}` : '');
+
 const servicesTable = (page, rows) => table(page, {
-  label: 'services and jobs', rows, key: one => one.name, order: 'state', filter: one => `${one.name} ${one.kind} ${one.state} ${one.release.phase}`,
+  label: 'services and jobs', rows, key: one => one.name, order: 'state', filter: one => `${one.name} ${projectName(one)} ${one.kind} ${one.state} ${one.release.phase}`,
   empty: empty(t`Nothing is deployed yet. To deploy a service, describe it in a flotilla.yaml file in its directory:`, ['deploy', '--help']),
   columns: [
     { name: 'Name', cell: one => link(one.name, 'releases', one.name), sort: one => one.name },
+    rows.some(one => one.project) && { name: 'Project', cell: one => projectName(one) || '–', sort: projectName },
     { name: 'State', cell: one => [stateBadge(one.state), ' ', one.problem && badge('bad', PROBLEMS[one.problem])], sort: urgency },
     { name: 'Ready', cell: readiness, sort: one => one.ready },
     { name: 'Scaling', wide: true, cell: scaleOf },

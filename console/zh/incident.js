@@ -117,6 +117,7 @@ export default {
   'Node capacity': '节点容量',
   'Ready': '就绪',
   'Scaling': '伸缩',
+  'Project': '项目',
   'Deployed': '部署时间',
   'Memory used': '已用内存',
   'CPU cores used': '已用 CPU 核数',

@@ -13,6 +13,7 @@ modules = [
   'core/secret_store',
   'lib/image_config',
   'lib/netplan',
+  'lib/project_scope',
   'lib/service_file',
   'lib/shell_command',
   'lib/stack_trace',

@@ -18,6 +18,7 @@ rows = {
   'wire_network': {'timeout': 600},
   'wire_old_kernel': {},
   'wire_orphans': {'tags': ['released'], 'timeout': 1200},
+  'wire_project': {},
   'wire_rebalance': {},
   'wire_resources': {'timeout': 600},
   'wire_rollouts': {},

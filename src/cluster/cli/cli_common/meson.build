@@ -8,6 +8,7 @@ cli_sources += files(
   'cli_dump.c',
   'cli_import.c',
   'cli_progress.c',
+  'cli_project.c',
   'cli_run.c',
   'cli_view.c',
 )

@@ -21,12 +21,13 @@
 #define SERVICE_FILE "flotilla.yaml"
 
 enum {
-    FIXED_ARGS_MAX = 8 /* of Compose's command line: the program, its command, and NULL */
+    FIXED_ARGS_MAX = 10 /* of Compose's command line: program, project, command, and NULL */
 };
 
 struct import_options {
     struct flag_texts profiles;
     struct flag_texts env_files;
+    const char *project;
     bool force;
     bool dry_run;
 };
@@ -130,6 +131,7 @@ static int run_compose_config(const struct client *client, const struct flag_wor
         }
     }
     buf_clear(config);
+    add_repeated_flag(&line, "--project-name", &options->project, options->project != NULL);
     add_repeated_flag(&line, "--file", files->at, files->count);
     add_repeated_flag(&line, "--profile", options->profiles.at, options->profiles.count);
     add_repeated_flag(&line, "--env-file", options->env_files.at, options->env_files.count);
@@ -171,9 +173,10 @@ static int read_or_generate_compose_config(const struct cli_call *call, const st
     if (!is_input && fnmatch("*.json", first, FNM_CASEFOLD) != 0) {
         return run_compose(client, files, options, config);
     }
-    if (files->count > 1 || options->profiles.count + options->env_files.count > 0) {
-        return cli_usage(call, "JSON input is complete: pass further files, --profile and "
-                               "--env-file to docker compose config instead");
+    if (files->count > 1 || options->project != NULL ||
+        options->profiles.count + options->env_files.count > 0) {
+        return cli_usage(call, "JSON input is complete: pass further files, --project-name, "
+                               "--profile and --env-file to docker compose config instead");
     }
     const enum err err =
         is_input ? file_read_fd(STDIN_FILENO, config, &note) : file_read(first, config, &note);
@@ -299,6 +302,8 @@ static int import_compose(const struct cli_call *call)
 /* clang-format off */
 #define AT(field) offsetof(struct import_options, field)
 static const struct flag FLAGS_IMPORT_COMPOSE[] = {
+    {"project", FLAG_TEXT, "NAME", "Name of the project (default: as in Compose, usually the directory's name; short: -p)", AT(project)},
+    FLAG_ALIAS("p", "project"), FLAG_ALIAS("project-name", "project"),
     {"profile", FLAG_TEXTS, "NAME", "Also import the services of this profile (repeatable)", AT(profiles)},
     {"env-file", FLAG_TEXTS, "FILE", "Read variables from this file instead of .env (repeatable)", AT(env_files)},
     {"force", FLAG_SWITCH, NULL, "Replace an existing flotilla.yaml", AT(force)},

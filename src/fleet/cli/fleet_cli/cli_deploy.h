@@ -14,6 +14,7 @@ enum {
 };
 
 struct deploy_service_definition {
+    /* The name in the file, and the cluster-wide name once a node has reported it. */
     char name[CLI_FLEET_TEXT_MAX];
     /* The service as it is posted: the keys that the file sets, with `env_file` merged into
      * `env`. */
@@ -24,6 +25,8 @@ struct deploy_service_definition {
     bool is_plain;                  /* the file's own text describes the service to a node */
     bool drops_scheme;              /* `route` has a URL scheme, which is ignored */
     bool is_chosen;                 /* false if --only leaves the service out */
+    bool adopts;                    /* replaces the service that has its name and no project */
+    bool is_referred_to;            /* a release that was posted earlier has `name` in it */
     char query[CLI_FLEET_PATH_MAX]; /* "&artifact=HASH" once `dir` is uploaded */
     /* The command's state for this service. With several services, messages begin with its name. */
     struct cli_work work;
@@ -39,7 +42,8 @@ struct deploy_command {
     struct arena arena;
     struct deploy_service_definition *services;
     size_t count;
-    bool is_several; /* the file has the key `services` */
+    bool is_several;  /* the file has the key `services` */
+    json_t *deployed; /* for a project: the cluster's services before the command; otherwise NULL */
 };
 
 /* ---- cli_deploy_load.c ----------------------------------------------------------------------- */
@@ -63,6 +67,23 @@ int cli_deploy_print_resolved_file(const struct deploy_command *d);
 /* Fetches or builds the service's image and uploads it. Adds `image_blobs` and the image's
  * architecture to `s->json`. */
 int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_service_definition *s);
+
+/* ---- cli_deploy_project.c -------------------------------------------------------------------- */
+
+/* For a file with a project, fetches `d->deployed` and decides which services are adopted. */
+int cli_deploy_prepare_project(struct deploy_command *d);
+/* Sets `s->name` from a node's response to the posted service. */
+void cli_deploy_learn_name(const struct deploy_command *d, struct deploy_service_definition *s,
+                           const json_t *answer);
+/* Like cli_deploy_learn_name, after the release was created. Fails if the name differs from the one
+ * that an earlier release of this command refers to. */
+int cli_deploy_confirm_name(const struct deploy_command *d, struct deploy_service_definition *s,
+                            const json_t *answer);
+/* Gives the file's new services their cluster-wide names in `needs` and `sidecar_of`. */
+void cli_deploy_name_siblings(const struct deploy_command *d,
+                              const struct deploy_service_definition *s);
+/* Warns of the project's services that are not in the file, or removes them. */
+int cli_deploy_handle_orphans(const struct deploy_command *d);
 
 /* ---- cli_deploy_warn.c ----------------------------------------------------------------------- */
 

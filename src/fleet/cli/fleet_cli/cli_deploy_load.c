@@ -305,6 +305,7 @@ void cli_deploy_free(struct deploy_command *d)
         json_decref(d->services[i].json);
     }
     mem_free(d->services);
+    json_decref(d->deployed);
     arena_done(&d->arena);
     buf_done(&d->text);
 }

@@ -52,7 +52,8 @@ int cli_deploy_post(const struct deploy_command *d, const struct deploy_service_
 {
     char target[2 * CLI_FLEET_PATH_MAX];
     struct buf body;
-    (void)snprintf(target, sizeof(target), "/v1/fleet/deploy?force=%d%s", s->options.force, query);
+    (void)snprintf(target, sizeof(target), "/v1/fleet/deploy?force=%d%s%s", s->options.force,
+                   s->adopts ? "&adopt" : "", query);
     buf_init(&body, DEPLOY_FILE_MAX);
     int code = cli_deploy_request_body(d, s, &body);
     if (code == CLIENT_OK) {
@@ -63,10 +64,12 @@ int cli_deploy_post(const struct deploy_command *d, const struct deploy_service_
     return code;
 }
 
-static int create_release(const struct deploy_command *d, const struct deploy_service_definition *s,
+static int create_release(const struct deploy_command *d, struct deploy_service_definition *s,
                           json_t **ret_answer)
 {
+    cli_deploy_name_siblings(d, s);
     CLIENT_TRY(cli_deploy_post(d, s, s->query, ret_answer));
+    CLIENT_TRY(cli_deploy_confirm_name(d, s, *ret_answer));
     cli_fleet_print(&s->work, "%s: %srelease %u", s->name,
                     cli_fleet_field_is_truthy(*ret_answer, "new") ? "" : "no changes since ",
                     cli_fleet_uint_field(*ret_answer, "release"));
@@ -75,7 +78,7 @@ static int create_release(const struct deploy_command *d, const struct deploy_se
 }
 
 static int release_single_service(const struct deploy_command *d,
-                                  const struct deploy_service_definition *s)
+                                  struct deploy_service_definition *s)
 {
     struct cli_api_resource_watch watch;
     json_t *answer = NULL;
@@ -203,7 +206,7 @@ static void finish_service_rollout(struct multi_service_deploy_state *r, size_t 
 /* Starts or skips a waiting service if the services before it allow that. Returns true if so. */
 static bool try_start_rollout(struct multi_service_deploy_state *r, size_t index)
 {
-    const struct deploy_service_definition *s = &r->d->services[index];
+    struct deploy_service_definition *s = &r->d->services[index];
     struct service_rollout *rollout = &r->rollouts[index];
     bool waits = false;
     for (size_t i = 0; i < r->d->count; i++) {
@@ -301,7 +304,9 @@ static int print_deploy_summary(struct multi_service_deploy_state *r)
     for (size_t i = 0; i < r->d->count; i++) {
         const char *name = r->d->services[i].name;
         if (r->d->services[i].is_chosen) {
-            (void)json_object_set_new(results, name, take_rollout_result(&r->rollouts[i], name));
+            const struct bytes key = r->d->services[i].manifest.name;
+            (void)json_object_setn_new(results, (const char *)key.data, key.len,
+                                       take_rollout_result(&r->rollouts[i], name));
             counts[r->rollouts[i].state]++;
         }
         if (r->rollouts[i].state == SERVICE_ROLLOUT_FAILED) {

@@ -1,5 +1,6 @@
 /* Implements `flotilla rollback`, `promote`, `scale`, `stop`, `start`, `restart`, `remove` and
  * `drain`. Each command sends a request and waits until the cluster has carried it out. */
+#include "cli_common/cli_project.h"
 #include "cluster_cli/cluster_cli.h"
 #include "fleet_cli/cli_volume.h"
 #include "fleet_cli/fleet_cli.h"
@@ -32,7 +33,6 @@ int cli_fleet_send_action(const struct cli_work *work, const char *name, const c
 
 static int roll_service_back(const struct cli_work *work)
 {
-    const char *name = work->words.at[0];
     char body[CLI_FLEET_TEXT_MAX];
     uint64_t to = 0;
     if (work->words.count > 1 && text_parse_u64(bytes_of_str(work->words.at[1]), &to) != ERR_OK) {
@@ -42,6 +42,8 @@ static int roll_service_back(const struct cli_work *work)
     struct cli_api_resource_watch watch;
     json_t *answer = NULL;
     client_find_key(&work->client);
+    CLIENT_TRY(cli_fleet_resolve_service(work, false));
+    const char *name = work->words.at[0];
     cli_watch_open(&watch, work);
     int code = cli_fleet_send_action(work, name, "rollback", body, &answer);
     if (code == CLIENT_OK) {
@@ -59,8 +61,11 @@ static int roll_service_back(const struct cli_work *work)
 int cli_rollback(const struct cli_work *work)
 {
     const char *first_arg = work->words.count > 0 ? work->words.at[0] : "";
-    const bool names_service =
-        work->words.count > 1 || first_arg[strspn(first_arg, "0123456789")] != '\0';
+    if (work->words.count == 0 && fleet_options(work)->project != NULL) {
+        return cli_usage(work->call, "--project needs a service to roll back");
+    }
+    const bool names_service = fleet_options(work)->project != NULL || work->words.count > 1 ||
+                               first_arg[strspn(first_arg, "0123456789")] != '\0';
     return names_service ? roll_service_back(work) : cli_gateway_rollback_with_prompt(work);
 }
 
@@ -70,6 +75,7 @@ int cli_fleet_promote(const struct cli_work *work)
     char path[CLI_FLEET_PATH_MAX];
     json_t *service = NULL;
     json_t *answer = NULL;
+    CLIENT_TRY(cli_fleet_resolve_service(work, false));
     const char *name = work->words.at[0];
     cli_watch_open(&watch, work);
     int code = cli_fleet_service_path(work, name, "", path);
@@ -155,8 +161,10 @@ static int print_action_result(const struct cli_work *work, const char *name, co
     return CLIENT_OK;
 }
 
+/* If `results` is not NULL, the service's final state is appended to it and is not printed as
+ * JSON. */
 static int wait_for_action(struct cli_api_resource_watch *watch, const char *name,
-                           const char *action)
+                           const char *action, json_t *results)
 {
     const struct cli_work *work = watch->work;
     struct stall_timer stall = {0, 0};
@@ -168,7 +176,9 @@ static int wait_for_action(struct cli_api_resource_watch *watch, const char *nam
         const unsigned left = count_remaining_instances(now, action);
         if (left == 0) {
             cli_fleet_print_awaited_callers(work, now, watch->before, 0);
-            return print_action_result(work, name, now);
+            (void)json_array_append(results, watch->now);
+            return results != NULL && work->options.json ? CLIENT_OK
+                                                         : print_action_result(work, name, now);
         }
         if (left != stall.left && action[0] != '\0') {
             cli_fleet_print(work, "  %u ready, %u remaining", cli_fleet_uint_field(now, "ready"),
@@ -192,7 +202,7 @@ static int send_action_and_wait(const struct cli_work *work, const char *action,
     cli_watch_open(&watch, work);
     int code = cli_fleet_send_action(work, work->words.at[0], action, body, &answer);
     if (code == CLIENT_OK && !fleet_options(work)->detach) {
-        code = wait_for_action(&watch, work->words.at[0], action);
+        code = wait_for_action(&watch, work->words.at[0], action, NULL);
     }
     json_decref(answer);
     cli_watch_close(&watch);
@@ -205,6 +215,7 @@ int cli_fleet_scale(const struct cli_work *work)
     uint64_t count = 0;
     int code = CLIENT_OK;
     if (strcmp(work->words.at[1], "auto") == 0) {
+        CLIENT_TRY(cli_fleet_resolve_service(work, false));
         /* do not wait: the autoscaler changes the count when the load requires it */
         fleet_options(work)->detach = true;
         code = send_action_and_wait(work, "scale", body);
@@ -218,12 +229,8 @@ int cli_fleet_scale(const struct cli_work *work)
                          work->words.at[1]);
     }
     (void)snprintf(body, sizeof(body), "{\"count\": %llu}", (unsigned long long)count);
+    CLIENT_TRY(cli_fleet_resolve_service(work, false));
     return send_action_and_wait(work, "scale", body);
-}
-
-int cli_fleet_stop_start_restart(const struct cli_work *work)
-{
-    return send_action_and_wait(work, work->call->command->name, "");
 }
 
 static int confirm_removal(const struct cli_work *work, const char *name)
@@ -241,7 +248,7 @@ static int confirm_removal(const struct cli_work *work, const char *name)
                        alive == 1 ? "" : "s");
 }
 
-int cli_fleet_remove(const struct cli_work *work)
+static int remove_service(const struct cli_work *work)
 {
     const char *name = work->words.at[0];
     if (cli_needs_confirmation(work)) {
@@ -252,6 +259,105 @@ int cli_fleet_remove(const struct cli_work *work)
         cli_report_removal(work, "%s is being removed", name);
     }
     return CLIENT_OK;
+}
+
+/* ---- a service or a project ------------------------------------------------------------------ */
+
+static bool is_action_for_service(const char *action, const json_t *service)
+{
+    return action[0] == '\0' ||
+           (!cli_fleet_field_is(service, "state", "removing") &&
+            (strcmp(action, "restart") != 0 || !cli_fleet_field_is(service, "kind", "job")));
+}
+
+/* Sends all requests before it waits, because services may depend on each other. A failure does not
+ * keep the other services from their turn. */
+static int send_action_to_project(const struct cli_work *work, const json_t *services,
+                                  const char *action)
+{
+    const bool detaches = fleet_options(work)->detach;
+    struct cli_work quiet = *work;
+    struct cli_api_resource_watch watch;
+    json_t *answers = json_array();
+    json_t *results = json_array();
+    int code = CLIENT_OK;
+    quiet.options.json = false;
+    cli_watch_open(&watch, work);
+    JSON_IN_FOREACH (service, services) {
+        json_t *answer = NULL;
+        if (code != CLIENT_UNREACHABLE && is_action_for_service(action, service)) {
+            const int sent =
+                cli_fleet_send_action(&quiet, client_text(service, "name"), action, "", &answer);
+            code = sent != CLIENT_OK ? sent : code;
+            (void)json_array_append_new(answers, answer);
+        }
+    }
+    for (size_t i = 0; i < json_array_size(answers) && !detaches && code != CLIENT_UNREACHABLE;
+         i++) {
+        json_decref(watch.now);
+        watch.now = NULL;
+        const int waited = wait_for_action(
+            &watch, client_text(json_array_get(answers, i), "service"), action, results);
+        code = waited != CLIENT_OK ? waited : code;
+    }
+    json_t *report = json_pack("{sO}", "services", detaches ? answers : results);
+    if (code == CLIENT_OK && work->options.json) {
+        code = client_print_json(&work->client, report);
+    }
+    json_decref(report);
+    json_decref(results);
+    json_decref(answers);
+    cli_watch_close(&watch);
+    return code;
+}
+
+static int remove_project(const struct cli_work *work, const struct cli_selection *selection)
+{
+    const size_t count = json_array_size(selection->services);
+    CLIENT_TRY(cli_confirm(work, "Remove project %s with its %zu service%s? Its volumes are kept.",
+                           selection->project, count, count == 1 ? "" : "s"));
+    CLIENT_TRY(send_action_to_project(work, selection->services, ""));
+    if (fleet_options(work)->detach) {
+        cli_report_removal(work, "project %s is being removed", selection->project);
+    }
+    return CLIENT_OK;
+}
+
+/* `action` is empty for a removal. */
+static int apply_action_to_selection(const struct cli_work *work, const char *action)
+{
+    const char *argument = work->words.at[0];
+    struct cli_selection selection;
+    if (argument == NULL && fleet_options(work)->project == NULL) {
+        return cli_usage(work->call, "missing argument; usage: %s %s", work->call->title,
+                         work->call->command->args);
+    }
+    CLIENT_TRY(
+        cli_select_services(work, fleet_options(work)->project, argument, false, &selection));
+    if (selection.project != NULL) {
+        const int code = action[0] == '\0'
+                             ? remove_project(work, &selection)
+                             : send_action_to_project(work, selection.services, action);
+        json_decref(selection.services);
+        return code;
+    }
+    if (selection.is_also_project) {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "note: this applies to the service %s; for the project, use --project %s",
+                          argument, argument);
+    }
+    work->words.at[0] = selection.service;
+    return action[0] == '\0' ? remove_service(work) : send_action_and_wait(work, action, "");
+}
+
+int cli_fleet_stop_start_restart(const struct cli_work *work)
+{
+    return apply_action_to_selection(work, work->call->command->name);
+}
+
+int cli_fleet_remove(const struct cli_work *work)
+{
+    return apply_action_to_selection(work, "");
 }
 
 /* ---- drain ----------------------------------------------------------------------------------- */

@@ -24,12 +24,12 @@ static int validate_service_on_node(const struct deploy_command *d,
 {
     struct http_reply reply = {.status = 0};
     struct err_note note = {{0}};
+    const char *target = s->adopts ? "/v1/fleet/deploy?dry-run&adopt" : "/v1/fleet/deploy?dry-run";
     struct buf body;
     buf_init(&body, DEPLOY_FILE_MAX);
     int code = cli_deploy_request_body(d, s, &body);
-    if (code == CLIENT_OK &&
-        client_try(&s->work.client, HTTP1_METHOD_POST, BYTES_LITERAL("/v1/fleet/deploy?dry-run"),
-                   buf_bytes(&body), &reply, &note) != ERR_OK) {
+    if (code == CLIENT_OK && client_try(&s->work.client, HTTP1_METHOD_POST, bytes_of_str(target),
+                                        buf_bytes(&body), &reply, &note) != ERR_OK) {
         *is_reachable = false;
         code = client_fail(
             &d->work->client, CLIENT_OK,
@@ -45,10 +45,11 @@ static int validate_service_on_node(const struct deploy_command *d,
     return code;
 }
 
-static int print_and_validate_services(const struct deploy_command *d)
+static int print_and_validate_services(struct deploy_command *d)
 {
     bool is_reachable = true;
     CLIENT_TRY(cli_deploy_print_resolved_file(d));
+    CLIENT_TRY(cli_deploy_prepare_project(d));
     for (size_t i = 0; i < d->count && is_reachable; i++) {
         if (d->services[i].is_chosen) {
             CLIENT_TRY(validate_service_on_node(d, &d->services[i], &is_reachable));
@@ -58,13 +59,14 @@ static int print_and_validate_services(const struct deploy_command *d)
 }
 
 static int precheck_service_on_node(const struct deploy_command *d,
-                                    const struct deploy_service_definition *s)
+                                    struct deploy_service_definition *s)
 {
     json_t *answer = NULL;
     CLIENT_TRY(check_node_supports_service_keys(s));
     const bool is_only_step =
         !d->is_several && s->manifest.dir.len == 0 && !manifest_is_container(&s->manifest);
     const int code = is_only_step ? CLIENT_OK : cli_deploy_post(d, s, "&dry-run", &answer);
+    cli_deploy_learn_name(d, s, answer);
     json_decref(answer);
     return code;
 }
@@ -145,6 +147,7 @@ static int upload_service_image_and_files(const struct deploy_command *d,
 
 static int deploy_services(struct deploy_command *d)
 {
+    CLIENT_TRY(cli_deploy_prepare_project(d));
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
             CLIENT_TRY(precheck_service_on_node(d, &d->services[i]));
@@ -155,7 +158,8 @@ static int deploy_services(struct deploy_command *d)
             CLIENT_TRY(upload_service_image_and_files(d, &d->services[i]));
         }
     }
-    return cli_deploy_release(d);
+    CLIENT_TRY(cli_deploy_release(d));
+    return cli_deploy_handle_orphans(d);
 }
 
 static int deploy_loaded_file(struct deploy_command *d)
@@ -195,8 +199,8 @@ int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool on
                          "%s defines a service, not a job; add \"job: {}\" to make it a job", path);
     }
     if (code == CLIENT_OK) {
-        memcpy(ret_name, d->services->name, CLI_FLEET_TEXT_MAX);
         code = deploy_loaded_file(d);
+        memcpy(ret_name, d->services->name, CLI_FLEET_TEXT_MAX);
     }
     cli_deploy_free(d);
     mem_free(d);

@@ -288,5 +288,6 @@ int cli_fleet_exec(const struct cli_call *call)
     if (work.options.secret_file == NULL) {
         client_find_key(&work.client);
     }
+    CLIENT_TRY(cli_fleet_resolve_service(&work, true));
     return exec_command(&work, call->argv + first, call->argc - first);
 }

@@ -1,4 +1,5 @@
 /* Implements `flotilla job run` and `flotilla job list`. */
+#include "cli_common/cli_project.h"
 #include "fleet/fleet.h"
 #include "fleet_cli/fleet_cli.h"
 #include "grid/grid.h"
@@ -6,6 +7,7 @@
 #include "json/json_out.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 enum {
     RUN_WAIT_MS = 5000,
@@ -140,6 +142,14 @@ static int run_job_with_args(const struct cli_work *work, char *const *args, int
     return code;
 }
 
+/* True if the argument is NAME, or PROJECT/NAME where no file has that path. */
+static bool is_job_name(const char *argument)
+{
+    const char *slash = strchr(argument, '/');
+    return manifest_validate_name(bytes_of_str(slash != NULL ? slash + 1 : argument)) == NULL &&
+           (slash == NULL || (strchr(argument, '.') == NULL && access(argument, F_OK) != 0));
+}
+
 int cli_fleet_job_parse_and_run(const struct cli_call *call)
 {
     struct cli_call head = *call;
@@ -157,6 +167,9 @@ int cli_fleet_job_parse_and_run(const struct cli_call *call)
     }
     if (work.options.secret_file == NULL) {
         client_find_key(&work.client);
+    }
+    if (is_job_name(work.words.at[0])) {
+        CLIENT_TRY(cli_fleet_resolve_service(&work, false));
     }
     const int first = head.argc - (work.words.count > 1);
     return first == call->argc ? cli_fleet_job_run(&work)
@@ -238,6 +251,17 @@ int cli_fleet_job_list(const struct cli_work *work)
         }
         (void)snprintf(suffix, sizeof(suffix), "/runs/%llu", (unsigned long long)number);
     }
+    struct cli_selection selection;
+    CLIENT_TRY(cli_select_services(work, fleet_options(work)->project, work->words.at[0], false,
+                                   &selection));
+    if (selection.project != NULL) {
+        const int code =
+            arg_count > 1 ? cli_usage(work->call, "%s is a project, not a job", selection.project)
+                          : print_jobs(work, selection.services);
+        json_decref(selection.services);
+        return code;
+    }
+    work->words.at[0] = selection.service;
     int code =
         arg_count > 0 ? cli_fleet_service_path(work, work->words.at[0], suffix, path) : CLIENT_OK;
     if (code == CLIENT_OK) {

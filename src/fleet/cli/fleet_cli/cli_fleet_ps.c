@@ -1,5 +1,6 @@
 /* Implements `flotilla ps` and `flotilla releases`, and the line about deployed services in
  * `flotilla status`. */
+#include "cli_common/cli_project.h"
 #include "fleet_cli/fleet_cli.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
@@ -178,9 +179,27 @@ void cli_fleet_print_node_warnings(const struct cli_work *work, const json_t *no
     }
 }
 
+static int print_services(const struct cli_work *work, const json_t *services)
+{
+    static const char *const HEADINGS[] = {"SERVICE", "STATE",   "READY",
+                                           "SCALE",   "RELEASE", "PROJECT"};
+    bool has_projects = false;
+    JSON_IN_FOREACH (service, services) {
+        has_projects = has_projects || cli_fleet_field_is_truthy(service, "project");
+    }
+    struct grid grid;
+    grid_init(&grid, COUNT_OF(HEADINGS) - (has_projects ? 0 : 1), HEADINGS);
+    JSON_IN_FOREACH (service, services) {
+        add_service_row(&grid, service);
+        if (has_projects) {
+            cli_field_cell(&grid, service, "project");
+        }
+    }
+    return cli_print_grid(work, &grid);
+}
+
 static int print_ps(const struct cli_work *work, const json_t *services, const json_t *nodes)
 {
-    static const char *const HEADINGS[] = {"SERVICE", "STATE", "READY", "SCALE", "RELEASE"};
     if (json_array_size(services) == 0) {
         cli_fleet_print(
             work,
@@ -188,16 +207,11 @@ static int print_ps(const struct cli_work *work, const json_t *services, const j
         cli_fleet_print_node_warnings(work, nodes);
         return CLIENT_OK;
     }
-    struct grid grid;
-    grid_init(&grid, COLUMNS_OF(HEADINGS));
-    for (size_t i = 0; i < json_array_size(services); i++) {
-        add_service_row(&grid, json_array_get(services, i));
-    }
-    int code = cli_print_grid(work, &grid);
+    int code = print_services(work, services);
     if (code == CLIENT_OK) {
         code = print_instances(work, services);
     }
-    if (code == CLIENT_OK && work->words.count == 0) {
+    if (code == CLIENT_OK && work->words.count == 0 && fleet_options(work)->project == NULL) {
         code = print_fleet_nodes(work, nodes);
     }
     cli_fleet_print_node_warnings(work, nodes);
@@ -205,8 +219,11 @@ static int print_ps(const struct cli_work *work, const json_t *services, const j
         const char *name = client_text(service, "name");
         cli_fleet_print_awaited_callers(work, service, NULL, 0);
         if (cli_fleet_field_is_truthy(service, "problem")) {
-            cli_fleet_print(work, "%s %s: flotilla why %s", name, describe_service_problem(service),
-                            name);
+            const char *project = client_text(service, "project");
+            cli_fleet_print(work, "%s %s: flotilla why %s%s%s", name,
+                            describe_service_problem(service), project,
+                            project[0] != '\0' ? "/" : "",
+                            project[0] != '\0' ? client_text(service, "short_name") : name);
         }
     }
     return code;
@@ -218,9 +235,15 @@ int cli_fleet_ps(const struct cli_work *work)
     json_t *nodes = NULL;
     char path[CLI_FLEET_PATH_MAX];
     const char *query = work->options.stale ? "?instances&stale" : "?instances";
-    const bool of_one = work->words.count > 0;
-    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "%s", query);
-    int code = of_one ? cli_fleet_service_path(work, work->words.at[0], query, path) : CLIENT_OK;
+    struct cli_selection selection;
+    CLIENT_TRY(cli_select_services(work, fleet_options(work)->project, work->words.at[0],
+                                   work->options.stale, &selection));
+    json_decref(selection.services);
+    const bool of_one = selection.service != NULL;
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "%s%s%s", query,
+                   selection.project != NULL ? "&project=" : "",
+                   selection.project != NULL ? selection.project : "");
+    int code = of_one ? cli_fleet_service_path(work, selection.service, query, path) : CLIENT_OK;
     if (code == CLIENT_OK) {
         code = cli_fleet_get(&work->client, path, &answer);
     }
@@ -274,6 +297,7 @@ int cli_fleet_releases(const struct cli_work *work)
         return cli_usage(work->call, "invalid release number \"%s\"", work->words.at[1]);
     }
     (void)snprintf(suffix, sizeof(suffix), "/releases/%llu", (unsigned long long)number);
+    CLIENT_TRY(cli_fleet_resolve_service(work, false));
     int code = cli_fleet_service_path(work, work->words.at[0], of_one ? suffix : "", path);
     if (code == CLIENT_OK) {
         code = cli_fleet_get(&work->client, path, &answer);

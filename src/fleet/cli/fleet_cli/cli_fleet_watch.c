@@ -2,6 +2,7 @@
  *
  * All watched state is replicated through the Raft log, so a watch can continue on any node if its
  * node fails. */
+#include "cli_common/cli_project.h"
 #include "fleet/fleet.h"
 #include "fleet_cli/fleet_cli.h"
 #include "json_in/json_in.h"
@@ -30,6 +31,20 @@ int cli_fleet_service_path(const struct cli_work *work, const char *name, const 
         return cli_usage(work->call, "invalid service name \"%.70s\": %s", name, fault);
     }
     (void)snprintf(dest, CLI_FLEET_PATH_MAX, CLI_FLEET_SERVICES "/%s%s", name, suffix);
+    return CLIENT_OK;
+}
+
+int cli_fleet_resolve_service(const struct cli_work *work, bool stale)
+{
+    struct cli_selection selection;
+    CLIENT_TRY(cli_select_services(work, fleet_options(work)->project, work->words.at[0], stale,
+                                   &selection));
+    json_decref(selection.services);
+    if (selection.project != NULL) {
+        return cli_usage(work->call, "%s is a project: name one of its services, as %s/SERVICE",
+                         selection.project, selection.project);
+    }
+    work->words.at[0] = selection.service;
     return CLIENT_OK;
 }
 

@@ -204,6 +204,7 @@ int cli_fleet_why(const struct cli_work *work)
 {
     char path[CLI_FLEET_PATH_MAX];
     json_t *service = NULL;
+    CLIENT_TRY(cli_fleet_resolve_service(work, work->options.stale));
     CLIENT_TRY(
         cli_fleet_service_path(work, work->words.at[0], work->options.stale ? "?stale" : "", path));
     CLIENT_TRY(cli_fleet_get(&work->client, path, &service));

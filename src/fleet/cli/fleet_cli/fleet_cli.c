@@ -1,6 +1,7 @@
 /* Defines the commands of the fleet subsystem, with their flags and help texts. */
 #include "fleet_cli/fleet_cli.h"
 
+#include "cli_common/cli_project.h"
 #include "cluster_cli/cluster_cli.h"
 #include "compose/compose_command.h"
 #include "fleet_cli/cli_volume.h"
@@ -13,6 +14,7 @@
     CLI_FLAGS_COMMON
 #define CLI_FLAG_DETACH                                                                            \
     {"detach", FLAG_SWITCH, NULL, "Return without waiting for the result", AT(detach)}
+#define FLAG_PROJECT CLI_FLAG_PROJECT(fleet_cli_options, "Project that the command applies to")
 static const struct flag FLAGS_SECRET_SET[] = {
     {"from-file", FLAG_TEXT, "FILE", "Read the value from this file, unchanged", AT(file)},
     CLI_FLAGS_FLEET};
@@ -32,24 +34,26 @@ static const struct flag FLAGS_DEPLOY[] = {
     {"check", FLAG_SWITCH, NULL, "Validate the file and print it with all defaults; a reachable node also checks your permissions",
      AT(check)},
     {"only", FLAG_LIST, "NAME,...", "Deploy only these services of the file, without waiting for the others", AT(only)},
+    {"adopt", FLAG_LIST, "NAME,...|none", "Take these services, which run without a project, into the file's project", AT(adopt)},
+    {"remove-orphans", FLAG_SWITCH, NULL, "Remove the project's services that are not in the file", AT(remove_orphans)},
     FLAG_FORCE, FLAGS_IMAGE,
     {"no-watch", FLAG_SWITCH, NULL, "Return when the release receives all traffic; the cluster keeps monitoring it",
      AT(no_watch)},
     CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
-static const struct flag FLAGS_ACTION[] = {CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
-static const struct flag FLAGS_ROLLBACK[] = {CLI_FLAG_DETACH, CLI_FLAG_YES, CLI_FLAGS_FLEET};
-static const struct flag FLAGS_REMOVE[] = {CLI_FLAG_YES, CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
-static const struct flag FLAGS_JOB_RUN[] = {FLAG_FORCE, FLAGS_IMAGE, CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_ACTION[] = {CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_ROLLBACK[] = {CLI_FLAG_DETACH, CLI_FLAG_YES, FLAG_PROJECT, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_REMOVE[] = {CLI_FLAG_YES, CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_JOB_RUN[] = {FLAG_FORCE, FLAGS_IMAGE, CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_DRAIN[] = {
     {"undo", FLAG_SWITCH, NULL, "Allow new instances on the node again", AT(undo)},
     {"force", FLAG_SWITCH, NULL, "Drain a node that has volumes; their services stay on it", AT(force)},
     CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_EXEC[] = {
     {"no-tty", FLAG_SWITCH, NULL, "Do not give the command a terminal (short: -T)", AT(no_tty)},
-    FLAG_ALIAS("T", "no-tty"), CLI_FLAGS_FLEET};
-static const struct flag FLAGS_RELEASES[] = {CLI_FLAGS_FLEET};
-static const struct flag FLAGS_INSPECT[] = {CLI_FLAG_STALE, CLI_FLAGS_COMMON};
-static const struct flag FLAGS_JOB_LIST[] = {CLI_FLAGS_COMMON};
+    FLAG_ALIAS("T", "no-tty"), FLAG_PROJECT, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_RELEASES[] = {FLAG_PROJECT, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_INSPECT[] = {CLI_FLAG_STALE, FLAG_PROJECT, CLI_FLAGS_COMMON};
+static const struct flag FLAGS_JOB_LIST[] = {FLAG_PROJECT, CLI_FLAGS_COMMON};
 #define WAITS                                                                                      \
     "Waits until the operation is complete. Exits with code 1 if it is blocked for longer than\n"\
     "--timeout; the operation then remains in effect.\n"
@@ -77,9 +81,10 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla deploy --only web,worker\n"
      "  flotilla deploy --check\n",
      FLAGS_OF(FLAGS_DEPLOY), CLI_PRIVILEGED_ACTION(cli_fleet_deploy, 0, 1)},
-    {"ps", "[SERVICE]", "List deployed services, their instances and node capacity", "",
+    {"ps", "[SERVICE|PROJECT]", "List deployed services, their instances and node capacity", "",
      "  flotilla ps\n"
-     "  flotilla ps shop --json\n",
+     "  flotilla ps shop --json\n"
+     "  flotilla ps --project blog\n",
      FLAGS_OF(FLAGS_INSPECT), CLI_ACTION(cli_fleet_ps, 0, 1)},
     {"why", "SERVICE", "Explain why a service is failing, waiting, restarting or scaling",
      "Shows the state of the releases, the last scaling decision, what blocks placement on each node,\n"
@@ -119,19 +124,22 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla scale shop 5\n"
      "  flotilla scale shop auto\n",
      FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_scale, 2, 2)},
-    {"stop", "SERVICE", "Stop all instances of a service, or the runs of a job", WAITS,
-     "  flotilla stop shop\n",
-     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 1, 1)},
-    {"start", "SERVICE", "Start a stopped service", WAITS,
+    {"stop", "SERVICE|PROJECT", "Stop all instances of a service, or the runs of a job", WAITS,
+     "  flotilla stop shop\n"
+     "  flotilla stop blog/db\n"
+     "  flotilla stop --project blog\n",
+     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 0, 1)},
+    {"start", "SERVICE|PROJECT", "Start a stopped service", WAITS,
      "  flotilla start shop\n",
-     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 1, 1)},
-    {"restart", "SERVICE", "Restart all instances of a service, in batches", WAITS,
+     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 0, 1)},
+    {"restart", "SERVICE|PROJECT", "Restart all instances of a service, in batches", WAITS,
      "  flotilla restart shop\n",
-     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 1, 1)},
-    {"remove", "SERVICE", "Remove a service or job, with its releases and route",
+     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 0, 1)},
+    {"remove", "SERVICE|PROJECT", "Remove a service or job, with its releases and route",
      "Keeps its volumes. Asks for confirmation on a terminal.\n" WAITS,
-     "  flotilla remove shop\n",
-     FLAGS_OF(FLAGS_REMOVE), CLI_PRIVILEGED_ACTION(cli_fleet_remove, 1, 1)},
+     "  flotilla remove shop\n"
+     "  flotilla remove --project blog\n",
+     FLAGS_OF(FLAGS_REMOVE), CLI_PRIVILEGED_ACTION(cli_fleet_remove, 0, 1)},
     {"drain", "NODE", "Move all instances off a node",
      "Fails if volumes tie services to the node: move them first with flotilla volume move.\n" WAITS,
      "  flotilla drain n2\n"
@@ -171,6 +179,9 @@ static const struct cli_topic TOPIC_DEPLOY = {"deploy", "Deployments",
     "if it performs worse than the previous release. The cluster restarts and scales the instances.\n"
     "  flotilla help service-file        List all keys of a service file\n"
     "  flotilla why shop                 Troubleshoot a service\n"
+    "\n"
+    "A file with \"project: blog\" has its own names. PROJECT/SERVICE, such as blog/db, names one of\n"
+    "its services; the project can be left out if no other service has that name.\n"
     "\n"
     "Without ACLs, deploying requires root or the node's user, on the node's machine over loopback,\n"
     "or the cluster secret (--secret-file FILE). With ACLs, it requires a token with fleet = \"write\".\n"

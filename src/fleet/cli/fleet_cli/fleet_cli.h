@@ -20,12 +20,15 @@ struct fleet_cli_options {
     struct cli_options common;
     const char *file;
     const char *only;
+    const char *project;
+    const char *adopt;
     const char *insecure_registries;
     const char *registry_certs;
     const char *builder;
     const char *label; /* not a flag: the service whose name begins each line of output, or NULL */
     bool check;
     bool force;
+    bool remove_orphans;
     bool detach;
     bool no_watch;
     bool no_tty;
@@ -89,6 +92,9 @@ bool cli_fleet_is_unhealthy(const json_t *instance);
  * returns CLIENT_USAGE if `name` is not a valid service name. */
 int cli_fleet_service_path(const struct cli_work *work, const char *name, const char *suffix,
                            char dest[CLI_FLEET_PATH_MAX]);
+/* Replaces the command's first argument with the cluster-wide name of the service that it names
+ * (cli_project.h). Fails if the argument names a project. */
+int cli_fleet_resolve_service(const struct cli_work *work, bool stale);
 /* Sends a request and parses the JSON response. Unlike client_ask_json, it accepts strings that
  * contain NUL bytes, and suggests a similar name if the service in `target` does not exist. */
 int cli_fleet_request(const struct client *client, enum http1_method method, const char *target,

@@ -2,6 +2,7 @@
 #include "image_config/image_config.h"
 #include "level/level.h"
 #include "manifest/manifest_container.h"
+#include "manifest/manifest_project.h"
 #include "mem/mem.h"
 #include "secret_manager/secret_manager.h"
 #include "supervisor/supervisor_network.h"
@@ -238,15 +239,16 @@ const struct net_addr *supervisor_dependency_listener(const struct supervisor *s
     return frontend_for_dependency(&s->deps, need).addr;
 }
 
-static void add_stable_port_variables(struct launch_context *launch, struct bytes service)
+static void add_stable_port_variables(struct launch_context *launch, struct bytes service,
+                                      struct bytes name)
 {
     const struct supervised_instance *it = launch->it;
     const struct service_relay_port *link = supervisor_stable_port_find(it->supervisor, service);
     if (link != NULL) {
         const uint32_t host = it->memo.mapped_count > 0 ? NETPLAN_GATEWAY : NETPLAN_LOOPBACK;
-        add_formatted_variable(launch, "%.*s_HOST=" NETPLAN_IP, BYTES_PRINT(service),
+        add_formatted_variable(launch, "%.*s_HOST=" NETPLAN_IP, BYTES_PRINT(name),
                                NETPLAN_IP_PRINT(host));
-        add_formatted_variable(launch, "%.*s_PORT=%u", BYTES_PRINT(service), link->port.number);
+        add_formatted_variable(launch, "%.*s_PORT=%u", BYTES_PRINT(name), link->port.number);
     }
 }
 
@@ -276,10 +278,13 @@ static void add_dependency_urls(struct launch_context *launch, uint32_t level)
                                    BYTES_PRINT(bytes_from(need, MANIFEST_REGISTRY.len)),
                                    net_addr_format(&seen, addr));
         } else {
-            add_formatted_variable(launch, "%.*s_URL=http://%s%s%s%.*s", BYTES_PRINT(need),
-                                   net_addr_format(&seen, addr), deps->naming_path, caller,
-                                   BYTES_PRINT(need));
-            add_stable_port_variables(launch, need);
+            const struct bytes names[] = {need, manifest_short_need(&launch->it->manifest, need)};
+            for (size_t k = 0; k < COUNT_OF(names) && names[k].len > 0; k++) {
+                add_formatted_variable(launch, "%.*s_URL=http://%s%s%s%.*s", BYTES_PRINT(names[k]),
+                                       net_addr_format(&seen, addr), deps->naming_path, caller,
+                                       BYTES_PRINT(need));
+                add_stable_port_variables(launch, need, names[k]);
+            }
         }
     }
 }

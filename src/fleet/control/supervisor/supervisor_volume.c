@@ -3,6 +3,7 @@
 
 #include "fleet/fleet_volume.h"
 #include "log/log.h"
+#include "manifest/manifest_project.h"
 #include "mem/mem.h"
 #include "process/process.h"
 #include "shim/spawner.h"
@@ -420,9 +421,9 @@ static enum err add_volumes_to_spec(const struct supervised_instance *it,
         if (err != ERR_OK) {
             return err_note_wrap(note, err, "waiting for volume %.*s", BYTES_PRINT(volume.name));
         }
-        texts->volumes[i] =
-            (struct shim_volume){volume.name, bytes_of_str(texts->directories[i]), volume.path,
-                                 volume_variable_name(volume.name, texts->variables[i])};
+        texts->volumes[i] = (struct shim_volume){
+            volume.name, bytes_of_str(texts->directories[i]), volume.path,
+            volume_variable_name(manifest_short_volume(m, volume.name), texts->variables[i])};
     }
     if (!are_real) {
         return ERR_OK;

@@ -2,13 +2,20 @@
  * and so on).
  *
  * Command bodies, after version u8 = 1:
- *   deploy:  force u8 | the fields of a release | revision u64 (only from fleet_auto_deploy_encode)
+ *   deploy:  flags u8 | the fields of a release | revision u64 (only from fleet_auto_deploy_encode)
  *   order:   verb u8 | name blob | number u32
  *   run:     an order with the verb FLEET_RUN_JOB | arguments blob */
 #include "fleet/fleet_priv.h"
+#include "fleet/fleet_project.h"
 #include "fleet/fleet_rollback.h"
 #include "level/level.h"
 #include "manifest/manifest_volume.h"
+
+/* The flags of a DEPLOY command. */
+enum {
+    DEPLOY_FORCE = 1,
+    DEPLOY_ADOPT = 2 /* only in FLEET_CMD_DEPLOY_FOURTH */
+};
 
 /* The state of a service, loaded before a command changes it. The slices in its releases are valid
  * until the first write to the transaction. */
@@ -89,12 +96,22 @@ static enum err add_release(struct apply *a, struct loaded_service *w, struct fl
 
 /* ---- deploy ---------------------------------------------------------------------------------- */
 
-enum err fleet_deploy_encode(const struct fleet_release *release, bool force, struct buf *to)
+static enum err encode_deploy(const struct fleet_release *release, uint8_t flags, struct buf *to)
 {
     struct writer w = apply_body_begin(to);
-    write_u8(&w, force);
+    write_u8(&w, flags);
     fleet_fields_write(&w, &(struct fleet_row){.kind = FLEET_RELEASE, .release = *release});
     return w.err;
+}
+
+enum err fleet_deploy_encode(const struct fleet_release *release, bool force, struct buf *to)
+{
+    return encode_deploy(release, force ? DEPLOY_FORCE : 0, to);
+}
+
+enum err fleet_adopt_encode(const struct fleet_release *release, bool force, struct buf *to)
+{
+    return encode_deploy(release, force ? DEPLOY_ADOPT | DEPLOY_FORCE : DEPLOY_ADOPT, to);
 }
 
 uint16_t fleet_deploy_command_kind(struct bytes manifest)
@@ -176,7 +193,7 @@ static enum err deploy_existing_service(struct apply *a, struct loaded_service *
 }
 
 static enum err deploy_release(struct apply *a, struct loaded_service *w,
-                               struct fleet_release release, bool force)
+                               struct fleet_release release, uint8_t flags)
 {
     struct manifest manifest;
     const char *reason = NULL;
@@ -184,7 +201,15 @@ static enum err deploy_release(struct apply *a, struct loaded_service *w,
         return apply_refuse(a, ERR_BAD_INPUT, reason);
     }
     release.repeats = 0;
-    enum err err = load_service(a->txn, manifest.name, w);
+    /* An automatic DEPLOY repeats a release of the service, which may predate its adoption. */
+    enum err err = w->required_revision > 0
+                       ? ERR_OK
+                       : fleet_check_project(a->txn, &manifest, (flags & DEPLOY_ADOPT) != 0);
+    if (err == ERR_EXISTS) {
+        return apply_refuse_about(a, err, "another deployment has taken the name", manifest.name);
+    }
+    TRY(err);
+    err = load_service(a->txn, manifest.name, w);
     if (w->required_revision > 0 &&
         (err == ERR_NOT_FOUND ||
          (err == ERR_OK && w->required_revision != w->row.service.revision))) {
@@ -197,16 +222,17 @@ static enum err deploy_release(struct apply *a, struct loaded_service *w,
         return apply_refuse(a, ERR_CONFLICT,
                             "a service cannot become a job, nor a job a service: remove it first");
     }
-    return deploy_existing_service(a, w, release, force);
+    return deploy_existing_service(a, w, release, (flags & DEPLOY_FORCE) != 0);
 }
 
 enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r)
 {
     struct fleet_row given = {.kind = FLEET_RELEASE};
-    uint8_t force = read_u8(r);
+    const uint8_t flags = read_u8(r);
+    const int known = kind == FLEET_CMD_DEPLOY_FOURTH ? DEPLOY_FORCE | DEPLOY_ADOPT : DEPLOY_FORCE;
     fleet_fields_read(r, &given);
     const uint64_t required_revision = reader_left(r) > 0 ? read_u64(r) : 0;
-    if (!apply_body_whole(r) || force > 1 || given.release.hash.len != FLEET_HASH_BYTES ||
+    if (!apply_body_whole(r) || flags > known || given.release.hash.len != FLEET_HASH_BYTES ||
         given.release.artifact.len % FLEET_HASH_BYTES != 0 ||
         (kind != FLEET_CMD_DEPLOY_FOURTH && !fleet_release_fits_old_limits(&given.release))) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
@@ -217,7 +243,7 @@ enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r)
     }
     struct loaded_service w = {.required_revision = required_revision};
     manifest_arena_init(&w.arena);
-    enum err err = deploy_release(a, &w, given.release, force == 1);
+    enum err err = deploy_release(a, &w, given.release, flags);
     arena_done(&w.arena);
     return err;
 }

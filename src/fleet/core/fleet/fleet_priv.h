@@ -52,6 +52,10 @@ ERR_CHECKED enum err fleet_update_route(struct apply *a, struct bytes name);
  * move in progress. `name` must not be borrowed from the transaction. */
 ERR_CHECKED enum err fleet_assign_volume(struct apply *a, struct bytes name, uint32_t node);
 
+/* Returns ERR_EXISTS if a DEPLOY of `manifest` must be rejected; see fleet_adopt_encode. */
+ERR_CHECKED enum err fleet_check_project(struct table_txn *txn, const struct manifest *manifest,
+                                         bool adopts);
+
 /* Each function applies one kind of command. `r` is positioned in the command body, just after the
  * version byte. */
 ERR_CHECKED enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r);

@@ -21,14 +21,32 @@ struct bytes manifest_strip_project(struct bytes project, struct bytes name)
     return bytes_from(name, has_label ? label.len + 1 : 0);
 }
 
-bool manifest_is_volume_external(const struct manifest *manifest, struct bytes name)
+static bool list_has(const struct shape_list *list, struct bytes name)
 {
-    for (uint32_t i = 0; i < manifest->external_volumes.count; i++) {
-        if (bytes_eq(manifest->external_volumes.at[i].name, name)) {
+    for (uint32_t i = 0; i < list->count; i++) {
+        if (bytes_eq(list->at[i].name, name)) {
             return true;
         }
     }
     return false;
+}
+
+bool manifest_is_volume_external(const struct manifest *manifest, struct bytes name)
+{
+    return list_has(&manifest->external_volumes, name);
+}
+
+struct bytes manifest_short_volume(const struct manifest *manifest, struct bytes name)
+{
+    return manifest_is_volume_external(manifest, name)
+               ? name
+               : manifest_strip_project(manifest->project, name);
+}
+
+struct bytes manifest_short_need(const struct manifest *manifest, struct bytes need)
+{
+    const struct bytes name = manifest_strip_project(manifest->project, need);
+    return name.len == need.len || list_has(&manifest->needs, name) ? BYTES_LITERAL("") : name;
 }
 
 const char *manifest_validate_project_name(struct bytes text)

@@ -21,6 +21,12 @@ struct bytes manifest_project_label(struct bytes project, char dest[MANIFEST_NAM
 struct bytes manifest_strip_project(struct bytes project, struct bytes name);
 /* True if `external_volumes` lists the volume. */
 bool manifest_is_volume_external(const struct manifest *manifest, struct bytes name);
+/* Returns the name from which a volume's variable is made: without the project, unless the volume
+ * is external. */
+struct bytes manifest_short_volume(const struct manifest *manifest, struct bytes name);
+/* Returns an entry of `needs` without the project, as a second name for its variables. The result
+ * is empty if the entry does not begin with the project, or if `needs` has that name too. */
+struct bytes manifest_short_need(const struct manifest *manifest, struct bytes need);
 
 /* Return a message that says why a project's name, or the project keys together, are invalid;
  * otherwise NULL. */

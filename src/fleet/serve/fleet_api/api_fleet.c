@@ -1,7 +1,8 @@
 /* Implements the API endpoints that read the fleet's state. Each read can block with `?index` and
  * `?wait`.
  *
- *   GET services                   the state of each service; `?instances` adds its instances
+ *   GET services                   the state of each service; `?instances` adds its instances,
+ *                                  and `?project=NAME` selects a project
  *   GET services/NAME              one service with its releases, instances and job runs
  *   GET services/NAME/releases/N   one release with its service file
  *   GET services/NAME/runs/N       one job run with its tasks
@@ -109,6 +110,7 @@ static void start_rendering_page(struct web_read *read, const struct node_snapsh
         self->show = find_page_renderer(request, &self->page);
         self->page.usage = ((const struct fleet_api *)api_context(request))->usage;
         self->page.instances = web_flag(request, "instances");
+        (void)web_param(request, "project", &self->page.project);
         self->page.may_deploy = web_may_deploy(request);
         web_json_begin(request, &self->out);
         self->job.ask = *request;

@@ -12,11 +12,12 @@ struct api_fleet_render_params {
     struct table_txn *txn;
     struct json_out *out;
     struct load_report *usage;
-    struct bytes name; /* the service's name */
-    uint32_t number;   /* the number of the release or job run */
-    uint32_t against;  /* a release with which hidden values are compared; 0 for none */
-    bool instances;    /* include the instances when listing services */
-    bool may_deploy;   /* the caller may deploy, so environment values are shown */
+    struct bytes name;    /* the service's name */
+    struct bytes project; /* if not empty, a list of services has only this project's */
+    uint32_t number;      /* the number of the release or job run */
+    uint32_t against;     /* a release with which hidden values are compared; 0 for none */
+    bool instances;       /* include the instances when listing services */
+    bool may_deploy;      /* the caller may deploy, so environment values are shown */
 };
 
 /* A function that writes its fields into the JSON object that is open in `page->out`. */

@@ -1,6 +1,6 @@
 /* Implements the API endpoints that change the fleet's desired state.
  *
- *   POST   deploy                  a service file; ?artifact=HASH, ?force, ?dry-run
+ *   POST   deploy                  a service file; ?artifact=HASH, ?force, ?adopt, ?dry-run
  *   POST   services/NAME/scale     {"count": N | "auto"}
  *   POST   services/NAME/rollback  {"release": N}, or no body
  *   POST   services/NAME/run       {"args": [TEXT, ...]}, or no body
@@ -17,6 +17,7 @@
 #include "level/level.h"
 #include "manifest/manifest_network.h"
 #include "manifest/manifest_show.h"
+#include "project_scope/project_scope.h"
 #include "secret_manager/secret_manager.h"
 #include "service_file/doc_manifest.h"
 #include "text/text.h"
@@ -31,6 +32,8 @@
 enum {
     /* the parsed form of a service file, in which each string takes a hundred bytes more */
     SERVICE_TREE_MAX = 32 * 1024 * 1024,
+    /* how often a project's service is named again after another deployment took its name */
+    RENAME_ATTEMPTS_MAX = 3,
     ORDER_BYTES_MAX = MANIFEST_NAME_MAX + FLEET_ARGUMENTS_MAX + 32
 };
 
@@ -40,7 +43,8 @@ struct fleet_write_request {
     struct bytes name;
     /* JSON field for the number in the result, such as "release"; NULL to omit it */
     const char *result_field;
-    uint32_t before; /* for a deploy: the newest release before the write */
+    uint32_t before;                     /* for a deploy: the newest release before the write */
+    const struct deploy_request *deploy; /* NULL for other writes */
 };
 
 static void respond_to_fleet_write(struct web_write *write, const struct node_result *result)
@@ -64,6 +68,8 @@ static void respond_to_fleet_write(struct web_write *write, const struct node_re
 struct deploy_request {
     struct api_look job; /* must be the first member, because it begins with struct web_op */
     bool dry;
+    bool adopts;
+    unsigned attempt; /* 0 at first */
     enum admit_who admitted;
     struct artifact_hash artifact;
     struct fleet_release release;
@@ -164,6 +170,8 @@ static enum err parse_and_validate_service_file(struct api_look *read_job, struc
     struct http_request *http = read_job->ask.http;
     struct fleet_row row;
     TRY(parse_service_file(self, &read_job->note));
+    TRY(project_scope_apply(txn, self->adopts, http->arena, &self->release.manifest,
+                            &self->manifest, &read_job->note));
     const struct manifest *m = &self->manifest;
     TRY(check_port_count(m, &read_job->note));
     TRY(validate_log_or_metric_query("scale.on.query", m->scale.on.query, http->arena,
@@ -225,6 +233,19 @@ static bool reject_forbidden_service_name(struct deploy_request *self)
     return needs_rule && web_refuse_access(request, ACCESS_SERVICE, ACCESS_WRITE, m->name);
 }
 
+static void start_deploy(const struct web_ask *request, unsigned attempt);
+
+static void on_release_rejected(struct web_write *write, const struct node_result *result)
+{
+    const struct deploy_request *self =
+        CONTAINER_OF(write, struct fleet_write_request, write)->deploy;
+    if (result->verdict.err == ERR_EXISTS && self->attempt < RENAME_ATTEMPTS_MAX) {
+        start_deploy(&self->job.ask, self->attempt + 1);
+    } else {
+        api_fleet_reject(write, result);
+    }
+}
+
 static void propose_release(struct api_look *read_job)
 {
     struct deploy_request *self = CONTAINER_OF(read_job, struct deploy_request, job);
@@ -268,13 +289,17 @@ static void propose_release(struct api_look *read_job)
         struct buf body;
         buf_init(&body, API_FLEET_DEPLOY_BYTES_MAX);
         write->write.done = respond_to_fleet_write;
-        write->write.refused = api_fleet_reject;
+        write->write.refused = on_release_rejected;
+        write->deploy = self;
         write->name = self->manifest.name;
         write->result_field = "release";
         write->before = self->newest;
         enum err err = admit_encode(self->admitted, &body);
         if (err == ERR_OK) {
-            err = fleet_deploy_encode(&self->release, web_flag(request, "force"), &body);
+            const bool force = web_flag(request, "force");
+            err = self->adopts && self->manifest.project.len > 0
+                      ? fleet_adopt_encode(&self->release, force, &body)
+                      : fleet_deploy_encode(&self->release, force, &body);
         }
         web_write_start(&write->write, err, fleet_deploy_command_kind(self->release.manifest),
                         buf_bytes(&body));
@@ -282,7 +307,7 @@ static void propose_release(struct api_look *read_job)
     }
 }
 
-void api_fleet_deploy(const struct web_ask *request)
+static void start_deploy(const struct web_ask *request, unsigned attempt)
 {
     struct deploy_request *self = web_op_new(request->frontend, request->http, sizeof(*self));
     struct bytes name;
@@ -298,6 +323,8 @@ void api_fleet_deploy(const struct web_ask *request)
         }
     }
     self->dry = web_flag(request, "dry-run");
+    self->adopts = web_flag(request, "adopt");
+    self->attempt = attempt;
     self->admitted = web_admitted_as(request);
     self->job.ask = *request;
     self->job.consistency = NODE_CONSISTENT;
@@ -305,6 +332,11 @@ void api_fleet_deploy(const struct web_ask *request)
     self->job.answer = propose_release;
     self->job.lasts = true;
     api_look_start(&self->job);
+}
+
+void api_fleet_deploy(const struct web_ask *request)
+{
+    start_deploy(request, 0);
 }
 
 /* ---- service actions (scale, stop, rollback and others) -------------------------------------- */

@@ -1,6 +1,7 @@
 /* Renders the fleet's table rows as JSON, with a summary of each service's state. */
 #include "artifact/artifact.h"
 #include "clk/clk_now.h"
+#include "fleet/fleet_project.h"
 #include "fleet_api/api_fleet.h"
 #include "load_report/load_report_usage.h"
 #include "manifest/manifest_show.h"
@@ -337,6 +338,19 @@ static void render_rollout_progress(const struct render_context *s,
     render_fleet_time(s->page.out, "until", is_timed ? deployment->step_ms + hold / CLK_MS(1) : 0);
 }
 
+/* Writes nothing for a service without a project. */
+static enum err render_membership(const struct render_context *s, struct bytes name)
+{
+    struct fleet_membership membership;
+    TRY(fleet_get_membership(s->page.txn, name, &membership));
+    if (membership.project.len > 0) {
+        json_out_field_bytes(s->page.out, "project", membership.project);
+        json_out_field_bytes(s->page.out, "short_name", membership.short_name);
+        json_out_field_bool(s->page.out, "adopted", membership.is_adopted);
+    }
+    return ERR_OK;
+}
+
 static enum err render_service_summary(struct render_context *s, const struct fleet_row *service)
 {
     struct table_txn *txn = s->page.txn;
@@ -352,6 +366,7 @@ static enum err render_service_summary(struct render_context *s, const struct fl
     TRY(fleet_each_row(txn, FLEET_INSTANCE, name, add_instance_to_state_counts, s));
     load_manifest_to_render(s, &newest.release);
     json_out_field_bytes(out, "name", name);
+    TRY(render_membership(s, name));
     json_out_field_str(out, "kind", s->manifest.job.given ? "job" : "service");
     json_out_field_str(out, "state", state_of_service(s, newest.release.phase));
     json_out_field_str(out, "problem", problem_of_service(s, newest.release.phase, &run.run));
@@ -371,6 +386,13 @@ static enum err render_service_summary(struct render_context *s, const struct fl
 static enum err render_listed_service(void *context, const struct fleet_row *row)
 {
     struct render_context *s = context;
+    if (s->page.project.len > 0) {
+        struct fleet_membership membership;
+        TRY(fleet_get_membership(s->page.txn, row->name, &membership));
+        if (!bytes_eq(membership.project, s->page.project)) {
+            return ERR_OK;
+        }
+    }
     json_out_object(s->page.out);
     s->page.name = row->name;
     TRY(render_service_summary(s, row));

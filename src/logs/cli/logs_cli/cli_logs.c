@@ -2,6 +2,8 @@
  * runs them. */
 #include "logs_cli/logs_cli.h"
 
+#include "cli_common/cli_project.h"
+#include "json_in/json_in.h"
 #include "logql_promql_parser/ql_parser.h"
 #include "search/search.h"
 #include "text/text.h"
@@ -281,15 +283,35 @@ enum trace_id_location {
     TRACE_LOCATIONS
 };
 
-static enum err build_logql_from_flags(const struct cli_work *work, enum trace_id_location place,
-                                       struct buf *query)
+static void write_stream_selector(const struct cli_work *work,
+                                  const struct cli_selection *selection, struct writer *to)
+{
+    if (selection->project == NULL) {
+        write_logql_string(to, selection->service != NULL ? "{service_name=" : "{service_name=~",
+                           selection->service != NULL ? selection->service : ".+");
+        write_u8(to, '}');
+        return;
+    }
+    const char *separator = "";
+    CLI_WRITE(to, "{service_name=~\"");
+    /* A program that is not deployed may send logs under the project's name. */
+    if (logs_options(work)->project == NULL && strcmp(work->words.at[0], selection->project) == 0) {
+        CLI_WRITE(to, "%s|", selection->project);
+    }
+    JSON_IN_FOREACH (service, selection->services) {
+        CLI_WRITE(to, "%s%s", separator, client_text(service, "name"));
+        separator = "|";
+    }
+    CLI_WRITE(to, "\"}");
+}
+
+static enum err build_logql_from_flags(const struct cli_work *work,
+                                       const struct cli_selection *selection,
+                                       enum trace_id_location place, struct buf *query)
 {
     const char *trace = logs_options(work)->trace;
     struct writer to = writer_of(query);
-    bool has_service = work->words.count > 0;
-    write_logql_string(&to, has_service ? "{service_name=" : "{service_name=~",
-                       has_service ? work->words.at[0] : ".+");
-    write_u8(&to, '}');
+    write_stream_selector(work, selection, &to);
     for (size_t i = 0; i < logs_options(work)->greps.count; i++) {
         write_logql_string(&to, " |= ", logs_options(work)->greps.at[i]);
     }
@@ -349,20 +371,24 @@ int cli_logs_show(const struct cli_call *call)
                          "critical or fatal",
                          level);
     }
-    logs.service = logs.work.words.count > 0 ? logs.work.words.at[0] : NULL;
+    struct cli_selection selection;
+    CLIENT_TRY(cli_select_services(&logs.work, logs_options(&logs.work)->project,
+                                   logs.work.words.at[0], true, &selection));
+    logs.service = selection.service;
     struct buf texts[TRACE_LOCATIONS];
     struct bytes queries[TRACE_LOCATIONS];
     enum err err = ERR_OK;
     for (enum trace_id_location place = TRACE_IN_TEXT; place < TRACE_LOCATIONS; place++) {
         buf_init(&texts[place], QL_TEXT_MAX);
         if (err == ERR_OK) {
-            err = build_logql_from_flags(&logs.work, place, &texts[place]);
+            err = build_logql_from_flags(&logs.work, &selection, place, &texts[place]);
         }
         if (err == ERR_OK && levels != NULL) {
             err = buf_printf(&texts[place], " | detected_level=~\"%s\"", levels);
         }
         queries[place] = buf_bytes(&texts[place]);
     }
+    json_decref(selection.services);
     code =
         err == ERR_OK
             ? run_log_queries(&logs, queries, trace != NULL ? 2 : 1, queries[TRACE_ANYWHERE])

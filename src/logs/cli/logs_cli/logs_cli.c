@@ -1,6 +1,8 @@
 /* Defines the commands of the logs subsystem, with their flags and help texts. */
 #include "logs_cli/logs_cli.h"
 
+#include "cli_common/cli_project.h"
+
 /* clang-format off */
 #define AT(field) offsetof(struct logs_cli_options, field)
 static const struct flag FLAGS_COMMON[] = {CLI_FLAGS_COMMON};
@@ -32,6 +34,7 @@ static const struct flag FLAGS_LOGS[] = {
      AT(level)},
     {"trace", FLAG_TEXT, "ID", "Show only entries with this ID in their text or as their trace_id",
      AT(trace)},
+    CLI_FLAG_PROJECT(logs_cli_options, "Show the logs of this project's deployed services"),
     CLI_FLAGS_COMMON};
 static const struct flag FLAGS_LOGS_QUERY[] = {
     FLAGS_OF_LINES,
@@ -42,13 +45,14 @@ static const struct flag FLAGS_LOGS_QUERY[] = {
     CLI_FLAGS_COMMON};
 
 static const struct cli_command COMMANDS[] = {
-    {"logs", "[SERVICE]", "Show the logs of one service or of all services",
+    {"logs", "[SERVICE|PROJECT]", "Show the logs of a service, a project or all services",
      "Each entry shows its time, its source (the label node, host or instance) and its service.\n"
      "Exit code 4 means that the result may be incomplete; standard error gives the reason.\n",
      "  flotilla logs orders --since 10m --grep timeout\n"
      "  flotilla logs orders --level warn -n 50\n"
      "  flotilla logs --since 2h --until 90m\n"
      "  flotilla logs -f\n"
+     "  flotilla logs --project blog\n"
      "  flotilla logs --trace 4bf92f3577b34da6a3ce929d0e0e4736\n",
      FLAGS_OF(FLAGS_LOGS), .run = cli_logs_show},
     {"logs query", "QUERY", "Run a LogQL or PromQL query and show logs, a plot or a table",

@@ -14,6 +14,7 @@ extern const struct cli_table LOGS_CLI;
 /* The flag values of this subsystem's commands. */
 struct logs_cli_options {
     struct cli_options common;
+    const char *project;
     const char *since;
     const char *until;
     const char *level;

@@ -173,7 +173,7 @@ static void any_text_survives_the_service_file(void **state)
         assert_int_equal(doc_parse(buf_bytes(&result.file), &arena, &root, NULL), ERR_OK);
         const struct doc *env = doc_find(doc_find(doc_find(root, "services"), "a"), "env");
         assert_true(bytes_eq_str(doc_find(env, "V")->text, VALUES[i][1]));
-        assert_int_equal(root->count, 1);
+        assert_int_equal(root->count, 2);
         arena_done(&arena);
         OMITS("\x1b");
     }

@@ -1,6 +1,7 @@
 /* Tests of core/fleet and core/manifest: who may change which row, and what a file must say. */
 #include "fleet/fleet.h"
 
+#include "fleet/fleet_project.h"
 #include "level/level.h"
 #include "traffic/traffic_show.h"
 #include "traffic/traffic_table.h"
@@ -343,6 +344,45 @@ static void released_commands_keep_their_limits(void **state)
     mem_free(row);
 }
 
+/* `name`, `project` and `short_name` have one letter each; the last two may be '\0'. */
+static enum err deploy_in_project(struct world *w, char name, char project, char short_name,
+                                  bool adopts)
+{
+    const char row[] = {1, 1, 0, name, 2, 1, 0, 'x', 100, 1, 0, project, 101, 1, 0, short_name};
+    const uint8_t hash[FLEET_HASH_BYTES] = {(uint8_t)w->index};
+    const struct fleet_release release = {.hash = {hash, sizeof(hash)},
+                                          .manifest = bytes_of(row, project == '\0'      ? 8
+                                                                    : short_name == '\0' ? 12
+                                                                                         : 16)};
+    OK((adopts ? fleet_adopt_encode : fleet_deploy_encode)(&release, false, &w->body));
+    return world_run(w, fleet_deploy_command_kind(release.manifest));
+}
+
+static void a_release_never_replaces_the_service_of_another_project(void **state)
+{
+    struct world *w = *state;
+    OK(deploy_in_project(w, 'd', 'a', 0, false));
+    OK(deploy_in_project(w, 'd', 'a', 0, false));
+    assert_int_equal(deploy_in_project(w, 'd', 'b', 0, true), ERR_EXISTS);
+    assert_int_equal(deploy_in_project(w, 'd', 0, 0, false), ERR_EXISTS);
+    assert_int_equal(deploy_in_project(w, 'd', 'a', 'e', false), ERR_EXISTS);
+    assert_int_equal(deploy_in_project(w, 'q', 'a', 'd', false), ERR_EXISTS);
+    OK(deploy_in_project(w, 'q', 'b', 'd', false));
+}
+
+static void a_service_without_a_project_joins_one_only_by_adoption(void **state)
+{
+    struct world *w = *state;
+    struct fleet_membership membership;
+    OK(deploy_in_project(w, 'd', 0, 0, false));
+    assert_int_equal(deploy_in_project(w, 'd', 0, 0, true), ERR_BAD_INPUT);
+    assert_int_equal(deploy_in_project(w, 'd', 'a', 0, false), ERR_EXISTS);
+    OK(deploy_in_project(w, 'd', 'a', 0, true));
+    OK(fleet_get_membership(&w->txn, BYTES_LITERAL("d"), &membership));
+    assert_true(membership.is_adopted && bytes_eq_str(membership.project, "a") &&
+                bytes_eq_str(membership.short_name, "d"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -359,6 +399,8 @@ int main(void)
         WORLD_TEST(the_number_of_services_is_limited),
         WORLD_TEST(the_stored_runs_of_a_job_are_limited),
         WORLD_TEST(released_commands_keep_their_limits),
+        WORLD_TEST(a_release_never_replaces_the_service_of_another_project),
+        WORLD_TEST(a_service_without_a_project_joins_one_only_by_adoption),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,0 +1,172 @@
+/* Resolves the names of services and projects against the cluster's list of deployed services. See
+ * cli_project.h. */
+#include "cli_common/cli_project.h"
+
+#include "json_in/json_in.h"
+
+enum {
+    CHOICES_BYTES_MAX = 1024
+};
+
+static const char *keep_text(const struct cli_work *work, struct bytes text)
+{
+    char *copy = arena_alloc(work->call->arena, text.len + 1);
+    check_allocated(copy != NULL);
+    CHECK_OK(bytes_to_cstr(text, copy, text.len + 1));
+    return copy;
+}
+
+/* With `is_optional`, a server that has no such list, or hides it from the caller, counts as having
+ * no services: the caller may still be allowed to use a service's cluster-wide name. */
+static int fetch_services(const struct cli_work *work, bool stale, bool is_optional,
+                          json_t **ret_answer)
+{
+    struct http_reply reply = {.status = 0};
+    int code = client_ask(&work->client, HTTP1_METHOD_GET,
+                          bytes_of_str(stale ? "/v1/fleet/services?stale" : "/v1/fleet/services"),
+                          bytes_of(NULL, 0), &reply);
+    if (code == CLIENT_OK && reply.status == 200) {
+        /* The reason of a release may quote output with NUL bytes. */
+        *ret_answer =
+            json_loadb((const char *)reply.body.data, reply.body.len, JSON_ALLOW_NUL, NULL);
+    } else if (code == CLIENT_OK && !(is_optional && (stale || reply.status < 500))) {
+        code = client_refused(&work->client, &reply);
+    }
+    http_reply_done(&reply);
+    return code;
+}
+
+static bool has_text(const json_t *service, const char *key, const char *text)
+{
+    return text[0] != '\0' && strcmp(client_text(service, key), text) == 0;
+}
+
+/* Returns the services whose field `key` is `text`, in a new array. */
+static json_t *filter_services(const json_t *services, const char *key, const char *text)
+{
+    json_t *found = json_array();
+    for (size_t i = 0; i < json_array_size(services); i++) {
+        if (has_text(json_array_get(services, i), key, text)) {
+            check_allocated(json_array_append(found, json_array_get(services, i)) == 0);
+        }
+    }
+    return found;
+}
+
+static const json_t *find_service(const json_t *services, const char *key, const char *text)
+{
+    JSON_IN_FOREACH (service, services) {
+        if (has_text(service, key, text)) {
+            return service;
+        }
+    }
+    return NULL;
+}
+
+static const char *keep_name(const struct cli_work *work, const json_t *service)
+{
+    return keep_text(work, bytes_of_str(client_text(service, "name")));
+}
+
+/* `name` is NULL for the whole project. */
+static int select_in_project(const struct cli_work *work, const json_t *all, const char *project,
+                             const char *name, struct cli_selection *selection)
+{
+    json_t *members = filter_services(all, "project", project);
+    if (json_array_size(members) == 0) {
+        json_decref(members);
+        (void)client_fail(&work->client, CLIENT_FAILED, "no such project: \"%s\"", project);
+        return client_next(CLIENT_FAILED, "flotilla ps lists the services and their projects");
+    }
+    if (name == NULL) {
+        selection->project = project;
+        selection->services = members;
+        return CLIENT_OK;
+    }
+    const json_t *service = find_service(members, "short_name", name);
+    service = service != NULL ? service : find_service(members, "name", name);
+    selection->service = service != NULL ? keep_name(work, service) : NULL;
+    json_decref(members);
+    if (selection->service == NULL) {
+        (void)client_fail(&work->client, CLIENT_FAILED, "no such service or job: \"%s/%s\"",
+                          project, name);
+        return client_next(CLIENT_FAILED, "flotilla ps --project %s", project);
+    }
+    return CLIENT_OK;
+}
+
+static bool is_named(const json_t *service, const char *name)
+{
+    return has_text(service, "name", name) || has_text(service, "short_name", name);
+}
+
+static int reject_ambiguous_name(const struct cli_work *work, const json_t *all, const char *name)
+{
+    struct buf choices;
+    buf_init(&choices, CHOICES_BYTES_MAX);
+    struct writer w = writer_of(&choices);
+    JSON_IN_FOREACH (service, all) {
+        if (is_named(service, name)) {
+            CLI_WRITE(&w, "%s%s/%s", choices.len > 0 ? " or " : "", client_text(service, "project"),
+                      client_text(service, "short_name"));
+        }
+    }
+    (void)client_fail(&work->client, CLIENT_FAILED, "several projects have a service \"%s\"", name);
+    const int code = client_next(CLIENT_FAILED, "specify %.*s%s", BYTES_PRINT(buf_bytes(&choices)),
+                                 w.err != ERR_OK ? " or another" : "");
+    buf_done(&choices);
+    return code;
+}
+
+static int select_by_bare_name(const struct cli_work *work, const json_t *all, const char *name,
+                               struct cli_selection *selection)
+{
+    const bool is_project = find_service(all, "project", name) != NULL;
+    const json_t *found = find_service(all, "name", name);
+    /* A service without a project has no other name. */
+    const bool is_decided = found != NULL && json_object_get(found, "project") == NULL;
+    JSON_IN_FOREACH (service, all) {
+        if (!is_decided && service != found && is_named(service, name)) {
+            if (found != NULL) {
+                return reject_ambiguous_name(work, all, name);
+            }
+            found = service;
+        }
+    }
+    if (found == NULL && is_project) {
+        return select_in_project(work, all, name, NULL, selection);
+    }
+    selection->service = found != NULL ? keep_name(work, found) : name;
+    selection->is_also_project = is_project;
+    return CLIENT_OK;
+}
+
+int cli_select_services(const struct cli_work *work, const char *project, const char *argument,
+                        bool stale, struct cli_selection *ret_selection)
+{
+    const char *slash = argument != NULL ? strchr(argument, '/') : NULL;
+    json_t *answer = NULL;
+    *ret_selection = (struct cli_selection){.service = NULL};
+    if (project == NULL && argument == NULL) {
+        return CLIENT_OK;
+    }
+    if (argument != NULL && argument[0] == '\0') { /* an unset variable must not select a project */
+        ret_selection->service = argument;
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(fetch_services(work, stale, project == NULL, &answer));
+    const json_t *all = json_object_get(answer, "services");
+    const char *named =
+        slash != NULL ? keep_text(work, bytes_of(argument, (size_t)(slash - argument))) : NULL;
+    int code = CLIENT_OK;
+    if (project != NULL) {
+        const bool repeats = named != NULL && strcmp(named, project) == 0;
+        code = select_in_project(work, all, project, repeats ? slash + 1 : argument, ret_selection);
+    } else if (named != NULL && find_service(all, "project", named) != NULL) {
+        code = select_in_project(work, all, named, slash + 1, ret_selection);
+    } else {
+        code = select_by_bare_name(work, all, argument, ret_selection);
+    }
+    json_decref(answer);
+    return code;
+}

@@ -1,0 +1,36 @@
+/* Resolves the arguments that name a deployed service or a project, for the deployment commands and
+ * for `flotilla logs`.
+ *
+ *   shop/db, or db with --project shop   the service db of the project shop
+ *   only --project shop                  all services of the project
+ *   db                                   the service db without a project; otherwise the only
+ *                                        service with this name; otherwise the project db */
+#ifndef CLI_COMMON_CLI_PROJECT_H
+#define CLI_COMMON_CLI_PROJECT_H
+
+#include "cli_common/cli_common.h"
+
+/* clang-format off */
+#define CLI_FLAG_PROJECT(options, help)                                                            \
+    {"project", FLAG_TEXT, "NAME", help " (short: -p)", offsetof(struct options, project)},        \
+    FLAG_ALIAS("p", "project")
+
+/* clang-format on */
+
+/* The strings are valid until the command ends. */
+struct cli_selection {
+    /* The cluster-wide name of the selected service, or the argument itself if nothing that is
+     * deployed has that name. NULL if a project is selected, or if there was nothing to resolve. */
+    const char *service;
+    const char *project;  /* NULL unless a whole project is selected */
+    json_t *services;     /* that project's entries of /v1/fleet/services; the caller owns them */
+    bool is_also_project; /* the argument selected a service, but a project has this name too */
+};
+
+/* `project` is the value of --project, and `argument` the positional argument; either may be NULL.
+ * With `stale`, the node's local state is enough. Prints an error if the argument is ambiguous, or
+ * if the named project or its service does not exist. */
+int cli_select_services(const struct cli_work *work, const char *project, const char *argument,
+                        bool stale, struct cli_selection *ret_selection);
+
+#endif

@@ -1,0 +1,414 @@
+/* Implements the steps of `flotilla deploy` that concern a project: adopting its running services,
+ * learning their cluster-wide names, and finding services that the file no longer has.
+ *
+ * Nothing records which file a service without a project came from. A namesake is such a service
+ * with the name of a service in the file. The CLI adopts a namesake only on evidence, leaves it
+ * alone on evidence against, and otherwise lets the user decide. See docs/adr/0129-projects.md. */
+#include "fleet_cli/cli_deploy.h"
+#include "json_in/json_in.h"
+#include "level/level.h"
+#include "manifest/manifest_project.h"
+#include "manifest/manifest_volume.h"
+
+#include <stdio.h>
+
+/* What a namesake has in common with the file's service. */
+enum likeness {
+    NO_NAMESAKE,
+    HAS_FOREIGN_DATA, /* it has volumes or secrets of another project, and none of this one */
+    OTHER_PROGRAM,
+    SAME_PROGRAM,    /* the same image in any version, or the same command */
+    SAME_DEFINITION, /* also the same version, arguments and variables */
+    HAS_OWN_DATA,    /* it has a volume or a secret of this project */
+    LIKENESSES
+};
+
+static struct bytes project_of(const struct deploy_command *d)
+{
+    return d->services->manifest.project;
+}
+
+static const json_t *find_member(const struct deploy_command *d, struct bytes short_name)
+{
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        if (bytes_eq_str(project_of(d), client_text(service, "project")) &&
+            bytes_eq_str(short_name, client_text(service, "short_name"))) {
+            return service;
+        }
+    }
+    return NULL;
+}
+
+static const json_t *find_namesake(const struct deploy_command *d, const struct manifest *m)
+{
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        if (bytes_eq_str(m->name, client_text(service, "name")) &&
+            json_object_get(service, "project") == NULL &&
+            !cli_fleet_field_is(service, "state", "removing")) {
+            return find_member(d, manifest_short_name(m)) == NULL ? service : NULL;
+        }
+    }
+    return NULL;
+}
+
+/* ---- comparing a namesake with the file ------------------------------------------------------ */
+
+/* Counts the volumes and secrets that a namesake uses. */
+struct data_evidence {
+    unsigned own;     /* named after the project, and used by the file's service or a sibling */
+    unsigned shared;  /* other volumes that the file uses too */
+    unsigned foreign; /* not named after the project, and not used by the file */
+};
+
+static bool file_uses_volume(const struct deploy_command *d, struct bytes name)
+{
+    for (size_t i = 0; i < d->count; i++) {
+        const struct manifest *m = &d->services[i].manifest;
+        for (uint32_t k = 0; k < m->volumes.count; k++) {
+            const struct bytes written = manifest_volume_at(m, k).name;
+            if (bytes_eq(written, name) ||
+                bytes_eq(written, manifest_strip_project(m->project, name))) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static void weigh_volumes(const struct deploy_command *d, const struct manifest *m,
+                          const json_t *file, struct data_evidence *evidence)
+{
+    JSON_IN_FOREACH (entry, json_object_get(file, "volumes")) {
+        const char *text = json_string_value(entry);
+        const struct bytes name = bytes_of(text, text != NULL ? strcspn(text, ":/") : 0);
+        const bool has_label = manifest_strip_project(m->project, name).len < name.len;
+        const bool is_used = file_uses_volume(d, name);
+        const bool is_own = is_used && has_label && !manifest_is_volume_external(m, name);
+        evidence->own += is_own;
+        evidence->shared += is_used && !is_own;
+        evidence->foreign += !is_used && !has_label;
+    }
+}
+
+/* `running` and `written` are the `env` or the `files` of the namesake and of the service. */
+static void weigh_secrets(struct bytes project, json_t *running, const json_t *written,
+                          struct data_evidence *evidence)
+{
+    char text[MANIFEST_NAME_MAX];
+    const struct bytes label = manifest_project_label(project, text);
+    for (void *at = json_object_iter(running); at != NULL;
+         at = json_object_iter_next(running, at)) {
+        const json_t *value = json_object_iter_value(at);
+        if (!bytes_has_prefix(json_in_text(value), MANIFEST_SECRET)) {
+            continue;
+        }
+        const struct bytes path = bytes_from(json_in_text(value), MANIFEST_SECRET.len);
+        const struct bytes folder = bytes_of(path.data, bytes_find(path, '/'));
+        const bool is_used = json_equal(value, json_object_get(written, json_object_iter_key(at)));
+        evidence->own += is_used && bytes_eq(folder, label);
+        evidence->foreign += !is_used && folder.len < path.len && !bytes_eq(folder, label);
+    }
+}
+
+/* A missing key equals an empty one, which is how a node shows some defaults. */
+static bool is_same_value(const json_t *a, const json_t *b, const char *key)
+{
+    a = json_object_get(a, key);
+    b = json_object_get(b, key);
+    return json_equal(a, b) || json_array_size(a) + json_object_size(a) + json_string_length(a) +
+                                       json_array_size(b) + json_object_size(b) +
+                                       json_string_length(b) ==
+                                   0;
+}
+
+/* Returns the name of the service's image without its tag and digest. */
+static struct bytes image_repository(const json_t *file)
+{
+    const char *image = client_text(file, "image");
+    const size_t len = strcspn(image, "@");
+    const char *slash = memrchr(image, '/', len);
+    const char *last = slash != NULL ? slash : image;
+    return bytes_of(image, (size_t)(last - image) + strcspn(last, ":@"));
+}
+
+static enum likeness compare_programs(const json_t *running, const json_t *written)
+{
+    const json_t *container = json_object_get(running, "container");
+    const json_t *wanted = json_object_get(written, "container");
+    const json_t *build = json_object_get(running, "build");
+    if (!bytes_eq(image_repository(running), image_repository(written)) ||
+        !is_same_value(build, json_object_get(written, "build"), "context") ||
+        !is_same_value(running, written, "run")) {
+        return OTHER_PROGRAM;
+    }
+    return is_same_value(running, written, "image") && is_same_value(running, written, "env") &&
+                   is_same_value(running, written, "route") &&
+                   is_same_value(container, wanted, "args") &&
+                   is_same_value(container, wanted, "entrypoint")
+               ? SAME_DEFINITION
+               : SAME_PROGRAM;
+}
+
+static int compare_with_namesake(const struct deploy_command *d,
+                                 const struct deploy_service_definition *s,
+                                 enum likeness *ret_likeness)
+{
+    const json_t *namesake = find_namesake(d, &s->manifest);
+    struct data_evidence evidence = {0};
+    char path[CLI_FLEET_PATH_MAX];
+    json_t *release = NULL;
+    *ret_likeness = NO_NAMESAKE;
+    if (namesake == NULL) {
+        return CLIENT_OK;
+    }
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%u", s->name,
+                   cli_fleet_uint_field(json_object_get(namesake, "release"), "number"));
+    CLIENT_TRY(cli_fleet_get(&s->work.client, path, &release));
+    const json_t *file = json_object_get(release, "file");
+    weigh_volumes(d, &s->manifest, file, &evidence);
+    weigh_secrets(project_of(d), json_object_get(file, "env"), json_object_get(s->json, "env"),
+                  &evidence);
+    weigh_secrets(project_of(d), json_object_get(file, "files"), json_object_get(s->json, "files"),
+                  &evidence);
+    const enum likeness program = compare_programs(file, s->json);
+    *ret_likeness = evidence.own > 0                                 ? HAS_OWN_DATA
+                    : evidence.foreign > 0                           ? HAS_FOREIGN_DATA
+                    : evidence.shared > 0 && program >= SAME_PROGRAM ? SAME_DEFINITION
+                                                                     : program;
+    json_decref(release);
+    return CLIENT_OK;
+}
+
+/* ---- adoption -------------------------------------------------------------------------------- */
+
+/* True if the project ran before its file named it: its data is in use, a part of it has been
+ * adopted, or the project is new and the whole file is running. */
+static bool is_project_running(const struct deploy_command *d, const size_t counts[LIKENESSES])
+{
+    bool has_members = false;
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        if (bytes_eq_str(project_of(d), client_text(service, "project"))) {
+            if (cli_fleet_field_is_truthy(service, "adopted")) {
+                return true;
+            }
+            has_members = true;
+        }
+    }
+    return counts[HAS_OWN_DATA] > 0 || (!has_members && counts[SAME_DEFINITION] == d->count);
+}
+
+static bool is_undecided(enum likeness likeness, bool is_running, const size_t counts[LIKENESSES])
+{
+    if (is_running) {
+        return likeness == OTHER_PROGRAM;
+    }
+    return counts[HAS_FOREIGN_DATA] == 0 &&
+           (likeness == SAME_DEFINITION || (likeness == SAME_PROGRAM && counts[NO_NAMESAKE] == 0));
+}
+
+static int adopt_on_evidence(struct deploy_command *d, enum likeness *likenesses,
+                             struct writer *undecided)
+{
+    size_t counts[LIKENESSES] = {0};
+    for (size_t i = 0; i < d->count; i++) {
+        CLIENT_TRY(compare_with_namesake(d, &d->services[i], &likenesses[i]));
+        counts[likenesses[i]]++;
+    }
+    const bool is_running = is_project_running(d, counts);
+    for (size_t i = 0; i < d->count; i++) {
+        struct deploy_service_definition *s = &d->services[i];
+        s->adopts = is_running && likenesses[i] >= SAME_PROGRAM;
+        if (s->is_chosen && is_undecided(likenesses[i], is_running, counts)) {
+            CLI_WRITE(undecided, "%s%s", undecided->to->len > 0 ? "," : "", s->name);
+        }
+    }
+    return CLIENT_OK;
+}
+
+static int adopt_by_flag(struct deploy_command *d, const char *list)
+{
+    struct bytes rest = bytes_of_str(list);
+    for (struct bytes name; strcmp(list, "none") != 0 && text_next_item(&rest, &name);) {
+        size_t i = 0;
+        while (i < d->count && !bytes_eq_str(name, d->services[i].name)) {
+            i++;
+        }
+        if (i == d->count) {
+            return cli_usage(d->work->call, "--adopt: %s has no service \"%.*s\"", d->path,
+                             BYTES_PRINT(name));
+        }
+        d->services[i].adopts = find_namesake(d, &d->services[i].manifest) != NULL;
+    }
+    return CLIENT_OK;
+}
+
+/* --adopt decides about all namesakes, except those that use the project's data. */
+static int choose_adoptions(struct deploy_command *d)
+{
+    const char *list = fleet_options(d->work)->adopt;
+    enum likeness *likenesses = mem_alloc_array(d->count, sizeof(*likenesses));
+    struct buf names;
+    buf_init(&names, DEPLOY_FILE_MAX);
+    struct writer undecided = writer_of(&names);
+    int code = adopt_on_evidence(d, likenesses, &undecided);
+    if (code == CLIENT_OK && list != NULL) {
+        for (size_t i = 0; i < d->count; i++) {
+            d->services[i].adopts = likenesses[i] == HAS_OWN_DATA;
+        }
+        code = adopt_by_flag(d, list);
+    } else if (code == CLIENT_OK && names.len > 0) {
+        (void)client_fail(&d->work->client, CLIENT_FAILED,
+                          "nothing was deployed, because these services run without a project, "
+                          "and may or may not belong to %.*s: %.*s",
+                          BYTES_PRINT(project_of(d)), BYTES_PRINT(buf_bytes(&names)));
+        for (size_t i = 0; i < d->count; i++) {
+            if (d->services[i].adopts) {
+                CLI_WRITE(&undecided, ",%s", d->services[i].name);
+            }
+        }
+        code = client_next(CLIENT_FAILED,
+                           "deploy with --adopt %.*s to replace them, and leave out those that "
+                           "belong to something else (--adopt none leaves out all)",
+                           BYTES_PRINT(buf_bytes(&names)));
+    }
+    buf_done(&names);
+    mem_free(likenesses);
+    return code;
+}
+
+static int require_projects(const struct client *client)
+{
+    json_t *status = cli_fleet_try_get(client, "/v1/flotilla/status");
+    const uint64_t level = client_number(json_object_get(status, "level"), "level");
+    json_decref(status);
+    if (level == 0 || level >= LEVEL_FOURTH) {
+        return CLIENT_OK;
+    }
+    (void)client_fail(client, CLIENT_FAILED,
+                      "\"project\" requires feature version %d, and the cluster has version %llu",
+                      LEVEL_FOURTH, (unsigned long long)level);
+    return client_next(CLIENT_FAILED, "upgrade all nodes, then see flotilla members level");
+}
+
+int cli_deploy_prepare_project(struct deploy_command *d)
+{
+    const struct fleet_cli_options *options = fleet_options(d->work);
+    if (options->remove_orphans && !d->is_several) {
+        return cli_usage(d->work->call, "--remove-orphans needs a file that lists all services of "
+                                        "the project under \"services\"");
+    }
+    if (project_of(d).len == 0) {
+        return options->adopt != NULL || options->remove_orphans
+                   ? cli_usage(d->work->call, "--adopt and --remove-orphans need a file with the "
+                                              "key \"project\"")
+                   : CLIENT_OK;
+    }
+    if (options->check) { /* works without a node */
+        d->deployed = cli_fleet_try_get(&d->work->client, CLI_FLEET_SERVICES);
+    } else {
+        CLIENT_TRY(cli_fleet_get(&d->work->client, CLI_FLEET_SERVICES, &d->deployed));
+    }
+    if (d->deployed == NULL) {
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(require_projects(&d->work->client));
+    return choose_adoptions(d);
+}
+
+/* ---- names ----------------------------------------------------------------------------------- */
+
+void cli_deploy_learn_name(const struct deploy_command *d, struct deploy_service_definition *s,
+                           const json_t *answer)
+{
+    const char *name = client_text(answer, "service");
+    if (project_of(d).len == 0 || manifest_validate_name(bytes_of_str(name)) != NULL ||
+        strcmp(name, s->name) == 0) {
+        return;
+    }
+    if (find_member(d, manifest_short_name(&s->manifest)) == NULL) {
+        cli_fleet_print(&s->work,
+                        "%s: the name is taken, so this service is %s outside its project", s->name,
+                        name);
+    }
+    (void)snprintf(s->name, sizeof(s->name), "%s", name);
+}
+
+int cli_deploy_confirm_name(const struct deploy_command *d, struct deploy_service_definition *s,
+                            const json_t *answer)
+{
+    const bool is_outdated = s->is_referred_to && !cli_fleet_field_is(answer, "service", s->name);
+    cli_deploy_learn_name(d, s, answer);
+    if (s->adopts) {
+        cli_fleet_print(&s->work, "%s: adopted into the project %.*s", s->name,
+                        BYTES_PRINT(project_of(d)));
+    }
+    return is_outdated ? client_fail(&s->work.client, CLIENT_FAILED,
+                                     "another deployment took the name to which other services of "
+                                     "the file refer: deploy again to correct them")
+                       : CLIENT_OK;
+}
+
+/* A node resolves the names of deployed services itself. */
+static void name_future_sibling(const struct deploy_command *d, json_t *reference)
+{
+    for (size_t i = 0; i < d->count; i++) {
+        struct deploy_service_definition *other = &d->services[i];
+        const struct bytes short_name = manifest_short_name(&other->manifest);
+        if (bytes_eq(json_in_text(reference), short_name) && find_member(d, short_name) == NULL) {
+            check_allocated(json_string_set(reference, other->name) == 0);
+            other->is_referred_to = true;
+            return;
+        }
+    }
+}
+
+void cli_deploy_name_siblings(const struct deploy_command *d,
+                              const struct deploy_service_definition *s)
+{
+    const json_t *needs = json_object_get(s->json, "needs");
+    if (project_of(d).len == 0) {
+        return;
+    }
+    for (size_t i = 0; i < json_array_size(needs); i++) {
+        name_future_sibling(d, json_array_get(needs, i));
+    }
+    name_future_sibling(d, json_object_get(s->json, "sidecar_of"));
+}
+
+/* ---- services that the file no longer has ---------------------------------------------------- */
+
+static bool is_orphan(const struct deploy_command *d, const json_t *service)
+{
+    for (size_t i = 0; i < d->count; i++) {
+        if (bytes_eq_str(manifest_short_name(&d->services[i].manifest),
+                         client_text(service, "short_name"))) {
+            return false;
+        }
+    }
+    return bytes_eq_str(project_of(d), client_text(service, "project")) &&
+           !cli_fleet_field_is(service, "state", "removing");
+}
+
+int cli_deploy_handle_orphans(const struct deploy_command *d)
+{
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        char path[CLI_FLEET_PATH_MAX];
+        const char *name = client_text(service, "name");
+        if (!d->is_several || !is_orphan(d, service)) {
+            continue;
+        }
+        if (!fleet_options(d->work)->remove_orphans) {
+            (void)client_fail(&d->work->client, CLIENT_OK,
+                              "warning: %s/%s is deployed, but is not in %s; to remove it, deploy "
+                              "with --remove-orphans",
+                              client_text(service, "project"), client_text(service, "short_name"),
+                              d->path);
+            continue;
+        }
+        CLIENT_TRY(cli_fleet_service_path(d->work, name, "", path));
+        CLIENT_TRY(client_do(&d->work->client, HTTP1_METHOD_DELETE, bytes_of_str(path),
+                             bytes_of(NULL, 0)));
+        cli_fleet_print(d->work, "%s: is not in the file, and is being removed", name);
+    }
+    return CLIENT_OK;
+}

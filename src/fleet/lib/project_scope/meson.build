@@ -1,0 +1,1 @@
+lib_sources += files('project_scope.c', 'project_scope_conflicts.c')
