@@ -321,7 +321,7 @@ static const struct shape_field ROLLOUT_FIELDS[] = {
     {TIME(_rollout, watch, 8, 0)},
     {FIELD(_rollout, warm, 9, SHARE), .most = 1000},
     {THIRD(_rollout, sticky, 10, FLAG)},
-    {FOURTH(_rollout, order, 11, CHOICE), .names = ORDER_NAMES},
+    {FOURTH(_rollout, order, 11, CHOICE), .names = ORDER_NAMES, .most = MANIFEST_ORDER_UNSET - 1},
 };
 static const struct shape ROLLOUT = SHAPE_OF(ROLLOUT_FIELDS);
 
