@@ -307,6 +307,27 @@ def a_registry_is_used_with_the_users_login():
             has(deploy(fleet, {"image": f"{address}/app:1"}, "--registry-certs", certs), "already uploaded", "release 2")
 
 
+def builder_settings(fleet):
+    """Returns the variables that give buildah a storage of its own."""
+    (fleet.root / "storage.conf").write_text(f'[storage]\ndriver = "vfs"\ngraphroot = "{fleet.root}/graph"\nrunroot = "{fleet.root}/run"\n')
+    return {"CONTAINERS_STORAGE_CONF": str(fleet.root / "storage.conf"), "BUILDAH_ISOLATION": "chroot"}
+
+
+def a_short_name_in_a_dockerfile_means_docker_hub():
+    with cluster() as fleet, registry(fleet) as (address, _):
+        skopeo("login", "--tls-verify=false", "--authfile", fleet.root / "auth.json", "-u", "ann", "-p", "secret", address)
+        skopeo("copy", "--dest-tls-verify=false", "--dest-creds=ann:secret", saying(fleet, "from the mirror").reference, f"docker://{address}/library/base:1")
+        (fleet.root / "context").mkdir()
+        (fleet.root / "context/Dockerfile").write_text("FROM base:1\n")
+        settings = fleet.root / "registries.conf"
+        settings.write_text(f'# unqualified-search-registries = []\n[[registry]]\nprefix = "docker.io"\nlocation = "{address}"\ninsecure = true\n')
+        how = {**builder_settings(fleet), "CONTAINERS_REGISTRIES_CONF": str(settings)}
+        deploy(fleet, {"build": "context"}, "--builder", "buildah", **how)
+        wait_line(fleet, "from the mirror")
+        settings.write_text(settings.read_text().replace("# ", "").replace("[]", '["docker.io"]'))
+        has(deploy(fleet, {"build": "context"}, "--builder", "buildah", **how), "no changes")
+
+
 def archives_and_builds_are_deployed():
     with cluster() as fleet:
         skopeo("copy", saying(fleet, "saved").reference, f"docker-archive:{fleet.root}/saved.tar:app:1")
@@ -323,8 +344,7 @@ def archives_and_builds_are_deployed():
             base.extractall(context / "base")
         (context / "Recipe").write_text("FROM scratch AS wanted\nCOPY base /\nARG WORD\nENV WORD=$WORD\nCMD echo $WORD; exec sleep 999\n"
                                         "FROM scratch\nCOPY missing /\n")
-        (fleet.root / "storage.conf").write_text(f'[storage]\ndriver = "vfs"\ngraphroot = "{fleet.root}/graph"\nrunroot = "{fleet.root}/run"\n')
-        how = {"CONTAINERS_STORAGE_CONF": str(fleet.root / "storage.conf"), "BUILDAH_ISOLATION": "chroot"}
+        how = builder_settings(fleet)
         build = {"context": "context", "file": "Recipe", "target": "wanted", "args": {"WORD": "it's built"}}
         deploy(fleet, {"build": build}, "--builder", "buildah", **how)
         wait_line(fleet, "it's built")
@@ -369,6 +389,7 @@ CASES = [
     a_full_disk_leaves_the_running_release_alone,
     an_interrupted_deployment_leaves_nothing_behind,
     a_registry_is_used_with_the_users_login,
+    a_short_name_in_a_dockerfile_means_docker_hub,
     archives_and_builds_are_deployed,
     after_an_upgrade_containers_and_volumes_need_one_restart,
 ]

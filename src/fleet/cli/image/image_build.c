@@ -1,9 +1,11 @@
 /* Builds an image with the user's buildah, podman or docker. The builder keeps its cache, so
  * unchanged sources give the same image. */
+#include "file/file.h"
 #include "image/image_priv.h"
 #include "text/text.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <unistd.h>
 
 enum {
@@ -59,12 +61,73 @@ static int find_builder(const struct image_fetch_or_build_options *request,
     return client_next(CLIENT_FAILED, "apt install buildah");
 }
 
+/* Reads the file in which buildah and podman find their registries: containers-registries.conf(5).
+ * A missing file counts as empty. */
+static bool read_registry_settings(struct buf *ret_text)
+{
+    const char *named = getenv("CONTAINERS_REGISTRIES_CONF");
+    const char *home = getenv("HOME");
+    char own[PATH_MAX];
+    if (named != NULL && named[0] != '\0') {
+        return file_read(named, ret_text, NULL) == ERR_OK;
+    }
+    (void)snprintf(own, sizeof(own), "%s/.config/containers/registries.conf",
+                   home != NULL ? home : "");
+    enum err err = file_read(own, ret_text, NULL);
+    if (err == ERR_NOT_FOUND) {
+        err = file_read("/etc/containers/registries.conf", ret_text, NULL);
+    }
+    return err == ERR_OK || err == ERR_NOT_FOUND;
+}
+
+/* True if the settings list registries for short names, or have the old format, which cannot be
+ * combined with such a list. */
+static bool has_search_list(struct bytes settings)
+{
+    while (settings.len > 0) {
+        const size_t end = bytes_find(settings, '\n');
+        const struct bytes line = text_trim(bytes_of(settings.data, end));
+        if (bytes_has_prefix(line, BYTES_LITERAL("unqualified-search-registries")) ||
+            bytes_has_prefix(line, BYTES_LITERAL("[registries"))) {
+            return true;
+        }
+        settings = bytes_from(settings, end < settings.len ? end + 1 : end);
+    }
+    return false;
+}
+
+/* To Docker, "FROM golang" means Docker Hub, but Debian's buildah and podman reject such a name.
+ * Unless the user has chosen registries for short names, the builder gets a copy of its settings
+ * that chooses Docker Hub. */
+static void resolve_short_names(const struct image *image, struct build_command *command)
+{
+    struct buf settings;
+    buf_init(&settings, IMAGE_CONFIG_BYTES_MAX);
+    const char *path = image_temp_path(image, "", "registries.conf", command->path);
+    FILE *copy = read_registry_settings(&settings) && !has_search_list(buf_bytes(&settings))
+                     ? fopen(path, "we")
+                     : NULL;
+    if (copy != NULL) {
+        const int written = fprintf(copy, "unqualified-search-registries = [\"docker.io\"]\n%.*s",
+                                    BYTES_PRINT(buf_bytes(&settings)));
+        if (fclose(copy) == 0 && written > 0) {
+            command->argv[command->count++] = "/usr/bin/env";
+            add_option(command, "CONTAINERS_REGISTRIES_CONF=", bytes_of_str(path));
+        }
+    }
+    buf_done(&settings);
+}
+
 static bool run_build(const struct image *image, const char *builder, struct build_command *command)
 {
     const struct manifest *m = image->request.manifest;
+    const bool is_docker = strcmp(builder, "docker") == 0;
+    if (!is_docker) {
+        resolve_short_names(image, command);
+    }
     command->argv[command->count++] = builder;
     command->argv[command->count++] = "build";
-    if (strcmp(builder, "docker") != 0) {
+    if (!is_docker) {
         /* The OCI format has no HEALTHCHECK. */
         command->argv[command->count++] = "--format=docker";
         command->argv[command->count++] = "--layers";
