@@ -1,0 +1,78 @@
+"""Builds stand-ins for Docker Hub's official images from the Dockerfiles in tests/chaos/compose/images.
+
+Usage: hub_images.py [IMAGE...]. Needs root, buildah, skopeo, mmdebstrap, pip and micromamba, and their package mirrors.
+The images are uncompressed and share their first layer. They are kept in the OCI layout LAYOUT, each under the tag that tag_of() returns,
+and an image is built again when its files change.
+"""
+
+import hashlib
+import os
+import pathlib
+import shutil
+import subprocess
+import sys
+import tempfile
+
+SOURCES = pathlib.Path(__file__).resolve().parents[1] / "chaos/compose/images"
+CACHE = pathlib.Path(os.environ.get("FLOTILLA_TEST_IMAGES", "/var/cache/flotilla-compose"))
+LAYOUT = CACHE / "oci"
+BASE = "debian:bookworm-slim"
+IMAGES = [BASE, "postgres:15", "redis:7", "nginx:1.22", "python:3.11-slim", "mariadb:10.11", "rabbitmq:3-management", "gitea/gitea:1.25",
+          "eclipse-temurin:17-jre"]
+STORAGE = f"overlay@{CACHE}/builder+{CACHE}/builder-run"
+
+
+def tag_of(image: str) -> str:
+    return image.rpartition("/")[2].partition(":")[0]
+
+
+def run(*args: object) -> None:
+    subprocess.run([str(arg) for arg in args], check=True, stdout=sys.stderr)
+
+
+def add_downloads(tag: str, context: pathlib.Path) -> None:
+    """Adds the files that a Dockerfile copies, and that are not in the repository."""
+    if tag == "debian":
+        if not (CACHE / "debian.tar").exists():
+            excluded = (f"--dpkgopt=path-exclude=/usr/share/{name}/*" for name in ("doc", "man", "locale"))
+            run("mmdebstrap", "--variant=minbase", "--include=gosu,procps", *excluded, "--dpkgopt=force-unsafe-io", "--skip=output/dev",
+                "bookworm", context / "debian.tar", "http://deb.debian.org/debian")
+            shutil.move(context / "debian.tar", CACHE)
+        os.link(CACHE / "debian.tar", context / "debian.tar")
+    elif tag == "python":
+        run(sys.executable, "-m", "pip", "install", "--quiet", "--python-version=3.11", "--only-binary=:all:", "--target", context / "site-packages",
+            "--requirement", context / "requirements.txt")
+    elif tag == "gitea":
+        run("micromamba", "create", "-y", "-q", "--no-deps", "-p", context / "conda", "-c", "conda-forge", "gitea=1.25")
+        shutil.copy(context / "conda/bin/gitea", context)
+
+
+def fingerprint(tag: str) -> str:
+    files = sorted(path for name in {"debian", tag} for path in (SOURCES / name).rglob("*") if path.is_file())
+    return hashlib.sha256(b"".join(path.read_bytes() for path in files)).hexdigest()
+
+
+def build(image: str) -> None:
+    tag = tag_of(image)
+    stamp = CACHE / f"{tag}.built"
+    if stamp.exists() and stamp.read_text() == fingerprint(tag):
+        return
+    print(f"# building {image}", flush=True)
+    with tempfile.TemporaryDirectory(dir=CACHE) as directory:
+        context = shutil.copytree(SOURCES / tag, pathlib.Path(directory) / tag)
+        add_downloads(tag, context)
+        run("unshare", "-m", "buildah", "--storage-driver=overlay", "--root", CACHE / "builder", "--runroot", CACHE / "builder-run", "bud", "--quiet",
+            "--isolation=chroot", "--pull-never", "--format=docker", "--tag", f"docker.io/{image}", context)
+    run("unshare", "-m", "skopeo", "copy", "--quiet", "--dest-oci-accept-uncompressed-layers", f"containers-storage:[{STORAGE}]docker.io/{image}",
+        f"oci:{LAYOUT}:{tag}")
+    stamp.write_text(fingerprint(tag))
+
+
+def build_all(images: list[str] = IMAGES) -> None:
+    CACHE.mkdir(parents=True, exist_ok=True)
+    for image in (BASE, *images):
+        build(image)
+
+
+if __name__ == "__main__":
+    build_all(sys.argv[1:] or IMAGES)
