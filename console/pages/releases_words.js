@@ -13,7 +13,7 @@ const NAMES = {
   submitted: t`submitted`, testing: t`testing`, placing: t`placing`, canary: t`canary`, promoting: t`promoting`, watching: t`watching`,
   stable: t`stable`, rolled_back: t`rolled back`, superseded: t`superseded`, retired: t`retired`, waiting: t`waiting`, done: t`done`,
   fetching: t`fetching`, starting: t`starting`, ready: t`ready`, unready: t`unready`, backing_off: t`backing off`, stopping: t`stopping`,
-  ended: t`ended`, given_up: t`given up`, out_of_memory: t`out of memory`, timed_out: t`timed out`,
+  completed: t`completed`, ended: t`ended`, given_up: t`given up`, out_of_memory: t`out of memory`, timed_out: t`timed out`,
 };
 
 export const PROBLEMS = { waiting: t`waiting for placement`, failing: t`instances failing`, release_failed: t`release failed`, run_failed: t`run failed` };

@@ -233,6 +233,7 @@ export default {
   'backing off': '等待重试',
   'stopping': '停止中',
   'ended': '已结束',
+  'completed': '已完成',
   'given up': '已放弃',
   'out of memory': '内存不足',
   'timed out': '超时',

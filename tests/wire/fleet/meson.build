@@ -27,6 +27,7 @@ rows = {
   'wire_service_file': {'tags': ['smoke']},
   'wire_shipping': {'timeout': 400},
   'wire_spawner': {'tags': ['smoke']},
+  'wire_startup': {'timeout': 600},
   'wire_usage': {},
   'wire_volume': {'timeout': 600},
 }

@@ -9,6 +9,7 @@
 
 #include "cluster_clock/cluster_clock.h"
 #include "fleet/fleet.h"
+#include "lifecycle/lifecycle_worker.h"
 #include "member/member.h"
 
 #include <stdio.h>
@@ -211,7 +212,9 @@ static enum err tally_instance_health(void *context, const struct fleet_row *row
     if (!is_gone || (report->state == FLEET_GIVEN_UP && is_of_current_release)) {
         count_restarts(of, row, report);
     }
-    if (member.state != MEMBER_ALIVE) {
+    if (!is_gone && lifecycle_has_completed(report)) {
+        of->ready++;
+    } else if (member.state != MEMBER_ALIVE) {
         if (instance->node <= NODE_ID_MAX) {
             problem_add_involved_node(&of->base, instance->node);
         }

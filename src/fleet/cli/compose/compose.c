@@ -244,6 +244,7 @@ static void translate_service(struct compose_service *service)
     compose_translate_storage(service);
     compose_translate_process(service);
     compose_translate_lifecycle(service);
+    compose_translate_startup(service);
     if (!service->is_job && json_object_get(overrides, "route") == NULL &&
         json_object_get(overrides, "rollout") == NULL) {
         /* A canary is judged by requests through the gateway, and would wait for them in vain. */

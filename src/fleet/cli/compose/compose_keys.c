@@ -8,7 +8,10 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#define RELEASE_RESTARTS "5" /* after which an update is rolled back */
+
 enum {
+    BUDGET_MAX = 100,                 /* the highest restart.budget */
     START_DEFAULT_MS = 5 * 60 * 1000, /* the default of health.start */
     START_MAX_MS = 24 * 3600 * 1000,
     MIB = 1024 * 1024
@@ -266,8 +269,13 @@ static void translate_health(struct compose_service *service)
     if (json_object_get(service->in, "healthcheck") == NULL) {
         return;
     }
-    if (service->is_job || (!is_shell && !bytes_eq_str(kind, "CMD")) ||
+    if (bytes_eq_str(kind, "NONE") ||
         json_is_true(compose_get_key(service->in, "healthcheck.disable"))) {
+        (void)json_object_del(service->in, "healthcheck");
+        compose_set_output(service, "container.healthcheck", "false");
+        return;
+    }
+    if (service->is_job || (!is_shell && !bytes_eq_str(kind, "CMD"))) {
         (void)json_object_del(service->in, "healthcheck");
         compose_add_report_message(service, COMPOSE_WARNING, "healthcheck is not imported: %s",
                                    service->is_job
@@ -315,7 +323,7 @@ static void translate_restart(struct compose_service *service)
     policy = other != NULL ? other : policy != NULL ? policy : "";
     const bool on_failure = strncmp(policy, "on-failure", strlen("on-failure")) == 0;
     const char *colon = strchr(policy, ':');
-    uint64_t tries = 10; /* the default of restart.budget */
+    uint64_t tries = 10; /* the retries of a job whose policy names no number */
     const bool is_limited =
         colon != NULL && text_parse_u64(bytes_of_str(colon + 1), &tries) == ERR_OK;
     if (service->is_job) {
@@ -331,21 +339,20 @@ static void translate_restart(struct compose_service *service)
             "imported as a job, because another service waits for its completion");
         return;
     }
-    if (on_failure || strcmp(policy, "no") == 0 || strcmp(policy, "none") == 0) {
-        compose_set_output(service, "restart.when", on_failure ? "on-failure" : "never");
-        compose_set_output(service, "restart.budget",
-                           is_limited
-                               ? compose_sprintf(project, "%u",
-                                                 (unsigned)clamp_with_warning(
-                                                     service, "restart: on-failure", tries, 100))
-                               : NULL);
-    } else if (policy[0] != '\0') {
-        return;
-    }
-    if (json_object_get(service->out, "port") == NULL) {
-        compose_add_report_message(
-            service, COMPOSE_NOTE,
-            "expected to keep running; if it runs once and exits, add \"job: {}\"");
+    if (strcmp(policy, "no") == 0 || strcmp(policy, "none") == 0) {
+        compose_set_output(service, "restart.when", "never");
+    } else if (policy[0] == '\0') {
+        /* Docker would not restart the container at all. It still recovers from a crash here, but a
+         * crash fails its release. */
+        compose_set_output(service, "restart.when", "on-failure");
+        compose_set_output(service, "rollout.fail.restarts", "0");
+    } else {
+        /* Docker has no limit of its own, and a release may have to wait for a database. */
+        tries = is_limited ? clamp_with_warning(service, "restart: on-failure", tries, BUDGET_MAX)
+                           : BUDGET_MAX;
+        compose_set_output(service, "restart.when", on_failure ? "on-failure" : "always");
+        compose_set_output(service, "restart.budget", compose_sprintf(project, "%" PRIu64, tries));
+        compose_set_output(service, "rollout.fail.restarts", RELEASE_RESTARTS);
     }
 }
 

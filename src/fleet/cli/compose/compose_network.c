@@ -167,7 +167,7 @@ void compose_translate_ports(struct compose_service *service)
         }
         return;
     }
-    /* Flotilla sets $PORT to the main port. */
+    /* The variable PORT tells which of the ports is the main one. */
     const char *variable = json_string_value(compose_get_key(service->in, "environment.PORT"));
     const unsigned own = read_port(variable);
     bool is_main = json_array_size(ports) + json_array_size(exposed) == 0;

@@ -80,6 +80,9 @@ void compose_translate_image(struct compose_service *service);
 void compose_translate_process(struct compose_service *service);
 void compose_translate_environment(struct compose_service *service);
 void compose_translate_lifecycle(struct compose_service *service);
+/* Translates the keys that decide how a container starts and when it is ready. Runs after
+ * compose_translate_lifecycle. */
+void compose_translate_startup(struct compose_service *service);
 void compose_translate_ports(struct compose_service *service);
 void compose_translate_aliases(struct compose_service *service);
 void compose_translate_storage(struct compose_service *service);

@@ -51,7 +51,6 @@ static const struct {
     {"pull_policy", COMPOSE_NOTE, "flotilla deploy resolves the image, and the release pins it"},
     {"develop", COMPOSE_NOTE, "only docker compose watch uses it"},
     {"profiles", COMPOSE_NOTE, "the profile is active, so the service is always deployed"},
-    {"init", COMPOSE_NOTE, "every container has an init process"},
     {"tty", COMPOSE_NOTE, "a service has no terminal; use flotilla exec"},
     {"stdin_open", COMPOSE_WARNING, "a service has no standard input, and a program that waits for input may exit"},
     {"*platform*", COMPOSE_WARNING, "the image must match the architecture of the nodes"},

@@ -64,6 +64,21 @@ int cli_deploy_post(const struct deploy_command *d, const struct deploy_service_
     return code;
 }
 
+/* As with `docker compose up`, a container that has completed runs again. */
+static int restart_if_completed(const struct deploy_service_definition *s)
+{
+    char path[CLI_FLEET_PATH_MAX];
+    json_t *answer = NULL;
+    CLIENT_TRY(cli_fleet_service_path(&s->work, s->name, "", path));
+    json_t *service = cli_fleet_try_get(&s->work.client, path);
+    const int code = cli_fleet_field_is(service, "state", "completed")
+                         ? cli_fleet_send_action(&s->work, s->name, "restart", "", &answer)
+                         : CLIENT_OK;
+    json_decref(service);
+    json_decref(answer);
+    return code;
+}
+
 static int create_release(const struct deploy_command *d, struct deploy_service_definition *s,
                           json_t **ret_answer)
 {
@@ -74,7 +89,9 @@ static int create_release(const struct deploy_command *d, struct deploy_service_
                     cli_fleet_field_is_truthy(*ret_answer, "new") ? "" : "no changes since ",
                     cli_fleet_uint_field(*ret_answer, "release"));
     cli_deploy_warn_of_route_conflicts(s);
-    return CLIENT_OK;
+    return manifest_is_container(&s->manifest) && !cli_fleet_field_is_truthy(*ret_answer, "new")
+               ? restart_if_completed(s)
+               : CLIENT_OK;
 }
 
 static int release_single_service(const struct deploy_command *d,

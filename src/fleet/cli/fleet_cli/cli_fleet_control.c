@@ -120,7 +120,8 @@ static bool has_stall_timed_out(struct stall_timer *p, const struct cli_work *wo
 static unsigned count_remaining_instances(const json_t *service, const char *action)
 {
     const unsigned count = cli_fleet_uint_field(service, "count");
-    const unsigned ready = cli_fleet_uint_field(service, "ready");
+    const unsigned ready =
+        cli_fleet_uint_field(service, "ready") + cli_fleet_uint_field(service, "completed");
     if (action[0] == '\0' || strcmp(action, "stop") == 0) {
         return cli_fleet_uint_field(service, "alive") + (action[0] == '\0' && service != NULL);
     }

@@ -234,6 +234,10 @@ static int exec_command(const struct cli_work *work, char *const *argv, int argc
     int code = choose_instance(work, &w, &node);
     write_window_size(&w);
     write_blob(&w, bytes_of_str(!has_terminal ? "" : term != NULL && *term != 0 ? term : "xterm"));
+    if (fleet_options(work)->user != NULL) {
+        write_u8(&w, 0);
+        write_blob(&w, bytes_of_str(fleet_options(work)->user));
+    }
     for (int i = 0; i < argc; i++) {
         write_raw(&w, bytes_of(argv[i], strlen(argv[i]) + 1));
     }

@@ -188,6 +188,9 @@ static int print_rollout_outcome(const struct rollout_follower *f, int code)
     (void)cli_fleet_format_age(cli_fleet_time_field(f->release, "made"), took);
     if (code == CLIENT_OK && cli_fleet_field_is(service, "kind", "job")) {
         cli_fleet_print(f->work, "%s: release %u is %s", f->name, f->number, phase);
+    } else if (code == CLIENT_OK && cli_fleet_field_is(service, "state", "completed")) {
+        cli_fleet_print(f->work, "%s: release %u has completed with exit code 0", f->name,
+                        f->number);
     } else if (code == CLIENT_OK) {
         warn_of_unknown_registration(f);
         const char *note = strstr(client_text(f->release, "reason"), FLEET_NOT_MEASURED);
@@ -237,6 +240,7 @@ static bool print_outcome_if_ended(const struct rollout_follower *f, int *ret_co
 bool cli_fleet_service_can_serve(const json_t *service)
 {
     return cli_fleet_field_is(service, "state", "sleeping") ||
+           cli_fleet_field_is(service, "state", "completed") ||
            (cli_fleet_uint_field(service, "ready") > 0 &&
             cli_fleet_uint_field(service, "count") > 0);
 }

@@ -50,7 +50,8 @@ static const struct flag FLAGS_DRAIN[] = {
     CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_EXEC[] = {
     {"no-tty", FLAG_SWITCH, NULL, "Do not give the command a terminal (short: -T)", AT(no_tty)},
-    FLAG_ALIAS("T", "no-tty"), FLAG_PROJECT, CLI_FLAGS_FLEET};
+    {"user", FLAG_TEXT, "USER[:GROUP]", "Run the command as this user of the container (short: -u)", AT(user)},
+    FLAG_ALIAS("T", "no-tty"), FLAG_ALIAS("u", "user"), FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_RELEASES[] = {FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_INSPECT[] = {CLI_FLAG_STALE, FLAG_PROJECT, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_JOB_LIST[] = {FLAG_PROJECT, CLI_FLAGS_COMMON};
@@ -97,6 +98,7 @@ static const struct cli_command COMMANDS[] = {
      "the instance stops. Put Flotilla's flags before COMMAND. Requires permission to deploy.\n"
      "Exits with the command's code: 128 + N after signal N, and 127 if it cannot be started.\n",
      "  flotilla exec shop sh\n"
+     "  flotilla exec --user root web sh\n"
      "  flotilla exec shop-12 python3 manage.py shell\n"
      "  flotilla exec db -- pg_dump shop > shop.sql\n",
      FLAGS_OF(FLAGS_EXEC), .run = cli_fleet_exec},

@@ -1,9 +1,11 @@
 /* Combines a service file and its image's configuration into what a shim needs for a container. */
 #include "container/container.h"
 #include "image_config/image_config.h"
+#include "lifecycle/lifecycle_worker.h"
 #include "manifest/manifest_container.h"
 #include "place/place.h"
 #include "shim/spawner.h"
+#include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
 #include "text/text.h"
 
@@ -150,6 +152,9 @@ enum err supervised_container_fill_spec(struct supervised_instance *it, struct a
     spec->container.mounts = string_list_from_manifest(&lists, given->mounts);
     spec->container.ulimits = string_list_from_manifest(&lists, given->ulimits);
     choose_container_command(it, image, &lists, &spec->container);
+    spec->container.has_no_init =
+        given->init == MANIFEST_INIT_NEVER ||
+        (given->init == MANIFEST_INIT_AUTO && spec->container.entrypoint.len > 0);
     if (!m->stop.has_signal && image->stop_signal.len > 0) {
         spec->stop_signal = parse_signal(image->stop_signal);
     }
@@ -188,7 +193,8 @@ enum err supervised_container_set_probes(struct supervised_instance *it)
     if (is_probe_empty(ready) && ready->exec.count > 0) {
         ready->run = string_list_from_manifest(&lists, ready->exec);
     }
-    if (!is_probe_empty(ready) || health->command.count == 0) {
+    if (!is_probe_empty(ready) || health->command.count == 0 ||
+        !it->manifest.container.healthcheck) {
         return lists.writer.err;
     }
     const struct bytes command = string_list_from_image(&lists, health->command);
@@ -196,6 +202,7 @@ enum err supervised_container_set_probes(struct supervised_instance *it)
         return ERR_TOO_LARGE;
     }
     ready->run = command;
+    it->uses_image_healthcheck = true;
     if (!ready->given) {
         /* Docker's defaults, except that its interval of 30 s would keep a failed instance in
          * rotation for too long. */
@@ -205,6 +212,44 @@ enum err supervised_container_set_probes(struct supervised_instance *it)
         ready->fails = health->retries > 0 ? health->retries : ready->fails;
     }
     return lists.writer.err;
+}
+
+/* ---- workers --------------------------------------------------------------------------------- */
+
+static enum err find_serving_peer(void *context, struct table_txn *txn)
+{
+    const struct supervised_instance_key *key = context;
+    return lifecycle_has_serving_peer(txn, bytes_of_str(key->name), key->number) ? ERR_EXISTS
+                                                                                 : ERR_OK;
+}
+
+static bool has_serving_peer(const struct supervised_instance *it)
+{
+    struct supervised_instance_key key = it->key;
+    return node_peek(it->supervisor->controller.edge, 0, find_serving_peer, &key) != ERR_OK;
+}
+
+bool supervised_is_worker(const struct supervised_instance *it)
+{
+    const struct instance_lifecycle *lifecycle = &it->lifecycle;
+    const clk_ns after = it->manifest.health.worker_after;
+    const bool connects =
+        lifecycle_probe_method(lifecycle, LIFECYCLE_READY) == LIFECYCLE_METHOD_CONNECT;
+    if (connects && supervised_is_portless_worker(it)) {
+        return !lifecycle->has_served;
+    }
+    return after != 0 && !lifecycle->has_served && (connects || it->uses_image_healthcheck) &&
+           (lifecycle->was_ready ||
+            (supervised_loop_time(it) >= lifecycle->process_at + after && !has_serving_peer(it)));
+}
+
+bool supervised_has_completed(const struct supervised_instance *it)
+{
+    const struct instance_lifecycle *lifecycle = &it->lifecycle;
+    const struct shim_status *status = shim_status(it->shim);
+    return status->state == SHIM_ENDED && status->cause == SHIM_EXITED && status->exit_code == 0 &&
+           manifest_is_container(&it->manifest) && !lifecycle->runs_once &&
+           !lifecycle->is_stopped && !lifecycle->has_served && !has_serving_peer(it);
 }
 
 /* ---- the node -------------------------------------------------------------------------------- */

@@ -47,7 +47,8 @@ enum err supervisor_exec_open(struct tunnel_handler *handler, const struct tunne
     if (it == NULL || it->shim == NULL || shim_status(it->shim)->state != SHIM_RUNNING) {
         return err_note_set(note, ERR_NOT_FOUND, "instance %.*s is not running", BYTES_PRINT(id));
     }
-    if (!shim_status(it->shim)->can_exec) {
+    if (!(start.user.len > 0 ? shim_status(it->shim)->can_exec_as
+                             : shim_status(it->shim)->can_exec)) {
         return err_note_set(note, ERR_CONFLICT,
                             "instance %.*s was started by an older version of Flotilla: restart "
                             "this node's server once (an upgrade is not enough), and then run "

@@ -136,6 +136,7 @@ struct launch_context {
     struct buf writable;
     struct bytes parameters; /* the arguments of a job run; in `texts` */
     struct volume_spec_buffers volumes;
+    bool is_on_trial; /* true if the instance's release is new and can still fail */
 };
 
 static const struct shim_env_variable *get_launch_env_variables(const struct launch_context *launch)
@@ -191,7 +192,8 @@ add_formatted_variable(struct launch_context *launch, const char *format, ...)
 static void add_port_variables(struct launch_context *launch)
 {
     const struct supervised_instance *it = launch->it;
-    for (size_t i = 0; i < count_instance_ports(it); i++) {
+    for (size_t i = it->manifest.container.port_variables ? 0 : 1; i < count_instance_ports(it);
+         i++) {
         const struct bytes name = i > 0 ? it->manifest.ports.at[i - 1].name : BYTES_LITERAL("");
         add_formatted_variable(launch, "PORT%s%.*s=%u", i > 0 ? "_" : "", BYTES_PRINT(name),
                                (unsigned)(it->memo.mapped_count > 0 ? it->memo.mapped[i].number
@@ -208,8 +210,11 @@ static void add_identity_variables(struct launch_context *launch)
     add_formatted_variable(launch, "INSTANCE=%.*s", BYTES_PRINT(it->id));
     add_formatted_variable(launch, "RELEASE=%u", it->memo.release);
     add_formatted_variable(launch, "NODE=%s", node_config(s->controller.node)->name);
-    add_formatted_variable(launch, "HOST=%s",
-                           it->memo.mapped_count > 0 ? "0.0.0.0" : net_ip_format(&s->host, host));
+    if (it->manifest.container.port_variables) {
+        add_formatted_variable(launch, "HOST=%s",
+                               it->memo.mapped_count > 0 ? "0.0.0.0"
+                                                         : net_ip_format(&s->host, host));
+    }
 }
 
 struct builtin_dependency_listener {
@@ -408,7 +413,8 @@ static void add_telemetry_variables(struct launch_context *launch, bool with_spr
 }
 
 /* Builds the instance's environment. Variables from the service file override all generated
- * variables except the port variables, and both override those of an image. The telemetry
+ * variables except the port variables, and both override those of an image. Without
+ * container.port_variables, the image's variables override the generated variables. The telemetry
  * defaults yield to all others. */
 static enum err build_instance_env_variables(void *context, struct table_txn *txn)
 {
@@ -424,7 +430,11 @@ static enum err build_instance_env_variables(void *context, struct table_txn *tx
     TRY(add_manifest_variables(launch, txn, &pins, false));
     TRY(add_manifest_variables(launch, txn, &pins, true));
     TRY(add_role_variables(launch, txn));
+    if (!it->manifest.container.port_variables) {
+        add_image_variables(launch);
+    }
     add_identity_variables(launch);
+    launch->is_on_trial = !fleet_phase_is_final(row.release.phase) && row.release.repeats == 0;
     uint32_t level = 0;
     TRY(level_read_active(txn, &level));
     add_dependency_urls(launch, level);
@@ -557,6 +567,9 @@ static enum err start_shim(struct launch_context *launch)
     TRY(err);
     TRY(supervised_volumes_fill_spec(it, &launch->volumes, &spec, launch->note));
     TRY(supervised_container_fill_spec(it, &launch->texts, &spec, launch->note));
+    /* A release that is in service must keep starting, so it only gets a warning. */
+    spec.container.has_exact_limits =
+        launch->is_on_trial && bytes_find(spec.container.ulimits, '-') < spec.container.ulimits.len;
     return supervised_start_shim(it, &spec, launch->note);
 }
 

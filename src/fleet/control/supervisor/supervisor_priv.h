@@ -176,6 +176,7 @@ struct supervised_instance {
 
     struct supervised_probe probes[LIFECYCLE_PROBES];
     bool is_starting;
+    bool uses_image_healthcheck;
 
     /* State of the instance's entry in the service registry: */
     /* linked while the instance is in the catalog; only then are `registration` and `epoch`
@@ -366,6 +367,10 @@ ERR_CHECKED enum err supervised_container_fill_spec(struct supervised_instance *
 /* Sets `run` of a container's probes to the arguments of `exec`, or of the image's HEALTHCHECK if
  * no other readiness probe is given. May be repeated. Fails if the command is too long. */
 enum err supervised_container_set_probes(struct supervised_instance *it);
+/* True if a container that fails its readiness probe is ready nevertheless, as a worker. */
+bool supervised_is_worker(const struct supervised_instance *it);
+/* True if the instance is a container that was meant to run once, and has succeeded. */
+bool supervised_has_completed(const struct supervised_instance *it);
 /* Finds out whether this node can run containers, and updates `containers` and `container_gap`. */
 void supervisor_detect_container_runtime(struct supervisor *s);
 /* True if a release is waiting for a program that this node lacks and may get at any time. */

@@ -3,6 +3,7 @@
  *
  * The checks of the prober module start within half a second and keep a fixed interval, whereas
  * these probes start immediately. */
+#include "lifecycle/lifecycle_worker.h"
 #include "loop/tcp.h"
 #include "mem/mem.h"
 #include "prober/prober.h"
@@ -57,11 +58,12 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
         supervised_probes_schedule(it);
         return;
     }
-    passes = passes || (probe == LIFECYCLE_READY && supervised_is_portless_worker(it) &&
-                        lifecycle_probe_method(lifecycle, probe) == LIFECYCLE_METHOD_CONNECT);
+    lifecycle->has_served = lifecycle->has_served || (probe == LIFECYCLE_READY && passes);
+    const bool is_worker = (probe == LIFECYCLE_READY || was_ready) && supervised_is_worker(it);
+    passes = passes || (probe == LIFECYCLE_READY && is_worker);
     lifecycle_record_probe(lifecycle, probe, passes);
     if (passes && lifecycle->is_ready && (!was_ready || it->text != NULL)) {
-        supervised_set_status_message(it, bytes_of(NULL, 0));
+        supervised_set_status_message(it, bytes_of_str(is_worker ? LIFECYCLE_WORKER : ""));
     }
     const bool matters =
         probe == LIFECYCLE_LIVE ? lifecycle->live_fails >= it->manifest.health.live.fails

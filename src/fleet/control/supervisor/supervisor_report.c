@@ -3,6 +3,7 @@
  *
  * Each is proposed only while it differs from the fleet table, and at most one proposal of each
  * kind is in flight. */
+#include "lifecycle/lifecycle_worker.h"
 #include "log/log.h"
 #include "process/machine.h"
 #include "rollout/rollout.h"
@@ -46,6 +47,8 @@ static void add_shim_status_to_report(const struct supervised_instance *it,
     if (status->state == SHIM_UNLEASED) {
         report->text = BYTES_LITERAL(
             "the service is exclusive, and is waiting for a quorum to confirm its lease");
+    } else if (supervised_has_completed(it)) {
+        report->text = BYTES_LITERAL(LIFECYCLE_COMPLETED);
     } else if (status->state > SHIM_STOPPING && !(by_probe && it->text != NULL)) {
         report->text = was_stopped ? bytes_of(NULL, 0) : status->text;
     }

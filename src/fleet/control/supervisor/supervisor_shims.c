@@ -216,6 +216,10 @@ void supervised_restore_readiness(struct supervised_instance *it)
                (it->reported_state == FLEET_READY || it->reported_state == FLEET_UNREADY)) {
         lifecycle_set_adopted_readiness(&it->lifecycle, it->reported_state == FLEET_READY);
     }
+    /* An instance that cannot be a worker was ready only if it passed its probe. */
+    it->lifecycle.has_served |= it->lifecycle.was_ready && it->lifecycle.manifest != NULL &&
+                                it->manifest.listen != MANIFEST_LISTEN_NONE &&
+                                it->manifest.health.worker_after == 0 && !it->memo.may_be_worker;
 }
 
 /* Returns the usage that the instance's shim has measured last. The first CPU rate of a process is

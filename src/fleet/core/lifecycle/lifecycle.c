@@ -146,6 +146,7 @@ void lifecycle_set_process_state(struct instance_lifecycle *lifecycle,
     lifecycle->was_ready = lifecycle->is_ready =
         process == LIFECYCLE_RUNNING && lifecycle->runs_once;
     lifecycle->ready_fails = lifecycle->live_fails = 0;
+    lifecycle->has_served = lifecycle->has_served && process != LIFECYCLE_RUNNING;
 }
 
 void lifecycle_set_adopted_readiness(struct instance_lifecycle *lifecycle, bool is_ready)
@@ -194,6 +195,11 @@ clk_ns lifecycle_probe_interval(const struct instance_lifecycle *lifecycle,
     const enum lifecycle_probe_method method = lifecycle_probe_method(lifecycle, probe);
     if (method == LIFECYCLE_METHOD_NONE || method == LIFECYCLE_METHOD_NOTIFY) {
         return CLK_NEVER;
+    }
+    /* A worker may yet turn out to be a server that is slow to start. */
+    if (probe == LIFECYCLE_READY && lifecycle->was_ready && !lifecycle->has_served &&
+        lifecycle->manifest->health.worker_after != 0) {
+        return given->every;
     }
     /* Once the instance has been ready, only configured probes run. Without them, the gateways'
      * circuit breakers and the shim monitor the instance. */

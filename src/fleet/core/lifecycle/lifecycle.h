@@ -74,6 +74,9 @@ struct instance_lifecycle {
     bool is_ready;
     uint32_t ready_fails; /* consecutive failures of the readiness probe */
     uint32_t live_fails;
+    /* true once the readiness probe has passed, other than by the rule for workers; lasts until the
+     * next start */
+    bool has_served;
 
     bool is_registered;  /* true if the instance may still be in a registry */
     bool has_requests;   /* true if a gateway may have a request in progress on the instance */

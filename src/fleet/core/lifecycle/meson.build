@@ -1,1 +1,1 @@
-core_sources += files('lifecycle.c')
+core_sources += files('lifecycle.c', 'lifecycle_worker.c')

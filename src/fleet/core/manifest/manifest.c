@@ -29,7 +29,7 @@ static struct manifest default_manifest(void)
     const struct manifest_probe probe = {.every = CLK_S(10), .timeout = CLK_S(2), .fails = 3};
     return (struct manifest){
         .health = {.ready = probe, .live = probe, .start = CLK_S(300)},
-        .restart = {.budget = 10, .within = CLK_S(600)},
+        .restart = {.when = UINT8_MAX, .budget = 10, .within = CLK_S(600)},
         .stop = {.delay = CLK_NEVER, .drain = CLK_S(30), .signal = UINT8_MAX, .grace = CLK_S(10)},
         .test = {.timeout = CLK_S(600)},
         .scale = {.min = 1,
@@ -40,7 +40,7 @@ static struct manifest default_manifest(void)
                   .hold = CLK_S(30),
                   .held = 1000},
         .rollout = {.steps = {DEFAULT_STEPS, 2},
-                    .fail = {.errors = 10, .new_logs = true},
+                    .fail = {.errors = 10, .restarts = UINT32_MAX, .new_logs = true},
                     .hold_max = CLK_S(600),
                     .healthy = CLK_S(10),
                     .deadline = CLK_S(600),
@@ -50,7 +50,7 @@ static struct manifest default_manifest(void)
                     .sticky = true,
                     .order = MANIFEST_ORDER_UNSET},
         .job = {.count = 1, .timeout = CLK_S(3600)},
-        .container = {.init = true},
+        .container = {.healthcheck = true, .port_variables = true},
     };
 }
 
@@ -259,6 +259,11 @@ static void fill_dependent_defaults(struct manifest *m)
     if (m->site.given && m->rollout.steps.at == DEFAULT_STEPS) {
         m->rollout.steps.count = 0;
     }
+    struct manifest_fail *fail = &m->rollout.fail;
+    m->restart.covers_first_release =
+        manifest_is_container(m) && m->restart.when != UINT8_MAX && fail->restarts != 0;
+    m->restart.when = m->restart.when != UINT8_MAX ? m->restart.when : MANIFEST_ALWAYS;
+    fail->restarts = fail->restarts != UINT32_MAX ? fail->restarts : 0;
     m->stop.has_signal = m->stop.signal != UINT8_MAX;
     m->stop.signal = m->stop.has_signal ? m->stop.signal : MANIFEST_TERM;
     if (m->lease == 0) {

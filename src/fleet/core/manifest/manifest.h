@@ -139,6 +139,9 @@ struct manifest_health {
     struct manifest_probe live;
     /* maximum time between two WATCHDOG=1 notifications; 0 disables the watchdog */
     clk_ns watchdog;
+    /* A container that has not passed the default readiness probe or its image's HEALTHCHECK after
+     * this time is ready as a worker; 0 if it never is. */
+    clk_ns worker_after;
 };
 
 struct manifest_restart {
@@ -146,6 +149,7 @@ struct manifest_restart {
     /* restarts allowed on one node per `within`; after that the instance is rescheduled */
     uint32_t budget;
     clk_ns within;
+    bool covers_first_release; /* true if restarts do not fail the service's first release */
 };
 
 struct manifest_stop {
@@ -268,6 +272,13 @@ struct manifest_build {
     struct shape_list args;
 };
 
+/* Whether a container gets an init process. */
+enum manifest_init_mode {
+    MANIFEST_INIT_ALWAYS,
+    MANIFEST_INIT_NEVER,
+    MANIFEST_INIT_AUTO /* only if the container has no entrypoint */
+};
+
 /* Settings that apply only to a service with an image. Empty values select those of the image. */
 struct manifest_container {
     bool given;
@@ -289,7 +300,9 @@ struct manifest_container {
     struct shape_list mounts;      /* read-only mounts of files in `dir`, as "PATH:/TARGET" */
     struct bytes hostname;
     struct shape_list volumes; /* directories whose data belongs to one instance */
-    bool init;                 /* false if the entrypoint is process 1 */
+    uint8_t init;              /* enum manifest_init_mode */
+    bool healthcheck;          /* false to ignore the image's HEALTHCHECK */
+    bool port_variables;       /* false if Flotilla does not set $PORT and $HOST */
 };
 
 /* Settings of a static site, which Flotilla's own file server serves. */

@@ -7,7 +7,7 @@
 #define LETTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
 enum {
-    MEMORY_MIN = 8 * 1024 * 1024 /* the runtime's own process must fit until it is replaced */
+    MEMORY_MIN = 8 * 1024 * 1024
 };
 
 /* clang-format off */
@@ -118,7 +118,7 @@ const char *manifest_validate_ulimit(struct bytes text)
     uint64_t max_limit = 0;
     return manifest_parse_ulimit(text, &cur_limit, &max_limit)
                ? NULL
-               : "expected LIMIT or SOFT:HARD, with SOFT at most HARD; -1 is the node's maximum";
+               : "expected LIMIT or SOFT:HARD, with SOFT at most HARD; -1 is unlimited";
 }
 
 /* True if `path` has no zero byte and no component "..". */
@@ -314,6 +314,8 @@ const char *manifest_validate_container(const struct manifest *m)
     const struct manifest_health *health = &m->health;
     if (!manifest_is_container(m)) {
         return m->container.given ? "\"container\" needs \"image\" or \"build\""
+               : health->worker_after != 0
+                   ? "\"health.worker_after\" needs \"image\" or \"build\": use \"listen: none\""
                : health->ready.exec.count > 0 || health->live.exec.count > 0
                    ? "a probe with \"exec\" needs \"image\" or \"build\": use \"run\""
                    : NULL;

@@ -181,6 +181,7 @@ static const char *const WHEN_NAMES[] = {"always", "on-failure", "never", NULL};
 static const char *const SIGNAL_NAMES[] = {"SIGTERM", "SIGINT",  "SIGQUIT", "SIGHUP",
                                            "SIGUSR1", "SIGUSR2", NULL};
 static const char *const PROTOCOL_NAMES[] = {"http1", "h2", NULL};
+static const char *const INIT_NAMES[] = {"true", "false", "auto", NULL};
 static const char *const ORDER_NAMES[] = {"start-first", "stop-first", NULL};
 static const char *const PULL_NAMES[] = {"always", "missing", "never", NULL};
 static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", NULL};
@@ -252,6 +253,7 @@ static const struct shape_field HEALTH_FIELDS[] = {
      .given = offsetof(struct manifest_health, live.given)},
     {TIME(_health, start, 3, 100)},
     {TIME(_health, watchdog, 4, 100)},
+    {TIME(_health, worker_after, 10, 100), .level = LEVEL_FOURTH},
 };
 static const struct shape HEALTH = SHAPE_OF(HEALTH_FIELDS);
 
@@ -361,7 +363,9 @@ static const struct shape_field CONTAINER_FIELDS[] = {
     {FOURTH(_container, hostname, 13, TEXT), .most = MANIFEST_NAME_MAX, .fault = manifest_validate_alias},
     {FOURTH(_container, volumes, 14, TEXTS), .items = MANIFEST_VOLUMES_MAX, .most = PATH_BYTES_MAX,
      .fault = manifest_validate_workdir},
-    {FOURTH(_container, init, 20, FLAG)},
+    {FOURTH(_container, init, 20, CHOICE), .names = INIT_NAMES},
+    {FOURTH(_container, healthcheck, 21, FLAG)},
+    {FOURTH(_container, port_variables, 22, FLAG)},
     {FOURTH(_container, permissions, 40, TEXTS), .items = MANIFEST_PERMISSIONS_MAX, .most = LONG_PATH_MAX,
      .fault = manifest_validate_permissions},
     {FOURTH(_container, keep_permissions, 41, FLAG)},

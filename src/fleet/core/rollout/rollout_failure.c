@@ -2,6 +2,8 @@
  * deadline. Each find_ function returns the reason, or an empty string if it finds no failure. */
 #include "rollout/rollout_priv.h"
 
+#include "lifecycle/lifecycle_worker.h"
+
 enum {
     /* a release fails after this many attempts in which a node reported that it cannot start the
      * instance */
@@ -47,7 +49,7 @@ static struct bytes find_instance_failure(struct rollout_service_evaluation *eva
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
         if (instance->release != eval->candidate || instance->row.role != FLEET_SERVER ||
-            instance->row.desired == FLEET_GONE) {
+            instance->row.desired == FLEET_GONE || lifecycle_has_completed(&instance->report)) {
             continue;
         }
         if (rollout_has_ended(instance) && rollout_exited_by_own_fault(instance)) {
@@ -58,6 +60,10 @@ static struct bytes find_instance_failure(struct rollout_service_evaluation *eva
         crashed = own > 0 ? instance : crashed;
         unstarted = rollout_cannot_start(instance) ? instance : unstarted;
         is_any_ready = is_any_ready || rollout_is_ready(instance);
+    }
+    /* A first release may be waiting for other services, and has no earlier release to protect. */
+    if (eval->stable == NULL && eval->candidate->manifest->restart.covers_first_release) {
+        crashed = NULL;
     }
     /* Ignore restarts for a release that has run before: its adopted instances carry their earlier
      * restart counts. */

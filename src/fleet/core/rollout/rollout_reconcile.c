@@ -12,6 +12,7 @@
  *   3. If no node has capacity for an extra instance, old instances stop one at a time. */
 #include "rollout/rollout_priv.h"
 
+#include "lifecycle/lifecycle_worker.h"
 #include "text/text.h"
 
 enum {
@@ -191,6 +192,7 @@ static uint32_t count_instances_ready_long_enough(const struct group_reconciliat
     uint32_t settled = 0;
     for (const struct rollout_instance *instance = k->eval->instances; instance != NULL;
          instance = instance->next) {
+        settled += instance->kind == SERVER_FRESH && lifecycle_has_completed(&instance->report);
         settled += instance->kind == SERVER_FRESH &&
                    (group->desired == FLEET_SERVING ? rollout_is_serving(instance)
                                                     : rollout_is_ready(instance)) &&

@@ -15,6 +15,8 @@
  * deadline. */
 #include "rollout/rollout_priv.h"
 
+#include "lifecycle/lifecycle_worker.h"
+
 #define DIRECT_CALLERS  "; direct callers "
 #define RUNNING_COMMAND BYTES_LITERAL("running the release command")
 
@@ -415,7 +417,7 @@ static bool advance_smoke_test(struct rollout_service_evaluation *eval)
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
         if (instance->release == eval->candidate && instance->row.role == FLEET_SERVER &&
-            rollout_is_ready(instance)) {
+            (rollout_is_ready(instance) || lifecycle_has_completed(&instance->report))) {
             ready = instance;
         }
     }

@@ -11,7 +11,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <inttypes.h>
 #include <linux/openat2.h>
 #include <poll.h>
 #include <sched.h>
@@ -37,7 +36,6 @@
 enum {
     RUNTIME_WAIT_S = 60,
     LOG_BYTES_MAX = 1024 * 1024,
-    FILES_BY_DEFAULT = 65536,
     OPEN_TRIES = 100
 };
 
@@ -132,53 +130,6 @@ void container_remove_files(const char *tag)
 }
 
 /* ---- the description ------------------------------------------------------------------------- */
-
-static enum err resolve_rlimit(struct container_rlimit *limits, size_t which, uint64_t cur_limit,
-                               uint64_t max_limit, struct err_note *note)
-{
-    struct rlimit node = {0, 0};
-    (void)getrlimit((__rlimit_resource_t)which, &node);
-    cur_limit = cur_limit == MANIFEST_UNLIMITED ? node.rlim_max : cur_limit;
-    max_limit = max_limit == MANIFEST_UNLIMITED ? node.rlim_max : max_limit;
-    if (max_u64(cur_limit, max_limit) > node.rlim_max) {
-        return err_note_set(note, ERR_TOO_LARGE,
-                            "the limit %s=%" PRIu64 " is above this node's hard limit of %" PRIu64
-                            ": lower it, or raise Limit%s in the server's unit",
-                            MANIFEST_ULIMIT_NAMES[which], max_u64(cur_limit, max_limit),
-                            (uint64_t)node.rlim_max, MANIFEST_ULIMIT_NAMES[which]);
-    }
-    limits[which] = (struct container_rlimit){true, {cur_limit, max_limit}};
-    return ERR_OK;
-}
-
-enum err container_resolve_rlimits(const struct container *container,
-                                   struct container_rlimit ret_limits[MANIFEST_ULIMITS],
-                                   struct err_note *note)
-{
-    struct rlimit node = {0, 0};
-    (void)getrlimit(RLIMIT_NOFILE, &node);
-    const uint64_t files =
-        container->files > 0 ? container->files : min_u64(node.rlim_max, FILES_BY_DEFAULT);
-    memset(ret_limits, 0, MANIFEST_ULIMITS * sizeof(*ret_limits));
-    TRY(resolve_rlimit(ret_limits, RLIMIT_NOFILE, files, files, note));
-    const uint64_t memory = container->limits->memory;
-    if (memory > 0 && !cgroup_has_controller(container->cgroup, CGROUP_MEMORY)) {
-        TRY(resolve_rlimit(ret_limits, RLIMIT_DATA, memory, memory, note));
-    }
-    for (struct bytes list = container->spec->ulimits, word;
-         container_next_list_item(&list, &word);) {
-        const struct manifest_text_pair pair = manifest_split_at_separator(word, '=');
-        const size_t which = manifest_find_ulimit(pair.first);
-        uint64_t cur_limit = 0;
-        uint64_t max_limit = 0;
-        if (which == MANIFEST_ULIMITS ||
-            !manifest_parse_ulimit(pair.second, &cur_limit, &max_limit)) {
-            return err_note_set(note, ERR_BAD_INPUT, "invalid ulimit %.*s", BYTES_PRINT(word));
-        }
-        TRY(resolve_rlimit(ret_limits, which, cur_limit, max_limit, note));
-    }
-    return ERR_OK;
-}
 
 static enum err validate_list_items(struct bytes list, shape_fault_fn *fault, struct err_note *note)
 {
@@ -373,23 +324,18 @@ enum err container_start(const struct container *container,
                          struct err_note *note)
 {
     pid_t init = 0;
-    /* The runtime's own memory and threads must not count against the container's limits. Its last
-     * threads end only when the container starts. */
-    struct cgroup_limits early = *container->limits;
-    early.pids = 0;
     TRY(container_bundle_make(container, run, note));
     cgroup_lift_memory_and_pid_limits(container->cgroup);
     TRY(run_runtime(container, run, "create", note));
     TRY(read_init_pid(&init, note));
     TRY(check_program_exists(container, init, run->argv[0], note));
     TRY(veth_create_container_link(container->home, container->network_slot, init, note));
-    if (!cgroup_apply_limits(container->cgroup, &early)) {
+    const struct stat runtime = container_stat_executable(init);
+    if (!container_apply_early_limits(container)) {
         return container_errno_error(note, "set the cgroup limits");
     }
     TRY(run_runtime(container, run, "start", note));
-    if (!cgroup_apply_limits(container->cgroup, container->limits)) {
-        return container_errno_error(note, "set the cgroup limits");
-    }
+    TRY(container_apply_final_limits(container, init, &runtime, note));
     (void)unlink(CONTAINER_BUNDLE "/config.json");
     *ret_init = init;
     return ERR_OK;

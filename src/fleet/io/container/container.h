@@ -76,12 +76,18 @@ ERR_CHECKED enum err container_open(struct container *container, struct err_note
 ERR_CHECKED enum err container_start(const struct container *container,
                                      const struct container_start_options *run, pid_t *ret_init,
                                      struct err_note *note);
-/* Runs a command in the running container whose process 1 has the pidfd `init`, with the same user,
- * environment and restrictions, and exits with the command's status. Call it in a child process
+/* Passes a signal on to the container whose process 1 is `init`. Only the caller of container_start
+ * may call this. */
+void container_signal(const struct container *container, const struct container_start_options *run,
+                      pid_t init, int signal);
+/* Runs a command in the running container whose process 1 has the pidfd `init`, with the same
+ * environment and restrictions, and exits with the command's status. If `user` is empty, the
+ * command has the container's user. Call it in a child process
  * that has joined the cgroup and has set up descriptors 0 to 2. Without a terminal, the command
  * stays in the caller's process group. It inherits $TERM. Failures are written to standard
  * error. */
-_Noreturn void container_exec(const struct container *container, int init, char *const *argv);
+_Noreturn void container_exec(const struct container *container, int init, struct bytes user,
+                              char *const *argv);
 /* Writes to `dest` the path of the directory with all files that a container has written, except
  * for its volumes. */
 void container_format_storage_dir(const char *tag, char dest[PATH_MAX]);

@@ -41,9 +41,11 @@ static void write_command(struct json_out *out, const struct container_oci_bundl
     const struct container *container = bundle->container;
     char text[sizeof("HOME=") + PATH_MAX]; /* container_open limits the working directory */
     json_out_field_array(out, "args");
-    write_comma_list_as_strings(out, bundle->run->signals_group
-                                         ? BYTES_LITERAL(CONTAINER_INIT_AT ",-g,--")
-                                         : BYTES_LITERAL(CONTAINER_INIT_AT ",--"));
+    if (container_has_init(container, bundle->run)) {
+        write_comma_list_as_strings(out, bundle->run->signals_group
+                                             ? BYTES_LITERAL(CONTAINER_INIT_AT ",-g,--")
+                                             : BYTES_LITERAL(CONTAINER_INIT_AT ",--"));
+    }
     for (char *const *each = bundle->run->argv; *each != NULL; each++) {
         json_out_str(out, *each);
     }
@@ -190,6 +192,7 @@ enum err container_config_write(const struct container_oci_bundle *bundle, struc
     struct container_rlimit limits[MANIFEST_ULIMITS];
     struct json_out out;
     TRY(container_resolve_rlimits(container, limits, note));
+    container_warn_of_lowered_rlimits(container);
     json_out_init(&out, to, false);
     json_out_object(&out);
     json_out_field_str(&out, "ociVersion", "1.0.2");

@@ -68,7 +68,7 @@ static bool replace_environment(const struct container *container, const char *h
 }
 
 static _Noreturn void exec_in_container(const struct container *container, int init,
-                                        char *const *argv)
+                                        struct bytes wanted_user, char *const *argv)
 {
     const int spaces =
         CLONE_NEWUSER | CLONE_NEWNS | CLONE_NEWIPC | CLONE_NEWUTS | CLONE_NEWCGROUP | CLONE_NEWNET;
@@ -87,7 +87,7 @@ static _Noreturn void exec_in_container(const struct container *container, int i
                     syscall(SYS_setresuid, 0, 0, 0) == 0,
                 "enter the container");
     const int root = open("/", O_PATH | O_CLOEXEC);
-    exit_on_error(container_user_resolve(root, container->spec->user, &user, &note), &note);
+    exit_on_error(container_user_resolve(root, wanted_user, &user, &note), &note);
     for (int fd = STDIN_FILENO; fd <= STDERR_FILENO; fd++) {
         /* Lets the container's user open /dev/stdout. The call fails for a probe's streams, but
          * every user can open those anyway. */
@@ -112,7 +112,8 @@ static _Noreturn void exec_in_container(const struct container *container, int i
     _exit(cause == ENOENT ? EXIT_NOT_FOUND : EXIT_CANNOT_RUN);
 }
 
-void container_exec(const struct container *container, int init, char *const *argv)
+void container_exec(const struct container *container, int init, struct bytes user,
+                    char *const *argv)
 {
     sigset_t all;
     int status = 0;
@@ -124,7 +125,7 @@ void container_exec(const struct container *container, int init, char *const *ar
      * and ThreadSanitizer would start a second one after fork. */
     const pid_t child = _Fork();
     if (child == 0) {
-        exec_in_container(container, init, argv);
+        exec_in_container(container, init, user.len > 0 ? user : container->spec->user, argv);
     }
     exit_unless(child > 0, "create a process");
     (void)descriptors_close_from(0);

@@ -7,6 +7,7 @@
 #include "json/json_out.h"
 
 #include <sys/resource.h>
+#include <sys/stat.h>
 
 #define CONTAINER_FILES   "/var/lib/flotilla-services/containers"
 #define CONTAINER_BUNDLE  "/var/lib/flotilla-services/bundle"
@@ -66,10 +67,29 @@ void container_remove_tree(const char *path);
 ERR_CHECKED enum err container_open_layers(const struct container *container, int home,
                                            struct image_layer_fds *ret_layers,
                                            struct err_note *note);
-/* Computes the container's resource limits, indexed by their number. */
+
+/* container_limits.c */
+/* Computes the container's resource limits, indexed by their number. Raises the caller's hard
+ * limits where they are lower, because no process in the container's user namespace can. */
 ERR_CHECKED enum err container_resolve_rlimits(const struct container *container,
                                                struct container_rlimit ret_limits[MANIFEST_ULIMITS],
                                                struct err_note *note);
+
+/* Writes a line to standard error for each ulimit of -1 that has become the node's maximum. */
+void container_warn_of_lowered_rlimits(const struct container *container);
+/* Applies the cgroup limits that are safe while the runtime's own process is in the container.
+ * Returns false and sets errno on failure. */
+bool container_apply_early_limits(const struct container *container);
+/* Applies the cgroup limits once the process `init` no longer executes the file `runtime`. */
+ERR_CHECKED enum err container_apply_final_limits(const struct container *container, pid_t init,
+                                                  const struct stat *runtime,
+                                                  struct err_note *note);
+/* Identifies the file that the process `pid` executes. The result is all zero on failure. */
+struct stat container_stat_executable(pid_t pid);
+
+/* container_init.c: true if catatonit is process 1 of the run. */
+bool container_has_init(const struct container *container,
+                        const struct container_start_options *run);
 
 /* container_bundle.c: moves the caller to a new mount namespace, and prepares CONTAINER_BUNDLE. */
 ERR_CHECKED enum err container_bundle_make(const struct container *container,

@@ -27,6 +27,11 @@ struct container_spec {
     uint64_t capabilities;    /* bit N is set if the container has capability N */
     uint64_t shm_size;        /* size of /dev/shm in bytes; 0 for the default */
     bool read_only;
+    bool has_no_init;      /* true if the command is process 1 */
+    bool has_exact_limits; /* true if a ulimit of -1 must not become the node's maximum */
+    /* For a sidecar: the PID of the monitor of the container whose network it shares; otherwise
+     * 0. */
+    uint32_t network_pid;
 };
 
 static inline bool container_spec_is_set(const struct container_spec *spec)

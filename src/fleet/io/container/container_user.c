@@ -69,10 +69,11 @@ static enum err find_account_entry(struct bytes database, struct bytes wanted, c
         *ret_line = bytes_eq(get_colon_field(at.first, key), wanted) ? at.first : *ret_line;
     }
     if (key == FIELD_NAME && ret_line->len == 0 && !bytes_eq_str(wanted, "root")) {
-        return err_note_set(note, ERR_NOT_FOUND,
-                            "\"%.*s\" is not in the image's %s: set container.user to a name from "
-                            "that file, or to a number",
-                            BYTES_PRINT(text_truncate(wanted, 64)), path);
+        return err_note_set(
+            note, ERR_NOT_FOUND,
+            "\"%.*s\" is not in the image's %s: use a name from that file, or a number, "
+            "in container.user or --user",
+            BYTES_PRINT(text_truncate(wanted, 64)), path);
     }
     const struct bytes id = ret_line->len > 0 ? get_colon_field(*ret_line, FIELD_ID)
                             : key == FIELD_ID ? wanted

@@ -150,24 +150,29 @@ static const char *build_main_script(const struct shim_spec *spec, bool *ret_is_
     return trapping;
 }
 
-void container_monitor_exec(const struct instance_context *context, struct bytes command,
-                            char *const *argv)
+void container_monitor_exec(const struct instance_context *context,
+                            const struct launch_options *launch)
 {
+    const struct bytes command = launch->command;
     const struct bytes none = {NULL, 0};
     const bool is_list = bytes_find(command, 0) < command.len;
-    container_exec(&context->container, context->init,
-                   argv != NULL ? argv
-                                : build_command_argv(none, is_list ? "" : mem_dup_bytes(command),
-                                                     command, none));
+    container_exec(
+        &context->container, context->init, launch->user,
+        launch->argv != NULL
+            ? launch->argv
+            : build_command_argv(none, is_list ? "" : mem_dup_bytes(command), command, none));
 }
 
 /* ---- the monitor ----------------------------------------------------------------------------- */
 
-static _Noreturn void wait_for_container_or_lease_end(pid_t init, int lease_timer)
+static _Noreturn void wait_for_container_or_lease_end(const struct container *container,
+                                                      const struct container_start_options *run,
+                                                      pid_t init)
 {
     sigset_t all;
     (void)sigfillset(&all);
-    struct pollfd polls[] = {{.fd = dup2(lease_timer, 0), .events = POLLIN}, {.events = POLLIN}};
+    struct pollfd polls[] = {{.fd = dup2(run->lease_timer, 0), .events = POLLIN},
+                             {.events = POLLIN}};
     (void)descriptors_close_from(1);
     mem_give_back();
     polls[1].fd = signalfd(-1, &all, SFD_NONBLOCK);
@@ -176,7 +181,7 @@ static _Noreturn void wait_for_container_or_lease_end(pid_t init, int lease_time
         int status = 0;
         while (read(polls[1].fd, &info, sizeof(info)) > 0) {
             if (info.ssi_signo != SIGCHLD && info.ssi_signo != SIGCONT) {
-                (void)kill(init, (int)info.ssi_signo);
+                container_signal(container, run, init, (int)info.ssi_signo);
             }
         }
         for (pid_t child = 0; (child = waitpid(-1, &status, WNOHANG)) > 0;) {
@@ -219,7 +224,7 @@ static _Noreturn void run_container_monitor(const struct instance_context *conte
     if (wire_send(report, &message, ok ? &fds : NULL) != ERR_OK || !ok) {
         _exit(1);
     }
-    wait_for_container_or_lease_end(init, launch->lease_timer);
+    wait_for_container_or_lease_end(&context->container, &run, init);
 }
 
 /* Waits for the monitor's report, and stores the pidfd of the container's process 1. */

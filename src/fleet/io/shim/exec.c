@@ -65,6 +65,11 @@ bool exec_start_decode(struct bytes body, struct exec_start_request *ret_start)
     ret_start->rows = read_u16(&r);
     ret_start->columns = read_u16(&r);
     ret_start->terminal = read_blob(&r, EXEC_BODY_MAX);
+    ret_start->user = bytes_of(NULL, 0);
+    if (reader_ok(&r) && reader_left(&r) > 0 && r.at[0] == 0) {
+        (void)read_u8(&r);
+        ret_start->user = read_blob(&r, EXEC_BODY_MAX);
+    }
     const struct bytes arguments = ret_start->arguments = read_raw(&r, reader_left(&r));
     return reader_ok(&r) && arguments.len > 1 && arguments.data[0] != 0 &&
            arguments.data[arguments.len - 1] == 0;
@@ -215,6 +220,10 @@ static void start_command(struct exec_session *s, const struct instance_runner *
         !exec_frame_peek(buf_bytes(&s->in), &frame) || !exec_start_decode(frame.body, &start)) {
         end_session(s, EXIT_NOT_STARTED, "the shim received an incomplete request");
     }
+    if (start.user.len > 0 && !container_spec_is_set(&runner->context.spec.container)) {
+        end_session(s, EXIT_NOT_STARTED,
+                    "--user applies only to containers: run the command without it");
+    }
     s->has_terminal = start.terminal.len > 0;
     if (s->fds[SESSION_SIGNALS] < 0 || !create_terminal_or_pipes(s, &runner->context, child_fds)) {
         (void)err_note_set(&note, ERR_IO, "cannot create a terminal or pipe for the command: %s",
@@ -224,6 +233,7 @@ static void start_command(struct exec_session *s, const struct instance_runner *
     set_terminal_size(s, start.rows, start.columns);
     const struct launch_options launch = {
         .argv = split_arguments(start.arguments),
+        .user = start.user,
         .input = child_fds[SESSION_STDIN],
         .terminal = s->has_terminal ? mem_dup_bytes(start.terminal) : NULL,
         .output = {child_fds[SESSION_STDOUT], child_fds[SESSION_STDERR]},

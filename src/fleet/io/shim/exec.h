@@ -33,11 +33,13 @@ struct exec_frame {
     struct bytes body;
 };
 
-/* Encoded as: rows u16 | columns u16 | terminal blob | arguments. */
+/* Encoded as: rows u16 | columns u16 | terminal blob | [0 u8 | user blob] | arguments. Versions
+ * from before `user` reject a request that has it, because a program's name cannot be empty. */
 struct exec_start_request {
     uint16_t rows;
     uint16_t columns;
     struct bytes terminal;  /* value of $TERM; empty if the command gets no terminal */
+    struct bytes user;      /* USER or USER:GROUP in a container; empty for the instance's user */
     struct bytes arguments; /* the program and its arguments, each followed by a zero byte */
 };
 

@@ -665,10 +665,11 @@ void runner_init(struct instance_runner *runner,
     const struct shim_spec *spec = &runner->context.spec;
     struct err_note note = {{0}};
     uint64_t seed = 0;
-    *runner = (struct instance_runner){.status = {.shim_pid = (uint32_t)getpid(), .can_exec = true},
-                                       .sessions = {-1, -1},
-                                       .notify = -1,
-                                       .lease_timer = -1};
+    *runner = (struct instance_runner){
+        .status = {.shim_pid = (uint32_t)getpid(), .can_exec = true, .can_exec_as = true},
+        .sessions = {-1, -1},
+        .notify = -1,
+        .lease_timer = -1};
     process_random(&seed, sizeof(seed));
     rnd_init(&runner->rnd, seed);
     buf_init(&runner->text, LINES_TAIL_CAPACITY);

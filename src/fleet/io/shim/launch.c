@@ -298,7 +298,7 @@ static _Noreturn void set_up_and_exec_child(struct child_process_setup *child)
         exit_child_unless(child, arrange_descriptors(child), "set up file descriptors");
         reset_signals();
         exit_child_unless(child, set_term_variable(launch), "set up the environment");
-        container_monitor_exec(context, launch->command, launch->argv);
+        container_monitor_exec(context, launch);
     }
     /* From here on, paths resolve in a file tree that the server's user can have modified. */
     exit_child_unless(child, mount_namespace_enter(context), "enter the working directory");

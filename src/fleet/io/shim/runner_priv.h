@@ -282,6 +282,7 @@ struct launch_options {
     char *const *argv;
     int input;
     const char *terminal;
+    struct bytes user; /* replaces the user of a container if it is not empty */
     int output[RUNNER_STREAMS];
     /* true for the main process, which gets the listening sockets and the sd_notify variables */
     bool is_main;
@@ -340,9 +341,9 @@ ERR_CHECKED enum err container_monitor_start(struct instance_context *context,
                                              const struct launch_options *launch,
                                              struct launched_process *ret_launched,
                                              struct err_note *note);
-/* Runs `argv` in the container, as container_exec does. If `argv` is NULL, runs `command`, which is
- * either a command line or a list of words that each end with a zero byte. */
-_Noreturn void container_monitor_exec(const struct instance_context *context, struct bytes command,
-                                      char *const *argv);
+/* Runs `launch->argv` in the container, as container_exec does. If that is NULL, runs
+ * `launch->command`: a command line, or a list of words that each end with a zero byte. */
+_Noreturn void container_monitor_exec(const struct instance_context *context,
+                                      const struct launch_options *launch);
 
 #endif

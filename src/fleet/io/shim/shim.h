@@ -175,11 +175,12 @@ struct shim_status {
     clk_ns answered;
     /* shim_time_since_boot time at which `cpu` and `memory` were measured; 0 if never */
     clk_ns measured;
-    clk_ns cpu;      /* total CPU time of all runs */
-    uint64_t memory; /* memory use in bytes */
-    uint64_t disk;   /* disk space in bytes at the last measurement, which the shim schedules */
-    bool is_evicted; /* true if the instance was given up for its disk use; `text` says why */
-    bool can_exec;   /* false for a shim from before shim_send_exec_socket */
+    clk_ns cpu;       /* total CPU time of all runs */
+    uint64_t memory;  /* memory use in bytes */
+    uint64_t disk;    /* disk space in bytes at the last measurement, which the shim schedules */
+    bool is_evicted;  /* true if the instance was given up for its disk use; `text` says why */
+    bool can_exec;    /* false for a shim from before shim_send_exec_socket */
+    bool can_exec_as; /* false for a shim from before `user` in struct exec_start_request */
     /* Set while the instance has no processes: the reason why it cannot start, or the tail of the
      * last run's output. */
     struct bytes text;

@@ -48,7 +48,7 @@ static const struct wire_message_field FIELDS[] = {
     STATUS(state), STATUS(shim_pid), STATUS(pid), STATUS(starts), STATUS(restarts), STATUS(started),
     STATUS(ready), STATUS(cause), STATUS(exit_code), STATUS(spooled), STATUS(acknowledged),
     STATUS(dropped), STATUS(measured), STATUS(cpu), STATUS(memory), MESSAGE_NUMBER(WIRE_STATUS, status.missing_features),
-    STATUS(answered), STATUS(can_exec), STATUS(disk), STATUS(is_evicted),
+    STATUS(answered), STATUS(can_exec), STATUS(disk), STATUS(is_evicted), STATUS(can_exec_as),
     MESSAGE_TEXT(WIRE_STATUS, status.status.text),
 
     SPEC(private_tmp), SPEC(variable_count), SPEC(socket_count), SPEC(limits.cpu),
@@ -67,6 +67,8 @@ static const struct wire_message_field FIELDS[] = {
     SPEC_TEXT(parameters),
 
     SPEC(disk_limit), SPEC(disk_reserve), SPEC(node_memory),
+
+    SPEC(container.has_no_init), SPEC(container.has_exact_limits), SPEC(container.network_pid),
 };
 /* clang-format on */
 
@@ -93,6 +95,10 @@ static size_t count_terminators(struct bytes list, uint8_t terminator)
 
 static uint8_t required_spec_version(const struct shim_spec *spec)
 {
+    if (spec->container.has_no_init || spec->container.has_exact_limits ||
+        spec->container.network_pid != 0) {
+        return WIRE_SPEC_COMPOSE;
+    }
     if (spec->disk_limit > 0 || spec->variable_count > SMALL_VARIABLES ||
         spec->socket_count > SMALL_SOCKETS || spec->volume_count > SMALL_VOLUMES ||
         spec->command.len > SMALL_COMMAND_BYTES ||

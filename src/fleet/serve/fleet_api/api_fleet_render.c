@@ -3,6 +3,7 @@
 #include "clk/clk_now.h"
 #include "fleet/fleet_project.h"
 #include "fleet_api/api_fleet.h"
+#include "lifecycle/lifecycle_worker.h"
 #include "load_report/load_report_usage.h"
 #include "manifest/manifest_show.h"
 #include "member/member.h"
@@ -20,6 +21,7 @@ struct render_context {
     struct fleet_row deployment;
     uint32_t alive; /* number of the service's instances that are alive */
     uint32_t ready;
+    uint32_t completed;
     uint32_t failing;
     uint32_t outdated;
 };
@@ -176,6 +178,8 @@ static enum err add_instance_to_state_counts(void *context, const struct fleet_r
         const bool serves = row->instance.desired == FLEET_SERVING;
         s->ready += serves && report->state == FLEET_READY && status.member.state == MEMBER_ALIVE &&
                     (report->routed || report->address.len == 0);
+        s->completed += serves && lifecycle_has_completed(report) &&
+                        row->instance.created_index >= s->service.service.restarted;
         s->outdated += status.alive && row->instance.desired != FLEET_HIDDEN &&
                        row->instance.created_index < s->service.service.restarted;
         s->failing += row->instance.desired != FLEET_GONE &&
@@ -271,7 +275,10 @@ static const char *state_of_service(const struct render_context *s, uint32_t pha
     if (phase > FLEET_STABLE && s->deployment.deployment.stable == 0) {
         return "failed";
     }
-    if (s->ready < desired_instance_count(s)) {
+    if (s->completed > 0 && s->completed >= desired_instance_count(s)) {
+        return "completed";
+    }
+    if (s->ready + s->completed < desired_instance_count(s)) {
         return s->ready > 0 ? "degraded" : "down";
     }
     if (s->manifest.job.given) {
@@ -304,6 +311,7 @@ static void render_deployment_fields(const struct render_context *s)
     struct json_out *out = s->page.out;
     json_out_field_u64(out, "count", desired_instance_count(s));
     json_out_field_u64(out, "ready", s->ready);
+    json_out_field_u64(out, "completed", s->completed);
     json_out_field_u64(out, "alive", s->alive);
     json_out_field_u64(out, "outdated", s->outdated);
     json_out_field_bool(out, "pinned", s->service.service.pinned);
@@ -359,7 +367,7 @@ static enum err render_service_summary(struct render_context *s, const struct fl
     struct fleet_row newest;
     struct fleet_row run;
     s->service = *service;
-    s->alive = s->ready = s->failing = s->outdated = 0;
+    s->alive = s->ready = s->completed = s->failing = s->outdated = 0;
     TRY(get_row_or_zero(txn, FLEET_DEPLOYMENT, name, 0, &s->deployment));
     TRY(get_row_or_zero(txn, FLEET_RELEASE, name, service->service.last_release, &newest));
     TRY(get_row_or_zero(txn, FLEET_RUN, name, service->service.last_run, &run));

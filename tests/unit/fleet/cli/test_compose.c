@@ -127,7 +127,7 @@ static void host_access_and_privileges_reject_only_their_service(void **state)
         assert_int_equal(result.rejected, 1);
         assert_int_equal(result.imported, 1);
         HAS("  # a:\n");
-        OMITS("after");
+        OMITS(" after:");
     }
     import_services("'a': {'image': 'x', 'privileged': false, 'cap_drop': ['ALL'], 'cap_add': "
                     "['CAP_CHOWN'], 'security_opt': ['no-new-privileges:true']}");
@@ -208,8 +208,8 @@ static void ports_come_from_the_service_itself(void **state)
         "'expose': ['90-91']}, 'db': {'image': 'x'}, 'worker': {'image': 'x'}");
     assert_int_equal(result.imported, 3);
     HAS("port: 81\n    expose: [80, 53/udp, 90, 91]\n    publish: [8080:80, 53:53/udp]\n");
-    HAS("  db:\n    image: x\n    rollout");
-    HAS("  worker:\n    image: x\n    rollout");
+    HAS("  db:\n    image: x\n    restart");
+    HAS("  worker:\n    image: x\n    restart");
     REPORTS("a port for 127.0.0.1 only is not published");
     import_services("'a': {'image': 'x', 'expose': ['2-1']}");
     REPORTS("\"2-1\" is not imported");
@@ -341,9 +341,29 @@ static void overrides_apply_and_are_validated(void **state)
     import_services(
         "'a': {'image': 'x', 'expose': ['80'], 'x-flotilla': {'route': '/*', 'scale': {'max': "
         "4}}}, 'b': {'image': 'x', 'x-flotilla': {'rout': '/*'}}");
-    HAS("    port: 80\n    route: \"/*\"\n    scale: {max: 4}\n");
+    HAS("    route: \"/*\"\n    scale: {max: 4}\n");
     assert_int_equal(result.rejected, 1);
     REPORTS("b: the translated service is invalid");
+}
+
+static void only_a_possible_worker_may_be_ready_without_its_port(void **state)
+{
+    static const char *const SERVICES[][2] = {
+        {"'jobs': {'image': 'x'}", "health: {worker_after: 5s}"},
+        {"'jobs': {'image': 'x', 'expose': ['80']}", "health: {worker_after: 30s}"},
+        {"'jobs': {'image': 'y', 'command': ['run']}", "health: {worker_after: 30s}"},
+        {"'jobs': {'image': 'y'}", NULL},
+        {"'jobs': {'image': 'x', 'healthcheck': {'test': ['CMD', 'true']}}", NULL}};
+    (void)state;
+    for (size_t i = 0; i < COUNT_OF(SERVICES); i++) {
+        char services[256];
+        (void)snprintf(services, sizeof(services),
+                       "'web': {'image': 'x', 'ports': [{'target': 80, 'published': '80'}]}, %s",
+                       SERVICES[i][0]);
+        import_services(services);
+        expect_contains(&result.file, SERVICES[i][1] != NULL ? SERVICES[i][1] : "worker_after",
+                        SERVICES[i][1] != NULL);
+    }
 }
 
 static void other_input_is_an_error_or_a_rejection(void **state)
@@ -402,6 +422,7 @@ int main(void)
         cmocka_unit_test(a_second_command_in_a_built_image_is_a_worker_unless_it_is_called),
         cmocka_unit_test(variables_keep_the_names_of_java_and_dotnet),
         cmocka_unit_test(overrides_apply_and_are_validated),
+        cmocka_unit_test(only_a_possible_worker_may_be_ready_without_its_port),
         cmocka_unit_test(other_input_is_an_error_or_a_rejection),
     };
     return cmocka_run_group_tests(tests, create_project, remove_project);

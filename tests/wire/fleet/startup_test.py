@@ -1,0 +1,141 @@
+#!/usr/bin/env python3
+"""Containers of a Compose project start as they do under Docker. startup_test.py PROGRAM [CASE...]."""
+
+import json
+import os
+import pathlib
+import resource
+import shutil
+import subprocess
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import images  # noqa: E402
+import machines  # noqa: E402
+import rig  # noqa: E402
+from fleet_rig import Fleet  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+QUICK = {"rollout": {"steps": "none", "watch": "off", "healthy": "0s"}}
+fleet = node = None
+
+
+def image(*layers, **config):
+    return images.write(fleet.root / "images", [images.busybox(), *layers], tag=f"t{hash(str(config)) & 0xffffffff:x}", **config).reference
+
+
+def flotilla(*args, given="", code=0):
+    done = subprocess.run([machines.PROGRAM, *args], input=given, text=True, timeout=200, cwd=fleet.root, check=False,
+                          env={**os.environ, "FLOTILLA_ADDR": f"{node.host}:{node.http}"}, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+    check(done.returncode == code, f"{args}: {done.returncode} {done.stdout}")
+    return done.stdout
+
+
+def up(services, *flags, code=0):
+    """Imports and deploys a project."""
+    project = {name: {**keys, "x-flotilla": {**QUICK, **keys.get("x-flotilla", {})}} for name, keys in services.items()}
+    flotilla("import", "compose", "-", "--force", given=json.dumps({"name": "p", "services": project}).replace("$", "$$"))
+    return flotilla("deploy", *flags, code=code)
+
+
+def shell(script):
+    return ["sh", "-c", script]
+
+
+def logged(name):
+    return [text for _, text in node.lines(f'{{service_name="{name}"}}')]
+
+
+def wait_logged(name, line, count=1):
+    wait_until(f"{name} logs {line}", lambda: logged(name).count(line) >= count, 60, 0.1)
+
+
+def a_first_release_is_restarted_until_its_database_is_up():
+    base = image()
+    web = {"image": base, "expose": ["80"], "restart": "always", "command": shell("timeout 5 nc db 80 </dev/null && exec httpd -f")}
+    up({"web": web}, "--detach")
+    fleet.wait_instance("web", "it is restarted", lambda it: it["restarts"] >= 2)
+    up({"web": web, "db": {"image": image(User="app"), "expose": ["80"], "command": ["httpd", "-f"]}})
+    check(fleet.wait_ready("web", 1)[0]["release"] == 1, "the first release failed")
+    check("exited with code 3" in up({"once": {"image": base, "command": shell("exit 3")}}, code=1), "a container without a policy is retried")
+    fleet.remove("web", "db", "once")
+
+
+def a_container_without_a_restart_policy_completes():
+    base = image(ExposedPorts={"80/tcp": {}})
+    services = {"seed": {"image": base, "command": ["echo", "seeded"]},
+                "site": {"image": base, "expose": ["80"], "command": ["httpd", "-f"], "depends_on": {"seed": {"condition": "service_started"}}}}
+    for runs in (1, 2):
+        up(services)
+        wait_logged("seed", "seeded", runs)
+        seed = fleet.wait("seed", "it has completed", lambda service: service["state"] == "completed" and service)
+        check(seed["problem"] == "" and logged("seed") == ["seeded"] * runs, (seed, logged("seed")))
+    check("exited with code 0" in up({"site": {**services["site"], "command": ["true"]}}, code=1), "a server that exits is not rolled back")
+    fleet.remove("seed", "site")
+
+
+def a_worker_needs_neither_the_port_nor_the_health_check_of_its_image():
+    soon = {"health": {"worker_after": "200ms"}}
+    exposed = image(ExposedPorts={"80/tcp": {}})
+    checked = image(Healthcheck={"Test": ["CMD", "false"]})
+    up({"plain": {"image": exposed, "command": ["sleep", "999"], "x-flotilla": soon},
+        "checked": {"image": checked, "command": ["sleep", "999"], "x-flotilla": soon},
+        "off": {"image": checked, "expose": ["80"], "command": ["httpd", "-f"], "healthcheck": {"disable": True}},
+        "slow": {"image": exposed, "expose": ["80"], "command": ["httpd", "-f"]}})
+    check(fleet.wait_ready("plain", 1)[0]["text"] == "running as a worker", "the instance is not shown as a worker")
+    # The running instance serves its port, so its successor has to.
+    up({"slow": {"image": exposed, "command": ["sleep", "999"], "x-flotilla": soon}}, "--detach")
+    fleet.wait_instance("slow", "it waits for its port", lambda it: it["release"] == 2 and "nothing is listening" in it["text"])
+    fleet.remove("plain", "checked", "off", "slow")
+
+
+def a_container_has_the_variables_and_the_first_process_of_docker():
+    report = 'echo "$$ ${PORT-none} ${HOST-none} $RELEASE"; exec httpd -f'
+    own_init = images.Layer().file("/init", f"#!/bin/sh\n{report}\n", 0o755)
+    started = image(own_init, Entrypoint=shell(report), Env=[images.PATH, "PORT=5432", "RELEASE=own"])
+    up({"entry": {"image": started, "expose": ["80"], "stop_grace_period": "1h"},
+        "wrapped": {"image": started, "expose": ["80"], "init": True},
+        "six": {"image": started, "expose": ["80"], "init": True, "entrypoint": ["/init"]},
+        "bare": {"image": image(), "expose": ["80"], "command": shell(report), "init": False}})
+    for name, line in (("entry", "1 5432 none own"), ("six", "1 5432 none own"), ("bare", "1 none none 1")):
+        wait_logged(name, line)
+    check(flotilla("exec", "wrapped", "--", "head", "-c", "9", "/proc/1/cmdline") == "/dev/init", "init: true has no effect")
+    check(flotilla("exec", "--user", "app", "entry", "sh", "-c", "id -un; echo $HOME") == "app\n/home/app\n", "--user has no effect")
+    check('"nobody2" is not in' in flotilla("exec", "-u", "nobody2", "entry", "true", code=126), "an unknown user is accepted")
+    fleet.remove("entry", "wrapped", "six", "bare")  # httpd has no handler for SIGTERM
+
+
+def limits_are_applied_or_rejected():
+    server = {"image": image(), "expose": ["80"], "command": shell("ulimit -l; exec httpd -f")}
+    up({"small": {**server, "mem_limit": str(8 << 20), "deploy": {"replicas": 3}}})
+    check(all(it["restarts"] == 0 for it in fleet.wait_ready("small", 3)), "the runtime ran out of memory")
+    limit = flotilla("exec", "small", "--", "sh", "-c", "cd /sys/fs/cgroup; cat memory.max memory/memory.limit_in_bytes 2>/dev/null; true")
+    check(limit == f"{8 << 20}\n", limit)
+    can_raise = subprocess.run(shell("ulimit -l unlimited"), capture_output=True, check=False).returncode == 0
+    output = up({"locked": {**server, "ulimits": {"memlock": -1}}}, code=0 if can_raise else 1)
+    if can_raise:
+        wait_logged("locked", "unlimited")
+    else:
+        check(f"MEMLOCK=unlimited is above this node's hard limit of {resource.getrlimit(resource.RLIMIT_MEMLOCK)[1]}" in output, output)
+    fleet.remove("small", "locked")
+
+
+CASES = [a_first_release_is_restarted_until_its_database_is_up, a_container_without_a_restart_policy_completes,
+         a_worker_needs_neither_the_port_nor_the_health_check_of_its_image, a_container_has_the_variables_and_the_first_process_of_docker,
+         limits_are_applied_or_rejected]
+
+
+def main():
+    global fleet, node
+    if os.geteuid() != 0 or not all(map(shutil.which, ["runc", "catatonit", "bsdtar", "nft", "busybox", "skopeo"])):
+        return rig.skip_all("containers need root, runc, catatonit, bsdtar, nft, busybox and skopeo")
+    if machines.INSIDE not in os.environ:
+        return machines.run_cases(CASES)
+    machines.run("ip", "link", "set", "lo", "up")
+    with Fleet(sys.argv[1], 1) as fleet:
+        node = fleet.nodes[0]
+        return machines.run_cases(CASES)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
