@@ -146,6 +146,17 @@ def without_evidence_the_user_decides_about_adoption() -> None:
     check(members("post") == {"mailer": "mailer"}, members("post"))
 
 
+def a_project_whose_database_was_replaced_is_not_duplicated() -> None:
+    def file(project: str) -> dict:
+        return {"base": worker(volumes=f"{project}-data", env={"OF": project}), f"{project}-cron": JOB}
+
+    deploy("", file("tea"))
+    deploy("", file("cafe"))
+    expect(deploy("tea", file("tea"), code=1), "--adopt tea-cron")
+    deploy("tea", file("tea"), "--adopt", "tea-cron")
+    check(members("tea") == {"base": "tea-base", "tea-cron": "tea-cron"}, members("tea"))
+
+
 def projects_share_volumes_and_ports_only_on_purpose() -> None:
     deploy("a", {"one": {**JOB, "volumes": "b-c"}})
     expect(deploy("a-b", {"two": {**JOB, "volumes": "c"}}, code=1), '"a-b-c"', "external_volumes")
@@ -167,8 +178,8 @@ def services_that_left_the_file_are_reported_or_removed() -> None:
 
 CASES = [each_project_has_its_own_services_volumes_and_secrets, commands_take_a_project_and_refuse_an_ambiguous_name,
          projects_that_race_for_a_long_name_each_get_a_service, a_running_project_is_adopted_and_a_namesake_with_other_data_is_not,
-         without_evidence_the_user_decides_about_adoption, projects_share_volumes_and_ports_only_on_purpose,
-         services_that_left_the_file_are_reported_or_removed]
+         without_evidence_the_user_decides_about_adoption, a_project_whose_database_was_replaced_is_not_duplicated,
+         projects_share_volumes_and_ports_only_on_purpose, services_that_left_the_file_are_reported_or_removed]
 
 if __name__ == "__main__":
     fleet = Fleet(sys.argv[1], size=1, flags=lambda number: {"secret_file": fleet.root / "secret"})

@@ -5,6 +5,7 @@
  * with the name of a service in the file. The CLI adopts a namesake only on evidence, leaves it
  * alone on evidence against, and otherwise lets the user decide. See docs/adr/0129-projects.md. */
 #include "fleet_cli/cli_deploy.h"
+#include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
 #include "level/level.h"
 #include "manifest/manifest_project.h"
@@ -58,6 +59,7 @@ struct data_evidence {
     unsigned own;     /* named after the project, and used by the file's service or a sibling */
     unsigned shared;  /* other volumes that the file uses too */
     unsigned foreign; /* not named after the project, and not used by the file */
+    unsigned unclear; /* named after the project, or one with a longer name, and not used */
 };
 
 static bool file_uses_volume(const struct deploy_command *d, struct bytes name)
@@ -75,6 +77,18 @@ static bool file_uses_volume(const struct deploy_command *d, struct bytes name)
     return false;
 }
 
+/* Before feature version 4, the import gave an anonymous volume a name. */
+static bool is_at_anonymous_path(const struct manifest *m, struct bytes entry)
+{
+    const struct bytes path = bytes_from(entry, min_u64(bytes_find(entry, ':') + 1, entry.len));
+    for (uint32_t i = 0; i < m->container.volumes.count; i++) {
+        if (bytes_eq(m->container.volumes.at[i].name, path)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void weigh_volumes(const struct deploy_command *d, const struct manifest *m,
                           const json_t *file, struct data_evidence *evidence)
 {
@@ -82,11 +96,14 @@ static void weigh_volumes(const struct deploy_command *d, const struct manifest 
         const char *text = json_string_value(entry);
         const struct bytes name = bytes_of(text, text != NULL ? strcspn(text, ":/") : 0);
         const bool has_label = manifest_strip_project(m->project, name).len < name.len;
-        const bool is_used = file_uses_volume(d, name);
+        const bool is_used = file_uses_volume(d, name) ||
+                             (bytes_has_prefix(manifest_strip_project(m->project, name), m->name) &&
+                              has_label && is_at_anonymous_path(m, json_in_text(entry)));
         const bool is_own = is_used && has_label && !manifest_is_volume_external(m, name);
         evidence->own += is_own;
         evidence->shared += is_used && !is_own;
         evidence->foreign += !is_used && !has_label;
+        evidence->unclear += !is_used && has_label;
     }
 }
 
@@ -170,7 +187,8 @@ static int compare_with_namesake(const struct deploy_command *d,
                   &evidence);
     weigh_secrets(project_of(d), json_object_get(file, "files"), json_object_get(s->json, "files"),
                   &evidence);
-    const enum likeness program = compare_programs(file, s->json);
+    const enum likeness program =
+        evidence.unclear > 0 ? OTHER_PROGRAM : compare_programs(file, s->json);
     *ret_likeness = evidence.own > 0                                 ? HAS_OWN_DATA
                     : evidence.foreign > 0                           ? HAS_FOREIGN_DATA
                     : evidence.shared > 0 && program >= SAME_PROGRAM ? SAME_DEFINITION
@@ -197,13 +215,38 @@ static bool is_project_running(const struct deploy_command *d, const size_t coun
     return counts[HAS_OWN_DATA] > 0 || (!has_members && counts[SAME_DEFINITION] == d->count);
 }
 
-static bool is_undecided(enum likeness likeness, bool is_running, const size_t counts[LIKENESSES])
+/* True if the cluster has a volume of the project, but none of its services. Either the user has
+ * restored that volume, or the project ran until another one replaced its database. */
+static bool has_only_volumes(const struct deploy_command *d)
 {
-    if (is_running) {
-        return likeness == OTHER_PROGRAM;
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        if (bytes_eq_str(project_of(d), client_text(service, "project"))) {
+            return false;
+        }
     }
-    return counts[HAS_FOREIGN_DATA] == 0 &&
-           (likeness == SAME_DEFINITION || (likeness == SAME_PROGRAM && counts[NO_NAMESAKE] == 0));
+    json_t *answer = cli_fleet_try_get(&d->work->client, CLI_VOLUMES);
+    bool found = false;
+    JSON_IN_FOREACH (volume, json_object_get(answer, "volumes")) {
+        const struct bytes name = bytes_of_str(client_text(volume, "name"));
+        found = found || (manifest_strip_project(project_of(d), name).len < name.len &&
+                          file_uses_volume(d, name));
+    }
+    json_decref(answer);
+    return found;
+}
+
+/* Returns the least likeness at which a namesake may belong to a project that is not known to
+ * run. */
+static enum likeness find_least_doubtful(const struct deploy_command *d,
+                                         const size_t counts[LIKENESSES])
+{
+    if (counts[SAME_PROGRAM] + counts[SAME_DEFINITION] > 0 && has_only_volumes(d)) {
+        return SAME_PROGRAM;
+    }
+    if (counts[HAS_FOREIGN_DATA] > 0) {
+        return LIKENESSES;
+    }
+    return counts[NO_NAMESAKE] == 0 ? SAME_PROGRAM : SAME_DEFINITION;
 }
 
 static int adopt_on_evidence(struct deploy_command *d, enum likeness *likenesses,
@@ -215,10 +258,12 @@ static int adopt_on_evidence(struct deploy_command *d, enum likeness *likenesses
         counts[likenesses[i]]++;
     }
     const bool is_running = is_project_running(d, counts);
+    const enum likeness least_doubtful = find_least_doubtful(d, counts);
     for (size_t i = 0; i < d->count; i++) {
         struct deploy_service_definition *s = &d->services[i];
         s->adopts = is_running && likenesses[i] >= SAME_PROGRAM;
-        if (s->is_chosen && is_undecided(likenesses[i], is_running, counts)) {
+        if (s->is_chosen &&
+            (is_running ? likenesses[i] == OTHER_PROGRAM : likenesses[i] >= least_doubtful)) {
             CLI_WRITE(undecided, "%s%s", undecided->to->len > 0 ? "," : "", s->name);
         }
     }
