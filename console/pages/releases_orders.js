@@ -77,9 +77,12 @@ function ordersOf(page, source) {
   };
 }
 
+const LEAVES_DATA = t`This service has data in anonymous volumes. Data that no other instance takes over is deleted after 7 days; see the Volumes page.`;
+
 export function orderButtons(page, source) {
   const service = source.data;
   const limits = service.may_deploy ? {} : { run: null, danger: null, about: notice('idle', h('strong', t`Permission denied.`), ' ', RIGHT) };
+  const warning = id => (service.has_anonymous_data && ['rollback', 'scale', 'restart', 'remove'].includes(id) ? { about: notice('warn', LEAVES_DATA) } : {});
   return service.state !== 'removing' && Object.entries(ordersOf(page, source)).map(([id, action]) =>
-    action && actionButton(LABELS[id], { ...action, ...limits }, ['promote', 'run', 'start'].includes(id) ? 'primary' : ''));
+    action && actionButton(LABELS[id], { ...action, ...warning(id), ...limits }, ['promote', 'run', 'start'].includes(id) ? 'primary' : ''));
 }

@@ -240,6 +240,7 @@ export default {
   'All data in the volume will be permanently deleted. Stop or remove its services first.': '数据卷中的所有数据将被永久删除。请先停止或移除使用它的服务。',
   'A volume is a directory on one node. Volumes are not replicated, and cluster backups do not contain their data.': '数据卷是单个节点上的目录。数据卷没有副本，集群备份也不包含其中的数据。',
   'volumes': '数据卷',
+  'detached': '已分离',
   'No volumes yet. To create a volume, add "volumes: [NAME]" to a service file and deploy it.': '暂无数据卷。在服务文件中添加 volumes: [NAME] 并部署，即可创建。',
   'Volume': '数据卷',
   'Back up': '备份',

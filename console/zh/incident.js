@@ -153,6 +153,7 @@ export default {
   'Run {0}': '运行 {0}',
   'Start {0}': '启动 {0}',
   'Restart {0}': '重启 {0}',
+  'This service has data in anonymous volumes. Data that no other instance takes over is deleted after 7 days; see the Volumes page.': '该服务在匿名卷中存有数据。没有其他实例接管的数据将在 7 天后删除，详见数据卷页面。',
   'All instances will be replaced in batches.': '所有实例将被分批替换。',
   'Stop {0}': '停止 {0}',
   'Active runs will stop, and no new runs begin until you start the job.': '正在进行的运行将停止，重新启动作业之前不会开始新的运行。',

@@ -30,6 +30,7 @@ modules = [
   'io/volume',
   'io/zoneinfo',
   'io/writable',
+  'control/anonymous_volumes',
   'control/artifact_sync',
   'control/deployer',
   'control/direct_callers',

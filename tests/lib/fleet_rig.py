@@ -128,7 +128,8 @@ class Fleet(rig.Cluster):
             except OSError:
                 continue
             if answer and answer.status == 200:
-                return [path for volume in answer.json()["volumes"] if volume["directory"] for path in VOLUMES.glob(f"*/{volume['directory']}")]
+                return [path for volume in answer.json()["volumes"] + answer.json().get("anonymous_volumes", [])
+                        if volume["directory"] for path in VOLUMES.glob(f"*/{volume['directory']}")]
         return []
 
     def any(self):

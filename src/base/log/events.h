@@ -458,6 +458,11 @@
       "A scheduled off-site backup has succeeded.")                                                \
     X(LOG_BACKUP_FAILED, "backup_failed", WARN,                                                    \
       "A scheduled off-site backup has failed.")                                                   \
+    X(LOG_ANONYMOUS_VOLUME_DETACHED, "anonymous_volume_detached", WARN,                            \
+      "An instance was replaced or removed, and no other instance gets the data in its anonymous " \
+      "volume. The volume is deleted after 7 days.")                                               \
+    X(LOG_ANONYMOUS_VOLUME_MISSING, "anonymous_volume_missing", WARN,                              \
+      "The directory of an anonymous volume is missing, so the instance starts with a new one.")   \
     X(LOG_VOLUME_COPY, "volume_copy", INFO,                                                        \
       "A backup or a restore of a volume began on this node. A move consists of both.")            \
     X(LOG_VOLUME_FAILED, "volume_failed", WARN,                                                    \

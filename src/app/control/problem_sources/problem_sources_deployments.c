@@ -8,9 +8,10 @@
 #include "problem_sources/problem_sources_priv.h"
 
 #include "cluster_clock/cluster_clock.h"
-#include "fleet/fleet.h"
+#include "fleet/fleet_anonymous.h"
 #include "lifecycle/lifecycle_worker.h"
 #include "member/member.h"
+#include "volume/volume.h"
 
 #include <stdio.h>
 
@@ -347,6 +348,28 @@ static enum err find_failed_job_run(const struct deployment_problem_scan *of)
 
 /* ---- services -------------------------------------------------------------------------------- */
 
+static enum err find_data_left_behind(void *context, const struct fleet_row *row)
+{
+    const struct deployment_problem_scan *of = context;
+    const struct fleet_anonymous_set *set = &row->anonymous;
+    struct fleet_anonymous_volume volume = {0};
+    struct member member = {.name = BYTES_LITERAL("a removed node")};
+    char name[VOLUME_DIRECTORY_MAX];
+    if (!set->is_stranded || !happened_recently(of, set->detached_ms, FLEET_DETACHED_KEPT_MS)) {
+        return ERR_OK;
+    }
+    while (fleet_anonymous_next(set, &volume) && !fleet_path_has_data(volume.path)) {
+    }
+    TRY(err_ignore(member_get(of->scan->txn, set->node, &member), ERR_NOT_FOUND));
+    (void)volume_directory_name(row->name, volume.id, name);
+    add_service_problem(of, &(struct problem){.code = PROBLEM_DATA_LEFT_BEHIND,
+                                              .part = member.name,
+                                              .since_ms = set->detached_ms,
+                                              .params = {PROBLEM_BYTES("path", volume.path),
+                                                         PROBLEM_STRING("volume", name)}});
+    return ERR_OK;
+}
+
 static enum err find_deployed_service_problems(void *context, const struct fleet_row *row)
 {
     const struct deployment_problem_scan *all = context;
@@ -358,6 +381,7 @@ static enum err find_deployed_service_problems(void *context, const struct fleet
     }
     TRY(read_row_or_zero(&of, FLEET_DEPLOYMENT, 0, &other));
     of.deployment = other.deployment;
+    TRY(fleet_each_row(of.scan->txn, FLEET_ANONYMOUS, of.name, find_data_left_behind, &of));
     TRY(fleet_each_row(of.scan->txn, FLEET_INSTANCE, of.name, tally_instance_health, &of));
     TRY(read_row_or_zero(&of, FLEET_RELEASE, of.service.last_release, &other));
     if (of.deployment.waiting.len > 0) {

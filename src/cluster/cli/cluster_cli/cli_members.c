@@ -340,6 +340,17 @@ static void warn_of_volumes(const struct cli_work *work, const struct wait *wait
                               wait->word, client_text(volume, "name"));
         }
     }
+    volumes = json_object_get(answer, "anonymous_volumes");
+    JSON_IN_FOREACH (volume, volumes) {
+        if (client_number(volume, "node_id") == wait->id &&
+            json_is_true(json_object_get(volume, "has_data"))) {
+            (void)client_fail(&work->client, CLIENT_OK,
+                              "warning: %s has the only copy of the data in %s of %s, in the "
+                              "anonymous volume %s; a replacement starts without that data",
+                              wait->word, client_text(volume, "path"),
+                              client_text(volume, "instance"), client_text(volume, "name"));
+        }
+    }
     json_decref(answer);
     http_reply_done(&reply);
 }

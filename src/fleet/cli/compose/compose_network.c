@@ -215,7 +215,7 @@ static void add_alias(struct compose_service *service, const char *text)
     if (service->is_job || json_object_get(service->out, "listen") != NULL) {
         compose_add_report_message(
             service, COMPOSE_NOTE,
-            "host names are not imported: a job or a worker accepts no connections");
+            "DNS names are not imported: a job or a worker accepts no connections");
         return;
     }
     char *lower = mem_strdup(text);
@@ -244,14 +244,7 @@ void compose_translate_aliases(struct compose_service *service)
     add_alias(service, compose_take_text(project, service->in, "container_name"));
     const char *hostname = compose_take_text(project, service->in, "hostname");
     add_alias(service, hostname);
-    if (hostname != NULL) {
-        compose_add_report_message(
-            service,
-            json_array_size(json_object_get(service->in, "volumes")) > 0 ? COMPOSE_WARNING
-                                                                         : COMPOSE_NOTE,
-            "hostname is only a DNS name: the container's own host name changes with each "
-            "instance, which matters if its data is stored under that name (RabbitMQ)");
-    }
+    compose_set_output(service, "container.hostname", hostname);
     json_t *networks = compose_take_key(project, service->in, "networks", JSON_OBJECT);
     json_object_foreach(networks, name, value)
     {

@@ -241,18 +241,8 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
         const json_t *definition = json_object_get(json_object_get(project->in, "volumes"), source);
         const char *name = json_string_value(json_object_get(definition, "name"));
         add_volume(service, name != NULL ? name : source, target);
-    } else if (json_integer_value(compose_get_key(service->in, "deploy.replicas")) > 1 ||
-               json_integer_value(json_object_get(service->in, "scale")) > 1) {
-        compose_append_output_if_new(service, "container.tmpfs", target);
-        compose_add_report_message(
-            service, COMPOSE_WARNING,
-            "volumes: the anonymous volume at %s becomes a tmpfs for each instance", target);
     } else {
-        const char *origin =
-            compose_sprintf(project, "%s/%s%s", project->name, service->name, target);
-        compose_add_report_message(service, COMPOSE_NOTE,
-                                   "volumes: the anonymous volume at %s is named %s", target,
-                                   add_volume(service, origin, target));
+        compose_append_output_if_new(service, "container.volumes", target);
     }
 }
 

@@ -4,6 +4,7 @@
 #define FLEET_CLI_CLI_DEPLOY_H
 
 #include "fleet_cli/fleet_cli.h"
+#include "image_config/image_config.h"
 #include "service_file/doc_services.h"
 
 #include <limits.h>
@@ -84,6 +85,13 @@ void cli_deploy_name_siblings(const struct deploy_command *d,
                               const struct deploy_service_definition *s);
 /* Warns of the project's services that are not in the file, or removes them. */
 int cli_deploy_handle_orphans(const struct deploy_command *d);
+
+/* ---- cli_anonymous_volumes.c ----------------------------------------------------------------- */
+
+/* Says what happens to the data in the image's VOLUME and in `container.volumes`. May add
+ * `rollout.order` to `s->json`, so that releases keep that data. */
+int cli_deploy_review_anonymous_volumes(struct deploy_service_definition *s,
+                                        const struct image_config *image);
 
 /* ---- cli_deploy_warn.c ----------------------------------------------------------------------- */
 

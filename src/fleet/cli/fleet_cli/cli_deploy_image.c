@@ -136,7 +136,7 @@ static int upload_and_pin_image(struct deploy_service_definition *s,
     }
     cli_fleet_print(&s->work, "image %.12s, %zu layer%s; %s", image->blobs.digests[0],
                     image->blobs.count - 1, image->blobs.count == 2 ? "" : "s", sent);
-    return CLIENT_OK;
+    return cli_deploy_review_anonymous_volumes(s, &image->config);
 }
 
 int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_service_definition *s)

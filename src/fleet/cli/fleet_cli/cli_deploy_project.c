@@ -450,6 +450,7 @@ int cli_deploy_handle_orphans(const struct deploy_command *d)
                               d->path);
             continue;
         }
+        (void)cli_anonymous_warn_of_action(d->work, name, CLI_ANONYMOUS_REMOVE, 0);
         CLIENT_TRY(cli_fleet_service_path(d->work, name, "", path));
         CLIENT_TRY(client_do(&d->work->client, HTTP1_METHOD_DELETE, bytes_of_str(path),
                              bytes_of(NULL, 0)));

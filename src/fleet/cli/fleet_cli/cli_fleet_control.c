@@ -29,6 +29,15 @@ int cli_fleet_send_action(const struct cli_work *work, const char *name, const c
     return CLIENT_OK;
 }
 
+/* Asks for confirmation if the action leaves data in anonymous volumes behind. */
+static int confirm_leaving_data(const struct cli_work *work, enum cli_anonymous_action action,
+                                uint64_t count)
+{
+    return cli_anonymous_warn_of_action(work, work->words.at[0], action, count)
+               ? cli_confirm(work, "Continue?")
+               : CLIENT_OK;
+}
+
 /* ---- releases -------------------------------------------------------------------------------- */
 
 static int roll_service_back(const struct cli_work *work)
@@ -44,6 +53,7 @@ static int roll_service_back(const struct cli_work *work)
     client_find_key(&work->client);
     CLIENT_TRY(cli_fleet_resolve_service(work, false));
     const char *name = work->words.at[0];
+    (void)cli_anonymous_warn_of_action(work, name, CLI_ANONYMOUS_REPLACE, 0);
     cli_watch_open(&watch, work);
     int code = cli_fleet_send_action(work, name, "rollback", body, &answer);
     if (code == CLIENT_OK) {
@@ -231,6 +241,7 @@ int cli_fleet_scale(const struct cli_work *work)
     }
     (void)snprintf(body, sizeof(body), "{\"count\": %llu}", (unsigned long long)count);
     CLIENT_TRY(cli_fleet_resolve_service(work, false));
+    CLIENT_TRY(confirm_leaving_data(work, CLI_ANONYMOUS_SCALE, count));
     return send_action_and_wait(work, "scale", body);
 }
 
@@ -252,6 +263,7 @@ static int confirm_removal(const struct cli_work *work, const char *name)
 static int remove_service(const struct cli_work *work)
 {
     const char *name = work->words.at[0];
+    (void)cli_anonymous_warn_of_action(work, name, CLI_ANONYMOUS_REMOVE, 0);
     if (cli_needs_confirmation(work)) {
         CLIENT_TRY(confirm_removal(work, name));
     }
@@ -312,10 +324,23 @@ static int send_action_to_project(const struct cli_work *work, const json_t *ser
     return code;
 }
 
+/* Warns of the data in anonymous volumes that a restart or a removal leaves behind. */
+static bool warn_of_project_data(const struct cli_work *work, const json_t *services,
+                                 enum cli_anonymous_action action)
+{
+    bool has_warned = false;
+    JSON_IN_FOREACH (service, services) {
+        has_warned |= cli_anonymous_warn_of_action(work, client_text(service, "name"), action, 0);
+    }
+    return has_warned;
+}
+
 static int remove_project(const struct cli_work *work, const struct cli_selection *selection)
 {
     const size_t count = json_array_size(selection->services);
-    CLIENT_TRY(cli_confirm(work, "Remove project %s with its %zu service%s? Its volumes are kept.",
+    (void)warn_of_project_data(work, selection->services, CLI_ANONYMOUS_REMOVE);
+    CLIENT_TRY(cli_confirm(work,
+                           "Remove project %s with its %zu service%s? Its named volumes are kept.",
                            selection->project, count, count == 1 ? "" : "s"));
     CLIENT_TRY(send_action_to_project(work, selection->services, ""));
     if (fleet_options(work)->detach) {
@@ -335,10 +360,15 @@ static int apply_action_to_selection(const struct cli_work *work, const char *ac
     }
     CLIENT_TRY(
         cli_select_services(work, fleet_options(work)->project, argument, false, &selection));
+    const bool restarts = strcmp(action, "restart") == 0;
     if (selection.project != NULL) {
-        const int code = action[0] == '\0'
-                             ? remove_project(work, &selection)
-                             : send_action_to_project(work, selection.services, action);
+        int code = restarts && warn_of_project_data(work, selection.services, CLI_ANONYMOUS_REPLACE)
+                       ? cli_confirm(work, "Continue?")
+                       : CLIENT_OK;
+        if (code == CLIENT_OK) {
+            code = action[0] == '\0' ? remove_project(work, &selection)
+                                     : send_action_to_project(work, selection.services, action);
+        }
         json_decref(selection.services);
         return code;
     }
@@ -348,6 +378,9 @@ static int apply_action_to_selection(const struct cli_work *work, const char *ac
                           argument, argument);
     }
     work->words.at[0] = selection.service;
+    if (restarts) {
+        CLIENT_TRY(confirm_leaving_data(work, CLI_ANONYMOUS_REPLACE, 0));
+    }
     return action[0] == '\0' ? remove_service(work) : send_action_and_wait(work, action, "");
 }
 
@@ -450,6 +483,7 @@ int cli_fleet_drain(const struct cli_work *work)
     CLIENT_TRY(cli_member_id(work, work->words.at[0], &node));
     (void)snprintf(path, sizeof(path), CLI_FLEET_NODES "/%llu/drain", (unsigned long long)node);
     json_t *tied = fleet_options(work)->undo ? NULL : cli_volume_pinned_services(work, node);
+    const bool leaves_data = tied != NULL && cli_anonymous_warn_of_drain(work, node, tied);
     if (json_object_size(tied) > 0 && !fleet_options(work)->force) {
         json_decref(tied);
         (void)client_fail(&work->client, CLIENT_FAILED,
@@ -458,6 +492,10 @@ int cli_fleet_drain(const struct cli_work *work)
         return client_next(
             CLIENT_FAILED,
             "flotilla volume move VOLUME NODE, or use --force to move only the other services");
+    }
+    if (leaves_data && cli_confirm(work, "Continue?") != CLIENT_OK) {
+        json_decref(tied);
+        return CLIENT_FAILED;
     }
     cli_watch_open(&watch, work);
     int code = client_ask_json(&work->client,

@@ -8,10 +8,13 @@
 
 const json_t *cli_volume_find(const json_t *answer, const char *name)
 {
-    const json_t *volumes = json_object_get(answer, "volumes");
-    JSON_IN_FOREACH (volume, volumes) {
-        if (cli_fleet_field_is(volume, "name", name)) {
-            return volume;
+    const json_t *lists[] = {json_object_get(answer, "volumes"),
+                             json_object_get(answer, CLI_ANONYMOUS_VOLUMES)};
+    for (size_t i = 0; i < COUNT_OF(lists); i++) {
+        JSON_IN_FOREACH (volume, lists[i]) {
+            if (cli_fleet_field_is(volume, "name", name)) {
+                return volume;
+            }
         }
     }
     return NULL;
@@ -76,8 +79,25 @@ static int print_volumes(const struct cli_work *work, const json_t *volumes)
 
 static int list_volumes(const struct cli_work *work)
 {
-    return cli_show(work, work->options.stale ? CLI_VOLUMES "?stale" : CLI_VOLUMES, "volumes",
-                    print_volumes);
+    static const struct cli_column ANONYMOUS[] = {
+        {"ANONYMOUS VOLUME", "name", cli_field_cell},
+        {"NODE", "node", cli_field_cell},
+        {"STATE", "state", cli_field_cell},
+        {"INSTANCE", "instance", cli_field_cell},
+        {"PATH", "path", cli_field_cell},
+        {"EXPIRES", "expires", cli_field_cell},
+    };
+    const char *target = work->options.stale ? CLI_VOLUMES "?stale" : CLI_VOLUMES;
+    CLIENT_TRY(cli_show(work, target, "volumes", print_volumes));
+    json_t *answer = work->options.json ? NULL : cli_fleet_try_get(&work->client, target);
+    const json_t *volumes = json_object_get(answer, CLI_ANONYMOUS_VOLUMES);
+    int code = CLIENT_OK;
+    if (volumes != NULL) {
+        (void)putchar('\n');
+        code = cli_print_columns(work, ANONYMOUS, COUNT_OF(ANONYMOUS), volumes);
+    }
+    json_decref(answer);
+    return code;
 }
 
 static int confirm_and_remove_volume(const struct cli_work *work, const json_t *volume)
@@ -85,7 +105,11 @@ static int confirm_and_remove_volume(const struct cli_work *work, const json_t *
     char target[CLIENT_TARGET_MAX];
     const char *name = client_text(volume, "name");
     const char *node = client_text(volume, "node");
-    CLIENT_TRY(cli_target(work, CLI_VOLUMES "/", name, "", target));
+    const char *service = client_text(volume, "service"); /* only of an anonymous volume */
+    char prefix[CLI_FLEET_PATH_MAX];
+    (void)snprintf(prefix, sizeof(prefix), CLI_VOLUMES "/%s%s", service,
+                   service[0] != '\0' ? "/" : "");
+    CLIENT_TRY(cli_target(work, prefix, name, "", target));
     CLIENT_TRY(cli_confirm(work, "Delete volume %s and all its data on %s?", name, node));
     CLIENT_TRY(
         client_do(&work->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));

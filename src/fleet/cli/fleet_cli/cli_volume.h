@@ -5,7 +5,8 @@
 #include "fleet_cli/fleet_cli.h"
 #include "manifest/manifest_volume.h"
 
-#define CLI_VOLUMES "/v1/fleet/volumes"
+#define CLI_VOLUMES           "/v1/fleet/volumes"
+#define CLI_ANONYMOUS_VOLUMES "anonymous_volumes" /* a field of that response */
 
 enum {
     CLI_VOLUMES_MOVED_MAX = MANIFEST_VOLUMES_MAX
@@ -21,6 +22,20 @@ int cli_volume_find_or_fail(const struct cli_work *work, const json_t *answer, c
 /* For `flotilla drain`: returns the names of the services that volumes tie to `node`, as the keys
  * of an object that the caller owns. Prints a warning for each of those volumes. */
 json_t *cli_volume_pinned_services(const struct cli_work *work, uint64_t node);
+
+/* What a command is about to do to the instances of a service. */
+enum cli_anonymous_action {
+    CLI_ANONYMOUS_REPLACE,
+    CLI_ANONYMOUS_SCALE, /* to `count` instances */
+    CLI_ANONYMOUS_REMOVE
+};
+
+/* Implemented in cli_anonymous_volumes.c. Both print a warning for each anonymous volume whose data
+ * would be left behind, and return true if there is one. The second also adds the services that
+ * such volumes tie to `node` to a result of cli_volume_pinned_services. */
+bool cli_anonymous_warn_of_action(const struct cli_work *work, const char *service,
+                                  enum cli_anonymous_action action, uint64_t count);
+bool cli_anonymous_warn_of_drain(const struct cli_work *work, uint64_t node, json_t *tied);
 
 /* Implemented in cli_volume_copy.c. */
 int cli_volume_backup(const struct cli_work *work);

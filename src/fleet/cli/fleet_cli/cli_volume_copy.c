@@ -242,6 +242,14 @@ static int run_copy_and_switch_volumes(const struct cli_work *work, size_t count
 {
     struct volume_copy c = {.work = work, .count = count, .stopped = json_object()};
     int code = refresh_volume_list(&c);
+    for (size_t i = 0; i < count && strcmp(work->call->command->name, "volume backup") != 0; i++) {
+        if (json_object_get(volume_named_by_argument(&c, i), "path") != NULL) {
+            code = client_fail(&work->client, CLIENT_FAILED,
+                               "%s is an anonymous volume, which cannot be restored or moved: "
+                               "restore its backup into a named volume",
+                               work->words.at[i]);
+        }
+    }
     if (code == CLIENT_OK) {
         code = body(&c);
     }

@@ -41,13 +41,13 @@ static const struct flag FLAGS_DEPLOY[] = {
      AT(no_watch)},
     CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_ACTION[] = {CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
-static const struct flag FLAGS_ROLLBACK[] = {CLI_FLAG_DETACH, CLI_FLAG_YES, FLAG_PROJECT, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_CONFIRMED[] = {CLI_FLAG_DETACH, CLI_FLAG_YES, FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_REMOVE[] = {CLI_FLAG_YES, CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_JOB_RUN[] = {FLAG_FORCE, FLAGS_IMAGE, CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_DRAIN[] = {
     {"undo", FLAG_SWITCH, NULL, "Allow new instances on the node again", AT(undo)},
     {"force", FLAG_SWITCH, NULL, "Drain a node that has volumes; their services stay on it", AT(force)},
-    CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
+    CLI_FLAG_DETACH, CLI_FLAG_YES, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_EXEC[] = {
     {"no-tty", FLAG_SWITCH, NULL, "Do not give the command a terminal (short: -T)", AT(no_tty)},
     {"user", FLAG_TEXT, "USER[:GROUP]", "Run the command as this user of the container (short: -u)", AT(user)},
@@ -117,7 +117,7 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla rollback shop 7\n"
      "  flotilla rollback\n"
      "  flotilla rollback 12\n",
-     FLAGS_OF(FLAGS_ROLLBACK), CLI_ACTION(cli_rollback, 0, 2)},
+     FLAGS_OF(FLAGS_CONFIRMED), CLI_ACTION(cli_rollback, 0, 2)},
     {"promote", "SERVICE", "Promote a release, skipping its canary steps and monitoring", "",
      "  flotilla promote shop\n",
      FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_promote, 1, 1)},
@@ -125,7 +125,7 @@ static const struct cli_command COMMANDS[] = {
      "A fixed count overrides autoscaling until you change it, even after later deployments.\n" WAITS,
      "  flotilla scale shop 5\n"
      "  flotilla scale shop auto\n",
-     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_scale, 2, 2)},
+     FLAGS_OF(FLAGS_CONFIRMED), CLI_PRIVILEGED_ACTION(cli_fleet_scale, 2, 2)},
     {"stop", "SERVICE|PROJECT", "Stop all instances of a service, or the runs of a job", WAITS,
      "  flotilla stop shop\n"
      "  flotilla stop blog/db\n"
@@ -136,7 +136,7 @@ static const struct cli_command COMMANDS[] = {
      FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 0, 1)},
     {"restart", "SERVICE|PROJECT", "Restart all instances of a service, in batches", WAITS,
      "  flotilla restart shop\n",
-     FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 0, 1)},
+     FLAGS_OF(FLAGS_CONFIRMED), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 0, 1)},
     {"remove", "SERVICE|PROJECT", "Remove a service or job, with its releases and route",
      "Keeps its volumes. Asks for confirmation on a terminal.\n" WAITS,
      "  flotilla remove shop\n"

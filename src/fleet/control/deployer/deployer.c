@@ -9,6 +9,7 @@
 
 #include "clk/clk_now.h"
 #include "controller/controller.h"
+#include "fleet/fleet_anonymous.h"
 #include "load_report/load_report.h"
 #include "log/log.h"
 #include "loop/loop_delay.h"
@@ -18,6 +19,7 @@
 #include "process/process.h"
 #include "release_analysis/release_analysis.h"
 #include "setting/setting.h"
+#include "volume/volume.h"
 
 #include <stdlib.h>
 
@@ -206,8 +208,24 @@ static void log_rebalance_event(const struct fleet_row *row)
     }
 }
 
+static void log_detached_volumes(const struct fleet_row *row)
+{
+    const struct fleet_anonymous_set *set = &row->anonymous;
+    char name[VOLUME_DIRECTORY_MAX];
+    for (struct fleet_anonymous_volume volume = {0};
+         set->detached_ms != 0 && fleet_anonymous_next(set, &volume);) {
+        (void)volume_directory_name(row->name, volume.id, name);
+        log_event(LOG_ANONYMOUS_VOLUME_DETACHED, "service=%.*s path=%.*s volume=%s node=%u",
+                  BYTES_PRINT(row->name), BYTES_PRINT(volume.path), name, set->node);
+    }
+}
+
 static void log_release_or_job_event(const struct fleet_row *row)
 {
+    if (row->kind == FLEET_ANONYMOUS) {
+        log_detached_volumes(row);
+        return;
+    }
     if (row->kind == FLEET_INSTANCE) {
         log_rebalance_event(row);
         return;
@@ -521,7 +539,8 @@ static void on_fleet_change(struct controller *controller, const struct apply_ch
         schedule_evaluation_of_all(deployer, 0);
         return;
     }
-    if ((row.kind == FLEET_RELEASE || row.kind == FLEET_RUN || row.kind == FLEET_INSTANCE) &&
+    if ((row.kind == FLEET_RELEASE || row.kind == FLEET_RUN || row.kind == FLEET_INSTANCE ||
+         row.kind == FLEET_ANONYMOUS) &&
         !change->deleted &&
         deployer->unlogged_keys.len + 1 + change->key.len <= UNLOGGED_KEYS_MAX) {
         struct writer w = writer_of(&deployer->unlogged_keys);

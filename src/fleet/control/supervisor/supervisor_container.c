@@ -1,15 +1,19 @@
 /* Combines a service file and its image's configuration into what a shim needs for a container. */
 #include "container/container.h"
-#include "image_config/image_config.h"
+#include "image_config/image_volumes.h"
+#include "level/level.h"
 #include "lifecycle/lifecycle_worker.h"
 #include "manifest/manifest_container.h"
 #include "place/place.h"
 #include "shim/spawner.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
+#include "supervisor/supervisor_volume.h"
 #include "text/text.h"
 
 #include <signal.h>
+
+#define VOLUMES_POLL CLK_MS(20)
 
 enum {
     HOSTNAME_BYTES_MAX = 63
@@ -76,6 +80,12 @@ static struct bytes list_hosts_entries(const struct supervised_instance *it,
     for (uint32_t i = 0; it->memo.role == FLEET_SERVER && i <= m->aliases.count; i++) {
         append_list_string(lists, i == 0 ? m->name : m->aliases.at[i - 1].name);
     }
+    /* Erlang, and so RabbitMQ, resolves the first label of a qualified host name. */
+    const struct manifest_text_pair name = manifest_split_at_separator(m->container.hostname, '.');
+    for (size_t i = 0; name.second.len > 0 && i <= name.first.len; i++) {
+        const uint8_t c = i < name.first.len ? name.first.data[i] : 0;
+        write_u8(&lists->writer, c >= 'A' && c <= 'Z' ? (uint8_t)(c - 'A' + 'a') : c);
+    }
     return string_list_from_manifest(lists, m->container.hosts);
 }
 
@@ -116,13 +126,110 @@ static int parse_signal(struct bytes name)
 }
 
 /* A long ID keeps its end, which has the instance's number. A host name must not begin with "-". */
-struct bytes supervisor_container_hostname(struct bytes id)
+struct bytes supervised_container_hostname(const struct supervised_instance *it,
+                                           char dest[FLEET_ID_MAX])
 {
+    if (it->manifest.container.hostname.len > 0) {
+        return it->manifest.container.hostname;
+    }
+    struct bytes id = it->anonymous.host == 0
+                          ? it->id
+                          : fleet_instance_id(bytes_of_str(it->key.name), it->anonymous.host, dest);
     while (id.len > HOSTNAME_BYTES_MAX || id.data[0] == '-') {
         id = bytes_from(id, 1);
     }
     return id;
 }
+
+/* ---- anonymous volumes ----------------------------------------------------------------------- */
+
+/* Initializes `paths` with the list of image_list_anonymous_volumes. */
+static enum err list_anonymous_volumes(struct supervised_instance *it, struct buf *paths,
+                                       struct err_note *note)
+{
+    const struct image_config *image = supervised_image_config(it);
+    buf_init(paths, FLEET_ANONYMOUS_PATHS_MAX);
+    return image == NULL || image_list_anonymous_volumes(image, &it->manifest, paths) == ERR_OK
+               ? ERR_OK
+               : err_note_set(note, ERR_TOO_LARGE,
+                              "the paths in the image's VOLUME and in container.volumes exceed the "
+                              "limit of %d bytes: mount a common parent directory",
+                              FLEET_ANONYMOUS_PATHS_MAX);
+}
+
+static bool is_sibling_running(const void *self, uint32_t number)
+{
+    const struct supervised_instance *it = self;
+    struct supervised_instance_key key = it->key;
+    key.number = number;
+    const struct supervised_instance *other = supervised_find(it->supervisor, &key);
+    return other != NULL && other->shim != NULL && shim_status(other->shim)->state < SHIM_ENDED;
+}
+
+bool supervised_container_prepare_volumes(struct supervised_instance *it)
+{
+    struct supervisor *s = it->supervisor;
+    const struct node_cfg *cfg = node_config(s->controller.node);
+    if (it->memo.role != FLEET_SERVER || !manifest_is_container(&it->manifest) ||
+        node_level(s->controller.node) < LEVEL_FOURTH) {
+        return true;
+    }
+    struct err_note note = {{0}};
+    struct buf paths;
+    bool in_data = false;
+    enum err err = list_anonymous_volumes(it, &paths, &note);
+    if (err == ERR_OK && paths.len > 0) {
+        err = supervisor_choose_volume_location(s, &in_data, &note);
+    }
+    const struct anonymous_volumes_request request = {.edge = s->controller.edge,
+                                                      .shims = s->shims,
+                                                      .principal = SUPERVISOR_PRINCIPAL,
+                                                      .node = cfg->id,
+                                                      .data_dir = in_data ? cfg->data_dir : NULL,
+                                                      .service = bytes_of_str(it->key.name),
+                                                      .number = it->key.number,
+                                                      .manifest = &it->manifest,
+                                                      .paths = buf_bytes(&paths),
+                                                      .was_started = it->lifecycle.was_started,
+                                                      .has_quorum = s->trust == LIFECYCLE_CONFIRMED,
+                                                      .is_running = is_sibling_running,
+                                                      .self = it};
+    if (err == ERR_OK) {
+        err = anonymous_volumes_prepare(&it->anonymous, &request, &note);
+    }
+    buf_done(&paths);
+    if (err == ERR_TOO_LARGE) {
+        supervised_fail_permanently(it, note.text);
+    } else if (err != ERR_OK) {
+        it->retry_at = supervised_loop_time(it) +
+                       (err == ERR_INCOMPLETE ? VOLUMES_POLL : SUPERVISOR_RETRY_DELAY);
+        supervised_set_status_message(it, bytes_of_str(note.text));
+    }
+    return err == ERR_OK;
+}
+
+/* Adds the anonymous volumes to `spec`, and sets its tmpfs mounts. A task or a test has no such
+ * volumes, but must be able to write to their paths even if its image is read-only. */
+static enum err add_volumes_and_tmpfs(struct supervised_instance *it,
+                                      struct string_list_builder *lists, struct shim_spec *spec,
+                                      struct err_note *note)
+{
+    struct buf paths;
+    enum err err = list_anonymous_volumes(it, &paths, note);
+    const struct bytes all = bytes_of(paths.data, err == ERR_OK ? paths.len : 0);
+    const bool has_named = spec->volume_count > 0;
+    if (all.len > 0 && anonymous_volumes_fill_spec(&it->anonymous, all, lists->arena, spec)) {
+        spec->volume_writer = has_named ? spec->volume_writer : bytes_of_str(it->key.name);
+        err = supervisor_choose_volume_location(it->supervisor, &spec->volumes_in_data, note);
+    } else if (it->manifest.container.read_only && it->memo.role != FLEET_SERVER) {
+        write_raw(&lists->writer, all);
+    }
+    buf_done(&paths);
+    spec->container.tmpfs = string_list_from_manifest(lists, it->manifest.container.tmpfs);
+    return err;
+}
+
+/* ---- the spec -------------------------------------------------------------------------------- */
 
 enum err supervised_container_fill_spec(struct supervised_instance *it, struct arena *arena,
                                         struct shim_spec *spec, struct err_note *note)
@@ -138,17 +245,17 @@ enum err supervised_container_fill_spec(struct supervised_instance *it, struct a
     }
     struct string_list_builder lists;
     init_list_builder(&lists, arena);
-    spec->container =
-        (struct container_spec){.user = given->user.len > 0 ? given->user : image->user,
-                                .workdir = given->workdir.len > 0 ? given->workdir : image->workdir,
-                                .hostname = supervisor_container_hostname(it->id),
-                                .capabilities = manifest_effective_capabilities(given),
-                                .shm_size = given->shm_size,
-                                .read_only = given->read_only};
+    spec->container = (struct container_spec){
+        .user = given->user.len > 0 ? given->user : image->user,
+        .workdir = given->workdir.len > 0 ? given->workdir : image->workdir,
+        .hostname = supervised_container_hostname(it, arena_alloc(arena, FLEET_ID_MAX)),
+        .capabilities = manifest_effective_capabilities(given),
+        .shm_size = given->shm_size,
+        .read_only = given->read_only};
     spec->container.layers = string_list_from_manifest(
         &lists, (struct shape_list){m->image_blobs.at + 1, m->image_blobs.count - 1});
     spec->container.hosts = list_hosts_entries(it, &lists);
-    spec->container.tmpfs = string_list_from_manifest(&lists, given->tmpfs);
+    TRY(add_volumes_and_tmpfs(it, &lists, spec, note));
     spec->container.mounts = string_list_from_manifest(&lists, given->mounts);
     spec->container.ulimits = string_list_from_manifest(&lists, given->ulimits);
     choose_container_command(it, image, &lists, &spec->container);

@@ -142,6 +142,7 @@ static void apply_assignment_and_report(struct supervised_instance *it, struct t
     it->lifecycle.runs_once = instance->role != FLEET_SERVER;
     it->lifecycle.was_started = rows->has_report && rows->report.state != FLEET_FETCHING;
     supervised_note_committed_report(it, rows->has_report ? &rows->report : NULL);
+    anonymous_volumes_read_host(&it->anonymous, txn, bytes_of_str(it->key.name), it->key.number);
     direct_callers_read_rows(&it->callers, txn, instance, rows->has_report ? &rows->report : NULL);
     if (it->lifecycle.manifest == NULL) {
         load_instance_manifest(it, txn);

@@ -84,7 +84,7 @@ void supervised_acquire_resources(struct supervised_instance *it)
         return;
     }
     if (!supervised_image_prepare(it) || !supervised_static_await_old_releases(it) ||
-        !supervised_volumes_prepare(it)) {
+        !supervised_volumes_prepare(it) || !supervised_container_prepare_volumes(it)) {
         return;
     }
     const size_t count = count_instance_ports(it);
@@ -112,6 +112,7 @@ void supervised_release_resources(struct supervised_instance *it)
 {
     artifact_sync_cancel_request(&it->files_request);
     supervised_image_release(it);
+    anonymous_volumes_done(&it->anonymous);
     supervised_static_free_old_releases(it);
     mem_free(it->dir);
     supervised_network_release(it);

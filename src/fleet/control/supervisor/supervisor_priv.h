@@ -28,6 +28,7 @@
 #ifndef SUPERVISOR_SUPERVISOR_PRIV_H
 #define SUPERVISOR_SUPERVISOR_PRIV_H
 
+#include "anonymous_volumes/anonymous_volumes.h"
 #include "artifact_sync/artifact_sync.h"
 #include "controller/controller.h"
 #include "direct_callers/direct_callers.h"
@@ -150,6 +151,7 @@ struct supervised_instance {
      * files */
     char *dir;
     struct supervised_image *image; /* NULL until a container's image is needed */
+    struct anonymous_volumes anonymous;
     /* NULL until a static site's earlier releases are needed */
     struct earlier_site_release_set *site;
     struct allocated_port ports[MANIFEST_PORTS_MAX];
@@ -375,8 +377,11 @@ bool supervised_has_completed(const struct supervised_instance *it);
 void supervisor_detect_container_runtime(struct supervisor *s);
 /* True if a release is waiting for a program that this node lacks and may get at any time. */
 bool supervisor_deploy_waits_for_runtime(struct supervisor *s);
-/* Returns the host name of a container's instance, which points into `id`. */
-struct bytes supervisor_container_hostname(struct bytes id);
+/* Returns whether the instance's anonymous volumes are ready. If not, schedules another attempt. */
+bool supervised_container_prepare_volumes(struct supervised_instance *it);
+/* Returns the host name of a container, which may point into `dest`. */
+struct bytes supervised_container_hostname(const struct supervised_instance *it,
+                                           char dest[FLEET_ID_MAX]);
 
 /* supervisor_image.c */
 /* Requests the instance's image. Returns true if its layers are unpacked, or if it has no image.

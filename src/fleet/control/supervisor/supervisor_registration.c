@@ -461,6 +461,7 @@ static enum err encode_process(const struct supervised_instance *it,
 {
     const struct instance_saved_state *memo = &it->memo;
     char ip[NET_IP_TEXT_MAX];
+    char hostname[FLEET_ID_MAX];
     uint8_t storage[SUPERVISED_MAPPED_MAX * sizeof(struct catalog_process_port)];
     struct buf ports = {.data = storage, .cap = sizeof(storage), .max = sizeof(storage)};
     struct writer w = writer_of(&ports);
@@ -473,7 +474,7 @@ static enum err encode_process(const struct supervised_instance *it,
         const uint32_t address = NETPLAN_CONTAINERS | memo->mapped[0].node_port;
         (void)snprintf(ip, sizeof(ip), NETPLAN_IP, NETPLAN_IP_PRINT(address));
         process.container_address = bytes_of_str(ip);
-        process.container_name = supervisor_container_hostname(it->id);
+        process.container_name = supervised_container_hostname(it, hostname);
     }
     for (size_t i = 0; i < memo->mapped_count; i++) {
         const struct manifest_port *port = &memo->mapped[i];

@@ -62,9 +62,9 @@ static const struct node_cfg *node_config_of(const struct supervisor *s)
     return node_config(s->controller.node);
 }
 
-/* Decides where this node keeps volumes. Only `flotilla dev` has a cuts file. */
-static enum err choose_volume_location(const struct supervisor *s, bool *ret_in_data,
-                                       struct err_note *note)
+/* Only `flotilla dev` has a cuts file. */
+enum err supervisor_choose_volume_location(const struct supervisor *s, bool *ret_in_data,
+                                           struct err_note *note)
 {
     const struct spawner *spawner = s->deps.spawner;
     if (spawner_has_lost_root(spawner)) {
@@ -81,7 +81,7 @@ static enum err check_volume_directory(const struct supervisor *s, struct bytes 
 {
     char path[PATH_MAX];
     bool in_data = false;
-    TRY(choose_volume_location(s, &in_data, note));
+    TRY(supervisor_choose_volume_location(s, &in_data, note));
     TRY(volume_resolve_path(geteuid(), in_data ? node_config_of(s)->data_dir : NULL, directory,
                             path, note));
     return volume_check_complete(path, note);
@@ -143,7 +143,7 @@ static enum err start_volume_job(struct supervisor *s, struct shim_volume_job re
     if (s->shims == NULL) {
         return err_note_set(note, ERR_IO, "%s", s->broken.text);
     }
-    TRY(choose_volume_location(s, &request.in_data, note));
+    TRY(supervisor_choose_volume_location(s, &request.in_data, note));
     TRY(shims_start_volume_job(s->shims, &request, archive, &fd, note));
     struct spawner_volume_request *job = mem_alloc(sizeof(*job));
     job->supervisor = s;
@@ -436,7 +436,7 @@ static enum err add_volumes_to_spec(const struct supervised_instance *it,
     }
     const bool is_alone = it->memo.role == FLEET_SERVER && manifest_is_sole_writer(m);
     spec->volume_writer = bytes_of_str(is_alone ? it->key.name : "");
-    return choose_volume_location(it->supervisor, &spec->volumes_in_data, note);
+    return supervisor_choose_volume_location(it->supervisor, &spec->volumes_in_data, note);
 }
 
 enum err supervised_volumes_fill_spec(const struct supervised_instance *it,

@@ -13,6 +13,10 @@ void supervisor_volumes_close(struct supervisor *s);
 /* Schedules a new read of the rows of volumes. */
 void supervisor_reread_volumes(struct supervisor *s);
 
+/* Decides whether this node keeps volumes in its data directory. Error: ERR_DENIED. */
+ERR_CHECKED enum err supervisor_choose_volume_location(const struct supervisor *s,
+                                                       bool *ret_in_data, struct err_note *note);
+
 /* Memory for the volumes that supervised_volumes_fill_spec puts into a spec. */
 struct volume_spec_buffers {
     struct shim_volume volumes[MANIFEST_VOLUMES_MAX];

@@ -256,6 +256,9 @@ uint32_t fleet_restore_required_level(struct bytes key, struct bytes value)
         return fleet_job_run_command_kind(row.arguments) == FLEET_CMD_RUN ? LEVEL_THIRD
                                                                           : LEVEL_FOURTH;
     }
+    if (row.kind == FLEET_ANONYMOUS) {
+        return LEVEL_FOURTH;
+    }
     if (row.kind != FLEET_RELEASE) {
         return row.kind == FLEET_VOLUME || row.kind == FLEET_DISCARD ? LEVEL_THIRD : LEVEL_SECOND;
     }
@@ -275,7 +278,7 @@ static enum err apply_restored_row(struct apply *a, uint16_t kind, struct reader
         return ERR_OK;
     }
     fleet_row_read(r, &row);
-    if (!apply_body_whole(r)) {
+    if (!apply_body_whole(r) || (row.kind == FLEET_ANONYMOUS && kind == FLEET_CMD_AGAIN)) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
     enum err err = ERR_OK;
@@ -334,6 +337,8 @@ enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
         return apply_restored_row(a, kind, &r);
     case FLEET_CMD_VOLUME:
         return fleet_apply_volume(a, &r);
+    case FLEET_CMD_ANONYMOUS:
+        return fleet_apply_anonymous(a, &r);
     default:
         return ERR_UNSUPPORTED;
     }

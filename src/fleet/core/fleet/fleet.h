@@ -37,7 +37,8 @@ enum {
     FLEET_CMD_RUN = 0x190a,           /* a FLEET_RUN_JOB order with arguments */
     FLEET_CMD_DEPLOY_FOURTH = 0x190b, /* a DEPLOY whose manifest may need feature level 4 */
     FLEET_CMD_RUN_LARGE = 0x190c,     /* a RUN whose arguments may exceed FLEET_TEXT_MAX */
-    FLEET_CMD_AGAIN_FOURTH = 0x190d   /* an AGAIN that also restores FLEET_DISCARD rows */
+    FLEET_CMD_AGAIN_FOURTH = 0x190d,  /* an AGAIN that also restores FLEET_DISCARD rows */
+    FLEET_CMD_ANONYMOUS = 0x190e      /* see fleet_anonymous.h */
 };
 
 enum {
@@ -53,6 +54,9 @@ enum {
     FLEET_TEXT_MAX = 4096, /* maximum length of a reason, a result or a list of labels */
     /* Limit (bytes): The arguments of a job run together, with one byte after each. */
     FLEET_ARGUMENTS_MAX = 127 * 1024,
+    /* Limit (bytes): The paths of a container's anonymous volumes together, with one byte after
+     * each. */
+    FLEET_ANONYMOUS_PATHS_MAX = 16 * 1024,
     FLEET_ID_MAX = MANIFEST_NAME_MAX + 12
 };
 
@@ -68,7 +72,8 @@ enum fleet_row_kind {
     FLEET_ARGUMENTS = 'a', /* of the run with the same number; needs feature level 3 */
     /* The following kinds need feature level 3, and are named after a volume: */
     FLEET_VOLUME = 'u',
-    FLEET_DISCARD = 'w'
+    FLEET_DISCARD = 'w',
+    FLEET_ANONYMOUS = 'y' /* named after a service; needs feature level 4 */
 };
 
 /* ---- rows ------------------------------------------------------------------------------------ */
@@ -324,6 +329,18 @@ struct fleet_volume {
     clk_ms created_ms;
 };
 
+/* The anonymous volumes of one instance (fleet_anonymous.h). */
+struct fleet_anonymous_set {
+    uint32_t node;
+    uint64_t id;        /* random; the IDs of the directories are derived from it */
+    uint32_t holder;    /* number of the instance that has the set, or that had it last */
+    uint32_t host;      /* the number in the default host name of every holder */
+    clk_ms detached_ms; /* when the set was detached; 0 if an instance has it or may get it */
+    bool is_stranded;   /* true if the set was detached while its node was unreachable */
+    /* Paths in the container, each followed by a zero byte. A removed volume's path is empty. */
+    struct bytes paths;
+};
+
 /* A row of any kind. `kind` selects the member of the union. */
 struct fleet_row {
     enum fleet_row_kind kind;
@@ -341,6 +358,7 @@ struct fleet_row {
         struct bytes arguments; /* each argument is followed by a zero byte */
         struct fleet_volume volume;
         struct fleet_volume_directory discard; /* a directory that its node is to delete */
+        struct fleet_anonymous_set anonymous;
     };
 };
 
@@ -451,6 +469,7 @@ ERR_CHECKED enum err fleet_report_encode_begin(struct buf *to);
  *   - For a release, only phase, phase_ms and reason are written; other fields may be empty.
  *   - Writing a run with a number above last_run updates last_run.
  *   - Deleting an instance also deletes its report. Deleting a service deletes all its rows.
+ *   - Writing a set of anonymous volumes detaches it, unless it has a new holder.
  *   - A section with an empty name deletes node rows. */
 ERR_CHECKED enum err fleet_plan_begin(uint64_t plans, struct buf *to);
 ERR_CHECKED enum err fleet_plan_begin_service_section(struct bytes name, uint64_t revision,

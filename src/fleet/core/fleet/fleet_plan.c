@@ -84,7 +84,8 @@ static bool read_plan_step(struct reader *r, struct plan_step *step)
     enum fleet_row_kind kind = step->row.kind;
     bool drops = step->type == STEP_DROP;
     bool allowed = kind == FLEET_RELEASE || kind == FLEET_RUN || kind == FLEET_INSTANCE ||
-                   kind == (drops ? FLEET_SERVICE : FLEET_DEPLOYMENT);
+                   kind == (drops ? FLEET_SERVICE : FLEET_DEPLOYMENT) ||
+                   (!drops && kind == FLEET_ANONYMOUS);
     allowed = allowed &&
               (drops || kind != FLEET_RELEASE || fleet_release_fits_old_limits(&step->row.release));
     return reader_ok(r) && bytes_eq(step->row.name, section) &&
@@ -197,9 +198,11 @@ enum err fleet_apply_plan(struct apply *a, struct reader *r)
             is_current = step.row.kind != FLEET_SERVICE;
         } else if (is_current && step.type == STEP_VOLUME) {
             err = fleet_assign_volume(a, step.volume, step.node);
+        } else if (is_current && step.type == FLEET_ANONYMOUS) {
+            err = fleet_detach_anonymous(a, &step.row);
         } else if (is_current) {
             err = apply_planned_write(a, step.row);
         }
     }
-    return err;
+    return err == ERR_OK ? fleet_sweep_anonymous(a) : err;
 }

@@ -56,11 +56,18 @@ ERR_CHECKED enum err fleet_assign_volume(struct apply *a, struct bytes name, uin
 ERR_CHECKED enum err fleet_check_project(struct table_txn *txn, const struct manifest *manifest,
                                          bool adopts);
 
+/* Applies a FLEET_ANONYMOUS row of a plan. */
+ERR_CHECKED enum err fleet_detach_anonymous(struct apply *a, const struct fleet_row *planned);
+/* Detaches the anonymous volumes of removed services, deletes those that have expired, and forgets
+ * those of removed nodes. */
+ERR_CHECKED enum err fleet_sweep_anonymous(struct apply *a);
+
 /* Each function applies one kind of command. `r` is positioned in the command body, just after the
  * version byte. */
 ERR_CHECKED enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r);
 ERR_CHECKED enum err fleet_apply_operation(struct apply *a, uint16_t kind, struct reader *r);
 ERR_CHECKED enum err fleet_apply_plan(struct apply *a, struct reader *r);
 ERR_CHECKED enum err fleet_apply_volume(struct apply *a, struct reader *r);
+ERR_CHECKED enum err fleet_apply_anonymous(struct apply *a, struct reader *r);
 
 #endif

@@ -88,6 +88,11 @@ static const struct fleet_column VOLUME[] = {
     NUMBER(volume.next.id), NUMBER(volume.created_ms),
 };
 static const struct fleet_column DISCARD[] = {NUMBER(discard.node), NUMBER(discard.id)};
+static const struct fleet_column ANONYMOUS[] = {
+    NUMBER(anonymous.node), NUMBER(anonymous.id), NUMBER(anonymous.holder), NUMBER(anonymous.host),
+    NUMBER(anonymous.detached_ms), NUMBER(anonymous.is_stranded),
+    COLUMN(anonymous.paths, FLEET_ANONYMOUS_PATHS_MAX),
+};
 
 #define COLUMNS(list) (list), COUNT_OF(list)
 
@@ -107,6 +112,7 @@ static const struct row_layout {
     {FLEET_ARGUMENTS, true, COLUMNS(ARGUMENTS)},
     {FLEET_VOLUME, false, COLUMNS(VOLUME)},
     {FLEET_DISCARD, true, COLUMNS(DISCARD)},
+    {FLEET_ANONYMOUS, true, COLUMNS(ANONYMOUS)},
 };
 
 /* clang-format on */

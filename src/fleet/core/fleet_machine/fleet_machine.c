@@ -4,6 +4,7 @@
 
 #include "admit/admit.h"
 #include "fleet/fleet.h"
+#include "fleet/fleet_anonymous.h"
 #include "fleet/fleet_volume.h"
 #include "level/level.h"
 #include "machine_hooks/machine_hooks.h"
@@ -29,6 +30,7 @@ static const struct machine_kind FLEET[] = {
     {FLEET_CMD_DEPLOY_FOURTH, 4, "fleet_deploy_fourth", admit_deploy, NULL},
     {FLEET_CMD_RUN_LARGE, 4, "fleet_run_large", fleet_apply, NULL},
     {FLEET_CMD_AGAIN_FOURTH, 4, "fleet_again_fourth", fleet_apply, fleet_apply},
+    {FLEET_CMD_ANONYMOUS, 4, "fleet_anonymous", fleet_apply, NULL},
 };
 
 static const struct machine_kind SECRETS[] = {
@@ -68,9 +70,15 @@ static enum err has_ever_deployed(struct table_txn *txn, bool *ret_has)
     return ERR_OK;
 }
 
+static enum err keep_volumes(struct apply *a, bool spares_members)
+{
+    TRY(fleet_keep_volumes_on_restore(a, spares_members));
+    return fleet_keep_anonymous_on_restore(a);
+}
+
 static const struct machine_hooks HOOKS = {
     .encode_row = encode_row_for_restore,
-    .keep = fleet_keep_volumes_on_restore,
+    .keep = keep_volumes,
     .keep_pending = fleet_keep_deletions_on_restore,
     .has_deployed = has_ever_deployed,
 };

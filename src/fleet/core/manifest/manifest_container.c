@@ -144,6 +144,24 @@ const char *manifest_validate_workdir(struct bytes text)
                                                                 : "expected an absolute path";
 }
 
+const char *manifest_validate_hostname(struct bytes text)
+{
+    bool ok = text.len > 0 && text.data[text.len - 1] != '.';
+    for (struct manifest_text_pair label = {.second = text}; ok && label.second.len > 0;) {
+        label = manifest_split_at_separator(label.second, '.');
+        ok = consists_of(label.first, LETTERS DIGITS "-_");
+    }
+    return ok ? NULL : "expected a host name made of letters, digits, -, _ and dots";
+}
+
+const char *manifest_validate_anonymous_volume(struct bytes text)
+{
+    return is_valid_mount_target(text) && bytes_find(text, ':') == text.len
+               ? NULL
+               : "expected an absolute path other than /; named volumes belong in the service's "
+                 "own \"volumes\"";
+}
+
 static bool is_tmpfs_option(struct bytes option)
 {
     static const char *const flags[] = {"rw", "exec", "noexec", "nosuid", "nodev"};

@@ -56,6 +56,8 @@ bool manifest_is_path_within(struct bytes path, struct bytes directory);
 shape_fault_fn manifest_validate_permissions;
 shape_fault_fn manifest_validate_secret_mount;
 shape_fault_fn manifest_validate_workdir;
+shape_fault_fn manifest_validate_hostname;
+shape_fault_fn manifest_validate_anonymous_volume;
 shape_fault_fn manifest_validate_tmpfs;
 shape_fault_fn manifest_validate_cap_add;
 shape_fault_fn manifest_validate_cap_drop;

@@ -1,5 +1,6 @@
 core_sources += files(
   'rollout.c',
+  'rollout_anonymous.c',
   'rollout_release_command.c',
   'rollout_failure.c',
   'rollout_instance.c',

@@ -87,7 +87,8 @@ static bool load_service_rows(struct rollout_service_evaluation *eval)
         !rollout_record_error(round, fleet_each_row(txn, FLEET_RUN, eval->name,
                                                     load_job_run_into_evaluation, eval)) ||
         !rollout_record_error(round, fleet_each_row(txn, FLEET_INSTANCE, eval->name,
-                                                    load_instance_into_evaluation, eval))) {
+                                                    load_instance_into_evaluation, eval)) ||
+        !rollout_record_error(round, rollout_load_anonymous(eval))) {
         return false;
     }
     eval->stable = rollout_find_release(eval, eval->deployment.stable);
@@ -149,7 +150,7 @@ static enum err append_changed_rows(const struct rollout_service_evaluation *eva
             TRY(fleet_append_row(&row, to));
         }
     }
-    return ERR_OK;
+    return rollout_append_detached_sets(eval, to);
 }
 
 static bool is_service_deletable(struct rollout_service_evaluation *eval)
@@ -222,6 +223,7 @@ static enum err evaluate_service(void *context, const struct fleet_row *row)
         rollout_schedule_job_run(&eval);
         rollout_advance_releases(&eval);
         rollout_advance_job_runs(&eval);
+        rollout_detach_anonymous(&eval);
         rollout_clean_up_rows(&eval);
         eval.deployment.stable = eval.stable == NULL ? 0 : eval.stable->number;
         eval.deployment.candidate = eval.candidate == NULL ? 0 : eval.candidate->number;

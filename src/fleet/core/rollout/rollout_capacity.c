@@ -262,6 +262,9 @@ void rollout_prepare_placement(struct rollout_service_evaluation *eval,
         rollout_restrict_to_volume_node(eval, release->manifest);
     }
     place_compute_zones_and_labels(round->nodes, round->machine_count, release->manifest);
+    if (role == FLEET_SERVER) {
+        rollout_restrict_to_anonymous_data(eval, release);
+    }
 }
 
 void rollout_subtract_usage(struct rollout_service_evaluation *eval,
@@ -354,6 +357,9 @@ enum rollout_placement_result rollout_place_instance(struct rollout_service_eval
     node->peers++;
     for (uint32_t scope = 0; scope < PLACE_SCOPES; scope++) {
         place_add_usage(&node->used[scope], use);
+    }
+    if (fits_now && prototype->role == FLEET_SERVER) {
+        rollout_restrict_to_anonymous_data(eval, release);
     }
     return fits_now ? ROLLOUT_PLACED : ROLLOUT_PENDING;
 }

@@ -13,6 +13,7 @@
  *   rollout_job.c              handles job schedules, runs and tasks
  *   rollout_capacity.c         tracks the free capacity of nodes, and places instances
  *   rollout_volume.c           keeps instances on the node of their volumes
+ *   rollout_anonymous.c        places instances with their predecessors' anonymous volumes
  *   rollout_instance.c         has the predicates on one instance, and deletes obsolete rows
  *   rollout_evaluation.c       maintains the state of one evaluation, for all the files above */
 #ifndef ROLLOUT_ROLLOUT_PRIV_H
@@ -98,6 +99,7 @@ struct rollout_instance {
     struct rollout_release *release;
     /* NULL if the instance's node is no longer a cluster member */
     struct rollout_node_state *machine;
+    const struct rollout_anonymous_set *anonymous; /* NULL if the instance holds no set */
     /* row.desired before this evaluation; FLEET_DESIRED_STATES for a new instance */
     uint32_t old_desired;
     uint32_t scopes; /* how many leading elements of machine->used include this instance */
@@ -117,6 +119,7 @@ struct rollout_service_evaluation {
     struct rollout_release *releases;
     struct rollout_job_run *runs;
     struct rollout_instance *instances;
+    struct rollout_anonymous_set *anonymous;
     /* NULL if there is no stable release. deployment.stable and deployment.candidate are set from
      * this pointer and the next. */
     struct rollout_release *stable;
@@ -317,6 +320,27 @@ bool rollout_should_let_command_finish(const struct rollout_service_evaluation *
 bool rollout_command_is_lost(const struct rollout_instance *instance);
 /* Starts the candidate's release command when needed. Returns true once it has succeeded. */
 bool rollout_run_release_command(struct rollout_service_evaluation *eval);
+
+/* ---- rollout_anonymous.c --------------------------------------------------------------------- */
+
+/* Loads the service's anonymous volumes. Call this after its instances have been loaded. */
+ERR_CHECKED enum err rollout_load_anonymous(struct rollout_service_evaluation *eval);
+/* True if an instance has, or may get, an anonymous volume with data. */
+bool rollout_has_anonymous_data(const struct rollout_service_evaluation *eval);
+/* True if the instance must stay on its node, because its anonymous volumes are there. */
+bool rollout_is_pinned_by_data(const struct rollout_instance *instance);
+/* Returns the instance of this `kind` whose data is the newest, or NULL unless such an
+ * instance has data and stops first. */
+struct rollout_instance *rollout_find_newest_data(const struct rollout_service_evaluation *eval,
+                                                  uint8_t kind);
+/* If some nodes have data for the release's next server instance, closes the other nodes in
+ * round->nodes. Call this again after each placement. */
+void rollout_restrict_to_anonymous_data(struct rollout_service_evaluation *eval,
+                                        const struct rollout_release *release);
+/* Decides which vacant sets the service no longer needs. */
+void rollout_detach_anonymous(struct rollout_service_evaluation *eval);
+ERR_CHECKED enum err rollout_append_detached_sets(const struct rollout_service_evaluation *eval,
+                                                  struct buf *to);
 
 /* ---- rollout_rebalance.c --------------------------------------------------------------------- */
 

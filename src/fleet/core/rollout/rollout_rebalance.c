@@ -79,7 +79,8 @@ static bool may_rebalance(const struct rollout_service_evaluation *eval,
                           const struct rollout_instance_group *group)
 {
     return eval->round->input->rebalances && eval->candidate == NULL && group->count > 1 &&
-           !group->release->manifest->exclusive && group->release->manifest->volumes.count == 0;
+           !rollout_has_anonymous_data(eval) && !group->release->manifest->exclusive &&
+           group->release->manifest->volumes.count == 0;
 }
 
 /* True if the instance is a live instance of the stable release, and no drain or restart is about

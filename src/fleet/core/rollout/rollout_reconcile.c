@@ -118,7 +118,7 @@ static enum instance_reconcile_class classify_instance(const struct group_reconc
         return SERVER_OTHER;
     }
     /* An instance with volumes can run on no other node, so it stays whatever its node does. */
-    if (is_current && (rollout_has_volumes(instance) ||
+    if (is_current && (rollout_has_volumes(instance) || rollout_is_pinned_by_data(instance) ||
                        (!rollout_is_lost(instance) && !instance->machine->is_draining))) {
         return SERVER_FRESH;
     }
@@ -323,6 +323,17 @@ static void remove_from_crowded_nodes(struct group_reconciliation *k,
     }
 }
 
+/* Scales down a service with anonymous volumes that stops first, so that its oldest data
+ * remains. */
+static void remove_instances_with_newest_data(struct group_reconciliation *k, uint32_t left)
+{
+    for (struct rollout_instance *newest = NULL;
+         k->counts[SERVER_FRESH] > left &&
+         (newest = rollout_find_newest_data(k->eval, SERVER_FRESH)) != NULL;) {
+        stop_instance(k, newest);
+    }
+}
+
 /* Removes instances of `kind` until `left` remain. Instances that are up are removed last. */
 static void remove_excess_instances(struct group_reconciliation *k,
                                     enum instance_reconcile_class kind, uint32_t left)
@@ -492,6 +503,7 @@ void rollout_reconcile_group(struct rollout_service_evaluation *eval,
     rollout_advance_move(eval, group);
     classify_instances(&k);
     uint32_t min = group->is_canary ? canary_count_to_keep(eval, group) : group->count;
+    remove_instances_with_newest_data(&k, min);
     remove_excess_instances(&k, SERVER_FRESH, min);
     if (group->count > 0) {
         reschedule_failed_instances(&k);

@@ -442,6 +442,7 @@ enum err api_fleet_render_service(const struct api_fleet_render_params *page)
     struct render_context s;
     init_render_context(&s, page);
     json_out_field_bool(page->out, "may_deploy", page->may_deploy);
+    api_fleet_render_anonymous_data_flag(page);
     const enum err err = render_service_details(&s);
     arena_done(&s.arena);
     return err;

@@ -2,8 +2,10 @@
  *
  *   GET    volumes                                  all volumes, with their nodes and services
  *   POST   volumes/NAME/begin, commit, abort        ?node=ID&directory=NAME-ID; see fleet_volume.h
- *   DELETE volumes/NAME */
+ *   DELETE volumes/NAME
+ *   DELETE volumes/SERVICE/DIRECTORY                an anonymous volume; see fleet_anonymous.h */
 #include "clk/clk_now.h"
+#include "fleet/fleet_anonymous.h"
 #include "fleet/fleet_volume.h"
 #include "fleet_api/api_fleet.h"
 #include "level/level.h"
@@ -99,7 +101,7 @@ enum err api_fleet_render_volumes(const struct api_fleet_render_params *page)
     }
     json_out_array_end(page->out);
     buf_done(&all.users);
-    return err;
+    return err == ERR_OK ? api_fleet_render_anonymous_volumes(page) : err;
 }
 
 static bool parse_directory_params(const struct web_ask *request, struct bytes name,
@@ -132,6 +134,25 @@ static void propose_volume_command(const struct web_ask *request, enum fleet_vol
     }
 }
 
+static void remove_anonymous_volume(const struct web_ask *request, struct bytes service,
+                                    uint64_t id)
+{
+    if (node_level(request->frontend->web->node) < LEVEL_FOURTH) {
+        web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, WEB_NOT_YET);
+        return;
+    }
+    struct web_write *write = web_op_new(request->frontend, request->http, sizeof(*write));
+    if (write != NULL) {
+        struct buf body;
+        buf_init(&body, FLEET_ANONYMOUS_COMMAND_MAX);
+        write->done = web_answer_index;
+        write->refused = api_fleet_reject;
+        enum err err = fleet_anonymous_remove_encode(service, id, &body);
+        web_write_start(write, err, FLEET_CMD_ANONYMOUS, buf_bytes(&body));
+        buf_done(&body);
+    }
+}
+
 void api_volume_change(const struct web_ask *request)
 {
     struct bytes action = request->rest;
@@ -142,7 +163,10 @@ void api_volume_change(const struct web_ask *request)
                                                                               : FLEET_VOLUME_REMOVE;
     const bool removes = verb == FLEET_VOLUME_REMOVE;
     struct fleet_volume_directory directory = {0};
-    if (manifest_validate_name(name) != NULL || (removes && action.len > 0)) {
+    if (request->http->method == HTTP1_METHOD_DELETE && manifest_validate_name(name) == NULL &&
+        volume_directory_id(name, action) != 0) {
+        remove_anonymous_volume(request, name, volume_directory_id(name, action));
+    } else if (manifest_validate_name(name) != NULL || (removes && action.len > 0)) {
         web_refuse_path(request->frontend, request->http);
     } else if (removes != (request->http->method == HTTP1_METHOD_DELETE)) {
         web_refuse_method(request->frontend, request->http, removes ? "DELETE" : "POST");

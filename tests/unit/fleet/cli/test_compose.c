@@ -141,6 +141,7 @@ static void names_become_unique_labels_and_remain_aliases(void **state)
         "'my_db': {'image': 'x', 'container_name': 'Main.DB', 'hostname': 'web'}, 'my-db': "
         "{'image': 'x'}, 'web': {'image': 'x', 'links': ['my_db:sql'], 'depends_on': "
         "{'my_db': {'condition': 'service_healthy'}}}");
+    HAS("hostname: web");
     assert_int_equal(result.imported, 3);
     HAS("  my-db-2:\n    image: x\n    aliases: [my_db, main.db, sql]\n");
     HAS("after: [my-db-2]");
@@ -288,7 +289,8 @@ static void data_becomes_volumes_and_project_files_become_mounts(void **state)
     assert_int_equal(result.imported, 2);
     HAS("volumes: [p-db-data:/d, p-missing:/m, p-pg:/pg]\n    dir: .\n");
     HAS("mounts: [site:/s, schema.sql:/s.sql]");
-    HAS("volumes: [p-b-anon:/anon, p-db-data-2:/d]");
+    HAS("volumes: [p-db-data-2:/d]");
+    HAS("volumes: [/anon]");
     OMITS("scale");
     REPORTS("a: runs 1 instance instead of 3");
     import_services("'a': {'build': {'context': '~'}, 'volumes': [{'type': 'bind', 'source': '~', "
@@ -322,7 +324,7 @@ static void a_second_command_in_a_built_image_is_a_worker_unless_it_is_called(vo
         "'command': ['work'], 'container_name': 'celery'}");
     assert_int_equal(result.imported, 4);
     REPORTS("\n  tasks: imported as a worker");
-    REPORTS("tasks: host names are not imported");
+    REPORTS("tasks: DNS names are not imported");
     HAS("  tasks:\n    build: {context: .}\n    listen: none\n");
 }
 

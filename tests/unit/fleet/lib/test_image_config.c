@@ -2,6 +2,7 @@
 #include "image_config/image_config.h"
 
 #include "image_config/image_source.h"
+#include "image_config/image_volumes.h"
 #include "test.h"
 
 #include <stdio.h>
@@ -144,10 +145,34 @@ static void a_manifest_lists_only_digests_within_the_limit(void **state)
                      ERR_BAD_INPUT);
 }
 
+static void anonymous_volumes_are_the_paths_that_nothing_else_mounts(void **state)
+{
+    (void)state;
+    const struct shape_item named = {.name = BYTES_LITERAL("pg:/var/lib/pg/")};
+    const struct shape_item tmpfs = {.name = BYTES_LITERAL("/cache:size=1m")};
+    const struct shape_item own[] = {{.name = BYTES_LITERAL("/var/lib/pg/wal")},
+                                     {.name = BYTES_LITERAL("/data")}};
+    const struct manifest manifest = {.volumes = {&named, 1},
+                                      .container = {.tmpfs = {&tmpfs, 1}, .volumes = {own, 2}}};
+    const struct bytes expected = BYTES_LITERAL("/var/lib/pg/wal\0/data\0/var/lib/pg2\0/b\0");
+    assert_int_equal(parse_settings("{\"Volumes\":[\"data/\",\"/var/lib/pg/data\",\"/var/lib/pg2\","
+                                    "\"/cache\",\"/\",\"/sys/fs/cgroup\",\"//a/./../b\"]}"),
+                     ERR_OK);
+    for (size_t excess = 0; excess <= 1; excess++) {
+        struct buf paths;
+        buf_init(&paths, expected.len - excess);
+        assert_int_equal(image_list_anonymous_volumes(&config, &manifest, &paths),
+                         excess == 0 ? ERR_OK : ERR_FULL);
+        assert_int_equal(bytes_eq(buf_bytes(&paths), expected), excess == 0);
+        buf_done(&paths);
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(all_settings_are_read),
+        cmocka_unit_test(anonymous_volumes_are_the_paths_that_nothing_else_mounts),
         cmocka_unit_test(null_and_none_mean_absent),
         cmocka_unit_test(an_invalid_setting_is_named),
         cmocka_unit_test(a_name_selects_its_source),
