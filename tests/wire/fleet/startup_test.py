@@ -105,6 +105,16 @@ def a_container_has_the_variables_and_the_first_process_of_docker():
     fleet.remove("entry", "wrapped", "six", "bare")  # httpd has no handler for SIGTERM
 
 
+def a_secret_is_a_file_and_not_a_variable():
+    """Spring and pydantic prefer a variable to the file of the same name."""
+    flotilla("secret", "set", "p/password", given="sesame")
+    files = {"password": "secret:p/password", "KEY": "secret:p/password"}
+    up({"reader": {"image": image(), "expose": ["80"], "command": ["httpd", "-f"], "environment": {"KEY": "own"}, "x-flotilla": {"files": files}}})
+    output = flotilla("exec", "reader", "--", "sh", "-c", 'echo ${password-none} $KEY; cat /run/secrets/password /run/secrets/KEY')
+    check(output == "none own\nsesamesesame", output)
+    fleet.remove("reader")
+
+
 def limits_are_applied_or_rejected():
     server = {"image": image(), "expose": ["80"], "command": shell("ulimit -l; exec httpd -f")}
     up({"small": {**server, "mem_limit": str(8 << 20), "deploy": {"replicas": 3}}})
@@ -122,7 +132,7 @@ def limits_are_applied_or_rejected():
 
 CASES = [a_first_release_is_restarted_until_its_database_is_up, a_container_without_a_restart_policy_completes,
          a_worker_needs_neither_the_port_nor_the_health_check_of_its_image, a_container_has_the_variables_and_the_first_process_of_docker,
-         limits_are_applied_or_rejected]
+         a_secret_is_a_file_and_not_a_variable, limits_are_applied_or_rejected]
 
 
 def main():
@@ -132,7 +142,9 @@ def main():
     if machines.INSIDE not in os.environ:
         return machines.run_cases(CASES)
     machines.run("ip", "link", "set", "lo", "up")
-    with Fleet(sys.argv[1], 1) as fleet:
+    fleet = Fleet(sys.argv[1], 1, lambda number: {"secret_file": fleet.root / "secret"})
+    machines.run(machines.PROGRAM, "secret", "new", fleet.root / "secret")
+    with fleet:
         node = fleet.nodes[0]
         return machines.run_cases(CASES)
 

@@ -37,7 +37,7 @@ static const char *const KEYS[][2] = {
     {"container.user", "USER or USER:GROUP inside the container"},
     {"container.init", "Run catatonit as process 1: true, false, or auto to do so only if there is no entrypoint"},
     {"container.healthcheck", "Use the image's HEALTHCHECK as the readiness probe"},
-    {"container.port_variables", "Set $PORT and $HOST in the container"},
+    {"container.port_variables", "Set $PORT, $HOST and the variables of files in the container"},
     {"container.workdir", "Working directory inside the container"},
     {"container.read_only", "Mount the image read-only"},
     {"container.permissions", "Owners and modes of mounted files and secrets, as /PATH:uid=999,gid=999,mode=0400"},

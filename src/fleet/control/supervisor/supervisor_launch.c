@@ -146,11 +146,12 @@ static const struct shim_env_variable *get_launch_env_variables(const struct lau
 }
 
 /* Adds an environment variable, copying its name and value. If the name already exists, the first
- * value is kept. */
+ * value is kept. A secret file that sets no variable may have the name of one. */
 static void add_variable(struct launch_context *launch, struct bytes name, struct bytes value,
                          enum shim_variable_kind form)
 {
-    if (json_object_getn(launch->names, (const char *)name.data, name.len) != NULL) {
+    const bool takes_name = form != SHIM_FILE || launch->it->manifest.container.port_variables;
+    if (takes_name && json_object_getn(launch->names, (const char *)name.data, name.len) != NULL) {
         return;
     }
     launch->size += value.len;
@@ -165,7 +166,8 @@ static void add_variable(struct launch_context *launch, struct bytes name, struc
         bytes_of(arena_dup(&launch->texts, name), name.len),
         bytes_of(arena_dup(&launch->texts, value), value.len), form};
     CHECK_OK(buf_append(&launch->variables, bytes_of(&variable, sizeof(variable))));
-    check_allocated(json_object_setn_new_nocheck(launch->names, (const char *)name.data, name.len,
+    check_allocated(!takes_name ||
+                    json_object_setn_new_nocheck(launch->names, (const char *)name.data, name.len,
                                                  json_true()) == 0);
     launch->count++;
 }

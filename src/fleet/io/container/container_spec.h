@@ -29,6 +29,8 @@ struct container_spec {
     bool read_only;
     bool has_no_init;      /* true if the command is process 1 */
     bool has_exact_limits; /* true if a ulimit of -1 must not become the node's maximum */
+    /* true if no variable holds the path of a secret file */
+    bool has_no_secret_variables;
     /* For a sidecar: the PID of the monitor of the container whose network it shares; otherwise
      * 0. */
     uint32_t network_pid;

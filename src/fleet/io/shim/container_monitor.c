@@ -77,14 +77,17 @@ enum err container_monitor_prepare(struct instance_context *context,
         .volumes = mem_alloc_array(spec->volume_count, sizeof(struct container_volume)),
         .volume_count = spec->volume_count};
     char **variables = container->variables;
+    size_t count = 0;
     for (const struct shim_env_variable *each = spec->variables;
          each < spec->variables + spec->variable_count; each++) {
-        char **slot = &variables[each - spec->variables];
         if (each->form != SHIM_FILE) {
-            *slot = launch_format_variable(each->name, "", each->value);
+            variables[count++] = launch_format_variable(each->name, "", each->value);
             continue;
         }
-        *slot = launch_format_variable(each->name, CONTAINER_SECRETS "/", each->name);
+        if (!spec->container.has_no_secret_variables) {
+            variables[count++] =
+                launch_format_variable(each->name, CONTAINER_SECRETS "/", each->name);
+        }
         container->secrets[container->secret_count++] =
             (struct container_secret){mem_dup_bytes(each->name), each->value};
     }

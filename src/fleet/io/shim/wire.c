@@ -69,6 +69,7 @@ static const struct wire_message_field FIELDS[] = {
     SPEC(disk_limit), SPEC(disk_reserve), SPEC(node_memory),
 
     SPEC(container.has_no_init), SPEC(container.has_exact_limits), SPEC(container.network_pid),
+    SPEC(container.has_no_secret_variables),
 };
 /* clang-format on */
 
@@ -96,7 +97,7 @@ static size_t count_terminators(struct bytes list, uint8_t terminator)
 static uint8_t required_spec_version(const struct shim_spec *spec)
 {
     if (spec->container.has_no_init || spec->container.has_exact_limits ||
-        spec->container.network_pid != 0) {
+        spec->container.network_pid != 0 || spec->container.has_no_secret_variables) {
         return WIRE_SPEC_COMPOSE;
     }
     if (spec->disk_limit > 0 || spec->variable_count > SMALL_VARIABLES ||
