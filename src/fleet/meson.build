@@ -32,6 +32,7 @@ modules = [
   'io/writable',
   'control/anonymous_volumes',
   'control/artifact_sync',
+  'control/backends',
   'control/deployer',
   'control/direct_callers',
   'control/load_report',

@@ -4,6 +4,7 @@
 Usage: network_test.py PROGRAM [CASE...]
 """
 
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -41,6 +42,10 @@ while True:
 # BusyBox has no UDP tools.
 UDP_ECHO = r"""perl -e 'socket S, 2, 2, 0; bind S, pack "Snx12", 2, 5300; send S, "echoed\n", 0, $from while $from = recv S, $_, 9, 0'"""
 UDP_PROBE = r"""perl -e 'alarm 1; socket S, 2, 2, 0; send S, "?", 0, pack "Sna4x8", 2, 5300, scalar gethostbyname "later"; recv S, $_, 9, 0; print'"""
+# Responds to each datagram with its sender's address and its contents.
+UDP_MIRROR = r"""perl -e 'socket S, 2, 2, 0; bind S, pack "Snx12", 2, 5301; send S, join(".", unpack "x4C4", $from) . " $_", 0, $from while $from = recv S, $_, 65000, 0'"""
+UDP_SIZES = r"""perl -e 'alarm 5; for $size (1400, 1460, 30000) { socket S, 2, 2, 0; send S, "x" x $size, 0, pack "Sna4x8", 2, 5301, scalar gethostbyname "store";
+    recv S, $_, 65000, 0; print tr/x//, " " }'"""
 # As `flotilla upgrade` starts the next server: with the rights that the old one has kept.
 WITHOUT_ROOT = ["setpriv", f"--reuid={OWNER}", f"--regid={OWNER}", "--clear-groups", "--pdeathsig=KILL"]
 cluster = image = None
@@ -200,6 +205,81 @@ def containers_reach_services_by_name_on_any_node():
         client.sendto(b"\n", (cluster.all[0].address, 15300))
         check(client.recv(100) == b"echoed\n", "a published UDP port responds")
     remove("cache", "sessions", "plain", "near", "far", "later")
+    nothing_is_left()
+
+
+def all_ports_are_open_within_a_project_only():
+    deploy("store", 1, run=f"({UDP_MIRROR}) & HOST=0.0.0.0 PORT=7002; {REDIS}", listen="none", project="shop")
+    near, far = Shell("near", 1, project="shop"), Shell("far", 2, project="shop")
+    strangers = Shell("other", 1, project="blog"), Shell("loose", 2)
+    for shell in near, far:
+        shell.expect("timeout 2 redis-cli -h store -p 7002 ping", "PONG")
+        shell.expect("head -c 3000000 /dev/zero | redis-cli -h store -p 7002 -x set big; redis-cli -h store -p 7002 get big | wc -c", "OK\n3000001")
+        check(shell.run(UDP_SIZES) == "1400 1460 30000", "a large datagram was lost")
+    far.expect("redis-cli -h store -p 7003 ping", "Connection refused")
+    virtual = far.run("""perl -e 'print join ".", unpack "C4", gethostbyname "store"'""")
+    slot = near.run("redis-cli -h store -p 7002 client info").split("laddr=10.213.")[1].split(":")[0]
+    for shell, address in (strangers[0], virtual), (strangers[0], f"10.213.{slot}"), (strangers[1], virtual), (strangers[1], f"248.1.{slot}"):
+        shell.expect(f"redis-cli -h {address} -p 7002 ping", "Connection refused")
+
+    far.machine.stop(signal.SIGKILL)
+    with far.connection("store 7002") as ping:
+        for machine in near.machine, far.machine:
+            os.kill(routers(machine.home)[0], signal.SIGKILL)
+        ping()
+        far.machine.restart()
+        far.expect("timeout 2 redis-cli -h store -p 7002 ping", "PONG")
+        ping()
+    # With another address, machine 2 is no longer a peer of machine 1.
+    far.machine.on("nft", "add table ip disguise; add chain ip disguise out { type nat hook postrouting priority 0; };"
+                   "add rule ip disguise out ip daddr 10.0.0.1 meta l4proto udp snat to 10.0.0.22")
+    far.machine.on("ip", "addr", "add", "10.0.0.22/32", "dev", "eth0")
+    check("PONG" not in far.run("timeout 1 redis-cli -h store -p 7002 ping"), "the overlay accepts packets of other machines")
+    far.machine.on("nft", "delete table ip disguise")
+    far.machine.on("ip", "addr", "del", "10.0.0.22/32", "dev", "eth0")
+    remove("store", "near", "far", "other", "loose")
+    nothing_is_left()
+
+
+def instances_are_reachable_while_they_start_and_without_their_server():
+    for name, node, peer in ("one", 1, "two"), ("two", 2, "one"):
+        deploy(name, node, run=f"({REDIS} --port 7001) & {REDIS}", expose=["7001"],
+               health={"ready": {"run": f"timeout 1 redis-cli -h {peer} -p 7001 ping"}})
+    ready("one"), ready("two")
+    client, machine = Shell("client", 1), cluster.all[1]
+    machine.stop()
+    wait_until("the registry fails the instance", lambda: cluster.all[0].request("GET", "/v1/health/service/two?passing&stale").json() == [], 60, 0.1)
+    deploy("marker", 1, run=REDIS)
+    client.expect("redis-cli -h marker ping", "PONG")
+    check(client.run("redis-cli -h two -p 7001 ping") == "PONG", "the container is unreachable without its server")
+    machine.restart()
+    remove("one", "two", "client", "marker")
+    nothing_is_left()
+
+
+def a_published_port_shows_the_client_and_a_release_fails_no_connection():
+    file = {"run": f"({UDP_MIRROR}) & {REDIS}", "publish": ["16380:6379", "15301:5301/udp"]}
+    deploy("front", 1, **file)
+    first, = ready("front")
+    client, address = Shell("client", 2), cluster.all[0].address
+    wait_until("the server sees the client", lambda: f" addr={OUTSIDE}:" in machines.run("redis-cli", "-h", address, "-p", 16380, "client", "info", expected=None), 30)
+    client.expect("redis-cli -h front ping; redis-cli -h 10.0.0.3 -p 16380 ping", "PONG\nPONG")
+    loop = ("until [ -e /tmp/done ]; do for to in front '10.0.0.1 -p 16380' '10.0.0.3 -p 16380'; do redis-cli -h $to ping; done; done 2>&1 | sort -u")
+    with socket.socket(type=socket.SOCK_DGRAM) as datagrams, concurrent.futures.ThreadPoolExecutor() as pool:
+        def mirror():
+            datagrams.sendto(b"?", (address, 15301))
+            with contextlib.suppress(TimeoutError):
+                return datagrams.recv(100)
+            return None
+        datagrams.settimeout(1)
+        check(wait_until("the UDP port responds", mirror, 30) == f"{OUTSIDE} ?".encode(), "the UDP server does not see the client")
+        responses = pool.submit(client.run, loop)
+        deploy("front", 1, **file, env={"VERSION": "2"})
+        wait_until("the first instance has ended", lambda: [one["id"] for one in instances("front")].count(first["id"]) == 0, 50, 0.1)
+        client.run("touch /tmp/done")
+        check(responses.result() == "PONG", responses.result())
+        check(wait_until("the UDP flow reaches the new instance", mirror, 30) == f"{OUTSIDE} ?".encode(), "the UDP server does not see the client")
+    remove("front", "client")
     nothing_is_left()
 
 
@@ -391,7 +471,10 @@ def the_released_spawner_still_starts_services_that_need_others():
     return None
 
 
-CASES = [containers_reach_services_by_name_on_any_node, a_container_reaches_the_outside_and_only_the_listeners_that_it_needs,
+CASES = [containers_reach_services_by_name_on_any_node, all_ports_are_open_within_a_project_only,
+         instances_are_reachable_while_they_start_and_without_their_server,
+         a_published_port_shows_the_client_and_a_release_fails_no_connection,
+         a_container_reaches_the_outside_and_only_the_listeners_that_it_needs,
          jobs_gates_and_release_commands_reach_services, connections_and_names_outlast_the_server_and_kills_leave_nothing,
          a_process_keeps_its_address_for_a_service_that_moves, a_node_without_a_router_names_the_cause_and_recovers,
          nodes_on_one_machine_share_it, the_released_spawner_still_starts_services_that_need_others]

@@ -10,6 +10,9 @@
 /* A stop does not wait longer than this for the instance to leave the lists. */
 #define UNLISTING_TIME CLK_S(30)
 #define SCAN_INTERVAL  CLK_S(1)
+/* Time for all nodes to take an instance out of their network rules, and for the last requests on
+ * such connections to end. */
+#define RULES_DELAY CLK_S(2)
 
 enum {
     NAMES_MAX = 1024,
@@ -107,6 +110,9 @@ void direct_callers_read_rows(struct direct_callers *callers, struct table_txn *
     }
     callers->blocks_successor =
         instance->desired == FLEET_GONE && blocks_successor(callers, txn, &row.deployment);
+    callers->has_successor = instance->desired == FLEET_GONE &&
+                             fleet_each_row(txn, FLEET_INSTANCE, callers->service,
+                                            fail_if_wanted_server, NULL) == ERR_EXISTS;
     /* A restarted server may not know the reads that its predecessor was waiting for. */
     if (callers->listed_at == 0 && report != NULL && fleet_awaits_callers(report)) {
         callers->listed_at = loop_now(node_edge_loop(callers->edge));
@@ -152,7 +158,10 @@ static clk_ns end_of_calls(struct direct_callers *callers,
     }
     callers->expiry = (struct list_cache_expiry){callers->resumed_until, LIST_PROTOCOLS};
     raise_expiry_by_all_names(callers, callers->listed_at, &callers->expiry);
-    return callers->expiry.at;
+    const struct manifest *m = lifecycle->manifest;
+    const bool is_in_rules = m != NULL && (manifest_is_container(m) || m->publish.count > 0);
+    return max_u64(callers->expiry.at,
+                   is_in_rules && callers->has_successor ? callers->listed_at + RULES_DELAY : 0);
 }
 
 /* Rereads what no change notification covers: the reports of the service's other instances, and the
@@ -215,6 +224,8 @@ struct bytes direct_callers_describe_wait(const struct direct_callers *callers,
         text_duration(lifecycle->manifest->stop.delay / CLK_MS(1), time);
         (void)snprintf(dest, DIRECT_CALLERS_TEXT_MAX, FLEET_AWAITS_CALLERS "stop.delay is %s",
                        time);
+    } else if (callers->expiry.at < lifecycle->called_until) {
+        dest[0] = '\0';
     } else {
         (void)snprintf(dest, DIRECT_CALLERS_TEXT_MAX,
                        FLEET_AWAITS_CALLERS "%s clients may keep the instance in their cached "

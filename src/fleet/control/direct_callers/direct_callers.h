@@ -34,6 +34,7 @@ struct direct_callers {
     bool is_deleting;
     /* true if the service needs an instance, and none can start before this instance has ended */
     bool blocks_successor;
+    bool has_successor; /* true if the instance is to stop, and another is wanted */
     bool is_listed;
     clk_ns listed_at;     /* when the instance was last in a list; 0 if it never was */
     clk_ns resumed_until; /* the end of a wait that an earlier server process began */
@@ -56,7 +57,8 @@ void direct_callers_read_rows(struct direct_callers *callers, struct table_txn *
 clk_ns direct_callers_update(struct direct_callers *callers, struct instance_lifecycle *lifecycle,
                              uint16_t port);
 
-/* Returns the report text of an instance whose step has `awaits_callers`. */
+/* Returns the report text of an instance whose step has `awaits_callers`. The text is empty for the
+ * short wait for the nodes' network rules. */
 struct bytes direct_callers_describe_wait(const struct direct_callers *callers,
                                           const struct instance_lifecycle *lifecycle,
                                           char dest[DIRECT_CALLERS_TEXT_MAX]);

@@ -157,6 +157,22 @@ static enum err allocate_stable_ports(struct supervised_instance *it, bool *ret_
     return err;
 }
 
+/* Gives the node its overlay port, which it keeps, when it gets its first container of a
+ * project. */
+static enum err allocate_overlay_port(struct supervised_instance *it, struct err_note *note)
+{
+    struct supervisor *s = it->supervisor;
+    const struct bytes name = BYTES_LITERAL(NETWORK_OVERLAY_LABEL);
+    struct allocated_port port;
+    if (it->manifest.project.len == 0 || supervisor_stable_port_find(s, name) != NULL) {
+        return ERR_OK;
+    }
+    TRY(ports_allocate(&s->ports, &s->host, &port, note));
+    TRY(add_stable_port(s, name, port));
+    supervisor_schedule_offer(s);
+    return save_stable_ports(s, note);
+}
+
 /* ---- the ports of a container ---------------------------------------------------------------- */
 
 /* Adds a port of the container unless it is there already. Returns false if the list is full. */
@@ -264,6 +280,7 @@ static enum err allocate_container_ports(struct supervised_instance *it, size_t 
             "feature version 4: upgrade all nodes, then see flotilla members level",
             SUPERVISED_MAPPED_THIRD);
     }
+    TRY(allocate_overlay_port(it, note));
     it->held = mem_alloc_array(it->memo.mapped_count, sizeof(*it->held));
     for (size_t i = 0; i < it->memo.mapped_count; i++) {
         struct manifest_port *port = &it->memo.mapped[i];

@@ -2,16 +2,17 @@
 #ifndef SUPERVISOR_SUPERVISOR_NETWORK_H
 #define SUPERVISOR_SUPERVISOR_NETWORK_H
 
+#include "backends/backends.h"
 #include "netplan/netplan.h"
 #include "resolver/resolver.h"
 #include "supervisor/supervisor_priv.h"
 
-/* The key of a container's registry metadata whose value lists its ports: "20001:80,20002:53/udp".
- * The first is the registered port. */
-#define NETWORK_META_PORTS "container_ports"
+/* The node label with the HOST:PORT of the node's overlay link (ADR 0133). It is also the name of
+ * that port among the stable ports, and is not a valid name for a service. */
+#define NETWORK_OVERLAY_LABEL "flotilla.overlay"
 
 enum {
-    NETWORK_PORTS_TEXT_MAX = SUPERVISED_MAPPED_MAX * sizeof("65535:65535/udp"),
+    NETWORK_PORTS_TEXT_MAX = FLEET_PORTS_TEXT_MAX,
     NETWORK_HOSTS_MAX = 64
 };
 
@@ -58,6 +59,8 @@ struct supervisor_network {
     bool must_repeat; /* true if the router has a warning for its next reply */
     bool has_failed;  /* true if containers cannot be connected */
     struct err_note warning;
+    /* why the router rejected the plan before its newer entries were removed; empty otherwise */
+    struct err_note rejection;
 };
 
 /* supervisor_network.c */
@@ -69,7 +72,7 @@ void supervised_network_release(struct supervised_instance *it);
 /* True if the instance is a container that names no port and has run for a while, so that it counts
  * as a worker and needs no open port in order to be ready. */
 bool supervised_is_portless_worker(const struct supervised_instance *it);
-/* Formats the value for NETWORK_META_PORTS. */
+/* Formats the value for BACKENDS_META_PORTS. */
 struct bytes supervised_ports_text(const struct supervised_instance *it,
                                    char dest[NETWORK_PORTS_TEXT_MAX]);
 /* Returns the address at which the instance reaches a listener of this node. */

@@ -9,8 +9,9 @@
 
 #define HOST_VALID CLK_S(5) /* time before a node's host name is resolved again */
 
-/* A ready instance of the service that is being planned. */
+/* An instance that gets the connections of the service that is being planned. */
 struct service_backend {
+    uint8_t node;
     struct netplan_endpoint at; /* as registered */
     bool is_container;
     /* its ports in planning.ports, the registered port first */
@@ -28,6 +29,7 @@ struct network_plan_builder {
     uint32_t addresses[2 * FLEET_SERVICES_MAX]; /* the virtual addresses that are taken */
     size_t address_count;
     struct netplan_projects projects;
+    struct netplan_endpoint overlay_links[NODE_ID_MAX + 1]; /* by node ID; 0 if unknown */
 
     /* The service that is being planned: */
     struct arena arena;
@@ -167,26 +169,20 @@ static void add_backend_port(struct network_plan_builder *p, struct service_back
     backend->port_count++;
 }
 
-/* Only deployed instances count. Anybody who may register an instance could otherwise open a
- * loopback port to containers. */
-static enum err add_backend_if_deployed(void *context, const struct registry_instance *instance,
-                                        enum registry_status status)
+static enum err add_backend(void *context, const struct backend_instance *instance)
 {
     struct network_plan_builder *p = context;
-    struct registry_pair pair;
-    struct bytes ports = {NULL, 0};
-    if (instance->origin != REGISTRY_ORIGIN_FLEET || status == REGISTRY_CRITICAL) {
-        return ERR_OK;
-    }
-    struct service_backend backend = {
-        .at = {resolve_host_ipv4(p->supervisor, instance->address), instance->port},
-        .first_port = p->ports.len / sizeof(struct manifest_port)};
+    struct bytes ports = instance->ports;
+    const uint8_t node = (uint8_t)instance->node;
+    struct service_backend backend = {.node = node,
+                                      .at = {instance->host.len > 0
+                                                 ? resolve_host_ipv4(p->supervisor, instance->host)
+                                                 : p->overlay_links[node].address,
+                                             instance->port},
+                                      .first_port = p->ports.len / sizeof(struct manifest_port)};
     if (backend.at.address == 0) {
-        p->supervisor->network->has_unknown_address = true;
+        p->supervisor->network->has_unknown_address |= instance->host.len > 0;
         return ERR_OK;
-    }
-    for (struct registry_list meta = instance->meta; registry_pair_next(&meta, &pair);) {
-        ports = bytes_eq_str(pair.key, NETWORK_META_PORTS) ? pair.value : ports;
     }
     backend.is_container = ports.len > 0;
     if (!backend.is_container) {
@@ -208,6 +204,11 @@ static struct manifest_port backend_port_at(const struct network_plan_builder *p
     return ((const struct manifest_port *)(const void *)p->ports.data)[index];
 }
 
+static bool is_this_machine(const struct network_plan_builder *p, uint32_t address)
+{
+    return address == p->own_address || netplan_is_loopback(address);
+}
+
 /* Writes an entry whose targets are the port `number` of all backends; 0 selects the registered
  * port. A packet is translated only once on a machine, so the target for a container of this
  * machine is the container itself. */
@@ -217,8 +218,7 @@ static void write_entry_for_backends(struct network_plan_builder *p, struct netp
     struct writer w = writer_of_cleared_buf(&p->targets);
     for (size_t at = 0; at < p->backends.len; at += sizeof(struct service_backend)) {
         const struct service_backend *b = (const void *)(p->backends.data + at);
-        const bool is_near = b->is_container && (b->at.address == p->own_address ||
-                                                 netplan_is_loopback(b->at.address));
+        const bool is_near = b->is_container && is_this_machine(p, b->at.address);
         for (size_t i = 0; i < b->port_count; i++) {
             const struct manifest_port port = backend_port_at(p, b->first_port + i);
             if (number == 0 || (port.number == number && port.is_udp == entry.is_udp)) {
@@ -238,7 +238,86 @@ static enum err find_backends(struct network_plan_builder *p, struct bytes name)
 {
     buf_clear(&p->backends);
     buf_clear(&p->ports);
-    return registry_service_instances(p->catalog, name, false, add_backend_if_deployed, p);
+    return backends_choose(&(struct backend_query){.fleet = p->txn,
+                                                   .catalog = p->catalog,
+                                                   .service = name,
+                                                   .is_in_project = p->manifest.project.len > 0,
+                                                   .visit = add_backend,
+                                                   .context = p});
+}
+
+/* ---- all ports within a project -------------------------------------------------------------- */
+
+static enum err read_overlay_label(void *context, const struct fleet_row *row)
+{
+    struct network_plan_builder *p = context;
+    const struct bytes prefix = BYTES_LITERAL(NETWORK_OVERLAY_LABEL "=");
+    struct bytes labels = row->node.labels;
+    for (struct bytes label; row->number <= NODE_ID_MAX && text_next_item(&labels, &label);) {
+        const size_t colon = bytes_find(label, ':');
+        uint64_t port = 0;
+        if (bytes_has_prefix(label, prefix) && colon < label.len &&
+            text_parse_u64(bytes_from(label, colon + 1), &port) == ERR_OK) {
+            const uint32_t address = resolve_host_ipv4(
+                p->supervisor, bytes_from(bytes_of(label.data, colon), prefix.len));
+            p->overlay_links[row->number] = (struct netplan_endpoint){address, (uint16_t)port};
+            p->supervisor->network->has_unknown_address |= address == 0;
+        }
+    }
+    return ERR_OK;
+}
+
+/* The node needs its link only if it has a container of a project, and a peer on another
+ * machine. */
+static enum err plan_overlay(struct network_plan_builder *p)
+{
+    struct supervisor *s = p->supervisor;
+    const struct service_relay_port *own =
+        supervisor_stable_port_find(s, BYTES_LITERAL(NETWORK_OVERLAY_LABEL));
+    const uint8_t self = (uint8_t)node_config(s->controller.node)->id;
+    bool has_peers = false;
+    TRY(fleet_each_row(p->txn, FLEET_NODE, bytes_of(NULL, 0), read_overlay_label, p));
+    for (uint32_t id = 1; id <= NODE_ID_MAX; id++) {
+        const struct netplan_endpoint at = p->overlay_links[id];
+        if (id != self && at.address != 0 && at.port != 0 && !is_this_machine(p, at.address)) {
+            const struct netplan_entry peer = {.kind = NETPLAN_OVERLAY_PEER,
+                                               .address = netplan_overlay_range((uint8_t)id)};
+            write_single_target_entry(p, peer, at);
+            has_peers = true;
+        }
+    }
+    if (has_peers && own != NULL && p->projects.members.len > 0) {
+        const struct netplan_entry link = {.kind = NETPLAN_OVERLAY_LINK,
+                                           .address = netplan_overlay_range(self),
+                                           .slot = own->port.number};
+        write_single_target_entry(
+            p, link, (struct netplan_endpoint){supervisor_ipv4_of(&s->host), link.slot});
+    }
+    return ERR_OK;
+}
+
+/* Lets this node's containers of the service's project reach all ports of its containers. */
+static void plan_all_ports(struct network_plan_builder *p, uint32_t address)
+{
+    struct netplan_entry entry = {.kind = NETPLAN_ALL_PORTS,
+                                  .address = address,
+                                  .port =
+                                      netplan_project_number(&p->projects, p->manifest.project)};
+    if (entry.port == 0) {
+        return;
+    }
+    struct writer w = writer_of_cleared_buf(&p->targets);
+    for (size_t at = 0; at < p->backends.len; at += sizeof(struct service_backend)) {
+        const struct service_backend *b = (const void *)(p->backends.data + at);
+        const bool is_near = is_this_machine(p, b->at.address);
+        if (b->is_container && b->at.port >= NETPLAN_SLOT_MIN &&
+            (is_near || p->overlay_links[b->node].address != 0)) {
+            const uint32_t range = is_near ? NETPLAN_CONTAINERS : netplan_overlay_range(b->node);
+            netplan_write_target(&w, (struct netplan_endpoint){.address = range | b->at.port});
+        }
+    }
+    entry.targets = buf_bytes(&p->targets);
+    netplan_write_entry(&p->plan, &entry);
 }
 
 /* ---- services -------------------------------------------------------------------------------- */
@@ -324,11 +403,18 @@ static void plan_release_names(struct network_plan_builder *p, uint32_t address,
         *in_project = allocate_virtual_address(
             p, netplan_project_key(m->project, manifest_short_name(m), key));
         plan_virtual_ports(p, *in_project);
+        plan_all_ports(p, *in_project);
     }
     netplan_write_project_names(&p->plan, m, project, *in_project);
 }
 
-/* The stable release decides about ports, or else the first candidate. Aliases of both count. */
+/* The stable release decides about ports, or else the first candidate. */
+static uint32_t deciding_release(const struct fleet_rollout_state *deployment)
+{
+    return deployment->stable != 0 ? deployment->stable : deployment->candidate;
+}
+
+/* The aliases of both the stable release and the candidate count. */
 static enum err plan_service_ports_and_aliases(void *context, const struct fleet_row *row)
 {
     struct network_plan_builder *p = context;
@@ -338,7 +424,7 @@ static enum err plan_service_ports_and_aliases(void *context, const struct fleet
         link->is_used = true;
     }
     if (p->address_count + 2 > COUNT_OF(p->addresses) ||
-        !load_release_manifest(p, row->name, d->stable != 0 ? d->stable : d->candidate) ||
+        !load_release_manifest(p, row->name, deciding_release(d)) ||
         (!p->has_containers && p->manifest.publish.count == 0)) {
         return ERR_OK;
     }
@@ -350,6 +436,7 @@ static enum err plan_service_ports_and_aliases(void *context, const struct fleet
             &p->plan,
             &(struct netplan_entry){.kind = NETPLAN_NAME, .address = address, .name = row->name});
         plan_virtual_ports(p, address);
+        plan_all_ports(p, address);
         uint32_t in_project = 0;
         plan_release_names(p, address, &in_project);
         if (d->stable != 0 && load_release_manifest(p, row->name, d->candidate)) {
@@ -366,6 +453,14 @@ static enum err plan_service_relay_port(struct network_plan_builder *p,
                                   .address = NETPLAN_LOOPBACK,
                                   .port = link->port.number,
                                   .name = bytes_of_str(link->name)};
+    struct fleet_row row;
+    if (bytes_eq_str(entry.name, NETWORK_OVERLAY_LABEL)) {
+        return ERR_OK;
+    }
+    if (fleet_get_row(p->txn, FLEET_DEPLOYMENT, entry.name, 0, &row) != ERR_OK ||
+        !load_release_manifest(p, entry.name, deciding_release(&row.deployment))) {
+        p->manifest.project.len = 0;
+    }
     TRY(find_backends(p, entry.name));
     write_entry_for_backends(p, entry, 0);
     if (p->has_containers) {
@@ -389,12 +484,15 @@ static enum err build_network_plan_in_txn(void *context, struct table_txn *txn)
     p->txn = txn;
     s->network->has_unknown_address = false;
     for (size_t i = 0; i < s->network->stable_ports.len / sizeof(*links); i++) {
-        links[i].is_used = false;
+        links[i].is_used = strcmp(links[i].name, NETWORK_OVERLAY_LABEL) == 0;
     }
     MAP_FOREACH (node, &s->instances) {
         plan_instance_ports(p, CONTAINER_OF(node, struct supervised_instance, by_key));
     }
     p->own_address = p->has_containers ? resolve_host_ipv4(s, bytes_of_str(s->advertised_host)) : 0;
+    if (p->has_containers) {
+        TRY(plan_overlay(p));
+    }
     if (!s->removal.is_removed) {
         TRY(fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), plan_service_ports_and_aliases,
                            p));

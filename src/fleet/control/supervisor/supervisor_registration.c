@@ -593,7 +593,7 @@ static enum err encode_registration(const struct supervised_instance *it, struct
     }
     if (err == ERR_OK && it->memo.mapped_count > 0) {
         char text[NETWORK_PORTS_TEXT_MAX];
-        const struct registry_pair ports = {BYTES_LITERAL(NETWORK_META_PORTS),
+        const struct registry_pair ports = {BYTES_LITERAL(BACKENDS_META_PORTS),
                                             supervised_ports_text(it, text)};
         err = registry_pair_add(&instance.meta, &ports, &meta);
     }

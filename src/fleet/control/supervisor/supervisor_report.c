@@ -3,6 +3,7 @@
  *
  * Each is proposed only while it differs from the fleet table, and at most one proposal of each
  * kind is in flight. */
+#include "level/level.h"
 #include "lifecycle/lifecycle_worker.h"
 #include "log/log.h"
 #include "process/machine.h"
@@ -19,7 +20,7 @@
 
 enum {
     REPORT_BYTES_MAX = 256 * 1024,
-    ROW_BYTES_MAX = 4 * FLEET_TEXT_MAX,
+    ROW_BYTES_MAX = 4 * FLEET_TEXT_MAX + NETWORK_PORTS_TEXT_MAX,
     REPORT_ADDRESS_MAX = NODE_HOST_PORT_MAX + 8,
     OFFERED_INSTANCES_MAX = 4096,
     /* memory reserved for Flotilla and the system; at most a quarter of the total */
@@ -58,7 +59,13 @@ static void add_shim_status_to_report(const struct supervised_instance *it,
 struct report_texts {
     char address[REPORT_ADDRESS_MAX];
     char wait[DIRECT_CALLERS_TEXT_MAX];
+    char ports[NETWORK_PORTS_TEXT_MAX];
 };
+
+static bool can_report_ports(const struct supervisor *s)
+{
+    return node_level(s->controller.node) >= LEVEL_FOURTH;
+}
 
 static struct fleet_row build_instance_report(const struct supervised_instance *it,
                                               struct report_texts *texts)
@@ -78,6 +85,9 @@ static struct fleet_row build_instance_report(const struct supervised_instance *
         (void)snprintf(texts->address, REPORT_ADDRESS_MAX, "%s%s%s:%u", is_v6 ? "[" : "", host,
                        is_v6 ? "]" : "", it->ports[0].number);
         row.report.address = bytes_of_str(texts->address);
+    }
+    if (it->shim != NULL && !it->lifecycle.runs_once && can_report_ports(it->supervisor)) {
+        row.report.ports = supervised_ports_text(it, texts->ports);
     }
     if (it->shim != NULL) {
         add_shim_status_to_report(it, &row.report);
@@ -102,7 +112,7 @@ static uint64_t hash_of_report(const struct supervised_instance *it,
     struct buf encoded;
     row.report.state_ms = 0;
     buf_init(&encoded, ROW_BYTES_MAX);
-    CHECK_OK(fleet_append_row(&row, &encoded));
+    CHECK_OK(fleet_append_report_with_ports(&row, &encoded));
     const uint64_t hash = hash_bytes(it->supervisor->seed, buf_bytes(&encoded));
     buf_done(&encoded);
     return hash;
@@ -178,12 +188,13 @@ static void on_reports_applied(struct node_proposal *proposal, enum err err,
     schedule_reports(s, is_taken ? 0 : loop_now(s->controller.loop) + SUPERVISOR_RETRY_DELAY / 4);
 }
 
-static void add_instance_report(struct supervised_instance *it, struct buf *body)
+static void add_instance_report(struct supervised_instance *it, bool has_ports, struct buf *body)
 {
     struct report_texts texts;
     const struct fleet_row row = build_instance_report(it, &texts);
     if (should_propose_report(it, &row.report)) {
-        CHECK_OK(fleet_append_row(&row, body));
+        CHECK_OK(has_ports ? fleet_append_report_with_ports(&row, body)
+                           : fleet_append_row(&row, body));
         list_push_back(&it->supervisor->reporting, &it->unreported);
     }
 }
@@ -196,16 +207,18 @@ static void propose_reports(struct loop_timer *timer)
     buf_init(&body, REPORT_BYTES_MAX + ROW_BYTES_MAX);
     enum err err = fleet_report_encode_begin(&body);
     CHECK(err == ERR_OK);
+    const bool has_ports = can_report_ports(s);
+    const uint16_t kind = has_ports ? FLEET_CMD_REPORT_PORTS : FLEET_CMD_REPORT;
     struct list *link = NULL;
     while (body.len < REPORT_BYTES_MAX && (link = list_pop_front(&s->unreported)) != NULL) {
-        add_instance_report(CONTAINER_OF(link, struct supervised_instance, unreported), &body);
+        add_instance_report(CONTAINER_OF(link, struct supervised_instance, unreported), has_ports,
+                            &body);
     }
     if (!list_empty(&s->reporting)) {
         rate_limiter_consume(&s->pace, NODE_PACE, loop_now(s->controller.loop));
         s->is_reporting = true;
         s->report.done = on_reports_applied;
-        err =
-            node_propose(s->controller.edge, &call, FLEET_CMD_REPORT, buf_bytes(&body), &s->report);
+        err = node_propose(s->controller.edge, &call, kind, buf_bytes(&body), &s->report);
     }
     if (err != ERR_OK) {
         on_reports_applied(&s->report, err, NULL);
@@ -244,8 +257,15 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
      * from boot to boot. */
     const uint64_t mib = machine.memory_bytes >> 26 << 6;
     const uint64_t spare = mib - (mib / 4 < SPARED_MIB ? mib / 4 : SPARED_MIB);
-    (void)snprintf(labels, sizeof(labels), "node=%s,arch=%s%s,%s", cfg->name,
-                   machine.system.machine, s->cfg.labels, PLACE_CONTAINERS[s->containers].label);
+    const size_t len = (size_t)snprintf(labels, sizeof(labels), "node=%s,arch=%s%s,%s", cfg->name,
+                                        machine.system.machine, s->cfg.labels,
+                                        PLACE_CONTAINERS[s->containers].label);
+    const struct service_relay_port *overlay =
+        supervisor_stable_port_find(s, BYTES_LITERAL(NETWORK_OVERLAY_LABEL));
+    if (overlay != NULL && len < sizeof(labels)) {
+        (void)snprintf(labels + len, sizeof(labels) - len, "," NETWORK_OVERLAY_LABEL "=%s:%u",
+                       s->advertised_host, overlay->port.number);
+    }
     char warning[FLEET_TEXT_MAX];
     const struct bytes shim_warning =
         s->shims != NULL ? shims_missing_features_warning(s->shims) : BYTES_LITERAL("");

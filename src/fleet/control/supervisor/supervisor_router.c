@@ -111,9 +111,15 @@ static void exchange_with_router(struct supervisor_network *network)
     if (got == 1 && reply[0] == ROUTER_PORT_FAILED) {
         network->must_repeat = true;
         network->is_stale = true;
+    } else if (got > 0 && reply[0] >= ROUTER_FAILED &&
+               netplan_remove_newer_entries(&network->plan)) {
+        /* An older router still carries out the rest of the plan. */
+        (void)err_note_set(&network->rejection, ERR_UNSUPPORTED, "%s", reply + 1);
+        start_sending_plan(network);
     } else if (got > 0) {
         network->losses = 0;
-        record_plan_outcome(network, reply[0] >= ROUTER_FAILED, reply + 1);
+        record_plan_outcome(network, reply[0] >= ROUTER_FAILED,
+                            reply[1] != '\0' ? reply + 1 : network->rejection.text);
         if (network->plan.len == 0) {
             disconnect_router(network);
         }
@@ -148,6 +154,7 @@ static void compute_plan(struct supervisor_network *network, bool must_send)
     }
     buf_done(&network->plan);
     network->plan = plan;
+    network->rejection.text[0] = '\0';
     if (must_send) {
         start_sending_plan(network);
     } else {
@@ -187,6 +194,13 @@ void supervisor_schedule_network_plan(struct supervisor *s)
     }
 }
 
+static bool affects_plan(const struct supervisor_network *network, enum fleet_row_kind kind)
+{
+    return kind == FLEET_DEPLOYMENT || kind == FLEET_SERVICE ||
+           (network->plan.len > 0 &&
+            (kind == FLEET_INSTANCE || kind == FLEET_REPORT || kind == FLEET_NODE));
+}
+
 static void on_routing_changed(struct controller *controller, const struct apply_change *change)
 {
     struct supervisor *s = CONTAINER_OF(controller, struct supervisor, controller);
@@ -198,8 +212,7 @@ static void on_routing_changed(struct controller *controller, const struct apply
     }
     const bool matters =
         change->table == TABLE_FLEET
-            ? fleet_key_decode(change->key, &row) &&
-                  (row.kind == FLEET_DEPLOYMENT || row.kind == FLEET_SERVICE)
+            ? fleet_key_decode(change->key, &row) && affects_plan(s->network, row.kind)
             : s->network->plan.len > 0 && registry_check_key_parse(change->key, &node, &id);
     s->network->index = change->table == TABLE_FLEET ? change->index : s->network->index;
     if (matters || change->below) {
@@ -212,7 +225,7 @@ void supervisor_network_open(struct supervisor *s)
     struct supervisor_network *network = mem_alloc(sizeof(*network));
     network->supervisor = s;
     network->router = -1;
-    buf_init(&network->stable_ports, FLEET_SERVICES_MAX * sizeof(struct service_relay_port));
+    buf_init(&network->stable_ports, (FLEET_SERVICES_MAX + 1) * sizeof(struct service_relay_port));
     buf_init(&network->plan, NETPLAN_BYTES_MAX);
     s->network = network;
     supervisor_stable_ports_load(s);

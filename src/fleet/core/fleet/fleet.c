@@ -4,7 +4,7 @@
  * Command bodies, after version u8 = 1 (a row is encoded by fleet_row_write):
  *   drain:   node u32 | draining u8
  *   offer:   row
- *   report:  row ...
+ *   report:  row ...; in REPORT_PORTS, each row is followed by a blob with its ports
  *   again:   row, or nothing */
 #include "fleet/fleet.h"
 
@@ -16,8 +16,13 @@
 enum err fleet_value_decode(struct bytes value, struct fleet_row *row)
 {
     struct reader r = reader_of(value);
-    bool known = read_u8(&r) == FLEET_ROW_VERSION;
+    const uint8_t version = read_u8(&r);
+    const bool has_ports = row->kind == FLEET_REPORT && version == LEVEL_FOURTH;
+    const bool known = version == FLEET_ROW_VERSION || has_ports;
     fleet_fields_read(&r, row);
+    if (row->kind == FLEET_REPORT) {
+        row->report.ports = has_ports ? read_blob(&r, FLEET_PORTS_TEXT_MAX) : bytes_of(NULL, 0);
+    }
     return known && apply_body_whole(&r) ? ERR_OK : ERR_CORRUPT;
 }
 
@@ -113,8 +118,12 @@ enum err fleet_store_row(struct apply *a, const struct fleet_row *row)
 {
     uint8_t key[FLEET_KEY_MAX];
     struct writer w = writer_of_cleared_buf(a->record);
-    write_u8(&w, FLEET_ROW_VERSION);
+    const bool has_ports = row->kind == FLEET_REPORT && row->report.ports.len > 0;
+    write_u8(&w, has_ports ? (uint8_t)LEVEL_FOURTH : (uint8_t)FLEET_ROW_VERSION);
     fleet_fields_write(&w, row);
+    if (has_ports) {
+        write_blob(&w, row->report.ports);
+    }
     TRY(w.err);
     TRY(apply_put(a, TABLE_FLEET, fleet_key_encode(row->kind, row->name, row->number, key),
                   buf_bytes(a->record)));
@@ -196,6 +205,22 @@ enum err fleet_report_encode_begin(struct buf *to)
     return apply_body_begin(to).err;
 }
 
+enum err fleet_append_report_with_ports(const struct fleet_row *row, struct buf *to)
+{
+    struct writer w = writer_of(to);
+    fleet_row_write(&w, row);
+    write_blob(&w, row->report.ports);
+    return w.err;
+}
+
+static void read_report(struct reader *r, uint16_t kind, struct fleet_row *ret_row)
+{
+    fleet_row_read(r, ret_row);
+    if (kind == FLEET_CMD_REPORT_PORTS) {
+        ret_row->report.ports = read_blob(r, FLEET_PORTS_TEXT_MAX);
+    }
+}
+
 static enum err store_instance_report(struct apply *a, struct fleet_row *row)
 {
     struct fleet_row old;
@@ -213,18 +238,18 @@ static enum err store_instance_report(struct apply *a, struct fleet_row *row)
     return fleet_store_row(a, row);
 }
 
-static enum err apply_reports(struct apply *a, struct reader *r)
+static enum err apply_reports(struct apply *a, uint16_t kind, struct reader *r)
 {
     struct fleet_row row = {.kind = FLEET_REPORT};
     struct reader ahead = *r;
     while (reader_left(&ahead) > 0 && row.kind == FLEET_REPORT) {
-        fleet_row_read(&ahead, &row);
+        read_report(&ahead, kind, &row);
     }
     if (!reader_ok(&ahead) || row.kind != FLEET_REPORT) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
     while (reader_left(r) > 0) {
-        fleet_row_read(r, &row);
+        read_report(r, kind, &row);
         TRY(store_instance_report(a, &row));
     }
     return ERR_OK;
@@ -331,7 +356,8 @@ enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
     case FLEET_CMD_OFFER:
         return apply_node_offer(a, &r);
     case FLEET_CMD_REPORT:
-        return apply_reports(a, &r);
+    case FLEET_CMD_REPORT_PORTS:
+        return apply_reports(a, kind, &r);
     case FLEET_CMD_AGAIN:
     case FLEET_CMD_AGAIN_FOURTH:
         return apply_restored_row(a, kind, &r);

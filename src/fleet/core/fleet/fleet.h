@@ -38,7 +38,8 @@ enum {
     FLEET_CMD_DEPLOY_FOURTH = 0x190b, /* a DEPLOY whose manifest may need feature level 4 */
     FLEET_CMD_RUN_LARGE = 0x190c,     /* a RUN whose arguments may exceed FLEET_TEXT_MAX */
     FLEET_CMD_AGAIN_FOURTH = 0x190d,  /* an AGAIN that also restores FLEET_DISCARD rows */
-    FLEET_CMD_ANONYMOUS = 0x190e      /* see fleet_anonymous.h */
+    FLEET_CMD_ANONYMOUS = 0x190e,     /* see fleet_anonymous.h */
+    FLEET_CMD_REPORT_PORTS = 0x190f   /* a REPORT that includes the ports of containers */
 };
 
 enum {
@@ -57,6 +58,7 @@ enum {
     /* Limit (bytes): The paths of a container's anonymous volumes together, with one byte after
      * each. */
     FLEET_ANONYMOUS_PATHS_MAX = 16 * 1024,
+    FLEET_PORTS_TEXT_MAX = MANIFEST_CONTAINER_PORTS_MAX * sizeof("65535:65535/udp"),
     FLEET_ID_MAX = MANIFEST_NAME_MAX + 12
 };
 
@@ -286,6 +288,10 @@ struct fleet_instance_report {
     /* Status message: what the instance is waiting for, its probe's output, or why it cannot start.
      * For a finished test or task, the tail of its output. Secrets are masked. */
     struct bytes text;
+    /* A container's ports with their host ports: "20001:80,20002:53/udp", or "20001:0" if it has
+     * none. Needs feature level 4: only a value of version 4 has the field, and a restore drops
+     * it. */
+    struct bytes ports;
 };
 
 /* Begins the `text` of a stopping instance that keeps running for clients with cached lists. */
@@ -459,6 +465,9 @@ ERR_CHECKED enum err fleet_node_offer_encode(uint32_t node, const struct fleet_n
  * is applied, a row is skipped if its instance does not exist, has a different `created_index`, or
  * has already ended. */
 ERR_CHECKED enum err fleet_report_encode_begin(struct buf *to);
+/* Appends a FLEET_REPORT row with its `ports` to a REPORT_PORTS command, which starts like a
+ * REPORT. */
+ERR_CHECKED enum err fleet_append_report_with_ports(const struct fleet_row *row, struct buf *to);
 /* Starts a PLAN command. Follow it with one section per service (fleet_plan_begin_service_section),
  * each with rows to write (fleet_append_row) and to delete (fleet_plan_add_row_deletion).
  *

@@ -31,6 +31,7 @@ static const struct machine_kind FLEET[] = {
     {FLEET_CMD_RUN_LARGE, 4, "fleet_run_large", fleet_apply, NULL},
     {FLEET_CMD_AGAIN_FOURTH, 4, "fleet_again_fourth", fleet_apply, fleet_apply},
     {FLEET_CMD_ANONYMOUS, 4, "fleet_anonymous", fleet_apply, NULL},
+    {FLEET_CMD_REPORT_PORTS, 4, "fleet_report_ports", fleet_apply, NULL},
 };
 
 static const struct machine_kind SECRETS[] = {

@@ -2,6 +2,8 @@
  *
  *   netlink.c           requests to the kernel
  *   veth.c              the links of containers
+ *   overlay.c           the link to the containers of other machines
+ *   client_address.c    showing a client's address to a container
  *   router.c            the router's main loop, and its connection to the server
  *   router_dns.c        DNS over TCP
  *   router_firewall.c   loading the nftables table
@@ -46,6 +48,12 @@ void veth_delete_stale_links(uint32_t tag, struct bytes plan);
  * `keyword`. */
 void veth_read_resolv_conf(const char *keyword, void (*visit)(void *context, struct bytes value),
                            void *context);
+
+/* ---- overlay.c ------------------------------------------------------------------------------- */
+
+/* Creates the overlay link if the plan has one, and routes the peers' ranges through it. Call this
+ * only while the plan's table is loaded. Sets `failure` if something fails. */
+void overlay_apply_plan(uint32_t tag, struct bytes plan, struct err_note *failure);
 
 /* ---- the router ------------------------------------------------------------------------------ */
 
@@ -102,6 +110,7 @@ struct router {
     size_t connection_count;
     struct list flows; /* UDP flows, least recently used first */
     size_t flow_count;
+    uint16_t next_relay_source;  /* see client_address.c */
     struct list dns_connections; /* oldest first */
     size_t dns_connection_count;
     struct net_addr resolvers[ROUTER_RESOLVERS_MAX];
@@ -116,6 +125,15 @@ void router_watch_close(struct router *router, struct router_fd_watch *watch);
 /* Has the server show `text` as the node's warning for a minute. Further warnings during that time
  * are dropped. */
 void router_warn(struct router *router, const char *text);
+
+/* Returns whether a relayed connection to `target` can carry the address of `client`. */
+bool client_address_can_be_shown(const struct net_addr *client, const struct net_addr *target);
+/* Binds a relay's socket for client_address_translate. Returns false on failure. */
+bool client_address_bind(struct router *router, int fd);
+/* Makes the next packets of the socket `fd` to `target` come from the address of `client`, unless
+ * the kernel tracks that connection already. On failure, they come from the node. */
+void client_address_translate(int fd, bool is_udp, const struct net_addr *client,
+                              const struct net_addr *target);
 
 void router_firewall_init(struct router *router);
 /* Starts a child that makes the node's table and links match the plan, if that is due and no child

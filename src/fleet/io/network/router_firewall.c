@@ -74,6 +74,8 @@ static void on_nft_output(struct router *router, struct router_fd_watch *watch)
     if (status != 0) {
         record_load_failure(firewall, firewall->errors.len > 0 ? buf_bytes(&firewall->errors)
                                                                : BYTES_LITERAL("nft failed"));
+    } else if (!firewall->is_due) {
+        overlay_apply_plan(router->node.tag, buf_bytes(&router->plan), &router->failure);
     }
     if (!firewall->is_due && !netplan_has_containers(buf_bytes(&router->plan)) &&
         !veth_has_nft_table(router->node.tag)) {

@@ -17,6 +17,7 @@
 #define CONNECT_TIME   CLK_S(2) /* after this time, the next target is tried */
 #define DNS_TIME       CLK_S(4) /* shorter than the 5 s after which resolvers ask again */
 #define FLOW_IDLE_TIME CLK_S(60)
+#define TRACKED_TIME   CLK_S(10) /* the kernel tracks an idle UDP flow for longer than this */
 #define RESOLVERS_TIME CLK_S(1)
 #define STREAM_EVENTS  (EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET)
 
@@ -60,6 +61,7 @@ struct relay_connection {
     struct relay_connection_end client;
     struct relay_connection_end target;
     struct router_port *port; /* NULL once the target has accepted the connection */
+    struct net_addr client_address;
     uint32_t tries;
     clk_ns until;
 };
@@ -120,10 +122,34 @@ static void warn_of_refusal(struct router *router, const struct router_port *por
     router_warn(router, text);
 }
 
+/* Moves the port's turn on to the next target that can see the client's address, if there is
+ * any. */
+static void prefer_near_target(struct router_port *port, const struct net_addr *client)
+{
+    const struct bytes targets = buf_bytes(&port->targets);
+    const size_t count = port->proxy_version == 0 ? netplan_target_count(targets) : 0;
+    for (size_t i = 0; i < count; i++) {
+        const struct net_addr target =
+            address_of_endpoint(netplan_target_at(targets, (port->turn + i) % count));
+        if (client_address_can_be_shown(client, &target)) {
+            port->turn += i;
+            return;
+        }
+    }
+}
+
+/* A program that expects the PROXY protocol trusts the header only from the node's address. */
+static bool shows_client(const struct router_port *port, const struct net_addr *client,
+                         const struct net_addr *target)
+{
+    return port->use == PORT_RELAY && port->proxy_version == 0 &&
+           client_address_can_be_shown(client, target);
+}
+
 /* Returns a socket that connects to the port's next target, or -1. Instances take turns, whereas a
  * resolver is used until it fails. */
 static int connect_to_next_target(struct router *router, struct router_port *port,
-                                  struct net_addr *ret_target)
+                                  const struct net_addr *client, struct net_addr *ret_target)
 {
     const size_t count = port->use == PORT_DNS ? router_count_resolvers(router)
                                                : netplan_target_count(buf_bytes(&port->targets));
@@ -136,6 +162,9 @@ static int connect_to_next_target(struct router *router, struct router_port *por
     const int fd =
         socket(ret_target->sa.any.sa_family,
                (port->is_udp ? SOCK_DGRAM : SOCK_STREAM) | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd >= 0 && shows_client(port, client, ret_target) && client_address_bind(router, fd)) {
+        client_address_translate(fd, port->is_udp, client, ret_target);
+    }
     if (fd >= 0 && connect(fd, &ret_target->sa.any, ret_target->len) != 0 && errno != EINPROGRESS) {
         if (errno == EADDRNOTAVAIL && port->use == PORT_RELAY) {
             warn_of_refusal(router, port,
@@ -176,7 +205,8 @@ static void try_next_target(struct router *router, struct relay_connection *conn
     struct net_addr target;
     router_watch_close(router, watch);
     while (watch->fd < 0 && connection->tries++ < TRIES_MAX) {
-        watch->fd = connect_to_next_target(router, connection->port, &target);
+        watch->fd =
+            connect_to_next_target(router, connection->port, &connection->client_address, &target);
     }
     connection->until = router->now + CONNECT_TIME;
     if (watch->fd < 0 || !router_watch_start(router, watch, STREAM_EVENTS)) {
@@ -263,7 +293,8 @@ static void on_tcp_relay_socket_ready(struct router *router, struct router_fd_wa
 
 static void on_client_connects(struct router *router, struct router_fd_watch *watch)
 {
-    const int fd = accept4(watch->fd, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK);
+    struct net_addr client = {.len = sizeof(client.sa)};
+    const int fd = accept4(watch->fd, &client.sa.any, &client.len, SOCK_CLOEXEC | SOCK_NONBLOCK);
     if (fd < 0) {
         return;
     }
@@ -273,6 +304,7 @@ static void on_client_connects(struct router *router, struct router_fd_watch *wa
     connection->target = (struct relay_connection_end){.watch = {-1, on_tcp_relay_socket_ready},
                                                        .connection = connection};
     connection->port = CONTAINER_OF(watch, struct router_port, watch);
+    connection->client_address = client;
     list_init(&connection->link);
     list_push_back(&router->connections, &connection->link);
     /* A connection takes two descriptors, and the last third is left for UDP flows. */
@@ -286,6 +318,7 @@ static void on_client_connects(struct router *router, struct router_fd_watch *wa
         warn_of_refusal(router, connection->port, cause);
         close_connection(router, connection, true);
     } else {
+        prefer_near_target(connection->port, &client);
         try_next_target(router, connection);
     }
 }
@@ -321,16 +354,21 @@ find_or_create_flow(struct router *router, struct router_port *port, const struc
 {
     LIST_FOREACH_ENTRY (struct udp_client_session, flow, &router->flows, link) {
         if (flow->port == port && net_addr_eq(&flow->client, client)) {
+            if (router->now - flow->used_at >= TRACKED_TIME &&
+                shows_client(port, client, &flow->target)) {
+                client_address_translate(flow->watch.fd, true, client, &flow->target);
+            }
             return flow;
         }
     }
     if (router->flow_count >= min_u64(FLOWS_MAX, router->spare_descriptors / 3)) {
         close_flow(router, CONTAINER_OF(router->flows.next, struct udp_client_session, link));
     }
+    prefer_near_target(port, client);
     struct udp_client_session *flow = mem_alloc(sizeof(*flow));
     *flow = (struct udp_client_session){.port = port, .client = *client, .turn = port->turn};
-    flow->watch = (struct router_fd_watch){connect_to_next_target(router, port, &flow->target),
-                                           forward_udp_response};
+    flow->watch = (struct router_fd_watch){
+        connect_to_next_target(router, port, client, &flow->target), forward_udp_response};
     list_init(&flow->link);
     list_push_back(&router->flows, &flow->link);
     router->flow_count++;

@@ -34,6 +34,22 @@ void netplan_write_entry(struct writer *w, const struct netplan_entry *entry)
     write_blob(w, entry->targets);
 }
 
+static bool is_overlay_range(uint32_t address)
+{
+    return address == netplan_overlay_range((uint8_t)(address >> 16));
+}
+
+static bool are_containers(struct bytes targets)
+{
+    for (size_t i = 0; i < netplan_target_count(targets); i++) {
+        const uint32_t address = netplan_target_at(targets, i).address;
+        if (!netplan_is_container(address) && !is_overlay_range(address >> 16 << 16)) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* A valid entry affects only the traffic of the node's own containers, or a port that the router
  * has bound. So a plan cannot divert the traffic of other programs. */
 static bool affects_only_own_traffic(const struct netplan_entry *entry)
@@ -59,6 +75,13 @@ static bool affects_only_own_traffic(const struct netplan_entry *entry)
         return entry->port > 0;
     case NETPLAN_PROXY_RELAY:
         return entry->port > 0 && !entry->is_udp && (entry->slot == 1 || entry->slot == 2);
+    case NETPLAN_ALL_PORTS:
+        return (entry->address & NETPLAN_SERVICES_MASK) == NETPLAN_SERVICES &&
+               are_containers(entry->targets);
+    case NETPLAN_OVERLAY_LINK:
+        return has_slot && is_overlay_range(entry->address) && count == 1;
+    case NETPLAN_OVERLAY_PEER:
+        return is_overlay_range(entry->address) && count == 1;
     default:
         return false;
     }
@@ -89,15 +112,40 @@ bool netplan_is_valid(struct bytes plan)
     return reader_ok(&r);
 }
 
-bool netplan_has_containers(struct bytes plan)
+bool netplan_find_entry(struct bytes plan, enum netplan_entry_kind kind,
+                        struct netplan_entry *ret_entry)
 {
     struct reader r = reader_of(plan);
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
-        if (entry.kind == NETPLAN_HOST_PORT) {
+        if (entry.kind == kind) {
+            *ret_entry = entry;
             return true;
         }
     }
     return false;
+}
+
+bool netplan_has_containers(struct bytes plan)
+{
+    struct netplan_entry entry;
+    return netplan_find_entry(plan, NETPLAN_HOST_PORT, &entry);
+}
+
+bool netplan_remove_newer_entries(struct buf *plan)
+{
+    struct reader r = reader_of(buf_bytes(plan));
+    const size_t before = plan->len;
+    size_t start = 0;
+    plan->len = 0;
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        const size_t end = before - reader_left(&r);
+        if (entry.kind <= NETPLAN_RELAY) {
+            memmove(plan->data + plan->len, plan->data + start, end - start);
+            plan->len += end - start;
+        }
+        start = end;
+    }
+    return plan->len < before;
 }
 
 uint32_t netplan_service_virtual_ip(struct bytes name, uint32_t attempt)

@@ -23,6 +23,10 @@
 /* 240.0.0.0/5, for the virtual addresses of services. No real network uses this range. */
 #define NETPLAN_SERVICES      UINT32_C(0xf0000000)
 #define NETPLAN_SERVICES_MASK UINT32_C(0xf8000000)
+/* 248.0.0.0/8, for containers on other machines (ADR 0133). Each node has the range 248.ID.0.0/16,
+ * in which the low 16 bits are a slot, or NETPLAN_OVERLAY_NODE for the node itself. */
+#define NETPLAN_OVERLAY      UINT32_C(0xf8000000)
+#define NETPLAN_OVERLAY_NODE UINT32_C(1)
 
 /* printf formats for the names of a node's table and links. Their argument is the node's tag. */
 #define NETPLAN_TABLE_FORMAT "flotilla-%08x"
@@ -49,13 +53,21 @@ enum netplan_entry_kind {
     NETPLAN_HOST_PORT,
     NETPLAN_FRONTEND, /* only the container `slot` reaches the target at `address` and `port` */
     NETPLAN_RELAY,    /* the router listens at `address` and `port`, for the service `name` */
+    /* The router of feature level 3 rejects a plan with any of the following kinds. */
     NETPLAN_PROJECT_MEMBER, /* the container `slot` belongs to the project with the number `port` */
     /* The containers of the project with the number `slot` resolve `name` to `address`. `port` is
      * an enum netplan_rank. */
     NETPLAN_PROJECT_NAME,
     /* Like NETPLAN_RELAY, but each connection begins with a header of version `slot` of the PROXY
      * protocol. */
-    NETPLAN_PROXY_RELAY
+    NETPLAN_PROXY_RELAY,
+    /* The containers of the project with the number `port` reach all ports of
+     * the targets' addresses at `address`. */
+    NETPLAN_ALL_PORTS,
+    /* The node has the overlay range `address`, and its link listens on the UDP port `slot`. The
+     * target is the node's address, which is 0 for all addresses. */
+    NETPLAN_OVERLAY_LINK,
+    NETPLAN_OVERLAY_PEER /* the overlay range `address` is on another machine, at the target */
 };
 
 /* Of a project's entries for one name, the first with the lowest rank counts. */
@@ -90,6 +102,16 @@ static inline bool netplan_is_loopback(uint32_t address)
     return address >> 24 == 127;
 }
 
+static inline bool netplan_is_container(uint32_t address)
+{
+    return address >> 16 == NETPLAN_CONTAINERS >> 16 && (uint16_t)address >= NETPLAN_SLOT_MIN;
+}
+
+static inline uint32_t netplan_overlay_range(uint8_t node)
+{
+    return NETPLAN_OVERLAY | (uint32_t)node << 16;
+}
+
 static inline size_t netplan_target_count(struct bytes targets)
 {
     return targets.len / NETPLAN_TARGET_BYTES;
@@ -103,6 +125,12 @@ void netplan_write_entry(struct writer *w, const struct netplan_entry *entry);
  * and marks the reader as failed. */
 bool netplan_read_entry(struct reader *r, struct netplan_entry *ret_entry);
 bool netplan_is_valid(struct bytes plan);
+/* Finds the first entry of a kind. Returns false if there is none. */
+bool netplan_find_entry(struct bytes plan, enum netplan_entry_kind kind,
+                        struct netplan_entry *ret_entry);
+/* Removes the entries that the router of feature level 3 rejects. Returns false if there are
+ * none. */
+bool netplan_remove_newer_entries(struct buf *plan);
 
 /* Returns the virtual address of the service `name`. It depends only on the name and on `attempt`,
  * which is 0 unless earlier attempts gave the address of another service. */

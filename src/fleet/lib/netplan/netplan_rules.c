@@ -9,12 +9,16 @@
  * `guard` keeps containers from using that setting to reach loopback ports, and from forging their
  * source address. The chain `entering` makes a container a local client of the listeners in its
  * `needs`, as a process is: the gateway lets only local clients call services by name. DNS queries
- * keep their source, which selects the project. */
+ * keep their source, which selects the project.
+ *
+ * Only translated connections may use the overlay. With its headers, their TCP segments fit into
+ * 1400 bytes, which the usual VPNs and cloud networks carry without fragments. */
 /* clang-format off */
 static const char FIXED_RULES[] =
     "chain guard { type filter hook prerouting priority -300;\n"
     "  iifname != $links accept\n"
     "  meta nfproto != ipv4 drop\n"
+    "  jump overlay_guard\n"
     "  ip saddr != 10.213.0.0/16 drop\n"
     "  fib saddr . iif oif missing drop\n"
     "  ip daddr 127.0.0.11 meta l4proto { tcp, udp } th dport 53 accept\n"
@@ -30,8 +34,16 @@ static const char FIXED_RULES[] =
     "chain unserved { type filter hook prerouting priority -90;\n"
     "  iifname $links ip daddr 240.0.0.0/5 meta l4proto tcp reject with tcp reset\n"
     "  iifname $links ip daddr 240.0.0.0/5 reject\n"
+    "  iifname $links ip daddr 248.0.0.0/8 jump to_overlay\n"
+    "}\n"
+    "chain to_overlay {\n"
+    "  tcp flags & syn != 0 tcp option maxseg size set 1310\n"
+    "  ct status dnat accept\n"
+    "  reject\n"
     "}\n"
     "chain passing { type filter hook forward priority 0;\n"
+    "  ct state new ct status & dnat == 0 jump projects\n"
+    "  ct status dnat ip daddr { 10.213.0.0/16, 248.0.0.0/8 } oifname != \"flv*\" reject\n"
     "  iifname $links tcp flags syn tcp option maxseg size set rt mtu\n"
     "  oifname $links iifname != \"flv*\" ct state != { established, related }"
     " ct status & dnat == 0 drop\n"
@@ -40,15 +52,19 @@ static const char FIXED_RULES[] =
     "  iifname $links tcp dport != $dns_tcp ip daddr 127.0.0.0/8 snat ip to 127.0.0.1\n"
     "}\n"
     "chain leaving { type nat hook postrouting priority 99;\n"
+    "  jump overlay_leaving\n"
     "  iifname $links masquerade\n"
     "  oifname $links ip saddr 127.0.0.0/8 masquerade\n"
     "}\n";
 
 /* clang-format on */
 
-static enum err write_dnat_rule(const struct netplan_entry *entry, struct buf *to)
+static enum err write_dnat_match(const struct netplan_entry *entry, struct buf *to)
 {
-    const size_t count = netplan_target_count(entry->targets);
+    if (entry->kind == NETPLAN_ALL_PORTS) {
+        return buf_printf(to, "ip daddr " NETPLAN_IP " ip saddr @project_%u",
+                          NETPLAN_IP_PRINT(entry->address), entry->port);
+    }
     if (entry->kind == NETPLAN_FRONTEND) {
         TRY(buf_printf(to, "ip saddr " NETPLAN_IP " ",
                        NETPLAN_IP_PRINT(NETPLAN_CONTAINERS | entry->slot)));
@@ -58,18 +74,24 @@ static enum err write_dnat_rule(const struct netplan_entry *entry, struct buf *t
     } else {
         TRY(buf_printf(to, "meta nfproto ipv4"));
     }
-    TRY(buf_printf(to, " %s dport %u dnat ip ", entry->is_udp ? "udp" : "tcp", entry->port));
-    if (count == 1) {
-        const struct netplan_endpoint only = netplan_target_at(entry->targets, 0);
-        return buf_printf(to, "to " NETPLAN_IP ":%u\n", NETPLAN_IP_PRINT(only.address), only.port);
-    }
-    TRY(buf_printf(to, "addr . port to numgen inc mod %zu map {", count));
+    return buf_printf(to, " %s dport %u", entry->is_udp ? "udp" : "tcp", entry->port);
+}
+
+static enum err write_dnat_rule(const struct netplan_entry *entry, struct buf *to)
+{
+    const size_t count = netplan_target_count(entry->targets);
+    const bool sets_port = entry->kind != NETPLAN_ALL_PORTS;
+    TRY(write_dnat_match(entry, to));
+    TRY(count == 1 ? buf_printf(to, " dnat ip to ")
+                   : buf_printf(to, " dnat ip %sto numgen inc mod %zu map {",
+                                sets_port ? "addr . port " : "", count));
     for (size_t i = 0; i < count; i++) {
         const struct netplan_endpoint target = netplan_target_at(entry->targets, i);
-        TRY(buf_printf(to, "%s %zu : " NETPLAN_IP " . %u", i > 0 ? "," : "", i,
-                       NETPLAN_IP_PRINT(target.address), target.port));
+        TRY(count == 1 ? ERR_OK : buf_printf(to, "%s %zu : ", i > 0 ? "," : "", i));
+        TRY(buf_printf(to, NETPLAN_IP, NETPLAN_IP_PRINT(target.address)));
+        TRY(sets_port ? buf_printf(to, "%s%u", count == 1 ? ":" : " . ", target.port) : ERR_OK);
     }
-    return buf_printf(to, " }\n");
+    return buf_printf(to, "%s\n", count == 1 ? "" : " }");
 }
 
 static enum err write_dnat_rules(struct bytes plan, enum netplan_entry_kind kind, struct buf *to)
@@ -81,6 +103,94 @@ static enum err write_dnat_rules(struct bytes plan, enum netplan_entry_kind kind
         }
     }
     return ERR_OK;
+}
+
+/* Writes a set of each project's containers, and the chain that keeps others from connecting to
+ * their addresses. */
+static enum err write_projects(struct bytes plan, struct buf *to)
+{
+    struct reader r = reader_of(plan);
+    TRY(buf_printf(to, "chain projects {\n}\n"));
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        const uint32_t address = NETPLAN_CONTAINERS | entry.slot;
+        if (entry.kind == NETPLAN_PROJECT_MEMBER) {
+            TRY(buf_printf(
+                to,
+                "set project_%u { type ipv4_addr; elements = { " NETPLAN_IP " }; }\n"
+                "chain projects {\nip daddr " NETPLAN_IP " ip saddr != @project_%u reject\n}\n",
+                entry.port, NETPLAN_IP_PRINT(address), NETPLAN_IP_PRINT(address), entry.port));
+        }
+    }
+    return ERR_OK;
+}
+
+/* Writes the sets of the peers' addresses and of their UDP endpoints. */
+static enum err write_overlay_peers(struct bytes plan, struct buf *to)
+{
+    struct reader r = reader_of(plan);
+    TRY(buf_printf(to, "set peers { type ipv4_addr; }\n"
+                       "set peer_links { type ipv4_addr . inet_service; }\n"));
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (entry.kind == NETPLAN_OVERLAY_PEER) {
+            const struct netplan_endpoint at = netplan_target_at(entry.targets, 0);
+            TRY(buf_printf(to,
+                           "set peers { type ipv4_addr; elements = { " NETPLAN_IP " }; }\n"
+                           "set peer_links { type ipv4_addr . inet_service; "
+                           "elements = { " NETPLAN_IP " . %u }; }\n",
+                           NETPLAN_IP_PRINT(at.address), NETPLAN_IP_PRINT(at.address), at.port));
+        }
+    }
+    return ERR_OK;
+}
+
+/* Writes the rules of the node's overlay link. Only peers may send to its UDP port, and they reach
+ * only the containers of projects. The sending node has checked the project. */
+static enum err write_overlay_link(struct bytes plan, const struct netplan_entry *link,
+                                   uint32_t tag, struct buf *to)
+{
+    const uint32_t own = netplan_target_at(link->targets, 0).address;
+    TRY(buf_printf(to,
+                   "chain overlay_input { type filter hook input priority -1;\n"
+                   "meta nfproto ipv4 udp dport %u ip saddr != @peers drop\n",
+                   link->slot));
+    if (own != 0) {
+        TRY(buf_printf(to,
+                       "udp dport %u ip daddr != " NETPLAN_IP " drop\n}\nchain overlay_leaving {\n"
+                       "ip daddr . udp dport @peer_links snat ip to " NETPLAN_IP "\n",
+                       link->slot, NETPLAN_IP_PRINT(own), NETPLAN_IP_PRINT(own)));
+    }
+    TRY(buf_printf(to,
+                   "}\nchain overlay_leaving {\n"
+                   "iifname $links ip daddr 248.0.0.0/8 snat ip to " NETPLAN_IP "\n}\n",
+                   NETPLAN_IP_PRINT(link->address | NETPLAN_OVERLAY_NODE)));
+    TRY(buf_printf(to,
+                   "chain overlay_guard {\niifname != \"" NETPLAN_LINK_FORMAT "%04x\" return\n"
+                   "ip saddr 248.0.0.0/8 ip daddr " NETPLAN_IP "/16 accept\ndrop\n}\n",
+                   tag, link->slot, NETPLAN_IP_PRINT(link->address)));
+    TRY(buf_printf(to, "chain services {\n"));
+    struct reader r = reader_of(plan);
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (entry.kind == NETPLAN_PROJECT_MEMBER) {
+            TRY(buf_printf(
+                to, "ip saddr 248.0.0.0/8 ip daddr " NETPLAN_IP " dnat ip to " NETPLAN_IP "\n",
+                NETPLAN_IP_PRINT(link->address | entry.slot),
+                NETPLAN_IP_PRINT(NETPLAN_CONTAINERS | entry.slot)));
+        }
+    }
+    return buf_printf(to, "}\n");
+}
+
+/* A container's packets leave with the node's address, so no container may send to a peer's link,
+ * even on a node that has no link itself. */
+static enum err write_overlay(struct bytes plan, uint32_t tag, struct buf *to)
+{
+    struct netplan_entry link;
+    TRY(write_overlay_peers(plan, to));
+    TRY(buf_printf(to, "chain overlay_leaving {\n}\n"
+                       "chain overlay_guard {\nip daddr . udp dport @peer_links drop\n}\n"));
+    return netplan_find_entry(plan, NETPLAN_OVERLAY_LINK, &link)
+               ? write_overlay_link(plan, &link, tag, to)
+               : ERR_OK;
 }
 
 bool netplan_has_host_ports(struct bytes plan)
@@ -105,7 +215,10 @@ enum err netplan_write_nft_rules(struct bytes plan, const struct netplan_node_pa
     }
     TRY(buf_printf(to, "define links = \"" NETPLAN_LINK_FORMAT "*\"\n", node->tag));
     TRY(buf_printf(to, "define dns_tcp = %u\n", node->dns_tcp));
-    TRY(buf_printf(to, "table inet " NETPLAN_TABLE_FORMAT " {\nchain services {\n", node->tag));
+    TRY(buf_printf(to, "table inet " NETPLAN_TABLE_FORMAT " {\n", node->tag));
+    TRY(write_projects(plan, to));
+    TRY(write_overlay(plan, node->tag, to));
+    TRY(buf_printf(to, "chain services {\n"));
     for (int is_udp = 0; is_udp <= 1; is_udp++) {
         TRY(buf_printf(
             to, "ip daddr { " NETPLAN_IP ", 127.0.0.11 } %s dport 53 dnat ip to 127.0.0.1:%u\n",
@@ -114,6 +227,7 @@ enum err netplan_write_nft_rules(struct bytes plan, const struct netplan_node_pa
     }
     TRY(write_dnat_rules(plan, NETPLAN_FRONTEND, to));
     TRY(write_dnat_rules(plan, NETPLAN_SERVICE, to));
+    TRY(write_dnat_rules(plan, NETPLAN_ALL_PORTS, to));
     TRY(buf_printf(to, "}\nchain host_ports {\n"));
     TRY(write_dnat_rules(plan, NETPLAN_HOST_PORT, to));
     return buf_printf(to, "}\n%s}\n", FIXED_RULES);

@@ -176,6 +176,9 @@ static void a_plan_cannot_divert_the_traffic_of_other_programs(void **state)
         {{.kind = NETPLAN_HOST_PORT, .port = 22, .slot = SLOT}, NETPLAN_CONTAINERS | SLOT},
         {{.kind = NETPLAN_HOST_PORT, .port = SLOT, .slot = SLOT}, 0x0a000001},
         {{.kind = NETPLAN_FRONTEND, .address = NETPLAN_GATEWAY, .port = 80}, NETPLAN_LOOPBACK},
+        {{.kind = NETPLAN_ALL_PORTS, .address = DB}, NETPLAN_LOOPBACK},
+        {{.kind = NETPLAN_OVERLAY_PEER, .address = 0x0a000000}, 0x0a000001},
+        {{.kind = NETPLAN_OVERLAY_LINK, .address = NETPLAN_OVERLAY, .slot = 53}, 0},
         {{.kind = UINT8_MAX}, NETPLAN_LOOPBACK}};
 
     for (size_t i = 0; i < COUNT_OF(rows); i++) {
@@ -220,6 +223,21 @@ static void rules_exist_only_with_a_container_and_hold_no_text_of_the_plan(void 
     assert_false(rules_contain("6379") || rules_contain("web-1"));
 }
 
+static void an_older_router_gets_the_entries_that_it_knows(void **state)
+{
+    (void)state;
+    struct netplan_entry entry;
+    add_name(NETPLAN_ALL_PORTS, "", DB);
+    add_name(NETPLAN_NAME, "db", DB);
+    add_name(NETPLAN_ALL_PORTS, "", CACHE);
+    add_name(NETPLAN_NAME, "cache", CACHE);
+    assert_true(netplan_remove_newer_entries(&plan));
+    assert_false(netplan_find_entry(buf_bytes(&plan), NETPLAN_ALL_PORTS, &entry));
+    assert_false(netplan_remove_newer_entries(&plan));
+    check_response(query_for("db", DNSMSG_A), DNSMSG_NOERROR, DB);
+    check_response(query_for("cache", DNSMSG_A), DNSMSG_NOERROR, CACHE);
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, empty_plan, empty_plan)
 
 int main(void)
@@ -231,6 +249,7 @@ int main(void)
         TEST(a_short_name_resolves_outside_its_project_only_if_it_is_unique),
         TEST(a_proxy_header_names_the_client_and_the_published_port),
         TEST(other_names_and_truncated_queries_are_left_to_the_resolver),
+        TEST(an_older_router_gets_the_entries_that_it_knows),
         TEST(a_plan_cannot_divert_the_traffic_of_other_programs),
         TEST(rules_exist_only_with_a_container_and_hold_no_text_of_the_plan)};
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,0 +1,38 @@
+/* Chooses the instances that get new connections to a service's name, published ports and stable
+ * ports (ADR 0133). These are the instances of the first group that is not empty:
+ *
+ *   1. Instances that pass their checks in the registry.
+ *   2. Instances that were ready at their last report. The registry omits workers, and fails an
+ *      instance whose node's server is stopped, although the instance keeps running.
+ *   3. Instances that are starting, because peers may need each other in order to become ready. In
+ *      a project, also instances that are no longer ready. */
+#ifndef BACKENDS_BACKENDS_H
+#define BACKENDS_BACKENDS_H
+
+#include "fleet/fleet.h"
+
+/* The key of a container's registry metadata whose value lists its ports: "20001:80,20002:53/udp".
+ * The first is the registered port. */
+#define BACKENDS_META_PORTS "container_ports"
+
+/* The slices are borrowed from the transactions. */
+struct backend_instance {
+    uint32_t node;
+    struct bytes host;  /* empty for a container that has no port */
+    uint16_t port;      /* at `host`; for a container also its slot (netplan/netplan.h) */
+    struct bytes ports; /* as in BACKENDS_META_PORTS; empty for a process */
+};
+
+struct backend_query {
+    struct table_txn *fleet;
+    struct table_txn *catalog;
+    struct bytes service;
+    bool is_in_project;
+    /* Any result other than ERR_OK ends the query, which returns that result. */
+    enum err (*visit)(void *context, const struct backend_instance *instance);
+    void *context;
+};
+
+ERR_CHECKED enum err backends_choose(const struct backend_query *query);
+
+#endif
