@@ -66,6 +66,7 @@ static enum err open_layer(int store, struct bytes digest, struct image_layer_fd
                              "cannot open a layer of the image");
     }
     layers->fds[layers->count++] = fd;
+    layers->has_file_capabilities |= faccessat(fd, LAYERS_CAPABILITIES, F_OK, 0) == 0;
     return ERR_OK;
 }
 

@@ -41,7 +41,7 @@ static bool convert_whiteout(const char *name)
 
 /* Converts one entry, whose parent is the working directory. Returns false and sets errno on
  * failure. */
-static bool convert_entry(const FTSENT *entry, struct writer *implied)
+static bool convert_entry(int dir, const FTSENT *entry, struct writer *implied)
 {
     const struct stat *status = entry->fts_statp;
     const char *name = entry->fts_accpath;
@@ -54,6 +54,10 @@ static bool convert_entry(const FTSENT *entry, struct writer *implied)
     }
     if (!S_ISDIR(status->st_mode) && strncmp(name, WHITEOUT, strlen(WHITEOUT)) == 0) {
         return convert_whiteout(name);
+    }
+    if (S_ISREG(status->st_mode) && (status->st_mode & (S_IXUSR | S_IXGRP | S_IXOTH)) != 0 &&
+        lgetxattr(name, LAYERS_CAPABILITY_ATTRIBUTE, NULL, 0) > 0) {
+        return mknodat(dir, LAYERS_CAPABILITIES, S_IFREG | 0600, 0) == 0 || errno == EEXIST;
     }
     if (status->st_gid != LAYERS_IMPLIED_GROUP) {
         return true;
@@ -69,7 +73,7 @@ static bool convert_entry(const FTSENT *entry, struct writer *implied)
     return lsetxattr(name, LAYERS_IMPLIED_MARK, "y", 1, 0) == 0;
 }
 
-static enum err convert_tree(struct writer *implied, struct err_note *note)
+static enum err convert_tree(int dir, struct writer *implied, struct err_note *note)
 {
     char top[] = LAYERS_FILES;
     FTS *walk = fts_open((char *[]){top, NULL}, FTS_PHYSICAL, NULL);
@@ -77,7 +81,7 @@ static enum err convert_tree(struct writer *implied, struct err_note *note)
     if (walk == NULL) {
         return layers_errno_error("cannot read the layer", note);
     }
-    while ((entry = fts_read(walk)) != NULL && convert_entry(entry, implied)) {
+    while ((entry = fts_read(walk)) != NULL && convert_entry(dir, entry, implied)) {
     }
     /* fts_read sets errno to 0 at the end of the walk */
     const enum err err = entry == NULL && errno == 0
@@ -95,7 +99,8 @@ enum err layers_convert_for_overlayfs(int dir, struct err_note *note)
     struct buf implied;
     buf_init(&implied, LAYERS_IMPLIED_BYTES_MAX);
     struct writer w = writer_of(&implied);
-    enum err err = fchdir(dir) == 0 ? convert_tree(&w, note) : layers_errno_error(LAYERS_DIR, note);
+    enum err err =
+        fchdir(dir) == 0 ? convert_tree(dir, &w, note) : layers_errno_error(LAYERS_DIR, note);
     if (err == ERR_OK && w.err != ERR_OK) {
         err =
             err_note_set(note, ERR_BAD_INPUT,

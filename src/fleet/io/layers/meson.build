@@ -1,1 +1,1 @@
-io_sources += files('layers.c', 'layers_convert.c', 'layers_extract.c', 'layers_request.c')
+io_sources += files('layers.c', 'layers_convert.c', 'layers_extract.c', 'layers_filter.c', 'layers_request.c')

@@ -373,10 +373,9 @@ static enum err report_parser_error(struct yaml_tree_builder *builder, struct by
 {
     yaml_mark_t mark = builder->parser.problem_mark;
     const char *problem = builder->parser.problem != NULL ? builder->parser.problem : "";
-    const yaml_mark_t *begin = builder->parser.context != NULL &&
-                                       strstr(builder->parser.context, "while scanning a") != NULL
-                                   ? &builder->parser.context_mark
-                                   : &mark;
+    const bool is_scanning = builder->parser.error == YAML_SCANNER_ERROR;
+    const bool is_in_token = is_scanning && builder->parser.context != NULL;
+    const yaml_mark_t *begin = is_in_token ? &builder->parser.context_mark : &mark;
     struct bytes at = text_from_position(text, begin->line, begin->column);
     uint8_t sign = at.len > 0 ? at.data[0] : 0;
     char why[WHY_MAX];
@@ -397,7 +396,7 @@ static enum err report_parser_error(struct yaml_tree_builder *builder, struct by
             "unexpected \":\": if the key has more than 1024 characters with its "
             "quotes, write \"? \" before it");
     }
-    if (strstr(problem, "mapping values are not allowed") != NULL) {
+    if (is_scanning && !is_in_token && sign == ':') {
         return report_error_at(
             builder, &mark,
             "unexpected key and value: check the indentation, and quote a string that "
