@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <sys/mount.h>
 #include <sys/pidfd.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/syscall.h>
 #include <sys/wait.h>
@@ -170,6 +171,8 @@ enum err container_open(struct container *container, struct err_note *note)
     TRY(validate_list_items(spec->hosts, validate_host_entry, note));
     TRY(validate_list_items(spec->tmpfs, manifest_validate_tmpfs, note));
     TRY(validate_list_items(spec->mounts, manifest_validate_mount, note));
+    TRY(validate_list_items(spec->permissions, manifest_validate_permissions, note));
+    TRY(validate_list_items(spec->secrets, manifest_validate_secret_mount, note));
     return container_open_layers(container, container->home, &container->layers, note);
 }
 
@@ -325,6 +328,12 @@ enum err container_start(const struct container *container,
 {
     pid_t init = 0;
     TRY(container_bundle_make(container, run, note));
+    if (container_may_gain_privileges(container) && prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) == 1) {
+        (void)dprintf(STDERR_FILENO,
+                      "flotilla: warning: the image's file capabilities have no effect for users "
+                      "other than root, because the server runs with NoNewPrivileges=yes; see "
+                      "docs/guides/containers.md\n");
+    }
     cgroup_lift_memory_and_pid_limits(container->cgroup);
     TRY(run_runtime(container, run, "create", note));
     TRY(read_init_pid(&init, note));

@@ -35,16 +35,22 @@ static void add_mount(struct container_oci_bundle *bundle, struct container_moun
     bundle->mounts[at] = mount;
 }
 
-/* Adds a bind mount of `path` in `dir`, or of `dir` itself if `path` is empty. `dir` must belong to
- * the current mount namespace. */
-static enum err add_bind_mount(struct container_oci_bundle *bundle, int dir, const char *path,
-                               struct bytes target, bool is_writable, struct err_note *note)
+int container_clone_tree(int dir, const char *path, bool is_writable)
 {
     struct mount_attr attr = {.attr_set = MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV |
                                           (is_writable ? 0 : MOUNT_ATTR_RDONLY),
                               .propagation = MS_PRIVATE};
     const int tree = open_tree(dir, path, OPEN_TREE_CLONE | OPEN_TREE_CLOEXEC | AT_EMPTY_PATH);
-    if (tree < 0 || mount_setattr(tree, "", AT_EMPTY_PATH, &attr, sizeof(attr)) != 0) {
+    return tree >= 0 && mount_setattr(tree, "", AT_EMPTY_PATH, &attr, sizeof(attr)) == 0 ? tree
+                                                                                         : -1;
+}
+
+/* Adds a bind mount. The first arguments are those of container_clone_tree. */
+static enum err add_bind_mount(struct container_oci_bundle *bundle, int dir, const char *path,
+                               struct bytes target, bool is_writable, struct err_note *note)
+{
+    const int tree = container_clone_tree(dir, path, is_writable);
+    if (tree < 0) {
         return err_note_set(note, ERR_IO,
                             "cannot mount %.*s: %s; containers need Linux 5.12 and CAP_SYS_ADMIN",
                             BYTES_PRINT(target), strerrordesc_np(errno));
@@ -73,7 +79,11 @@ static enum err add_release_file_mount(struct container_oci_bundle *bundle, stru
                             "\"dir\" and \"ignore\"",
                             BYTES_PRINT(pair.first));
     }
-    return add_bind_mount(bundle, fd, "", pair.second, false, note);
+    TRY(add_bind_mount(bundle, fd, "", pair.second, false, note));
+    for (size_t i = 0; i < bundle->mount_count; i++) {
+        bundle->mounts[i].is_from_release |= bundle->mounts[i].target.data == pair.second.data;
+    }
+    return ERR_OK;
 }
 
 static enum err add_configured_mounts(struct container_oci_bundle *bundle, struct err_note *note)
@@ -87,7 +97,7 @@ static enum err add_configured_mounts(struct container_oci_bundle *bundle, struc
     TRY(add_bind_mount(bundle, AT_FDCWD, init, BYTES_LITERAL(CONTAINER_INIT_AT), false, note));
     for (struct bytes list = spec->tmpfs, word; container_next_list_item(&list, &word);) {
         const struct manifest_text_pair pair = manifest_split_at_separator(word, ':');
-        add_mount(bundle, (struct container_mount){pair.first, pair.second, -1});
+        add_mount(bundle, (struct container_mount){pair.first, pair.second, .tree = -1});
     }
     for (struct bytes list = spec->mounts, word; container_next_list_item(&list, &word);) {
         TRY(add_release_file_mount(bundle, word, note));
@@ -196,7 +206,8 @@ static enum err add_etc_files(struct container_oci_bundle *bundle, struct err_no
     return ERR_OK;
 }
 
-/* Every user of the container can read its secrets, since entrypoints often switch users. */
+/* By default every user of the container can read its secrets, since entrypoints often switch
+ * users. */
 static enum err add_secret_files(struct container_oci_bundle *bundle, struct err_note *note)
 {
     const struct container *container = bundle->container;
@@ -211,9 +222,18 @@ static enum err add_secret_files(struct container_oci_bundle *bundle, struct err
         errno = EINVAL;
         ok = strchr(secret->name, '/') == NULL && write_new_file(path, 0444, secret->value);
     }
-    return ok ? add_bind_mount(bundle, AT_FDCWD, "secrets", BYTES_LITERAL(CONTAINER_SECRETS), false,
-                               note)
-              : container_errno_error(note, "write the secret files");
+    if (!ok) {
+        return container_errno_error(note, "write the secret files");
+    }
+    for (struct bytes list = container->spec->secrets, word;
+         container_next_list_item(&list, &word);) {
+        const struct manifest_text_pair pair = manifest_split_at_separator(word, ':');
+        char path[RUN_PATH_MAX];
+        (void)snprintf(path, sizeof(path), "secrets/%.*s", BYTES_PRINT(pair.first));
+        TRY(add_bind_mount(bundle, AT_FDCWD, path, pair.second, false, note));
+    }
+    return add_bind_mount(bundle, AT_FDCWD, "secrets", BYTES_LITERAL(CONTAINER_SECRETS), false,
+                          note);
 }
 
 /* ---- the bundle ------------------------------------------------------------------------------ */
@@ -287,6 +307,7 @@ static enum err fill_bundle(struct container_oci_bundle *bundle, struct err_note
         return container_errno_error(note, "enter " CONTAINER_BUNDLE);
     }
     TRY(add_secret_files(bundle, note));
+    TRY(container_prepare_mounted_files(bundle, note));
     for (size_t i = 0; i < bundle->mount_count; i++) {
         if (bundle->mounts[i].tree >= 0 && !attach_detached_mount(bundle->mounts[i].tree)) {
             return container_errno_error(note, "attach a mount of the container");

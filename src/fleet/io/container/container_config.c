@@ -75,7 +75,7 @@ static void write_privileges(struct json_out *out, const struct container_oci_bu
     }
     json_out_array_end(out);
     json_out_object_end(out);
-    json_out_field_bool(out, "noNewPrivileges", true);
+    json_out_field_bool(out, "noNewPrivileges", !container_may_gain_privileges(bundle->container));
     json_out_field_object(out, "capabilities");
     for (size_t set = 0; set < COUNT_OF(sets); set++) {
         json_out_field_array(out, sets[set]);

@@ -53,10 +53,13 @@ static bool drop_privileges(const struct container *container, const struct cont
             return false;
         }
     }
-    return syscall(SYS_setgroups, user->group_count, user->groups) == 0 &&
+    /* Without no_new_privs, only a process that still has its capabilities may load a filter. */
+    return (container_may_gain_privileges(container) ||
+            prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0) &&
+           container_seccomp_apply() &&
+           syscall(SYS_setgroups, user->group_count, user->groups) == 0 &&
            syscall(SYS_setresgid, user->gid, user->gid, user->gid) == 0 &&
-           syscall(SYS_setresuid, user->uid, user->uid, user->uid) == 0 &&
-           prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 && container_seccomp_apply();
+           syscall(SYS_setresuid, user->uid, user->uid, user->uid) == 0;
 }
 
 static bool replace_environment(const struct container *container, const char *home)

@@ -36,6 +36,7 @@ struct container_mount {
     /* the detached mount to bind, which is attached at CONTAINER_BUNDLE/NUMBER with this
      * descriptor's number; -1 for a tmpfs */
     int tree;
+    bool is_from_release; /* an entry of container.mounts */
 };
 
 struct container_oci_bundle {
@@ -95,6 +96,21 @@ bool container_has_init(const struct container *container,
 ERR_CHECKED enum err container_bundle_make(const struct container *container,
                                            const struct container_start_options *run,
                                            struct err_note *note);
+
+/* Returns a detached mount of `path` in `dir`, or of `dir` itself if `path` is empty. `dir` must
+ * belong to the current mount namespace. Returns -1 and sets errno on failure. */
+int container_clone_tree(int dir, const char *path, bool is_writable);
+
+/* container_files.c: applies container.permissions, and creates missing mount points. Call it in
+ * CONTAINER_BUNDLE, when the bundle lists all mounts and none of them is attached. */
+ERR_CHECKED enum err container_prepare_mounted_files(struct container_oci_bundle *bundle,
+                                                     struct err_note *note);
+
+/* The kernel grants file capabilities only to processes that may gain privileges. */
+static inline bool container_may_gain_privileges(const struct container *container)
+{
+    return container->layers.has_file_capabilities && !container->spec->no_new_privileges;
+}
 
 /* container_config.c: appends the runtime's config.json to `to`. */
 ERR_CHECKED enum err container_config_write(const struct container_oci_bundle *bundle,

@@ -70,6 +70,7 @@ static const struct wire_message_field FIELDS[] = {
 
     SPEC(container.has_no_init), SPEC(container.has_exact_limits), SPEC(container.network_pid),
     SPEC(container.has_no_secret_variables),
+    SPEC(container.no_new_privileges), SPEC_TEXT(container.permissions), SPEC_TEXT(container.secrets),
 };
 /* clang-format on */
 
@@ -103,6 +104,7 @@ static uint8_t required_spec_version(const struct shim_spec *spec)
     if (spec->disk_limit > 0 || spec->variable_count > SMALL_VARIABLES ||
         spec->socket_count > SMALL_SOCKETS || spec->volume_count > SMALL_VOLUMES ||
         spec->command.len > SMALL_COMMAND_BYTES ||
+        spec->container.permissions.len + spec->container.secrets.len > 0 ||
         count_terminators(spec->writable, '\n') > SMALL_WRITABLE ||
         count_terminators(spec->container.mounts, 0) > SMALL_MOUNTS ||
         count_terminators(spec->container.tmpfs, 0) > SMALL_MOUNTS) {
