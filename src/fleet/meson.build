@@ -48,5 +48,6 @@ modules = [
   'cli/image',
   'cli/tunnel_client',
   'cli/upload',
+  'cli/volume_seed',
   'server/fleet_server',
 ]

@@ -5,6 +5,8 @@ Usage: image_test.py PROGRAM [CASE...]
 """
 
 import contextlib
+import hashlib
+import http.server
 import io
 import json
 import os
@@ -13,9 +15,12 @@ import pwd
 import random
 import shutil
 import signal
+import socket
+import struct
 import subprocess
 import sys
 import tarfile
+import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import images  # noqa: E402
@@ -152,6 +157,48 @@ def layers_are_combined_as_the_image_format_says():
                         "/suid 4755 1000:1000", "/big 755 0:0", "/etc/passwd 644 0:0", "links 2", "70", "end"], lines)
 
 
+def capability_attribute(root=None):
+    """CAP_NET_RAW, permitted and effective. With `root`, as a builder without privileges stores it."""
+    value = struct.pack("<5I", 0x02000001, 1 << 13, 0, 0, 0) if root is None else struct.pack("<6I", 0x03000001, 1 << 13, 0, 0, 0, root)
+    return {"SCHILY.xattr.security.capability": value.decode("utf-8", "surrogateescape")}
+
+
+def gnu_tar_layer(directory, name, *flags):
+    """A layer with one sparse file that has many holes and a long name outside ASCII."""
+    path = directory / "sparse" / (name + "\u0151" * 60)
+    path.parent.mkdir(exist_ok=True)
+    with open(path, "wb") as file:
+        for number in range(30):
+            file.seek(number << 16)
+            file.write(b"x")
+    return subprocess.check_output(["tar", "--sparse", *flags, "-C", directory, "-cf", "-", path.relative_to(directory)]), path.read_bytes()
+
+
+def layers_keep_file_capabilities_whatever_bsdtar_prints():
+    program = pathlib.Path(shutil.which("busybox")).read_bytes()
+    layer = (Layer().file("/two/grep", program, 0o755, uid=1000, pax_headers=capability_attribute())
+             .file("/three/grep", program, 0o755, pax_headers=capability_attribute(100000))
+             .file("/F\u0151tan\u00fas\u00edtv\u00e1ny.crt", uname="j\u00fcrgen").symlink("/link", "\u0151" * 60)
+             .file("/big", uid=3_000_000).entry("/null", tarfile.CHRTYPE, devmajor=1, devminor=3))
+    script = "for p in /two/grep /three/grep grep; do $p CapEff /proc/self/status; done | cut -f2 | xargs; exec sleep 999"
+    with cluster() as fleet:
+        (fleet.root / "bsdtar").write_text(f'#!/bin/sh\necho "bsdtar: a new message" >&2\nexec {shutil.which("bsdtar")} "$@" 2>/dev/null\n')
+        (fleet.root / "bsdtar").chmod(0o755)
+        fleet.nodes[0].stop()
+        fleet.nodes[0].start(["env", f"PATH={fleet.root}:{os.environ['PATH']}"])
+        fleet.wait_leader()
+        sparse = [gnu_tar_layer(fleet.root, "gnu", "--format=gnu"), gnu_tar_layer(fleet.root, "pax", "--format=posix")]
+        unpadded = Layer().file("/last", "ends here").tar()[:512 + 9]
+        image = images.write(fleet.root / "oci", [images.busybox(), layer, sparse[0][0], sparse[1][0], unpadded], User="app", Cmd=["sh", "-c", script])
+        deploy(fleet, {"image": image.reference})
+        wait_line(fleet, "0000000000002000 0000000000002000 0000000000000000")
+        shown = subprocess.check_output([PROGRAM, "exec", "--addr", f"127.0.0.1:{fleet.any().http}", "app", "--", "sh", "-c",
+                                         "/two/grep -E 'CapEff|Seccomp:' /proc/self/status; echo /F*; readlink /link; cat /last; cat /sparse/* | md5sum"], text=True)
+        has(shown, "0000000000002000", "Seccomp:\t2", "F\u0151tan", "\u0151" * 60, "ends here", hashlib.md5(sparse[0][1] + sparse[1][1]).hexdigest())
+        deploy(fleet, {"image": image.reference, "container": {"no_new_privileges": True}})
+        wait_line(fleet, "0000000000000000 0000000000000000 0000000000000000")
+
+
 def a_bad_image_leaves_the_running_release_alone():
     with cluster(disk="320m") as fleet:
         good = saying(fleet, "good")
@@ -181,7 +228,7 @@ def a_bad_image_leaves_the_running_release_alone():
         changed = saying(fleet, "changed")
         blob = changed.directory / "blobs/sha256" / changed.blobs[2]
         blob.write_bytes(blob.read_bytes().replace(b"changed", b"damaged"))
-        fails({"image": changed.reference}, "the image is corrupt")
+        fails({"image": changed.reference}, "cannot get the image", "build or save it again")
         outside = fleet.root / "outside"
         outside.mkdir()
         outside.chmod(0o777)
@@ -213,7 +260,7 @@ def a_full_disk_leaves_the_running_release_alone():
 
         subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "tmpfs", fleet.root / "tmp"], check=True)
         try:
-            has(deploy(fleet, service, code=1), "no space left", "set TMPDIR")
+            has(deploy(fleet, service, code=1), "cannot get the image", "set TMPDIR")
         finally:
             subprocess.run(["umount", "--lazy", fleet.root / "tmp"], check=True)
 
@@ -293,6 +340,7 @@ def a_registry_is_used_with_the_users_login():
             wait_line(fleet, "pulled")
             before, seen = running(fleet), len(log.read_text())
             has(deploy(fleet, service, *plain), "no changes")
+            check("GET /v2/app/manifests" not in log.read_text()[seen:], "the manifest was pulled again")
             check(own.blobs[1] not in log.read_text()[seen:], "a layer that the cluster has was downloaded again")
             (fleet.root / "wrong.json").write_text(json.dumps({"auths": {address: {"auth": "YW5uOndyb25n"}}}))
             has(deploy(fleet, service, *plain, code=1, REGISTRY_AUTH_FILE=str(fleet.root / "wrong.json")), f"from {address}", "skopeo login")
@@ -326,6 +374,75 @@ def a_short_name_in_a_dockerfile_means_docker_hub():
         wait_line(fleet, "from the mirror")
         settings.write_text(settings.read_text().replace("# ", "").replace("[]", '["docker.io"]'))
         has(deploy(fleet, {"build": "context"}, "--builder", "buildah", **how), "no changes")
+
+
+class MeteredRegistry(http.server.BaseHTTPRequestHandler):
+    """Serves `server.image` with bearer tokens. As Docker Hub does, counts each GET of a manifest as a pull."""
+
+    def log_message(self, *args):
+        pass
+
+    def do_GET(self):
+        server, headers, body, status = self.server, {}, b"{}", 200
+        server.requests += 1
+        if self.path.startswith("/token?"):
+            body = b'{"token": "granted"}' if "repository:app:pull" in self.path.replace("%3A", ":") else b"{}"
+        elif self.headers["Authorization"] != "Bearer granted":
+            status, headers = 401, {"WWW-Authenticate": f'Bearer realm="http://{self.headers["Host"]}/token",service="test"'}
+        elif "/manifests/" in self.path and self.command in server.limited:
+            status, headers = 429, {"Retry-After": "0"}
+        elif "/manifests/" in self.path:
+            server.pulls += self.command == "GET"
+            headers = {"Content-Type": server.image.manifest["mediaType"], "Docker-Content-Digest": server.image.manifest["digest"]}
+            body = (server.image.directory / "blobs/sha256" / server.image.manifest["digest"][7:]).read_bytes()
+        elif "/blobs/" in self.path:
+            body = (server.image.directory / "blobs/sha256" / self.path[-64:]).read_bytes()
+        self.send_response(status)
+        for name, value in {**headers, "Content-Length": len(body)}.items():
+            self.send_header(name, value)
+        self.end_headers()
+        self.wfile.write(body if self.command == "GET" else b"")
+
+    do_HEAD = do_GET
+
+    def handle(self):
+        if self.connection.recv(1, socket.MSG_PEEK) != b"\x16":  # a TLS handshake
+            super().handle()
+
+
+def an_image_that_the_cluster_has_costs_no_pull():
+    with cluster() as fleet, http.server.ThreadingHTTPServer(("127.0.0.1", 0), MeteredRegistry) as server:
+        server.image, server.limited, server.pulls, server.requests = saying(fleet, "one", compress=True), (), 0, 0
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        address = f"127.0.0.1:{server.server_port}"
+        service, flags = {"image": f"{address}/app:1"}, ("--insecure-registry", address, "--detach")
+        has(deploy(fleet, {**service, "pull": "never"}, *flags, code=1), "the cluster does not have")
+        deploy(fleet, service, *flags)
+        pulls = server.pulls
+        has(deploy(fleet, service, *flags), "no changes")
+        has(deploy(fleet, {**service, "name": "other"}, *flags), "already uploaded", "release 1")
+        check(server.pulls == pulls > 0, f"{server.pulls} pulls instead of {pulls}")
+        server.limited = ("GET", "HEAD")
+        has(deploy(fleet, service, *flags), "pull limit is reached", "no changes")
+
+        server.limited = ("GET",)
+        deploy(fleet, {**service, "name": "old", "image": f"{address}/app:old", "image_blobs": server.image.blobs}, *flags)
+        has(deploy(fleet, {**service, "name": "old", "image": f"{address}/app:old"}, *flags), "pull limit is reached", "already uploaded")
+        server.image = saying(fleet, "two", compress=True)
+        has(deploy(fleet, service, *flags, code=1), "--pull missing")
+        requests = server.requests
+        has(deploy(fleet, {**service, "pull": "missing"}, *flags), "no changes")
+        has(deploy(fleet, service, *flags, "--pull", "missing"), "no changes")
+        check(server.requests == requests, "the registry was contacted")
+        server.limited = ()
+        has(deploy(fleet, service, *flags), f"image {server.image.blobs[0][:12]}", "release 2")
+        server.shutdown()
+
+        node = fleet.any()
+        key = {"X-Flotilla-Key": (node.directory / "fleet.key").read_text().split()[0]}
+        statuses = [rig.ask(node.http, "GET", f"/v1/fleet/images/{blob}", None, headers).status
+                    for blob, headers in [(server.image.blobs[0], key), (server.image.blobs[2], key), (server.image.blobs[0], {})]]
+        check(statuses == [200, 404, 403], statuses)
 
 
 def archives_and_builds_are_deployed():
@@ -385,11 +502,13 @@ def after_an_upgrade_containers_and_volumes_need_one_restart():
 CASES = [
     an_image_is_uploaded_once_and_kept_by_the_voters,
     layers_are_combined_as_the_image_format_says,
+    layers_keep_file_capabilities_whatever_bsdtar_prints,
     a_bad_image_leaves_the_running_release_alone,
     a_full_disk_leaves_the_running_release_alone,
     an_interrupted_deployment_leaves_nothing_behind,
     a_registry_is_used_with_the_users_login,
     a_short_name_in_a_dockerfile_means_docker_hub,
+    an_image_that_the_cluster_has_costs_no_pull,
     archives_and_builds_are_deployed,
     after_an_upgrade_containers_and_volumes_need_one_restart,
 ]

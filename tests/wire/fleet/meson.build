@@ -16,6 +16,7 @@ rows = {
   'wire_image': {'tags': ['released'], 'timeout': 1200},
   'wire_isolation': {'tags': ['released'], 'timeout': 600},
   'wire_mixed_versions': {'tags': ['released'], 'timeout': 1200},
+  'wire_mounts': {'timeout': 400},
   'wire_network': {'timeout': 600},
   'wire_old_kernel': {},
   'wire_orphans': {'tags': ['released'], 'timeout': 1200},

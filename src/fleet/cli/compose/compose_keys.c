@@ -1,6 +1,7 @@
 /* Translates the keys of a Compose service for its image, process, environment and life cycle. */
 #include "compose/compose_priv.h"
 
+#include "image_config/image_source.h"
 #include "manifest/manifest.h"
 #include "text/text.h"
 
@@ -72,6 +73,31 @@ static json_t *find_build_for_image(struct compose_project *project, const char 
     return NULL;
 }
 
+/* Checking whether a tag has moved costs no pull, so a policy such as "daily" checks every time. */
+static void translate_pull_policy(struct compose_service *service, const char *image)
+{
+    struct image_name name;
+    const char *policy = compose_take_text(service->project, service->in, "pull_policy");
+    if (image == NULL || !image_name_parse(bytes_of_str(image), &name)) {
+        return;
+    }
+    if (policy == NULL || strcmp(policy, "missing") == 0 || strcmp(policy, "if_not_present") == 0) {
+        compose_set_output(service, "pull", "missing");
+    } else if (strcmp(policy, "never") == 0) {
+        compose_set_output(service, "pull", "never");
+    }
+}
+
+static void translate_no_new_privileges(struct compose_service *service)
+{
+    JSON_IN_FOREACH (option, json_object_get(service->in, "security_opt")) {
+        if (bytes_has_prefix(json_in_text(option), BYTES_LITERAL("no-new-privileges")) &&
+            fnmatch("*false", json_string_value(option), 0) != 0) {
+            compose_set_output(service, "container.no_new_privileges", "true");
+        }
+    }
+}
+
 void compose_translate_image(struct compose_service *service)
 {
     struct compose_project *project = service->project;
@@ -84,6 +110,7 @@ void compose_translate_image(struct compose_service *service)
     const char *context = compose_take_text(project, in, "build.context");
     if (context == NULL) {
         compose_set_output(service, "image", image);
+        translate_pull_policy(service, image);
         return;
     }
     if (image != NULL) {
@@ -167,6 +194,7 @@ void compose_translate_process(struct compose_service *service)
     const char *name;
     json_t *limit;
     translate_one_to_one_keys(service);
+    translate_no_new_privileges(service);
     translate_stop_signal(service);
     json_t *ulimits = compose_take_key(project, service->in, "ulimits", JSON_OBJECT);
     json_object_foreach(ulimits, name, limit)

@@ -93,6 +93,8 @@ void compose_translate_secrets(struct compose_service *service);
 /* Returns the path from the directory `from` to `to`. Both are absolute and normalized. */
 const char *compose_relative_path(struct compose_project *project, const char *from,
                                   const char *to);
+/* True if the absolute path belongs to the project, not to the host. */
+bool compose_is_project_path(struct compose_project *project, const char *path);
 /* Adds a file to the result, and returns its absolute path. */
 const char *compose_add_file(struct compose_service *service, const char *name,
                              const char *content);
@@ -105,6 +107,22 @@ const char *compose_shell_quote(struct compose_project *project, const char *tex
 const char *compose_project_key(struct compose_project *project);
 /* Lists those of the service's volumes in `external_volumes` that are not the project's own. */
 void compose_mark_external_volumes(struct compose_service *service);
+
+/* ---- compose_binds.c ------------------------------------------------------------------------- */
+
+/* Returns the outermost directory that is or contains `source`, and that a service of the project
+ * mounts to store data. Returns NULL if there is none, or if `source` is a file. */
+const char *compose_find_data_directory(struct compose_project *project, const char *source);
+/* True if the file's name is that of a well-known database or log. */
+bool compose_is_data_file(const char *source);
+/* True if a new, empty volume would differ from the directory. */
+bool compose_has_contents_or_owner(const char *directory);
+/* Translates the `uid`, `gid` and `mode` of a config or secret, which is at `path` in the
+ * container. `defaults` has options of container.permissions for those that the entry omits. */
+void compose_translate_permissions(struct compose_service *service, json_t *entry, const char *path,
+                                   const char *defaults);
+/* Returns the owner and mode of `file` as such options, or "" if every user may read it. */
+const char *compose_private_file_permissions(struct compose_project *project, const char *file);
 
 /* ---- compose_report.c ------------------------------------------------------------------------ */
 

@@ -1,11 +1,7 @@
 /* Translates the volumes, bind mounts, configs and secrets of a Compose service. */
 #include "compose/compose_priv.h"
 
-#include <dirent.h>
-#include <errno.h>
 #include <fnmatch.h>
-#include <sys/stat.h>
-#include <unistd.h>
 
 #define SECRETS_DIR "/run/secrets/"
 
@@ -71,7 +67,7 @@ const char *compose_shell_quote(struct compose_project *project, const char *tex
 /* Compose has made every path absolute, so "../conf" cannot be told from a path of the host. A path
  * counts as the project's if it is in the project's directory, or if both are in a directory that
  * is at least two levels deep and is neither /var/lib, the home directory nor above it. */
-static bool is_project_path(struct compose_project *project, const char *path)
+bool compose_is_project_path(struct compose_project *project, const char *path)
 {
     const size_t len = common_directory_len(project->dir, path);
     const char *shared = compose_sprintf(project, "%.*s", (int)len, path);
@@ -82,37 +78,10 @@ static bool is_project_path(struct compose_project *project, const char *path)
              !is_inside_directory(project->home, shared)));
 }
 
-/* True if a bind mount is for data that the service writes, not for the project's files: its source
- * is missing, empty or unreadable, or it is writable and has the files of a well-known database. */
-static bool is_writable_data_bind_mount(const char *source, bool is_read_only)
-{
-    static const char *const DATA[] = {"PG_VERSION", "pgdata",          "ibdata1", "WiredTiger",
-                                       "*.rdb",      "appendonly*",     "mnesia",  ".minio.sys",
-                                       "node.lock",  "meta.properties", "*.mdf",   "*.db",
-                                       "*.sqlite*",  "*.log",           "wal"};
-    DIR *dir = opendir(source);
-    if (dir == NULL) {
-        return errno != ENOTDIR;
-    }
-    bool is_empty = true;
-    bool is_data = false;
-    for (const struct dirent *entry; (entry = readdir(dir)) != NULL;) {
-        const char *name = entry->d_name;
-        is_empty = is_empty && (name[strspn(name, ".")] == '\0' || fnmatch(".git?*", name, 0) == 0);
-        for (size_t i = 0; i < COUNT_OF(DATA) && !is_read_only; i++) {
-            is_data = is_data || fnmatch(DATA[i], name, 0) == 0;
-        }
-    }
-    (void)closedir(dir);
-    return is_empty || is_data;
-}
-
-/* Mounts the volume for `origin`, which is a Docker volume's name or a path. Different origins get
+/* Returns the volume for `origin`, which is a Docker volume's name or a path. Different origins get
  * different volumes, even if their names convert to the same label. */
-static const char *add_volume(struct compose_service *service, const char *origin,
-                              const char *target)
+static const char *name_volume(struct compose_project *project, const char *origin)
 {
-    struct compose_project *project = service->project;
     const char *label = compose_to_dns_label(project, origin);
     const char *name = label;
     const json_t *owner;
@@ -122,6 +91,14 @@ static const char *add_volume(struct compose_service *service, const char *origi
         name = compose_sprintf(project, "%.*s-%u", MANIFEST_NAME_MAX - 5, label, n);
     }
     (void)json_object_set_new(project->volumes, name, json_string(origin));
+    return name;
+}
+
+static const char *add_volume(struct compose_service *service, const char *origin,
+                              const char *target)
+{
+    struct compose_project *project = service->project;
+    const char *name = name_volume(project, origin);
     compose_append_output_if_new(service, "volumes",
                                  compose_sprintf(project, "%s:%s", name, target));
     compose_add_report_message(
@@ -135,7 +112,7 @@ static const char *add_volume(struct compose_service *service, const char *origi
 static void add_mount(struct compose_service *service, json_t *mounts, const char *source,
                       const char *target)
 {
-    if (is_project_path(service->project, source)) {
+    if (compose_is_project_path(service->project, source)) {
         (void)json_object_set_new(mounts, target, json_string(source));
         if (!is_inside_directory(source, service->project->dir)) {
             compose_add_report_message(
@@ -178,35 +155,67 @@ static bool is_source_code_bind_mount(struct compose_service *service, const cha
     return false;
 }
 
+/* Mounts `source` from the volume that takes the place of `directory`, which is or contains it. */
+static void add_data_directory(struct compose_service *service, const char *directory,
+                               const char *source, const char *target, bool is_read_only)
+{
+    struct compose_project *project = service->project;
+    const char *shown = compose_relative_path(project, project->dir, directory);
+    const char *name =
+        name_volume(project, compose_sprintf(project, "%s/%s", project->name, shown));
+    compose_append_output_if_new(service, "volumes",
+                                 compose_sprintf(project, "%s%s:%s%s", name,
+                                                 source + strlen(directory), target,
+                                                 is_read_only ? ":ro" : ""));
+    if (!compose_has_contents_or_owner(directory)) {
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "volumes: %s is missing or empty, and becomes the volume %s, "
+                                   "which is kept on one node",
+                                   shown, name);
+        return;
+    }
+    (void)json_object_set_new(compose_get_or_create_output_key(service, "seed", JSON_OBJECT), name,
+                              json_string(shown));
+    compose_add_report_message(
+        service, COMPOSE_WARNING,
+        "volumes: %s becomes the volume %s, which is kept on one node. The first flotilla deploy "
+        "copies its contents into the volume, so stop the containers that write to it. Later "
+        "changes to the directory are not deployed; if the service only reads it, mount it with "
+        ":ro",
+        shown, name);
+}
+
 static void translate_bind(struct compose_service *service, json_t *entry, json_t *mounts,
                            const char *source, const char *target)
 {
     struct compose_project *project = service->project;
     const bool is_read_only = compose_take_key(project, entry, "read_only", JSON_TRUE) != NULL;
     compose_take_key(project, entry, "bind.create_host_path", JSON_TRUE);
-    if (!is_project_path(project, source)) {
+    if (!compose_is_project_path(project, source)) {
         add_mount(service, mounts, source, target);
         return;
     }
     const char *shown = compose_relative_path(project, project->dir, source);
-    /* Source code stays code even if a log or a database file lies in it. */
-    const char *context = json_string_value(compose_get_key(service->out, "build.context"));
-    const bool is_code = is_inside_directory(project->dir, source) ||
-                         (context != NULL && strcmp(context, shown) == 0);
-    if (!is_code && is_writable_data_bind_mount(source, is_read_only)) {
-        const char *origin = compose_sprintf(project, "%s/%s", project->name, shown);
+    const char *directory = compose_find_data_directory(project, source);
+    if (directory != NULL) {
+        add_data_directory(service, directory, source, target, is_read_only);
+    } else if (!is_read_only && compose_is_data_file(source)) {
         compose_add_report_message(
-            service, COMPOSE_WARNING,
-            "volumes: %s is missing, empty or a data directory, and becomes the volume %s", shown,
-            add_volume(service, origin, target));
-        return;
-    }
-    add_mount(service, mounts, source, target);
-    if (!is_read_only) {
-        compose_add_report_message(
-            service, COMPOSE_WARNING,
-            "volumes: the files in \"mounts\" are uploaded and mounted read-only; use "
-            "\"volumes\" for a directory that the service writes to");
+            service, COMPOSE_REJECTED,
+            "volumes: %s is a single file of data, and only a directory can "
+            "become a volume; move the file into a directory and mount that, "
+            "or add :ro if the service only reads it",
+            shown);
+    } else {
+        add_mount(service, mounts, source, target);
+        if (!is_read_only) {
+            compose_add_report_message(
+                service, COMPOSE_WARNING,
+                "volumes: %s looks like configuration or code, and is uploaded and mounted "
+                "read-only; to copy a directory that the service writes to into a volume, list it "
+                "in \"volumes\" and \"seed\" instead of \"mounts\"",
+                shown);
+        }
     }
 }
 
@@ -272,48 +281,11 @@ static void translate_config_mount(struct compose_service *service, json_t *entr
             "configs: %s is not imported: it has neither \"file\" nor \"content\"", name);
         return;
     }
+    target = target[0] == '/' ? target : compose_sprintf(project, "/%s", target);
     add_mount(service, mounts, file != NULL ? file : compose_add_file(service, name, content),
-              target[0] == '/' ? target : compose_sprintf(project, "/%s", target));
-}
-
-/* Docker creates a mount point that is missing in the source of an outer bind mount. An uploaded
- * directory is read-only, so the user has to create the mount point before the upload. */
-static void report_missing_mount_point(struct compose_service *service, json_t *mounts,
-                                       const char *target, bool is_file)
-{
-    struct compose_project *project = service->project;
-    const char *outer;
-    json_t *source;
-    json_object_foreach(mounts, outer, source)
-    {
-        if (!is_inside_directory(target, outer)) {
-            continue;
-        }
-        const char *path =
-            compose_sprintf(project, "%s%s", json_string_value(source), target + strlen(outer));
-        if (strcmp(target, outer) != 0 && access(path, F_OK) != 0) {
-            compose_add_report_message(service, COMPOSE_COMMAND, "%s %s  # mount point",
-                                       is_file ? "install -D -m 644 /dev/null" : "mkdir -p",
-                                       compose_shell_quote(project, path));
-        }
-    }
-}
-
-static void report_missing_mount_points(struct compose_service *service, json_t *mounts)
-{
-    const char *target;
-    json_t *source;
-    struct stat status;
-    json_object_foreach(mounts, target, source)
-    {
-        report_missing_mount_point(service, mounts, target,
-                                   stat(json_string_value(source), &status) != 0 ||
-                                       !S_ISDIR(status.st_mode));
-    }
-    JSON_IN_FOREACH (volume, json_object_get(service->out, "volumes")) {
-        report_missing_mount_point(service, mounts, strchr(json_string_value(volume), ':') + 1,
-                                   false);
-    }
+              target);
+    compose_translate_permissions(service, entry, target,
+                                  file != NULL ? "" : "uid=0,gid=0,mode=0444");
 }
 
 void compose_translate_storage(struct compose_service *service)
@@ -331,7 +303,6 @@ void compose_translate_storage(struct compose_service *service)
     {
         translate_config_mount(service, entry, mounts);
     }
-    report_missing_mount_points(service, mounts);
     /* `dir` is the deepest directory that has all sources below it. */
     const char *dir = NULL;
     json_object_foreach(mounts, target, entry)
@@ -352,11 +323,31 @@ void compose_translate_storage(struct compose_service *service)
             compose_append_output_if_new(service, "container.mounts",
                                          compose_sprintf(project, "%s:%s", path, target));
         }
+        compose_set_output(service, "container.keep_permissions", "true");
     }
     json_decref(mounts);
 }
 
-static void translate_secret(struct compose_service *service, const char *name, const char *target)
+/* Returns the secret's key in `files`, which is also its name in SECRETS_DIR and a variable's name.
+ * If the target is any other path, the secret is mounted there as well. */
+static const char *add_secret_target(struct compose_service *service, const json_t *files,
+                                     const char *name, const char *target)
+{
+    struct compose_project *project = service->project;
+    target = target[0] == '/' ? target : compose_sprintf(project, SECRETS_DIR "%s", target);
+    const char *base = strrchr(target, '/') + 1;
+    if (strcmp(target, compose_sprintf(project, SECRETS_DIR "%s", base)) == 0 && base[0] > '9') {
+        return base;
+    }
+    const char *key = compose_sprintf(project, "secret-%zu-%s", json_object_size(files) + 1,
+                                      compose_to_dns_label(project, name));
+    compose_append_output_if_new(service, "container.secrets",
+                                 compose_sprintf(project, "%s:%s", key, target));
+    return key;
+}
+
+static void translate_secret(struct compose_service *service, json_t *entry, const char *name,
+                             const char *target)
 {
     struct compose_project *project = service->project;
     const char *path = compose_sprintf(project, "%s/%s", project->name, name);
@@ -365,6 +356,7 @@ static void translate_secret(struct compose_service *service, const char *name, 
     const char *file = take_config_or_secret_key(project, "secrets", name, "file");
     const char *variable = take_config_or_secret_key(project, "secrets", name, "environment");
     take_config_or_secret_key(project, "secrets", name, "external");
+    const char *defaults = compose_private_file_permissions(project, file);
     if (file != NULL) {
         file = file[0] == '/' ? compose_relative_path(project, project->dir, file) : file;
         compose_add_report_message(service, COMPOSE_COMMAND, "%s --from-file %s", command,
@@ -375,15 +367,11 @@ static void translate_secret(struct compose_service *service, const char *name, 
     } else {
         compose_add_report_message(service, COMPOSE_COMMAND, "%s", command);
     }
-    const char *slash = strrchr(target, '/');
-    const char *base = slash != NULL ? slash + 1 : target;
-    if (slash != NULL && strcmp(target, compose_sprintf(project, SECRETS_DIR "%s", base)) != 0) {
-        compose_add_report_message(service, COMPOSE_WARNING,
-                                   "secrets: %s is at " SECRETS_DIR "%s instead of %s", name, base,
-                                   target);
-    }
-    (void)json_object_set_new(compose_get_or_create_output_key(service, "files", JSON_OBJECT), base,
-                              json_sprintf("secret:%s", path));
+    json_t *files = compose_get_or_create_output_key(service, "files", JSON_OBJECT);
+    const char *key = add_secret_target(service, files, name, target);
+    (void)json_object_set_new(files, key, json_sprintf("secret:%s", path));
+    compose_translate_permissions(service, entry, compose_sprintf(project, SECRETS_DIR "%s", key),
+                                  defaults);
 }
 
 void compose_translate_secrets(struct compose_service *service)
@@ -395,7 +383,7 @@ void compose_translate_secrets(struct compose_service *service)
         const char *name = compose_take_text(service->project, entry, "source");
         const char *target = compose_take_text(service->project, entry, "target");
         if (name != NULL) {
-            translate_secret(service, name, target != NULL ? target : name);
+            translate_secret(service, entry, name, target != NULL ? target : name);
         }
     }
 }

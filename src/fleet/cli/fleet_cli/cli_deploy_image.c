@@ -2,6 +2,7 @@
  * the image, and pins both in the service. */
 #include "fleet_cli/cli_deploy.h"
 #include "image/image.h"
+#include "level/level.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -118,12 +119,43 @@ static int require_image_architecture(struct deploy_service_definition *s,
     return CLIENT_OK;
 }
 
+/* Lets the next deployment find out whether the tag has moved, if the cluster knows the key. */
+static int record_image_digest(struct deploy_service_definition *s, const char *digest)
+{
+    json_t *status = NULL;
+    (void)json_object_del(s->json, "image_digest");
+    if (digest[0] == '\0') {
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(client_json(&s->work.client, BYTES_LITERAL("/v1/flotilla/status"), &status));
+    if (client_number(json_object_get(status, "level"), "level") >= LEVEL_FOURTH) {
+        (void)json_object_set_new(s->json, "image_digest", json_string(digest));
+    }
+    json_decref(status);
+    return CLIENT_OK;
+}
+
+static int choose_pull_policy(const struct deploy_service_definition *s,
+                              enum manifest_pull_policy *ret_policy)
+{
+    static const char *const NAMES[] = {"always", "missing", "never"};
+    const char *given = s->options.pull != NULL ? s->options.pull : NAMES[s->manifest.pull];
+    for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
+        if (strcmp(given, NAMES[i]) == 0) {
+            *ret_policy = (enum manifest_pull_policy)i;
+            return CLIENT_OK;
+        }
+    }
+    return cli_usage(s->work.call, "--pull: expected always, missing or never, not \"%s\"", given);
+}
+
 static int upload_and_pin_image(struct deploy_service_definition *s,
                                 const struct node_architectures *architectures, struct image *image)
 {
     CLIENT_TRY(image_fetch(image));
     CLIENT_TRY(require_image_architecture(s, architectures, image));
     CLIENT_TRY(image_upload(image));
+    CLIENT_TRY(record_image_digest(s, image->digest));
     json_t *blobs = json_array();
     for (size_t i = 0; i < image->blobs.count; i++) {
         check_allocated(json_array_append_new(blobs, json_string(image->blobs.digests[i])) == 0);
@@ -152,10 +184,19 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
         return client_fail(&s->work.client, CLIENT_FAILED, "the service file's path is too long");
     }
     CLIENT_TRY(find_node_architectures(s, &architectures));
+    enum manifest_pull_policy pull = MANIFEST_PULL_ALWAYS;
+    CLIENT_TRY(choose_pull_policy(s, &pull));
+    json_t *siblings = json_array();
+    for (size_t i = 0; i < d->count; i++) {
+        (void)json_array_append(siblings, d->services[i].json);
+    }
     struct image *image = mem_alloc(sizeof(*image));
     image->request =
         (struct image_fetch_or_build_options){.client = &s->work.client,
                                               .manifest = &s->manifest,
+                                              .service = s->name,
+                                              .siblings = siblings,
+                                              .pull = pull,
                                               .base = base,
                                               .insecure = s->options.insecure_registries,
                                               .certs = s->options.registry_certs,
@@ -165,5 +206,6 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
     const int code = upload_and_pin_image(s, &architectures, image);
     image_close(image);
     mem_free(image);
+    json_decref(siblings);
     return code;
 }

@@ -208,6 +208,13 @@ static void init_service_definition(const struct deploy_command *d, const struct
     }
 }
 
+static void remove_keys_that_the_cli_resolves(struct deploy_service_definition *s)
+{
+    (void)json_object_del(s->json, "pull");
+    (void)json_object_del(json_object_get(s->json, "container"), "keep_permissions");
+    s->is_plain = json_object_del(s->json, "seed") != 0 && s->is_plain;
+}
+
 static int select_services_by_only_flag(struct deploy_command *d, const char *only)
 {
     struct bytes rest = bytes_of_str(only);
@@ -295,6 +302,7 @@ int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const
         if (s->is_chosen && file.at[i].env_files != NULL) {
             CLIENT_TRY(merge_env_files(d, s, file.at[i].env_files));
         }
+        remove_keys_that_the_cli_resolves(s);
     }
     return CLIENT_OK;
 }

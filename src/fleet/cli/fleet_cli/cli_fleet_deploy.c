@@ -1,11 +1,14 @@
 /* Implements `flotilla deploy`. Each step is done for all services of the file before the next step
  * begins, so that a rejected service or a failed upload leaves the cluster's releases unchanged:
  *
- *   load and validate -> dry run on a node -> upload files and images -> create the releases */
+ *   load and validate -> dry run on a node -> upload files and images -> seed new volumes ->
+ *   create the releases */
 #include "fleet_cli/cli_deploy.h"
 #include "level/level.h"
 #include "manifest/manifest_show.h"
 #include "upload/upload.h"
+#include "upload/upload_permissions.h"
+#include "volume_seed/volume_seed.h"
 
 #include <stdio.h>
 
@@ -105,6 +108,25 @@ static void print_upload_summary(const struct deploy_service_definition *s,
                     upload->sent_bytes == 0 ? "; already uploaded" : sent);
 }
 
+/* The entries of the service file come last, so they override those of the local files. */
+static int add_local_permissions(struct deploy_service_definition *s, const char *dir)
+{
+    json_t *container = json_object_get(s->json, "container");
+    json_t *list = upload_list_permissions(dir, &s->manifest.container.mounts);
+    (void)json_array_extend(list, json_object_get(container, "permissions"));
+    const size_t count = json_array_size(list);
+    (void)json_object_set_new(container, "permissions", list);
+    if (count <= MANIFEST_PERMISSIONS_MAX) {
+        return CLIENT_OK;
+    }
+    (void)client_fail(&s->work.client, CLIENT_FAILED,
+                      "%zu mounted files have another owner or mode than their directory implies: "
+                      "the limit is %d",
+                      count, MANIFEST_PERMISSIONS_MAX);
+    return client_next(CLIENT_FAILED, "make them uniform with chown -R and chmod -R, or remove "
+                                      "\"container.keep_permissions\"");
+}
+
 static int upload_service_directory(const struct deploy_command *d,
                                     struct deploy_service_definition *s)
 {
@@ -117,6 +139,9 @@ static int upload_service_directory(const struct deploy_command *d,
                          "the path in \"dir\" is too long: the limit is %d bytes, including the "
                          "service file's directory",
                          PATH_MAX - 1);
+    }
+    if (m->container.keep_permissions && m->container.mounts.count > 0) {
+        CLIENT_TRY(add_local_permissions(s, dir));
     }
     struct bytes *ignore = mem_alloc_array(m->ignore.count, sizeof(*ignore));
     struct bytes *only = mem_alloc_array(m->container.mounts.count, sizeof(*only));
@@ -145,6 +170,25 @@ static int upload_service_image_and_files(const struct deploy_command *d,
     return s->manifest.dir.len > 0 ? upload_service_directory(d, s) : CLIENT_OK;
 }
 
+static int seed_new_volumes(const struct deploy_command *d)
+{
+    char base[PATH_MAX];
+    if (!cli_deploy_resolve_path(d, BYTES_LITERAL("."), base)) {
+        return client_fail(&d->work->client, CLIENT_FAILED, "the service file's path is too long");
+    }
+    struct volume_seed_service *services = mem_alloc_array(d->count, sizeof(*services));
+    for (size_t i = 0; i < d->count; i++) {
+        const struct deploy_service_definition *s = &d->services[i];
+        services[i] = (struct volume_seed_service){
+            &s->manifest, json_object_get(json_object_get(s->json, "place"), "require"),
+            s->is_chosen};
+    }
+    const int code =
+        volume_seed_new_volumes(&(struct volume_seed_file){d->work, base, services, d->count});
+    mem_free(services);
+    return code;
+}
+
 static int deploy_services(struct deploy_command *d)
 {
     CLIENT_TRY(cli_deploy_prepare_project(d));
@@ -158,6 +202,7 @@ static int deploy_services(struct deploy_command *d)
             CLIENT_TRY(upload_service_image_and_files(d, &d->services[i]));
         }
     }
+    CLIENT_TRY(seed_new_volumes(d));
     CLIENT_TRY(cli_deploy_release(d));
     return cli_deploy_handle_orphans(d);
 }

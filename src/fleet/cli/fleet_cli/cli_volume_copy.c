@@ -13,6 +13,7 @@
 #include "process/process.h"
 #include "tunnel_client/tunnel_client.h"
 #include "volume/volume.h"
+#include "volume_seed/volume_seed.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -405,6 +406,7 @@ static int restore_from_fd(struct volume_copy *c, int from)
         CLIENT_TRY(cli_confirm(work, "Stop the services of volume %s and replace all its data?",
                                work->words.at[0]));
     }
+    CLIENT_TRY(volume == NULL ? volume_seed_prepare_nodes(work) : CLIENT_OK);
     CLIENT_TRY(stop_services(c));
     CLIENT_TRY(reserve_target_directory(c, 0));
     c->is_consistent = true;

@@ -28,6 +28,7 @@ static const struct flag FLAGS_SECRETS[] = {CLI_FLAGS_FLEET};
      AT(insecure_registries)},                                                                     \
     {"registry-certs", FLAG_TEXT, "DIR", "Trust the CA certificates DIR/*.crt for image registries", \
      AT(registry_certs)},                                                                          \
+    {"pull", FLAG_TEXT, "POLICY", "Override the key pull: always, missing or never", AT(pull)},   \
     {"builder", FLAG_TEXT, "NAME", "Build with buildah, podman or docker (default: the first installed)", \
      AT(builder)}
 static const struct flag FLAGS_DEPLOY[] = {
@@ -39,11 +40,11 @@ static const struct flag FLAGS_DEPLOY[] = {
     FLAG_FORCE, FLAGS_IMAGE,
     {"no-watch", FLAG_SWITCH, NULL, "Return when the release receives all traffic; the cluster keeps monitoring it",
      AT(no_watch)},
-    CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
+    CLI_FLAG_YES, CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_ACTION[] = {CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_CONFIRMED[] = {CLI_FLAG_DETACH, CLI_FLAG_YES, FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_REMOVE[] = {CLI_FLAG_YES, CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
-static const struct flag FLAGS_JOB_RUN[] = {FLAG_FORCE, FLAGS_IMAGE, CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_JOB_RUN[] = {FLAG_FORCE, FLAGS_IMAGE, CLI_FLAG_YES, CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_DRAIN[] = {
     {"undo", FLAG_SWITCH, NULL, "Allow new instances on the node again", AT(undo)},
     {"force", FLAG_SWITCH, NULL, "Drain a node that has volumes; their services stay on it", AT(force)},

@@ -26,6 +26,7 @@ struct fleet_cli_options {
     const char *registry_certs;
     const char *builder;
     const char *user;
+    const char *pull;
     const char *label; /* not a flag: the service whose name begins each line of output, or NULL */
     bool check;
     bool force;

@@ -16,20 +16,18 @@
 
 enum {
     SKOPEO_ARGS_MAX = 24,
-    SKOPEO_ERROR_MAX = 700
+    SKOPEO_ERROR_MAX = 700,
+    TOO_MANY_REQUESTS = 429
 };
-
-/* The directory that skopeo copies to. It has manifest.json, and a file named by each digest. */
-#define BLOBS "blobs"
 
 /* ---- skopeo ---------------------------------------------------------------------------------- */
 
-static bool is_insecure_registry(const struct image *image, const struct image_source *source)
+bool image_is_insecure_registry(const struct image *image, struct bytes registry)
 {
     struct bytes list =
         bytes_of_str(image->request.insecure != NULL ? image->request.insecure : "");
-    for (struct bytes host; source->registry.len > 0 && text_next_item(&list, &host);) {
-        if (bytes_eq_nocase(host, source->registry)) {
+    for (struct bytes host; registry.len > 0 && text_next_item(&list, &host);) {
+        if (bytes_eq_nocase(host, registry)) {
             return true;
         }
     }
@@ -46,7 +44,7 @@ static bool run_skopeo(const struct image *image, const struct image_source *sou
     const char *argv[SKOPEO_ARGS_MAX] = {"skopeo", "--override-os=linux", "--override-arch",
                                          request->architecture, args[0]};
     size_t count = 5;
-    if (is_insecure_registry(image, source)) {
+    if (image_is_insecure_registry(image, source->registry)) {
         argv[count++] = copies ? "--src-tls-verify=false" : "--tls-verify=false";
     }
     if (request->certs != NULL) {
@@ -64,30 +62,21 @@ static bool run_skopeo(const struct image *image, const struct image_source *sou
     return image_tool_run(image, &(struct image_subprocess_spec){argv, cwd, output, "errors"});
 }
 
-static const char *skopeo_hint(const char *message)
-{
-    static const char LOGIN[] =
-        "check the image's name, and run skopeo login, docker login or podman "
-        "login as this user, or set REGISTRY_AUTH_FILE";
-    static const char *const HINTS[][2] = {
-        {"unauthorized", LOGIN},
-        {"authentication required", LOGIN},
-        {"invalid username/password", LOGIN},
-        {"access to the resource is denied", LOGIN},
-        {"HTTP response to HTTPS", "to allow plain HTTP, pass --insecure-registry HOST:PORT"},
-        {"x509", "pass --registry-certs DIR, with the registry's CA certificate in DIR/ca.crt"},
-        {"no image found in", "use an image that was built for the nodes' architecture"},
-        {"no space left", "free disk space, or set TMPDIR to a directory on a larger disk"},
-        {"digest did not match", "the image is corrupt: build, save or push it again"}};
-    for (size_t i = 0; i < COUNT_OF(HINTS); i++) {
-        if (strcasestr(message, HINTS[i][0]) != NULL) {
-            return HINTS[i][1];
-        }
-    }
-    return "check the value of \"image\"; paths are relative to the service file";
-}
+/* skopeo has one exit code for all failures, so the user has to choose among the remedies. */
+static const char REGISTRY_REMEDIES[] =
+    "check the image's name and architecture. Depending on the error:\n"
+    "  access is denied     run skopeo login or docker login as this user, or set "
+    "REGISTRY_AUTH_FILE\n"
+    "  too many requests    log in, or pass --pull missing to keep the cluster's image\n"
+    "  plain HTTP           pass --insecure-registry HOST:PORT\n"
+    "  unknown certificate  pass --registry-certs DIR, with the CA certificate in DIR/ca.crt\n"
+    "  the disk is full     set TMPDIR to a directory on a larger disk";
+static const char FILE_REMEDIES[] =
+    "check the value of \"image\"; paths are relative to the service file. If the image is "
+    "corrupt, build or save it again. If the disk is full, set TMPDIR to a larger one";
 
-/* Prints the message of skopeo's last log line, which has the form: time=... msg="MESSAGE" */
+/* Prints the message of skopeo's last log line, which has the form: time=... msg="MESSAGE"
+ * A log in any other form is printed as it is. */
 static int print_skopeo_error(const struct image *image, const struct image_source *source)
 {
     static const char KEY[] = "level=fatal msg=\"";
@@ -108,7 +97,8 @@ static int print_skopeo_error(const struct image *image, const struct image_sour
     (void)client_fail(image->request.client, CLIENT_FAILED, "cannot get the image%s%.*s: %s",
                       source->registry.len > 0 ? " from " : "", BYTES_PRINT(source->registry),
                       len > 0 ? message : "skopeo failed");
-    return client_next(CLIENT_FAILED, "%s", skopeo_hint(message));
+    return client_next(CLIENT_FAILED, "%s",
+                       source->registry.len > 0 ? REGISTRY_REMEDIES : FILE_REMEDIES);
 }
 
 static int reject_image(const struct image *image, struct err_note *note)
@@ -125,12 +115,12 @@ static int copy_image_to_temp_dir(struct image *image, const struct image_source
     struct err_note note = {{0}};
     struct buf manifest;
     const char *const args[] = {"copy", "--remove-signatures", source->text,
-                                image_temp_path(image, "dir:", BLOBS, to), NULL};
+                                image_temp_path(image, "dir:", IMAGE_BLOBS, to), NULL};
     const bool shows_progress = source->registry.len > 0 && isatty(STDERR_FILENO);
     if (!run_skopeo(image, source, args, shows_progress ? NULL : "output")) {
         return print_skopeo_error(image, source);
     }
-    image_read_temp_file(image, BLOBS "/manifest.json", &manifest);
+    image_read_temp_file(image, IMAGE_BLOBS "/manifest.json", &manifest);
     const enum err err = image_blobs_parse(buf_bytes(&manifest), &image->blobs, &note);
     buf_done(&manifest);
     if (err != ERR_OK) {
@@ -169,25 +159,31 @@ static bool fetch_config(struct image *image, const struct image_source *source,
     image_read_temp_file(image, "config", &config);
     check_allocated(EVP_Digest(config.data, config.len, hash.bytes, NULL, EVP_sha256(), NULL) == 1);
     buf_done(&config);
-    (void)mkdir(image_temp_path(image, "", BLOBS, to), 0700);
+    (void)mkdir(image_temp_path(image, "", IMAGE_BLOBS, to), 0700);
     (void)snprintf(to + strlen(to), sizeof(to) - strlen(to), "/%s",
                    artifact_format_name(&hash, image->blobs.digests[0]));
     return rename(image_temp_path(image, "", "config", from), to) == 0;
 }
 
-/* Asks the registry for the image's layers, and downloads them unless the cluster has them all. */
-static __attribute__((noinline)) int pull_image(struct image *image,
-                                                const struct image_source *source)
+/* Asks the registry for the image's layers, and downloads them unless the cluster has them all.
+ * If the first request fails, sets `*ret_is_refused` and prints nothing. */
+static __attribute__((noinline)) int
+pull_image(struct image *image, const struct image_source *source, bool *ret_is_refused)
 {
     const char *const args[] = {"inspect", "--no-tags", source->text, NULL};
     json_t *found = NULL;
     struct buf text;
-    if (!run_skopeo(image, source, args, "output")) {
-        return print_skopeo_error(image, source);
+    *ret_is_refused = !run_skopeo(image, source, args, "output");
+    if (*ret_is_refused) {
+        return CLIENT_OK;
     }
     image_read_temp_file(image, "output", &text);
     bool has_all = client_parse(buf_bytes(&text), &found) == ERR_OK;
     buf_done(&text);
+    image->blobs.count = 0;
+    if (image_blobs_add(&image->blobs, json_object_get(found, "Digest"), NULL) == ERR_OK) {
+        memcpy(image->digest, image->blobs.digests[0], IMAGE_DIGEST_MAX);
+    }
     image->blobs.count = 1;
     int code = CLIENT_OK;
     JSON_IN_FOREACH (layer, json_object_get(found, "Layers")) {
@@ -202,6 +198,65 @@ static __attribute__((noinline)) int pull_image(struct image *image,
         return code;
     }
     return copy_image_to_temp_dir(image, source);
+}
+
+static int reuse_because_of_pull_limit(struct image *image, const json_t *candidates)
+{
+    CLIENT_TRY(image_reuse_candidate(image, candidates, NULL));
+    return !image->has_layers
+               ? CLIENT_OK
+               : client_fail(image->request.client, CLIENT_OK,
+                             "warning: the registry's pull limit is reached, so the cluster's copy "
+                             "of %.*s is used; the tag may have moved since",
+                             BYTES_PRINT(image->request.manifest->image));
+}
+
+/* Takes the cluster's image if the policy allows that or the tag has not moved, or else pulls. */
+static int reuse_or_pull_image(struct image *image, const struct image_source *source,
+                               const struct image_name *name, const json_t *candidates)
+{
+    const enum manifest_pull_policy policy = image->request.pull;
+    char digest[IMAGE_DIGEST_MAX] = "";
+    bool is_refused = false;
+    if (policy != MANIFEST_PULL_ALWAYS || strchr(name->reference, ':') != NULL) {
+        CLIENT_TRY(image_reuse_candidate(image, candidates, NULL));
+    } else if (json_array_size(candidates) > 0) {
+        const uint16_t status = image_request_manifest(image, name, HTTP1_METHOD_HEAD, digest);
+        CLIENT_TRY(status == TOO_MANY_REQUESTS ? reuse_because_of_pull_limit(image, candidates)
+                   : digest[0] != '\0'         ? image_reuse_candidate(image, candidates, digest)
+                                               : CLIENT_OK);
+    }
+    if (image->has_layers) {
+        return CLIENT_OK;
+    }
+    if (policy == MANIFEST_PULL_NEVER) {
+        (void)client_fail(image->request.client, CLIENT_FAILED,
+                          "the cluster does not have %.*s, and \"pull\" is never",
+                          BYTES_PRINT(image->request.manifest->image));
+        return client_next(CLIENT_FAILED, "pass --pull missing, or save a local image with docker "
+                                          "save and use image: docker-archive:FILE");
+    }
+    CLIENT_TRY(pull_image(image, source, &is_refused));
+    const bool has_moved =
+        digest[0] != '\0' && client_text(json_array_get(candidates, 0), "image_digest")[0] != '\0';
+    if (is_refused && !has_moved && json_array_size(candidates) > 0 &&
+        image_request_manifest(image, name, HTTP1_METHOD_GET, digest) == TOO_MANY_REQUESTS) {
+        CLIENT_TRY(reuse_because_of_pull_limit(image, candidates));
+    }
+    return is_refused && !image->has_layers ? print_skopeo_error(image, source) : CLIENT_OK;
+}
+
+static int get_image_of_registry(struct image *image, const struct image_source *source)
+{
+    struct image_name name;
+    if (!image_name_parse(image->request.manifest->image, &name)) {
+        return client_fail(image->request.client, CLIENT_FAILED,
+                           "image: the name is longer than a registry allows");
+    }
+    json_t *candidates = image_list_candidates(image, &name);
+    const int code = reuse_or_pull_image(image, source, &name, candidates);
+    json_decref(candidates);
+    return code;
 }
 
 /* ---- fetching and uploading ------------------------------------------------------------------ */
@@ -228,7 +283,7 @@ static void warn_of_unsupported_ports(const struct image *image)
 int image_fetch(struct image *image)
 {
     const struct manifest *m = image->request.manifest;
-    char name[sizeof(BLOBS) + IMAGE_DIGEST_MAX];
+    char name[sizeof(IMAGE_BLOBS) + IMAGE_DIGEST_MAX];
     struct image_source source;
     struct err_note note = {{0}};
     struct buf config;
@@ -257,11 +312,11 @@ int image_fetch(struct image *image)
         CLIENT_TRY(image_build(image, &source));
     }
     if (source.registry.len > 0) {
-        CLIENT_TRY(pull_image(image, &source));
+        CLIENT_TRY(get_image_of_registry(image, &source));
     } else {
         CLIENT_TRY(copy_image_to_temp_dir(image, &source));
     }
-    (void)snprintf(name, sizeof(name), BLOBS "/%s", image->blobs.digests[0]);
+    (void)snprintf(name, sizeof(name), IMAGE_BLOBS "/%s", image->blobs.digests[0]);
     char path[IMAGE_PATH_MAX];
     buf_init(&config, IMAGE_CONFIG_BYTES_MAX);
     enum err err = file_read(image_temp_path(image, "", name, path), &config, &note);
@@ -286,7 +341,7 @@ static int upload_blob(struct image *image, size_t index)
     struct artifact_hash hash;
     struct stat status;
     bool is_sent = false;
-    (void)snprintf(path, sizeof(path), "%s/" BLOBS "/%s", image->dir, digest);
+    (void)snprintf(path, sizeof(path), "%s/" IMAGE_BLOBS "/%s", image->dir, digest);
     const int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
         return client_fail(client, CLIENT_FAILED, "cannot read layer %.12s of the image: %s",

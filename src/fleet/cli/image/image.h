@@ -19,6 +19,9 @@ enum {
 struct image_fetch_or_build_options {
     const struct client *client;
     const struct manifest *manifest;
+    const char *service;    /* its cluster-wide name */
+    const json_t *siblings; /* array of the file's services, as they will be posted */
+    enum manifest_pull_policy pull;
     const char *base; /* the directory that paths in the service file are relative to */
     char architecture[IMAGE_PLATFORM_MAX]; /* the one to choose or to build for, such as amd64 */
     const char *insecure; /* comma-separated registries that need no valid TLS; may be NULL */
@@ -30,7 +33,8 @@ struct image {
     struct image_fetch_or_build_options request;
     struct image_blob_digests blobs;
     struct image_config config;
-    uint64_t sent_bytes; /* size of the blobs that image_upload had to send */
+    char digest[IMAGE_DIGEST_MAX]; /* of its manifest in the registry; empty if unknown */
+    uint64_t sent_bytes;           /* size of the blobs that image_upload had to send */
     /* The remaining fields are private to this module. */
     struct arena arena;
     bool has_layers; /* the cluster has all layers, so they were not downloaded */

@@ -4,6 +4,9 @@
 
 #include "image/image.h"
 
+/* The directory that skopeo copies to. It has manifest.json, and a file named by each digest. */
+#define IMAGE_BLOBS "blobs"
+
 enum {
     IMAGE_PATH_MAX = PATH_MAX + 128
 };
@@ -26,6 +29,20 @@ void image_read_temp_file(const struct image *image, const char *name, struct bu
 bool image_tool_exists(const char *program);
 /* Runs a program to its end. Returns true if it has exited with 0. */
 bool image_tool_run(const struct image *image, const struct image_subprocess_spec *tool);
+
+/* True if --insecure-registry lists the registry. */
+bool image_is_insecure_registry(const struct image *image, struct bytes registry);
+/* Requests the manifest of `name`, and returns the HTTP status, or 0 if there was no response. The
+ * digest is hexadecimal, and is empty unless the registry has reported it. */
+uint16_t image_request_manifest(const struct image *image, const struct image_name *name,
+                                enum http1_method method, char ret_digest[IMAGE_DIGEST_MAX]);
+
+/* Returns a new array of the service files that have pinned an image of this name. The service's
+ * own releases come first, from the newest on. */
+json_t *image_list_candidates(const struct image *image, const struct image_name *name);
+/* Takes the image of the first candidate that has `digest`, unless that is NULL, and whose blobs
+ * the cluster still has. Sets `has_layers` if there is one. */
+int image_reuse_candidate(struct image *image, const json_t *candidates, const char *digest);
 
 /* Builds the image, and saves it as the archive of `ret_source`. */
 int image_build(const struct image *image, struct image_source *ret_source);

@@ -1,1 +1,1 @@
-cli_sources += files('upload_review.c', 'upload.c')
+cli_sources += files('upload_permissions.c', 'upload_review.c', 'upload.c')

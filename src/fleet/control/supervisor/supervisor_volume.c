@@ -292,7 +292,8 @@ static void on_tunnel_closed(void *self)
 }
 
 /* The argument is "backup DIRECTORY", "restore DIRECTORY" or "check DIRECTORY". A restore never
- * replaces a directory, so none of these can harm a volume. */
+ * replaces a directory, so none of these can harm a volume. The argument "offer" makes the node
+ * publish its resources, which it must before it can take a volume. */
 static enum err open_volume_tunnel(struct tunnel_handler *handler,
                                    const struct tunnel_request *request, int *ret_fd,
                                    struct err_note *note)
@@ -300,7 +301,8 @@ static enum err open_volume_tunnel(struct tunnel_handler *handler,
     struct supervisor *s = CONTAINER_OF(handler, struct supervisor_volumes, handler)->supervisor;
     const struct bytes word = bytes_of(request->argument.data, bytes_find(request->argument, ' '));
     const bool restores = bytes_eq_str(word, "restore");
-    const bool checks = bytes_eq_str(word, "check");
+    const bool offers = bytes_eq_str(word, "offer");
+    const bool checks = offers || bytes_eq_str(word, "check");
     const struct shim_volume_job wanted = {
         .action = restores ? SHIM_VOLUME_RESTORE : SHIM_VOLUME_BACKUP,
         .directory = bytes_from(request->argument, min_u64(word.len + 1, request->argument.len))};
@@ -309,7 +311,11 @@ static enum err open_volume_tunnel(struct tunnel_handler *handler,
     if (!restores && !checks && !bytes_eq_str(word, "backup")) {
         return err_note_set(note, ERR_BAD_INPUT, "expected backup, restore or check");
     }
-    enum err err = check_volume_directory(s, wanted.directory, note);
+    if (offers) {
+        s->is_offer_requested = true;
+        supervisor_schedule_offer(s);
+    }
+    enum err err = offers ? ERR_OK : check_volume_directory(s, wanted.directory, note);
     if (restores) {
         err = err_ignore(err, ERR_NOT_FOUND);
     }

@@ -115,8 +115,24 @@ static const char *validate_volume_path(const struct manifest *m, struct bytes p
                : NULL;
 }
 
+static bool seeds_only_own_volumes(const struct manifest *m)
+{
+    bool found = true;
+    for (uint32_t i = 0; i < m->seed.count && found; i++) {
+        found = false;
+        for (uint32_t k = 0; k < m->volumes.count && m->seed.at[i].text.len > 0; k++) {
+            found = found || bytes_eq(manifest_volume_at(m, k).name, m->seed.at[i].name);
+        }
+    }
+    return found;
+}
+
 const char *manifest_validate_volumes(const struct manifest *m)
 {
+    if (!seeds_only_own_volumes(m)) {
+        return "\"seed\" must map names from \"volumes\" to directories, as in seed: {data: "
+               "./data}";
+    }
     if (m->volumes.count > 0 && m->scale.max > 1 && m->rollout.order == MANIFEST_ORDER_UNSET) {
         return "a service with volumes has one instance: scale.min and scale.max must be at most 1";
     }

@@ -48,6 +48,26 @@ bool image_source_parse(struct bytes image, struct image_source *ret_source)
                     BYTES_PRINT(name), BYTES_PRINT(digest)) < (int)sizeof(ret_source->text);
 }
 
+bool image_name_parse(struct bytes image, struct image_name *ret_name)
+{
+    struct image_source source;
+    if (!image_source_parse(image, &source) || source.registry.len == 0) {
+        return false;
+    }
+    struct bytes path = bytes_from(bytes_of_str(source.text), strlen("docker://"));
+    path = bytes_from(path, source.registry.data == image.data ? source.registry.len + 1 : 0);
+    const size_t end = min_u64(bytes_find(path, '@'), bytes_find(path, ':'));
+    const bool is_hub = bytes_eq_str(source.registry, "docker.io") ||
+                        bytes_eq_str(source.registry, "index.docker.io");
+    return bytes_to_cstr(is_hub ? BYTES_LITERAL("docker.io") : source.registry, ret_name->registry,
+                         IMAGE_NAME_PART_MAX) == ERR_OK &&
+           bytes_to_cstr(end < path.len ? bytes_from(path, end + 1) : BYTES_LITERAL("latest"),
+                         ret_name->reference, IMAGE_NAME_PART_MAX) == ERR_OK &&
+           snprintf(ret_name->repository, IMAGE_NAME_PART_MAX, "%s%.*s",
+                    is_hub && bytes_find(path, '/') == path.len ? "library/" : "", (int)end,
+                    (const char *)path.data) < IMAGE_NAME_PART_MAX;
+}
+
 enum err image_blobs_add(struct image_blob_digests *blobs, const json_t *digest,
                          struct err_note *note)
 {

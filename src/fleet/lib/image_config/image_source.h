@@ -10,6 +10,7 @@
 
 enum {
     IMAGE_SOURCE_MAX = 4096 + 16,
+    IMAGE_NAME_PART_MAX = 256 + 16,
     IMAGE_DIGEST_MAX = 64 + 1
 };
 
@@ -21,6 +22,16 @@ struct image_source {
 
 /* Parses the value of `image`. `registry` is borrowed from it. Returns false if it is not valid. */
 bool image_source_parse(struct bytes image, struct image_source *ret_source);
+
+/* The name of an image in a registry, with Docker's defaults filled in. */
+struct image_name {
+    char registry[IMAGE_NAME_PART_MAX];
+    char repository[IMAGE_NAME_PART_MAX];
+    char reference[IMAGE_NAME_PART_MAX]; /* a tag, or a digest such as sha256:HEX */
+};
+
+/* Parses the value of `image`. Returns false unless it names an image in a registry. */
+bool image_name_parse(struct bytes image, struct image_name *ret_name);
 
 /* The hexadecimal SHA-256 of an image's configuration, then of its layers from the bottom up. */
 struct image_blob_digests {

@@ -1,12 +1,15 @@
-/* Implements the download of artifacts for backups.
+/* Implements the download of artifacts for backups, and of the configurations of images.
  *
  *   GET /v1/fleet/archives/HASH?offset=N   returns the bytes from N on, or the first part of them;
  *                                          X-Flotilla-Size is the size of the whole artifact
+ *   GET /v1/fleet/images/HASH              returns an artifact only if it is an image's
+ *   configuration
  *
  * A request for offset 0 first makes this node verify its copy, or fetch one from another node. */
 #include "api/api_look.h"
 #include "artifact_sync/artifact_sync.h"
 #include "fleet_api/api_fleet.h"
+#include "image_config/image_config.h"
 #include "text/text.h"
 #include "web/web_access.h"
 #include "web/web_owner.h"
@@ -32,12 +35,27 @@ struct archive_chunk_request {
     struct buf piece;
 };
 
+static bool is_image_config(struct bytes text)
+{
+    struct arena arena;
+    struct image_config config;
+    struct err_note note = {{0}};
+    arena_init(&arena, MANIFEST_CHUNK_BYTES, IMAGE_CONFIG_ARENA_BYTES);
+    const bool ok = image_config_parse(text, &arena, &config, &note) == ERR_OK;
+    arena_done(&arena);
+    return ok;
+}
+
 static enum err read_artifact_chunk(struct api_look *job, struct table_txn *txn)
 {
     struct archive_chunk_request *self = CONTAINER_OF(job, struct archive_chunk_request, job);
     (void)txn;
     self->task.store = artifact_sync_get_store(self->artifacts);
-    return artifact_store_read(&self->task, self->offset, PIECE_BYTES, &self->piece);
+    TRY(artifact_store_read(&self->task, self->offset, PIECE_BYTES, &self->piece));
+    return job->ask.route->handle == api_archive_download ||
+                   is_image_config(buf_bytes(&self->piece))
+               ? ERR_OK
+               : ERR_NOT_FOUND;
 }
 
 static void free_artifact_chunk(struct api_look *job)
@@ -132,6 +150,16 @@ static void start_fetch_from_peers(const struct web_ask *request, const struct a
     self->op.for_client_only = true;
     web_op_begin(&self->op);
     artifact_sync_put_end(&self->put);
+}
+
+void api_image_config_download(const struct web_ask *request)
+{
+    struct artifact_hash hash;
+    if (artifact_name_parse(request->rest, &hash)) {
+        start_fetch_from_peers(request, &hash);
+    } else {
+        web_refuse_path(request->frontend, request->http);
+    }
 }
 
 void api_archive_download(const struct web_ask *request)

@@ -38,6 +38,7 @@ void api_fleet_list_nodes(const struct web_ask *request);
 void api_fleet_drain_node(const struct web_ask *request);
 void api_fleet_prepare_local_key_file(const struct web_ask *request);
 void api_archive_download(const struct web_ask *request);
+void api_image_config_download(const struct web_ask *request);
 void api_artifact_upload(const struct web_ask *request);
 void api_artifact_get_patch_base_index(const struct web_ask *request);
 void api_tunnel_forward(const struct web_ask *request);

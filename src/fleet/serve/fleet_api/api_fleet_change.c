@@ -183,6 +183,11 @@ static enum err parse_and_validate_service_file(struct api_look *read_job, struc
                             "the service file sets \"dir\": upload the directory first, and pass "
                             "its hash as ?artifact=HASH");
     }
+    if (m->seed.count > 0 || m->container.keep_permissions) {
+        return err_note_set(&read_job->note, ERR_BAD_INPUT,
+                            "\"seed\" and \"container.keep_permissions\" refer to local files: use "
+                            "flotilla deploy, or remove these keys");
+    }
     if (!self->dry && manifest_is_container(m) && m->image_blobs.count < 2) {
         return err_note_set(&read_job->note, ERR_BAD_INPUT,
                             "nodes do not pull or build images: use flotilla deploy, or upload the "

@@ -14,6 +14,7 @@ static const struct web_route ROUTES[] = {
     {"/v1/fleet/artifacts/*", WEB_PUT | WEB_STREAMED | WEB_POST, ACCESS_FLEET, WEB_WRITES,
      api_artifact_upload},
     {"/v1/fleet/archives/*", WEB_GET, ACCESS_ACL, WEB_WRITES, api_archive_download},
+    {"/v1/fleet/images/*", WEB_GET, ACCESS_FLEET, WEB_WRITES, api_image_config_download},
     {"/v1/fleet/frames/*", WEB_GET, ACCESS_FLEET, WEB_WRITES, api_artifact_get_patch_base_index},
     {"/v1/fleet/tunnels/*", WEB_GET | WEB_PUT | WEB_POST | WEB_DELETE, ACCESS_FLEET, WEB_WRITES,
      api_tunnel_forward},

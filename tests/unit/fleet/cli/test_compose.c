@@ -299,7 +299,7 @@ static void data_becomes_volumes_and_project_files_become_mounts(void **state)
     REPORTS("/app looks like a mount for development");
 }
 
-static void source_code_is_never_taken_for_data_and_mount_points_are_named(void **state)
+static void source_code_is_never_taken_for_data(void **state)
 {
     (void)state;
     import_services(
@@ -308,10 +308,43 @@ static void source_code_is_never_taken_for_data_and_mount_points_are_named(void 
         "{'type': 'bind', 'source': '~/schema.sql', 'target': '/app/a.sql'},"
         "{'type': 'bind', 'source': '~/schema.sql', 'target': '/app/PG_VERSION'}]}");
     HAS("mounts: [pg:/app, ");
-    REPORTS("  mkdir -p /tmp/");
-    REPORTS("/pg/media  # mount point\n");
-    REPORTS("/pg/a.sql  # mount point\n");
-    OMITS("PG_VERSION  #");
+    OMITS("seed");
+}
+
+static void a_writable_directory_is_copied_into_a_volume_unless_it_is_configuration(void **state)
+{
+    (void)state;
+    import_services("'a': {'image': 'x', 'volumes': [{'type': 'bind', 'source': '~/gitea', "
+                    "'target': '/srv'}]}, 'b': {'image': 'x', 'volumes': [{'type': 'bind', "
+                    "'source': '~/gitea/conf', 'target': '/etc/g', 'read_only': true}]}");
+    HAS("volumes: [p-gitea:/srv]\n    seed: {p-gitea: gitea}");
+    HAS("volumes: [p-gitea/conf:/etc/g:ro]\n    seed: {p-gitea: gitea}");
+    REPORTS("a, b: volumes: gitea becomes the volume p-gitea");
+    import_services("'a': {'image': 'x', 'volumes': [{'type': 'bind', 'source': '~/gitea/conf', "
+                    "'target': '/data'}]}");
+    HAS("seed: {p-gitea-conf: gitea/conf}");
+    import_services(
+        "'a': {'image': 'x', 'volumes': [{'type': 'bind', 'source': '~/gitea/conf', 'target': "
+        "'/srv'}, {'type': 'bind', 'source': '~/gitea', 'target': '/etc/app'}, {'type': 'bind', "
+        "'source': '~/pg', 'target': '/data', 'read_only': true}]}");
+    OMITS("seed");
+    HAS("keep_permissions: true");
+    REPORTS("gitea/conf looks like configuration or code");
+    import_services("'a': {'image': 'x', 'volumes': [{'type': 'bind', 'source': '~/a.db', "
+                    "'target': '/a.db'}]}");
+    assert_int_equal(result.rejected, 1);
+}
+
+static void pull_policies_and_privileges_are_translated(void **state)
+{
+    (void)state;
+    import_services("'a': {'image': 'x', 'security_opt': ['no-new-privileges:true']}");
+    HAS("pull: missing");
+    HAS("no_new_privileges: true");
+    import_services("'a': {'image': 'x', 'pull_policy': 'always', 'security_opt': "
+                    "['no-new-privileges=false']}, 'b': {'image': 'oci:x:1'}");
+    OMITS("pull");
+    OMITS("no_new_privileges");
 }
 
 static void a_second_command_in_a_built_image_is_a_worker_unless_it_is_called(void **state)
@@ -381,7 +414,9 @@ static void other_input_is_an_error_or_a_rejection(void **state)
     assert_int_equal(result.rejected, 3);
 }
 
-static const char *const ENTRIES[] = {"pg/", "pg/PG_VERSION", "site/", "site/a.html", "schema.sql"};
+static const char *const ENTRIES[] = {
+    "pg/",    "pg/PG_VERSION", "site/",       "site/a.html",        "schema.sql",
+    "gitea/", "gitea/HEAD",    "gitea/conf/", "gitea/conf/app.ini", "a.db"};
 
 static int create_project(void **state)
 {
@@ -420,7 +455,9 @@ int main(void)
         cmocka_unit_test(a_service_that_others_wait_to_complete_becomes_a_job),
         cmocka_unit_test(the_file_names_the_project_and_the_volumes_outside_it),
         cmocka_unit_test(data_becomes_volumes_and_project_files_become_mounts),
-        cmocka_unit_test(source_code_is_never_taken_for_data_and_mount_points_are_named),
+        cmocka_unit_test(source_code_is_never_taken_for_data),
+        cmocka_unit_test(a_writable_directory_is_copied_into_a_volume_unless_it_is_configuration),
+        cmocka_unit_test(pull_policies_and_privileges_are_translated),
         cmocka_unit_test(a_second_command_in_a_built_image_is_a_worker_unless_it_is_called),
         cmocka_unit_test(variables_keep_the_names_of_java_and_dotnet),
         cmocka_unit_test(overrides_apply_and_are_validated),

@@ -112,6 +112,24 @@ static void a_name_selects_its_source(void **state)
     }
 }
 
+static void names_get_the_defaults_of_docker(void **state)
+{
+    static const char *const CASES[][4] = {
+        {"postgres", "docker.io", "library/postgres", "latest"},
+        {"index.docker.io/library/postgres:16", "docker.io", "library/postgres", "16"},
+        {"gitea/gitea:1@sha256:ab", "docker.io", "gitea/gitea", "sha256:ab"},
+        {"localhost:5000/app", "localhost:5000", "app", "latest"}};
+    struct image_name name;
+    (void)state;
+    for (size_t i = 0; i < COUNT_OF(CASES); i++) {
+        assert_true(image_name_parse(bytes_of_str(CASES[i][0]), &name));
+        assert_string_equal(name.registry, CASES[i][1]);
+        assert_string_equal(name.repository, CASES[i][2]);
+        assert_string_equal(name.reference, CASES[i][3]);
+    }
+    assert_false(image_name_parse(BYTES_LITERAL("oci:images:web"), &name));
+}
+
 static enum err parse_manifest(int version, const char *layer, size_t count,
                                struct image_blob_digests *blobs)
 {
@@ -171,6 +189,7 @@ static void anonymous_volumes_are_the_paths_that_nothing_else_mounts(void **stat
 int main(void)
 {
     const struct CMUnitTest tests[] = {
+        cmocka_unit_test(names_get_the_defaults_of_docker),
         cmocka_unit_test(all_settings_are_read),
         cmocka_unit_test(anonymous_volumes_are_the_paths_that_nothing_else_mounts),
         cmocka_unit_test(null_and_none_mean_absent),

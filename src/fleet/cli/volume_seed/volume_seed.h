@@ -1,0 +1,32 @@
+/* Creates the volumes that a service file lists in `seed` from local directories (ADR 0132).
+ *
+ * The calls block, print their errors, and return the program's exit code.
+ *
+ * Invariant: a volume that has ever had a directory is never changed. */
+#ifndef VOLUME_SEED_VOLUME_SEED_H
+#define VOLUME_SEED_VOLUME_SEED_H
+
+#include "cli_common/cli_common.h"
+#include "manifest/manifest.h"
+
+struct volume_seed_service {
+    const struct manifest *manifest;
+    const json_t *require; /* the labels of place.require, with the image's architecture */
+    bool is_chosen;        /* false if the service only affects the choice of the node */
+};
+
+/* The services of one file. */
+struct volume_seed_file {
+    const struct cli_work *work;
+    const char *base; /* the directory that paths are relative to */
+    const struct volume_seed_service *services;
+    size_t count;
+};
+
+/* Creates and fills each volume in the `seed` of a chosen service, unless it exists. */
+int volume_seed_new_volumes(const struct volume_seed_file *file);
+/* Makes the nodes publish their labels and capacity, which they otherwise do at the cluster's first
+ * deployment. A node can take a volume only afterwards. */
+int volume_seed_prepare_nodes(const struct cli_work *work);
+
+#endif
