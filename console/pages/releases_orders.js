@@ -15,7 +15,11 @@ const LABELS = {
 
 const order = (name, word, body) => post(path`/v1/fleet/services/${name}/${word}`, body);
 
-function scale({ name, count, pinned, min, max }) {
+/* Names the service in a command, where another project may have a service of the same name. */
+const argumentOf = service => (service.project ? `${service.project}/${service.short_name}` : service.name);
+
+function scale(service) {
+  const { name, count, pinned, min, max } = service;
   const number = text => {
     if (!/^(\d+|auto)$/.test(text)) throw new Refusal(400, 'bad_input', t`The instance count must be a whole number or "auto".`);
     return text === 'auto' ? text : Number(text);
@@ -26,13 +30,14 @@ function scale({ name, count, pinned, min, max }) {
       help: [t`A fixed count overrides autoscaling until you change it, even across releases.`, pinned && t`A fixed count is set now.`,
         t`Enter "auto" to use the count in the service file (${min < max ? `${min}–${max}` : min}).`].filter(Boolean).join(' ') }],
     danger: values => /^0+$/.test(values.count) && t`All instances will stop, and incoming requests will not start new instances.`,
-    command: values => ['scale', name, values.count],
+    command: values => ['scale', argumentOf(service), values.count],
     run: async values => order(name, 'scale', { count: number(values.count) }),
   };
 }
 
 /* Always to a release that is named: the one that was read of, whatever has been deployed since. */
-function rollback({ name, release, releases, stable }) {
+function rollback(service) {
+  const { name, release, releases, stable } = service;
   const runs = releases.find(one => one.number === stable);
   const proven = releases.filter(one => ['stable', 'retired'].includes(one.phase) && !(release.ended && one.hash === runs?.hash)).sort((a, b) => b.number - a.number);
   return proven.length > 0 && {
@@ -40,7 +45,7 @@ function rollback({ name, release, releases, stable }) {
     fields: [{ name: 'release', label: t`Target release`, value: String(proven[0].number),
       options: Object.fromEntries(proven.map(one => [one.number, t`Release ${one.number} (${clock(one.made)})`])) }],
     danger: release.ended ? t`All instances will be replaced. The rollback creates a new release, so you can undo it.` : t`The rollout of release ${release.number} will be aborted.`,
-    command: values => ['rollback', name, values.release],
+    command: values => ['rollback', argumentOf(service), values.release],
     run: values => order(name, 'rollback', { release: Number(values.release) }),
     done: (answer, values) => t`Rolling back ${name} to release ${values.release} (as release ${answer.release})`,
   };
@@ -60,11 +65,11 @@ function promote({ name, release: { number } }, source) {
 function ordersOf(page, source) {
   const service = source.data;
   const { name, kind, state, release } = service;
-  const plain = (title, word, more) => ({ title, command: [word, name], run: () => order(name, word), ...more });
+  const plain = (title, word, more) => ({ title, command: [word, argumentOf(service)], run: () => order(name, word), ...more });
   const [isJob, isStopped] = [kind === 'job', state === 'stopped'];
   return {
     promote: !release.ended && !isStopped && plain(t`Promote ${name}::release`, 'promote', promote(service, source)),
-    run: isJob && !isStopped && plain(t`Run ${name}`, 'run', { command: ['job', 'run', name], after: answer => page.setQuery({ run: answer.run }) }),
+    run: isJob && !isStopped && plain(t`Run ${name}`, 'run', { command: ['job', 'run', argumentOf(service)], after: answer => page.setQuery({ run: answer.run }) }),
     start: isStopped && plain(t`Start ${name}`, 'start'),
     rollback: rollback(service),
     scale: !isJob && scale(service),

@@ -105,8 +105,10 @@ static int run_and_store_or_print_output(struct offsite_command_context *o, cons
 static struct offsite_child_process_spec
 service_exec_child_spec(struct offsite_command_context *o, const char *service, const char *command)
 {
+    /* Without the slash, the name is ambiguous if several projects have it. */
+    const char *exact = offsite_sprintf(o, "/%s", service);
     return offsite_flotilla_child_spec(
-        o, OFFSITE_ARGS("exec", service, "--", "/bin/sh", "-c", command), true);
+        o, OFFSITE_ARGS("exec", exact, "--", "/bin/sh", "-c", command), true);
 }
 
 /* Runs the `backup.prepare` command of a running service, and notes its `backup.dump` command in

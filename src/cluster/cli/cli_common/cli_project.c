@@ -162,6 +162,8 @@ int cli_select_services(const struct cli_work *work, const char *project, const 
     if (project != NULL) {
         const bool repeats = named != NULL && strcmp(named, project) == 0;
         code = select_in_project(work, all, project, repeats ? slash + 1 : argument, ret_selection);
+    } else if (slash == argument && find_service(all, "name", slash + 1) != NULL) {
+        ret_selection->service = slash + 1;
     } else if (named != NULL && find_service(all, "project", named) != NULL) {
         code = select_in_project(work, all, named, slash + 1, ret_selection);
     } else {

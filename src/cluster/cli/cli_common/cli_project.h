@@ -3,6 +3,7 @@
  *
  *   shop/db, or db with --project shop   the service db of the project shop
  *   only --project shop                  all services of the project
+ *   /db                                  the service whose cluster-wide name is db
  *   db                                   the service db without a project; otherwise the only
  *                                        service with this name; otherwise the project db */
 #ifndef CLI_COMMON_CLI_PROJECT_H

@@ -8,7 +8,7 @@
 #include "json_in/json_in.h"
 #include "level/level.h"
 #include "logs_cli/logs_cli.h"
-#include "manifest/manifest.h"
+#include "manifest/manifest_project.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -27,6 +27,14 @@ int cli_fleet_service_path(const struct cli_work *work, const char *name, const 
                            char dest[CLI_FLEET_PATH_MAX])
 {
     const char *fault = manifest_validate_name(bytes_of_str(name));
+    const struct bytes project = bytes_of(name, strcspn(name, "/"));
+    /* PROJECT/SERVICE stays unresolved only if the project does not exist. */
+    if (name[project.len] == '/' && manifest_validate_project_name(project) == NULL &&
+        manifest_validate_name(bytes_of_str(name + project.len + 1)) == NULL) {
+        (void)client_fail(&work->client, CLIENT_FAILED, "no such project: \"%.*s\"",
+                          BYTES_PRINT(project));
+        return client_next_list(&work->client);
+    }
     if (fault != NULL) {
         return cli_usage(work->call, "invalid service name \"%.70s\": %s", name, fault);
     }
