@@ -40,10 +40,14 @@ def directory_of(volume):
     return next(pathlib.Path("/var/lib/flotilla-services/volumes").glob(f"*/{volume['directory']}"), None)
 
 
-def deploy(name, **keys):
+def write_file(name, **keys):
     file = home / f"{name}.yaml"
     file.write_text(json.dumps({"name": name, "image": image.reference, "port": 80, **QUICK, **keys}))
-    return flotilla("deploy", file)
+    return file
+
+
+def deploy(name, **keys):
+    return flotilla("deploy", write_file(name, **keys))
 
 
 def inside(name, script):
@@ -78,11 +82,11 @@ def an_imported_database_keeps_its_data_and_its_host_name():
     machine = cluster.all[volume["node_id"] - 1]
     output = flotilla("drain", volume["node"], code=1)
     check(f"store stays on {volume['node']} with the data in /data" in output, output)
+    check("is in use" in flotilla("volume", "rm", volume["name"], code=1), "a volume in use is deleted")
     machine.stop(signal.SIGKILL)
     signal_shims(machine.home, signal.SIGKILL)
     machine.start("--id", machine.number, "--peers", cluster.peers)
     expect("store", kept, "row more 1 2")
-    check("is in use" in flotilla("volume", "rm", volume["name"], code=1), "a volume in use is deleted")
     output = flotilla("remove", "store")
     check(f"as the volume {volume['name']}" in output, output)
 
@@ -112,7 +116,16 @@ def an_overlapping_release_gets_new_volumes_and_the_old_data_can_be_saved():
     flotilla("remove", "web")
 
 
-CASES = [an_imported_database_keeps_its_data_and_its_host_name, an_overlapping_release_gets_new_volumes_and_the_old_data_can_be_saved]
+def a_project_keeps_the_named_volume_that_an_earlier_import_made():
+    deploy("wiki", volumes=["docs-wiki-extra:/extra"])
+    expect("wiki", "echo page | tee /extra/file", "page")
+    output = flotilla("deploy", write_file("wiki", project="docs", container={"volumes": ["/extra"]}), "--adopt", "wiki")
+    check("/extra stays in the volume docs-wiki-extra" in output, output)
+    expect("wiki", "echo $INSTANCE $(hostname; cat /extra/file)", "wiki-2 wiki-1 page")
+
+
+CASES = [an_imported_database_keeps_its_data_and_its_host_name, an_overlapping_release_gets_new_volumes_and_the_old_data_can_be_saved,
+         a_project_keeps_the_named_volume_that_an_earlier_import_made]
 
 
 def main():

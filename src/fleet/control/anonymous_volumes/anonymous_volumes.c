@@ -21,7 +21,8 @@ struct anonymous_volumes_claim {
     bool is_held;    /* true if `row` is stored as it is */
     uint64_t new_id; /* ID of the new set whose directories are being created; otherwise 0 */
     uint32_t new_host;
-    int job; /* result of the spawner's job; -1 if there is no job */
+    uint32_t count; /* the service's desired number of instances */
+    int job;        /* result of the spawner's job; -1 if there is no job */
     struct node_proposal proposal;
     bool is_proposing;
     enum err failure; /* of the last proposal, until it has been returned */
@@ -57,6 +58,12 @@ void anonymous_volumes_read_host(struct anonymous_volumes *volumes, struct table
     }
 }
 
+/* True if the instance's successors find its data in named volumes, perhaps under its host name. */
+static bool needs_lasting_host_name(const struct manifest *manifest)
+{
+    return manifest->volumes.count > 0 && manifest_stops_first(manifest);
+}
+
 /* In the order of preference. */
 enum set_rank {
     SET_HELD,
@@ -71,8 +78,7 @@ struct set_search {
     struct anonymous_volumes_claim *claim;
     struct table_txn *txn;
     enum set_rank rank;
-    bool is_single; /* true if the service is to have one instance */
-    bool is_first;  /* true if no set has the host number 1 */
+    bool is_first; /* true if no set has the host number 1 */
 };
 
 static enum err rank_set(const struct set_search *search, const struct fleet_row *row,
@@ -88,10 +94,12 @@ static enum err rank_set(const struct set_search *search, const struct fleet_row
     TRY(err_ignore(fleet_get_row(search->txn, FLEET_REPORT, row->name, set->holder, &report),
                    ERR_NOT_FOUND));
     const bool exists = err == ERR_OK && instance.instance.node == set->node;
+    const bool is_useful =
+        fleet_anonymous_has_data(set) || needs_lasting_host_name(request->manifest);
     if (set->node == request->node && set->holder == request->number) {
         *ret_rank = SET_HELD;
     } else if ((exists && instance.instance.desired != FLEET_GONE) || request->was_started ||
-               search->claim->new_id != 0) {
+               search->claim->new_id != 0 || !is_useful) {
         *ret_rank = SET_UNAVAILABLE;
     } else if (set->node != request->node) {
         *ret_rank = SET_ON_OTHER_NODE;
@@ -139,18 +147,12 @@ static enum err search_sets(void *context, struct table_txn *txn)
     TRY(table_applied(txn, &index));
     TRY(err_ignore(fleet_get_row(txn, FLEET_DEPLOYMENT, search->request->service, 0, &row),
                    ERR_NOT_FOUND));
-    search->is_single = row.deployment.count <= 1;
+    search->claim->count = row.deployment.count;
     search->txn = txn;
     return index < search->claim->index
                ? ERR_INCOMPLETE
                : fleet_each_row(txn, FLEET_ANONYMOUS, search->request->service, consider_set,
                                 search);
-}
-
-/* True if the instance's successors find its data in named volumes, perhaps under its host name. */
-static bool needs_lasting_host_name(const struct manifest *manifest)
-{
-    return manifest->volumes.count > 0 && manifest_stops_first(manifest);
 }
 
 static void begin_new_set(const struct set_search *search)
@@ -163,7 +165,7 @@ static void begin_new_set(const struct set_search *search)
         /* Named volumes outlast a move and the service's removal, and so must the host name. */
         const bool lasts = needs_lasting_host_name(request->manifest) && !request->was_started;
         claim->new_host = lasts && search->rank == SET_ON_OTHER_NODE ? claim->row.anonymous.host
-                          : lasts && search->is_first && search->is_single ? 1
+                          : lasts && search->is_first && claim->count <= 1 ? 1
                                                                            : request->number;
     }
     buf_clear(&claim->paths);
@@ -216,7 +218,7 @@ static enum err provide_volume(struct anonymous_volumes_claim *claim,
         return ERR_OK;
     }
     const bool is_loss = is_known && fleet_path_has_data(path);
-    if (is_loss && fleet_anonymous_pins_instances(request->manifest)) {
+    if (is_loss && fleet_anonymous_pins_instance(request->manifest, claim->count)) {
         return err_note_set(note, ERR_NOT_FOUND,
                             "the directory %s is missing: put it back, or run `flotilla volume rm "
                             "%s` to start without its data",

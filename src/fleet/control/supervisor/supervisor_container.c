@@ -190,7 +190,8 @@ bool supervised_container_prepare_volumes(struct supervised_instance *it)
                                                       .number = it->key.number,
                                                       .manifest = &it->manifest,
                                                       .paths = buf_bytes(&paths),
-                                                      .was_started = it->lifecycle.was_started,
+                                                      .was_started = it->lifecycle.was_started ||
+                                                                     it->memo.was_lost,
                                                       .has_quorum = s->trust == LIFECYCLE_CONFIRMED,
                                                       .is_running = is_sibling_running,
                                                       .self = it};

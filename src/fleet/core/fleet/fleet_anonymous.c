@@ -119,28 +119,21 @@ enum err fleet_detach_anonymous(struct apply *a, const struct fleet_row *planned
     return err;
 }
 
-static enum err sweep_owned_set(struct apply *a, struct fleet_row *set)
-{
-    struct fleet_row other;
-    enum err err =
-        fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), set->anonymous.node, &other);
-    if (err != ERR_OK) {
-        return err == ERR_NOT_FOUND ? fleet_delete_row(a, FLEET_ANONYMOUS, set->name, set->number)
-                                    : err;
-    }
-    if (set->anonymous.detached_ms != 0) {
-        return a->time_ms >= set->anonymous.detached_ms + FLEET_DETACHED_KEPT_MS
-                   ? delete_set(a, set)
-                   : ERR_OK;
-    }
-    err = fleet_get_row(a->txn, FLEET_SERVICE, set->name, 0, &other);
-    return err == ERR_NOT_FOUND ? detach_set(a, set) : err;
-}
-
 static enum err sweep_set(void *context, const struct fleet_row *row)
 {
+    struct apply *a = context;
+    struct fleet_row service;
+    const clk_ms detached_ms = row->anonymous.detached_ms;
+    if (detached_ms == 0) {
+        const enum err err = fleet_get_row(a->txn, FLEET_SERVICE, row->name, 0, &service);
+        if (err != ERR_NOT_FOUND) {
+            return err;
+        }
+    } else if (a->time_ms < detached_ms + FLEET_DETACHED_KEPT_MS) {
+        return ERR_OK;
+    }
     struct owned_set *copy = copy_set(row);
-    const enum err err = sweep_owned_set(context, &copy->row);
+    const enum err err = detached_ms == 0 ? detach_set(a, &copy->row) : delete_set(a, &copy->row);
     mem_free(copy);
     return err;
 }
@@ -148,6 +141,25 @@ static enum err sweep_set(void *context, const struct fleet_row *row)
 enum err fleet_sweep_anonymous(struct apply *a)
 {
     return fleet_each_row(a->txn, FLEET_ANONYMOUS, BYTES_LITERAL(""), sweep_set, a);
+}
+
+struct node_removal {
+    struct apply *apply;
+    uint32_t node;
+};
+
+static enum err forget_set_of_node(void *context, const struct fleet_row *row)
+{
+    const struct node_removal *removal = context;
+    return row->anonymous.node == removal->node
+               ? fleet_delete_row(removal->apply, FLEET_ANONYMOUS, row->name, row->number)
+               : ERR_OK;
+}
+
+enum err fleet_forget_anonymous_of_node(struct apply *a, uint32_t node)
+{
+    return fleet_each_row(a->txn, FLEET_ANONYMOUS, BYTES_LITERAL(""), forget_set_of_node,
+                          &(struct node_removal){a, node});
 }
 
 /* ---- claiming a set -------------------------------------------------------------------------- */

@@ -39,12 +39,13 @@ bool fleet_path_has_data(struct bytes path);
 /* True if fleet_path_has_data is true for any volume of the set. */
 bool fleet_anonymous_has_data(const struct fleet_anonymous_set *set);
 
-/* True if the instances of this manifest stay with the data in their anonymous volumes, whatever
- * happens to their node. Exclusive and replicated services must fail over instead. */
-static inline bool fleet_anonymous_pins_instances(const struct manifest *manifest)
+/* True if an instance stays with the data in its anonymous volumes, whatever happens to its node.
+ * `count` is the service's desired number of instances. Exclusive and replicated services must fail
+ * over instead, and a sidecar follows its service. */
+static inline bool fleet_anonymous_pins_instance(const struct manifest *manifest, uint32_t count)
 {
     return manifest->rollout.order == MANIFEST_STOP_FIRST && !manifest->exclusive &&
-           manifest->scale.max <= 1;
+           manifest->sidecar_of.len == 0 && manifest->scale.max <= 1 && count <= 1;
 }
 
 static inline uint32_t fleet_anonymous_row_number(uint64_t id)

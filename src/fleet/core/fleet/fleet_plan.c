@@ -120,6 +120,9 @@ static enum err apply_planned_delete(struct apply *a, const struct fleet_row *ro
     if (row->kind == FLEET_INSTANCE) {
         TRY(fleet_delete_row(a, FLEET_REPORT, row->name, row->number));
     }
+    if (row->kind == FLEET_NODE) {
+        TRY(fleet_forget_anonymous_of_node(a, row->number));
+    }
     if (row->kind == FLEET_RUN) {
         TRY(fleet_delete_row(a, FLEET_ARGUMENTS, row->name, row->number));
     }

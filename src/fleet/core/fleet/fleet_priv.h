@@ -58,9 +58,10 @@ ERR_CHECKED enum err fleet_check_project(struct table_txn *txn, const struct man
 
 /* Applies a FLEET_ANONYMOUS row of a plan. */
 ERR_CHECKED enum err fleet_detach_anonymous(struct apply *a, const struct fleet_row *planned);
-/* Detaches the anonymous volumes of removed services, deletes those that have expired, and forgets
- * those of removed nodes. */
+/* Detaches the anonymous volumes of removed services, and deletes those that have expired. */
 ERR_CHECKED enum err fleet_sweep_anonymous(struct apply *a);
+/* Deletes the FLEET_ANONYMOUS rows of a removed node. Their directories stay on its machine. */
+ERR_CHECKED enum err fleet_forget_anonymous_of_node(struct apply *a, uint32_t node);
 
 /* Each function applies one kind of command. `r` is positioned in the command body, just after the
  * version byte. */

@@ -56,12 +56,6 @@ bool rollout_has_anonymous_data(const struct rollout_service_evaluation *eval)
     return set != NULL;
 }
 
-bool rollout_is_pinned_by_data(const struct rollout_instance *instance)
-{
-    return instance->anonymous != NULL && instance->anonymous->has_data &&
-           fleet_anonymous_pins_instances(instance->release->manifest);
-}
-
 struct rollout_instance *rollout_find_newest_data(const struct rollout_service_evaluation *eval,
                                                   uint8_t kind)
 {
@@ -85,6 +79,19 @@ struct rollout_instance *rollout_find_newest_data(const struct rollout_service_e
 static bool is_vacant(const struct rollout_anonymous_set *set)
 {
     return set->holder == NULL || set->holder->row.desired == FLEET_GONE;
+}
+
+bool rollout_is_pinned_by_data(const struct rollout_service_evaluation *eval,
+                               const struct rollout_instance *instance)
+{
+    /* A new instance has yet to claim the set that it was placed for. */
+    const struct rollout_anonymous_set *set = instance->anonymous;
+    for (const struct rollout_anonymous_set *at = eval->anonymous; set == NULL && at != NULL;
+         at = at->next) {
+        set = at->has_data && at->machine == instance->machine && is_vacant(at) ? at : NULL;
+    }
+    return set != NULL && set->has_data &&
+           fleet_anonymous_pins_instance(instance->release->manifest, eval->deployment.count);
 }
 
 /* True if the service has all its instances without the vacant sets, either now or before this
@@ -189,7 +196,8 @@ void rollout_restrict_to_anonymous_data(struct rollout_service_evaluation *eval,
         return;
     }
     /* Named volumes decide the node, also after `flotilla volume move`. */
-    const bool is_pinned = fleet_anonymous_pins_instances(manifest) && manifest->volumes.count == 0;
+    const bool is_pinned = fleet_anonymous_pins_instance(manifest, eval->deployment.count) &&
+                           manifest->volumes.count == 0;
     for (size_t i = 0; i < round->machine_count; i++) {
         const bool is_reopened = is_pinned && round->machines[i].is_draining;
         if (is_reopened || round->nodes[i].closed.data == (const uint8_t *)ELSEWHERE) {
@@ -217,7 +225,8 @@ void rollout_detach_anonymous(struct rollout_service_evaluation *eval)
         const bool was_serving = set->holder != NULL && set->holder->old_desired == FLEET_SERVING;
         set->is_detached = is_vacant(set) && (is_complete || (was_complete && !was_serving));
         set->row.anonymous.is_stranded = set->machine->is_unreachable;
-        if (!is_vacant(set) && set->machine->is_lost && rollout_is_pinned_by_data(set->holder)) {
+        if (!is_vacant(set) && set->machine->is_lost &&
+            rollout_is_pinned_by_data(eval, set->holder)) {
             explain_unreachable_node(eval, set->machine);
         }
     }

@@ -328,7 +328,8 @@ ERR_CHECKED enum err rollout_load_anonymous(struct rollout_service_evaluation *e
 /* True if an instance has, or may get, an anonymous volume with data. */
 bool rollout_has_anonymous_data(const struct rollout_service_evaluation *eval);
 /* True if the instance must stay on its node, because its anonymous volumes are there. */
-bool rollout_is_pinned_by_data(const struct rollout_instance *instance);
+bool rollout_is_pinned_by_data(const struct rollout_service_evaluation *eval,
+                               const struct rollout_instance *instance);
 /* Returns the instance of this `kind` whose data is the newest, or NULL unless such an
  * instance has data and stops first. */
 struct rollout_instance *rollout_find_newest_data(const struct rollout_service_evaluation *eval,

@@ -118,8 +118,9 @@ static enum instance_reconcile_class classify_instance(const struct group_reconc
         return SERVER_OTHER;
     }
     /* An instance with volumes can run on no other node, so it stays whatever its node does. */
-    if (is_current && (rollout_has_volumes(instance) || rollout_is_pinned_by_data(instance) ||
-                       (!rollout_is_lost(instance) && !instance->machine->is_draining))) {
+    if (is_current &&
+        (rollout_has_volumes(instance) || rollout_is_pinned_by_data(k->eval, instance) ||
+         (!rollout_is_lost(instance) && !instance->machine->is_draining))) {
         return SERVER_FRESH;
     }
     if (instance->row.desired == FLEET_HIDDEN) {

@@ -19,6 +19,7 @@ struct set_summary {
     struct member member;
     bool is_enabled;
     bool is_running;
+    uint32_t count;           /* the service's desired number of instances */
     struct manifest manifest; /* of the holder, or else of the newest release; may be all zero */
 };
 
@@ -39,6 +40,8 @@ static enum err summarize_set(struct anonymous_render_context *all, struct set_s
     if (set->detached_ms != 0) {
         return ERR_OK;
     }
+    TRY(read_row_or_zero(txn, FLEET_DEPLOYMENT, name, 0, &row));
+    summary->count = row.deployment.count;
     TRY(read_row_or_zero(txn, FLEET_SERVICE, name, 0, &row));
     summary->is_enabled = !row.service.stopped;
     uint32_t release = row.service.last_release;
@@ -66,7 +69,7 @@ static void render_use(struct json_out *out, const struct set_summary *summary)
         text_utc(clk_meta_date(set->detached_ms + FLEET_DETACHED_KEPT_MS), text);
         json_out_field_str(out, "expires", text);
     }
-    json_out_field_bool(out, "pins", fleet_anonymous_pins_instances(manifest));
+    json_out_field_bool(out, "pins", fleet_anonymous_pins_instance(manifest, summary->count));
     json_out_field_bool(out, "keeps_oldest", manifest->rollout.order == MANIFEST_STOP_FIRST);
     json_out_field_bool(out, "overlaps", summary->is_running && !manifest_stops_first(manifest));
     json_out_field_array(out, "services");

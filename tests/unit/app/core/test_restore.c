@@ -411,6 +411,28 @@ static void a_backups_volume_deletions_are_kept_unless_the_directory_is_in_use(v
     world_free(from);
 }
 
+static void anonymous_volumes_stay_and_return_to_the_backups_instances(void **state)
+{
+    struct world *w = *state;
+    struct world *from = world_new();
+    struct restore_run run = {.id = 1, .commit = RESTORE_CMD_COMMIT_FOURTH};
+    struct fleet_row row = {FLEET_ANONYMOUS, str("db"), 11,
+                            .anonymous = {1, 11, 3, 1, .paths = BYTES_LITERAL("/a\0")}};
+    add_fleet_row(from, row);
+    row.anonymous = (struct fleet_anonymous_set){1, 11, 5, 1, 99, false, BYTES_LITERAL("/a\0/b\0")};
+    add_fleet_row(w, row);
+    row.anonymous.id = row.number = 21;
+    add_fleet_row(w, row);
+    stage(w, from, &run);
+    commit(w, &run);
+    assert_int_equal(fleet_get_row(&w->txn, FLEET_ANONYMOUS, str("db"), 11, &row), ERR_OK);
+    assert_true(row.anonymous.holder == 3 && row.anonymous.detached_ms == 0);
+    assert_int_equal(row.anonymous.paths.len, 6);
+    assert_int_equal(fleet_get_row(&w->txn, FLEET_ANONYMOUS, str("db"), 21, &row), ERR_OK);
+    check_digest(w);
+    world_free(from);
+}
+
 static void data_groups_stay(void **state)
 {
     struct world *w = *state;
@@ -1095,6 +1117,7 @@ int main(void)
         WORLD_TEST(the_first_token_overtakes_who_was_let_in_without_one),
         WORLD_TEST(a_commit_is_not_refused_for_the_tokens_that_it_has_brought),
         WORLD_TEST(a_backups_volume_deletions_are_kept_unless_the_directory_is_in_use),
+        WORLD_TEST(anonymous_volumes_stay_and_return_to_the_backups_instances),
         WORLD_TEST(data_groups_stay),
         WORLD_TEST(a_tree_comes_with_its_stats_and_without_sessions),
         WORLD_TEST(a_join_and_the_history_go_on),

@@ -49,8 +49,12 @@ static void run_for(clk_ms span_ms)
         const clk_ms now_ms = s.w->time_ms;
         const uint32_t known = read_deployment().last_instance;
         (void)apply_one_plan();
+        (void)apply_one_plan(); /* the leader is faster than the nodes */
         for (uint32_t number = known + 1; number <= read_deployment().last_instance; number++) {
-            give_set(number, read_row(SHOP, FLEET_INSTANCE, number).instance.node);
+            const struct fleet_instance instance = read_row(SHOP, FLEET_INSTANCE, number).instance;
+            if (instance.desired != FLEET_GONE) {
+                give_set(number, instance.node);
+            }
         }
         (void)simulate_node_reports();
         s.w->time_ms = now_ms + 1000;
@@ -167,6 +171,20 @@ static void deleting_the_data_of_a_lost_node_lets_the_service_start_elsewhere(vo
     assert_true(is_discarded(19));
 }
 
+static void a_scaled_service_and_a_removed_node_pin_nothing(void **state)
+{
+    (void)state;
+    begin(STOP_FIRST);
+    operate(FLEET_PIN, 2);
+    drain(2);
+    assert_int_equal(summarize_service(0, FLEET_SERVING).on[2], 0);
+    assert_int_not_equal(read_set(1).anonymous.detached_ms, 0);
+    s.members[1] = s.members[--s.member_count];
+    run_for(1000);
+    assert_int_equal(read_set(1).number, 0);
+    assert_false(is_discarded(17));
+}
+
 static void an_overlapping_service_moves_as_before_and_its_data_expires(void **state)
 {
     (void)state;
@@ -249,6 +267,7 @@ int main(void)
         STORY(replicas_keep_their_data_and_the_oldest_data_outlasts_scaling),
         STORY(a_single_instance_stays_with_its_data),
         STORY(deleting_the_data_of_a_lost_node_lets_the_service_start_elsewhere),
+        STORY(a_scaled_service_and_a_removed_node_pin_nothing),
         STORY(an_overlapping_service_moves_as_before_and_its_data_expires),
         STORY(the_data_of_a_standby_never_replaces_newer_data),
         STORY(volumes_without_data_restrict_nothing_and_are_deleted_at_once),
