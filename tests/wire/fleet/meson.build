@@ -27,6 +27,7 @@ rows = {
   'wire_router': {'timeout': 600},
   'wire_self_registration': {},
   'wire_service_file': {'tags': ['smoke']},
+  'wire_shared_volumes': {'timeout': 400},
   'wire_shipping': {'timeout': 400},
   'wire_spawner': {'tags': ['smoke']},
   'wire_startup': {'timeout': 600},

@@ -47,7 +47,7 @@ int offsite_current_release(struct offsite_command_context *o, const char *servi
 bool offsite_is_first_volume_of_service(const json_t *file, const char *volume)
 {
     const char *first = json_string_value(json_array_get(json_object_get(file, "volumes"), 0));
-    return first != NULL && bytes_eq_str(bytes_of(first, strcspn(first, ":")), volume);
+    return first != NULL && bytes_eq_str(bytes_of(first, strcspn(first, ":/")), volume);
 }
 
 int offsite_post_action_to_services(struct offsite_command_context *o, json_t *names,

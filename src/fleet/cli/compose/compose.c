@@ -242,6 +242,7 @@ static void translate_service(struct compose_service *service)
     compose_translate_environment(service);
     compose_translate_secrets(service);
     compose_translate_storage(service);
+    compose_translate_volume_options(service);
     compose_translate_process(service);
     compose_translate_lifecycle(service);
     compose_translate_startup(service);
@@ -252,6 +253,7 @@ static void translate_service(struct compose_service *service)
         compose_set_output(service, "rollout.watch", "off");
     }
     (void)json_object_update_recursive(service->out, overrides);
+    compose_choose_rollout_order(service);
     compose_mark_external_volumes(service);
     if (!service->is_rejected) {
         validate_translated_service(service);
@@ -351,7 +353,6 @@ static enum err translate_project(struct compose_project *project, struct err_no
                             DOC_SERVICES_MAX);
     }
     project->name = compose_to_dns_label(project, name);
-    project->whole = retain_json_in_project(project, json_deep_copy(project->in));
     project->hosts = retain_json_in_project(project, json_object());
     project->volumes = retain_json_in_project(project, json_object());
     for (size_t i = 0; i < COMPOSE_LEVELS; i++) {
@@ -359,6 +360,8 @@ static enum err translate_project(struct compose_project *project, struct err_no
     }
     project->services = mem_alloc_array(json_object_size(services), sizeof(*project->services));
     name_services(project, services);
+    compose_expand_volumes_from(project);
+    project->whole = retain_json_in_project(project, json_deep_copy(project->in));
     mark_services_that_are_jobs(project);
     for (size_t i = 0; i < project->count; i++) {
         translate_service(&project->services[i]);

@@ -405,10 +405,6 @@ void compose_translate_lifecycle(struct compose_service *service)
         service->is_disabled = true;
         compose_add_report_message(service, COMPOSE_WARNING,
                                    "has 0 replicas, and is written as a comment");
-    } else if (json_object_get(service->out, "volumes") != NULL) {
-        compose_add_report_message(service, COMPOSE_WARNING,
-                                   "runs 1 instance instead of %s, because it has a volume",
-                                   replicas);
     } else {
         compose_set_output(service, service->is_job ? "job.count" : "scale", replicas);
     }

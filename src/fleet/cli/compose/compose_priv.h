@@ -35,7 +35,7 @@ struct compose_project {
     const char *home;
     const char *name;
     json_t *in;
-    const json_t *whole; /* an unchanged copy of the input */
+    const json_t *whole; /* a copy of the input, with only `volumes_from` resolved */
     json_t *kept;        /* owns temporary values until the translation ends */
     json_t *hosts;       /* maps each DNS name to the service that has it */
     json_t *volumes;     /* maps each volume to the Docker volume or path that it replaces */
@@ -123,6 +123,15 @@ void compose_translate_permissions(struct compose_service *service, json_t *entr
                                    const char *defaults);
 /* Returns the owner and mode of `file` as such options, or "" if every user may read it. */
 const char *compose_private_file_permissions(struct compose_project *project, const char *file);
+
+/* ---- compose_sharing.c, compose_order.c ------------------------------------------------------ */
+
+/* Replaces `volumes_from` in the input of all services with entries of `volumes`. */
+void compose_expand_volumes_from(struct compose_project *project);
+/* Adds subpaths and options to the `volumes` that compose_translate_storage has written. */
+void compose_translate_volume_options(struct compose_service *service);
+/* Sets rollout.order. Runs last, because it depends on the other keys of the output. */
+void compose_choose_rollout_order(struct compose_service *service);
 
 /* ---- compose_report.c ------------------------------------------------------------------------ */
 

@@ -57,7 +57,6 @@ static const struct {
     {"runtime", COMPOSE_WARNING, "the nodes choose the container runtime"},
     {"security_opt", COMPOSE_NOTE, "only no-new-privileges has an effect; every container has a user namespace and the default seccomp profile"},
     {"sysctls", COMPOSE_WARNING, "kernel parameters keep their defaults"},
-    {"volumes_from", COMPOSE_WARNING, "list the shared volumes in both services"},
     {"volumes.*driver*", COMPOSE_WARNING, "a volume is a directory on one node"},
     {"volumes.*.external", COMPOSE_WARNING, "the volume is created if the cluster does not have it"},
     {"volumes.read_only", COMPOSE_WARNING, "the volume is mounted writable"},

@@ -164,7 +164,7 @@ static bool adopt_named_volume(struct deploy_service_definition *s,
 static bool should_choose_stop_first(const struct manifest *m, const struct deployed_state *state)
 {
     const json_t *rollout = json_object_get(json_object_get(state->release, "file"), "rollout");
-    if (m->rollout.order != MANIFEST_ORDER_UNSET || m->exclusive || m->volumes.count > 0) {
+    if (m->rollout.order != MANIFEST_ORDER_UNSET || manifest_stops_first(m)) {
         return false;
     }
     if (cli_fleet_field_is(rollout, "order", "stop-first")) {

@@ -93,6 +93,15 @@ int cli_deploy_handle_orphans(const struct deploy_command *d);
 int cli_deploy_review_anonymous_volumes(struct deploy_service_definition *s,
                                         const struct image_config *image);
 
+/* ---- cli_deploy_volumes.c -------------------------------------------------------------------- */
+
+/* Adds `volume_group` to the `json` of the services that share volumes. Fails if volumes that must
+ * be on one node are on different nodes. */
+int cli_deploy_group_by_volumes(struct deploy_command *d);
+/* Replaces `rollout.order: auto` with the order that suits the image. */
+void cli_deploy_resolve_order(struct deploy_service_definition *s,
+                              const struct image_config *image);
+
 /* ---- cli_deploy_warn.c ----------------------------------------------------------------------- */
 
 /* Warns about settings that are valid but probably do not do what the user expects. */

@@ -156,6 +156,7 @@ static int upload_and_pin_image(struct deploy_service_definition *s,
     CLIENT_TRY(require_image_architecture(s, architectures, image));
     CLIENT_TRY(image_upload(image));
     CLIENT_TRY(record_image_digest(s, image->digest));
+    cli_deploy_resolve_order(s, &image->config);
     json_t *blobs = json_array();
     for (size_t i = 0; i < image->blobs.count; i++) {
         check_allocated(json_array_append_new(blobs, json_string(image->blobs.digests[i])) == 0);

@@ -202,6 +202,7 @@ static int deploy_services(struct deploy_command *d)
             CLIENT_TRY(upload_service_image_and_files(d, &d->services[i]));
         }
     }
+    CLIENT_TRY(cli_deploy_group_by_volumes(d));
     CLIENT_TRY(seed_new_volumes(d));
     CLIENT_TRY(cli_deploy_release(d));
     return cli_deploy_handle_orphans(d);

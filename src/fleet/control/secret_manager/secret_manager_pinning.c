@@ -92,6 +92,7 @@ static enum err pin_manifest_secrets(struct table_txn *txn, const struct manifes
 static bool is_hint(const struct shape_field *field)
 {
     return field->at == offsetof(struct manifest, image_digest) ||
+           field->at == offsetof(struct manifest, volume_group) ||
            field->at == offsetof(struct manifest, project_names);
 }
 

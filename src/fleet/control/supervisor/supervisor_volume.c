@@ -427,9 +427,16 @@ static enum err add_volumes_to_spec(const struct supervised_instance *it,
         if (err != ERR_OK) {
             return err_note_wrap(note, err, "waiting for volume %.*s", BYTES_PRINT(volume.name));
         }
-        texts->volumes[i] = (struct shim_volume){
-            volume.name, bytes_of_str(texts->directories[i]), volume.path,
-            volume_variable_name(manifest_short_volume(m, volume.name), texts->variables[i])};
+        texts->volumes[i] =
+            (struct shim_volume){.name = volume.name,
+                                 .directory = bytes_of_str(texts->directories[i]),
+                                 .target = volume.path,
+                                 .variable = volume_variable_name(
+                                     manifest_short_volume(m, volume.name), texts->variables[i]),
+                                 .subpath = volume.subpath,
+                                 .is_read_only = volume.is_read_only,
+                                 .skips_copy = volume.skips_copy,
+                                 .is_repeated = manifest_is_volume_repeated(m, i)};
     }
     if (!are_real) {
         return ERR_OK;

@@ -116,6 +116,9 @@ enum err fleet_adopt_encode(const struct fleet_release *release, bool force, str
 
 uint16_t fleet_deploy_command_kind(struct bytes manifest)
 {
+    if (manifest_released_volume_fault(manifest) != NULL) {
+        return FLEET_CMD_DEPLOY_FOURTH;
+    }
     return shape_newer(&MANIFEST_SHAPE, manifest, LEVEL_SECOND) == NULL  ? FLEET_CMD_DEPLOY
            : shape_newer(&MANIFEST_SHAPE, manifest, LEVEL_THIRD) == NULL ? FLEET_CMD_DEPLOY_THIRD
                                                                          : FLEET_CMD_DEPLOY_FOURTH;
@@ -239,7 +242,10 @@ enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r)
     }
     /* Older nodes reject an unknown key, or a value past their limits, with this very result. */
     if (kind < fleet_deploy_command_kind(given.release.manifest)) {
-        return apply_refuse(a, ERR_BAD_INPUT, MANIFEST_INVALID);
+        const char *fault = kind == FLEET_CMD_DEPLOY_THIRD
+                                ? manifest_released_volume_fault(given.release.manifest)
+                                : NULL;
+        return apply_refuse(a, ERR_BAD_INPUT, fault != NULL ? fault : MANIFEST_INVALID);
     }
     struct loaded_service w = {.required_revision = required_revision};
     manifest_arena_init(&w.arena);

@@ -326,6 +326,7 @@ struct manifest_backup {
 /* What the services of one file that are connected by shared volumes need from their node. This is
  * a hint for placing new volumes, and is not part of a release's hash. */
 struct manifest_volume_group {
+    bool given;
     struct shape_list volumes;
     struct shape_list require; /* labels, as in place.require */
     uint64_t memory;

@@ -182,7 +182,7 @@ static const char *const SIGNAL_NAMES[] = {"SIGTERM", "SIGINT",  "SIGQUIT", "SIG
                                            "SIGUSR1", "SIGUSR2", NULL};
 static const char *const PROTOCOL_NAMES[] = {"http1", "h2", NULL};
 static const char *const INIT_NAMES[] = {"true", "false", "auto", NULL};
-static const char *const ORDER_NAMES[] = {"start-first", "stop-first", NULL};
+static const char *const ORDER_NAMES[] = {"start-first", "stop-first", "auto", NULL};
 static const char *const PULL_NAMES[] = {"always", "missing", "never", NULL};
 static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", NULL};
 
@@ -402,6 +402,15 @@ static const struct shape_field BACKUP_FIELDS[] = {
 };
 static const struct shape BACKUP = SHAPE_OF(BACKUP_FIELDS);
 
+static const struct shape_field VOLUME_GROUP_FIELDS[] = {
+    {FIELD(_volume_group, volumes, 1, TEXTS), .items = MANIFEST_ITEMS_MAX, .fault = manifest_validate_name},
+    {FIELD(_volume_group, require, 2, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = PATH_BYTES_MAX,
+     .fault = validate_no_nul},
+    {FIELD(_volume_group, memory, 3, SIZE), .least = 1},
+    {FIELD(_volume_group, cpu, 4, AMOUNT), .least = 1},
+};
+static const struct shape VOLUME_GROUP = SHAPE_OF(VOLUME_GROUP_FIELDS);
+
 static const struct shape_field FIELDS[] = {
     {FIELD(, name, 1, TEXT), .fault = manifest_validate_name},
     {COMMAND(, run, 2)},
@@ -468,6 +477,8 @@ static const struct shape_field FIELDS[] = {
     {FOURTH(, pull, 141, CHOICE), .names = PULL_NAMES},
     {FOURTH(, seed, 142, MAP), .of = SHAPE_TEXT, .form = SHAPE_CASED, .items = MANIFEST_VOLUMES_MAX,
      .most = LONG_PATH_MAX, .fault = manifest_validate_name, .text_fault = validate_no_nul},
+    {FOURTH(, volume_group, 200, PART), .part = &VOLUME_GROUP,
+     .given = offsetof(struct manifest, volume_group.given)},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,
      .fault = timezone_validation_error},
 };

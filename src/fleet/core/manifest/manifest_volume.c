@@ -2,16 +2,77 @@
  * manifest_volume.h. */
 #include "manifest/manifest_volume.h"
 
+#define LISTED_TWICE "\"volumes\" lists a name or a path twice"
+
+/* Returns the text up to `separator`, and removes both from `*rest`. */
+static struct bytes take_until(struct bytes *rest, uint8_t separator)
+{
+    const struct bytes part = bytes_of(rest->data, bytes_find(*rest, separator));
+    *rest = bytes_from(*rest, min_u64(part.len + 1, rest->len));
+    return part;
+}
+
 static struct manifest_volume parse_volume(struct bytes text)
 {
-    const size_t colon = bytes_find(text, ':');
-    return (struct manifest_volume){bytes_of(text.data, colon),
-                                    bytes_from(text, min_u64(colon + 1, text.len))};
+    struct manifest_volume volume = {.subpath = take_until(&text, ':')};
+    volume.name = take_until(&volume.subpath, '/');
+    volume.path = take_until(&text, ':');
+    while (text.len > 0) {
+        const struct bytes option = take_until(&text, ':');
+        volume.is_read_only = volume.is_read_only || bytes_eq_str(option, "ro");
+        volume.skips_copy = volume.skips_copy || bytes_eq_str(option, "nocopy");
+    }
+    return volume;
+}
+
+static bool has_mount_options(const struct manifest_volume *volume)
+{
+    return volume->subpath.len > 0 || volume->is_read_only || volume->skips_copy;
 }
 
 struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint32_t index)
 {
     return parse_volume(manifest->volumes.at[index].name);
+}
+
+bool manifest_is_volume_repeated(const struct manifest *manifest, uint32_t index)
+{
+    const struct bytes name = manifest_volume_at(manifest, index).name;
+    for (uint32_t i = 0; i < index; i++) {
+        if (bytes_eq(manifest_volume_at(manifest, i).name, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the reason for which older nodes reject the first entry of an encoded list. */
+static const char *find_released_fault_of_first(struct reader *list)
+{
+    const struct manifest_volume volume = parse_volume(read_blob(list, reader_left(list)));
+    for (struct reader rest = *list; reader_ok(&rest) && reader_left(&rest) > 0;) {
+        if (bytes_eq(parse_volume(read_blob(&rest, reader_left(&rest))).name, volume.name)) {
+            return LISTED_TWICE;
+        }
+    }
+    return has_mount_options(&volume) ? MANIFEST_INVALID : NULL;
+}
+
+const char *manifest_released_volume_fault(struct bytes fields)
+{
+    const struct shape_field *field = NULL;
+    const char *fault = NULL;
+    struct bytes value;
+    for (struct reader r = reader_of(fields); shape_next(&MANIFEST_SHAPE, &r, &field, &value);) {
+        struct reader list = reader_of(value);
+        for (size_t i = 0;
+             field->at == offsetof(struct manifest, volumes) && i < MANIFEST_VOLUMES_MAX &&
+             fault == NULL && reader_ok(&list) && reader_left(&list) > 0;
+             i++) {
+            fault = find_released_fault_of_first(&list);
+        }
+    }
+    return fault;
 }
 
 bool manifest_is_volume_staged(const struct manifest *manifest, struct bytes name)
@@ -24,16 +85,26 @@ bool manifest_is_volume_staged(const struct manifest *manifest, struct bytes nam
     return false;
 }
 
+static bool writes_to_volumes(const struct manifest *manifest)
+{
+    for (uint32_t i = 0; i < manifest->volumes.count; i++) {
+        if (!manifest_volume_at(manifest, i).is_read_only) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool manifest_stops_first(const struct manifest *manifest)
 {
     return manifest->rollout.order == MANIFEST_ORDER_UNSET
-               ? manifest->exclusive || manifest->volumes.count > 0
+               ? manifest->exclusive || writes_to_volumes(manifest)
                : manifest->rollout.order != MANIFEST_START_FIRST;
 }
 
 bool manifest_is_sole_writer(const struct manifest *manifest)
 {
-    return manifest->volumes.count > 0 && manifest_stops_first(manifest) &&
+    return writes_to_volumes(manifest) && manifest_stops_first(manifest) &&
            manifest->scale.max <= 1;
 }
 
@@ -64,10 +135,21 @@ const char *manifest_validate_volume(struct bytes text)
         return "expected NAME or NAME:PATH, with a name of a-z, 0-9 and hyphens (directories of "
                "the host cannot be mounted)";
     }
-    return volume.name.len == text.len || is_normalized_path(volume.path)
+    if (volume.name.len == text.len) {
+        return NULL;
+    }
+    if (text.data[volume.name.len] == '/' &&
+        (!is_normalized_path(volume.subpath) || volume.subpath.data[0] == '/')) {
+        return "expected a subpath such as data/uploads, without \".\", \"..\" or a trailing slash";
+    }
+    if (!is_normalized_path(volume.path)) {
+        return "expected a path such as /var/lib/data, without \".\", \"..\" or a trailing slash";
+    }
+    const size_t options_len =
+        (volume.is_read_only ? strlen(":ro") : 0) + (volume.skips_copy ? strlen(":nocopy") : 0);
+    return volume.path.data + volume.path.len + options_len == text.data + text.len
                ? NULL
-               : "expected a path such as /var/lib/data, without \".\", \"..\", a trailing slash "
-                 "or options such as :ro";
+               : "expected only :ro or :nocopy after the path";
 }
 
 const char *manifest_validate_writable(struct bytes text)
@@ -127,13 +209,33 @@ static bool seeds_only_own_volumes(const struct manifest *m)
     return found;
 }
 
+static const char *validate_volume_entry(const struct manifest *m, uint32_t index)
+{
+    const struct manifest_volume volume = manifest_volume_at(m, index);
+    if (has_mount_options(&volume) && !manifest_is_container(m)) {
+        return "only a container can mount a volume with a subpath, :ro or :nocopy";
+    }
+    if (index == 0 && m->backup.dump.len > 0 && (volume.subpath.len > 0 || volume.is_read_only)) {
+        return "backup.dump replaces the first volume, which must be mounted whole and writable";
+    }
+    const char *fault = validate_volume_path(m, volume.path);
+    for (uint32_t k = 0; k < index && fault == NULL; k++) {
+        const struct manifest_volume other = manifest_volume_at(m, k);
+        if ((bytes_eq(other.name, volume.name) && !manifest_is_container(m)) ||
+            (volume.path.len > 0 && bytes_eq(other.path, volume.path))) {
+            fault = LISTED_TWICE;
+        }
+    }
+    return fault;
+}
+
 const char *manifest_validate_volumes(const struct manifest *m)
 {
     if (!seeds_only_own_volumes(m)) {
         return "\"seed\" must map names from \"volumes\" to directories, as in seed: {data: "
                "./data}";
     }
-    if (m->volumes.count > 0 && m->scale.max > 1 && m->rollout.order == MANIFEST_ORDER_UNSET) {
+    if (writes_to_volumes(m) && m->scale.max > 1 && m->rollout.order == MANIFEST_ORDER_UNSET) {
         return "a service with volumes has one instance: scale.min and scale.max must be at most 1";
     }
     if (m->volumes.count > 0 && m->job.each_node) {
@@ -146,16 +248,11 @@ const char *manifest_validate_volumes(const struct manifest *m)
         return "backup.dump and backup.restore are required together: the second command reads the "
                "output of the first";
     }
+    if (m->rollout.order == MANIFEST_ORDER_AUTO && !manifest_is_container(m)) {
+        return "\"rollout.order: auto\" needs an image: choose start-first or stop-first";
+    }
     for (uint32_t i = 0; i < m->volumes.count; i++) {
-        const struct manifest_volume volume = manifest_volume_at(m, i);
-        const char *fault = validate_volume_path(m, volume.path);
-        for (uint32_t k = 0; k < i && fault == NULL; k++) {
-            const struct manifest_volume other = manifest_volume_at(m, k);
-            if (bytes_eq(other.name, volume.name) ||
-                (volume.path.len > 0 && bytes_eq(other.path, volume.path))) {
-                fault = "\"volumes\" lists a name or a path twice";
-            }
-        }
+        const char *fault = validate_volume_entry(m, i);
         if (fault != NULL) {
             return fault;
         }

@@ -11,15 +11,25 @@ enum {
     MANIFEST_WRITABLE_MAX = 256
 };
 
-/* One entry of `volumes`: "NAME" or "NAME:PATH". */
+/* One entry of `volumes`: "NAME[/SUBPATH][:PATH[:ro][:nocopy]]". */
 struct manifest_volume {
     struct bytes name;
     /* absolute path in a container, or a directory below `dir` for a process; may be empty */
     struct bytes path;
+    struct bytes subpath; /* the directory or file in the volume to mount; empty for all of it */
+    bool is_read_only;
+    bool skips_copy; /* an empty volume does not get the image's files */
 };
 
 /* `index` must be below manifest->volumes.count. */
 struct manifest_volume manifest_volume_at(const struct manifest *manifest, uint32_t index);
+
+/* True if an entry before `index` has the same volume. */
+bool manifest_is_volume_repeated(const struct manifest *manifest, uint32_t index);
+
+/* Returns the reason for which nodes below feature level 4 reject the `volumes` of an encoded
+ * manifest, or NULL if they accept the entries. */
+const char *manifest_released_volume_fault(struct bytes fields);
 
 /* True if `backup.staged` lists the volume. */
 bool manifest_is_volume_staged(const struct manifest *manifest, struct bytes name);

@@ -1,5 +1,9 @@
 /* Keeps instances on the node that has their volumes, and pins new volumes to the node of the first
- * instance that uses them (fleet_volume.h). */
+ * instance that uses them (fleet_volume.h).
+ *
+ * A service that mounts several volumes needs all of them on one node, and it may be deployed after
+ * the services that create them. So new volumes follow the other volumes of their `volume_group`,
+ * and prefer the node of the volumes to which the deployed services and jobs connect them. */
 #include "rollout/rollout_priv.h"
 
 /* A volume of an instance that this plan starts. Its row may not exist yet. */
@@ -50,6 +54,95 @@ static void explain_volume_node_wait(struct rollout_service_evaluation *eval, st
     }
 }
 
+/* Closes all nodes but those on which `needs` fits, and whose ID is `only` unless that is 0. If no
+ * node would remain, closes none and returns false. */
+static bool prefer_nodes_that_fit(struct rollout_planning_round *round,
+                                  const struct manifest *needs, uint32_t only)
+{
+    bool *fits = rollout_alloc(&round->service_arena, round->machine_count + 1);
+    bool is_possible = false;
+    place_compute_zones_and_labels(round->nodes, round->machine_count, needs);
+    for (size_t i = 0; i < round->machine_count; i++) {
+        fits[i] = (only == 0 || round->machines[i].id == only) &&
+                  place_fits_on_node(&round->nodes[i], needs, PLACE_WITHOUT_STANDBYS);
+        is_possible = is_possible || fits[i];
+    }
+    for (size_t i = 0; i < round->machine_count && is_possible; i++) {
+        if (!fits[i] && round->nodes[i].closed.len == 0) {
+            round->nodes[i].closed = BYTES_LITERAL("does not suit the services of its volumes");
+        }
+    }
+    return is_possible;
+}
+
+/* A service's use of a volume. */
+struct volume_link {
+    struct volume_link *next;
+    struct fleet_service_volume_claim claim;
+    struct volume_link *next_reached;
+    bool is_reached;
+};
+
+struct volume_graph {
+    struct arena *arena;
+    struct volume_link *links;
+};
+
+static enum err add_volume_link(void *context, const struct fleet_service_volume_claim *claim)
+{
+    struct volume_graph *graph = context;
+    struct volume_link *link = rollout_alloc(graph->arena, sizeof(*link));
+    *link = (struct volume_link){.next = graph->links, .claim = *claim};
+    graph->links = link;
+    return ERR_OK;
+}
+
+/* Returns the node of the nearest volume to which deployed services and jobs connect the evaluated
+ * service, or 0 if none of those volumes has a node. */
+static uint32_t node_of_connected_volumes(struct rollout_service_evaluation *eval,
+                                          const struct manifest *manifest)
+{
+    struct rollout_planning_round *round = eval->round;
+    struct volume_graph graph = {&round->service_arena, NULL};
+    struct volume_link first = {.claim = {.service = eval->name}};
+    struct volume_link *last = &first;
+    rollout_record_error(round, fleet_each_volume_user(round->input->txn, add_volume_link, &graph));
+    for (const struct volume_link *from = &first; from != NULL; from = from->next_reached) {
+        for (struct volume_link *link = graph.links; link != NULL; link = link->next) {
+            if (link->is_reached || !(bytes_eq(link->claim.service, from->claim.service) ||
+                                      bytes_eq(link->claim.volume, from->claim.volume))) {
+                continue;
+            }
+            const uint32_t node = node_of_volume(round, manifest, link->claim.volume);
+            if (node != 0) {
+                return node;
+            }
+            link->is_reached = true;
+            last = last->next_reached = link;
+        }
+    }
+    return 0;
+}
+
+/* Narrows the choice of a node for a service all of whose volumes are new. */
+static void prefer_node_for_group(struct rollout_service_evaluation *eval,
+                                  const struct manifest *manifest)
+{
+    const struct manifest_volume_group *group = &manifest->volume_group;
+    const uint32_t connected = node_of_connected_volumes(eval, manifest);
+    const bool is_decided =
+        connected != 0 && prefer_nodes_that_fit(eval->round, manifest, connected);
+    if (is_decided || group->volumes.count == 0 ||
+        !prefer_nodes_that_fit(eval->round, manifest, 0)) {
+        return;
+    }
+    struct manifest *needs = rollout_alloc(&eval->round->service_arena, sizeof(*needs));
+    needs->place.require = group->require;
+    prefer_nodes_that_fit(eval->round, needs, 0);
+    needs->limit = (struct manifest_limit){.cpu = group->cpu, .memory = group->memory};
+    prefer_nodes_that_fit(eval->round, needs, 0);
+}
+
 void rollout_restrict_to_volume_node(struct rollout_service_evaluation *eval,
                                      const struct manifest *manifest)
 {
@@ -72,17 +165,26 @@ void rollout_restrict_to_volume_node(struct rollout_service_evaluation *eval,
                                      BYTES_PRINT(first), BYTES_PRINT(name)));
         }
     }
+    const bool is_own = home != 0;
+    for (uint32_t i = 0; home == 0 && i < manifest->volume_group.volumes.count; i++) {
+        first = manifest->volume_group.volumes.at[i].name;
+        home = node_of_volume(round, manifest, first);
+    }
     if (home == 0) {
+        prefer_node_for_group(eval, manifest);
         return;
     }
+    const struct bytes elsewhere =
+        is_own ? BYTES_LITERAL("does not have the service's volumes")
+               : ROLLOUT_FORMAT(eval, "does not have volume %.*s, which must be on the same node",
+                                BYTES_PRINT(first));
     explain_volume_node_wait(eval, first, rollout_find_node_state(round, home));
     for (size_t i = 0; i < round->machine_count; i++) {
         struct rollout_node_state machine = round->machines[i];
         /* A draining node stays open, because the service can run nowhere else. */
         machine.is_draining = false;
-        round->nodes[i].closed = machine.id == home && !is_split
-                                     ? rollout_ineligibility_reason(&machine)
-                                     : BYTES_LITERAL("does not have the service's volumes");
+        round->nodes[i].closed =
+            machine.id == home && !is_split ? rollout_ineligibility_reason(&machine) : elsewhere;
     }
 }
 

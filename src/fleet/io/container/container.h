@@ -35,6 +35,9 @@ struct container_secret {
 struct container_volume {
     const struct volume_attachment *hold;
     struct bytes target;
+    struct bytes subpath; /* empty for the whole volume */
+    bool is_read_only;
+    bool skips_copy; /* an empty directory does not get the image's files */
 };
 
 /* What all runs of a container share. The caller sets every member but `layers`. */

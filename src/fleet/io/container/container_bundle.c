@@ -107,19 +107,45 @@ static enum err add_configured_mounts(struct container_oci_bundle *bundle, struc
         if (access(volume->hold->path, F_OK) != 0) {
             return container_errno_error(note, "find the directory of a volume");
         }
-        TRY(add_bind_mount(bundle, volume->hold->dir, "", volume->target, true, note));
+        if (volume->subpath.len == 0) {
+            TRY(add_bind_mount(bundle, volume->hold->dir, "", volume->target, !volume->is_read_only,
+                               note));
+        }
     }
     return ERR_OK;
 }
 
-static enum err seed_volumes_from_image(const struct container *container, int root,
-                                        struct err_note *note)
+/* Returns the image's directory from which the volume is filled, or -1 if there is none. */
+static int open_image_directory(int root, const struct container_volume *volume)
 {
+    char *target = mem_dup_bytes(volume->target);
+    const int dir =
+        volume->skips_copy ? -1 : container_open_in_root(root, target, O_RDONLY | O_DIRECTORY);
+    mem_free(target);
+    return dir;
+}
+
+/* Fills empty volumes from the image. Then adds the mounts of subpaths, which may be among the
+ * copied files. */
+static enum err seed_volumes_and_add_subpaths(struct container_oci_bundle *bundle, int root,
+                                              struct err_note *note)
+{
+    const struct container *container = bundle->container;
     for (size_t i = 0; i < container->volume_count; i++) {
-        char *target = mem_dup_bytes(container->volumes[i].target);
-        const int image_dir = container_open_in_root(root, target, O_RDONLY | O_DIRECTORY);
-        mem_free(target);
-        TRY(volume_seed_from_image(container->volumes[i].hold->path, image_dir, note));
+        const struct container_volume *volume = &container->volumes[i];
+        if (volume->subpath.len == 0) {
+            TRY(volume_seed_from_image(volume->hold->path, open_image_directory(root, volume),
+                                       note));
+        }
+    }
+    for (size_t i = 0; i < container->volume_count; i++) {
+        const struct container_volume *volume = &container->volumes[i];
+        int source = -1;
+        if (volume->subpath.len > 0) {
+            TRY(volume_open_subpath(volume->hold->path, volume->subpath,
+                                    open_image_directory(root, volume), &source, note));
+            TRY(add_bind_mount(bundle, source, "", volume->target, !volume->is_read_only, note));
+        }
     }
     return ERR_OK;
 }
@@ -267,7 +293,7 @@ static enum err recreate_and_mount_rootfs(struct container_oci_bundle *bundle,
     }
     TRY(add_bind_mount(bundle, AT_FDCWD, "../state", BYTES_LITERAL(CONTAINER_STATE), true, note));
     TRY(add_etc_files(bundle, note));
-    return seed_volumes_from_image(container, root, note);
+    return seed_volumes_and_add_subpaths(bundle, root, note);
 }
 
 static bool attach_detached_mount(int tree)

@@ -93,7 +93,9 @@ enum err container_monitor_prepare(struct instance_context *context,
     }
     for (size_t i = 0; i < spec->volume_count; i++) {
         const struct shim_volume *volume = &spec->volumes[i];
-        container->volumes[i] = (struct container_volume){&context->volumes[i], volume->target};
+        container->volumes[i] =
+            (struct container_volume){&context->volumes[i], volume->target, volume->subpath,
+                                      volume->is_read_only, volume->skips_copy};
         add_default_variable(variables, volume->variable, volume->target);
     }
     add_default_variable(variables, BYTES_LITERAL("PATH"), BYTES_LITERAL(DEFAULT_PATH));

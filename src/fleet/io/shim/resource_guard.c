@@ -131,13 +131,25 @@ static void add_deleted_open_files_to_usage(struct instance_disk_usage_monitor *
     buf_done(&pids);
 }
 
+/* A volume counts once, and only for the instances that can fill it. */
+static bool is_first_writable_mount(const struct shim_spec *spec, const struct shim_volume *volume)
+{
+    for (const struct shim_volume *earlier = spec->volumes; earlier < volume; earlier++) {
+        if (!earlier->is_read_only && bytes_eq(earlier->directory, volume->directory)) {
+            return false;
+        }
+    }
+    return !volume->is_read_only;
+}
+
 static void start_measuring_directory(struct instance_disk_usage_monitor *guard,
                                       const struct instance_context *context, size_t root)
 {
     char path[PATH_MAX] = "";
     if (root >= ROOT_VOLUMES) {
         /* A test's temporary volume is a part of $STATE_DIRECTORY. */
-        if (context->spec.volumes[root - ROOT_VOLUMES].directory.len > 0) {
+        const struct shim_volume *volume = &context->spec.volumes[root - ROOT_VOLUMES];
+        if (volume->directory.len > 0 && is_first_writable_mount(&context->spec, volume)) {
             (void)file_tree_enter(&guard->walk, context->volumes[root - ROOT_VOLUMES].dir, ".");
         }
         return;

@@ -67,6 +67,11 @@ struct shim_volume {
     struct bytes directory; /* the volume's directory; empty for a temporary directory instead */
     struct bytes target;    /* where the instance sees the volume; may be empty for a process */
     struct bytes variable;  /* environment variable that holds the volume's path */
+    /* The following members are for containers; see struct manifest_volume. */
+    struct bytes subpath;
+    bool is_read_only;
+    bool skips_copy;
+    bool is_repeated; /* an earlier element has the same volume */
 };
 
 /* Describes the instance that a shim runs. Everything it points to must stay valid until shim_start

@@ -142,6 +142,11 @@ static enum err open_real_or_scratch_volume(struct instance_context *context, ui
                                               container_spec_is_set(&spec->container),
                                               spec->volume_writer};
     char path[PATH_MAX];
+    for (size_t i = 0; i < index && spec->volumes[index].is_repeated; i++) {
+        if (bytes_eq(spec->volumes[i].directory, spec->volumes[index].directory)) {
+            return volume_attach_again(&context->volumes[i], &context->volumes[index], note);
+        }
+    }
     if (spec->volumes[index].directory.len == 0 && !user.is_container) {
         return create_scratch_volume(context, index, &context->volumes[index], note);
     }

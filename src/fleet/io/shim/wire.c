@@ -95,6 +95,17 @@ static size_t count_terminators(struct bytes list, uint8_t terminator)
     return count;
 }
 
+static bool has_volume_options(const struct shim_spec *spec)
+{
+    bool found = false;
+    for (size_t i = 0; i < spec->volume_count; i++) {
+        const struct shim_volume *volume = &spec->volumes[i];
+        found = found || volume->subpath.len > 0 || volume->is_read_only || volume->skips_copy ||
+                volume->is_repeated;
+    }
+    return found;
+}
+
 static uint8_t required_spec_version(const struct shim_spec *spec)
 {
     if (spec->container.has_no_init || spec->container.has_exact_limits ||
@@ -103,7 +114,7 @@ static uint8_t required_spec_version(const struct shim_spec *spec)
     }
     if (spec->disk_limit > 0 || spec->variable_count > SMALL_VARIABLES ||
         spec->socket_count > SMALL_SOCKETS || spec->volume_count > SMALL_VOLUMES ||
-        spec->command.len > SMALL_COMMAND_BYTES ||
+        spec->command.len > SMALL_COMMAND_BYTES || has_volume_options(spec) ||
         spec->container.permissions.len + spec->container.secrets.len > 0 ||
         count_terminators(spec->writable, '\n') > SMALL_WRITABLE ||
         count_terminators(spec->container.mounts, 0) > SMALL_MOUNTS ||
@@ -176,6 +187,34 @@ static void read_message_string_fields(struct reader *r, enum wire_message_kind 
 
 /* ---- specs (their lists are encoded between the numbers and the texts) ----------------------- */
 
+static void write_volume(struct writer *w, const struct shim_volume *volume, uint8_t version)
+{
+    write_blob(w, volume->name);
+    write_blob(w, volume->directory);
+    write_blob(w, volume->target);
+    write_blob(w, volume->variable);
+    if (version >= WIRE_SPEC_LARGE) {
+        write_blob(w, volume->subpath);
+        write_u8(w, volume->is_read_only);
+        write_u8(w, volume->skips_copy);
+        write_u8(w, volume->is_repeated);
+    }
+}
+
+static void read_volume(struct reader *r, struct shim_volume *volume, uint8_t version)
+{
+    volume->name = read_blob(r, NAME_MAX);
+    volume->directory = read_blob(r, NAME_MAX);
+    volume->target = read_blob(r, PATH_MAX);
+    volume->variable = read_blob(r, NAME_MAX);
+    if (version >= WIRE_SPEC_LARGE) {
+        volume->subpath = read_blob(r, PATH_MAX);
+        volume->is_read_only = read_u8(r) != 0;
+        volume->skips_copy = read_u8(r) != 0;
+        volume->is_repeated = read_u8(r) != 0;
+    }
+}
+
 enum err wire_spec_encode(const struct shim_spec *spec, struct buf *to)
 {
     struct writer w = writer_of(to);
@@ -189,10 +228,7 @@ enum err wire_spec_encode(const struct shim_spec *spec, struct buf *to)
         write_blob(&w, spec->sockets[i].name);
     }
     for (size_t i = 0; i < spec->volume_count; i++) {
-        write_blob(&w, spec->volumes[i].name);
-        write_blob(&w, spec->volumes[i].directory);
-        write_blob(&w, spec->volumes[i].target);
-        write_blob(&w, spec->volumes[i].variable);
+        write_volume(&w, &spec->volumes[i], required_spec_version(spec));
     }
     write_message_string_fields(&w, WIRE_SPEC, spec);
     return w.err;
@@ -225,10 +261,7 @@ enum err wire_spec_decode(struct bytes bytes, struct shim_spec *ret_spec)
         sockets[i].name = read_blob(&r, NAME_MAX);
     }
     for (size_t i = 0; i < spec.volume_count; i++) {
-        volumes[i].name = read_blob(&r, NAME_MAX);
-        volumes[i].directory = read_blob(&r, NAME_MAX);
-        volumes[i].target = read_blob(&r, PATH_MAX);
-        volumes[i].variable = read_blob(&r, NAME_MAX);
+        read_volume(&r, &volumes[i], version);
     }
     read_message_string_fields(&r, WIRE_SPEC, &spec);
     if (!reader_ok(&r) || spec.command.len > SHIM_STRING_MAX || spec.user.len > NAME_MAX ||

@@ -30,7 +30,8 @@ enum {
     WIRE_VERSION = 1,
     /* version of a spec that has a container, volumes, `files` or `writable` */
     WIRE_SPEC_CONTAINERS = 2,
-    /* version of a spec that has `disk_limit`, or exceeds the sizes of earlier shims (wire.c) */
+    /* version of a spec that has `disk_limit` or options of volumes, or exceeds the sizes of
+     * earlier shims (wire.c) */
     WIRE_SPEC_LARGE = 3,
     /* version of a spec whose container has no init, exact limits or another's network */
     WIRE_SPEC_COMPOSE = 4,

@@ -9,7 +9,8 @@
  *
  * Invariants:
  *   1. Only volume_create and volume_restore create a directory, and neither replaces one.
- *   2. No symbolic link below data/ is followed, since services and archives control those.
+ *   2. No symbolic link below data/ is followed out of data/, since services and archives
+ *      control those.
  *   3. Root uses DATA/volumes only if the server itself runs as root. */
 #ifndef VOLUME_VOLUME_H
 #define VOLUME_VOLUME_H
@@ -69,11 +70,20 @@ struct volume_attachment {
  * another user. Errors: ERR_NOT_FOUND, ERR_IN_USE and system errors. */
 ERR_CHECKED enum err volume_attach(const char *path, const struct volume_owner_options *user,
                                    struct volume_attachment *ret_attachment, struct err_note *note);
+/* Makes a further attachment for the instance that has `first`, whose locks it relies on. */
+ERR_CHECKED enum err volume_attach_again(const struct volume_attachment *first,
+                                         struct volume_attachment *ret_attachment,
+                                         struct err_note *note);
 void volume_detach(struct volume_attachment *attachment);
 /* Prepares the attached `contents` for a container. As in Docker, an empty volume gets the owner,
  * mode and files of `image_dir`, which is -1 if the image has no such directory. Needs root, and a
  * process with one thread. */
 ERR_CHECKED enum err volume_seed_from_image(const char *contents, int image_dir,
                                             struct err_note *note);
+/* Opens a directory or file in the attached `contents` with O_PATH, for a container. A missing
+ * directory is created, and an empty one is filled as by volume_seed_from_image. Returns ERR_DENIED
+ * if a symbolic link leads out of the volume. */
+ERR_CHECKED enum err volume_open_subpath(const char *contents, struct bytes subpath, int image_dir,
+                                         int *ret_fd, struct err_note *note);
 
 #endif

@@ -111,6 +111,17 @@ enum err volume_attach(const char *path, const struct volume_owner_options *user
     return ERR_OK;
 }
 
+enum err volume_attach_again(const struct volume_attachment *first,
+                             struct volume_attachment *ret_attachment, struct err_note *note)
+{
+    const int dir = openat(first->dir, ".", VOLUME_DIR_FLAGS);
+    if (dir < 0) {
+        return volume_errno_error(note, "open", first->path);
+    }
+    *ret_attachment = (struct volume_attachment){mem_strdup(first->path), dir, -1, -1};
+    return ERR_OK;
+}
+
 void volume_detach(struct volume_attachment *attachment)
 {
     if (attachment->path != NULL) {
@@ -150,7 +161,8 @@ static enum err copy_tree(int from, int to, struct err_note *note)
     return err;
 }
 
-static enum err seed_locked_volume(int parent, int dir, int image_dir, struct err_note *note)
+static enum err seed_locked_volume(int parent, const char *mark, int dir, int image_dir,
+                                   struct err_note *note)
 {
     struct stat status;
     struct stat image = {.st_uid = MANIFEST_CONTAINER_ID_BASE,
@@ -161,8 +173,8 @@ static enum err seed_locked_volume(int parent, int dir, int image_dir, struct er
     const bool is_empty =
         volume_walk_tree(
             dir, &(struct volume_tree_visitor){.enter = fail_if_directory_not_empty}) == ERR_OK;
-    if (image_dir >= 0 && (is_empty || faccessat(parent, SEEDING, F_OK, 0) == 0)) {
-        if ((mknodat(parent, SEEDING, S_IFREG | 0600, 0) != 0 && errno != EEXIST) ||
+    if (image_dir >= 0 && (is_empty || faccessat(parent, mark, F_OK, 0) == 0)) {
+        if ((mknodat(parent, mark, S_IFREG | 0600, 0) != 0 && errno != EEXIST) ||
             fsync(parent) != 0) {
             return volume_errno_error(note, "write to", "the volume");
         }
@@ -179,19 +191,25 @@ static enum err seed_locked_volume(int parent, int dir, int image_dir, struct er
     return ERR_OK;
 }
 
+enum err volume_seed_directory(int parent, const char *mark, int dir, int image_dir,
+                               struct err_note *note)
+{
+    int setup = acquire_setup_lock(parent);
+    enum err err = setup >= 0 ? seed_locked_volume(parent, mark, dir, image_dir, note)
+                              : volume_errno_error(note, "open", "the volume");
+    /* The mark must be gone for good before the container writes, or a crash would erase that. */
+    if (err == ERR_OK && (unlinkat(parent, mark, 0) == 0 ? fsync(parent) != 0 : errno != ENOENT)) {
+        err = volume_errno_error(note, "write to", "the volume");
+    }
+    volume_close_fd(setup);
+    return err;
+}
+
 enum err volume_seed_from_image(const char *contents, int image_dir, struct err_note *note)
 {
     int dir = open(contents, VOLUME_DIR_FLAGS);
     int parent = openat(dir, "..", VOLUME_DIR_FLAGS);
-    int setup = acquire_setup_lock(parent);
-    enum err err = setup >= 0 ? seed_locked_volume(parent, dir, image_dir, note)
-                              : volume_errno_error(note, "open", contents);
-    /* The mark must be gone for good before the container writes, or a crash would erase that. */
-    if (err == ERR_OK &&
-        (unlinkat(parent, SEEDING, 0) == 0 ? fsync(parent) != 0 : errno != ENOENT)) {
-        err = volume_errno_error(note, "write to", contents);
-    }
-    volume_close_fd(setup);
+    const enum err err = volume_seed_directory(parent, SEEDING, dir, image_dir, note);
     volume_close_fd(parent);
     volume_close_fd(dir);
     return err;

@@ -49,6 +49,10 @@ ERR_CHECKED enum err volume_delete_contents(int dir, struct err_note *note);
 /* Changes the owner of everything below `dir`, and then of `dir` itself. */
 ERR_CHECKED enum err volume_chown(int dir, uid_t uid, gid_t gid, struct err_note *note);
 
+/* Fills `dir` as volume_seed_from_image does. It is, or is below, the contents in `parent`. The
+ * file `mark` exists in `parent` while the copy is incomplete. */
+ERR_CHECKED enum err volume_seed_directory(int parent, const char *mark, int dir, int image_dir,
+                                           struct err_note *note);
 /* Unpacks into `dir`, replacing files of the same names, and reads `from` to its end. */
 ERR_CHECKED enum err volume_unpack(int dir, int from, struct err_note *note);
 

@@ -17,6 +17,7 @@
 #include "level/level.h"
 #include "manifest/manifest_network.h"
 #include "manifest/manifest_show.h"
+#include "manifest/manifest_volume.h"
 #include "project_scope/project_scope.h"
 #include "secret_manager/secret_manager.h"
 #include "service_file/doc_manifest.h"
@@ -270,6 +271,12 @@ static void propose_release(struct api_look *read_job)
         shape_check_level(&MANIFEST_SHAPE, self->release.manifest, level, &read_job->note) !=
             ERR_OK) {
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, "%s", read_job->note.text);
+        return;
+    }
+    if (level < LEVEL_FOURTH && manifest_released_volume_fault(self->release.manifest) != NULL) {
+        web_refuse(
+            request->frontend, request->http, ERR_UNSUPPORTED,
+            "\"volumes\" with a subpath, an option or one volume at two paths: " WEB_NOT_YET);
         return;
     }
     if (manifest_find_unsupported_key(self->release.manifest, level, key)) {

@@ -291,8 +291,7 @@ static void data_becomes_volumes_and_project_files_become_mounts(void **state)
     HAS("mounts: [site:/s, schema.sql:/s.sql]");
     HAS("volumes: [p-db-data-2:/d]");
     HAS("volumes: [/anon]");
-    OMITS("scale");
-    REPORTS("a: runs 1 instance instead of 3");
+    HAS("scale: 3");
     import_services("'a': {'build': {'context': '~'}, 'volumes': [{'type': 'bind', 'source': '~', "
                     "'target': '/app'}, {'type': 'volume', 'target': '/app/node_modules'}]}");
     OMITS("mounts");

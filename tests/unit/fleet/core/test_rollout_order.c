@@ -108,6 +108,83 @@ static void a_database_is_not_scaled_unless_its_file_allows_that(void **state)
     assert_serving(2, 2, 0, 0);
 }
 
+static uint32_t node_of_volume(const char *name)
+{
+    return read_row(bytes_of_str(name), FLEET_VOLUME, 0).volume.home.node;
+}
+
+static void new_volumes_follow_their_group(void **state)
+{
+    (void)state;
+    submit("name=one;volumes=a;volume_group.volumes=a,b,c");
+    deploy("name=two;volumes=b;volume_group.volumes=a,b,c", 1000);
+    s.cut_ms[0] = s.w->time_ms;
+    advance_time(MINUTES);
+    deploy("volumes=c;volume_group.volumes=a,b,c", 1000);
+    assert_non_null(strstr(text_of(read_deployment().waiting), "volume a is on n1"));
+    s.cut_ms[0] = 0;
+    advance_time(2000);
+    assert_int_equal(node_of_volume("a") * 100 + node_of_volume("b") * 10 + node_of_volume("c"),
+                     111);
+}
+
+static void the_first_volume_of_a_group_goes_where_all_services_fit(void **state)
+{
+    (void)state;
+    offer_node(3, 4096, "zone=b");
+    deploy("name=one;volumes=a;volume_group.volumes=a;volume_group.require=zone=b", 1000);
+    deploy("name=two;volumes=b;volume_group.volumes=b;volume_group.memory=2GiB", 1000);
+    deploy("volumes=c;volume_group.volumes=c;volume_group.require=zone=none", 1000);
+    assert_int_equal(node_of_volume("a") * 100 + node_of_volume("b") * 10 + node_of_volume("c"),
+                     231);
+}
+
+static void jobs_that_have_not_run_yet_connect_volumes(void **state)
+{
+    (void)state;
+    deploy("name=first;volumes=a,b;job.count=1", 1000);
+    deploy("name=second;volumes=b,c;job.count=1", 1000);
+    deploy("name=one;volumes=a", 1000);
+    deploy("name=two;volumes=c", 1000);
+    deploy("volumes=apart", 1000);
+    assert_int_equal(node_of_volume("a") * 100 + node_of_volume("c") * 10 + node_of_volume("apart"),
+                     112);
+}
+
+/* Returns the reason for which a command of this kind rejects the manifest, or NULL. */
+static const char *rejection_of(const char *fields, uint16_t kind)
+{
+    const uint8_t hash[FLEET_HASH_BYTES] = {0};
+    buf_clear(&s.reports);
+    manifest_text(fields, &s.reports);
+    const struct fleet_release release = {{hash, sizeof(hash)}, .manifest = buf_bytes(&s.reports)};
+    OK(fleet_deploy_encode(&release, false, &s.w->body));
+    return world_run(s.w, kind) == ERR_OK ? NULL : s.w->result.result.reason;
+}
+
+static void options_of_volumes_need_a_container_and_feature_level_4(void **state)
+{
+    (void)state;
+#define CONTAINER "name=a;image=x;volumes="
+    static const char *const VALID[] = {CONTAINER "v:/a:ro", CONTAINER "v/x/y:/a",
+                                        CONTAINER "v:/a:nocopy:ro"};
+    static const char *const INVALID[] = {"v/../x:/a", "v//x:/a", "v/:/a",      "v/x",
+                                          "v:/a:",     "v:/a:rw", "v:/a:ro:ro", "v::ro"};
+    for (size_t i = 0; i < COUNT_OF(VALID); i++) {
+        assert_string_equal(rejection_of(VALID[i], FLEET_CMD_DEPLOY_THIRD), MANIFEST_INVALID);
+        assert_null(rejection_of(VALID[i], FLEET_CMD_DEPLOY_FOURTH));
+    }
+    for (size_t i = 0; i < COUNT_OF(INVALID); i++) {
+        assert_non_null(manifest_validate_volume(bytes_of_str(INVALID[i])));
+    }
+    assert_string_equal(rejection_of(CONTAINER "v:/a,v:/b", FLEET_CMD_DEPLOY_THIRD),
+                        "\"volumes\" lists a name or a path twice");
+    assert_null(rejection_of(CONTAINER "v:/a,v:/b", FLEET_CMD_DEPLOY_FOURTH));
+    assert_null(rejection_of(CONTAINER "v:/a:ro;scale.min=2", FLEET_CMD_DEPLOY_FOURTH));
+    assert_non_null(rejection_of(CONTAINER "v:/a;scale.min=2", FLEET_CMD_DEPLOY_FOURTH));
+    assert_non_null(rejection_of("name=a;run=x;dir=.;volumes=v:a:ro", FLEET_CMD_DEPLOY_FOURTH));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -118,6 +195,10 @@ int main(void)
         STORY(an_instance_on_a_lost_node_is_not_awaited),
         STORY(instances_that_start_first_share_the_node_of_their_volume),
         STORY(a_database_is_not_scaled_unless_its_file_allows_that),
+        STORY(new_volumes_follow_their_group),
+        STORY(the_first_volume_of_a_group_goes_where_all_services_fit),
+        STORY(jobs_that_have_not_run_yet_connect_volumes),
+        STORY(options_of_volumes_need_a_container_and_feature_level_4),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
