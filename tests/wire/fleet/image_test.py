@@ -340,7 +340,7 @@ def a_registry_is_used_with_the_users_login():
             wait_line(fleet, "pulled")
             before, seen = running(fleet), len(log.read_text())
             has(deploy(fleet, service, *plain), "no changes")
-            check("GET /v2/app/manifests" not in log.read_text()[seen:], "the manifest was pulled again")
+            check(own.blobs[0] not in log.read_text()[seen:], "the image was pulled again")
             check(own.blobs[1] not in log.read_text()[seen:], "a layer that the cluster has was downloaded again")
             (fleet.root / "wrong.json").write_text(json.dumps({"auths": {address: {"auth": "YW5uOndyb25n"}}}))
             has(deploy(fleet, service, *plain, code=1, REGISTRY_AUTH_FILE=str(fleet.root / "wrong.json")), f"from {address}", "skopeo login")
@@ -353,6 +353,9 @@ def a_registry_is_used_with_the_users_login():
             skopeo("login", "--cert-dir", certs, "--authfile", fleet.root / "auth.json", "-u", "ann", "-p", "secret", address)
             has(deploy(fleet, {"image": f"{address}/app:1"}, code=1), "--registry-certs")
             has(deploy(fleet, {"image": f"{address}/app:1"}, "--registry-certs", certs), "already uploaded", "release 2")
+            seen = len(log.read_text())
+            has(deploy(fleet, {"image": f"{address}/app:1"}, "--registry-certs", certs), "no changes")
+            check(own.blobs[0] not in log.read_text()[seen:], "the image was pulled again")
 
 
 def builder_settings(fleet):
@@ -386,7 +389,7 @@ class MeteredRegistry(http.server.BaseHTTPRequestHandler):
         server, headers, body, status = self.server, {}, b"{}", 200
         server.requests += 1
         if self.path.startswith("/token?"):
-            body = b'{"token": "granted"}' if "repository:app:pull" in self.path.replace("%3A", ":") else b"{}"
+            body = b'{"token": "granted"}' if "repository:app" in self.path.replace("%3A", ":") else b"{}"
         elif self.headers["Authorization"] != "Bearer granted":
             status, headers = 401, {"WWW-Authenticate": f'Bearer realm="http://{self.headers["Host"]}/token",service="test"'}
         elif "/manifests/" in self.path and self.command in server.limited:
@@ -421,13 +424,14 @@ def an_image_that_the_cluster_has_costs_no_pull():
         pulls = server.pulls
         has(deploy(fleet, service, *flags), "no changes")
         has(deploy(fleet, {**service, "name": "other"}, *flags), "already uploaded", "release 1")
+        has(deploy(fleet, {"name": "other", "image": f"{address}/app:same"}, *flags), "already uploaded", "release 2")
         check(server.pulls == pulls > 0, f"{server.pulls} pulls instead of {pulls}")
         server.limited = ("GET", "HEAD")
         has(deploy(fleet, service, *flags), "pull limit is reached", "no changes")
 
         server.limited = ("GET",)
-        deploy(fleet, {**service, "name": "old", "image": f"{address}/app:old", "image_blobs": server.image.blobs}, *flags)
-        has(deploy(fleet, {**service, "name": "old", "image": f"{address}/app:old"}, *flags), "pull limit is reached", "already uploaded")
+        deploy(fleet, {**service, "name": "old", "image": f"{address}/app-old:1", "image_blobs": server.image.blobs}, *flags)
+        has(deploy(fleet, {**service, "name": "old", "image": f"{address}/app-old:1"}, *flags), "pull limit is reached", "already uploaded")
         server.image = saying(fleet, "two", compress=True)
         has(deploy(fleet, service, *flags, code=1), "--pull missing")
         requests = server.requests

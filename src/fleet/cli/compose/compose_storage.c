@@ -127,8 +127,8 @@ static void add_mount(struct compose_service *service, json_t *mounts, const cha
             service, COMPOSE_REJECTED, "volumes: %s: %s", source,
             fnmatch("*/docker.sock", source, 0) == 0
                 ? "there is no Docker daemon on the nodes"
-                : "containers cannot mount paths of the host; use a named volume, or move "
-                  "the files into the project");
+                : "containers cannot mount paths of the host; move the files into the project, or "
+                  "use a named volume, which \"seed\" in flotilla.yaml can fill from that path");
     }
 }
 

@@ -211,20 +211,37 @@ static int reuse_because_of_pull_limit(struct image *image, const json_t *candid
                              BYTES_PRINT(image->request.manifest->image));
 }
 
+/* Takes the cluster's image if the registry reports the digest of one of the repository's images in
+ * the cluster, whatever its tag there. `ret_digest` stays empty if the digest is unknown. */
+static int reuse_by_digest(struct image *image, const struct image_name *name, json_t *candidates,
+                           char ret_digest[IMAGE_DIGEST_MAX])
+{
+    struct image_name repository = *name;
+    repository.reference[0] = '\0';
+    json_t *related = image_list_candidates(image, &repository);
+    (void)json_array_extend(related, candidates);
+    const uint16_t status = json_array_size(related) > 0
+                                ? image_request_manifest(image, name, HTTP1_METHOD_HEAD, ret_digest)
+                                : 0;
+    const int code = status == TOO_MANY_REQUESTS ? reuse_because_of_pull_limit(image, candidates)
+                     : ret_digest[0] != '\0'     ? image_reuse_candidate(image, related, ret_digest)
+                                                 : CLIENT_OK;
+    json_decref(related);
+    return code;
+}
+
 /* Takes the cluster's image if the policy allows that or the tag has not moved, or else pulls. */
 static int reuse_or_pull_image(struct image *image, const struct image_source *source,
-                               const struct image_name *name, const json_t *candidates)
+                               const struct image_name *name, json_t *candidates)
 {
     const enum manifest_pull_policy policy = image->request.pull;
     char digest[IMAGE_DIGEST_MAX] = "";
     bool is_refused = false;
     if (policy != MANIFEST_PULL_ALWAYS || strchr(name->reference, ':') != NULL) {
         CLIENT_TRY(image_reuse_candidate(image, candidates, NULL));
-    } else if (json_array_size(candidates) > 0) {
-        const uint16_t status = image_request_manifest(image, name, HTTP1_METHOD_HEAD, digest);
-        CLIENT_TRY(status == TOO_MANY_REQUESTS ? reuse_because_of_pull_limit(image, candidates)
-                   : digest[0] != '\0'         ? image_reuse_candidate(image, candidates, digest)
-                                               : CLIENT_OK);
+    }
+    if (!image->has_layers && policy != MANIFEST_PULL_NEVER) {
+        CLIENT_TRY(reuse_by_digest(image, name, candidates, digest));
     }
     if (image->has_layers) {
         return CLIENT_OK;

@@ -38,7 +38,7 @@ uint16_t image_request_manifest(const struct image *image, const struct image_na
                                 enum http1_method method, char ret_digest[IMAGE_DIGEST_MAX]);
 
 /* Returns a new array of the service files that have pinned an image of this name. The service's
- * own releases come first, from the newest on. */
+ * own releases come first, from the newest on. An empty `reference` matches every tag. */
 json_t *image_list_candidates(const struct image *image, const struct image_name *name);
 /* Takes the image of the first candidate that has `digest`, unless that is NULL, and whose blobs
  * the cluster still has. Sets `has_layers` if there is one. */

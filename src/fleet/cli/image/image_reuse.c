@@ -42,7 +42,7 @@ static bool names_image(const json_t *object, const struct image_name *wanted)
     return image_name_parse(bytes_of_str(client_text(object, "image")), &name) &&
            strcmp(name.registry, wanted->registry) == 0 &&
            strcmp(name.repository, wanted->repository) == 0 &&
-           strcmp(name.reference, wanted->reference) == 0;
+           (wanted->reference[0] == '\0' || strcmp(name.reference, wanted->reference) == 0);
 }
 
 static void add_file(json_t *file, const struct image_name *name, json_t *candidates)

@@ -234,7 +234,8 @@ static enum err add_etc_files(struct container_oci_bundle *bundle, struct err_no
 
 /* By default every user of the container can read its secrets, since entrypoints often switch
  * users. */
-static enum err add_secret_files(struct container_oci_bundle *bundle, struct err_note *note)
+static __attribute__((noinline)) enum err add_secret_files(struct container_oci_bundle *bundle,
+                                                           struct err_note *note)
 {
     const struct container *container = bundle->container;
     if (container->secret_count == 0) {

@@ -134,13 +134,12 @@ static bool copy_contents(int from, int to, const char *name)
     return sent == 0;
 }
 
-static bool copy_link(int source, int to, const char *name)
+/* Not inlined, so that the buffer is not part of each level of the recursion. */
+static __attribute__((noinline)) bool copy_link(int source, int to, const char *name)
 {
-    char *target = mem_alloc(PATH_MAX);
-    const bool ok =
-        readlinkat(source, "", target, PATH_MAX - 1) > 0 && symlinkat(target, to, name) == 0;
-    mem_free(target);
-    return ok;
+    char target[PATH_MAX] = "";
+    return readlinkat(source, "", target, sizeof(target) - 1) > 0 &&
+           symlinkat(target, to, name) == 0;
 }
 
 static bool copy_children(struct mount_copier *c, DIR *from, int to,

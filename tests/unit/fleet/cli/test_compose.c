@@ -143,7 +143,7 @@ static void names_become_unique_labels_and_remain_aliases(void **state)
         "{'my_db': {'condition': 'service_healthy'}}}");
     HAS("hostname: web");
     assert_int_equal(result.imported, 3);
-    HAS("  my-db-2:\n    image: x\n    aliases: [my_db, main.db, sql]\n");
+    HAS("  my-db-2:\n    image: x\n    pull: missing\n    aliases: [my_db, main.db, sql]\n");
     HAS("after: [my-db-2]");
     REPORTS("my_db: the host name web is not imported");
 }
@@ -209,8 +209,8 @@ static void ports_come_from_the_service_itself(void **state)
         "'expose': ['90-91']}, 'db': {'image': 'x'}, 'worker': {'image': 'x'}");
     assert_int_equal(result.imported, 3);
     HAS("port: 81\n    expose: [80, 53/udp, 90, 91]\n    publish: [8080:80, 53:53/udp]\n");
-    HAS("  db:\n    image: x\n    restart");
-    HAS("  worker:\n    image: x\n    restart");
+    HAS("  db:\n    image: x\n    pull: missing\n    restart");
+    HAS("  worker:\n    image: x\n    pull: missing\n    restart");
     REPORTS("a port for 127.0.0.1 only is not published");
     import_services("'a': {'image': 'x', 'expose': ['2-1']}");
     REPORTS("\"2-1\" is not imported");
@@ -287,7 +287,7 @@ static void data_becomes_volumes_and_project_files_become_mounts(void **state)
         "{'type': 'volume', 'source': 'db-data', 'target': '/d'}]}",
         ", 'volumes': {'db_data': {'name': 'p_db_data'}, 'db-data': {'name': 'p_db-data'}}");
     assert_int_equal(result.imported, 2);
-    HAS("volumes: [p-db-data:/d, p-missing:/m, p-pg:/pg]\n    dir: .\n");
+    HAS("volumes: [p-db-data:/d, p-missing:/m, p-pg:/pg]\n    seed: {p-pg: pg}\n    dir: .\n");
     HAS("mounts: [site:/s, schema.sql:/s.sql]");
     HAS("volumes: [p-db-data-2:/d]");
     HAS("volumes: [/anon]");
@@ -307,7 +307,7 @@ static void source_code_is_never_taken_for_data(void **state)
         "{'type': 'bind', 'source': '~/schema.sql', 'target': '/app/a.sql'},"
         "{'type': 'bind', 'source': '~/schema.sql', 'target': '/app/PG_VERSION'}]}");
     HAS("mounts: [pg:/app, ");
-    OMITS("seed");
+    OMITS("seed:");
 }
 
 static void a_writable_directory_is_copied_into_a_volume_unless_it_is_configuration(void **state)
@@ -326,7 +326,7 @@ static void a_writable_directory_is_copied_into_a_volume_unless_it_is_configurat
         "'a': {'image': 'x', 'volumes': [{'type': 'bind', 'source': '~/gitea/conf', 'target': "
         "'/srv'}, {'type': 'bind', 'source': '~/gitea', 'target': '/etc/app'}, {'type': 'bind', "
         "'source': '~/pg', 'target': '/data', 'read_only': true}]}");
-    OMITS("seed");
+    OMITS("seed:");
     HAS("keep_permissions: true");
     REPORTS("gitea/conf looks like configuration or code");
     import_services("'a': {'image': 'x', 'volumes': [{'type': 'bind', 'source': '~/a.db', "

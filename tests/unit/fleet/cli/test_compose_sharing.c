@@ -151,7 +151,7 @@ static void volumes_from_shares_the_volumes_of_other_services(void **state)
                          "n", "/n", "") ", {'type': 'volume', 'target': '/anon'}]}");
     assert_int_equal(result.imported, 3);
     expect("volumes: [own:/n, p-c-anon:/anon:ro]");
-    expect("  b:\n    image: x\n    volumes: [n:/n, p-c-anon:/anon]");
+    expect("  b:\n    image: x\n    pull: missing\n    volumes: [n:/n, p-c-anon:/anon]");
     import_services("'a': {'image': 'x', 'volumes_from': ['b', 'container:other']}, 'b': {'image': "
                     "'x', 'volumes_from': ['a']}");
     expect("volumes_from: container:other is not a service of this project");
