@@ -8,7 +8,7 @@ foreach name : ['node_edge_loop', 'loop_now', 'loop_wall_ms', 'load_report_set_l
 endforeach
 
 rows = [
-  {'layer': 'core', 'names': ['fleet', 'lifecycle', 'rollout', 'rollout_order', 'rollout_anonymous',
+  {'layer': 'core', 'names': ['fleet', 'lifecycle', 'rollout', 'rollout_order', 'rollout_sidecar', 'rollout_anonymous',
     'scale', 'secret_store'], 'with': core_rigs,
     'timeout': 180},
   {'layer': 'core', 'names': ['eviction', 'rollout_mass_failure']},

@@ -6,6 +6,7 @@ import os
 import pathlib
 import resource
 import shutil
+import signal
 import subprocess
 import sys
 
@@ -13,7 +14,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import images  # noqa: E402
 import machines  # noqa: E402
 import rig  # noqa: E402
-from fleet_rig import Fleet  # noqa: E402
+from fleet_rig import Fleet, has_ended, signal_shims  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 QUICK = {"rollout": {"steps": "none", "watch": "off", "healthy": "0s"}}
@@ -130,9 +131,42 @@ def limits_are_applied_or_rejected():
     fleet.remove("small", "locked")
 
 
+def a_sidecar_shares_the_network_of_each_instance():
+    base = image()
+    serve = "mkdir /www; echo $INSTANCE >/www/index.html; exec httpd -f -h /www -p "
+    services = {"app": {"image": base, "expose": ["80"], "restart": "always", "command": shell(serve + "127.0.0.1:81")},
+                "proxy": {"image": base, "network_mode": "service:app", "depends_on": {"app": {"condition": "service_started"}},
+                          "command": shell("exec nc -ll -p 80 -e nc 127.0.0.1 81")}}
+
+    def wait_served(count, release=1):
+        """Waits until every instance of app responds through its own sidecar."""
+        instances = fleet.wait_ready("app", count, lambda it: it["release"] == release)
+        fleet.wait_ready("proxy", count)
+        for it in instances:
+            wait_until("the sidecar forwards", lambda: rig.ask(int(it["address"].split(":")[1]), "GET", "/").text() == it["id"] + "\n", 60)
+        return instances
+
+    up(services)
+    first, = wait_served(1)
+    check(node.through("app").text() == "app-1\n", "the sidecar's port is not that of the service")
+    node.kill()
+    os.kill(first["pid"], signal.SIGKILL)
+    wait_until("both restart without a server", lambda: has_ended(first["pid"]) and rig.ask(int(first["address"].split(":")[1]), "GET", "/").status == 200, 60)
+    node.start()
+    fleet.wait_caught_up(node)
+    check(fleet.wait_ready("proxy", 1)[0]["restarts"] == 0, "the sidecar is blamed for the restart")
+    signal_shims(node.directory, signal.SIGKILL, "app")
+    fleet.wait_ready("proxy", 1, lambda it: it["id"] != "proxy-1")
+    wait_served(1)
+    up({**services, "app": {**services["app"], "deploy": {"replicas": 2}}})
+    wait_served(2, release=2)
+    check("is a sidecar" in flotilla("scale", "proxy", "3", code=1), "a sidecar can be scaled")
+    fleet.remove("app", "proxy")
+
+
 CASES = [a_first_release_is_restarted_until_its_database_is_up, a_container_without_a_restart_policy_completes,
          a_worker_needs_neither_the_port_nor_the_health_check_of_its_image, a_container_has_the_variables_and_the_first_process_of_docker,
-         a_secret_is_a_file_and_not_a_variable, limits_are_applied_or_rejected]
+         a_secret_is_a_file_and_not_a_variable, limits_are_applied_or_rejected, a_sidecar_shares_the_network_of_each_instance]
 
 
 def main():

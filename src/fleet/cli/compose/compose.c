@@ -237,8 +237,10 @@ static void translate_service(struct compose_service *service)
     json_t *overrides = compose_take_key(service->project, service->in, "x-flotilla", JSON_OBJECT);
     compose_reject_privileged_keys(service);
     compose_translate_image(service);
-    compose_translate_ports(service);
-    compose_translate_aliases(service);
+    if (!compose_translate_sidecar(service)) {
+        compose_translate_ports(service);
+        compose_translate_aliases(service);
+    }
     compose_translate_environment(service);
     compose_translate_secrets(service);
     compose_translate_storage(service);
@@ -363,8 +365,12 @@ static enum err translate_project(struct compose_project *project, struct err_no
     compose_expand_volumes_from(project);
     project->whole = retain_json_in_project(project, json_deep_copy(project->in));
     mark_services_that_are_jobs(project);
+    compose_move_sidecar_ports(project);
     for (size_t i = 0; i < project->count; i++) {
         translate_service(&project->services[i]);
+    }
+    for (size_t i = 0; i < project->count; i++) {
+        compose_check_primary(&project->services[i]);
     }
     for (size_t i = 0; i < project->count; i++) {
         translate_dependencies(&project->services[i]);

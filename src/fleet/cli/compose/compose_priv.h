@@ -83,6 +83,14 @@ void compose_translate_lifecycle(struct compose_service *service);
 /* Translates the keys that decide how a container starts and when it is ready. Runs after
  * compose_translate_lifecycle. */
 void compose_translate_startup(struct compose_service *service);
+/* Returns the service that owns the network that this service shares, or NULL if it has its own. */
+struct compose_service *compose_find_primary(const struct compose_service *service);
+/* Gives the ports of all sidecars to their services. Runs before any service is translated. */
+void compose_move_sidecar_ports(struct compose_project *project);
+/* Translates `network_mode: service:NAME`. Returns false if the service is not a sidecar. */
+bool compose_translate_sidecar(struct compose_service *service);
+/* Rejects a sidecar whose service is not imported. Runs after all services are translated. */
+void compose_check_primary(struct compose_service *service);
 void compose_translate_ports(struct compose_service *service);
 void compose_translate_aliases(struct compose_service *service);
 void compose_translate_storage(struct compose_service *service);

@@ -5,6 +5,7 @@
  * wait for it. A child writes to its pipe when its release serves all traffic, and its exit code is
  * the outcome. */
 #include "fleet_cli/cli_deploy.h"
+#include "manifest/manifest_project.h"
 #include "process/process.h"
 
 #include <errno.h>
@@ -227,7 +228,10 @@ static bool try_start_rollout(struct multi_service_deploy_state *r, size_t index
     struct service_rollout *rollout = &r->rollouts[index];
     bool waits = false;
     for (size_t i = 0; i < r->d->count; i++) {
-        const bool is_before = s->after[i] && r->d->services[i].is_chosen;
+        /* A sidecar does not wait until its service is ready, which may depend on the sidecar. */
+        const bool is_primary =
+            bytes_eq(s->manifest.sidecar_of, manifest_short_name(&r->d->services[i].manifest));
+        const bool is_before = (s->after[i] || is_primary) && r->d->services[i].is_chosen;
         if (is_before && r->rollouts[i].state >= SERVICE_ROLLOUT_FAILED) {
             cli_fleet_print(&s->work, "not deployed, because %s %s", r->d->services[i].name,
                             r->rollouts[i].state == SERVICE_ROLLOUT_FAILED ? "failed"
@@ -235,7 +239,9 @@ static bool try_start_rollout(struct multi_service_deploy_state *r, size_t index
             rollout->state = SERVICE_ROLLOUT_SKIPPED;
             return true;
         }
-        waits = waits || (is_before && r->rollouts[i].state < SERVICE_ROLLOUT_SERVING);
+        waits = waits ||
+                (is_before && r->rollouts[i].state <
+                                  (is_primary ? SERVICE_ROLLOUT_ROLLING : SERVICE_ROLLOUT_SERVING));
     }
     if (waits) {
         return false;

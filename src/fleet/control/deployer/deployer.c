@@ -42,6 +42,7 @@ struct tracked_service {
     struct loop_timer timer;
     /* true if the service is waiting, e.g. for capacity that any other service may free */
     bool waits;
+    bool is_sidecar; /* true if the service follows the instances of another service */
     clk_ms count_ms;
     struct bytes name;
     uint8_t name_data[MANIFEST_NAME_MAX];
@@ -183,6 +184,11 @@ static void set_service_timer(void *self, struct bytes name, clk_ms when_ms)
         loop_timer_after(deployer->controller.loop, &service->timer,
                          CLK_MS(in_ms < longest_ms ? in_ms : longest_ms), on_service_due);
     }
+}
+
+static void follow_instances(void *self, struct bytes name)
+{
+    find_or_add_service(self, name)->is_sidecar = true;
 }
 
 static void get_scaling_and_canary_advice(void *self, const struct rollout_analysis_input *subject,
@@ -343,7 +349,7 @@ static enum err queue_services_to_reevaluate(struct deployer *deployer, struct t
     }
     MAP_FOREACH (node, &deployer->services) {
         struct tracked_service *service = CONTAINER_OF(node, struct tracked_service, node);
-        if (deployer->all_are_stale || service->waits) {
+        if (deployer->all_are_stale || service->waits || service->is_sidecar) {
             queue_service_for_evaluation(service);
         }
     }
@@ -380,6 +386,7 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
                                           .self = deployer,
                                           .analyze = get_scaling_and_canary_advice,
                                           .due = set_service_timer,
+                                          .follows_instances = follow_instances,
                                           .rebalances = rebalances != 0};
     while (!list_empty(&deployer->stale)) {
         struct tracked_service *service =

@@ -4,6 +4,7 @@
 #include "level/level.h"
 #include "lifecycle/lifecycle_worker.h"
 #include "manifest/manifest_container.h"
+#include "manifest/manifest_project.h"
 #include "place/place.h"
 #include "shim/spawner.h"
 #include "supervisor/supervisor_network.h"
@@ -12,6 +13,9 @@
 #include "text/text.h"
 
 #include <signal.h>
+
+#define SIDECAR_HEAD_START CLK_S(1)  /* time for a sidecar without a probe to open its ports */
+#define SIDECAR_WAIT_MAX   CLK_S(60) /* after which an instance is ready without its sidecars */
 
 #define VOLUMES_POLL CLK_MS(20)
 
@@ -79,6 +83,14 @@ static struct bytes list_hosts_entries(const struct supervised_instance *it,
     const struct manifest *m = &it->manifest;
     for (uint32_t i = 0; it->memo.role == FLEET_SERVER && i <= m->aliases.count; i++) {
         append_list_string(lists, i == 0 ? m->name : m->aliases.at[i - 1].name);
+    }
+    const struct supervised_instance *primary = supervised_primary(it);
+    if (primary != NULL && primary->lifecycle.manifest != NULL) {
+        const struct shape_list aliases = primary->manifest.aliases;
+        append_list_string(lists, manifest_short_name(&primary->manifest));
+        for (uint32_t i = 0; i < aliases.count; i++) {
+            append_list_string(lists, aliases.at[i].name);
+        }
     }
     /* Erlang, and so RabbitMQ, resolves the first label of a qualified host name. */
     const struct manifest_text_pair name = manifest_split_at_separator(m->container.hostname, '.');
@@ -324,6 +336,66 @@ enum err supervised_container_set_probes(struct supervised_instance *it)
         ready->fails = health->retries > 0 ? health->retries : ready->fails;
     }
     return lists.writer.err;
+}
+
+/* ---- sidecars -------------------------------------------------------------------------------- */
+
+static bool is_sidecar_instance(const struct supervised_instance *it)
+{
+    return it->lifecycle.manifest != NULL && it->manifest.sidecar_of.len > 0 &&
+           it->memo.role == FLEET_SERVER;
+}
+
+const struct supervised_instance *supervised_primary(const struct supervised_instance *it)
+{
+    struct supervised_instance_key key = {.number = it->memo.run};
+    if (!is_sidecar_instance(it) ||
+        bytes_to_cstr(it->manifest.sidecar_of, key.name, sizeof(key.name)) != ERR_OK) {
+        return NULL;
+    }
+    const struct supervised_instance *primary = supervised_find(it->supervisor, &key);
+    return primary != NULL && primary->shim != NULL && primary->memo.mapped_count > 0 ? primary
+                                                                                      : NULL;
+}
+
+/* A sidecar that has crashed is not awaited, so that it cannot keep its service down. */
+static bool is_starting_sidecar(const struct supervised_instance *it, clk_ns now)
+{
+    const struct instance_lifecycle *lifecycle = &it->lifecycle;
+    const bool is_up = lifecycle->is_ready &&
+                       (lifecycle->has_served || now >= lifecycle->process_at + SIDECAR_HEAD_START);
+    return !is_up && lifecycle->desired != FLEET_GONE && lifecycle->process < LIFECYCLE_BACKING_OFF;
+}
+
+bool supervised_awaits_sidecars(const struct supervised_instance *it)
+{
+    const clk_ns now = supervised_loop_time(it);
+    if (it->lifecycle.was_ready || now >= it->lifecycle.process_at + SIDECAR_WAIT_MAX) {
+        return false;
+    }
+    MAP_FOREACH (node, &it->supervisor->instances) {
+        const struct supervised_instance *other =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        if (supervised_primary(other) == it && is_starting_sidecar(other, now)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+enum err supervised_sidecar_fill_spec(const struct supervised_instance *it, struct shim_spec *spec,
+                                      struct err_note *note)
+{
+    const struct supervised_instance *primary = supervised_primary(it);
+    if (!is_sidecar_instance(it)) {
+        return ERR_OK;
+    }
+    if (primary == NULL || shim_status(primary->shim)->shim_pid == 0) {
+        return err_note_set(note, ERR_INCOMPLETE, SUPERVISED_AWAITS_PRIMARY);
+    }
+    spec->container.network_pid = shim_status(primary->shim)->shim_pid;
+    spec->network_slot = primary->memo.mapped[0].node_port;
+    return ERR_OK;
 }
 
 /* ---- workers --------------------------------------------------------------------------------- */

@@ -18,6 +18,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#define PRIMARY_RETRY_DELAY CLK_MS(50)
+
 enum {
     WRITABLE_BYTES_MAX = 1024 * 1024,
     /* maximum size of an environment variable that the supervisor generates */
@@ -67,6 +69,12 @@ static void retry_launch_or_give_up(struct supervised_instance *it, enum err err
     }
 }
 
+static bool has_started_primary(const struct supervised_instance *it)
+{
+    const struct supervised_instance *primary = supervised_primary(it);
+    return primary != NULL && shim_status(primary->shim)->shim_pid != 0;
+}
+
 void supervised_acquire_resources(struct supervised_instance *it)
 {
     struct supervisor *s = it->supervisor;
@@ -85,6 +93,11 @@ void supervised_acquire_resources(struct supervised_instance *it)
     }
     if (!supervised_image_prepare(it) || !supervised_static_await_old_releases(it) ||
         !supervised_volumes_prepare(it) || !supervised_container_prepare_volumes(it)) {
+        return;
+    }
+    if (it->manifest.sidecar_of.len > 0 && !it->lifecycle.runs_once && !has_started_primary(it)) {
+        it->retry_at = supervised_loop_time(it) + PRIMARY_RETRY_DELAY;
+        supervised_set_status_message(it, BYTES_LITERAL(SUPERVISED_AWAITS_PRIMARY));
         return;
     }
     const size_t count = count_instance_ports(it);
@@ -570,6 +583,7 @@ static enum err start_shim(struct launch_context *launch)
     TRY(err);
     TRY(supervised_volumes_fill_spec(it, &launch->volumes, &spec, launch->note));
     TRY(supervised_container_fill_spec(it, &launch->texts, &spec, launch->note));
+    TRY(supervised_sidecar_fill_spec(it, &spec, launch->note));
     /* A release that is in service must keep starting, so it only gets a warning. */
     spec.container.has_exact_limits =
         launch->is_on_trial && bytes_find(spec.container.ulimits, '-') < spec.container.ulimits.len;

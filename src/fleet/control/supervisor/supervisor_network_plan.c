@@ -100,13 +100,15 @@ static void plan_instance_ports(struct network_plan_builder *p,
             p, entry, (struct netplan_endpoint){NETPLAN_CONTAINERS | slot, port->number});
         p->has_containers = true;
     }
+    const struct supervised_instance *primary = supervised_primary(it);
+    const uint16_t source = primary != NULL ? primary->memo.mapped[0].node_port : slot;
     for (uint32_t i = 0; it->lifecycle.manifest != NULL && i < it->manifest.needs.count; i++) {
         const struct bytes need = it->manifest.needs.at[i].name;
         struct service_relay_port *link = supervisor_stable_port_find(p->supervisor, need);
         if (link != NULL) {
             link->is_used = true;
         }
-        plan_container_loopback_access(p, slot,
+        plan_container_loopback_access(p, source,
                                        supervisor_dependency_listener(p->supervisor, need));
     }
     plan_container_loopback_access(p, slot, &p->supervisor->deps.otlp);

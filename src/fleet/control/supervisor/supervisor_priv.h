@@ -45,8 +45,9 @@
 #include "supervisor/supervisor_ports.h"
 #include "tunnel/tunnel.h"
 
-#define SUPERVISOR_RETRY_DELAY CLK_S(1) /* delay before any failed operation is retried */
-#define SUPERVISOR_PRINCIPAL   BYTES_LITERAL("system:supervisor")
+#define SUPERVISOR_RETRY_DELAY    CLK_S(1) /* delay before any failed operation is retried */
+#define SUPERVISED_AWAITS_PRIMARY "waiting for the instance whose network this sidecar shares"
+#define SUPERVISOR_PRINCIPAL      BYTES_LITERAL("system:supervisor")
 
 enum {
     SUPERVISED_MAPPED_MAX = MANIFEST_CONTAINER_PORTS_MAX,
@@ -369,6 +370,13 @@ ERR_CHECKED enum err supervised_container_fill_spec(struct supervised_instance *
 /* Sets `run` of a container's probes to the arguments of `exec`, or of the image's HEALTHCHECK if
  * no other readiness probe is given. May be repeated. Fails if the command is too long. */
 enum err supervised_container_set_probes(struct supervised_instance *it);
+/* Returns the instance whose network a sidecar shares, if that has a shim; otherwise NULL. */
+const struct supervised_instance *supervised_primary(const struct supervised_instance *it);
+/* Completes `spec` if the instance is a sidecar. Returns ERR_INCOMPLETE if it has to wait. */
+ERR_CHECKED enum err supervised_sidecar_fill_spec(const struct supervised_instance *it,
+                                                  struct shim_spec *spec, struct err_note *note);
+/* True if a starting instance must not be ready yet, because one of its sidecars is not. */
+bool supervised_awaits_sidecars(const struct supervised_instance *it);
 /* True if a container that fails its readiness probe is ready nevertheless, as a worker. */
 bool supervised_is_worker(const struct supervised_instance *it);
 /* True if the instance is a container that was meant to run once, and has succeeded. */

@@ -61,6 +61,10 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
     lifecycle->has_served = lifecycle->has_served || (probe == LIFECYCLE_READY && passes);
     const bool is_worker = (probe == LIFECYCLE_READY || was_ready) && supervised_is_worker(it);
     passes = passes || (probe == LIFECYCLE_READY && is_worker);
+    if (passes && probe == LIFECYCLE_READY && supervised_awaits_sidecars(it)) {
+        passes = false;
+        text = BYTES_LITERAL("waiting for its sidecars");
+    }
     lifecycle_record_probe(lifecycle, probe, passes);
     if (passes && lifecycle->is_ready && (!was_ready || it->text != NULL)) {
         supervised_set_status_message(it, bytes_of_str(is_worker ? LIFECYCLE_WORKER : ""));

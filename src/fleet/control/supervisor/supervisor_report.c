@@ -45,7 +45,12 @@ static void add_shim_status_to_report(const struct supervised_instance *it,
         report->cause = causes[status->cause];
         report->exit_code = status->exit_code;
     }
-    if (status->state == SHIM_UNLEASED) {
+    if (it->manifest.sidecar_of.len > 0 && report->cause == FLEET_LEASE_OVER) {
+        report->cause = FLEET_NOT_ENDED;
+    }
+    if (status->state == SHIM_UNLEASED && it->manifest.sidecar_of.len > 0) {
+        report->text = BYTES_LITERAL(SUPERVISED_AWAITS_PRIMARY);
+    } else if (status->state == SHIM_UNLEASED) {
         report->text = BYTES_LITERAL(
             "the service is exclusive, and is waiting for a quorum to confirm its lease");
     } else if (supervised_has_completed(it)) {

@@ -186,6 +186,26 @@ static const char *validate_meta(const struct manifest *m)
     return NULL;
 }
 
+static const char *validate_sidecar(const struct manifest *m)
+{
+    if (m->sidecar_of.len == 0) {
+        return NULL;
+    }
+    if (!manifest_is_container(m) || m->job.given || bytes_eq(m->sidecar_of, m->name)) {
+        return "\"sidecar_of\" needs \"image\" or \"build\", must name another service, and is "
+               "not allowed in a job";
+    }
+    if (m->port + m->expose.count + m->publish.count + m->aliases.count + m->route.count > 0) {
+        return "a sidecar has no network of its own: move port, expose, publish, aliases and route "
+               "to the service in \"sidecar_of\"";
+    }
+    if (m->exclusive || m->scale.min != 1 || m->scale.max != 1) {
+        return "a sidecar has one instance for each instance of its service: remove \"scale\" and "
+               "\"exclusive\"";
+    }
+    return NULL;
+}
+
 static const char *validate_manifest(const struct manifest *m)
 {
     /* Nodes of feature level 2 reject such a name as part of the schema, before any other rule. */
@@ -264,6 +284,9 @@ static void fill_dependent_defaults(struct manifest *m)
         manifest_is_container(m) && m->restart.when != UINT8_MAX && fail->restarts != 0;
     m->restart.when = m->restart.when != UINT8_MAX ? m->restart.when : MANIFEST_ALWAYS;
     fail->restarts = fail->restarts != UINT32_MAX ? fail->restarts : 0;
+    if (m->sidecar_of.len > 0) {
+        m->listen = MANIFEST_LISTEN_NONE;
+    }
     m->stop.has_signal = m->stop.signal != UINT8_MAX;
     m->stop.signal = m->stop.has_signal ? m->stop.signal : MANIFEST_TERM;
     if (m->lease == 0) {
@@ -279,6 +302,7 @@ enum err manifest_load(struct bytes fields, struct arena *arena, struct manifest
     *ret_reason = MANIFEST_INVALID;
     TRY(shape_load(&MANIFEST_SHAPE, fields, arena, ret_manifest));
     fill_dependent_defaults(ret_manifest);
-    *ret_reason = validate_manifest(ret_manifest);
+    *ret_reason = validate_sidecar(ret_manifest);
+    *ret_reason = *ret_reason != NULL ? *ret_reason : validate_manifest(ret_manifest);
     return *ret_reason == NULL ? ERR_OK : ERR_BAD_INPUT;
 }

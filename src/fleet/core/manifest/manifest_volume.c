@@ -97,6 +97,10 @@ static bool writes_to_volumes(const struct manifest *manifest)
 
 bool manifest_stops_first(const struct manifest *manifest)
 {
+    /* Two instances of a sidecar would compete for the same ports. */
+    if (manifest->sidecar_of.len > 0) {
+        return true;
+    }
     return manifest->rollout.order == MANIFEST_ORDER_UNSET
                ? manifest->exclusive || writes_to_volumes(manifest)
                : manifest->rollout.order != MANIFEST_START_FIRST;
@@ -105,6 +109,7 @@ bool manifest_stops_first(const struct manifest *manifest)
 bool manifest_is_sole_writer(const struct manifest *manifest)
 {
     return writes_to_volumes(manifest) && manifest_stops_first(manifest) &&
+           (manifest->sidecar_of.len == 0 || manifest->rollout.order != MANIFEST_START_FIRST) &&
            manifest->scale.max <= 1;
 }
 

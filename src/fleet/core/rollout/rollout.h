@@ -119,6 +119,9 @@ struct rollout_planner_input {
      * timer is needed. The caller must evaluate the service earlier if its rows, its analysis, the
      * set of nodes or their reachability change. */
     void (*due)(void *self, struct bytes name, clk_ms when_ms);
+    /* Called for a service that must also be evaluated when the instances of other services change.
+     * May be NULL. */
+    void (*follows_instances)(void *self, struct bytes name);
     bool rebalances; /* true if instances may be moved to even out their spread over the nodes */
     int64_t date_offset_ms; /* added to now_ms to get the wall-clock time that job schedules use */
 };

@@ -261,6 +261,9 @@ void rollout_prepare_placement(struct rollout_service_evaluation *eval,
     if (fleet_role_uses_real_volumes(release->manifest, role, 0)) {
         rollout_restrict_to_volume_node(eval, release->manifest);
     }
+    if (role == FLEET_SERVER && manifest_is_container(release->manifest)) {
+        rollout_restrict_to_sidecar_volumes(eval);
+    }
     place_compute_zones_and_labels(round->nodes, round->machine_count, release->manifest);
     if (role == FLEET_SERVER) {
         rollout_restrict_to_anonymous_data(eval, release);

@@ -185,7 +185,8 @@ static struct bytes find_deadline_failure(struct rollout_service_evaluation *eva
 
 struct bytes rollout_find_candidate_failure(struct rollout_service_evaluation *eval)
 {
-    struct bytes failure = find_instance_failure(eval);
+    struct bytes failure = rollout_find_primary_failure(eval);
+    failure = failure.len > 0 ? failure : find_instance_failure(eval);
     failure = failure.len > 0 ? failure : find_test_failure(eval);
     failure = failure.len > 0 ? failure : find_traffic_failure(eval);
     return failure.len > 0 ? failure : find_deadline_failure(eval);

@@ -12,6 +12,7 @@
  *   rollout_mass_failure.c     decides when unreachable nodes count as lost
  *   rollout_job.c              handles job schedules, runs and tasks
  *   rollout_capacity.c         tracks the free capacity of nodes, and places instances
+ *   rollout_sidecar.c          keeps one sidecar beside each instance of another service
  *   rollout_volume.c           keeps instances on the node of their volumes
  *   rollout_anonymous.c        places instances with their predecessors' anonymous volumes
  *   rollout_instance.c         has the predicates on one instance, and deletes obsolete rows
@@ -65,6 +66,8 @@ struct rollout_planning_round {
     bool is_counted;
     struct rollout_warm_standby *warm;
     struct rollout_planned_volume_location *pins;
+    bool has_listed_sidecars;
+    struct rollout_pinning_sidecar *sidecars; /* valid once has_listed_sidecars is set */
     struct arena round_arena;
     struct arena service_arena; /* reset before each service is evaluated */
     struct buf text;
@@ -125,7 +128,8 @@ struct rollout_service_evaluation {
     struct rollout_release *stable;
     struct rollout_release *candidate;
     struct rollout_analysis_result analysis;
-    struct bytes waiting; /* what blocks the service, as found by this evaluation */
+    struct rollout_primary *primaries; /* set by rollout_follow_primaries */
+    struct bytes waiting;              /* what blocks the service, as found by this evaluation */
 };
 
 /* A group of instances that is kept at a desired count: either the instances of the service's main
@@ -272,6 +276,26 @@ enum rollout_placement_result rollout_place_instance(struct rollout_service_eval
  * cannot take an instance rejects it. */
 void rollout_explain_rejections(struct rollout_service_evaluation *eval,
                                 const struct rollout_release *release);
+
+/* ---- rollout_sidecar.c ----------------------------------------------------------------------- */
+
+static inline bool rollout_is_sidecar(const struct rollout_release *release)
+{
+    return release != NULL && release->manifest->sidecar_of.len > 0;
+}
+
+/* Sets the service's count to the number of primaries of the sidecar `release`, and stops the
+ * instances that have no primary. */
+void rollout_follow_primaries(struct rollout_service_evaluation *eval,
+                              const struct rollout_release *release);
+/* Starts an instance of `release` beside each primary that has none. */
+void rollout_add_sidecars(struct rollout_service_evaluation *eval, struct rollout_release *release);
+/* Returns why the candidate cannot be a sidecar of its service, or an empty string. */
+struct bytes rollout_find_primary_failure(struct rollout_service_evaluation *eval);
+/* True if the candidate is a sidecar of a service that is stopped or scaled to zero. */
+bool rollout_has_idle_primary(struct rollout_service_evaluation *eval);
+/* Closes the nodes in round->nodes that do not have the volumes of the service's sidecars. */
+void rollout_restrict_to_sidecar_volumes(struct rollout_service_evaluation *eval);
 
 /* ---- rollout_volume.c ------------------------------------------------------------------------ */
 

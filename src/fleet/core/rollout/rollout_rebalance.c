@@ -78,9 +78,9 @@ bool rollout_is_failed_move(const struct rollout_service_evaluation *eval,
 static bool may_rebalance(const struct rollout_service_evaluation *eval,
                           const struct rollout_instance_group *group)
 {
-    return eval->round->input->rebalances && eval->candidate == NULL && group->count > 1 &&
-           !rollout_has_anonymous_data(eval) && !group->release->manifest->exclusive &&
-           group->release->manifest->volumes.count == 0;
+    return eval->round->input->rebalances && !rollout_is_sidecar(group->release) &&
+           eval->candidate == NULL && group->count > 1 && !rollout_has_anonymous_data(eval) &&
+           !group->release->manifest->exclusive && group->release->manifest->volumes.count == 0;
 }
 
 /* True if the instance is a live instance of the stable release, and no drain or restart is about

@@ -117,10 +117,11 @@ static enum instance_reconcile_class classify_instance(const struct group_reconc
     if (instance->machine == NULL) {
         return SERVER_OTHER;
     }
-    /* An instance with volumes can run on no other node, so it stays whatever its node does. */
-    if (is_current &&
-        (rollout_has_volumes(instance) || rollout_is_pinned_by_data(k->eval, instance) ||
-         (!rollout_is_lost(instance) && !instance->machine->is_draining))) {
+    /* A sidecar or an instance with volumes can run on no other node, so it stays whatever its node
+     * does. */
+    if (is_current && (rollout_has_volumes(instance) || rollout_is_sidecar(instance->release) ||
+                       rollout_is_pinned_by_data(k->eval, instance) ||
+                       (!rollout_is_lost(instance) && !instance->machine->is_draining))) {
         return SERVER_FRESH;
     }
     if (instance->row.desired == FLEET_HIDDEN) {
@@ -520,7 +521,9 @@ void rollout_reconcile_group(struct rollout_service_evaluation *eval,
     }
     uint32_t wanted = missing_instance_count(
         group->count, missing_instance_count(k.counts[SERVER_STALE], k.batch));
-    if (wanted > k.counts[SERVER_FRESH]) {
+    if (group->count > 0 && rollout_is_sidecar(group->release)) {
+        rollout_add_sidecars(eval, group->release);
+    } else if (wanted > k.counts[SERVER_FRESH]) {
         add_instances(&k, wanted - k.counts[SERVER_FRESH]);
     }
     remove_excess_instances(

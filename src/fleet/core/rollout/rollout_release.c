@@ -471,6 +471,10 @@ static void begin_canary_step(struct rollout_service_evaluation *eval, uint32_t 
 static void advance_placing_phase(struct rollout_service_evaluation *eval,
                                   const struct rollout_instance_group *group)
 {
+    if (rollout_has_idle_primary(eval)) {
+        begin_promotion(eval, BYTES_LITERAL("the service in sidecar_of has no instance"));
+        return;
+    }
     if (!advance_smoke_test(eval)) {
         return;
     }
@@ -666,7 +670,8 @@ desired_main_group(const struct rollout_service_evaluation *eval)
                                  group.release->manifest->test.smoke.len > 0;
         /* A service that is scaled to zero gets one instance, so that the new release can be
          * tested. */
-        group.count = (uint32_t)max_u64(group.count, is_candidate_on_trial(eval));
+        group.count = (uint32_t)max_u64(group.count, is_candidate_on_trial(eval) &&
+                                                         !rollout_is_sidecar(group.release));
         group.desired = awaits_smoke_test ? FLEET_HIDDEN : FLEET_SERVING;
         group.keeps_warm = needs_monitoring(eval);
         group.is_urgent = rollout_has_run_before(eval, group.release);
@@ -730,7 +735,9 @@ void rollout_advance_releases(struct rollout_service_evaluation *eval)
         count_wait_for_callers_as_progress(eval);
         end_candidate_if_failed(eval);
     }
-    if (main_release(eval) != NULL) {
+    if (rollout_is_sidecar(main_release(eval))) {
+        rollout_follow_primaries(eval, main_release(eval));
+    } else if (main_release(eval) != NULL) {
         update_desired_instance_count(eval, main_release(eval)->manifest);
     }
     struct rollout_instance_group leading = desired_main_group(eval);

@@ -173,6 +173,7 @@ enum err container_open(struct container *container, struct err_note *note)
     TRY(validate_list_items(spec->mounts, manifest_validate_mount, note));
     TRY(validate_list_items(spec->permissions, manifest_validate_permissions, note));
     TRY(validate_list_items(spec->secrets, manifest_validate_secret_mount, note));
+    TRY(container_open_primary(container, note));
     return container_open_layers(container, container->home, &container->layers, note);
 }
 
@@ -338,7 +339,9 @@ enum err container_start(const struct container *container,
     TRY(run_runtime(container, run, "create", note));
     TRY(read_init_pid(&init, note));
     TRY(check_program_exists(container, init, run->argv[0], note));
-    TRY(veth_create_container_link(container->home, container->network_slot, init, note));
+    if (container->spec->network_pid == 0) {
+        TRY(veth_create_container_link(container->home, container->network_slot, init, note));
+    }
     const struct stat runtime = container_stat_executable(init);
     if (!container_apply_early_limits(container)) {
         return container_errno_error(note, "set the cgroup limits");

@@ -25,7 +25,8 @@
 #define CONTAINER_STATE   "/run/state"
 #define CONTAINER_SECRETS "/run/secrets"
 
-#define CONTAINER_RUNTIME "runc" /* the default runtime */
+#define CONTAINER_MONITOR_NAME "flotilla-keeper" /* of the process that calls container_start */
+#define CONTAINER_RUNTIME      "runc"            /* the default runtime */
 
 struct container_secret {
     const char *name; /* the file's name in CONTAINER_SECRETS */
@@ -40,7 +41,16 @@ struct container_volume {
     bool skips_copy; /* an empty directory does not get the image's files */
 };
 
-/* What all runs of a container share. The caller sets every member but `layers`. */
+/* The container whose network a sidecar shares. Descriptors are -1 if they are not open. */
+struct container_primary {
+    int shim; /* pidfd */
+    /* Of the primary's latest run: */
+    int init; /* pidfd */
+    int user_namespace;
+    int network_namespace;
+};
+
+/* What all runs of a container share. The caller sets every member but `layers` and `primary`. */
 struct container {
     const struct container_spec *spec;
     const char *tag;     /* unique on the machine */
@@ -57,7 +67,8 @@ struct container {
     size_t secret_count;
     struct container_volume *volumes;
     size_t volume_count;
-    struct image_layer_fds layers; /* held open so that no layer is removed between runs */
+    struct container_primary primary; /* valid if the spec has a `network_pid` */
+    struct image_layer_fds layers;    /* held open so that no layer is removed between runs */
 };
 
 struct container_start_options {
@@ -72,6 +83,11 @@ enum place_container_support container_check_required_binaries(const char *runti
 
 /* Validates the container's description and opens its layers. */
 ERR_CHECKED enum err container_open(struct container *container, struct err_note *note);
+/* Finds the running primary of a sidecar, whose network the next run then shares. Errors:
+ * ERR_INCOMPLETE if the primary does not run now, ERR_CLOSED if its shim has ended. */
+ERR_CHECKED enum err container_find_primary(struct container *container);
+/* True if the run that container_find_primary found has ended. */
+bool container_has_lost_primary(const struct container *container);
 /* Starts one run, with the caller's standard input and output, and returns the PID of its process
  * 1. The caller must be process 1 of a new PID namespace, and its working directory must be the
  * shims' directory. The caller becomes the container's parent, is moved to a new mount namespace,

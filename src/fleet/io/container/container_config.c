@@ -156,7 +156,23 @@ static void write_mounts(struct json_out *out, const struct container_oci_bundle
 
 /* ---- isolation ------------------------------------------------------------------------------- */
 
-static void write_namespaces_and_id_mappings(struct json_out *out)
+/* A sidecar also joins the user namespace, which owns the network namespace. The runtime sees the
+ * caller as process 1. */
+static void write_shared_namespace_path(struct json_out *out, const struct container *container,
+                                        const char *type)
+{
+    const bool is_user = strcmp(type, "user") == 0;
+    char path[32];
+    if (container->spec->network_pid != 0 && (is_user || strcmp(type, "network") == 0)) {
+        (void)snprintf(path, sizeof(path), "/proc/1/fd/%d",
+                       is_user ? container->primary.user_namespace
+                               : container->primary.network_namespace);
+        json_out_field_str(out, "path", path);
+    }
+}
+
+static void write_namespaces_and_id_mappings(struct json_out *out,
+                                             const struct container *container)
 {
     static const char *const mappings[] = {"uidMappings", "gidMappings"};
     static const char *const spaces[] = {"user", "mount", "pid", "ipc", "uts", "cgroup", "network"};
@@ -173,13 +189,16 @@ static void write_namespaces_and_id_mappings(struct json_out *out)
     for (size_t i = 0; i < COUNT_OF(spaces); i++) {
         json_out_object(out);
         json_out_field_str(out, "type", spaces[i]);
+        write_shared_namespace_path(out, container, spaces[i]);
         json_out_object_end(out);
     }
     json_out_array_end(out);
-    json_out_field_object(out, "sysctl");
-    json_out_field_str(out, "net.ipv4.ip_unprivileged_port_start", "0");
-    json_out_field_str(out, "net.ipv4.ping_group_range", "0 65535");
-    json_out_object_end(out);
+    if (container->spec->network_pid == 0) {
+        json_out_field_object(out, "sysctl");
+        json_out_field_str(out, "net.ipv4.ip_unprivileged_port_start", "0");
+        json_out_field_str(out, "net.ipv4.ping_group_range", "0 65535");
+        json_out_object_end(out);
+    }
     write_string_array(out, "maskedPaths", BYTES_LITERAL(MASKED_PATHS));
     write_string_array(out, "readonlyPaths", BYTES_LITERAL(READ_ONLY_PATHS));
     container_seccomp_write(out);
@@ -208,7 +227,7 @@ enum err container_config_write(const struct container_oci_bundle *bundle, struc
     json_out_object_end(&out);
     write_mounts(&out, bundle);
     json_out_field_object(&out, "linux");
-    write_namespaces_and_id_mappings(&out);
+    write_namespaces_and_id_mappings(&out, container);
     json_out_object_end(&out);
     json_out_object_end(&out);
     if (out.err != ERR_OK) {

@@ -11,10 +11,6 @@
 #include <stdlib.h>
 #include <sys/syscall.h>
 
-enum {
-    PROC_FILE_MAX = 64 * 1024
-};
-
 /* s6-overlay's /init, and the init programs of whole systems, run only as process 1. */
 bool container_has_init(const struct container *container,
                         const struct container_start_options *run)
@@ -25,10 +21,9 @@ bool container_has_init(const struct container *container,
            strcmp(name, "s6-init") != 0;
 }
 
-/* Reads /proc/PID/NAME into `to` and returns it as a string, which is empty after a failure. */
-static const char *read_proc_file(pid_t pid, const char *name, struct buf *to)
+const char *container_read_proc_file(pid_t pid, const char *name, struct buf *to)
 {
-    char path[64];
+    char path[96];
     (void)snprintf(path, sizeof(path), "/proc/%d/%s", (int)pid, name);
     buf_clear(to);
     return file_read(path, to, NULL) == ERR_OK && buf_append(to, bytes_of("", 1)) == ERR_OK
@@ -39,7 +34,7 @@ static const char *read_proc_file(pid_t pid, const char *name, struct buf *to)
 /* Returns the number of the system call in which the process sleeps, or -1. */
 static long find_current_system_call(pid_t pid, struct buf *scratch)
 {
-    const char *text = read_proc_file(pid, "syscall", scratch);
+    const char *text = container_read_proc_file(pid, "syscall", scratch);
     char *end = NULL;
     const long number = strtol(text, &end, 10);
     return end != text ? number : -1;
@@ -51,9 +46,9 @@ static bool would_end_by_default(pid_t pid, int signal)
 {
     static const char *const MASKS[] = {"\nSigBlk:", "\nSigIgn:", "\nSigCgt:"};
     struct buf scratch;
-    buf_init(&scratch, PROC_FILE_MAX);
+    buf_init(&scratch, CONTAINER_PROC_FILE_MAX);
     const long call = find_current_system_call(pid, &scratch);
-    const char *status = read_proc_file(pid, "status", &scratch);
+    const char *status = container_read_proc_file(pid, "status", &scratch);
     bool ends = call >= 0 && call != SYS_rt_sigtimedwait;
     for (size_t i = 0; i < COUNT_OF(MASKS) && ends; i++) {
         const char *mask = strstr(status, MASKS[i]);

@@ -16,6 +16,7 @@
 #define CONTAINER_INIT_AT "/dev/init"
 
 enum {
+    CONTAINER_PROC_FILE_MAX = 64 * 1024,
     CONTAINER_IDS = 65536, /* number of user and group IDs that a container has */
     /* Limit (count): The groups of a container's user, including its primary group. */
     CONTAINER_GROUPS_MAX = 1024
@@ -88,9 +89,15 @@ ERR_CHECKED enum err container_apply_final_limits(const struct container *contai
 /* Identifies the file that the process `pid` executes. The result is all zero on failure. */
 struct stat container_stat_executable(pid_t pid);
 
-/* container_init.c: true if catatonit is process 1 of the run. */
+/* container_init.c */
+/* Reads /proc/PID/NAME into `to` and returns it as a string, which is empty after a failure. */
+const char *container_read_proc_file(pid_t pid, const char *name, struct buf *to);
+/* True if catatonit is process 1 of the run. */
 bool container_has_init(const struct container *container,
                         const struct container_start_options *run);
+
+/* container_sidecar.c: initializes `container->primary`. */
+ERR_CHECKED enum err container_open_primary(struct container *container, struct err_note *note);
 
 /* container_bundle.c: moves the caller to a new mount namespace, and prepares CONTAINER_BUNDLE. */
 ERR_CHECKED enum err container_bundle_make(const struct container *container,

@@ -31,8 +31,7 @@ struct container_spec {
     bool has_exact_limits; /* true if a ulimit of -1 must not become the node's maximum */
     /* true if no variable holds the path of a secret file */
     bool has_no_secret_variables;
-    /* For a sidecar: the PID of the monitor of the container whose network it shares; otherwise
-     * 0. */
+    /* For a sidecar: the PID of the shim of its primary, whose network it shares; otherwise 0. */
     uint32_t network_pid;
 };
 

@@ -214,7 +214,7 @@ static _Noreturn void run_container_monitor(const struct instance_context *conte
     sigset_t all;
     pid_t init = 0;
     (void)sigfillset(&all);
-    (void)prctl(PR_SET_NAME, "flotilla-keeper");
+    (void)prctl(PR_SET_NAME, CONTAINER_MONITOR_NAME);
     launch_reset_signals_and_oom_score(context);
     if (sigprocmask(SIG_SETMASK, &all, NULL) != 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 ||
         setpgid(0, 0) != 0 || dup2(launch->output[SHIM_STDOUT], STDOUT_FILENO) < 0 ||

@@ -23,6 +23,8 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#define PRIMARY_POLL CLK_MS(50) /* how often a sidecar checks whether its primary runs */
+
 enum {
     READ_BYTES = 12 * 1024,
     NOTICE_BYTES = 4096, /* maximum size of an sd_notify message, as in systemd */
@@ -38,6 +40,11 @@ static void enter_state(struct instance_runner *runner, enum shim_state state)
 static bool is_container(const struct instance_runner *runner)
 {
     return container_spec_is_set(&runner->context.spec.container);
+}
+
+static bool is_sidecar(const struct instance_runner *runner)
+{
+    return runner->context.spec.container.network_pid != 0;
 }
 
 /* ---- output ---------------------------------------------------------------------------------- */
@@ -421,7 +428,9 @@ static void start_run(struct instance_runner *runner)
             ? container_monitor_start(&runner->context, &launch, &runner->main, &note)
             : launch_process(&runner->context, &launch, &runner->main, &note);
     if (err != ERR_OK) {
-        if (shim_time_since_boot() < lease_end(runner)) {
+        if (is_sidecar(runner) && container_has_lost_primary(&runner->context.container)) {
+            enter_state(runner, SHIM_UNLEASED);
+        } else if (shim_time_since_boot() < lease_end(runner)) {
             give_up_instance(runner, note.text);
         } else { /* the lease expired, so the warden process aborted the start */
             enter_state(runner, SHIM_UNLEASED);
@@ -498,6 +507,8 @@ static void on_main_process_exit(struct instance_runner *runner, const siginfo_t
     status->cause = exited ? SHIM_EXITED : SHIM_SIGNALED;
     if (runner->cause != SHIM_NOT_ENDED) {
         status->cause = runner->cause;
+    } else if (is_sidecar(runner) && container_has_lost_primary(&runner->context.container)) {
+        status->cause = SHIM_LEASE_OVER;
     } else if ((is_container(runner) ? failed : !exited) &&
                (runner->was_overdue || shim_time_since_boot() >= lease_end(runner))) {
         status->cause = SHIM_LEASE_OVER;
@@ -599,9 +610,11 @@ static clk_ns step_running(struct instance_runner *runner, clk_ns now)
     clk_ns timeout = runner->context.spec.timeout;
     clk_ns due = timeout > 0 ? clk_add_saturating(runner->status.started, timeout) : CLK_NEVER;
     due = min_u64(due, runner->watchdog_at);
+    const bool has_lost_primary =
+        is_sidecar(runner) && container_has_lost_primary(&runner->context.container);
     if (runner->control.stop) {
         stop_run(runner, SHIM_NOT_ENDED, now);
-    } else if (runner->was_overdue || now >= lease_stop_time(runner)) {
+    } else if (has_lost_primary || runner->was_overdue || now >= lease_stop_time(runner)) {
         stop_run(runner, SHIM_LEASE_OVER, now);
     } else if (runner->control.fail == runner->status.starts) {
         stop_run(runner, runner->control.cause, now);
@@ -616,7 +629,7 @@ static clk_ns step_running(struct instance_runner *runner, clk_ns now)
         }
         due = min_u64(due, runner->probes[i].until);
     }
-    return min_u64(due, lease_stop_time(runner));
+    return min_u64(due, is_sidecar(runner) ? now + PRIMARY_POLL : lease_stop_time(runner));
 }
 
 static clk_ns step_stopping(struct instance_runner *runner, clk_ns now)
@@ -629,6 +642,21 @@ static clk_ns step_stopping(struct instance_runner *runner, clk_ns now)
     return runner->is_killed ? CLK_NEVER : due;
 }
 
+/* Starts a sidecar once its primary runs. Returns the next deadline. */
+static clk_ns start_beside_primary(struct instance_runner *runner, clk_ns now)
+{
+    const enum err err = container_find_primary(&runner->context.container);
+    if (err == ERR_OK) {
+        start_run(runner);
+    } else if (err == ERR_CLOSED) {
+        runner->status.cause = SHIM_LEASE_OVER;
+        clean_up_and_enter_final_state(runner, SHIM_ENDED);
+    } else if (runner->status.state != SHIM_UNLEASED) {
+        enter_state(runner, SHIM_UNLEASED);
+    }
+    return now + PRIMARY_POLL;
+}
+
 /* Advances the state machine while the instance has no processes. Returns the next deadline. */
 static clk_ns step_without_processes(struct instance_runner *runner, clk_ns now)
 {
@@ -636,6 +664,8 @@ static clk_ns step_without_processes(struct instance_runner *runner, clk_ns now)
         clean_up_and_enter_final_state(runner, SHIM_ENDED);
     } else if (runner->status.state == SHIM_BACKING_OFF && now < runner->until) {
         return runner->until;
+    } else if (is_sidecar(runner)) {
+        return start_beside_primary(runner, now);
     } else if (now < lease_stop_time(runner)) {
         start_run(runner);
     } else if (runner->status.state != SHIM_UNLEASED) {

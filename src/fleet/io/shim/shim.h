@@ -8,6 +8,8 @@
  *   OPENING -> [UNLEASED ->] RUNNING -> STOPPING -> BACKING_OFF -> RUNNING ...
  *                                               \-> UNLEASED | ENDED | GIVEN_UP      any -> LOST
  *
+ * For a sidecar, the run of its primary takes the place of the lease.
+ *
  * Invariants:
  *   1. A status is a state, not an event: intermediate statuses may be skipped, but the latest is
  *      always delivered.

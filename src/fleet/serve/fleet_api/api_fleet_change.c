@@ -564,6 +564,24 @@ static enum err parse_service_action(const struct service_action_spec *action, s
     return err;
 }
 
+/* Returns ERR_EXISTS if the newest release of the action's service is a sidecar. */
+static enum err find_sidecar_release(void *context, struct table_txn *txn)
+{
+    const struct service_action *order = context;
+    const struct shape_field *field = NULL;
+    struct fleet_row row;
+    struct bytes value;
+    TRY(fleet_get_row(txn, FLEET_SERVICE, order->name, 0, &row));
+    TRY(fleet_get_row(txn, FLEET_RELEASE, order->name, row.service.last_release, &row));
+    struct reader r = reader_of(row.release.manifest);
+    while (shape_next(&MANIFEST_SHAPE, &r, &field, &value)) {
+        if (field->at == offsetof(struct manifest, sidecar_of)) {
+            return ERR_EXISTS;
+        }
+    }
+    return ERR_OK;
+}
+
 void api_fleet_service_action(const struct web_ask *request, struct bytes name, struct bytes action)
 {
     const struct service_action_spec *found = NULL;
@@ -586,6 +604,11 @@ void api_fleet_service_action(const struct web_ask *request, struct bytes name, 
     enum err err = parse_service_action(found, request->http->body, &arguments, &order, &note);
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "%s", note.text);
+    } else if (order.verb == FLEET_PIN && node_peek(request->frontend->web->edge, 0,
+                                                    find_sidecar_release, &order) == ERR_EXISTS) {
+        web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
+                   "%.*s is a sidecar: scale the service in its \"sidecar_of\" instead",
+                   BYTES_PRINT(name));
     } else if (order.verb != FLEET_ROLLBACK) {
         propose_service_action(request, &order);
     } else if (!request->caught_up) {

@@ -259,6 +259,9 @@ static uint32_t desired_instance_count(const struct render_context *s)
     if (service->stopped || s->manifest.job.given) {
         return 0;
     }
+    if (s->manifest.sidecar_of.len > 0) {
+        return count;
+    }
     const bool is_planned = count > 0 || s->deployment.deployment.stable == 0;
     return service->pinned ? service->count : is_planned ? count : s->manifest.scale.min;
 }

@@ -400,6 +400,20 @@ static void only_a_possible_worker_may_be_ready_without_its_port(void **state)
     }
 }
 
+static void a_shared_network_makes_a_sidecar(void **state)
+{
+    (void)state;
+    import_services("'a': {'image': 'x', 'network_mode': 'service:b', 'expose': ['81']},"
+                    "'b': {'image': 'x', 'network_mode': 'container:own'},"
+                    "'c': {'image': 'y', 'container_name': 'own'},"
+                    "'d': {'image': 'x', 'network_mode': 'container:other'}");
+    HAS("  a:\n    image: x\n    sidecar_of: c\n");
+    HAS("  b:\n    image: x\n    sidecar_of: c\n");
+    HAS("  c:\n    image: y\n    port: 81\n");
+    REPORTS("d: network_mode: container:other is not in this project");
+    assert_int_equal(result.imported, 3);
+}
+
 static void other_input_is_an_error_or_a_rejection(void **state)
 {
     static const char *const INVALID[] = {"", "[]", "{'name': 'p'}", "{'services': {'a': {}}}",
@@ -460,6 +474,7 @@ int main(void)
         cmocka_unit_test(a_second_command_in_a_built_image_is_a_worker_unless_it_is_called),
         cmocka_unit_test(variables_keep_the_names_of_java_and_dotnet),
         cmocka_unit_test(overrides_apply_and_are_validated),
+        cmocka_unit_test(a_shared_network_makes_a_sidecar),
         cmocka_unit_test(only_a_possible_worker_may_be_ready_without_its_port),
         cmocka_unit_test(other_input_is_an_error_or_a_rejection),
     };
