@@ -47,25 +47,26 @@ def add_downloads(tag: str, context: pathlib.Path) -> None:
         shutil.copy(context / "conda/bin/gitea", context)
 
 
-def fingerprint(tag: str) -> str:
-    files = sorted(path for name in {"debian", tag} for path in (SOURCES / name).rglob("*") if path.is_file())
+def fingerprint(source: pathlib.Path) -> str:
+    files = sorted(path for directory in {SOURCES / "debian", source} for path in directory.rglob("*") if path.is_file())
     return hashlib.sha256(b"".join(path.read_bytes() for path in files)).hexdigest()
 
 
-def build(image: str) -> None:
+def build(image: str, source: pathlib.Path | None = None) -> None:
     tag = tag_of(image)
+    source = source or SOURCES / tag
     stamp = CACHE / f"{tag}.built"
-    if stamp.exists() and stamp.read_text() == fingerprint(tag):
+    if stamp.exists() and stamp.read_text() == fingerprint(source):
         return
     print(f"# building {image}", flush=True)
     with tempfile.TemporaryDirectory(dir=CACHE) as directory:
-        context = shutil.copytree(SOURCES / tag, pathlib.Path(directory) / tag)
+        context = shutil.copytree(source, pathlib.Path(directory) / tag)
         add_downloads(tag, context)
         run("unshare", "-m", "buildah", "--storage-driver=overlay", "--root", CACHE / "builder", "--runroot", CACHE / "builder-run", "bud", "--quiet",
             "--isolation=chroot", "--pull-never", "--format=docker", "--tag", f"docker.io/{image}", context)
     run("unshare", "-m", "skopeo", "copy", "--quiet", "--dest-oci-accept-uncompressed-layers", f"containers-storage:[{STORAGE}]docker.io/{image}",
         f"oci:{LAYOUT}:{tag}")
-    stamp.write_text(fingerprint(tag))
+    stamp.write_text(fingerprint(source))
 
 
 def build_all(images: list[str] = IMAGES) -> None:

@@ -57,12 +57,16 @@ class InstalledMachine(Machine):
         """Lets a subclass change the machine before its server starts."""
 
     def end_processes(self):
-        """Kills the processes of this machine's PID namespace, except its first one."""
+        """Kills the processes of this machine's PID namespace, except its first one, and their children, which include containers."""
         namespace = os.readlink(f"/proc/{self.init}/ns/pid")
+        pids = []
         for entry in pathlib.Path("/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):
                 if entry.name != self.init and os.readlink(entry / "ns/pid") == namespace:
-                    os.kill(int(entry.name), signal.SIGKILL)
+                    pids += [entry.name, *(entry / "task" / entry.name / "children").read_text().split()]
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(int(pid), signal.SIGKILL)
 
     def sh(self, line, expected=0, given="", limit_s=200):
         env = {key: value for key, value in os.environ.items() if not key.startswith("FLOTILLA_")}

@@ -1,0 +1,22 @@
+"""Inserts numbered rows at the name `postgres`, and appends the outcome of each attempt to /tmp/outcomes."""
+
+import itertools
+import time
+
+import psycopg2
+
+connection = None
+with open("/tmp/outcomes", "a", buffering=1) as outcomes:
+    for number in itertools.count():
+        try:
+            if connection is None:
+                connection = psycopg2.connect(host="postgres", user="postgres", connect_timeout=3)
+                connection.autocommit = True
+            connection.cursor().execute("INSERT INTO numbers VALUES (%s)", (number,))
+            outcome = "committed"
+        except psycopg2.errors.ReadOnlySqlTransaction:
+            connection, outcome = None, "standby"
+        except psycopg2.Error:
+            connection, outcome = None, "failed"
+        print(outcome, number, time.monotonic(), file=outcomes)
+        time.sleep(0.02)
