@@ -433,7 +433,8 @@ def nodes_on_one_machine_share_it():
             place = {"require": [f"node=n{number}"]}
             other = f"n{3 - number}"
             fleet.deploy(f"n{number}", place=place, **keys, test={"smoke": 'redis-cli -u "redis://${URL#http://}" ping'},
-                         run=f"(until redis-cli -h {other} set from n{number}; do sleep 0.1; done) & {REDIS}")
+                         project="pair", run=f"(until redis-cli -h {other} -p 7002 ping && redis-cli -h {other} set from n{number}; do sleep 0.1; done) &"
+                                             f"({REDIS} --port 7002) & {REDIS}")
         for number in 1, 2:
             port = fleet.wait_ready(f"n{number}", 1)[0]["address"].split(":")[1]
             wait_until("the other container has written", lambda port=port, number=number: machines.run(
@@ -471,13 +472,39 @@ def the_released_spawner_still_starts_services_that_need_others():
     return None
 
 
+def the_released_router_serves_a_project_until_it_is_replaced():
+    old = released.program(released.THIRD)
+    if old is None:
+        return "the released version is not in the history"
+    with Fleet(old, size=1) as fleet:
+        node, = fleet.nodes
+        keys = images.upload(node, image)
+        fleet.deploy("first", **keys, run=REDIS)
+        port = fleet.wait_ready("first", 1)[0]["address"].split(":")[1]
+        node.kill()
+        node.program = machines.PROGRAM
+        node.start()
+        wait_until("the node has reported its version", lambda: node.status() and node.status()["level"]["known"] >= 4, 60)
+        machines.run(machines.PROGRAM, "members", "level", "--raise", "--addr", f"127.0.0.1:{node.http}")
+        wait_until("the feature version is 4", lambda: node.status()["level"]["level"] >= 4, 60)
+        fleet.deploy("second", **keys, project="shop", run=f"(until redis-cli -h first set from second; do sleep 0.1; done) & {REDIS}")
+        wait_until("the container has written", lambda: machines.run("redis-cli", "-p", port, "get", "from") == "second\n", 60)
+        check("the router is from an older version" in node.log(), node.log()[-2000:])
+        os.kill(routers(fleet.root)[0], signal.SIGKILL)
+        wait_until("the project's rules are loaded", lambda: "@project_" in machines.run("nft", "list", "ruleset"), 60, 0.1)
+        fleet.remove("first", "second")
+        wait_until("the router has exited", lambda: not routers(fleet.root), 60)
+    return None
+
+
 CASES = [containers_reach_services_by_name_on_any_node, all_ports_are_open_within_a_project_only,
          instances_are_reachable_while_they_start_and_without_their_server,
          a_published_port_shows_the_client_and_a_release_fails_no_connection,
          a_container_reaches_the_outside_and_only_the_listeners_that_it_needs,
          jobs_gates_and_release_commands_reach_services, connections_and_names_outlast_the_server_and_kills_leave_nothing,
          a_process_keeps_its_address_for_a_service_that_moves, a_node_without_a_router_names_the_cause_and_recovers,
-         nodes_on_one_machine_share_it, the_released_spawner_still_starts_services_that_need_others]
+         nodes_on_one_machine_share_it, the_released_spawner_still_starts_services_that_need_others,
+         the_released_router_serves_a_project_until_it_is_replaced]
 
 
 def main():
