@@ -36,7 +36,7 @@ world = types.SimpleNamespace()
 
 def run_in(site, service, command):
     def attempt():
-        output = site.flotilla(f"exec {service} -- sh -c '{command}' && echo succeeded", None)
+        output = site.flotilla(f"exec /{service} -- sh -c '{command}' && echo succeeded", None)
         return output if output.endswith("succeeded\n") else None
 
     return wait_until(f"{command} succeeds in {service}", attempt, 120, 0.2).removesuffix("succeeded\n")
@@ -202,7 +202,8 @@ def the_cluster_takes_a_backup_although_it_requires_tokens():
     deploy(first, **NOTES, place={"require": ["node=n1"]})
     first.flotilla("drain n1 --force --detach")
     first.flotilla("drain n2 --detach")
-    deploy(first, **DATABASE)
+    deploy(first, **DATABASE, project="shop", external_volumes=["rows"])
+    deploy(first, name="db", project="blog", run="true", job={})  # makes the bare name ambiguous
     first.flotilla("drain n1 --undo && flotilla drain n2 --undo && flotilla access init --save root.token")
     Site.token = (first.lib / "home/root.token").read_text().strip()
     run_in(first, "notes", "echo note >$VOLUME_NOTES/draft")
