@@ -118,8 +118,9 @@ def a_secret_is_a_file_and_not_a_variable():
 
 def limits_are_applied_or_rejected():
     server = {"image": image(), "expose": ["80"], "command": shell("ulimit -l; exec httpd -f")}
-    up({"small": {**server, "mem_limit": str(8 << 20), "deploy": {"replicas": 3}}})
-    check(all(it["restarts"] == 0 for it in fleet.wait_ready("small", 3)), "the runtime ran out of memory")
+    # runc needs more than 8 MiB for so large an environment.
+    up({"small": {**server, "mem_limit": str(8 << 20), "environment": {f"V{i}": "x" * 20000 for i in range(40)}}})
+    check(fleet.wait_ready("small", 1)[0]["restarts"] == 0, "the runtime ran out of memory")
     limit = flotilla("exec", "small", "--", "sh", "-c", "cd /sys/fs/cgroup; cat memory.max memory/memory.limit_in_bytes 2>/dev/null; true")
     check(limit == f"{8 << 20}\n", limit)
     can_raise = subprocess.run(shell("ulimit -l unlimited"), capture_output=True, check=False).returncode == 0

@@ -407,9 +407,9 @@ static void a_shared_network_makes_a_sidecar(void **state)
                     "'b': {'image': 'x', 'network_mode': 'container:own'},"
                     "'c': {'image': 'y', 'container_name': 'own'},"
                     "'d': {'image': 'x', 'network_mode': 'container:other'}");
-    HAS("  a:\n    image: x\n    sidecar_of: c\n");
-    HAS("  b:\n    image: x\n    sidecar_of: c\n");
-    HAS("  c:\n    image: y\n    port: 81\n");
+    HAS("  a:\n    image: x\n    pull: missing\n    sidecar_of: c\n");
+    HAS("  b:\n    image: x\n    pull: missing\n    sidecar_of: c\n");
+    HAS("  c:\n    image: y\n    pull: missing\n    port: 81\n");
     REPORTS("d: network_mode: container:other is not in this project");
     assert_int_equal(result.imported, 3);
 }
