@@ -48,6 +48,7 @@ modules = [
   'cli/image',
   'cli/tunnel_client',
   'cli/upload',
+  'cli/volume_group',
   'cli/volume_seed',
   'server/fleet_server',
 ]

@@ -318,6 +318,10 @@ static const char *order_for_database(struct compose_service *service, const cha
             service, COMPOSE_WARNING,
             "deploy.update_config.order is not imported: this looks like a database, so it stops "
             "first, as under docker compose up; to overlap, set x-flotilla.rollout.order");
+    } else {
+        compose_add_report_message(service, COMPOSE_NOTE,
+                                   "looks like a database, so a release stops it before its "
+                                   "successor starts; see rollout.order");
     }
     return STOP_FIRST;
 }

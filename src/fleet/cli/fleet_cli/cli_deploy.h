@@ -95,9 +95,9 @@ int cli_deploy_review_anonymous_volumes(struct deploy_service_definition *s,
 
 /* ---- cli_deploy_volumes.c -------------------------------------------------------------------- */
 
-/* Adds `volume_group` to the `json` of the services that share volumes. Fails if volumes that must
- * be on one node are on different nodes. */
-int cli_deploy_group_by_volumes(struct deploy_command *d);
+/* Adds `volume_group` to the `json` of the services that share volumes, and creates the volumes in
+ * `seed`. Fails if volumes that must be on one node are on different nodes. */
+int cli_deploy_prepare_volumes(struct deploy_command *d);
 /* Replaces `rollout.order: auto` with the order that suits the image. */
 void cli_deploy_resolve_order(struct deploy_service_definition *s,
                               const struct image_config *image);

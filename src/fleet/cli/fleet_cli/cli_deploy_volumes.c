@@ -1,85 +1,14 @@
-/* Finds the services of a file that must run on one node, because volumes connect them. The cluster
- * gets one service at a time, so each service carries the needs of its group in `volume_group`.
- * Also decides whether instances may overlap, where the file leaves that to the image. */
+/* Prepares the volumes of a service file for `flotilla deploy`. The cluster gets one service at a
+ * time, so each service carries the needs of its group in `volume_group`. Also decides whether
+ * instances may overlap, where the file leaves that to the image. */
 #include "fleet/fleet_anonymous.h"
 #include "fleet_cli/cli_deploy.h"
 #include "fleet_cli/cli_volume.h"
 #include "image_config/image_volumes.h"
 #include "json_in/json_in.h"
 #include "level/level.h"
-#include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
-#include "place/place.h"
-
-#include <stdio.h>
-
-struct volume_group {
-    json_t *members; /* set of the names of services */
-    json_t *volumes; /* set of cluster-wide names */
-    json_t *labels;  /* set */
-    uint64_t memory;
-    uint64_t cpu;
-};
-
-/* Writes the cluster-wide name of the manifest's volume at `index` to `dest`, and returns it. */
-static const char *volume_name_at(const struct manifest *m, uint32_t index,
-                                  char dest[2 * MANIFEST_NAME_MAX + 2])
-{
-    char label[MANIFEST_NAME_MAX];
-    const struct bytes name = manifest_volume_at(m, index).name;
-    const bool is_complete = m->project.len == 0 || manifest_is_volume_external(m, name) ||
-                             manifest_strip_project(m->project, name).len < name.len;
-    const struct bytes prefix =
-        is_complete ? BYTES_LITERAL("") : manifest_project_label(m->project, label);
-    (void)snprintf(dest, 2 * MANIFEST_NAME_MAX + 2, "%.*s%s%.*s", BYTES_PRINT(prefix),
-                   is_complete ? "" : "-", BYTES_PRINT(name));
-    return dest;
-}
-
-static void add_member(struct volume_group *group, const struct deploy_service_definition *s)
-{
-    const struct manifest *m = &s->manifest;
-    char name[2 * MANIFEST_NAME_MAX + 2];
-    (void)json_object_set_new(group->members, s->name, json_true());
-    for (uint32_t i = 0; i < m->volumes.count; i++) {
-        (void)json_object_set_new(group->volumes, volume_name_at(m, i, name), json_true());
-    }
-    JSON_IN_FOREACH (label, json_object_get(json_object_get(s->json, "place"), "require")) {
-        (void)json_object_set_new(group->labels, json_string_value(label), json_true());
-    }
-    if (manifest_is_container(m)) {
-        (void)json_object_set_new(group->labels, PLACE_CONTAINERS_LABEL "=ready", json_true());
-    }
-    group->memory += m->limit.memory * max_u64(m->scale.min, 1);
-    group->cpu += m->limit.cpu * max_u64(m->scale.min, 1);
-}
-
-static bool uses_volume_of(const struct volume_group *group, const struct manifest *m)
-{
-    char name[2 * MANIFEST_NAME_MAX + 2];
-    for (uint32_t i = 0; i < m->volumes.count; i++) {
-        if (json_object_get(group->volumes, volume_name_at(m, i, name)) != NULL) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* Adds the service at `first` and all services that are connected to it, and marks them in
- * `is_grouped`. */
-static void collect_group(const struct deploy_command *d, size_t first, bool *is_grouped,
-                          struct volume_group *group)
-{
-    for (bool has_grown = true; has_grown;) {
-        has_grown = false;
-        for (size_t i = first; i < d->count; i++) {
-            if (!is_grouped[i] && (i == first || uses_volume_of(group, &d->services[i].manifest))) {
-                add_member(group, &d->services[i]);
-                is_grouped[i] = has_grown = true;
-            }
-        }
-    }
-}
+#include "volume_seed/volume_seed.h"
 
 /* Fails if the cluster has volumes of the group on different nodes. */
 static int check_one_node(const struct deploy_command *d, const struct volume_group *group,
@@ -127,7 +56,7 @@ static void describe_group_to_members(struct deploy_command *d, const struct vol
                                   json_sprintf("%llum", (unsigned long long)group->cpu));
     }
     for (size_t i = 0; i < d->count; i++) {
-        if (json_object_get(group->members, d->services[i].name) != NULL) {
+        if (group->is_member[i]) {
             (void)json_object_set(d->services[i].json, "volume_group", key);
         }
     }
@@ -150,23 +79,47 @@ static int announce_group(struct deploy_command *d, const struct volume_group *g
     return CLIENT_OK;
 }
 
-int cli_deploy_group_by_volumes(struct deploy_command *d)
+static int announce_groups(struct deploy_command *d, const struct volume_group_service *services)
 {
     bool is_grouped[DOC_SERVICES_MAX] = {false};
     int code = CLIENT_OK;
     for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
-        if (is_grouped[i] || d->services[i].manifest.volumes.count == 0) {
+        const struct manifest *m = services[i].manifest;
+        char name[VOLUME_GROUP_NAME_MAX];
+        struct volume_group group;
+        if (is_grouped[i] || m->volumes.count == 0) {
             continue;
         }
-        struct volume_group group = {json_object(), json_object(), .labels = json_object()};
-        collect_group(d, i, is_grouped, &group);
-        if (json_object_size(group.members) > 1) {
-            code = announce_group(d, &group);
+        volume_group_cluster_name(m, manifest_volume_at(m, 0).name, name);
+        volume_group_collect(services, d->count, name, &group);
+        for (size_t k = i; k < d->count; k++) {
+            is_grouped[k] = is_grouped[k] || group.is_member[k];
         }
-        json_decref(group.members);
-        json_decref(group.volumes);
-        json_decref(group.labels);
+        code = group.member_count > 1 ? announce_group(d, &group) : CLIENT_OK;
+        volume_group_done(&group);
     }
+    return code;
+}
+
+int cli_deploy_prepare_volumes(struct deploy_command *d)
+{
+    char base[PATH_MAX];
+    if (!cli_deploy_resolve_path(d, BYTES_LITERAL("."), base)) {
+        return client_fail(&d->work->client, CLIENT_FAILED, "the service file's path is too long");
+    }
+    struct volume_group_service *services = mem_alloc_array(d->count, sizeof(*services));
+    for (size_t i = 0; i < d->count; i++) {
+        const struct deploy_service_definition *s = &d->services[i];
+        services[i] = (struct volume_group_service){
+            &s->manifest, json_object_get(json_object_get(s->json, "place"), "require"),
+            s->is_chosen};
+    }
+    int code = announce_groups(d, services);
+    if (code == CLIENT_OK) {
+        code =
+            volume_seed_new_volumes(&(struct volume_seed_file){d->work, base, services, d->count});
+    }
+    mem_free(services);
     return code;
 }
 

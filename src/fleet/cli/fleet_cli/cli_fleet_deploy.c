@@ -8,7 +8,6 @@
 #include "manifest/manifest_show.h"
 #include "upload/upload.h"
 #include "upload/upload_permissions.h"
-#include "volume_seed/volume_seed.h"
 
 #include <stdio.h>
 
@@ -170,25 +169,6 @@ static int upload_service_image_and_files(const struct deploy_command *d,
     return s->manifest.dir.len > 0 ? upload_service_directory(d, s) : CLIENT_OK;
 }
 
-static int seed_new_volumes(const struct deploy_command *d)
-{
-    char base[PATH_MAX];
-    if (!cli_deploy_resolve_path(d, BYTES_LITERAL("."), base)) {
-        return client_fail(&d->work->client, CLIENT_FAILED, "the service file's path is too long");
-    }
-    struct volume_seed_service *services = mem_alloc_array(d->count, sizeof(*services));
-    for (size_t i = 0; i < d->count; i++) {
-        const struct deploy_service_definition *s = &d->services[i];
-        services[i] = (struct volume_seed_service){
-            &s->manifest, json_object_get(json_object_get(s->json, "place"), "require"),
-            s->is_chosen};
-    }
-    const int code =
-        volume_seed_new_volumes(&(struct volume_seed_file){d->work, base, services, d->count});
-    mem_free(services);
-    return code;
-}
-
 static int deploy_services(struct deploy_command *d)
 {
     CLIENT_TRY(cli_deploy_prepare_project(d));
@@ -202,8 +182,7 @@ static int deploy_services(struct deploy_command *d)
             CLIENT_TRY(upload_service_image_and_files(d, &d->services[i]));
         }
     }
-    CLIENT_TRY(cli_deploy_group_by_volumes(d));
-    CLIENT_TRY(seed_new_volumes(d));
+    CLIENT_TRY(cli_deploy_prepare_volumes(d));
     CLIENT_TRY(cli_deploy_release(d));
     return cli_deploy_handle_orphans(d);
 }

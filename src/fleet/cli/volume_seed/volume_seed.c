@@ -18,7 +18,7 @@
 struct seed_copy {
     const struct volume_seed_file *file;
     const struct client *client;
-    char name[VOLUME_SEED_NAME_MAX];
+    char name[VOLUME_GROUP_NAME_MAX];
     char source[PATH_MAX]; /* as the file has it, for messages */
     int dir;
     uint32_t node;
@@ -41,7 +41,7 @@ static int check_volume_has_data(struct seed_copy *c, bool *ret_has_data)
 
 static int post_action(const struct seed_copy *c, const char *action)
 {
-    char target[VOLUME_SEED_NAME_MAX + VOLUME_DIRECTORY_MAX + 64];
+    char target[VOLUME_GROUP_NAME_MAX + VOLUME_DIRECTORY_MAX + 64];
     (void)snprintf(target, sizeof(target), VOLUMES "/%s/%s?node=%u&directory=%s", c->name, action,
                    c->node, c->directory);
     return client_do(c->client, HTTP1_METHOD_POST, bytes_of_str(target), bytes_of(NULL, 0));
@@ -128,7 +128,7 @@ static int seed_entry(const struct volume_seed_file *file, const struct manifest
                       const struct shape_item *entry, json_t *done)
 {
     struct seed_copy c = {.file = file, .client = &file->work->client, .dir = -1};
-    if (json_object_get(done, volume_seed_cluster_name(manifest, entry->name, c.name)) != NULL) {
+    if (json_object_get(done, volume_group_cluster_name(manifest, entry->name, c.name)) != NULL) {
         return CLIENT_OK;
     }
     (void)json_object_set_new(done, c.name, json_true());

@@ -7,19 +7,13 @@
 #define VOLUME_SEED_VOLUME_SEED_H
 
 #include "cli_common/cli_common.h"
-#include "manifest/manifest.h"
-
-struct volume_seed_service {
-    const struct manifest *manifest;
-    const json_t *require; /* the labels of place.require, with the image's architecture */
-    bool is_chosen;        /* false if the service only affects the choice of the node */
-};
+#include "volume_group/volume_group.h"
 
 /* The services of one file. */
 struct volume_seed_file {
     const struct cli_work *work;
     const char *base; /* the directory that paths are relative to */
-    const struct volume_seed_service *services;
+    const struct volume_group_service *services;
     size_t count;
 };
 

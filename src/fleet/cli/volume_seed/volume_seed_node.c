@@ -2,41 +2,15 @@
  * cannot choose. The node must suit the volume's group: all services and volumes of the file that
  * are connected to it by shared volumes. */
 #include "json_in/json_in.h"
-#include "manifest/manifest_project.h"
-#include "manifest/manifest_volume.h"
-#include "place/place.h"
 #include "text/text.h"
 #include "tunnel_client/tunnel_client.h"
 #include "volume_seed/volume_seed_priv.h"
-
-#include <stdio.h>
 
 #define NODES BYTES_LITERAL("/v1/fleet/nodes")
 
 enum {
     OFFER_POLL_MS = 50
 };
-
-struct volume_group {
-    json_t *volumes; /* has the cluster-wide names as keys */
-    json_t *labels;  /* has the required labels as keys */
-    uint64_t memory;
-    uint64_t cpu;
-};
-
-const char *volume_seed_cluster_name(const struct manifest *manifest, struct bytes name,
-                                     char dest[VOLUME_SEED_NAME_MAX])
-{
-    char label[MANIFEST_NAME_MAX];
-    const bool is_kept = manifest->project.len == 0 ||
-                         manifest_is_volume_external(manifest, name) ||
-                         manifest_strip_project(manifest->project, name).len < name.len;
-    const struct bytes prefix =
-        is_kept ? BYTES_LITERAL("") : manifest_project_label(manifest->project, label);
-    (void)snprintf(dest, VOLUME_SEED_NAME_MAX, "%.*s%s%.*s", BYTES_PRINT(prefix),
-                   is_kept ? "" : "-", BYTES_PRINT(name));
-    return dest;
-}
 
 static bool is_alive(const json_t *node)
 {
@@ -83,53 +57,6 @@ int volume_seed_prepare_nodes(const struct cli_work *work)
         }
         cli_pause_ms(OFFER_POLL_MS);
     }
-}
-
-static bool uses_volume_of_group(const struct manifest *m, const struct volume_group *group)
-{
-    char name[VOLUME_SEED_NAME_MAX];
-    bool found = false;
-    for (uint32_t i = 0; i < m->volumes.count && !found; i++) {
-        found = json_object_get(group->volumes,
-                                volume_seed_cluster_name(m, manifest_volume_at(m, i).name, name)) !=
-                NULL;
-    }
-    return found;
-}
-
-static void add_to_group(const struct volume_seed_service *service, struct volume_group *group)
-{
-    const struct manifest *m = service->manifest;
-    char name[VOLUME_SEED_NAME_MAX];
-    for (uint32_t i = 0; i < m->volumes.count; i++) {
-        (void)json_object_set_new(group->volumes,
-                                  volume_seed_cluster_name(m, manifest_volume_at(m, i).name, name),
-                                  json_true());
-    }
-    JSON_IN_FOREACH (label, service->require) {
-        (void)json_object_set_new(group->labels, json_string_value(label), json_true());
-    }
-    if (manifest_is_container(m)) {
-        (void)json_object_set_new(group->labels, PLACE_CONTAINERS[PLACE_CONTAINERS_READY].label,
-                                  json_true());
-    }
-    group->memory += m->limit.memory * max_u64(m->scale.min, 1);
-    group->cpu += m->limit.cpu * max_u64(m->scale.min, 1);
-}
-
-static void complete_group(const struct volume_seed_file *file, struct volume_group *group)
-{
-    bool *is_member = mem_alloc_array(file->count, sizeof(*is_member));
-    for (bool has_grown = true; has_grown;) {
-        has_grown = false;
-        for (size_t i = 0; i < file->count; i++) {
-            if (!is_member[i] && uses_volume_of_group(file->services[i].manifest, group)) {
-                add_to_group(&file->services[i], group);
-                is_member[i] = has_grown = true;
-            }
-        }
-    }
-    mem_free(is_member);
 }
 
 static double free_amount(const json_t *node, const char *resource)
@@ -184,11 +111,10 @@ int volume_seed_choose_node(const struct volume_seed_file *file, const json_t *v
     json_t *answer = NULL;
     CLIENT_TRY(volume_seed_prepare_nodes(file->work));
     CLIENT_TRY(client_json(client, NODES, &answer));
-    struct volume_group group = {json_pack("{sb}", name, true), json_object(), 0, 0};
-    complete_group(file, &group);
+    struct volume_group group;
+    volume_group_collect(file->services, file->count, name, &group);
     *ret_node = find_best_node(json_object_get(answer, "nodes"), volumes, &group);
-    json_decref(group.labels);
-    json_decref(group.volumes);
+    volume_group_done(&group);
     json_decref(answer);
     if (*ret_node != 0) {
         return CLIENT_OK;
