@@ -42,8 +42,9 @@ struct group_reconciliation {
     uint32_t warm_max;
     uint32_t batch;
     bool is_urgent;
-    bool is_exclusive; /* true if the release, or a release that it replaces, is single */
-    bool stops_first;  /* true if the release, or a release that still runs, stops first */
+    bool is_exclusive;   /* true if the release, or a release that it replaces, is single */
+    bool stops_first;    /* true if the release, or a release that it replaces, stops first */
+    bool awaits_vacancy; /* true if an instance that stops first has not ended yet */
 };
 
 static uint32_t missing_instance_count(uint32_t count, uint32_t there)
@@ -157,8 +158,11 @@ static void classify_instances(struct group_reconciliation *k)
             k->is_exclusive =
                 k->is_exclusive || manifest_is_single_instance(instance->release->manifest);
         }
-        k->stops_first = k->stops_first || (!group->is_canary && is_present_server(instance) &&
-                                            manifest_stops_first(instance->release->manifest));
+        if (!group->is_canary && is_present_server(instance) &&
+            manifest_stops_first(instance->release->manifest)) {
+            k->stops_first = k->stops_first || belongs_to_group(group, instance);
+            k->awaits_vacancy = true;
+        }
     }
     for (struct rollout_instance *instance = k->eval->instances; instance != NULL;
          instance = instance->next) {
@@ -443,7 +447,8 @@ static void add_instances(struct group_reconciliation *k, uint32_t missing)
         rollout_awaits_node_offers(eval, group->release)) {
         return;
     }
-    const uint32_t allowed = k->stops_first ? limit_to_vacancies(k, missing) : missing;
+    const uint32_t allowed =
+        k->stops_first || k->awaits_vacancy ? limit_to_vacancies(k, missing) : missing;
     bool is_coming = allowed < missing;
     missing = allowed;
     enum rollout_placement_result placed = ROLLOUT_PLACED;

@@ -85,6 +85,20 @@ static void an_instance_on_a_lost_node_is_not_awaited(void **state)
     assert_serving(1, 0, 1, 0);
 }
 
+static void a_returning_instance_does_not_make_later_releases_stop_first(void **state)
+{
+    (void)state;
+    deploy(STOP_FIRST, 1000);
+    s.cut_ms[0] = s.w->time_ms;
+    advance_time(LOST_MS + 1000);
+    deploy(START_FIRST, MINUTES);
+    s.cut_ms[0] = 0;
+    s.awaits_callers = true;
+    apply_operation(FLEET_RESTART, 0);
+    advance_time(MINUTES);
+    assert_int_equal(s.fewest, 1);
+}
+
 static void instances_that_start_first_share_the_node_of_their_volume(void **state)
 {
     (void)state;
@@ -193,6 +207,7 @@ int main(void)
         STORY(several_instances_stop_first_one_batch_at_a_time),
         STORY(rebalancing_stops_first),
         STORY(an_instance_on_a_lost_node_is_not_awaited),
+        STORY(a_returning_instance_does_not_make_later_releases_stop_first),
         STORY(instances_that_start_first_share_the_node_of_their_volume),
         STORY(a_database_is_not_scaled_unless_its_file_allows_that),
         STORY(new_volumes_follow_their_group),
