@@ -21,7 +21,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test coverage test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
 	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static check-package check-restore check-spring check-patroni check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -56,6 +56,7 @@ Simulation and long tests:
   explore               Explore every order of Raft events, within bounds
   explore-mutants       Check that the exploration finds deliberately inserted bugs
   guard-property        Check that protected routes require credentials, in TABLES=1000000 random route tables
+  test-firewalls        Run containers beside iptables and nftables firewalls that start later
   test-shop             Run every failure scenario of examples/shop, including the slow ones
 
 Chaos tests (real processes; most run for MINUTES=10):
@@ -262,6 +263,10 @@ witness-agent: $(MESON_BUILD) $(CONSUL)
 	CONSUL=$(CONSUL) python3 tests/wire/consul/agent_settings_test.py build/flotilla
 	CONSUL=$(CONSUL) python3 tests/wire/consul/agent_store_test.py build/flotilla
 	CONSUL=$(CONSUL) python3 tests/wire/consul/import_consul_test.py build/flotilla
+
+test-firewalls: $(MESON_BUILD)
+	ninja -C build flotilla
+	tests/wire/fleet/router_test.py build/flotilla containers_work_beside_firewalls_that_start_later
 
 test-shop: $(MESON_BUILD)
 	ninja -C build flotilla

@@ -79,7 +79,7 @@ class Machine(machines.Machine):
 
     def leftovers(self):
         links = [line.split()[1] for line in self.on("ip", "-o", "link").splitlines() if ": flv" in line]
-        return links + self.on("nft", "list", "tables").splitlines() + routers(self.home)
+        return links + node_tables(self.on("nft", "list", "tables")) + routers(self.home)
 
     def restart(self):
         self.start("--id", self.number, "--peers", cluster.peers)
@@ -89,6 +89,11 @@ class Machine(machines.Machine):
         old = self.server
         self.start("--id", self.number, "--peers", cluster.peers, "--take-over")
         check(old.wait(60) == 0, self.log()[-2000:])
+
+
+def node_tables(listing):
+    """Omits the table that guards IP forwarding, which stays."""
+    return [line for line in listing.splitlines() if "flotilla-forwarding" not in line]
 
 
 def routers(directory):
@@ -129,14 +134,15 @@ class Shell:
     """Runs commands in the namespaces and the environment of an instance, without the help of its server."""
 
     def __init__(self, name, node, is_container=True, **file):
-        deploy(name, node, is_container, run="exec sleep 987", listen="none", **file)
-        wanted = f"INSTANCE={ready(name)[0]['id']}\0".encode()
+        deploy(name, node, is_container, run="exec sleep 987", listen="none", env={"CLUSTER": cluster.root}, **file)
+        # Another test may have an instance with the same ID.
+        wanted = {f"INSTANCE={ready(name)[0]['id']}".encode(), f"CLUSTER={cluster.root}".encode()}
         self.machine = cluster.all[node - 1]
 
         def find():
             for entry in pathlib.Path("/proc").glob("[0-9]*"):
                 with contextlib.suppress(OSError):
-                    if (entry / "cmdline").read_bytes() == b"sleep\0" b"987\0" and wanted in (entry / "environ").read_bytes():
+                    if (entry / "cmdline").read_bytes() == b"sleep\0" b"987\0" and wanted <= set((entry / "environ").read_bytes().split(b"\0")):
                         return entry
             return None
         entry = wait_until(f"{name} sleeps", find, 60)
@@ -396,7 +402,7 @@ def a_process_keeps_its_address_for_a_service_that_moves():
     client.expect(f"head -c 20000000 /dev/zero | redis-cli {address} -x set big; redis-cli {address} get big | wc -c", "OK\n20000001")
     deploy("store", 3, False, run=REDIS, port=6379, publish=["6379"])
     client.expect(f"echo $(redis-cli {address} exists big)/$(redis-cli -h 10.0.0.1 exists big)", "0/0")
-    check(not any(machine.on("nft", "list", "ruleset") for machine in cluster.all), "processes need no firewall rules")
+    check(not any(node_tables(machine.on("nft", "list", "tables")) for machine in cluster.all), "processes need no firewall rules")
     deploy("rival", 1, False, run=REDIS, publish=["6379:8080"])
     wait_until("the conflict is reported", lambda: "cannot open 10.0.0.2:6379 for" in cluster.all[1].log(), 60)
     remove("alone", "store", "client", "rival")
@@ -440,7 +446,7 @@ def nodes_on_one_machine_share_it():
             wait_until("the other container has written", lambda port=port, number=number: machines.run(
                 "redis-cli", "-p", port, "get", "from") == f"n{3 - number}\n", 60)
         fleet.remove("n1", "n2")
-        wait_until("both tables are gone", lambda: not machines.run("nft", "list", "tables"), 60)
+        wait_until("both tables are gone", lambda: not node_tables(machines.run("nft", "list", "tables")), 60)
 
 
 def the_released_spawner_still_starts_services_that_need_others():

@@ -2,14 +2,19 @@
 """The router resolves names, relays published ports, resets connections and works beside other firewalls.
 
 Uses the three machines of network_test.py. Usage: router_test.py PROGRAM [CASE...]
+The case with other firewalls runs only if it is named, as by `make test-firewalls`.
 """
 
+import contextlib
 import json
+import shutil
 import socket
+import subprocess
 import sys
+import time
 
 import network_test as net
-from network_test import AT_ONCE, REDIS, check, deploy, machines, ready, remove, wait_until
+from network_test import AT_ONCE, REDIS, Shell, check, deploy, machines, ready, remove, wait_until
 
 # Sends the queries for its arguments over one TCP connection to 127.0.0.11, and prints the end of each response.
 DNS_OVER_TCP = r"""perl -e 'alarm 9; socket S, 2, 1, 0; connect S, pack "SnC4x8", 2, 53, 127, 0, 0, 11 or die $!;
@@ -78,9 +83,111 @@ def a_published_port_sends_the_proxy_header():
             except OSError:
                 return False
         wait_until(f"the header from machine {node.number} arrives", is_echoed, 30, 0.1)
+    output = deploy_file(machine, {"name": "rival", **container(2, run=REDIS, publish=["17000:6379"])}, expected=1)
+    check("the service echo publishes it" in output and not net.instances("rival"), output)
     remove("echo")
 
 
+def deploy_fails_if_a_node_cannot_open_a_published_port():
+    output = deploy_file(net.cluster.all[0], {"name": "taken", **container(2, run=REDIS, publish=["8080:6379"])}, expected=1)
+    check("on n3: cannot open 10.0.0.3:8080 for taken" in output, output)
+    remove("taken")
+
+
+def containers_work_beside_firewalls_that_start_later():
+    if not all(map(shutil.which, ["iptables-nft", "iptables-legacy"])):
+        return "iptables is missing"
+    first, second, third = net.cluster.all
+    deploy("store", 2, run=REDIS)
+    port = ready("store")[0]["address"].split(":")[1]
+    shells = Shell("one", 1), Shell("two", 2), Shell("three", 3)
+    third.on("nft", "table inet mine { chain passing { type filter hook forward priority 10; reject; };"
+             "chain entering { type filter hook input priority 10; policy drop; iifname { lo, eth0 } accept; }; }")
+    programs = (first, "iptables-nft"), (second, "iptables-legacy")
+    for machine, program in programs:
+        for rule in "-A INPUT -i lo -j ACCEPT", "-A INPUT -i eth0 -j ACCEPT", "-P INPUT DROP", "-P FORWARD DROP":
+            machine.on(program, "-w", *rule.split())
+    for shell in shells:
+        shell.expect("timeout 1 redis-cli -h store ping", "PONG")
+    check("PONG" not in machines.run("timeout", "1", "redis-cli", "-h", second.address, "-p", port, "ping", expected=None),
+          "a machine outside the cluster passes the firewall")
+    for machine, program in programs:
+        machine.on(program, "-w", "-F", "FORWARD")
+    shells[0].expect("timeout 1 redis-cli -h store ping", "PONG")
+
+    # No other program may change a table with this flag, which firewalld 2.2 sets.
+    with subprocess.Popen(["nsenter", "-t", str(third.holder.pid), "-n", "nft", "-i"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as owner:
+        owner.stdin.write(b"table inet firewalld { flags owner; chain filter_FORWARD { type filter hook forward priority 10; reject; }; }\n")
+        owner.stdin.flush()
+        wait_until("the node names the command", lambda: "Run: firewall-cmd --permanent" in first.api("GET", "nodes")[0], 30, 0.1)
+    wait_until("the warning is gone", lambda: "firewall-cmd" not in first.api("GET", "nodes")[0], 30, 0.1)
+    remove("store", "one", "two", "three")
+    for machine, program in *programs, (third, "iptables-nft"):
+        wait_until("the rules are gone", lambda machine=machine, program=program: "flv" not in machine.on(
+            program, "-w", "-S") + machine.on("nft", "list", "ruleset", "inet").replace('"flv*"', ""), 30, 0.1)
+        for rule in "-P INPUT ACCEPT", "-P FORWARD ACCEPT":
+            machine.on(program, "-w", *rule.split())
+    third.on("nft", "delete", "table", "inet", "mine")
+    return None
+
+
+def forwarding_serves_only_containers_and_interfaces_that_appear_later():
+    machine = net.cluster.all[0]
+    with contextlib.ExitStack() as stack:
+        def attach(number):
+            """Connects a host to a new interface of the machine. Returns a function that tells whether the machine routes for that host."""
+            host = stack.enter_context(subprocess.Popen(["unshare", "-n", "sh", "-c", "echo; exec cat"], stdin=subprocess.PIPE, stdout=subprocess.PIPE))
+            host.stdout.readline()
+            enter = "nsenter", "-t", host.pid, "-n", "sh", "-c"
+            machine.on("sh", "-c", f"ip link add lan{number} up type veth peer name eth0 netns {host.pid}; ip addr add 10.{number}.0.1/24 dev lan{number}")
+            machines.run(*enter, f"ip addr add 10.{number}.0.2/24 dev eth0; ip link set eth0 up; ip route add default via 10.{number}.0.1")
+            machines.run("ip", "route", "add", f"10.{number}.0.0/24", "via", machine.address)
+            return lambda: "1 packets received" in machines.run(*enter, f"busybox ping -c 1 -W 1 {net.OUTSIDE}", expected=None)
+        machine.on("sysctl", "-w", "net.ipv4.ip_forward=0")
+        is_earlier_routed = attach(1)
+        Shell("inside", 1)
+        machine.on("nft", "list", "table", "inet", "flotilla-forwarding")
+        remove("inside")
+        wait_until("the router has exited", lambda: not net.routers(machine.home), 60, 0.1)
+        check(not is_earlier_routed(), "the machine has become a router")
+        wait_until("a later interface is routed", attach(2), 30)
+        machine.on("nft", "flush", "table", "inet", "flotilla-forwarding")
+        wait_until("the operator can allow routing", is_earlier_routed, 30)
+
+
+def connections_to_a_lost_machine_are_reset_but_not_those_to_a_stopped_server():
+    first, _, third = net.cluster.all
+    check(first.request("PUT", "/v1/flotilla/settings/fleet.lost_ms", {"value": 3000}).status == 200, "the setting is rejected")
+    deploy_file(first, {"project": "jobs", "services": {"broker": container(3, run=f"({REDIS} --port 7001) & {REDIS}", publish=["16379:6379"]),
+                                                        "worker": container(1, run="exec sleep 984", listen="none", needs=["broker"])}})
+    inside = "nsenter", "-t", first.holder.pid, "-n", machines.PROGRAM, "exec", "worker", "--", "sh", "-c"
+    commands = [(*inside, f"exec redis-cli {address} blpop work 0") for address in ("-h broker", "-h broker -p 7001", "-h $BROKER_HOST -p $BROKER_PORT")]
+    commands.append(("redis-cli", "-h", first.address, "-p", 16379, "blpop", "work", 0))
+
+    def blocked():
+        return machines.run(*inside, "for p in 6379 7001; do timeout 1 redis-cli -h broker -p $p client list; done", expected=None).count("cmd=blpop")
+    wait_until("the broker responds", lambda: machines.run(*inside, "timeout 1 redis-cli -h broker -p 7001 ping", expected=None) == "PONG\n", 30)
+    wait_until("the port is published", lambda: machines.run(*commands[-1][:5], "ping", expected=None) == "PONG\n", 30)
+    clients = [subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) for command in commands]
+    try:
+        wait_until("the clients wait", lambda: blocked() == len(clients), 30)
+        third.stop()
+        stopped = time.monotonic()
+        wait_until("the node would count as lost", lambda: time.monotonic() > stopped + 8, 30, 0.1)
+        check(all(client.poll() is None for client in clients), "a connection to a stopped server's machine was reset")
+        machines.run("ip", "link", "set", "v3", "down")
+        for client in clients:
+            output = client.communicate(timeout=60)[0]
+            check(b"reset by peer" in output, f"{client.args}: {output}")
+    finally:
+        for client in clients:
+            client.kill()
+
+
 if __name__ == "__main__":
-    net.CASES = [a_project_resolves_its_own_names_before_they_are_deployed, a_published_port_sends_the_proxy_header]
+    net.CASES = [a_project_resolves_its_own_names_before_they_are_deployed, a_published_port_sends_the_proxy_header,
+                 deploy_fails_if_a_node_cannot_open_a_published_port, forwarding_serves_only_containers_and_interfaces_that_appear_later,
+                 connections_to_a_lost_machine_are_reset_but_not_those_to_a_stopped_server]
+    if sys.argv[2:]:
+        net.CASES.insert(0, containers_work_beside_firewalls_that_start_later)
     sys.exit(net.main())

@@ -4,7 +4,17 @@
 #include "manifest/manifest.h"
 #include "text/text.h"
 
-static const char NODE_PORTS[] = " 2181 4222 8080 8300 8500 8600 8761 ";
+/* The default listeners of a node. */
+static const struct {
+    uint16_t port;
+    bool has_udp;
+    const char *flag;
+} NODE_PORTS[] = {
+    {2181, false, "zookeeper"}, {3100, false, "loki"},         {4222, false, "nats"},
+    {4317, false, "otlp-grpc"}, {4318, false, "otlp-http"},    {5514, true, "syslog"},
+    {8080, false, "gateway"},   {8222, false, "nats-monitor"}, {8300, false, "peer-listen"},
+    {8500, false, "http"},      {8600, true, "dns"},           {8761, false, "eureka"},
+    {9411, false, "zipkin"}};
 
 /* Reads the port number at the start of `text`. Returns 0 if there is none. */
 static unsigned read_port(const char *text)
@@ -38,6 +48,25 @@ static bool add_port(struct compose_service *service, unsigned port, const char 
         return false;
     }
     return true;
+}
+
+static void report_port_collision(struct compose_service *service, unsigned port, bool is_udp)
+{
+    for (size_t i = 0; i < COUNT_OF(NODE_PORTS); i++) {
+        if (NODE_PORTS[i].port == port && (!is_udp || NODE_PORTS[i].has_udp)) {
+            compose_add_report_message(
+                service, COMPOSE_WARNING,
+                "ports: the nodes use port %u by default, so the deployment can fail; publish "
+                "another port, use \"route\" for HTTP, or move the server's --%s listener",
+                port, NODE_PORTS[i].flag);
+        }
+    }
+    if ((port == 80 || port == 443) && !is_udp) {
+        compose_add_report_message(service, COMPOSE_NOTE,
+                                   "ports: a node that runs with --public uses port %u itself; use "
+                                   "\"route\" there",
+                                   port);
+    }
 }
 
 static void translate_port(struct compose_service *service, json_t *entry)
@@ -74,13 +103,7 @@ static void translate_port(struct compose_service *service, json_t *entry)
             service, COMPOSE_NOTE,
             "ports: every node opens the ports in \"publish\", on 127.0.0.1 unless its "
             "--publish-address is set");
-        if (strstr(NODE_PORTS, compose_sprintf(project, " %u ", read_port(published))) != NULL) {
-            compose_add_report_message(
-                service, COMPOSE_WARNING,
-                "ports: the nodes use port %s by default; publish another port, or use "
-                "\"route\" for HTTP",
-                published);
-        }
+        report_port_collision(service, read_port(published), suffix[0] != '\0');
         if (strchr(published, '-') != NULL) {
             compose_add_report_message(service, COMPOSE_NOTE,
                                        "ports: only the first port of %s is published", published);

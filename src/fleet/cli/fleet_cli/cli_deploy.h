@@ -28,6 +28,7 @@ struct deploy_service_definition {
     bool is_chosen;                 /* false if --only leaves the service out */
     bool adopts;                    /* replaces the service that has its name and no project */
     bool is_referred_to;            /* a release that was posted earlier has `name` in it */
+    bool opens_port;                /* publishes a port that its last release did not */
     char query[CLI_FLEET_PATH_MAX]; /* "&artifact=HASH" once `dir` is uploaded */
     /* The command's state for this service. With several services, messages begin with its name. */
     struct cli_work work;
@@ -101,6 +102,16 @@ int cli_deploy_prepare_volumes(struct deploy_command *d);
 /* Replaces `rollout.order: auto` with the order that suits the image. */
 void cli_deploy_resolve_order(struct deploy_service_definition *s,
                               const struct image_config *image);
+
+/* ---- cli_deploy_network.c -------------------------------------------------------------------- */
+
+/* Fails if another service publishes one of the service's ports. Sets `s->opens_port`. */
+int cli_deploy_check_published_ports(const struct deploy_command *d,
+                                     struct deploy_service_definition *s);
+/* Call this after the rollout, whose result is `code`. Fails if a node cannot open a published port
+ * of the service, or if its firewall drops the packets of containers. Otherwise returns `code`. */
+int cli_deploy_check_network(const struct client *client, const struct deploy_service_definition *s,
+                             int code);
 
 /* ---- cli_deploy_warn.c ----------------------------------------------------------------------- */
 

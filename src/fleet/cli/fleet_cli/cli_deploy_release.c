@@ -104,6 +104,7 @@ static int release_single_service(const struct deploy_command *d,
     int code = create_release(d, s, &answer);
     if (code == CLIENT_OK && !s->options.detach) {
         code = cli_fleet_follow_rollout(&watch, s->name, cli_fleet_uint_field(answer, "release"));
+        code = cli_deploy_check_network(&watch.client, s, code);
     } else if (code == CLIENT_OK && s->work.options.json) {
         code = client_print_json(&s->work.client, answer);
     }
@@ -179,6 +180,7 @@ __attribute__((noreturn)) static void follow_rollout_in_child(struct multi_servi
                has_dependent_services(r->d, index)) {
         code = wait_for_ready_instance(&r->watch, s);
     }
+    code = cli_deploy_check_network(&r->watch.client, s, code);
     (void)fflush(NULL);
     _exit(code);
 }

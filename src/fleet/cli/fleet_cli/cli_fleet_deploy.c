@@ -179,6 +179,11 @@ static int deploy_services(struct deploy_command *d)
     }
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
+            CLIENT_TRY(cli_deploy_check_published_ports(d, &d->services[i]));
+        }
+    }
+    for (size_t i = 0; i < d->count; i++) {
+        if (d->services[i].is_chosen) {
             CLIENT_TRY(upload_service_image_and_files(d, &d->services[i]));
         }
     }

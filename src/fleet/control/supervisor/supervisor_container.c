@@ -92,6 +92,9 @@ static struct bytes list_hosts_entries(const struct supervised_instance *it,
             append_list_string(lists, aliases.at[i].name);
         }
     }
+    if (it->memo.role == FLEET_SERVER && m->short_name.len > 0) {
+        append_list_string(lists, m->short_name);
+    }
     /* Erlang, and so RabbitMQ, resolves the first label of a qualified host name. */
     const struct manifest_text_pair name = manifest_split_at_separator(m->container.hostname, '.');
     for (size_t i = 0; name.second.len > 0 && i <= name.first.len; i++) {

@@ -311,6 +311,11 @@ bool supervised_network_prepare(struct supervised_instance *it, size_t listed)
         return false;
     }
     it->awaited_plan = 0;
+    if (err == ERR_OK && is_container && it->manifest.project_names.count > 0) {
+        /* An older router would resolve the project's names to the services of other projects. */
+        note = network->rejection;
+        err = note.text[0] != '\0' ? ERR_UNSUPPORTED : ERR_OK;
+    }
     if (err == ERR_OK && !(is_container && network->has_failed)) {
         return true;
     }

@@ -43,6 +43,11 @@ struct supervisor_network {
     struct resolved_host *hosts; /* NETWORK_HOSTS_MAX of them; allocated with `resolver` */
     bool has_unknown_address; /* true if the last plan omits an instance whose address is unknown */
 
+    /* The nodes on other machines, by ID, as of the last plan; see supervisor_is_node_silent. */
+    bool is_remote[NODE_ID_MAX + 1];
+    bool is_silent[NODE_ID_MAX + 1];
+    uint64_t lost_ms; /* the cluster setting */
+
     struct loop_timer timer;
     bool is_stale;    /* true if the plan must be computed again */
     uint64_t index;   /* Raft index of the last change, which the tables must include */
@@ -92,6 +97,9 @@ void supervisor_stable_ports_prune(struct supervisor *s);
 /* Appends the node's plan to `to`. Errors: ERR_TOO_LARGE; any other error means that the tables are
  * not ready yet. */
 ERR_CHECKED enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to);
+/* True if the node has been silent for so long that the router should probe its machine. The probes
+ * then end about when the node's instances are rescheduled. */
+bool supervisor_is_node_silent(const struct supervisor *s, raft_node_id node);
 /* Returns the IPv4 address of `addr`, or 0 if it has none. */
 uint32_t supervisor_ipv4_of(const struct net_addr *addr);
 

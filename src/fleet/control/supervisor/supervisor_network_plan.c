@@ -3,9 +3,13 @@
 #include "manifest/manifest_network.h"
 #include "manifest/manifest_project.h"
 #include "mem/mem.h"
+#include "member/member.h"
 #include "netplan/netplan_names.h"
+#include "node/node_ext.h"
+#include "setting/setting.h"
 #include "supervisor/supervisor_network.h"
 #include "text/text.h"
+#include "text/url.h"
 
 #define HOST_VALID CLK_S(5) /* time before a node's host name is resolved again */
 
@@ -473,6 +477,60 @@ static enum err plan_service_relay_port(struct network_plan_builder *p,
     return ERR_OK;
 }
 
+/* ---- other nodes ----------------------------------------------------------------------------- */
+
+bool supervisor_is_node_silent(const struct supervisor *s, raft_node_id node)
+{
+    return node_peer_silence_ms(s->controller.node, node) >= s->network->lost_ms / 3 * 2;
+}
+
+/* A node without containers needs only the silent nodes, for its relays. */
+static enum err plan_remote_node(void *context, const struct member *member)
+{
+    struct network_plan_builder *p = context;
+    struct supervisor *s = p->supervisor;
+    const struct bytes peer_host = text_host_of(member->peer_address);
+    struct bytes digits = member->peer_address;
+    uint64_t port = 0;
+    while (bytes_find(digits, ':') < digits.len) {
+        digits = bytes_from(digits, bytes_find(digits, ':') + 1);
+    }
+    if (member->node > NODE_ID_MAX || member->node == node_config(s->controller.node)->id ||
+        text_parse_u64(digits, &port) != ERR_OK) {
+        return ERR_OK;
+    }
+    const bool is_silent = supervisor_is_node_silent(s, member->node);
+    const struct netplan_entry entry = {.kind = NETPLAN_NODE,
+                                        .address = resolve_host_ipv4(s, member_host(member)),
+                                        .port = (uint16_t)member->node,
+                                        .slot = is_silent ? NETPLAN_SILENT : 0};
+    const uint32_t peer = resolve_host_ipv4(s, peer_host);
+    if (entry.address == 0 || is_this_machine(p, entry.address)) {
+        return ERR_OK;
+    }
+    s->network->is_remote[member->node] = true;
+    s->network->is_silent[member->node] = is_silent;
+    if (p->has_containers || is_silent) {
+        const bool is_usable = peer != 0 && !netplan_is_loopback(peer);
+        write_single_target_entry(
+            p, entry, (struct netplan_endpoint){is_usable ? peer : entry.address, (uint16_t)port});
+    }
+    return ERR_OK;
+}
+
+static enum err plan_remote_nodes(struct network_plan_builder *p)
+{
+    struct supervisor_network *network = p->supervisor->network;
+    memset(network->is_remote, 0, sizeof(network->is_remote));
+    if (p->plan.to->len == 0) {
+        return ERR_OK;
+    }
+    TRY(setting_u64(p->txn, SETTING_FLEET_LOST_MS, &network->lost_ms));
+    return member_each(p->txn, plan_remote_node, p);
+}
+
+/* ---- the whole plan -------------------------------------------------------------------------- */
+
 static enum err build_network_plan_in_txn(void *context, struct table_txn *txn)
 {
     struct network_plan_builder *p = context;
@@ -503,6 +561,7 @@ static enum err build_network_plan_in_txn(void *context, struct table_txn *txn)
     for (size_t i = 0; i < s->network->stable_ports.len / sizeof(*links); i++) {
         TRY(plan_service_relay_port(p, &links[i]));
     }
+    TRY(plan_remote_nodes(p));
     return p->plan.err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }
 

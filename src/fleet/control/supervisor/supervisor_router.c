@@ -162,6 +162,17 @@ static void compute_plan(struct supervisor_network *network, bool must_send)
     }
 }
 
+static bool has_silence_changed(const struct supervisor_network *network)
+{
+    for (raft_node_id id = 1; id <= NODE_ID_MAX; id++) {
+        if (network->is_remote[id] &&
+            network->is_silent[id] != supervisor_is_node_silent(network->supervisor, id)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static void on_network_timer(struct loop_timer *timer)
 {
     struct supervisor_network *network = CONTAINER_OF(timer, struct supervisor_network, timer);
@@ -172,6 +183,7 @@ static void on_network_timer(struct loop_timer *timer)
     if ((has_warning || network->has_unknown_address) && now >= network->plan_at + RETRY_EVERY) {
         network->is_stale = true;
     }
+    network->is_stale = network->is_stale || has_silence_changed(network);
     if (network->is_stale && !network->is_sending && now >= network->plan_at) {
         compute_plan(network, has_warning || network->must_repeat);
         exchange_with_router(network);

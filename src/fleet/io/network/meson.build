@@ -1,1 +1,2 @@
-io_sources += files('client_address.c', 'netlink.c', 'overlay.c', 'router.c', 'router_dns.c', 'router_firewall.c', 'router_relay.c', 'veth.c')
+io_sources += files('client_address.c', 'forwarding.c', 'host_filter.c', 'host_tool.c', 'netlink.c',
+  'overlay.c', 'router.c', 'router_dns.c', 'router_firewall.c', 'router_relay.c', 'router_reset.c', 'veth.c')

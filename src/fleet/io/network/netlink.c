@@ -63,3 +63,53 @@ bool netlink_call(int protocol, struct netlink_request *request)
     errno = cause;
     return cause == 0;
 }
+
+/* Returns false after the last reply. */
+static bool visit_replies(struct bytes rest, void (*visit)(void *context, struct bytes payload),
+                          void *context)
+{
+    while (rest.len >= sizeof(struct nlmsghdr)) {
+        struct nlmsghdr header;
+        memcpy(&header, rest.data, sizeof(header));
+        if (header.nlmsg_type == NLMSG_DONE || header.nlmsg_type == NLMSG_ERROR ||
+            header.nlmsg_len < sizeof(header) || header.nlmsg_len > rest.len) {
+            return false;
+        }
+        visit(context, bytes_of(rest.data + sizeof(header), header.nlmsg_len - sizeof(header)));
+        rest = bytes_from(rest, min_u64(NLMSG_ALIGN(header.nlmsg_len), rest.len));
+    }
+    return true;
+}
+
+void netlink_dump(int protocol, struct netlink_request *request, uint8_t *buffer, size_t size,
+                  void (*visit)(void *context, struct bytes payload), void *context)
+{
+    const int fd = socket(AF_NETLINK, SOCK_RAW | SOCK_CLOEXEC, protocol);
+    if (fd < 0) {
+        return;
+    }
+    put_u32(request->data, (uint32_t)request->len);
+    bool has_more = send(fd, request->data, request->len, 0) >= 0;
+    while (has_more) {
+        const ssize_t got = recv(fd, buffer, size, 0);
+        has_more = got > 0 && visit_replies(bytes_of(buffer, (size_t)got), visit, context);
+    }
+    (void)close(fd);
+}
+
+struct bytes netlink_find_attribute(struct bytes attributes, uint16_t type)
+{
+    while (attributes.len >= sizeof(struct nlattr)) {
+        struct nlattr header;
+        memcpy(&header, attributes.data, sizeof(header));
+        if (header.nla_len < sizeof(header) || header.nla_len > attributes.len) {
+            break;
+        }
+        if ((header.nla_type & NLA_TYPE_MASK) == type) {
+            return bytes_of(attributes.data + sizeof(header), header.nla_len - sizeof(header));
+        }
+        attributes =
+            bytes_from(attributes, min_u64(NLMSG_ALIGN((size_t)header.nla_len), attributes.len));
+    }
+    return bytes_of(NULL, 0);
+}

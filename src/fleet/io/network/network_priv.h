@@ -4,9 +4,13 @@
  *   veth.c              the links of containers
  *   overlay.c           the link to the containers of other machines
  *   client_address.c    showing a client's address to a container
+ *   forwarding.c        turning IP forwarding on
+ *   host_tool.c         running nft and iptables
+ *   host_filter.c       the process that opens the machine's other firewalls
  *   router.c            the router's main loop, and its connection to the server
  *   router_dns.c        DNS over TCP
  *   router_firewall.c   loading the nftables table
+ *   router_reset.c      resetting the connections to a lost machine
  *   router_relay.c      the router's sockets: TCP and UDP relays, and DNS */
 #ifndef NETWORK_NETWORK_PRIV_H
 #define NETWORK_NETWORK_PRIV_H
@@ -36,6 +40,25 @@ void netlink_end_nested(struct netlink_request *request, size_t offset);
 /* Sends the request in the current network namespace and waits for the result. Returns false and
  * sets errno on failure. */
 bool netlink_call(int protocol, struct netlink_request *request);
+/* Sends the request, and calls `visit` with the payload of each reply. `buffer` must hold a whole
+ * datagram, which takes 32 KiB in a dump. An error ends the replies. */
+void netlink_dump(int protocol, struct netlink_request *request, uint8_t *buffer, size_t size,
+                  void (*visit)(void *context, struct bytes payload), void *context);
+/* Returns the value of an attribute, or an empty slice if `attributes` has none of that type. */
+struct bytes netlink_find_attribute(struct bytes attributes, uint16_t type);
+
+/* ---- the machine's firewalls ----------------------------------------------------------------- */
+
+#define FORWARDING_TABLE "flotilla-forwarding"
+
+/* Runs a system program with `input`, and returns whether it succeeded. Only then is `output`,
+ * which may be NULL, replaced with the program's output. */
+bool host_tool_run(const char *const *argv, struct bytes input, struct buf *output);
+bool host_tool_load_nft(struct bytes script);
+/* Turns IP forwarding on unless it is on already, and then also loads FORWARDING_TABLE. */
+bool forwarding_enable(void);
+/* Serves the router at the other end of a SOCK_SEQPACKET socket, until the router exits. */
+_Noreturn void host_filter_main(int router, uint32_t tag);
 
 /* ---- veth.c ---------------------------------------------------------------------------------- */
 
@@ -86,6 +109,14 @@ struct router_firewall {
     struct err_note failure; /* why the last script was not loaded; empty if it was */
 };
 
+/* The router's connection to the process of host_filter.c. */
+struct router_filter {
+    struct router_fd_watch watch; /* closed if the router did not start as root */
+    bool is_needed;               /* as last requested */
+    bool is_pending;
+    struct err_note problem;
+};
+
 /* The state of the router process, which has one thread. The router serves only the server that
  * connected last, and replies to a plan when no firewall child is running any more. */
 struct router {
@@ -103,6 +134,9 @@ struct router {
     struct err_note warning; /* see router_warn */
     clk_ns warning_until;
     struct router_firewall firewall;
+    struct router_filter filter;
+    struct list silent_machines;
+    bool is_reset_due;
 
     struct list ports;
     size_t spare_descriptors; /* available for connections and flows */
@@ -149,6 +183,13 @@ void router_dns_accept(struct router *router, struct router_fd_watch *watch);
 /* Handles the timeouts of DNS connections. */
 void router_dns_tick(struct router *router);
 
+/* Starts and stops probing machines as `plan` requires. */
+void router_reset_apply_plan(struct router *router, struct bytes plan);
+/* Probes the silent machines, and resets the connections to those that are lost. */
+void router_reset_tick(struct router *router);
+
+struct net_addr router_address_of_endpoint(struct netplan_endpoint at);
+void router_relay_reset_connections_to(struct router *router, uint32_t address);
 /* Brings `router->resolvers` up to date, and returns their number. */
 size_t router_count_resolvers(struct router *router);
 /* Opens and closes sockets as `plan` requires, and stores the result in `router->plan`. */

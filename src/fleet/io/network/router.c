@@ -47,6 +47,7 @@ static void apply_network_plan(struct router *router, struct bytes plan)
     router->is_rejected = !netplan_is_valid(plan);
     if (!router->is_rejected) {
         router_relay_apply_plan(router, plan);
+        router_reset_apply_plan(router, plan);
         router->firewall.is_due = true;
     }
 }
@@ -83,6 +84,13 @@ static void on_server_connects(struct router *router, struct router_fd_watch *wa
     }
 }
 
+static void announce_warning(struct router *router)
+{
+    if (router->server.fd >= 0) {
+        (void)send(router->server.fd, &(char){ROUTER_PORT_FAILED}, 1, MSG_DONTWAIT | MSG_NOSIGNAL);
+    }
+}
+
 void router_warn(struct router *router, const char *text)
 {
     if (router->now < router->warning_until) {
@@ -90,9 +98,7 @@ void router_warn(struct router *router, const char *text)
     }
     router->warning_until = router->now + WARNING_TIME;
     (void)err_note_set(&router->warning, ERR_FULL, "%s", text);
-    if (router->server.fd >= 0) {
-        (void)send(router->server.fd, &(char){ROUTER_PORT_FAILED}, 1, MSG_DONTWAIT | MSG_NOSIGNAL);
-    }
+    announce_warning(router);
 }
 
 static void reply_to_server(struct router *router)
@@ -101,8 +107,10 @@ static void reply_to_server(struct router *router)
     const char *fatal = router->is_rejected ? "the router is from an older version: send SIGKILL "
                                               "to " ROUTER_NAME ", and it starts again"
                                             : router->firewall.failure.text;
+    const char *lasting =
+        router->filter.problem.text[0] != '\0' ? router->filter.problem.text : router->failure.text;
     const char *partial =
-        router->now < router->warning_until ? router->warning.text : router->failure.text;
+        lasting[0] == '\0' && router->now < router->warning_until ? router->warning.text : lasting;
     const enum router_plan_result result = fatal[0] != '\0'     ? ROUTER_FAILED
                                            : partial[0] != '\0' ? ROUTER_PORT_FAILED
                                                                 : ROUTER_DONE;
@@ -111,6 +119,58 @@ static void reply_to_server(struct router *router)
         snprintf(reply + 1, sizeof(reply) - 1, "%s", result == ROUTER_FAILED ? fatal : partial);
     (void)send(router->server.fd, reply, 1 + (size_t)len, MSG_DONTWAIT | MSG_NOSIGNAL);
     router->owes_reply = false;
+}
+
+/* ---- the machine's other firewalls ----------------------------------------------------------- */
+
+static void on_filter_message(struct router *router, struct router_fd_watch *watch)
+{
+    char message[1 + ERR_NOTE_MAX] = "";
+    if (recv(watch->fd, message, sizeof(message) - 1, 0) <= 0) {
+        router_watch_close(router, watch);
+    }
+    router->filter.is_pending = router->filter.is_pending && watch->fd >= 0 && message[0] == 0;
+    (void)err_note_set(&router->filter.problem, ERR_DENIED, "%s", message + 1);
+    if (message[1] != '\0' && !router->owes_reply) {
+        announce_warning(router);
+    }
+}
+
+/* Call this before the router gives up root. */
+static bool start_filter_process(struct router *router)
+{
+    int ends[2];
+    router->filter.watch = (struct router_fd_watch){-1, on_filter_message};
+    if (geteuid() != 0) {
+        return true;
+    }
+    if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) != 0) {
+        return false;
+    }
+    const pid_t child = fork();
+    if (child == 0) {
+        const int fd = STDERR_FILENO + 1;
+        if (dup2(ends[1], fd) < 0 || fcntl(fd, F_SETFD, FD_CLOEXEC) != 0 || chdir("/") != 0) {
+            _exit(1);
+        }
+        closefrom(fd + 1);
+        host_filter_main(fd, router->node.tag);
+    }
+    (void)close(ends[1]);
+    router->filter.watch.fd = ends[0];
+    return child > 0 && router_watch_start(router, &router->filter.watch, EPOLLIN);
+}
+
+/* The other firewalls stay open for as long as the node has its table. */
+static void update_filter(struct router *router)
+{
+    struct router_filter *filter = &router->filter;
+    if (filter->watch.fd >= 0 && !filter->is_pending &&
+        filter->is_needed != router->firewall.may_have_table) {
+        filter->is_needed = router->firewall.may_have_table;
+        filter->is_pending =
+            send(filter->watch.fd, &(uint8_t){filter->is_needed}, 1, MSG_NOSIGNAL) == 1;
+    }
 }
 
 /* ---- starting and ending --------------------------------------------------------------------- */
@@ -186,7 +246,8 @@ static void handle_next_event(struct router *router)
         watch->on_ready(router, watch);
     }
     router_firewall_update(router);
-    if (router->owes_reply && router->firewall.child == 0) {
+    update_filter(router);
+    if (router->owes_reply && router->firewall.child == 0 && !router->filter.is_pending) {
         reply_to_server(router);
     }
 }
@@ -203,8 +264,9 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
     list_init(&router->ports);
     list_init(&router->connections);
     list_init(&router->flows);
+    list_init(&router->silent_machines);
     list_init(&router->dns_connections);
-    if (setsid() < 0 || !drop_root_privileges(owner, group) ||
+    if (setsid() < 0 || !start_filter_process(router) || !drop_root_privileges(owner, group) ||
         !enter_and_lock_shims_dir(home, owner) || fcntl(listener, F_SETFL, O_NONBLOCK) != 0 ||
         !router_watch_start(router, &router->listener, EPOLLIN)) {
         _exit(1);
@@ -221,6 +283,7 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
         }
         router_relay_tick(router);
         router_dns_tick(router);
+        router_reset_tick(router);
         router_firewall_reload_if_missing(router);
         tick_at = router->now + CLK_MS(TICK_MS);
     }
@@ -230,7 +293,7 @@ void router_main(int listener, int home, uid_t owner, gid_t group)
         router->firewall.may_linger = false;
         apply_network_plan(router, bytes_of(NULL, 0));
     }
-    while (router->firewall.is_due || router->firewall.child != 0) {
+    while (router->firewall.is_due || router->firewall.child != 0 || router->filter.is_pending) {
         handle_next_event(router);
     }
     _exit(0);

@@ -20,6 +20,11 @@
 
 #define ROUTER_NAME "flotilla-router"
 
+/* Parts of a node's warning that `flotilla deploy` looks for. The first precedes a command. The
+ * second is a printf format for a port that cannot be opened, and the name of its service. */
+#define ROUTER_FIREWALL_DROPS "a firewall drops the containers' packets. Run: "
+#define ROUTER_PORT_FORMAT    ":%d for %.*s:"
+
 /* Files in the shims' directory. ROUTER_TABLE_FILE exists while the node may have a table. */
 #define ROUTER_SOCKET_FILE "router.socket"
 #define ROUTER_LOCK_FILE   "router.lock"

@@ -7,6 +7,7 @@
 #include "dnsmsg/dnsmsg.h"
 #include "mem/mem.h"
 #include "network/network_priv.h"
+#include "network/router.h"
 
 #include <errno.h>
 #include <netinet/tcp.h>
@@ -80,7 +81,7 @@ struct udp_client_session {
 
 /* ---- targets --------------------------------------------------------------------------------- */
 
-static struct net_addr address_of_endpoint(struct netplan_endpoint at)
+struct net_addr router_address_of_endpoint(struct netplan_endpoint at)
 {
     return (struct net_addr){.sa.v4 = {.sin_family = AF_INET,
                                        .sin_port = htons(at.port),
@@ -130,7 +131,7 @@ static void prefer_near_target(struct router_port *port, const struct net_addr *
     const size_t count = port->proxy_version == 0 ? netplan_target_count(targets) : 0;
     for (size_t i = 0; i < count; i++) {
         const struct net_addr target =
-            address_of_endpoint(netplan_target_at(targets, (port->turn + i) % count));
+            router_address_of_endpoint(netplan_target_at(targets, (port->turn + i) % count));
         if (client_address_can_be_shown(client, &target)) {
             port->turn += i;
             return;
@@ -157,7 +158,7 @@ static int connect_to_next_target(struct router *router, struct router_port *por
         return -1;
     }
     *ret_target = port->use == PORT_DNS ? router->resolvers[port->turn % count]
-                                        : address_of_endpoint(netplan_target_at(
+                                        : router_address_of_endpoint(netplan_target_at(
                                               buf_bytes(&port->targets), port->turn++ % count));
     const int fd =
         socket(ret_target->sa.any.sa_family,
@@ -323,6 +324,17 @@ static void on_client_connects(struct router *router, struct router_fd_watch *wa
     }
 }
 
+void router_relay_reset_connections_to(struct router *router, uint32_t address)
+{
+    LIST_FOREACH_ENTRY_SAFE (struct relay_connection, connection, &router->connections, link) {
+        struct net_addr target = {.len = sizeof(target.sa)};
+        if (getpeername(connection->target.watch.fd, &target.sa.any, &target.len) == 0 &&
+            endpoint_of_address(&target).address == address) {
+            close_connection(router, connection, true);
+        }
+    }
+}
+
 /* ---- UDP ------------------------------------------------------------------------------------- */
 
 static void close_flow(struct router *router, struct udp_client_session *flow)
@@ -415,7 +427,7 @@ static bool is_flow_target_still_listed(const struct udp_client_session *flow)
 {
     const struct bytes targets = buf_bytes(&flow->port->targets);
     for (size_t i = 0; i < netplan_target_count(targets); i++) {
-        const struct net_addr target = address_of_endpoint(netplan_target_at(targets, i));
+        const struct net_addr target = router_address_of_endpoint(netplan_target_at(targets, i));
         if (net_addr_eq(&target, &flow->target)) {
             return true;
         }
@@ -463,7 +475,7 @@ static void close_port(struct router *router, struct router_port *port)
 
 static bool bind_port(struct router *router, struct router_port *port)
 {
-    struct net_addr addr = address_of_endpoint(port->at);
+    struct net_addr addr = router_address_of_endpoint(port->at);
     const bool listens = port->use != PORT_HELD && !port->is_udp;
     const int fd = socket(
         AF_INET, (port->is_udp ? SOCK_DGRAM : SOCK_STREAM) | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
@@ -485,6 +497,22 @@ static void set_port_service_name(struct router_port *port, struct bytes name)
 {
     struct writer w = writer_of_cleared_buf(&port->name);
     write_raw(&w, name);
+}
+
+/* The first failure is described in full, and the others as briefly as `flotilla deploy` needs. */
+static void record_port_failure(struct router *router, const struct netplan_entry *entry, int cause)
+{
+    const struct err_note before = router->failure;
+    if (before.text[0] != '\0') {
+        (void)err_note_set(&router->failure, ERR_IN_USE, "%s. Also " ROUTER_PORT_FORMAT " failed",
+                           before.text, entry->port, BYTES_PRINT(entry->name));
+        return;
+    }
+    (void)err_note_set(&router->failure, ERR_IN_USE,
+                       "cannot open " NETPLAN_IP ROUTER_PORT_FORMAT " %s. Free the port, or change "
+                       "\"publish\" or --publish-address",
+                       NETPLAN_IP_PRINT(entry->address), entry->port, BYTES_PRINT(entry->name),
+                       strerrordesc_np(cause));
 }
 
 /* Finds or opens the port for one entry of the plan. Returns NULL if it cannot be bound. */
@@ -512,11 +540,7 @@ static struct router_port *find_or_open_port(struct router *router, enum port_pu
     if (bind_port(router, port)) {
         return port;
     }
-    (void)err_note_set(&router->failure, ERR_IN_USE,
-                       "cannot open " NETPLAN_IP ":%u for %.*s: %s. Free the port, or change "
-                       "\"publish\" or --publish-address",
-                       NETPLAN_IP_PRINT(entry->address), entry->port, BYTES_PRINT(entry->name),
-                       strerrordesc_np(errno));
+    record_port_failure(router, entry, errno);
     close_port(router, port);
     return NULL;
 }

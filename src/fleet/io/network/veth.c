@@ -21,9 +21,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define INNER_LINK      "eth0"
-#define FORWARDING_PATH "/proc/sys/net/ipv4/ip_forward"
-#define NO_VALUE        bytes_of(NULL, 0)
+#define INNER_LINK "eth0"
+#define NO_VALUE   bytes_of(NULL, 0)
 
 enum {
     RESOLV_CONF_MAX = 64 * 1024
@@ -169,26 +168,6 @@ static bool configure_container_end(int space, uint32_t address)
     return ok;
 }
 
-/* Writes the setting only if it is off, because /proc/sys may be read-only. */
-static bool enable_forwarding(void)
-{
-    char value = '0';
-    int fd = open(FORWARDING_PATH, O_RDONLY | O_CLOEXEC);
-    if (fd >= 0) {
-        const bool is_on = read(fd, &value, 1) == 1 && value != '0';
-        (void)close(fd);
-        if (is_on) {
-            return true;
-        }
-    }
-    fd = open(FORWARDING_PATH, O_WRONLY | O_CLOEXEC);
-    const bool ok = fd >= 0 && write(fd, "1", 1) == 1;
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    return ok;
-}
-
 enum err veth_create_container_link(int home, uint32_t slot, pid_t pid, struct err_note *note)
 {
     const uint32_t tag = veth_hash_of_node_directory(home);
@@ -203,7 +182,7 @@ enum err veth_create_container_link(int home, uint32_t slot, pid_t pid, struct e
                             " is not loaded. See the node's warning in flotilla ps",
                             tag);
     }
-    if (!enable_forwarding()) {
+    if (!forwarding_enable()) {
         return err_note_set(note, ERR_DENIED,
                             "cannot enable IP forwarding for containers. Run: sysctl -w "
                             "net.ipv4.ip_forward=1");

@@ -73,6 +73,8 @@ static bool affects_only_own_traffic(const struct netplan_entry *entry)
         return has_slot && entry->address == NETPLAN_GATEWAY;
     case NETPLAN_RELAY:
         return entry->port > 0;
+    case NETPLAN_NODE:
+        return count == 1;
     case NETPLAN_PROXY_RELAY:
         return entry->port > 0 && !entry->is_udp && (entry->slot == 1 || entry->slot == 2);
     case NETPLAN_ALL_PORTS:

@@ -32,6 +32,9 @@
 #define NETPLAN_TABLE_FORMAT "flotilla-%08x"
 #define NETPLAN_LINK_FORMAT  "flv%08x"
 
+/* The bit of a packet's mark with which the node's table asks other firewalls to accept it. */
+#define NETPLAN_MARK "0x2000"
+
 /* printf helper: printf(NETPLAN_IP, NETPLAN_IP_PRINT(address)). */
 #define NETPLAN_IP           "%u.%u.%u.%u"
 #define NETPLAN_IP_PRINT(ip) (ip) >> 24, (ip) >> 16 & 255, (ip) >> 8 & 255, (ip) % 256
@@ -67,7 +70,10 @@ enum netplan_entry_kind {
     /* The node has the overlay range `address`, and its link listens on the UDP port `slot`. The
      * target is the node's address, which is 0 for all addresses. */
     NETPLAN_OVERLAY_LINK,
-    NETPLAN_OVERLAY_PEER /* the overlay range `address` is on another machine, at the target */
+    NETPLAN_OVERLAY_PEER, /* the overlay range `address` is on another machine, at the target */
+    /* The node with the ID `port` is on another machine, at `address`. The target is its peer port.
+     * `slot` is NETPLAN_SILENT or 0. */
+    NETPLAN_NODE
 };
 
 /* Of a project's entries for one name, the first with the lowest rank counts. */
@@ -79,7 +85,8 @@ enum netplan_rank {
 
 enum {
     /* As the `port` of a NETPLAN_ALIAS: the entry counts only if no other address has its name. */
-    NETPLAN_IF_UNIQUE = 1
+    NETPLAN_IF_UNIQUE = 1,
+    NETPLAN_SILENT = 1 /* as the `slot` of a NETPLAN_NODE: the node's server does not respond */
 };
 
 struct netplan_endpoint {

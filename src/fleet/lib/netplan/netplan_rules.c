@@ -3,6 +3,8 @@
  * Source: nft(8) of nftables 1.0.6. */
 #include "netplan/netplan.h"
 
+#define SET_MARK "meta mark set meta mark | " NETPLAN_MARK " accept\n"
+
 /* The part of the table that is the same for all plans. $links matches the node's own links.
  *
  * The links have route_localnet set, so that 127.0.0.1:PORT can lead to a container. The chain
@@ -193,6 +195,41 @@ static enum err write_overlay(struct bytes plan, uint32_t tag, struct buf *to)
                : ERR_OK;
 }
 
+static enum err write_marks_of_entry(const struct netplan_entry *entry, struct buf *to)
+{
+    if (entry->kind == NETPLAN_NODE) {
+        return buf_printf(to,
+                          "chain marked_arrivals {\nip saddr { " NETPLAN_IP ", " NETPLAN_IP
+                          " } " SET_MARK "}\n",
+                          NETPLAN_IP_PRINT(entry->address),
+                          NETPLAN_IP_PRINT(netplan_target_at(entry->targets, 0).address));
+    }
+    if (entry->kind == NETPLAN_OVERLAY_LINK) {
+        return buf_printf(to, "chain marking_input {\nudp dport %u ip saddr @peers " SET_MARK "}\n",
+                          entry->slot);
+    }
+    return ERR_OK;
+}
+
+/* Marks the packets that the machine's other firewalls should accept (ADR 0134). A new connection
+ * to a container is marked only if it comes from a node, so a firewall keeps protecting the range
+ * of --fleet-ports. */
+static enum err write_marks(struct bytes plan, struct buf *to)
+{
+    struct reader r = reader_of(plan);
+    TRY(buf_printf(to, "chain marked_arrivals {\nct state established,related " SET_MARK
+                       "iifname \"flv*\" " SET_MARK "}\n"
+                       "chain marking_forward { type filter hook forward priority -140;\n"
+                       "oifname $links jump marked_arrivals\n}\n"
+                       "chain marking_input { type filter hook input priority -140;\n"
+                       "iifname $links ct status dnat " SET_MARK
+                       "iifname $links ct state established,related " SET_MARK "}\n"));
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        TRY(write_marks_of_entry(&entry, to));
+    }
+    return ERR_OK;
+}
+
 bool netplan_has_host_ports(struct bytes plan)
 {
     struct reader r = reader_of(plan);
@@ -218,6 +255,7 @@ enum err netplan_write_nft_rules(struct bytes plan, const struct netplan_node_pa
     TRY(buf_printf(to, "table inet " NETPLAN_TABLE_FORMAT " {\n", node->tag));
     TRY(write_projects(plan, to));
     TRY(write_overlay(plan, node->tag, to));
+    TRY(write_marks(plan, to));
     TRY(buf_printf(to, "chain services {\n"));
     for (int is_udp = 0; is_udp <= 1; is_udp++) {
         TRY(buf_printf(

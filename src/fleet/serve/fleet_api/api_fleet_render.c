@@ -362,6 +362,18 @@ static enum err render_membership(const struct render_context *s, struct bytes n
     return ERR_OK;
 }
 
+static void render_published_ports(const struct render_context *s)
+{
+    if (s->manifest.publish.count == 0) {
+        return;
+    }
+    json_out_field_array(s->page.out, "publish");
+    for (uint32_t i = 0; i < s->manifest.publish.count; i++) {
+        json_out_bytes(s->page.out, s->manifest.publish.at[i].name);
+    }
+    json_out_array_end(s->page.out);
+}
+
 static enum err render_service_summary(struct render_context *s, const struct fleet_row *service)
 {
     struct table_txn *txn = s->page.txn;
@@ -383,6 +395,7 @@ static enum err render_service_summary(struct render_context *s, const struct fl
     json_out_field_str(out, "problem", problem_of_service(s, newest.release.phase, &run.run));
     render_deployment_fields(s);
     render_rollout_progress(s, &newest.release);
+    render_published_ports(s);
     json_out_field_bytes(out, "schedule", s->manifest.job.schedule);
     json_out_field_bytes(out, "timezone", s->manifest.job.timezone);
     json_out_key(out, "release");

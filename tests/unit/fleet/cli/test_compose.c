@@ -212,6 +212,8 @@ static void ports_come_from_the_service_itself(void **state)
     HAS("  db:\n    image: x\n    pull: missing\n    restart");
     HAS("  worker:\n    image: x\n    pull: missing\n    restart");
     REPORTS("a port for 127.0.0.1 only is not published");
+    import_services("'a': {'image': 'x', 'ports': [{'target': 4317, 'published': '4317'}]}");
+    REPORTS("the nodes use port 4317");
     import_services("'a': {'image': 'x', 'expose': ['2-1']}");
     REPORTS("\"2-1\" is not imported");
 }

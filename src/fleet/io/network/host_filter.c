@@ -1,0 +1,387 @@
+/* The process that lets the packets of containers through the machine's other firewalls: those of
+ * Docker, ufw, firewalld and the operator (ADR 0134).
+ *
+ * A packet must pass every table, so the node's own table cannot accept it for the others. That
+ * table only marks the packets that should pass, and this process adds fixed rules for the mark. It
+ * leaves a firewall alone that has a rule for all "flv" interfaces, which is the operator's.
+ *
+ * The process stays root, because iptables-legacy needs that. Its only input is one bit:
+ *
+ *   router -> filter   is_needed u8
+ *   filter -> router   is_reply u8 | text that says how to fix a firewall; empty if all are open */
+#include "file/file.h"
+#include "json_in/json_in.h"
+#include "mem/mem.h"
+#include "network/network_priv.h"
+#include "network/router.h"
+
+#include <linux/netfilter/nf_tables.h>
+#include <linux/netfilter/nfnetlink.h>
+#include <linux/netfilter_ipv4/ip_tables.h>
+#include <linux/netlink.h>
+#include <poll.h>
+#include <stdio.h>
+#include <sys/prctl.h>
+#include <unistd.h>
+
+#define NO_INPUT   bytes_of(NULL, 0)
+#define MARK_MATCH NETPLAN_MARK "/" NETPLAN_MARK
+#define NFT_MARKED "meta mark & " NETPLAN_MARK " != 0"
+
+enum {
+    CHECK_EVERY_MS = 1000,
+    FULL_CHECK_EVERY = 60, /* checks; not every change shows in a generation or a size */
+    LISTING_BYTES_MAX = 64 * 1024 * 1024,
+    JSON_DEPTH_MAX = 64,
+    NAME_BYTES = 32
+};
+
+struct host_filter {
+    bool is_needed;
+    char links[NAME_BYTES];   /* the prefix of the node's interfaces */
+    char comment[NAME_BYTES]; /* identifies the node's rules */
+    uint32_t generation;      /* of nftables at the last check */
+    uint32_t legacy_bytes;    /* size of the legacy filter table at the last check */
+    uint32_t checks;
+    struct buf listing;
+    struct buf guard; /* FORWARDING_TABLE as it was last seen */
+    struct err_note problem;
+};
+
+static bool contains(struct bytes text, const char *part)
+{
+    return text.len > 0 && memmem(text.data, text.len, part, strlen(part)) != NULL;
+}
+
+/* ---- iptables -------------------------------------------------------------------------------- */
+
+static bool update_iptables_rules(const struct host_filter *filter, const char *program)
+{
+    char links[NAME_BYTES + 1];
+    (void)snprintf(links, sizeof(links), "%s+", filter->links);
+    const char *const mark = MARK_MATCH;
+    const char *const rules[][8] = {{"FORWARD", "-i", links},
+                                    {"FORWARD", "-o", links, "-m", "mark", "--mark", mark},
+                                    {"INPUT", "-i", links, "-m", "mark", "--mark", mark},
+                                    {"INPUT", "-p", "udp", "-m", "mark", "--mark", mark}};
+    bool ok = true;
+    for (size_t i = 0; i < COUNT_OF(rules); i++) {
+        const char *argv[20] = {program,         "-w", "2",       "-j",
+                                "ACCEPT",        "-m", "comment", "--comment",
+                                filter->comment, "-C"};
+        const size_t action = 9;
+        memcpy(argv + action + 1, rules[i], sizeof(rules[i]));
+        if (host_tool_run(argv, NO_INPUT, NULL) != filter->is_needed) {
+            argv[action] = filter->is_needed ? "-I" : "-D";
+            ok = host_tool_run(argv, NO_INPUT, NULL) && ok;
+        }
+    }
+    return ok;
+}
+
+static void report_iptables(struct host_filter *filter, const char *program)
+{
+    (void)err_note_set(&filter->problem, ERR_DENIED,
+                       ROUTER_FIREWALL_DROPS "%s -I FORWARD -i flv+ -j ACCEPT; %s -I FORWARD -o "
+                                             "flv+ -m mark --mark " MARK_MATCH
+                                             " -j ACCEPT; %s -I INPUT -i flv+ -j ACCEPT",
+                       program, program, program);
+}
+
+/* Returns a socket for reading the legacy filter table, or -1 if there is no such table. The list
+ * of tables is read first, because the request would create the table. */
+static int open_legacy_table(struct host_filter *filter, struct ipt_getinfo *ret_info)
+{
+    buf_clear(&filter->listing);
+    if (file_read("/proc/net/ip_tables_names", &filter->listing, NULL) != ERR_OK ||
+        !contains(buf_bytes(&filter->listing), "filter\n")) {
+        return -1;
+    }
+    *ret_info = (struct ipt_getinfo){.name = "filter"};
+    const int fd = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
+    if (fd >= 0 && getsockopt(fd, IPPROTO_IP, IPT_SO_GET_INFO, ret_info,
+                              &(socklen_t){sizeof(*ret_info)}) != 0) {
+        (void)close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+static uint32_t measure_legacy_table(struct host_filter *filter)
+{
+    struct ipt_getinfo info;
+    const int fd = open_legacy_table(filter, &info);
+    if (fd < 0) {
+        return 0;
+    }
+    (void)close(fd);
+    return info.size;
+}
+
+static bool has_legacy_drop_policy(const struct ipt_getinfo *info,
+                                   const struct ipt_get_entries *table, int hook)
+{
+    int verdict = 0;
+    const size_t at = info->underflow[hook] + sizeof(struct ipt_entry) +
+                      offsetof(struct xt_standard_target, verdict);
+    if (at + sizeof(verdict) <= info->size) {
+        memcpy(&verdict, (const uint8_t *)table->entrytable + at, sizeof(verdict));
+    }
+    return verdict == -NF_DROP - 1;
+}
+
+/* The table is read from the kernel, because the program may be missing or lack CAP_NET_RAW. */
+static void update_legacy_table(struct host_filter *filter)
+{
+    struct ipt_getinfo info;
+    const int fd = open_legacy_table(filter, &info);
+    if (fd < 0) {
+        return;
+    }
+    socklen_t size = (socklen_t)sizeof(struct ipt_get_entries) + info.size;
+    struct ipt_get_entries *table = mem_alloc(size);
+    memcpy(table->name, info.name, sizeof(table->name));
+    table->size = info.size;
+    const bool is_read = getsockopt(fd, IPPROTO_IP, IPT_SO_GET_ENTRIES, table, &size) == 0;
+    const bool is_operators = memmem(table->entrytable, info.size, "flv+", sizeof("flv+")) != NULL;
+    if (is_read && !(is_operators && filter->is_needed) &&
+        !update_iptables_rules(filter, "iptables-legacy") &&
+        (has_legacy_drop_policy(&info, table, NF_INET_FORWARD) ||
+         has_legacy_drop_policy(&info, table, NF_INET_LOCAL_IN))) {
+        report_iptables(filter, "iptables-legacy");
+    }
+    mem_free(table);
+    (void)close(fd);
+}
+
+/* ---- nftables -------------------------------------------------------------------------------- */
+
+static const char *text_at(const json_t *object, const char *key)
+{
+    const char *text = json_string_value(json_object_get(object, key));
+    return text != NULL ? text : "";
+}
+
+static bool has_text(const json_t *object, const char *key, const char *text)
+{
+    return strcmp(text_at(object, key), text) == 0;
+}
+
+/* Runs nft, whose output stays in `filter->listing`. Returns NULL on failure. */
+static json_t *list_as_json(struct host_filter *filter, const char *const *argv)
+{
+    json_t *root = NULL;
+    return host_tool_run(argv, NO_INPUT, &filter->listing) &&
+                   json_in_parse(buf_bytes(&filter->listing), JSON_DEPTH_MAX, &root, NULL) == ERR_OK
+               ? root
+               : NULL;
+}
+
+static bool is_final_drop(const json_t *rule)
+{
+    const json_t *statements = json_object_get(rule, "expr");
+    bool drops = false;
+    JSON_IN_FOREACH (statement, statements) {
+        if (json_object_get(statement, "match") != NULL) {
+            return false;
+        }
+        drops = drops || json_object_get(statement, "drop") != NULL ||
+                json_object_get(statement, "reject") != NULL;
+    }
+    return drops;
+}
+
+static enum err write_nft_insertions(const struct host_filter *filter, const char *place,
+                                     bool is_forward, struct buf *to)
+{
+    TRY(buf_printf(to, "insert rule %s iifname \"%s*\" %s accept comment \"%s\"\n", place,
+                   filter->links, is_forward ? "" : NFT_MARKED, filter->comment));
+    TRY(is_forward ? buf_printf(to, "insert rule %s oifname \"%s*\"", place, filter->links)
+                   : buf_printf(to, "insert rule %s meta l4proto udp", place));
+    return buf_printf(to, " " NFT_MARKED " accept comment \"%s\"\n", filter->comment);
+}
+
+/* Writes the commands that add or delete the node's rules in a chain of the listed `table`. Only a
+ * chain that drops by default needs the rules. */
+static enum err write_chain_update(const struct host_filter *filter, const json_t *table,
+                                   const json_t *chain, const char *place, struct buf *to)
+{
+    const json_t *items = json_object_get(table, "nftables");
+    bool drops = has_text(chain, "policy", "drop");
+    bool has_rules = false;
+    JSON_IN_FOREACH (item, items) {
+        const json_t *rule = json_object_get(item, "rule");
+        if (!has_text(rule, "chain", text_at(chain, "name"))) {
+            continue;
+        }
+        const bool is_own = has_text(rule, "comment", filter->comment);
+        drops = drops || is_final_drop(rule);
+        has_rules = has_rules || is_own;
+        if (is_own && !filter->is_needed) {
+            TRY(buf_printf(to, "delete rule %s handle %lld\n", place,
+                           json_integer_value(json_object_get(rule, "handle"))));
+        }
+    }
+    return filter->is_needed && drops && !has_rules
+               ? write_nft_insertions(filter, place, has_text(chain, "hook", "forward"), to)
+               : ERR_OK;
+}
+
+static void report_nft_chain(struct host_filter *filter, const json_t *chain, const char *place)
+{
+    if (has_text(chain, "table", "firewalld")) {
+        (void)err_note_set(&filter->problem, ERR_DENIED,
+                           ROUTER_FIREWALL_DROPS "firewall-cmd --permanent --zone=trusted "
+                                                 "--add-interface=flv+ && firewall-cmd --reload");
+    } else {
+        (void)err_note_set(&filter->problem, ERR_DENIED,
+                           ROUTER_FIREWALL_DROPS "nft 'insert rule %s iifname \"flv*\" accept', or "
+                                                 "add that rule in the program that owns the table",
+                           place);
+    }
+}
+
+static void update_native_chain(struct host_filter *filter, const json_t *chain)
+{
+    const char *const list[] = {
+        "nft", "-j", "-t", "list", "table", text_at(chain, "family"), text_at(chain, "table"),
+        NULL};
+    char place[NFT_TABLE_MAXNAMELEN + NFT_CHAIN_MAXNAMELEN + NAME_BYTES];
+    struct buf script;
+    (void)snprintf(place, sizeof(place), "%s %s %s", text_at(chain, "family"),
+                   text_at(chain, "table"), text_at(chain, "name"));
+    json_t *table = list_as_json(filter, list);
+    const bool is_operators = contains(buf_bytes(&filter->listing), "\"flv*\"");
+    buf_init(&script, LISTING_BYTES_MAX);
+    if (!(is_operators && filter->is_needed) &&
+        write_chain_update(filter, table, chain, place, &script) == ERR_OK && script.len > 0 &&
+        !host_tool_load_nft(buf_bytes(&script))) {
+        report_nft_chain(filter, chain, place);
+    }
+    buf_done(&script);
+    json_decref(table);
+}
+
+/* Only iptables may change its chains, since it rejects a table with rules that it cannot parse. */
+static void update_iptables_nft_table(struct host_filter *filter, bool drops)
+{
+    const char *const list[] = {"nft", "-t", "list", "table", "ip", "filter", NULL};
+    const bool is_operators = host_tool_run(list, NO_INPUT, &filter->listing) &&
+                              contains(buf_bytes(&filter->listing), "\"flv*\"");
+    if (!(is_operators && filter->is_needed) && !update_iptables_rules(filter, "iptables-nft") &&
+        drops) {
+        report_iptables(filter, "iptables");
+    }
+}
+
+static bool is_foreign_filter_chain(const json_t *chain)
+{
+    return has_text(chain, "type", "filter") &&
+           (has_text(chain, "family", "ip") || has_text(chain, "family", "inet")) &&
+           (has_text(chain, "hook", "input") || has_text(chain, "hook", "forward")) &&
+           !bytes_has_prefix(bytes_of_str(text_at(chain, "table")), BYTES_LITERAL("flotilla-"));
+}
+
+static void update_nft_chains(struct host_filter *filter)
+{
+    json_t *root = list_as_json(filter, (const char *const[]){"nft", "-j", "list", "chains", NULL});
+    const json_t *items = json_object_get(root, "nftables");
+    bool has_iptables = false;
+    bool iptables_drops = false;
+    JSON_IN_FOREACH (item, items) {
+        const json_t *chain = json_object_get(item, "chain");
+        if (!is_foreign_filter_chain(chain)) {
+            continue;
+        }
+        if (!has_text(chain, "family", "ip") ||
+            !(has_text(chain, "name", "INPUT") || has_text(chain, "name", "FORWARD"))) {
+            update_native_chain(filter, chain);
+        } else if (has_text(chain, "table", "filter")) {
+            has_iptables = true;
+            iptables_drops = iptables_drops || has_text(chain, "policy", "drop");
+        }
+    }
+    json_decref(root);
+    if (has_iptables) {
+        update_iptables_nft_table(filter, iptables_drops);
+    }
+}
+
+/* Loads the table of forwarding.c again if it has vanished, as after `nft flush ruleset`. */
+static void preserve_forwarding_guard(struct host_filter *filter)
+{
+    const char *const list[] = {"nft", "list", "table", "inet", FORWARDING_TABLE, NULL};
+    if (!host_tool_run(list, NO_INPUT, &filter->guard) && filter->guard.len > 0) {
+        (void)host_tool_load_nft(buf_bytes(&filter->guard));
+    }
+}
+
+static void store_generation(void *context, struct bytes message)
+{
+    const struct bytes id = netlink_find_attribute(
+        bytes_from(message, min_u64(sizeof(struct nfgenmsg), message.len)), NFTA_GEN_ID);
+    *(uint32_t *)context = id.len == sizeof(uint32_t) ? get_u32(id.data) : 0;
+}
+
+/* Returns a number that changes with each change of any nftables table. */
+static uint32_t read_nft_generation(void)
+{
+    const struct nfgenmsg head = {0};
+    struct netlink_request request;
+    uint8_t reply[512];
+    uint32_t generation = 0;
+    netlink_begin(&request, NFNL_SUBSYS_NFTABLES << 8 | NFT_MSG_GETGEN, 0,
+                  bytes_of(&head, sizeof(head)));
+    netlink_dump(NETLINK_NETFILTER, &request, reply, sizeof(reply), store_generation, &generation);
+    return generation;
+}
+
+/* ---- the process ----------------------------------------------------------------------------- */
+
+static void update_firewalls(struct host_filter *filter, bool is_requested)
+{
+    const uint32_t generation = read_nft_generation();
+    const uint32_t legacy_bytes = measure_legacy_table(filter);
+    if (!is_requested && ++filter->checks % FULL_CHECK_EVERY != 0 &&
+        filter->problem.text[0] == '\0' && generation == filter->generation &&
+        legacy_bytes == filter->legacy_bytes) {
+        return;
+    }
+    filter->generation = generation;
+    filter->legacy_bytes = legacy_bytes;
+    filter->problem.text[0] = '\0';
+    update_nft_chains(filter);
+    update_legacy_table(filter);
+    preserve_forwarding_guard(filter);
+    if (!filter->is_needed) {
+        filter->problem.text[0] = '\0';
+        buf_done(&filter->guard);
+    }
+    buf_done(&filter->listing);
+}
+
+void host_filter_main(int router, uint32_t tag)
+{
+    struct host_filter filter = {.is_needed = false};
+    (void)prctl(PR_SET_NAME, "flotilla-filter");
+    (void)snprintf(filter.links, sizeof(filter.links), NETPLAN_LINK_FORMAT, tag);
+    (void)snprintf(filter.comment, sizeof(filter.comment), NETPLAN_TABLE_FORMAT, tag);
+    buf_init(&filter.listing, LISTING_BYTES_MAX);
+    buf_init(&filter.guard, LISTING_BYTES_MAX);
+    for (;;) {
+        char message[1 + ERR_NOTE_MAX] = "";
+        struct pollfd request = {.fd = router, .events = POLLIN};
+        const bool is_requested = poll(&request, 1, filter.is_needed ? CHECK_EVERY_MS : -1) > 0;
+        if (is_requested && recv(router, message, 1, 0) != 1) {
+            _exit(0);
+        }
+        const struct err_note before = filter.problem;
+        filter.is_needed = is_requested ? message[0] != 0 : filter.is_needed;
+        update_firewalls(&filter, is_requested);
+        if (is_requested || strcmp(before.text, filter.problem.text) != 0) {
+            message[0] = (char)is_requested;
+            memcpy(message + 1, filter.problem.text, sizeof(filter.problem.text));
+            (void)send(router, message, sizeof(message), MSG_NOSIGNAL);
+        }
+    }
+}

@@ -1,0 +1,241 @@
+/* Resets the connections to a lost machine, so that idle clients reconnect (ADR 0134).
+ *
+ * The plan names the nodes whose servers are silent. The router connects to their peer ports: a
+ * machine whose server is only stopped refuses the connection, and a lost machine does not respond.
+ *
+ * A container's connection by name has no socket on the node. The router deletes its translation,
+ * and sends a SYN from the service's address. The container responds with a "challenge ACK" (RFC
+ * 5961, section 4.2), which the node rejects with a reset that has the right sequence number. */
+#include "mem/mem.h"
+#include "network/network_priv.h"
+
+#include <errno.h>
+#include <linux/netfilter/nfnetlink.h>
+#include <linux/netfilter/nfnetlink_conntrack.h>
+#include <linux/netlink.h>
+#include <sys/epoll.h>
+#include <unistd.h>
+
+#define PROBE_EVERY CLK_MS(1500)
+
+enum {
+    PROBES_UNTIL_LOST = 3,
+    SWEEP_EVERY_PROBES = 8,
+    TUPLE_BYTES_MAX = 256
+};
+
+/* A machine whose server is silent. */
+struct silent_machine {
+    struct list link;
+    struct router_fd_watch probe;
+    uint16_t node;
+    uint32_t address;
+    struct netplan_endpoint peer;
+    uint32_t failures; /* consecutive probes without a response */
+    bool is_probing;
+    bool is_planned;
+    clk_ns probe_at;
+};
+
+/* One direction of a tracked connection. */
+struct flow_tuple {
+    struct netplan_endpoint from;
+    struct netplan_endpoint to;
+    uint8_t protocol;
+};
+
+/* ---- tracked connections --------------------------------------------------------------------- */
+
+static bool is_lost_address(const struct router *router, uint32_t address)
+{
+    LIST_FOREACH_ENTRY (struct silent_machine, machine, &router->silent_machines, link) {
+        if (machine->failures >= PROBES_UNTIL_LOST &&
+            (address == machine->address ||
+             address >> 16 == netplan_overlay_range((uint8_t)machine->node) >> 16)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns 0 if the attribute is missing. */
+static uint32_t find_number(struct bytes attributes, uint16_t type)
+{
+    const struct bytes value = netlink_find_attribute(attributes, type);
+    uint32_t number = 0;
+    for (size_t i = 0; i < value.len; i++) {
+        number = number << 8 | value.data[i];
+    }
+    return number;
+}
+
+static struct flow_tuple parse_tuple(struct bytes tuple)
+{
+    const struct bytes ip = netlink_find_attribute(tuple, CTA_TUPLE_IP);
+    const struct bytes ports = netlink_find_attribute(tuple, CTA_TUPLE_PROTO);
+    return (struct flow_tuple){
+        {find_number(ip, CTA_IP_V4_SRC), (uint16_t)find_number(ports, CTA_PROTO_SRC_PORT)},
+        {find_number(ip, CTA_IP_V4_DST), (uint16_t)find_number(ports, CTA_PROTO_DST_PORT)},
+        (uint8_t)find_number(ports, CTA_PROTO_NUM)};
+}
+
+static void begin_conntrack_request(struct netlink_request *request, uint16_t type, uint16_t flags)
+{
+    const struct nfgenmsg head = {.nfgen_family = AF_INET};
+    netlink_begin(request, (uint16_t)(NFNL_SUBSYS_CTNETLINK << 8 | type), flags,
+                  bytes_of(&head, sizeof(head)));
+}
+
+static bool delete_translation(struct bytes tuple)
+{
+    struct netlink_request request;
+    begin_conntrack_request(&request, IPCTNL_MSG_CT_DELETE, 0);
+    (void)netlink_put_attribute(&request, NLA_F_NESTED | CTA_TUPLE_ORIG, tuple);
+    return netlink_call(NETLINK_NETFILTER, &request);
+}
+
+static void provoke_reset(const struct flow_tuple *flow)
+{
+    const struct net_addr service = router_address_of_endpoint(flow->to);
+    const struct net_addr client = router_address_of_endpoint(flow->from);
+    const int fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    if (fd < 0) {
+        return;
+    }
+    if (setsockopt(fd, IPPROTO_IP, IP_TRANSPARENT, &(int){1}, sizeof(int)) == 0 &&
+        setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &(int){1}, sizeof(int)) == 0 &&
+        bind(fd, &service.sa.any, service.len) == 0) {
+        (void)connect(fd, &client.sa.any, client.len);
+    }
+    (void)close(fd);
+}
+
+static void reset_if_lost(void *context, struct bytes message)
+{
+    const struct bytes attributes =
+        bytes_from(message, min_u64(sizeof(struct nfgenmsg), message.len));
+    const struct bytes tuple = netlink_find_attribute(attributes, CTA_TUPLE_ORIG);
+    const struct flow_tuple flow = parse_tuple(tuple);
+    const uint32_t target =
+        parse_tuple(netlink_find_attribute(attributes, CTA_TUPLE_REPLY)).from.address;
+    if (netplan_is_container(flow.from.address) && target != flow.to.address &&
+        is_lost_address(context, target) && tuple.len <= TUPLE_BYTES_MAX &&
+        delete_translation(tuple) && flow.protocol == IPPROTO_TCP) {
+        provoke_reset(&flow);
+    }
+}
+
+static void reset_lost_connections(struct router *router)
+{
+    bool has_lost_machine = false;
+    LIST_FOREACH_ENTRY (struct silent_machine, machine, &router->silent_machines, link) {
+        if (machine->failures >= PROBES_UNTIL_LOST) {
+            router_relay_reset_connections_to(router, machine->address);
+            has_lost_machine = true;
+        }
+    }
+    if (has_lost_machine && netplan_has_containers(buf_bytes(&router->plan))) {
+        struct netlink_request request;
+        begin_conntrack_request(&request, IPCTNL_MSG_CT_GET, NLM_F_DUMP);
+        netlink_dump(NETLINK_NETFILTER, &request, router->buffer, sizeof(router->buffer),
+                     reset_if_lost, router);
+    }
+}
+
+/* ---- probes ---------------------------------------------------------------------------------- */
+
+static void end_probe(struct router *router, struct silent_machine *machine, int cause)
+{
+    router_watch_close(router, &machine->probe);
+    if (cause == 0 || cause == ECONNREFUSED) {
+        machine->failures = 0;
+        machine->is_probing = false;
+    }
+}
+
+static void on_probe_ready(struct router *router, struct router_fd_watch *watch)
+{
+    int cause = 0;
+    (void)getsockopt(watch->fd, SOL_SOCKET, SO_ERROR, &cause, &(socklen_t){sizeof(cause)});
+    end_probe(router, CONTAINER_OF(watch, struct silent_machine, probe), cause);
+}
+
+/* A lack of descriptors or ports says nothing about the machine, so that probe does not count. */
+static void start_probe(struct router *router, struct silent_machine *machine)
+{
+    const struct net_addr peer = router_address_of_endpoint(machine->peer);
+    router_watch_close(router, &machine->probe);
+    machine->probe_at = router->now + PROBE_EVERY;
+    machine->probe.fd = socket(AF_INET, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
+    machine->is_probing = machine->probe.fd >= 0;
+    if (!machine->is_probing) {
+        return;
+    }
+    const int cause = connect(machine->probe.fd, &peer.sa.any, peer.len) == 0 ? 0 : errno;
+    if (cause != EINPROGRESS) {
+        end_probe(router, machine, cause);
+        machine->is_probing = cause == ENETUNREACH || cause == EHOSTUNREACH;
+    } else if (!router_watch_start(router, &machine->probe, EPOLLOUT)) {
+        router_watch_close(router, &machine->probe);
+        machine->is_probing = false;
+    }
+}
+
+void router_reset_tick(struct router *router)
+{
+    LIST_FOREACH_ENTRY (struct silent_machine, machine, &router->silent_machines, link) {
+        if (router->now < machine->probe_at) {
+            continue;
+        }
+        if (machine->is_probing && ++machine->failures % SWEEP_EVERY_PROBES == PROBES_UNTIL_LOST) {
+            router->is_reset_due = true;
+        }
+        start_probe(router, machine);
+    }
+    /* A client reconnects at once, so the table should have the new targets by then. */
+    if (router->is_reset_due && router->firewall.child == 0) {
+        router->is_reset_due = false;
+        reset_lost_connections(router);
+    }
+}
+
+static void watch_silent_machine(struct router *router, const struct netplan_entry *entry)
+{
+    LIST_FOREACH_ENTRY (struct silent_machine, machine, &router->silent_machines, link) {
+        if (machine->node == entry->port && machine->address == entry->address) {
+            machine->peer = netplan_target_at(entry->targets, 0);
+            machine->is_planned = true;
+            return;
+        }
+    }
+    struct silent_machine *machine = mem_alloc(sizeof(*machine));
+    *machine = (struct silent_machine){.probe = {-1, on_probe_ready},
+                                       .node = entry->port,
+                                       .address = entry->address,
+                                       .peer = netplan_target_at(entry->targets, 0),
+                                       .is_planned = true};
+    list_init(&machine->link);
+    list_push_back(&router->silent_machines, &machine->link);
+}
+
+void router_reset_apply_plan(struct router *router, struct bytes plan)
+{
+    struct reader r = reader_of(plan);
+    LIST_FOREACH_ENTRY (struct silent_machine, machine, &router->silent_machines, link) {
+        machine->is_planned = false;
+    }
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (entry.kind == NETPLAN_NODE && entry.slot == NETPLAN_SILENT) {
+            watch_silent_machine(router, &entry);
+        }
+    }
+    LIST_FOREACH_ENTRY_SAFE (struct silent_machine, machine, &router->silent_machines, link) {
+        if (!machine->is_planned) {
+            router_watch_close(router, &machine->probe);
+            list_remove(&machine->link);
+            mem_free(machine);
+        }
+    }
+    /* Attempts to connect to a lost machine are pending until its instances are replaced. */
+    router->is_reset_due = true;
+}
