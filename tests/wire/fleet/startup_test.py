@@ -85,7 +85,7 @@ def a_worker_needs_neither_the_port_nor_the_health_check_of_its_image():
         "slow": {"image": exposed, "expose": ["80"], "command": ["httpd", "-f"]}})
     check(fleet.wait_ready("plain", 1)[0]["text"] == "running as a worker", "the instance is not shown as a worker")
     # The running instance serves its port, so its successor has to.
-    up({"slow": {"image": exposed, "command": ["sleep", "999"], "x-flotilla": soon}}, "--detach")
+    up({"slow": {"image": exposed, "expose": ["80"], "command": ["sleep", "999"], "x-flotilla": soon}}, "--detach")
     fleet.wait_instance("slow", "it waits for its port", lambda it: it["release"] == 2 and "nothing is listening" in it["text"])
     fleet.remove("plain", "checked", "off", "slow")
 
