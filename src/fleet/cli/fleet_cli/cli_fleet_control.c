@@ -355,8 +355,7 @@ static int apply_action_to_selection(const struct cli_work *work, const char *ac
     const char *argument = work->words.at[0];
     struct cli_selection selection;
     if (argument == NULL && fleet_options(work)->project == NULL) {
-        return cli_usage(work->call, "missing argument; usage: %s %s", work->call->title,
-                         work->call->command->args);
+        return cli_usage(work->call, "missing argument: name a service or a project");
     }
     CLIENT_TRY(
         cli_select_services(work, fleet_options(work)->project, argument, false, &selection));

@@ -127,18 +127,18 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla scale shop 5\n"
      "  flotilla scale shop auto\n",
      FLAGS_OF(FLAGS_CONFIRMED), CLI_PRIVILEGED_ACTION(cli_fleet_scale, 2, 2)},
-    {"stop", "SERVICE|PROJECT", "Stop all instances of a service, or the runs of a job", WAITS,
+    {"stop", "[SERVICE|PROJECT]", "Stop all instances of a service, or the runs of a job", WAITS,
      "  flotilla stop shop\n"
      "  flotilla stop blog/db\n"
      "  flotilla stop --project blog\n",
      FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 0, 1)},
-    {"start", "SERVICE|PROJECT", "Start a stopped service", WAITS,
+    {"start", "[SERVICE|PROJECT]", "Start a stopped service", WAITS,
      "  flotilla start shop\n",
      FLAGS_OF(FLAGS_ACTION), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 0, 1)},
-    {"restart", "SERVICE|PROJECT", "Restart all instances of a service, in batches", WAITS,
+    {"restart", "[SERVICE|PROJECT]", "Restart all instances of a service, in batches", WAITS,
      "  flotilla restart shop\n",
      FLAGS_OF(FLAGS_CONFIRMED), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 0, 1)},
-    {"remove", "SERVICE|PROJECT", "Remove a service or job, with its releases and route",
+    {"remove", "[SERVICE|PROJECT]", "Remove a service or job, with its releases and route",
      "Keeps its volumes. Asks for confirmation on a terminal.\n" WAITS,
      "  flotilla remove shop\n"
      "  flotilla remove --project blog\n",
