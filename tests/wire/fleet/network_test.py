@@ -280,11 +280,15 @@ def a_published_port_shows_the_client_and_a_release_fails_no_connection():
         datagrams.settimeout(1)
         check(wait_until("the UDP port responds", mirror, 30) == f"{OUTSIDE} ?".encode(), "the UDP server does not see the client")
         responses = pool.submit(client.run, loop)
+        # All datagrams of this client have the same source port.
+        by_name = UDP_PROBE.replace("5300", "5301").replace("later", "front").replace("send S", 'bind S, pack "Snx12", 2, 5000; send S').replace("9, 0", "99, 0")
+        client.expect(by_name, " ?")
         deploy("front", 1, **file, env={"VERSION": "2"})
         wait_until("the first instance has ended", lambda: [one["id"] for one in instances("front")].count(first["id"]) == 0, 50, 0.1)
         client.run("touch /tmp/done")
         check(responses.result() == "PONG", responses.result())
         check(wait_until("the UDP flow reaches the new instance", mirror, 30) == f"{OUTSIDE} ?".encode(), "the UDP server does not see the client")
+    client.expect(by_name, " ?")
     remove("front", "client")
     nothing_is_left()
 

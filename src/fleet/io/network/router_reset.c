@@ -1,4 +1,5 @@
-/* Resets the connections to a lost machine, so that idle clients reconnect (ADR 0134).
+/* Resets the connections to a lost machine, so that idle clients reconnect (ADR 0134). Also
+ * moves UDP flows away from instances that have left their service.
  *
  * The plan names the nodes whose servers are silent. The router connects to their peer ports: a
  * machine whose server is only stopped refuses the connection, and a lost machine does not respond.
@@ -21,7 +22,9 @@
 enum {
     PROBES_UNTIL_LOST = 3,
     SWEEP_EVERY_PROBES = 8,
-    TUPLE_BYTES_MAX = 256
+    TUPLE_BYTES_MAX = 256,
+    /* CTA_FILTER_FLAG_CTA_PROTO_NUM, which the kernel does not export */
+    FILTER_BY_PROTOCOL = 1 << 3
 };
 
 /* A machine whose server is silent. */
@@ -142,6 +145,42 @@ static void reset_lost_connections(struct router *router)
     }
 }
 
+static void delete_if_stale(void *context, struct bytes message)
+{
+    const struct router *router = context;
+    const struct bytes attributes =
+        bytes_from(message, min_u64(sizeof(struct nfgenmsg), message.len));
+    const struct bytes tuple = netlink_find_attribute(attributes, CTA_TUPLE_ORIG);
+    const struct flow_tuple flow = parse_tuple(tuple);
+    const struct flow_tuple reply =
+        parse_tuple(netlink_find_attribute(attributes, CTA_TUPLE_REPLY));
+    if (flow.protocol == IPPROTO_UDP && tuple.len <= TUPLE_BYTES_MAX &&
+        netplan_is_stale_udp_flow(buf_bytes(&router->plan), flow.from.address, flow.to,
+                                  reply.from)) {
+        (void)delete_translation(tuple);
+    }
+}
+
+/* The kernel keeps the target of a UDP flow for as long as its client sends, even after that
+ * instance has stopped. Kernels before 5.8 ignore the filter. */
+static void delete_stale_udp_flows(struct router *router)
+{
+    const uint8_t protocol = IPPROTO_UDP;
+    const struct bytes nothing = bytes_of(NULL, 0);
+    struct netlink_request request;
+    begin_conntrack_request(&request, IPCTNL_MSG_CT_GET, NLM_F_DUMP);
+    const size_t tuple = netlink_put_attribute(&request, NLA_F_NESTED | CTA_TUPLE_ORIG, nothing);
+    const size_t ports = netlink_put_attribute(&request, NLA_F_NESTED | CTA_TUPLE_PROTO, nothing);
+    (void)netlink_put_attribute(&request, CTA_PROTO_NUM, bytes_of(&protocol, sizeof(protocol)));
+    netlink_end_nested(&request, ports);
+    netlink_end_nested(&request, tuple);
+    const size_t filter = netlink_put_attribute(&request, NLA_F_NESTED | CTA_FILTER, nothing);
+    netlink_put_u32(&request, CTA_FILTER_ORIG_FLAGS, FILTER_BY_PROTOCOL);
+    netlink_end_nested(&request, filter);
+    netlink_dump(NETLINK_NETFILTER, &request, router->buffer, sizeof(router->buffer),
+                 delete_if_stale, router);
+}
+
 /* ---- probes ---------------------------------------------------------------------------------- */
 
 static void end_probe(struct router *router, struct silent_machine *machine, int cause)
@@ -196,6 +235,9 @@ void router_reset_tick(struct router *router)
     if (router->is_reset_due && router->firewall.child == 0) {
         router->is_reset_due = false;
         reset_lost_connections(router);
+        if (netplan_has_containers(buf_bytes(&router->plan))) {
+            delete_stale_udp_flows(router);
+        }
     }
 }
 

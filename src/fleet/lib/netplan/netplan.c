@@ -133,6 +133,40 @@ bool netplan_has_containers(struct bytes plan)
     return netplan_find_entry(plan, NETPLAN_HOST_PORT, &entry);
 }
 
+static bool leads_to_target(const struct netplan_entry *entry, struct netplan_endpoint service,
+                            struct netplan_endpoint target)
+{
+    const bool is_declared =
+        entry->kind == NETPLAN_SERVICE && entry->is_udp && entry->port == service.port;
+    if (entry->address != service.address || !(is_declared || entry->kind == NETPLAN_ALL_PORTS)) {
+        return false;
+    }
+    for (size_t i = 0; i < netplan_target_count(entry->targets); i++) {
+        const struct netplan_endpoint listed = netplan_target_at(entry->targets, i);
+        if (listed.address == target.address && (!is_declared || listed.port == target.port)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool netplan_is_stale_udp_flow(struct bytes plan, uint32_t source, struct netplan_endpoint service,
+                               struct netplan_endpoint target)
+{
+    struct reader r = reader_of(plan);
+    bool is_own = false;
+    if ((service.address & NETPLAN_SERVICES_MASK) != NETPLAN_SERVICES) {
+        return false;
+    }
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (leads_to_target(&entry, service, target)) {
+            return false;
+        }
+        is_own |= entry.kind == NETPLAN_HOST_PORT && source == (NETPLAN_CONTAINERS | entry.slot);
+    }
+    return is_own;
+}
+
 bool netplan_remove_newer_entries(struct buf *plan)
 {
     struct reader r = reader_of(buf_bytes(plan));

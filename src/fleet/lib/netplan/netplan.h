@@ -135,6 +135,10 @@ bool netplan_is_valid(struct bytes plan);
 /* Finds the first entry of a kind. Returns false if there is none. */
 bool netplan_find_entry(struct bytes plan, enum netplan_entry_kind kind,
                         struct netplan_entry *ret_entry);
+/* Returns whether the UDP datagrams of one of the node's containers to a service's address are
+ * translated to a `target` that the plan no longer has for it. */
+bool netplan_is_stale_udp_flow(struct bytes plan, uint32_t source, struct netplan_endpoint service,
+                               struct netplan_endpoint target);
 /* Removes the entries that the router of feature level 3 rejects. Returns false if there are
  * none. */
 bool netplan_remove_newer_entries(struct buf *plan);
