@@ -50,7 +50,7 @@ def a_project_resolves_its_own_names_before_they_are_deployed():
 
     def address(name):
         return inside(f"""perl -e 'print join ".", unpack "C4", gethostbyname "{name}"'""")
-    deploy("db", 1, run=REDIS)
+    deploy("db", 1, run=REDIS, project="blog")
     deploy("mail", 1, run=REDIS)
     ready("db"), ready("mail")
     services = {"web": container(1, run="exec sleep 985", listen="none"), "db": container(2, run=REDIS),
@@ -67,9 +67,12 @@ def a_project_resolves_its_own_names_before_they_are_deployed():
     resolver.wait()
 
     services["extra"] = container(2, run=REDIS)
-    check("web: no changes" in deploy_file(machine, {"project": "shop", "services": services}, "--only", "web,cache"), "a new name restarts web")
+    check("web: no changes" in deploy_file(machine, {"project": "shop", "services": services}, "--only", "web,cache,db"), "a new name restarts web")
     wait_until("the early address leads to the service", lambda: inside(f"redis-cli -h {cache} ping") == "PONG", 30)
-    remove("web", "cache", "db", "mail")
+    wait_until("the project's db responds", lambda: inside("redis-cli -h db set owner shop") == "OK", 30)
+    owner = machine.on(machines.PROGRAM, "exec", "mail", "--", "redis-cli", "-h", "db", "exists", "owner")
+    check(owner.strip() == "0", "a service outside the project reaches the project's db")
+    remove("web", "cache", "shop-db", "db", "mail")
 
 
 def a_published_port_sends_the_proxy_header():
@@ -89,7 +92,10 @@ def a_published_port_sends_the_proxy_header():
 
 
 def deploy_fails_if_a_node_cannot_open_a_published_port():
-    output = deploy_file(net.cluster.all[0], {"name": "taken", **container(2, run=REDIS, publish=["8080:6379"])}, expected=1)
+    machine, file = net.cluster.all[0], {"name": "taken", **container(2, run=REDIS, publish=["8080:6379"])}
+    deploy_file(machine, file, "--detach")
+    wait_until("the node reports the port", lambda: ":8080 for taken" in machine.api("GET", "nodes")[0], 60, 0.1)
+    output = deploy_file(machine, file, expected=1)
     check("on n3: cannot open 10.0.0.3:8080 for taken" in output, output)
     remove("taken")
 
@@ -119,9 +125,11 @@ def containers_work_beside_firewalls_that_start_later():
     with subprocess.Popen(["nsenter", "-t", str(third.holder.pid), "-n", "nft", "-i"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as owner:
         owner.stdin.write(b"table inet firewalld { flags owner; chain filter_FORWARD { type filter hook forward priority 10; reject; }; }\n")
         owner.stdin.flush()
-        wait_until("the node names the command", lambda: "Run: firewall-cmd --permanent" in first.api("GET", "nodes")[0], 30, 0.1)
+        wait_until("the node names the command", lambda: "firewall-cmd" in first.api("GET", "nodes")[0], 30, 0.1)
+        output = deploy_file(first, {"name": "late", **container(3, run=REDIS)}, expected=1)
+        check("on n3: " in output and "Run: firewall-cmd --permanent" in output, output)
     wait_until("the warning is gone", lambda: "firewall-cmd" not in first.api("GET", "nodes")[0], 30, 0.1)
-    remove("store", "one", "two", "three")
+    remove("store", "one", "two", "three", "late")
     for machine, program in *programs, (third, "iptables-nft"):
         wait_until("the rules are gone", lambda machine=machine, program=program: "flv" not in machine.on(
             program, "-w", "-S") + machine.on("nft", "list", "ruleset", "inet").replace('"flv*"', ""), 30, 0.1)
@@ -157,7 +165,6 @@ def forwarding_serves_only_containers_and_interfaces_that_appear_later():
 
 def connections_to_a_lost_machine_are_reset_but_not_those_to_a_stopped_server():
     first, _, third = net.cluster.all
-    check(first.request("PUT", "/v1/flotilla/settings/fleet.lost_ms", {"value": 3000}).status == 200, "the setting is rejected")
     deploy_file(first, {"project": "jobs", "services": {"broker": container(3, run=f"({REDIS} --port 7001) & {REDIS}", publish=["16379:6379"]),
                                                         "worker": container(1, run="exec sleep 984", listen="none", needs=["broker"])}})
     inside = "nsenter", "-t", first.holder.pid, "-n", machines.PROGRAM, "exec", "worker", "--", "sh", "-c"
@@ -171,9 +178,10 @@ def connections_to_a_lost_machine_are_reset_but_not_those_to_a_stopped_server():
     clients = [subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) for command in commands]
     try:
         wait_until("the clients wait", lambda: blocked() == len(clients), 30)
+        wait_until("the setting is taken", lambda: first.request("PUT", "/v1/flotilla/settings/fleet.lost_ms", {"value": 5000}).status == 200, 30)
         third.stop()
         stopped = time.monotonic()
-        wait_until("the node would count as lost", lambda: time.monotonic() > stopped + 8, 30, 0.1)
+        wait_until("the node would count as lost", lambda: time.monotonic() > stopped + 9, 30, 0.1)
         check(all(client.poll() is None for client in clients), "a connection to a stopped server's machine was reset")
         machines.run("ip", "link", "set", "v3", "down")
         for client in clients:
