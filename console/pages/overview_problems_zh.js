@@ -33,7 +33,7 @@ export default {
   dead_letters: ['消息流 {subject} 有死信', '消费者处理失败的消息：{messages}。最近的消费者：{consumer}。最近的原因：{reason}。'],
   placement_blocked: ['{subject} 正在等待调度'],
   instance_evicted: ['{subject} 在 {part} 上的实例因磁盘占用过多被停止'],
-  data_left_behind: ['{subject} 的数据遗留在 {part} 上', '节点不可达期间实例被替换，新实例没有 {path} 中的数据。这些数据在卷 {volume} 中，7 天后删除。'],
+  data_left_behind: ['{subject} 的数据遗留在 {part} 上', '实例已在其他节点上被替换，新实例没有 {path} 中的数据。这些数据在卷 {volume} 中，手动删除前会一直保留。'],
   out_of_memory: ['{subject} 因内存不足被终止', '实例超出了内存上限，或所在机器内存耗尽。'],
   crash_loop: ['{subject} 的实例反复重启', '最近重启次数：{restarts}。上次退出原因：{detail}'],
   service_down: ['{subject} 不可用', READY],

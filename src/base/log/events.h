@@ -460,7 +460,7 @@
       "A scheduled off-site backup has failed.")                                                   \
     X(LOG_ANONYMOUS_VOLUME_DETACHED, "anonymous_volume_detached", WARN,                            \
       "An instance was replaced or removed, and no other instance gets the data in its anonymous " \
-      "volume. The volume is deleted after 7 days.")                                               \
+      "volume. The volume is deleted after 7 days, unless data_left_behind reports it.")           \
     X(LOG_ANONYMOUS_VOLUME_MISSING, "anonymous_volume_missing", WARN,                              \
       "The directory of an anonymous volume is missing, so the instance starts with a new one.")   \
     X(LOG_VOLUME_COPY, "volume_copy", INFO,                                                        \

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Off-site backups with restic over SFTP: the schedule, verification, a lost volume and a lost cluster.
 
-The cases after the first seven are one story, in this order. `make check-restore` tells a longer one with PostgreSQL and containers.
+The cases after the first eight are one story, in this order. `make check-restore` tells a longer one with PostgreSQL and containers.
 Usage: offsite_test.py PROGRAM. Needs root.
 """
 
@@ -19,6 +19,7 @@ import threading
 import types
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import images  # noqa: E402
 from machines import PROGRAM, Machines, run, run_cases  # noqa: E402
 from offsite_rig import KEY, Site, deploy, expect, form_cluster, missing_requirement  # noqa: E402
 from rig import check, skip_all, wait_until  # noqa: E402
@@ -122,6 +123,33 @@ def a_failed_or_killed_restore_keeps_the_volumes_and_their_backup():
         expect(site.flotilla(f"offsite backup {KEY} --keep 1", 1), "its restore or move has not finished")
         site.flotilla("start db")
         check(run_in(site, "db", read) == "newer\nnewer\n", "the killed restore has changed the volumes")
+
+
+def anonymous_volumes_are_restored_as_named_ones_and_no_database_starts_empty():
+    if not all(map(shutil.which, ["runc", "catatonit", "bsdtar", "nft", "busybox", "skopeo"])):
+        return "containers need runc, catatonit, bsdtar, nft, busybox and skopeo"
+    with Machines(2, kind=Site) as machines:
+        old, new = machines.all
+        for site in old, new:
+            shutil.copytree("/etc/containers", site.etc / "containers")
+            images.write(site.lib / "home/image", [images.busybox()], Cmd=["sleep", "9999"], Volumes={"/data": {}, "/tmp": {}})
+            wait_until("the node leads", lambda site=site: site.api("/v1/flotilla/status").get("known_leader"), 60, 0.1)
+            site.serve_repository()
+        file = {"image": "oci:image:latest", "listen": "none", "stop": {"grace": "1s"}}
+        deploy(old, name="db", **file)
+        deploy(old, name="unused", **file)
+        run_in(old, "db", "echo row >/data/file")
+        key = old.create_repository()
+        name, = (one["name"] for one in old.api("/v1/fleet/volumes")["anonymous_volumes"] if (one["service"], one["path"]) == ("db", "/data"))
+        expect(old.flotilla(f"offsite backup {KEY}"), f"volume {name}: stored", "not safe for a database")
+        expect(old.flotilla(f"offsite restore-volume {KEY} {name} --node n1"), "To give db its data")
+        old.end_processes()
+        output = new.restore(key, [])
+        restored, = new.api("/v1/fleet/volumes")["volumes"]
+        expect(output, "db stays stopped", f'add "{restored["name"]}:/data"', "Services and jobs started: 1")
+        deploy(new, name="db", **file, volumes=[f"{restored['name']}:/data"])
+        check(run_in(new, "db", "cat /data/file") == "row\n", "the data is not back")
+    return None
 
 
 def a_service_with_a_long_name_resumes_its_restore_and_never_starts_on_mixed_volumes():
@@ -306,6 +334,7 @@ if __name__ == "__main__":
         code = (skip_all(missing_requirement()) if missing_requirement() else run_cases([
             a_rest_password_comes_from_a_variable_and_is_never_printed, leftover_temporary_directories_are_deleted_at_the_next_start,
             a_failed_or_killed_restore_keeps_the_volumes_and_their_backup, a_backup_without_its_release_archives_is_incomplete,
+            anonymous_volumes_are_restored_as_named_ones_and_no_database_starts_empty,
             a_service_with_a_long_name_resumes_its_restore_and_never_starts_on_mixed_volumes,
             a_nightly_backup_that_no_longer_succeeds_is_a_problem_while_its_timer_is_enabled,
             a_command_that_hangs_costs_only_its_volume_and_a_wrong_clock_does_not_reorder_backups,

@@ -15,8 +15,9 @@ import tarfile
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import images  # noqa: E402
 import machines  # noqa: E402
+import released  # noqa: E402
 import rig  # noqa: E402
-from fleet_rig import AT_ONCE, signal_shims  # noqa: E402
+from fleet_rig import AT_ONCE, Fleet, signal_shims  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 QUICK = {"stop": {"grace": "1s", "delay": "0s"}, "rollout": AT_ONCE}
@@ -89,6 +90,9 @@ def an_imported_database_keeps_its_data_and_its_host_name():
     expect("store", kept, "row more 1 2")
     output = flotilla("remove", "store")
     check(f"as the volume {volume['name']}" in output, output)
+    output = import_and_deploy("2")
+    check("starts without the data that it had in /data before its removal" in output, output)
+    flotilla("remove", "store")
 
 
 def an_overlapping_release_gets_new_volumes_and_the_old_data_can_be_saved():
@@ -124,8 +128,51 @@ def a_project_keeps_the_named_volume_that_an_earlier_import_made():
     expect("wiki", "echo $INSTANCE $(hostname; cat /extra/file)", "wiki-2 wiki-1 page")
 
 
+def an_evicted_instance_leaves_its_data_but_not_its_temporary_files():
+    deploy("full", limit={"disk": "8M"})
+    expect("full", "echo row | tee /data/file", "row")
+    inside("full", "head -c 9000000 /dev/urandom > /tmp/junk")
+    wait_until("the instance is evicted", lambda: "evicted" in json.dumps(get("services/full")), 60, 0.1)
+    flotilla("restart", "full")
+    expect("full", "echo $(cat /data/file; ls /tmp)", "row")
+    flotilla("remove", "full")
+
+
+def an_upgrade_restarts_nothing_and_keeps_the_host_name():
+    old = released.program(released.THIRD)
+    if old is None:
+        return "the released version is not in the history"
+    with Fleet(old, size=1) as fleet:
+        node, = fleet.nodes
+
+        def command(*args, code=0):
+            return machines.run(machines.PROGRAM, *args[:2], "--addr", f"127.0.0.1:{node.http}", *args[2:], expected=code)
+
+        keys = {**images.upload(node, image), "port": 80, "run": "exec httpd -f -h /data", "volumes": ["queues:/queues"]}
+        fleet.deploy("mq", **keys)
+        fleet.wait_ready("mq", 1)
+        fleet.order("POST", "services/mq/restart")
+        before, = fleet.wait_ready("mq", 1, lambda instance: instance["id"] == "mq-2")
+        node.kill()
+        node.program = machines.PROGRAM
+        node.start()
+        wait_until("the node has reported its version", lambda: node.status() and node.status()["level"]["known"] >= 4, 60)
+        command("members", "level", "--raise")
+        wait_until("the feature version is 4", lambda: node.status()["level"]["level"] >= 4, 60)
+        check(fleet.wait_ready("mq", 1)[0]["pid"] == before["pid"], "the upgrade has restarted the instance")
+        fleet.order("POST", "services/mq/restart")
+        fleet.wait_ready("mq", 1, lambda instance: instance["id"] == "mq-3")
+        check(command("exec", "mq", "--", "hostname") == "mq-2\n", "the host name has changed")
+        output = command("deploy", write_file("mq", volumes=keys["volumes"], container={"hostname": "rabbit"}))
+        check("this release changes the host name of mq" in output and "container.hostname: mq-2" in output, output)
+        check("container.hostname: rabbit" in command("deploy", write_file("mq", volumes=keys["volumes"])), "a removed host name is not reported")
+        check("a later deployment changes the host name of mq" in command("remove", "mq"), "the removal does not warn")
+    return None
+
+
 CASES = [an_imported_database_keeps_its_data_and_its_host_name, an_overlapping_release_gets_new_volumes_and_the_old_data_can_be_saved,
-         a_project_keeps_the_named_volume_that_an_earlier_import_made]
+         a_project_keeps_the_named_volume_that_an_earlier_import_made, an_evicted_instance_leaves_its_data_but_not_its_temporary_files,
+         an_upgrade_restarts_nothing_and_keeps_the_host_name]
 
 
 def main():

@@ -1,6 +1,6 @@
 # Wire tests of fleet. tests/wire/meson.build describes the table.
 rows = {
-  'wire_anonymous_volume': {'timeout': 600},
+  'wire_anonymous_volume': {'tags': ['released'], 'timeout': 600},
   'wire_archive_backup': {'timeout': 400},
   'wire_compose': {'timeout': 900},
   'wire_container': {'timeout': 600},

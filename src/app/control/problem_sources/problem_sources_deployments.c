@@ -355,7 +355,7 @@ static enum err find_data_left_behind(void *context, const struct fleet_row *row
     struct fleet_anonymous_volume volume = {0};
     struct member member = {.name = BYTES_LITERAL("a removed node")};
     char name[VOLUME_DIRECTORY_MAX];
-    if (!set->is_stranded || !happened_recently(of, set->detached_ms, FLEET_DETACHED_KEPT_MS)) {
+    if (!set->is_stranded) {
         return ERR_OK;
     }
     while (fleet_anonymous_next(set, &volume) && !fleet_path_has_data(volume.path)) {

@@ -219,18 +219,41 @@ static void print_stored_part_size(struct offsite_command_context *o, const char
                   offsite_consistency_warning(part));
 }
 
-/* `known` lists the volumes from before the state was saved. The state may lack newer ones. */
-static int back_up_volumes(struct backup_run *run, const json_t *known)
+static void note_anonymous_volume(struct backup_run *run, const json_t *volume, json_t *part)
+{
+    const char *owner = client_text(volume, "service");
+    (void)json_object_set_new(part, "owner", json_string(owner));
+    (void)json_object_set(part, "path", json_object_get(volume, "path"));
+    (void)json_object_set(part, "host_number", json_object_get(volume, "host_number"));
+    /* A service whose instances overlap is used to starting without its data. */
+    if (!json_is_true(json_object_get(volume, "overlaps")) && !offsite_is_empty_archive(part)) {
+        (void)json_object_set(json_object_get(run->index, "need_data"), owner, json_true());
+    }
+}
+
+static bool has_data_to_back_up(const json_t *volume)
+{
+    if (json_object_get(volume, "path") != NULL) {
+        return json_is_true(json_object_get(volume, "has_data")) &&
+               !json_is_true(json_object_get(volume, "detached"));
+    }
+    return client_text(volume, "directory")[0] != '\0' ||
+           cli_fleet_field_is(volume, "state", "copying");
+}
+
+/* `volumes` lists the volumes from before the state was saved. The state may lack newer ones. */
+static int back_up_volumes(struct backup_run *run, const json_t *volumes)
 {
     struct offsite_command_context *o = run->o;
-    const json_t *volumes = json_object_get(known, "volumes");
     JSON_IN_FOREACH (listed, volumes) {
+        if (json_object_get(listed, "path") != NULL && !has_data_to_back_up(listed)) {
+            continue;
+        }
         const char *name = client_text(listed, "name");
         json_t *current = NULL;
         CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &current));
         const json_t *volume = cli_volume_find(current, name);
-        if (client_text(volume, "directory")[0] == '\0' &&
-            !cli_fleet_field_is(volume, "state", "copying")) {
+        if (!has_data_to_back_up(volume)) {
             continue; /* it was deleted, or has never had any data */
         }
         json_t *part = offsite_keep_json_until_exit(
@@ -241,6 +264,9 @@ static int back_up_volumes(struct backup_run *run, const json_t *known)
         } else {
             run->failed = offsite_sprintf(o, "%s, volume %s", run->failed, name);
             part = volume_part_in_previous_backup(run, volume);
+        }
+        if (json_object_get(volume, "path") != NULL) {
+            note_anonymous_volume(run, volume, part);
         }
         (void)json_object_set(json_object_get(run->index, "volumes"), name, part);
     }
@@ -428,14 +454,16 @@ static int take_backup(struct backup_run *run)
     if (offsite_run_child(o, &unlock) != CLIENT_OK) {
         return client_fail(o->client, CLIENT_FAILED, "restic cannot open the repository");
     }
-    run->index = offsite_keep_json_until_exit(o, json_pack("{s:i,s:s,s:O,s:{},s:{}}", "version", 1,
-                                                           "time", offsite_format_current_time(o),
-                                                           "members", members, "volumes", "logs"));
+    run->index =
+        offsite_keep_json_until_exit(o, json_pack("{s:i,s:s,s:O,s:{},s:{},s:{}}", "version", 1,
+                                                  "time", offsite_format_current_time(o), "members",
+                                                  members, "volumes", "logs", "need_data"));
     /* The state is saved first. A message that is acknowledged meanwhile is then delivered again
      * after a restore, instead of missing from both the stream and the database. */
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &known));
     CLIENT_TRY(stage_cluster_state_snapshot(run));
-    CLIENT_TRY(back_up_volumes(run, known));
+    CLIENT_TRY(back_up_volumes(run, json_object_get(known, "volumes")));
+    CLIENT_TRY(back_up_volumes(run, json_object_get(known, CLI_ANONYMOUS_VOLUMES)));
     if (o->options->logs || json_is_true(json_object_get(o->repository, "logs"))) {
         back_up_logs_of_all_nodes(run, members);
     }

@@ -8,10 +8,12 @@
  *
  *   state/       the output of `flotilla backup`
  *   secret       the cluster secret, if there is one
- *   index.json   {"version": 1, "time", "members", "volumes": {NAME: PART}, "logs": {NODE: PART}}
+ *   index.json   {"version": 1, "time", "members", "volumes": {NAME: PART}, "logs": {NODE: PART},
+ *                 "need_data": {SERVICE: true}}
  *
  * A PART is {"snapshot", "bytes", "time"}. That of a volume also has "node", "made" and
- * "consistent", and for a dump "service" and "restore". */
+ * "consistent", and for a dump "service" and "restore". That of an anonymous volume has "owner",
+ * "path" and "host_number". The services in "need_data" must not start without such a volume. */
 #ifndef OFFSITE_OFFSITE_PRIV_H
 #define OFFSITE_OFFSITE_PRIV_H
 
@@ -193,6 +195,12 @@ int offsite_download_cluster_state(struct offsite_command_context *o, const json
 int offsite_current_release(struct offsite_command_context *o, const char *service,
                             json_t **ret_release);
 bool offsite_is_first_volume_of_service(const json_t *file, const char *volume);
+bool offsite_is_empty_archive(const json_t *part);
+/* Returns the named volume into which the part of the volume `name` is restored. */
+const char *offsite_restored_name(struct offsite_command_context *o, const char *name,
+                                  const json_t *part);
+/* Says how the service of an anonymous volume gets the data that was restored from `part`. */
+void offsite_explain_anonymous_restore(struct offsite_command_context *o, const json_t *part);
 /* Posts `action`, such as "stop", for each service that is a key of `names`. */
 int offsite_post_action_to_services(struct offsite_command_context *o, json_t *names,
                                     const char *action);

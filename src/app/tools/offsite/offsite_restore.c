@@ -243,6 +243,41 @@ static int remove_old_members(const struct cluster_restore *r)
     return mark_step_done_in_journal(r, "members");
 }
 
+static bool are_anonymous_volumes_unused(const json_t *answer, const void *unused)
+{
+    const json_t *volumes = json_object_get(answer, CLI_ANONYMOUS_VOLUMES);
+    (void)unused;
+    JSON_IN_FOREACH (volume, volumes) {
+        const json_t *service = json_array_get(json_object_get(volume, "services"), 0);
+        if (json_is_true(json_object_get(service, "running"))) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* The state lists the anonymous volumes of the lost machines. This node has the ID of one of those
+ * machines, so its instances would wait for their directories. */
+static int delete_saved_anonymous_volumes(const struct cluster_restore *r)
+{
+    struct offsite_command_context *o = r->o;
+    json_t *answer = NULL;
+    CLIENT_TRY(offsite_poll_api_until(o, "the services with anonymous volumes to stop", CLI_VOLUMES,
+                                      are_anonymous_volumes_unused, NULL));
+    CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &answer));
+    const json_t *volumes = json_object_get(answer, CLI_ANONYMOUS_VOLUMES);
+    JSON_IN_FOREACH (volume, volumes) {
+        const char *name = client_text(volume, "name");
+        if (json_object_get(json_object_get(r->index, "volumes"), name) != NULL) {
+            const char *target =
+                offsite_sprintf(o, CLI_VOLUMES "/%s/%s", client_text(volume, "service"), name);
+            CLIENT_TRY(
+                client_do(o->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));
+        }
+    }
+    return mark_step_done_in_journal(r, "anonymous");
+}
+
 static bool has_enough_members(const json_t *table, const void *wanted)
 {
     const json_t *members = json_object_get(table, "members");
@@ -294,6 +329,15 @@ static bool have_live_nodes_reported_labels(const json_t *list, const void *unus
     return true;
 }
 
+/* False for an anonymous volume that is empty, or that its service can do without. */
+static bool is_part_needed(const struct cluster_restore *r, const json_t *part)
+{
+    const char *owner = client_text(part, "owner");
+    return owner[0] == '\0' ||
+           (json_object_get(json_object_get(r->index, "need_data"), owner) != NULL &&
+            !offsite_is_empty_archive(part));
+}
+
 /* Skips a volume that fails. */
 static int restore_volumes(const struct cluster_restore *r, bool dumps)
 {
@@ -301,10 +345,11 @@ static int restore_volumes(const struct cluster_restore *r, bool dumps)
     json_t *parts = json_object_get(r->index, "volumes");
     json_t *list = NULL;
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
-        const char *name = json_object_iter_key(at);
-        const char *step = offsite_sprintf(o, "volume %s", name);
         json_t *part = json_object_iter_value(at);
-        if (cli_fleet_field_is_truthy(part, "service") != dumps || is_step_done(r, step)) {
+        const char *name = offsite_restored_name(o, json_object_iter_key(at), part);
+        const char *step = offsite_sprintf(o, "volume %s", name);
+        if (cli_fleet_field_is_truthy(part, "service") != dumps || is_step_done(r, step) ||
+            !is_part_needed(r, part)) {
             continue;
         }
         CLIENT_TRY(offsite_poll_api_until(o, "the nodes to accept services", CLI_FLEET_NODES,
@@ -344,6 +389,42 @@ static int skip_services_missing_volumes(const struct cluster_restore *r, const 
     return code;
 }
 
+/* Says where the data of anonymous volumes is, and deletes the services that need such data from
+ * `services`. */
+static int skip_services_missing_anonymous_data(const struct cluster_restore *r, json_t *services)
+{
+    struct offsite_command_context *o = r->o;
+    json_t *owners = json_object_get(r->index, "need_data");
+    json_t *parts = json_object_get(r->index, "volumes");
+    int code = CLIENT_OK;
+    for (void *at = json_object_iter(owners); at != NULL; at = json_object_iter_next(owners, at)) {
+        (void)json_object_del(services, json_object_iter_key(at));
+        (void)client_fail(o->client, CLIENT_OK,
+                          "warning: %s stays stopped, because it would start without the data of "
+                          "its anonymous volumes",
+                          json_object_iter_key(at));
+    }
+    for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
+        const char *name = json_object_iter_key(at);
+        const json_t *part = json_object_iter_value(at);
+        if (json_object_get(part, "owner") == NULL || offsite_is_empty_archive(part)) {
+            continue;
+        }
+        if (!is_part_needed(r, part)) {
+            (void)client_fail(o->client, CLIENT_OK,
+                              "warning: %s starts without the data in %s; flotilla offsite "
+                              "restore-volume can restore that data from the volume %s",
+                              client_text(part, "owner"), client_text(part, "path"), name);
+        } else if (is_step_done(
+                       r, offsite_sprintf(o, "volume %s", offsite_restored_name(o, name, part)))) {
+            offsite_explain_anonymous_restore(o, part);
+        } else {
+            code = client_fail(o->client, CLIENT_FAILED, "volume %s was not restored", name);
+        }
+    }
+    return code;
+}
+
 static int start_services(const struct cluster_restore *r)
 {
     struct offsite_command_context *o = r->o;
@@ -353,9 +434,10 @@ static int start_services(const struct cluster_restore *r)
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &response));
     const int code =
         skip_services_missing_volumes(r, json_object_get(response, "volumes"), services);
+    const int anonymous = skip_services_missing_anonymous_data(r, services);
     CLIENT_TRY(offsite_post_action_to_services(o, services, "start"));
     offsite_print("Services and jobs started: %zu", json_object_size(services));
-    return code;
+    return code != CLIENT_OK ? code : anonymous;
 }
 
 static bool is_service_pending(const json_t *service)
@@ -397,6 +479,7 @@ static int run_restore(const struct cluster_restore *r)
     CLIENT_TRY(start_node_and_authenticate(r));
     CLIENT_TRY(is_step_done(r, "paused") ? CLIENT_OK : stop_services_and_backups(r));
     CLIENT_TRY(is_step_done(r, "members") ? CLIENT_OK : remove_old_members(r));
+    CLIENT_TRY(is_step_done(r, "anonymous") ? CLIENT_OK : delete_saved_anonymous_volumes(r));
     if (o->options->nodes > 1) {
         offsite_print("Join the other machines now. The restore continues with %u members.",
                       (unsigned)o->options->nodes);

@@ -24,6 +24,10 @@
 
 #define WAIT_REPORT_EVERY CLK_S(15)
 
+enum {
+    EMPTY_ARCHIVE_BYTES = 3 * 512 /* the header of the top directory, and the two final blocks */
+};
+
 static const char *service_api_path(struct offsite_command_context *o, const char *service)
 {
     return offsite_sprintf(o, CLI_FLEET_SERVICES "/%s", service);
@@ -48,6 +52,31 @@ bool offsite_is_first_volume_of_service(const json_t *file, const char *volume)
 {
     const char *first = json_string_value(json_array_get(json_object_get(file, "volumes"), 0));
     return first != NULL && bytes_eq_str(bytes_of(first, strcspn(first, ":/")), volume);
+}
+
+bool offsite_is_empty_archive(const json_t *part)
+{
+    return part != NULL && client_number(part, "bytes") <= EMPTY_ARCHIVE_BYTES;
+}
+
+const char *offsite_restored_name(struct offsite_command_context *o, const char *name,
+                                  const json_t *part)
+{
+    return json_object_get(part, "owner") == NULL
+               ? name
+               : offsite_sprintf(o, "%.*s-%.*s", MANIFEST_NAME_MAX - 1 - OFFSITE_ID_LEN,
+                                 client_text(part, "owner"), OFFSITE_ID_LEN,
+                                 client_text(part, "snapshot"));
+}
+
+void offsite_explain_anonymous_restore(struct offsite_command_context *o, const json_t *part)
+{
+    const char *owner = client_text(part, "owner");
+    offsite_print(
+        "To give %s its data, add \"%s:%s\" to \"volumes\" in its service file, and deploy "
+        "it. Its default host name was %s-%u; \"container.hostname\" sets that again.",
+        owner, offsite_restored_name(o, "", part), client_text(part, "path"), owner,
+        cli_fleet_uint_field(part, "host_number"));
 }
 
 int offsite_post_action_to_services(struct offsite_command_context *o, json_t *names,
@@ -394,6 +423,40 @@ static int add_volume_to_restore_plan(struct offsite_command_context *o,
     return CLIENT_OK;
 }
 
+/* The service of an anonymous volume is left as it is, because the data goes to a named volume. */
+static int add_argument_to_restore_plan(struct offsite_command_context *o,
+                                        struct volume_restore_plan *plan, const char *name,
+                                        const json_t *index, const json_t *volumes)
+{
+    json_t *part = json_object_get(json_object_get(index, "volumes"), name);
+    const char *target = offsite_restored_name(o, name, part);
+    if (target != name && o->options->node == NULL) {
+        return client_fail(o->client, CLIENT_FAILED,
+                           "the anonymous volume %s is restored into a new named volume: choose "
+                           "its node with --node",
+                           name);
+    }
+    return add_volume_to_restore_plan(o, plan, target, part, cli_volume_find(volumes, target));
+}
+
+static void warn_of_anonymous_data_on_lost_nodes(struct offsite_command_context *o,
+                                                 const struct volume_restore_plan *plan,
+                                                 const json_t *answer)
+{
+    const json_t *volumes = json_object_get(answer, CLI_ANONYMOUS_VOLUMES);
+    JSON_IN_FOREACH (volume, volumes) {
+        if (json_object_get(plan->lost, client_text(volume, "node")) != NULL &&
+            json_is_true(json_object_get(volume, "has_data")) &&
+            !json_is_true(json_object_get(volume, "detached"))) {
+            (void)client_fail(o->client, CLIENT_OK,
+                              "warning: after that removal, %s starts without the data in %s "
+                              "unless you stop it first. Its anonymous volume is %s",
+                              client_text(volume, "service"), client_text(volume, "path"),
+                              client_text(volume, "name"));
+        }
+    }
+}
+
 static int confirm_plan(const struct offsite_command_context *o,
                         const struct volume_restore_plan *plan)
 {
@@ -480,6 +543,12 @@ static int replace_volumes_and_start_services(struct offsite_command_context *o,
             "fix the cause, and run this command again with --backup %s", id);
     }
     offsite_print("The data was restored. Services started: %zu", json_object_size(plan->services));
+    for (void *at = json_object_iter(plan->parts); at != NULL;
+         at = json_object_iter_next(plan->parts, at)) {
+        if (json_object_get(json_object_iter_value(at), "owner") != NULL) {
+            offsite_explain_anonymous_restore(o, json_object_iter_value(at));
+        }
+    }
     return CLIENT_OK;
 }
 
@@ -501,11 +570,9 @@ int offsite_restore_volumes(struct offsite_command_context *o)
     CLIENT_TRY(offsite_read_backup_index(o, id, &index));
     CLIENT_TRY(offsite_api_get_json(o, CLI_VOLUMES, &volumes));
     for (size_t i = 1; i < o->work->words.count; i++) {
-        const char *name = o->work->words.at[i];
-        CLIENT_TRY(add_volume_to_restore_plan(
-            o, &plan, name, json_object_get(json_object_get(index, "volumes"), name),
-            cli_volume_find(volumes, name)));
+        CLIENT_TRY(add_argument_to_restore_plan(o, &plan, o->work->words.at[i], index, volumes));
     }
+    warn_of_anonymous_data_on_lost_nodes(o, &plan, volumes);
     CLIENT_TRY(confirm_plan(o, &plan));
     CLIENT_TRY(check_node_removal_is_safe(o, &plan));
     CLIENT_TRY(offsite_post_action_to_services(o, plan.services, "stop"));

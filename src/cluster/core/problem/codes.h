@@ -155,8 +155,8 @@
       "Run \"flotilla ps\" to see the disk use of all instances.")                                 \
     X(PROBLEM_DATA_LEFT_BEHIND, "data_left_behind", SERVICE, WARNING, 0, IS_OF_DEPLOYMENT,         \
       "{subject} has left data behind on {part}",                                                  \
-      "An instance was replaced while its node was unreachable, and started without the data in "  \
-      "{path}. That data is in the volume {volume}, which is deleted 7 days later.",               \
+      "An instance was replaced on another node, and started without the data in {path}. That "    \
+      "data is in the volume {volume}, which is kept until you delete it.",                        \
       "Save the data with \"flotilla volume backup\", or run \"flotilla volume rm {volume}\".")    \
     X(PROBLEM_OUT_OF_MEMORY, "out_of_memory", SERVICE, WARNING, 0, IS_OF_DEPLOYMENT | IS_SERVICE,  \
       "{subject} was killed for lack of memory",                                                   \

@@ -23,6 +23,75 @@ static bool has_current_data(const json_t *volume)
     return is_set(volume, "has_data") && !is_set(volume, "detached");
 }
 
+/* What the cluster has for a service. Members may be NULL. */
+struct deployed_state {
+    json_t *service;
+    json_t *release; /* the newest one */
+    json_t *volumes;
+};
+
+static void fetch_deployed_state(const struct client *client, const char *name,
+                                 struct deployed_state *ret_state)
+{
+    char path[2 * CLI_FLEET_PATH_MAX];
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s", name);
+    ret_state->service = cli_fleet_try_get(client, path);
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%u", name,
+                   cli_fleet_uint_field(json_object_get(ret_state->service, "release"), "number"));
+    ret_state->release = ret_state->service != NULL ? cli_fleet_try_get(client, path) : NULL;
+    ret_state->volumes = cli_fleet_try_get(client, CLI_VOLUMES);
+}
+
+static void deployed_state_done(struct deployed_state *state)
+{
+    json_decref(state->service);
+    json_decref(state->release);
+    json_decref(state->volumes);
+}
+
+static const json_t *deployed_key(const struct deployed_state *state, const char *key)
+{
+    return json_object_get(json_object_get(state->release, "file"), key);
+}
+
+/* ---- host names ------------------------------------------------------------------------------ */
+
+/* `service` has data that may be stored under the host name `before`. */
+static void warn_of_host_name(const struct client *client, const char *service, const char *before,
+                              const char *change)
+{
+    (void)client_fail(client, CLIENT_OK,
+                      "warning: %s the host name of %s. A program that stores its data under that "
+                      "name, such as RabbitMQ, then starts empty. To keep the name, set "
+                      "\"container.hostname: %s\"",
+                      change, service, before);
+}
+
+/* A service that is deployed again gets the number 1 in its default host name. */
+static void warn_of_host_name_after_removal(const struct client *client, const char *service,
+                                            const struct deployed_state *state)
+{
+    const char *name = client_text(state->service, "default_hostname");
+    const char *number = strrchr(name, '-');
+    if (number != NULL && strcmp(number, "-1") != 0 &&
+        json_array_size(deployed_key(state, "volumes")) > 0 &&
+        client_text(deployed_key(state, "container"), "hostname")[0] == '\0') {
+        warn_of_host_name(client, service, name, "a later deployment changes");
+    }
+}
+
+static void warn_of_new_host_name(const struct deploy_service_definition *s,
+                                  const struct deployed_state *state)
+{
+    const char *usual = client_text(state->service, "default_hostname");
+    const char *given = client_text(deployed_key(state, "container"), "hostname");
+    const char *before = given[0] != '\0' ? given : usual;
+    const struct bytes wanted = s->manifest.container.hostname;
+    if (usual[0] != '\0' && !bytes_eq_str(wanted.len > 0 ? wanted : bytes_of_str(usual), before)) {
+        warn_of_host_name(&s->work.client, s->name, before, "this release changes");
+    }
+}
+
 /* ---- commands that stop instances ------------------------------------------------------------ */
 
 static void warn_of_volume(const struct cli_work *work, const json_t *volume, const char *effect)
@@ -53,8 +122,14 @@ static bool exceeds_count(const json_t *volumes, const json_t *volume, uint64_t 
 bool cli_anonymous_warn_of_action(const struct cli_work *work, const char *service,
                                   enum cli_anonymous_action action, uint64_t count)
 {
-    json_t *answer = cli_fleet_try_get(&work->client, CLI_VOLUMES);
-    const json_t *volumes = json_object_get(answer, CLI_ANONYMOUS_VOLUMES);
+    struct deployed_state state = {NULL};
+    if (action == CLI_ANONYMOUS_REMOVE) {
+        fetch_deployed_state(&work->client, service, &state);
+        warn_of_host_name_after_removal(&work->client, service, &state);
+    } else {
+        state.volumes = cli_fleet_try_get(&work->client, CLI_VOLUMES);
+    }
+    const json_t *volumes = json_object_get(state.volumes, CLI_ANONYMOUS_VOLUMES);
     bool has_warned = false;
     JSON_IN_FOREACH (volume, volumes) {
         const char *effect = NULL;
@@ -73,7 +148,7 @@ bool cli_anonymous_warn_of_action(const struct cli_work *work, const char *servi
             has_warned = true;
         }
     }
-    json_decref(answer);
+    deployed_state_done(&state);
     return has_warned;
 }
 
@@ -106,26 +181,6 @@ bool cli_anonymous_warn_of_drain(const struct cli_work *work, uint64_t node, jso
 
 /* ---- deploy ---------------------------------------------------------------------------------- */
 
-/* What the cluster has for the service that is being deployed. Members may be NULL. */
-struct deployed_state {
-    json_t *service;
-    json_t *release; /* the newest one */
-    json_t *volumes;
-};
-
-static void fetch_deployed_state(const struct deploy_service_definition *s,
-                                 struct deployed_state *ret_state)
-{
-    char path[2 * CLI_FLEET_PATH_MAX];
-    const struct client *client = &s->work.client;
-    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s", s->name);
-    ret_state->service = cli_fleet_try_get(client, path);
-    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%u", s->name,
-                   cli_fleet_uint_field(json_object_get(ret_state->service, "release"), "number"));
-    ret_state->release = ret_state->service != NULL ? cli_fleet_try_get(client, path) : NULL;
-    ret_state->volumes = cli_fleet_try_get(client, CLI_VOLUMES);
-}
-
 static json_t *get_or_add(json_t *object, const char *key, json_t *(*make)(void))
 {
     if (json_object_get(object, key) == NULL) {
@@ -139,7 +194,7 @@ static json_t *get_or_add(json_t *object, const char *key, json_t *(*make)(void)
 static bool adopt_named_volume(struct deploy_service_definition *s,
                                const struct deployed_state *state, struct bytes path)
 {
-    const json_t *entries = json_object_get(json_object_get(state->release, "file"), "volumes");
+    const json_t *entries = deployed_key(state, "volumes");
     const struct shape_list listed = s->manifest.container.volumes;
     bool is_listed = false;
     for (uint32_t i = 0; i < listed.count; i++) {
@@ -163,7 +218,7 @@ static bool adopt_named_volume(struct deploy_service_definition *s,
 /* A service that is deployed already keeps its order, unless it comes from a Compose project. */
 static bool should_choose_stop_first(const struct manifest *m, const struct deployed_state *state)
 {
-    const json_t *rollout = json_object_get(json_object_get(state->release, "file"), "rollout");
+    const json_t *rollout = deployed_key(state, "rollout");
     if (m->rollout.order != MANIFEST_ORDER_UNSET || manifest_stops_first(m)) {
         return false;
     }
@@ -192,6 +247,13 @@ static void describe_path(const struct deploy_service_definition *s,
                           const struct deployed_state *state, struct bytes path, bool is_chosen)
 {
     const struct manifest *m = &s->manifest;
+    if (m->sidecar_of.len > 0) {
+        (void)client_fail(&s->work.client, CLIENT_OK,
+                          "warning: a sidecar can leave its data in %.*s behind whenever an "
+                          "instance of %.*s is replaced. To keep the data, mount a named volume",
+                          BYTES_PRINT(path), BYTES_PRINT(m->sidecar_of));
+        return;
+    }
     if (!is_chosen && !manifest_stops_first(m)) {
         (void)client_fail(
             &s->work.client, CLIENT_OK,
@@ -240,6 +302,23 @@ static void warn_of_unmounted_data(const struct deploy_service_definition *s,
     }
 }
 
+/* Warns that a service which was removed does not get its data back. */
+static void warn_of_removed_data(const struct deploy_service_definition *s,
+                                 const struct deployed_state *state)
+{
+    const json_t *volumes = json_object_get(state->volumes, CLI_ANONYMOUS_VOLUMES);
+    JSON_IN_FOREACH (volume, volumes) {
+        if (state->service == NULL && is_set(volume, "has_data") &&
+            cli_fleet_field_is(volume, "service", s->name)) {
+            (void)client_fail(&s->work.client, CLIENT_OK,
+                              "warning: %s starts without the data that it had in %s before its "
+                              "removal. To use that data, back up the volume %s before it expires, "
+                              "and restore it into a named volume",
+                              s->name, client_text(volume, "path"), client_text(volume, "name"));
+        }
+    }
+}
+
 static bool has_anonymous_volumes_feature(const struct client *client)
 {
     json_t *status = cli_fleet_try_get(client, "/v1/flotilla/status");
@@ -252,9 +331,11 @@ static void review_paths(struct deploy_service_definition *s, struct bytes paths
 {
     struct deployed_state state;
     const bool has_feature = paths.len == 0 || has_anonymous_volumes_feature(&s->work.client);
-    fetch_deployed_state(s, &state);
+    fetch_deployed_state(&s->work.client, s->name, &state);
     const bool is_chosen = should_choose_stop_first(&s->manifest, &state);
     warn_of_unmounted_data(s, &state, paths);
+    warn_of_removed_data(s, &state);
+    warn_of_new_host_name(s, &state);
     for (struct bytes path; image_next_volume_path(&paths, &path);) {
         if (!fleet_path_has_data(path) || adopt_named_volume(s, &state, path)) {
             continue;
@@ -272,9 +353,7 @@ static void review_paths(struct deploy_service_definition *s, struct bytes paths
                                       json_string("stop-first"));
         }
     }
-    json_decref(state.service);
-    json_decref(state.release);
-    json_decref(state.volumes);
+    deployed_state_done(&state);
 }
 
 int cli_deploy_review_anonymous_volumes(struct deploy_service_definition *s,

@@ -21,6 +21,9 @@ struct anonymous_volumes_claim {
     bool is_held;    /* true if `row` is stored as it is */
     uint64_t new_id; /* ID of the new set whose directories are being created; otherwise 0 */
     uint32_t new_host;
+    /* True if the node gave up on the set's previous holder. */
+    bool follows_failure;
+    size_t emptied; /* index of the last volume that was emptied for that reason */
     uint32_t count; /* the service's desired number of instances */
     int job;        /* result of the spawner's job; -1 if there is no job */
     struct node_proposal proposal;
@@ -58,12 +61,6 @@ void anonymous_volumes_read_host(struct anonymous_volumes *volumes, struct table
     }
 }
 
-/* True if the instance's successors find its data in named volumes, perhaps under its host name. */
-static bool needs_lasting_host_name(const struct manifest *manifest)
-{
-    return manifest->volumes.count > 0 && manifest_stops_first(manifest);
-}
-
 /* In the order of preference. */
 enum set_rank {
     SET_HELD,
@@ -95,7 +92,7 @@ static enum err rank_set(const struct set_search *search, const struct fleet_row
                    ERR_NOT_FOUND));
     const bool exists = err == ERR_OK && instance.instance.node == set->node;
     const bool is_useful =
-        fleet_anonymous_has_data(set) || needs_lasting_host_name(request->manifest);
+        fleet_anonymous_has_data(set) || fleet_needs_lasting_host_name(request->manifest);
     if (set->node == request->node && set->holder == request->number) {
         *ret_rank = SET_HELD;
     } else if ((exists && instance.instance.desired != FLEET_GONE) || request->was_started ||
@@ -133,6 +130,13 @@ static enum err consider_set(void *context, const struct fleet_row *row)
     if (!is_better_set(search, rank, row->anonymous.host)) {
         return ERR_OK;
     }
+    if (rank == SET_VACANT) {
+        struct fleet_row report;
+        TRY(err_ignore(
+            fleet_get_row(search->txn, FLEET_REPORT, row->name, row->anonymous.holder, &report),
+            ERR_NOT_FOUND));
+        claim->follows_failure = report.report.state == FLEET_GIVEN_UP;
+    }
     search->rank = rank;
     claim->row = *row;
     buf_clear(&claim->paths);
@@ -163,11 +167,13 @@ static void begin_new_set(const struct set_search *search)
         process_random(&claim->new_id, sizeof(claim->new_id));
         claim->new_id = claim->new_id >> 1 | 1; /* the IDs of its volumes cannot wrap to 0 */
         /* Named volumes outlast a move and the service's removal, and so must the host name. */
-        const bool lasts = needs_lasting_host_name(request->manifest) && !request->was_started;
+        const bool lasts =
+            fleet_needs_lasting_host_name(request->manifest) && !request->was_started;
         claim->new_host = lasts && search->rank == SET_ON_OTHER_NODE ? claim->row.anonymous.host
                           : lasts && search->is_first && claim->count <= 1 ? 1
                                                                            : request->number;
     }
+    claim->follows_failure = false;
     buf_clear(&claim->paths);
     claim->row = (struct fleet_row){
         .kind = FLEET_ANONYMOUS,
@@ -232,6 +238,28 @@ static enum err provide_volume(struct anonymous_volumes_claim *claim,
     return err_note_set(note, ERR_INCOMPLETE, CREATING);
 }
 
+/* Deletes the held set's directories without data, one at a time. They may be what got the previous
+ * holder evicted, and would then keep this instance from starting. */
+static enum err empty_volumes_without_data(struct anonymous_volumes_claim *claim,
+                                           const struct anonymous_volumes_request *request,
+                                           struct err_note *note)
+{
+    char name[VOLUME_DIRECTORY_MAX];
+    for (struct fleet_anonymous_volume volume = {0};
+         fleet_anonymous_next(&claim->row.anonymous, &volume);) {
+        if (volume.index > claim->emptied && !fleet_path_has_data(volume.path)) {
+            const struct shim_volume_job job = {
+                .action = SHIM_VOLUME_REMOVE,
+                .in_data = request->data_dir != NULL,
+                .directory = volume_directory_name(request->service, volume.id, name)};
+            TRY(shims_start_volume_job(request->shims, &job, -1, &claim->job, note));
+            claim->emptied = volume.index;
+            return err_note_set(note, ERR_INCOMPLETE, CREATING);
+        }
+    }
+    return ERR_OK;
+}
+
 static enum err finish_job(struct anonymous_volumes_claim *claim, struct err_note *note)
 {
     const enum err err = shim_read_volume_job_result(claim->job, note);
@@ -285,7 +313,7 @@ static enum err advance_claim(struct anonymous_volumes_claim *claim,
                             BYTES_PRINT(request->service), claim->row.anonymous.holder);
     }
     if (search.rank >= SET_ON_OTHER_NODE) {
-        if ((request->paths.len == 0 && !needs_lasting_host_name(request->manifest)) ||
+        if ((request->paths.len == 0 && !fleet_needs_lasting_host_name(request->manifest)) ||
             (request->was_started && !request->has_quorum)) {
             return ERR_OK;
         }
@@ -294,6 +322,9 @@ static enum err advance_claim(struct anonymous_volumes_claim *claim,
     const size_t known = claim->paths.len;
     claim->row.name = request->service;
     claim->row.anonymous.paths = buf_bytes(&claim->paths);
+    if (search.rank == SET_HELD && claim->follows_failure && request->paths.len > 0) {
+        TRY(empty_volumes_without_data(claim, request, note));
+    }
     for (struct bytes list = request->paths, path; image_next_volume_path(&list, &path);) {
         TRY(provide_volume(claim, request, path, note));
     }

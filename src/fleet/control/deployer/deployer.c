@@ -10,6 +10,7 @@
 #include "clk/clk_now.h"
 #include "controller/controller.h"
 #include "fleet/fleet_anonymous.h"
+#include "level/level.h"
 #include "load_report/load_report.h"
 #include "log/log.h"
 #include "loop/loop_delay.h"
@@ -375,19 +376,21 @@ static enum err make_fleet_plan(struct deployer *deployer, struct table_txn *txn
         err = setting_u64(txn, SETTING_FLEET_REBALANCE, &rebalances);
     }
     struct bytes *names = mem_alloc_array(deployer->services.count + 1, sizeof(*names));
-    struct rollout_planner_input input = {.txn = txn,
-                                          .now_ms = leader_monotonic_time_ms(deployer),
-                                          .date_offset_ms = wall_clock_offset_ms(deployer),
-                                          .led_ms = deployer->elected_ms,
-                                          .lost_ms = deployer->lost_ms,
-                                          .members = deployer->members,
-                                          .member_count = deployer->member_count,
-                                          .names = deployer->all_are_stale ? NULL : names,
-                                          .self = deployer,
-                                          .analyze = get_scaling_and_canary_advice,
-                                          .due = set_service_timer,
-                                          .follows_instances = follow_instances,
-                                          .rebalances = rebalances != 0};
+    struct rollout_planner_input input = {
+        .txn = txn,
+        .now_ms = leader_monotonic_time_ms(deployer),
+        .date_offset_ms = wall_clock_offset_ms(deployer),
+        .led_ms = deployer->elected_ms,
+        .lost_ms = deployer->lost_ms,
+        .members = deployer->members,
+        .member_count = deployer->member_count,
+        .names = deployer->all_are_stale ? NULL : names,
+        .self = deployer,
+        .analyze = get_scaling_and_canary_advice,
+        .due = set_service_timer,
+        .follows_instances = follow_instances,
+        .rebalances = rebalances != 0,
+        .has_anonymous_volumes = node_level(deployer->controller.node) >= LEVEL_FOURTH};
     while (!list_empty(&deployer->stale)) {
         struct tracked_service *service =
             CONTAINER_OF(deployer->stale.next, struct tracked_service, stale);

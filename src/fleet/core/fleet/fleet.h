@@ -342,7 +342,7 @@ struct fleet_anonymous_set {
     uint32_t holder;    /* number of the instance that has the set, or that had it last */
     uint32_t host;      /* the number in the default host name of every holder */
     clk_ms detached_ms; /* when the set was detached; 0 if an instance has it or may get it */
-    bool is_stranded;   /* true if the set was detached while its node was unreachable */
+    bool is_stranded;   /* true if the set was detached by a failure, and so never expires */
     /* Paths in the container, each followed by a zero byte. A removed volume's path is empty. */
     struct bytes paths;
 };

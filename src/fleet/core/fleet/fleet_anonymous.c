@@ -83,6 +83,12 @@ static struct owned_set *copy_set(const struct fleet_row *row)
 
 static enum err discard_directory(struct apply *a, const struct fleet_row *set, uint64_t id)
 {
+    struct fleet_row node;
+    const enum err err =
+        fleet_get_row(a->txn, FLEET_NODE, BYTES_LITERAL(""), set->anonymous.node, &node);
+    if (err != ERR_OK) {
+        return err_ignore(err, ERR_NOT_FOUND); /* a removed node deletes nothing */
+    }
     return fleet_store_row(a, &(struct fleet_row){FLEET_DISCARD, set->name,
                                                   fleet_anonymous_row_number(id),
                                                   .discard = {set->anonymous.node, id}});
@@ -104,10 +110,13 @@ static enum err detach_set(struct apply *a, struct fleet_row *set)
     return fleet_anonymous_has_data(&set->anonymous) ? fleet_store_row(a, set) : delete_set(a, set);
 }
 
-enum err fleet_detach_anonymous(struct apply *a, const struct fleet_row *planned)
+enum err fleet_apply_planned_set(struct apply *a, const struct fleet_row *planned)
 {
     struct fleet_row row;
     enum err err = fleet_get_row(a->txn, FLEET_ANONYMOUS, planned->name, planned->number, &row);
+    if (planned->anonymous.detached_ms == 0) {
+        return err == ERR_NOT_FOUND ? fleet_store_row(a, planned) : err;
+    }
     if (err != ERR_OK || row.anonymous.detached_ms != 0 ||
         row.anonymous.holder != planned->anonymous.holder) {
         return err_ignore(err, ERR_NOT_FOUND);
@@ -129,7 +138,7 @@ static enum err sweep_set(void *context, const struct fleet_row *row)
         if (err != ERR_NOT_FOUND) {
             return err;
         }
-    } else if (a->time_ms < detached_ms + FLEET_DETACHED_KEPT_MS) {
+    } else if (row->anonymous.is_stranded || a->time_ms < detached_ms + FLEET_DETACHED_KEPT_MS) {
         return ERR_OK;
     }
     struct owned_set *copy = copy_set(row);
@@ -148,17 +157,26 @@ struct node_removal {
     uint32_t node;
 };
 
-static enum err forget_set_of_node(void *context, const struct fleet_row *row)
+/* Data that was in use stays listed, so that its loss is reported. */
+static enum err release_set_of_node(void *context, const struct fleet_row *row)
 {
     const struct node_removal *removal = context;
-    return row->anonymous.node == removal->node
-               ? fleet_delete_row(removal->apply, FLEET_ANONYMOUS, row->name, row->number)
-               : ERR_OK;
+    if (row->anonymous.node != removal->node) {
+        return ERR_OK;
+    }
+    if (row->anonymous.detached_ms != 0 || !fleet_anonymous_has_data(&row->anonymous)) {
+        return fleet_delete_row(removal->apply, FLEET_ANONYMOUS, row->name, row->number);
+    }
+    struct owned_set *copy = copy_set(row);
+    copy->row.anonymous.is_stranded = true;
+    const enum err err = detach_set(removal->apply, &copy->row);
+    mem_free(copy);
+    return err;
 }
 
-enum err fleet_forget_anonymous_of_node(struct apply *a, uint32_t node)
+enum err fleet_release_anonymous_of_node(struct apply *a, uint32_t node)
 {
-    return fleet_each_row(a->txn, FLEET_ANONYMOUS, BYTES_LITERAL(""), forget_set_of_node,
+    return fleet_each_row(a->txn, FLEET_ANONYMOUS, BYTES_LITERAL(""), release_set_of_node,
                           &(struct node_removal){a, node});
 }
 

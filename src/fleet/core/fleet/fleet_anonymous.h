@@ -4,7 +4,8 @@
  *   1. Before an instance starts, its node claims a vacant set for it, or creates a new set. A set
  *      is vacant once its holder is to be stopped.
  *   2. The leader detaches a vacant set when the service has enough instances without it.
- *   3. A detached set is never used again, and is deleted after FLEET_DETACHED_KEPT_MS.
+ *   3. A detached set is never used again, and is deleted after FLEET_DETACHED_KEPT_MS. A
+ *      stranded set is kept, because no command has warned of it, and its node may be away.
  *
  * Invariants:
  *   1. A set gets a new holder only after the previous holder has ended.
@@ -13,6 +14,7 @@
 #define FLEET_FLEET_ANONYMOUS_H
 
 #include "fleet/fleet.h"
+#include "manifest/manifest_volume.h"
 
 enum {
     /* Limit (ms): The time for which an anonymous volume is kept after its instance has left it. */
@@ -46,6 +48,13 @@ static inline bool fleet_anonymous_pins_instance(const struct manifest *manifest
 {
     return manifest->rollout.order == MANIFEST_STOP_FIRST && !manifest->exclusive &&
            manifest->sidecar_of.len == 0 && manifest->scale.max <= 1 && count <= 1;
+}
+
+/* True if an instance's successors find its data in named volumes, perhaps under its host name. */
+static inline bool fleet_needs_lasting_host_name(const struct manifest *manifest)
+{
+    return manifest_is_container(manifest) && manifest->volumes.count > 0 &&
+           manifest_stops_first(manifest);
 }
 
 static inline uint32_t fleet_anonymous_row_number(uint64_t id)

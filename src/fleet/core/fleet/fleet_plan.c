@@ -121,7 +121,7 @@ static enum err apply_planned_delete(struct apply *a, const struct fleet_row *ro
         TRY(fleet_delete_row(a, FLEET_REPORT, row->name, row->number));
     }
     if (row->kind == FLEET_NODE) {
-        TRY(fleet_forget_anonymous_of_node(a, row->number));
+        TRY(fleet_release_anonymous_of_node(a, row->number));
     }
     if (row->kind == FLEET_RUN) {
         TRY(fleet_delete_row(a, FLEET_ARGUMENTS, row->name, row->number));
@@ -202,7 +202,7 @@ enum err fleet_apply_plan(struct apply *a, struct reader *r)
         } else if (is_current && step.type == STEP_VOLUME) {
             err = fleet_assign_volume(a, step.volume, step.node);
         } else if (is_current && step.type == FLEET_ANONYMOUS) {
-            err = fleet_detach_anonymous(a, &step.row);
+            err = fleet_apply_planned_set(a, &step.row);
         } else if (is_current) {
             err = apply_planned_write(a, step.row);
         }

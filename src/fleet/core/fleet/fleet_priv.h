@@ -56,12 +56,12 @@ ERR_CHECKED enum err fleet_assign_volume(struct apply *a, struct bytes name, uin
 ERR_CHECKED enum err fleet_check_project(struct table_txn *txn, const struct manifest *manifest,
                                          bool adopts);
 
-/* Applies a FLEET_ANONYMOUS row of a plan. */
-ERR_CHECKED enum err fleet_detach_anonymous(struct apply *a, const struct fleet_row *planned);
+/* Detaches the set if `planned` is detached, and otherwise creates it. */
+ERR_CHECKED enum err fleet_apply_planned_set(struct apply *a, const struct fleet_row *planned);
 /* Detaches the anonymous volumes of removed services, and deletes those that have expired. */
 ERR_CHECKED enum err fleet_sweep_anonymous(struct apply *a);
-/* Deletes the FLEET_ANONYMOUS rows of a removed node. Their directories stay on its machine. */
-ERR_CHECKED enum err fleet_forget_anonymous_of_node(struct apply *a, uint32_t node);
+/* Strands or deletes the sets of a removed node. Their directories stay on its machine. */
+ERR_CHECKED enum err fleet_release_anonymous_of_node(struct apply *a, uint32_t node);
 
 /* Each function applies one kind of command. `r` is positioned in the command body, just after the
  * version byte. */

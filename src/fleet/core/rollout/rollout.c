@@ -150,7 +150,7 @@ static enum err append_changed_rows(const struct rollout_service_evaluation *eva
             TRY(fleet_append_row(&row, to));
         }
     }
-    return rollout_append_detached_sets(eval, to);
+    return rollout_append_changed_sets(eval, to);
 }
 
 static bool is_service_deletable(struct rollout_service_evaluation *eval)

@@ -123,6 +123,7 @@ struct rollout_planner_input {
      * May be NULL. */
     void (*follows_instances)(void *self, struct bytes name);
     bool rebalances; /* true if instances may be moved to even out their spread over the nodes */
+    bool has_anonymous_volumes; /* true from feature version 4 */
     int64_t date_offset_ms; /* added to now_ms to get the wall-clock time that job schedules use */
 };
 

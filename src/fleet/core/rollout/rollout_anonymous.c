@@ -213,6 +213,23 @@ void rollout_restrict_to_anonymous_data(struct rollout_service_evaluation *eval,
 
 /* ---- detaching ------------------------------------------------------------------------------- */
 
+/* True if the set's data should have passed to a successor, but a newer set took its place. */
+static bool was_passed_over(const struct rollout_service_evaluation *eval,
+                            const struct rollout_anonymous_set *set)
+{
+    if (set->machine->is_draining || (set->holder != NULL && !rollout_has_ended(set->holder))) {
+        return false;
+    }
+    for (const struct rollout_anonymous_set *at = eval->anonymous; at != NULL; at = at->next) {
+        if (!is_vacant(at) && at->row.anonymous.host >= set->row.anonymous.host &&
+            at->machine != set->machine && !rollout_is_sidecar(at->holder->release) &&
+            manifest_stops_first(at->holder->release->manifest)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void rollout_detach_anonymous(struct rollout_service_evaluation *eval)
 {
     if (eval->anonymous == NULL) {
@@ -224,7 +241,8 @@ void rollout_detach_anonymous(struct rollout_service_evaluation *eval)
         /* A standby that stops together with the serving instances has outdated data. */
         const bool was_serving = set->holder != NULL && set->holder->old_desired == FLEET_SERVING;
         set->is_detached = is_vacant(set) && (is_complete || (was_complete && !was_serving));
-        set->row.anonymous.is_stranded = set->machine->is_unreachable;
+        set->row.anonymous.is_stranded =
+            set->is_detached && (set->machine->is_unreachable || was_passed_over(eval, set));
         if (!is_vacant(set) && set->machine->is_lost &&
             rollout_is_pinned_by_data(eval, set->holder)) {
             explain_unreachable_node(eval, set->machine);
@@ -232,11 +250,39 @@ void rollout_detach_anonymous(struct rollout_service_evaluation *eval)
     }
 }
 
-enum err rollout_append_detached_sets(const struct rollout_service_evaluation *eval, struct buf *to)
+/* An instance that started before feature version 4 has no set. When it is stopped, it leaves an
+ * empty one, from which its successor gets its host name. */
+static enum err append_set_for_host_name(const struct rollout_service_evaluation *eval,
+                                         const struct rollout_instance *instance, struct buf *to)
 {
+    if (instance->row.role != FLEET_SERVER || instance->anonymous != NULL ||
+        instance->old_desired != FLEET_SERVING || instance->row.desired != FLEET_GONE ||
+        instance->machine == NULL || instance->report.state == FLEET_FETCHING ||
+        rollout_cannot_start(instance) ||
+        !fleet_needs_lasting_host_name(instance->release->manifest)) {
+        return ERR_OK;
+    }
+    /* Leaves space for the IDs of volumes, and differs from the IDs that other clusters make. */
+    const uint64_t id = (eval->now_ms << 20) + ((uint64_t)instance->number << 12) + 1;
+    return fleet_append_row(&(struct fleet_row){FLEET_ANONYMOUS, eval->name,
+                                                fleet_anonymous_row_number(id),
+                                                .anonymous = {.node = instance->row.node,
+                                                              .id = id,
+                                                              .holder = instance->number,
+                                                              .host = instance->number}},
+                            to);
+}
+
+enum err rollout_append_changed_sets(const struct rollout_service_evaluation *eval, struct buf *to)
+{
+    for (const struct rollout_instance *at = eval->instances;
+         at != NULL && eval->round->input->has_anonymous_volumes; at = at->next) {
+        TRY(append_set_for_host_name(eval, at, to));
+    }
     for (const struct rollout_anonymous_set *set = eval->anonymous; set != NULL; set = set->next) {
         if (set->is_detached) {
             struct fleet_row row = set->row;
+            row.anonymous.detached_ms = max_u64(eval->now_ms, 1);
             row.anonymous.paths.len = 0;
             TRY(fleet_append_row(&row, to));
         }

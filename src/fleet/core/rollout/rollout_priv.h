@@ -364,8 +364,8 @@ void rollout_restrict_to_anonymous_data(struct rollout_service_evaluation *eval,
                                         const struct rollout_release *release);
 /* Decides which vacant sets the service no longer needs. */
 void rollout_detach_anonymous(struct rollout_service_evaluation *eval);
-ERR_CHECKED enum err rollout_append_detached_sets(const struct rollout_service_evaluation *eval,
-                                                  struct buf *to);
+ERR_CHECKED enum err rollout_append_changed_sets(const struct rollout_service_evaluation *eval,
+                                                 struct buf *to);
 
 /* ---- rollout_rebalance.c --------------------------------------------------------------------- */
 

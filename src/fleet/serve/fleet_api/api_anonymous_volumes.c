@@ -65,7 +65,7 @@ static void render_use(struct json_out *out, const struct set_summary *summary)
     const struct manifest *manifest = &summary->manifest;
     char text[25];
     json_out_field_bool(out, "detached", set->detached_ms != 0);
-    if (set->detached_ms != 0) {
+    if (set->detached_ms != 0 && !set->is_stranded) {
         text_utc(clk_meta_date(set->detached_ms + FLEET_DETACHED_KEPT_MS), text);
         json_out_field_str(out, "expires", text);
     }
@@ -101,9 +101,10 @@ static void render_volume(struct json_out *out, const struct set_summary *summar
     json_out_field_u64(out, "node_id", set->node);
     json_out_field_bytes(out, "node", summary->member.name);
     json_out_field_str(out, "state",
-                       summary->member.state != MEMBER_ALIVE ? "node_unreachable"
-                       : set->detached_ms != 0               ? "detached"
-                                                             : "ready");
+                       summary->member.state == MEMBER_LEFT    ? "node_removed"
+                       : summary->member.state != MEMBER_ALIVE ? "node_unreachable"
+                       : set->detached_ms != 0                 ? "detached"
+                                                               : "ready");
     render_use(out, summary);
     json_out_object_end(out);
 }
@@ -138,17 +139,45 @@ enum err api_fleet_render_anonymous_volumes(const struct api_fleet_render_params
     return err;
 }
 
-static enum err fail_if_set_has_data(void *context, const struct fleet_row *row)
+struct service_summary {
+    bool has_data;
+    uint32_t
+        host; /* the lowest number in a host name that passes on; UINT32_MAX if there is none */
+};
+
+static enum err add_set_to_summary(void *context, const struct fleet_row *row)
 {
-    (void)context;
-    return row->anonymous.detached_ms == 0 && fleet_anonymous_has_data(&row->anonymous) ? ERR_EXISTS
-                                                                                        : ERR_OK;
+    struct service_summary *summary = context;
+    if (row->anonymous.detached_ms == 0) {
+        summary->has_data = summary->has_data || fleet_anonymous_has_data(&row->anonymous);
+        summary->host = (uint32_t)min_u64(summary->host, row->anonymous.host);
+    }
+    return ERR_OK;
 }
 
-void api_fleet_render_anonymous_data_flag(const struct api_fleet_render_params *page)
+static enum err add_instance_to_summary(void *context, const struct fleet_row *row)
 {
-    if (fleet_each_row(page->txn, FLEET_ANONYMOUS, page->name, fail_if_set_has_data, NULL) ==
-        ERR_EXISTS) {
+    struct service_summary *summary = context;
+    if (row->instance.role == FLEET_SERVER && row->instance.desired == FLEET_SERVING) {
+        summary->host = (uint32_t)min_u64(summary->host, row->number);
+    }
+    return ERR_OK;
+}
+
+enum err api_fleet_render_anonymous_fields(const struct api_fleet_render_params *page,
+                                           const struct manifest *manifest)
+{
+    struct service_summary summary = {.host = UINT32_MAX};
+    char id[FLEET_ID_MAX];
+    TRY(fleet_each_row(page->txn, FLEET_ANONYMOUS, page->name, add_set_to_summary, &summary));
+    TRY(fleet_each_row(page->txn, FLEET_INSTANCE, page->name, add_instance_to_summary, &summary));
+    if (summary.has_data) {
         json_out_field_bool(page->out, "has_anonymous_data", true);
     }
+    if (summary.host != UINT32_MAX && (fleet_needs_lasting_host_name(manifest) ||
+                                       (summary.has_data && manifest_stops_first(manifest)))) {
+        json_out_field_bytes(page->out, "default_hostname",
+                             fleet_instance_id(page->name, summary.host, id));
+    }
+    return ERR_OK;
 }

@@ -70,7 +70,9 @@ const char *api_fleet_rejection_message(const char *reason, char dest[API_FLEET_
 void api_fleet_reject(struct web_write *write, const struct node_result *result);
 /* Adds the field `anonymous_volumes`, unless there are none. */
 ERR_CHECKED enum err api_fleet_render_anonymous_volumes(const struct api_fleet_render_params *page);
-/* Adds the field `has_anonymous_data` if the page's service has such data. */
-void api_fleet_render_anonymous_data_flag(const struct api_fleet_render_params *page);
+/* Adds the fields `has_anonymous_data` and `default_hostname` if they apply to the page's
+ * service. */
+ERR_CHECKED enum err api_fleet_render_anonymous_fields(const struct api_fleet_render_params *page,
+                                                       const struct manifest *manifest);
 
 #endif

@@ -448,6 +448,7 @@ static enum err render_service_details(struct render_context *s)
     struct fleet_row row;
     TRY(fleet_get_row(s->page.txn, FLEET_SERVICE, s->page.name, 0, &row));
     TRY(render_service_summary(s, &row));
+    TRY(api_fleet_render_anonymous_fields(&s->page, &s->manifest));
     TRY(render_fleet_rows(s, "releases", FLEET_RELEASE, render_release_or_run));
     TRY(render_fleet_rows(s, "instances", FLEET_INSTANCE, render_fleet_instance));
     return render_fleet_rows(s, "runs", FLEET_RUN, render_release_or_run);
@@ -458,7 +459,6 @@ enum err api_fleet_render_service(const struct api_fleet_render_params *page)
     struct render_context s;
     init_render_context(&s, page);
     json_out_field_bool(page->out, "may_deploy", page->may_deploy);
-    api_fleet_render_anonymous_data_flag(page);
     const enum err err = render_service_details(&s);
     arena_done(&s.arena);
     return err;

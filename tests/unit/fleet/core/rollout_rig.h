@@ -254,7 +254,8 @@ static inline bool apply_one_plan(void)
                                                 s.member_count,
                                                 .analyze = fake_analysis,
                                                 .due = record_due_time,
-                                                .rebalances = s.rebalances};
+                                                .rebalances = s.rebalances,
+                                                .has_anonymous_volumes = true};
     s.due_ms = UINT64_MAX;
     OK(rollout_build_plan(&input, &s.w->body));
     if (s.w->body.len == 0) {

@@ -135,6 +135,7 @@ static void replicas_keep_their_data_and_the_oldest_data_outlasts_scaling(void *
     assert_in_use(1);
     assert_int_not_equal(read_set(2).anonymous.detached_ms, 0);
     assert_int_not_equal(read_set(3).anonymous.detached_ms, 0);
+    assert_false(read_set(2).anonymous.is_stranded || read_set(3).anonymous.is_stranded);
 }
 
 static void a_single_instance_stays_with_its_data(void **state)
@@ -185,6 +186,31 @@ static void a_scaled_service_and_a_removed_node_pin_nothing(void **state)
     assert_false(is_discarded(17));
 }
 
+static void data_on_a_removed_node_stays_listed_until_it_is_deleted(void **state)
+{
+    (void)state;
+    begin(STOP_FIRST);
+    s.members[1] = s.members[--s.member_count];
+    run_for(MINUTES);
+    assert_in_use(2);
+    assert_true(read_set(1).anonymous.is_stranded);
+    OK(fleet_anonymous_remove_encode(SHOP, 17, &s.w->body));
+    run_now(FLEET_CMD_ANONYMOUS);
+    assert_int_equal(read_set(1).number, 0);
+    assert_false(is_discarded(17));
+}
+
+static void data_whose_node_cannot_run_the_successor_is_stranded(void **state)
+{
+    (void)state;
+    begin(STOP_FIRST "scale.min=2");
+    offer_node(read_set(1).anonymous.node, 1024, "");
+    release(STOP_FIRST "scale.min=2");
+    assert_true(read_set(1).anonymous.is_stranded);
+    assert_in_use(2);
+    assert_in_use(3);
+}
+
 static void an_overlapping_service_moves_as_before_and_its_data_expires(void **state)
 {
     (void)state;
@@ -208,6 +234,10 @@ static void an_overlapping_service_moves_as_before_and_its_data_expires(void **s
     }
     assert_int_equal(read_set(1).number, 0);
     assert_int_not_equal(read_set(3).anonymous.detached_ms, 0);
+    s.w->time_ms += FLEET_DETACHED_KEPT_MS;
+    release(OVERLAP);
+    assert_int_equal(read_set(3).number, 0);
+    assert_true(read_set(2).anonymous.is_stranded);
 }
 
 static void the_data_of_a_standby_never_replaces_newer_data(void **state)
@@ -268,6 +298,8 @@ int main(void)
         STORY(a_single_instance_stays_with_its_data),
         STORY(deleting_the_data_of_a_lost_node_lets_the_service_start_elsewhere),
         STORY(a_scaled_service_and_a_removed_node_pin_nothing),
+        STORY(data_on_a_removed_node_stays_listed_until_it_is_deleted),
+        STORY(data_whose_node_cannot_run_the_successor_is_stranded),
         STORY(an_overlapping_service_moves_as_before_and_its_data_expires),
         STORY(the_data_of_a_standby_never_replaces_newer_data),
         STORY(volumes_without_data_restrict_nothing_and_are_deleted_at_once),
