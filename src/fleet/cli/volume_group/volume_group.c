@@ -34,6 +34,12 @@ static bool uses_volume_of_group(const struct manifest *m, const struct volume_g
     return found;
 }
 
+/* Returns the name of the service in whose network the instances run. */
+static struct bytes network_owner(const struct manifest *m)
+{
+    return m->sidecar_of.len > 0 ? m->sidecar_of : manifest_short_name(m);
+}
+
 static void add_to_group(const struct volume_group_service *service, struct volume_group *group)
 {
     const struct manifest *m = service->manifest;
@@ -60,16 +66,23 @@ void volume_group_collect(const struct volume_group_service *services, size_t co
     struct volume_group group = {.volumes = json_pack("{sb}", volume, true),
                                  .labels = json_object(),
                                  .is_member = mem_alloc_array(count, sizeof(bool))};
+    json_t *owners = json_object();
     for (bool has_grown = true; has_grown;) {
         has_grown = false;
         for (size_t i = 0; i < count; i++) {
-            if (!group.is_member[i] && uses_volume_of_group(services[i].manifest, &group)) {
+            const struct bytes owner = network_owner(services[i].manifest);
+            if (!group.is_member[i] &&
+                (uses_volume_of_group(services[i].manifest, &group) ||
+                 json_object_getn(owners, (const char *)owner.data, owner.len) != NULL)) {
                 add_to_group(&services[i], &group);
+                (void)json_object_setn_new(owners, (const char *)owner.data, owner.len,
+                                           json_true());
                 group.is_member[i] = has_grown = true;
                 group.member_count++;
             }
         }
     }
+    json_decref(owners);
     *ret_group = group;
 }
 

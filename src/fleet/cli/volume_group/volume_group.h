@@ -1,5 +1,5 @@
-/* Finds the services of a file that must run on one node, because shared volumes connect them (ADR
- * 0131). */
+/* Finds the services of a file that must run on one node, because shared volumes and sidecars
+ * connect them (ADR 0131). */
 #ifndef VOLUME_GROUP_VOLUME_GROUP_H
 #define VOLUME_GROUP_VOLUME_GROUP_H
 

@@ -174,10 +174,15 @@ void rollout_restrict_to_volume_node(struct rollout_service_evaluation *eval,
         prefer_node_for_group(eval, manifest);
         return;
     }
-    const struct bytes elsewhere =
+    struct bytes elsewhere =
         is_own ? BYTES_LITERAL("does not have the service's volumes")
                : ROLLOUT_FORMAT(eval, "does not have volume %.*s, which must be on the same node",
                                 BYTES_PRINT(first));
+    if (is_own && manifest->sidecar_of.len > 0) {
+        elsewhere = ROLLOUT_FORMAT(
+            eval, "does not have the sidecar's volumes (`flotilla restart %.*s` moves both there)",
+            BYTES_PRINT(manifest->sidecar_of));
+    }
     explain_volume_node_wait(eval, first, rollout_find_node_state(round, home));
     for (size_t i = 0; i < round->machine_count; i++) {
         struct rollout_node_state machine = round->machines[i];
