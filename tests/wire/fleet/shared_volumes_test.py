@@ -74,6 +74,19 @@ def connected_services_and_jobs_share_the_node_that_the_last_one_needs():
     check("flotilla volume move chain-d n3" in text, text)
 
 
+def a_sidecar_connects_its_volumes_to_those_of_its_service():
+    deploy("side", main={"command": ["httpd", "-f"], "expose": ["80"], "volumes": [mount("a", "/a")], "x-flotilla": {"place": {"require": ["node=n2"]}}},
+           beside={**worker(mount("b", "/b")), "network_mode": "service:main", "depends_on": {"third": {"condition": "service_started"}}},
+           third=worker(mount("b", "/b")))
+    check(nodes_of_volumes("side") == {"n2"}, nodes_of_volumes("side"))
+
+
+def the_order_auto_stops_first_on_a_volume_that_may_hold_a_database():
+    deploy("auto", store={"command": ["httpd", "-f"], "expose": ["80"], "volumes": [mount("state", "/state")],
+                          "x-flotilla": {"rollout": {**QUICK["rollout"], "order": "auto"}}})
+    check("one instance at most" in flotilla("scale", "store", "2", code=1), "two instances can share the volume")
+
+
 def mounts_are_read_only_partial_repeated_or_empty():
     deploy("parts", writer=worker(mount("v", "/part", subpath="inner"), mount("v", "/seed"), mount("v", "/view", True),
                                   mount("v", "/other", subpath="new/dir"), mount("v", "/file", subpath="inner/first"),
@@ -122,7 +135,8 @@ def a_server_with_uploads_overlaps_and_its_scheduler_does_not():
 
 
 CASES = [connected_services_and_jobs_share_the_node_that_the_last_one_needs, mounts_are_read_only_partial_repeated_or_empty,
-         a_server_with_uploads_overlaps_and_its_scheduler_does_not]
+         a_server_with_uploads_overlaps_and_its_scheduler_does_not, a_sidecar_connects_its_volumes_to_those_of_its_service,
+         the_order_auto_stops_first_on_a_volume_that_may_hold_a_database]
 
 
 def end_services():

@@ -6,6 +6,7 @@
  * service stops first. */
 #include "compose/compose_priv.h"
 
+#include "manifest/manifest_project.h"
 #include "text/text.h"
 
 #include <fnmatch.h>
@@ -26,8 +27,12 @@ static const char DATABASE_CLIENTS[] = " admin api app backup client commander c
 static const char DATABASE_PORTS[] =
     " 1433 1521 2181 2379 3306 4222 5432 5672 6379 7687 9042 9092 11211 26257 27017 ";
 static const char PLAIN_FILES[] =
-    " asset assets attachments avatars cache certs htdocs html images log logs media mediafiles "
-    "photos public static staticfiles tmp upload uploads www ";
+    " asset assets attachments avatars certs htdocs html images media mediafiles photos public "
+    "static staticfiles upload uploads www ";
+/* These also name the data of Redis, Loki and Kafka, so the name of a volume is not enough. */
+static const char SCRATCH_FILES[] = " cache log logs tmp ";
+static const char NAME_SUFFIXES[] =
+    " content data dev dir files prod root shared storage store v vol volume ";
 static const char WORKER_NAMES[] = " beat bot celery celerybeat celeryworker clock consumer cron "
                                    "horizon jobs queue scheduler sidekiq worker workers ";
 static const char WORKER_COMMANDS[] = " beat celery consume cron crond dramatiq horizon huey "
@@ -79,6 +84,16 @@ static bool has_word(const char *list, struct bytes text)
         }
     }
     return false;
+}
+
+/* Returns the word that says what a name stands for: "media" in "shop-media-data". */
+static struct bytes main_word(struct bytes name)
+{
+    struct bytes last = {NULL, 0};
+    for (struct bytes word = take_word(&name); word.len > 0; word = take_word(&name)) {
+        last = is_listed(NAME_SUFFIXES, word) ? last : word;
+    }
+    return last;
 }
 
 static struct bytes last_path_component(struct bytes path)
@@ -168,6 +183,7 @@ static bool names_database_file(const struct compose_service *service)
 enum written_data {
     WRITES_NOTHING,
     WRITES_PLAIN_FILES,
+    WRITES_SERVED_FILES,
     WRITES_UNKNOWN_DATA,
     WRITES_DATABASE
 };
@@ -204,26 +220,32 @@ static bool is_served_by_other(const struct compose_service *service, struct byt
     return false;
 }
 
+bool compose_names_plain_files(struct bytes name, struct bytes path)
+{
+    const struct bytes directory = last_path_component(path);
+    return is_listed(PLAIN_FILES, main_word(name)) || has_word(PLAIN_FILES, directory) ||
+           has_word(SCRATCH_FILES, directory) ||
+           (has_word(SCRATCH_FILES, name) && has_word(SCRATCH_FILES, path));
+}
+
 /* `entry` is "PATH" or "NAME:PATH", with any options. */
 static enum written_data classify_volume(const struct compose_service *service, const char *entry)
 {
     const size_t name_len = entry[0] == '/' ? 0 : strcspn(entry, ":");
     const char *path = entry + name_len + (entry[name_len] == ':');
     const struct bytes target = bytes_of(path, strcspn(path, ":"));
-    struct bytes name = bytes_of(entry, name_len);
-    if (bytes_has_prefix(name, bytes_of_str(service->project->name))) {
-        name = bytes_from(name, strlen(service->project->name));
-    }
+    const struct bytes name = manifest_strip_project(
+        bytes_of_str(compose_project_key(service->project)), bytes_of(entry, name_len));
     if (strstr(path, ":ro") != NULL) {
         return WRITES_NOTHING;
     }
     if (has_word(DATABASES, name) || has_word(DATABASES, target) || names_database_file(service)) {
         return WRITES_DATABASE;
     }
-    return has_word(PLAIN_FILES, name) || has_word(PLAIN_FILES, last_path_component(target)) ||
-                   is_served_by_other(service, target)
-               ? WRITES_PLAIN_FILES
-               : WRITES_UNKNOWN_DATA;
+    if (compose_names_plain_files(name, target)) {
+        return WRITES_PLAIN_FILES;
+    }
+    return is_served_by_other(service, target) ? WRITES_SERVED_FILES : WRITES_UNKNOWN_DATA;
 }
 
 /* Classifies the volumes in `list`, and updates `*most` and its `*entry` if one needs more care. */
@@ -293,16 +315,21 @@ static const char *order_by_role(const struct compose_service *service)
     const struct bytes name = bytes_of_str(service->original);
     const bool has_command = json_array_size(json_object_get(own, "command")) > 0 ||
                              json_array_size(json_object_get(own, "entrypoint")) > 0;
-    if (json_object_get(service->out, "port") != NULL ||
+    const bool is_worker = has_word(WORKER_NAMES, name) || command_has_word(WORKER_COMMANDS, own);
+    /* A worker often has the variable PORT only because it shares the env_file of a server. */
+    const bool is_port_doubtful =
+        compose_get_key(own, "environment.PORT") != NULL && json_object_get(own, "ports") == NULL &&
+        json_object_get(own, "expose") == NULL && compose_get_key(own, "x-flotilla.port") == NULL &&
+        (is_worker || compose_shares_image(service));
+    if ((json_object_get(service->out, "port") != NULL && !is_port_doubtful) ||
         json_object_get(service->out, "route") != NULL) {
         return START_FIRST;
     }
-    if (bytes_eq_str(json_in_text(json_object_get(service->out, "listen")), "none") ||
-        has_word(WORKER_NAMES, name) || command_has_word(WORKER_COMMANDS, own)) {
+    if (bytes_eq_str(json_in_text(json_object_get(service->out, "listen")), "none") || is_worker) {
         return STOP_FIRST;
     }
     if (command_has_word(SERVER_COMMANDS, own) || command_has_word(WEB_SERVERS, own) ||
-        has_word(SERVER_NAMES, name) || is_web_server(service->original, own) ||
+        is_listed(SERVER_NAMES, main_word(name)) || is_web_server(service->original, own) ||
         is_called(service, has_command)) {
         return START_FIRST;
     }
@@ -326,21 +353,31 @@ static const char *order_for_database(struct compose_service *service, const cha
     return STOP_FIRST;
 }
 
+static bool has_one_instance_at_most(const struct compose_service *service)
+{
+    const json_t *count = json_object_get(service->out, "scale");
+    if (json_is_object(count)) {
+        count = json_object_get(count, json_object_get(count, "max") != NULL ? "max" : "min");
+    }
+    return json_is_string(count) ? bytes_eq_str(json_in_text(count), "1")
+                                 : json_integer_value(count) <= 1;
+}
+
 void compose_choose_rollout_order(struct compose_service *service)
 {
     const char *given =
         compose_take_text(service->project, service->in, "deploy.update_config.order");
+    const json_t *exclusive = json_object_get(service->out, "exclusive");
     if (json_object_get(service->out, "job") != NULL ||
-        json_object_get(service->out, "exclusive") != NULL ||
+        (exclusive != NULL && !json_is_false(exclusive)) ||
         compose_get_key(service->out, "rollout.order") != NULL) {
         return;
     }
-    const json_t *scale = json_object_get(service->out, "scale");
-    const bool is_single = scale == NULL || json_integer_value(scale) == 1;
+    const bool is_single = has_one_instance_at_most(service);
     enum written_data data = WRITES_NOTHING;
     const char *volume = NULL;
     classify_volumes(service, json_object_get(service->out, "volumes"), &data, &volume);
-    const bool has_shared_data = data != WRITES_NOTHING;
+    const enum written_data shared = data;
     if (is_single) {
         classify_volumes(service, compose_get_key(service->out, "container.volumes"), &data,
                          &volume);
@@ -348,6 +385,13 @@ void compose_choose_rollout_order(struct compose_service *service)
     const char *order = given != NULL ? given : is_single ? order_by_role(service) : START_FIRST;
     if (data == WRITES_DATABASE || has_database_name(service) || has_database_port(service)) {
         order = order_for_database(service, given);
+        if (!is_single && shared > WRITES_SERVED_FILES) {
+            compose_add_report_message(
+                service, COMPOSE_WARNING,
+                "all replicas write to the volume %s, which can corrupt a database; use one "
+                "replica, or one service and volume for each",
+                volume);
+        }
     } else if (given == NULL && is_single && data == WRITES_UNKNOWN_DATA) {
         if (strcmp(order, STOP_FIRST) != 0) {
             compose_add_report_message(
@@ -364,9 +408,10 @@ void compose_choose_rollout_order(struct compose_service *service)
     }
     if (strcmp(order, START_FIRST) != 0) {
         compose_set_output(service, "rollout.order", order);
-    } else if (has_shared_data) {
+    } else if (shared != WRITES_NOTHING) {
         /* The image may have a VOLUME with further data, which only flotilla deploy can see. */
-        const bool is_open = given == NULL && json_object_get(service->out, "port") != NULL;
+        const bool is_open = given == NULL && json_object_get(service->out, "port") != NULL &&
+                             (shared == WRITES_PLAIN_FILES || !is_single);
         compose_set_output(service, "rollout.order", is_open ? AUTO : START_FIRST);
     }
 }

@@ -83,6 +83,8 @@ void compose_translate_lifecycle(struct compose_service *service);
 /* Translates the keys that decide how a container starts and when it is ready. Runs after
  * compose_translate_lifecycle. */
 void compose_translate_startup(struct compose_service *service);
+/* True if another service has the same image or build context. */
+bool compose_shares_image(const struct compose_service *service);
 /* Returns the service that owns the network that this service shares, or NULL if it has its own. */
 struct compose_service *compose_find_primary(const struct compose_service *service);
 /* Gives the ports of all sidecars to their services. Runs before any service is translated. */

@@ -50,6 +50,12 @@ static struct service_relations find_relations(json_t *all, const char *original
     return found;
 }
 
+bool compose_shares_image(const struct compose_service *service)
+{
+    return find_relations(json_object_get(service->project->whole, "services"), service->original)
+        .shares_image;
+}
+
 /* Returns the value of health.worker_after, or NULL if the service must pass its probe. A port or a
  * HEALTHCHECK of the image may be meant for another command than that of this service. */
 static const char *choose_worker_delay(const struct compose_service *service)

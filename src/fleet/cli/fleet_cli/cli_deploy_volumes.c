@@ -1,12 +1,14 @@
 /* Prepares the volumes of a service file for `flotilla deploy`. The cluster gets one service at a
  * time, so each service carries the needs of its group in `volume_group`. Also decides whether
  * instances may overlap, where the file leaves that to the image. */
+#include "compose/compose.h"
 #include "fleet/fleet_anonymous.h"
 #include "fleet_cli/cli_deploy.h"
 #include "fleet_cli/cli_volume.h"
 #include "image_config/image_volumes.h"
 #include "json_in/json_in.h"
 #include "level/level.h"
+#include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
 #include "volume_seed/volume_seed.h"
 
@@ -136,6 +138,20 @@ static bool has_anonymous_data(const struct manifest *m, const struct image_conf
     return found;
 }
 
+/* The file may have got a volume since the import, typically for the data of the image's VOLUME. */
+static bool may_write_to_database(const struct manifest *m)
+{
+    bool found = false;
+    for (uint32_t i = 0; i < m->volumes.count && !found; i++) {
+        const struct manifest_volume volume = manifest_volume_at(m, i);
+        const struct bytes entry = m->volumes.at[i].name;
+        const struct bytes name =
+            manifest_strip_project(m->project, bytes_of(entry.data, bytes_find(entry, ':')));
+        found = !volume.is_read_only && !compose_names_plain_files(name, volume.path);
+    }
+    return found;
+}
+
 void cli_deploy_resolve_order(struct deploy_service_definition *s, const struct image_config *image)
 {
     struct manifest *m = &s->manifest;
@@ -143,7 +159,9 @@ void cli_deploy_resolve_order(struct deploy_service_definition *s, const struct 
         return;
     }
     const bool overlaps = !m->exclusive && m->listen != MANIFEST_LISTEN_NONE &&
-                          (m->port > 0 || image->ports.count > 0) && !has_anonymous_data(m, image);
+                          (m->port > 0 || image->ports.count > 0) &&
+                          !has_anonymous_data(m, image) &&
+                          (m->scale.max > 1 || !may_write_to_database(m));
     m->rollout.order = overlaps ? MANIFEST_START_FIRST : MANIFEST_STOP_FIRST;
     (void)json_object_set_new(json_object_get(s->json, "rollout"), "order",
                               json_string(overlaps ? "start-first" : "stop-first"));

@@ -12,6 +12,7 @@
 #define VOLUME(source, target) "'volumes': [" MOUNT(source, target, "") "]"
 #define READ_ONLY              ", 'read_only': true"
 #define WEB                    "'image': 'x', 'expose': ['80'], "
+#define WITH_PORT              "'image': 'x', 'environment': {'PORT': '80'}"
 #define ORDER(order)           "'deploy': {'update_config': {'order': '" order "'}}"
 
 static struct compose_result result;
@@ -78,6 +79,17 @@ static void single_workers_stop_first_and_servers_do_not(void **state)
                  "'environment': {'U': 'http://a:80'}}",
                  "");
     expect_order("'a': {'image': 'x'}", "auto");
+    expect_order("'api-poller': {'image': 'x', 'command': ['./poll']}", "stop-first");
+    expect_order("'beat': {'image': 'x', 'x-flotilla': {'exclusive': false}}", "stop-first");
+}
+
+static void the_variable_port_of_a_server_does_not_make_its_workers_overlap(void **state)
+{
+    (void)state;
+    expect_order("'beat': {" WITH_PORT "}", "stop-first");
+    expect_order("'a': {" WITH_PORT ", 'command': ['./tick']}, 'b': {" WITH_PORT "}", "stop-first");
+    expect_order("'a': {" WITH_PORT ", 'command': ['puma']}, 'b': {" WITH_PORT "}", "");
+    expect_order("'a': {" WITH_PORT ", 'command': ['./run']}", "");
 }
 
 static void databases_stop_first(void **state)
@@ -91,6 +103,8 @@ static void databases_stop_first(void **state)
     expect_order("'a': {" WEB
                  "'environment': {'U': 'sqlite:///media/a'}, " VOLUME("media", "/media") "}",
                  "stop-first");
+    expect_order("'a': {'image': 'postgres', 'scale': 2, " VOLUME("v", "/v") "}", "stop-first");
+    expect("a: all replicas write to the volume v:/v");
     expect_order("'a': {'image': 'mongo-express', 'expose': ['8081']}", "");
     expect_order("'a': {'image': 'x/postgres-exporter', 'expose': ['9187']}", "");
 }
@@ -104,7 +118,12 @@ static void servers_overlap_only_on_volumes_of_plain_files(void **state)
                  "auto");
     expect_order("'a': {" WEB VOLUME("v", "/v") "}, 'b': {" WEB
                                                 "'volumes': [" MOUNT("v", "/w", READ_ONLY) "]}",
-                 "auto");
+                 "start-first");
+    expect_order("'a': {" WEB VOLUME("logs", "/var/log/a") "}", "auto");
+    expect_order("'a': {" WEB VOLUME("cache", "/data") "}", "stop-first");
+    expect_order("'a': {" WEB VOLUME("media-server-config", "/config") "}", "stop-first");
+    expect_order("'a': {" WEB VOLUME("v", "/v") ", 'x-flotilla': {'scale': {'min': 0, 'max': 1}}}",
+                 "stop-first");
     expect_order("'a': {" WEB VOLUME("v", "/v") ", 'scale': 2}", "auto");
     expect_order("'a': {" WEB "'volumes': [" MOUNT("db", "/v", READ_ONLY) "]}", "");
     expect_order("'a': {" WEB "'volumes': [" MOUNT("media", "/m", "") "," MOUNT("v", "/v", "") "]}",
@@ -162,6 +181,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(single_workers_stop_first_and_servers_do_not),
+        cmocka_unit_test(the_variable_port_of_a_server_does_not_make_its_workers_overlap),
         cmocka_unit_test(databases_stop_first),
         cmocka_unit_test(servers_overlap_only_on_volumes_of_plain_files),
         cmocka_unit_test(the_compose_file_can_set_the_order),
