@@ -469,7 +469,10 @@ def archives_and_builds_are_deployed():
         build = {"context": "context", "file": "Recipe", "target": "wanted", "args": {"WORD": "it's built"}}
         deploy(fleet, {"build": build}, "--builder", "buildah", **how)
         wait_line(fleet, "it's built")
-        has(deploy(fleet, {"build": build}, **how), "no changes")
+        services = {name: {"build": build, "listen": "none", "rollout": AT_ONCE} for name in ("app", "worker")}
+        (fleet.root / "flotilla.yaml").write_text(json.dumps({"services": services}))
+        output = flotilla(fleet, "deploy", fleet.root / "flotilla.yaml", **how)
+        check("app: no changes" in output and output.count("FROM scratch AS wanted") == 1, output)
         has(deploy(fleet, {"build": {"context": "context", "file": "Recipe"}}, code=1, **how), "missing", "buildah could not build the image")
 
 

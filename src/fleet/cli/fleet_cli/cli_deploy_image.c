@@ -172,6 +172,16 @@ static int upload_and_pin_image(struct deploy_service_definition *s,
     return cli_deploy_review_anonymous_volumes(s, &image->config);
 }
 
+/* True if this command has built the image of `other`, exactly as it would for `s`. */
+static bool has_same_build(const struct deploy_service_definition *s,
+                           const struct deploy_service_definition *other)
+{
+    return other->manifest.image_blobs.count == 0 &&
+           json_object_get(other->json, "image_blobs") != NULL &&
+           json_equal(json_object_get(s->json, "build"), json_object_get(other->json, "build")) &&
+           bytes_eq(s->manifest.image, other->manifest.image);
+}
+
 int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_service_definition *s)
 {
     struct node_architectures architectures = {.count = 0};
@@ -188,8 +198,12 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
     enum manifest_pull_policy pull = MANIFEST_PULL_ALWAYS;
     CLIENT_TRY(choose_pull_policy(s, &pull));
     json_t *siblings = json_array();
+    json_t *built = json_array();
     for (size_t i = 0; i < d->count; i++) {
         (void)json_array_append(siblings, d->services[i].json);
+        if (has_same_build(s, &d->services[i])) {
+            (void)json_array_append(built, d->services[i].json);
+        }
     }
     struct image *image = mem_alloc(sizeof(*image));
     image->request =
@@ -197,6 +211,7 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
                                               .manifest = &s->manifest,
                                               .service = s->name,
                                               .siblings = siblings,
+                                              .built = built,
                                               .pull = pull,
                                               .base = base,
                                               .insecure = s->options.insecure_registries,
@@ -208,5 +223,6 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
     image_close(image);
     mem_free(image);
     json_decref(siblings);
+    json_decref(built);
     return code;
 }

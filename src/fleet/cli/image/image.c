@@ -297,6 +297,17 @@ static void warn_of_unsupported_ports(const struct image *image)
     }
 }
 
+static int reuse_or_build_image(struct image *image)
+{
+    struct image_source source;
+    CLIENT_TRY(image_reuse_candidate(image, image->request.built, NULL));
+    if (image->has_layers) {
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(image_build(image, &source));
+    return copy_image_to_temp_dir(image, &source);
+}
+
 int image_fetch(struct image *image)
 {
     const struct manifest *m = image->request.manifest;
@@ -326,9 +337,8 @@ int image_fetch(struct image *image)
     }
     CLIENT_TRY(image_make_temp_dir(image));
     if (m->build.given) {
-        CLIENT_TRY(image_build(image, &source));
-    }
-    if (source.registry.len > 0) {
+        CLIENT_TRY(reuse_or_build_image(image));
+    } else if (source.registry.len > 0) {
         CLIENT_TRY(get_image_of_registry(image, &source));
     } else {
         CLIENT_TRY(copy_image_to_temp_dir(image, &source));
