@@ -79,6 +79,7 @@ def each_project_has_its_own_services_volumes_and_secrets() -> None:
     again = json.loads(deploy("blog", file("blog"), "--json"))["services"]
     check([(one["service"], one["new"]) for one in again.values()] == [(f"blog-{name}", False) for name in file("blog")] and "db" in again, again)
     check(fleet.order("POST", "deploy?adopt&dry-run", stored_file("blog-db") | {"name": "db"})["service"] == "blog-db", "the stored file replaces shop/db")
+    expect(deploy("news", file("news"), "--only", "web", code=1), "add db to --only")
     expect(deploy("", {"db": worker()}, code=1), "belongs to the project shop")
     check(service("db")["release"]["number"] == 1, "shop/db was replaced")
 
@@ -88,14 +89,15 @@ def commands_take_a_project_and_refuse_an_ambiguous_name() -> None:
     deploy("south_2", {"api": worker(), "report": JOB})
     for command in (["stop", "api"], ["remove", "api"], ["logs", "api"], ["scale", "api", "2"], ["exec", "api", "true"], ["rollback", "api"],
                     ["promote", "api"], ["releases", "api"], ["why", "api"], ["ps", "api"], ["job", "run", "api"], ["job", "list", "api"]):
-        expect(flotilla(*command, code=1), "north/api or south_2/api")
+        expect(flotilla(*command, code=1), "north/api or south_2/api", "means north/api")
     expect(flotilla("stop", "north/report", code=1), 'no such service or job: "north/report"')
     expect(flotilla("remove", "north/", code=1), "no such service")
     expect(flotilla("stop", "--project", "west", code=1), "no such project")
     expect(flotilla("stop", "west/api", code=1), "no such project")
     expect(flotilla("why", "south_2", code=2), "is a project")
     expect(flotilla("stop", code=2), "missing argument")
-    expect(flotilla("why", "south_2/api"), "south-2-api")
+    flotilla("scale", "south_2/api", "1")
+    expect(flotilla("why", "south_2/api"), "south-2-api", "flotilla scale south_2/api auto")
     check(json.loads(flotilla("ps", "/api", "--json"))["services"][0]["project"] == "north", "/api is not the cluster-wide name")
     expect(flotilla("job", "run", "south_2/report"), "run 1 succeeded")
     check([one["name"] for one in json.loads(flotilla("ps", "south_2", "--json"))["services"]] == ["report", "south-2-api"], flotilla("ps"))
@@ -131,7 +133,8 @@ def a_running_project_is_adopted_and_a_namesake_with_other_data_is_not() -> None
     new["store"] = {**old["store"], "external_volumes": "wiki-files"}
     deploy("wiki", new, "--check")
     expect(deploy("wiki", new, "--only", "store"), "store: adopted into the project wiki")
-    deploy("wiki", new)
+    expect(deploy("wiki", new, code=1), "--adopt front")
+    deploy("wiki", new, "--adopt", "front")
     check(members("wiki") == {name: name for name in new} and stored_file("store")["volumes"] == ["wiki-files"], members("wiki"))
     flotilla("rollback", "wiki/front")
     check("front" in members("wiki"), "a rollback took the service out of its project")
@@ -170,6 +173,17 @@ def projects_share_volumes_and_ports_only_on_purpose() -> None:
     expect(deploy("b", {"site": published}, code=1), f"publishes port {fleet.ports.first}")
 
 
+def another_application_cannot_take_a_project_by_its_name() -> None:
+    first = {"sql": {**JOB, "volumes": "rows", "env": {"OF": "first"}}, "memo": JOB, "till": JOB}
+    second = {"sql": {**JOB, "volumes": "rows", "env": {"OF": "second"}}, "memo": JOB, "feed": JOB}
+    deploy("my-app", first)
+    expect(deploy("my_app", {"other": JOB}, code=1), "secrets of the project my-app")
+    expect(deploy("my-app", second, "--remove-orphans", code=1), "may be another application", "--adopt sql ")
+    check(sorted(members("my-app")) == sorted(first) and service("sql")["release"]["number"] == 1, flotilla("ps"))
+    deploy("my-app", {"sql": first["sql"], "memo": JOB, "renamed": JOB})
+    deploy("my-app", second, "--adopt", "sql")
+
+
 def services_that_left_the_file_are_reported_or_removed() -> None:
     deploy("farm", {"barn": JOB, "shed": JOB})
     check("shed" not in deploy("farm", {"barn": JOB, "shed": JOB}, "--only", "barn"), "--only makes orphans")
@@ -181,7 +195,8 @@ def services_that_left_the_file_are_reported_or_removed() -> None:
 CASES = [each_project_has_its_own_services_volumes_and_secrets, commands_take_a_project_and_refuse_an_ambiguous_name,
          projects_that_race_for_a_long_name_each_get_a_service, a_running_project_is_adopted_and_a_namesake_with_other_data_is_not,
          without_evidence_the_user_decides_about_adoption, a_project_whose_database_was_replaced_is_not_duplicated,
-         projects_share_volumes_and_ports_only_on_purpose, services_that_left_the_file_are_reported_or_removed]
+         projects_share_volumes_and_ports_only_on_purpose, another_application_cannot_take_a_project_by_its_name,
+         services_that_left_the_file_are_reported_or_removed]
 
 if __name__ == "__main__":
     fleet = Fleet(sys.argv[1], size=1, flags=lambda number: {"secret_file": fleet.root / "secret"})

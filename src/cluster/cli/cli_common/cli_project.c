@@ -111,6 +111,11 @@ static int reject_ambiguous_name(const struct cli_work *work, const json_t *all,
                       client_text(service, "short_name"));
         }
     }
+    const json_t *owner = find_service(all, "name", name);
+    if (owner != NULL) {
+        CLI_WRITE(&w, "; in Flotilla's messages, \"%s\" means %s/%s", name,
+                  client_text(owner, "project"), client_text(owner, "short_name"));
+    }
     (void)client_fail(&work->client, CLIENT_FAILED, "several projects have a service \"%s\"", name);
     const int code = client_next(CLIENT_FAILED, "specify %.*s%s", BYTES_PRINT(buf_bytes(&choices)),
                                  w.err != ERR_OK ? " or another" : "");

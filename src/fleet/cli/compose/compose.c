@@ -305,6 +305,7 @@ static void report_untranslated_project_keys(struct compose_project *project)
     (void)json_object_del(rest, "services");
     (void)json_object_del(rest, "name");
     compose_report_untranslated(&top, "", rest);
+    compose_warn_of_common_name(&top);
 }
 
 static enum err write_service_file_and_report(struct compose_project *project)

@@ -115,6 +115,9 @@ const char *compose_shell_quote(struct compose_project *project, const char *tex
 
 /* Returns the value of the service file's key `project`. */
 const char *compose_project_key(struct compose_project *project);
+/* Warns if the project has the name of a directory that many applications have. `top` stands for
+ * the project in the report. */
+void compose_warn_of_common_name(struct compose_service *top);
 /* Lists those of the service's volumes in `external_volumes` that are not the project's own. */
 void compose_mark_external_volumes(struct compose_service *service);
 

@@ -19,6 +19,19 @@ const char *compose_project_key(struct compose_project *project)
                            crc32c(0, name.data, name.len));
 }
 
+void compose_warn_of_common_name(struct compose_service *top)
+{
+    static const char COMMON[] = " app backend compose deploy deployment docker docker-compose "
+                                 "infra prod production server src ";
+    if (strstr(COMMON, compose_sprintf(top->project, " %s ", top->project->name)) != NULL) {
+        compose_add_report_message(
+            top, COMPOSE_WARNING,
+            "the name \"%s\" is common, and another application with this name would replace these "
+            "services; to choose a name, import with --project NAME",
+            top->project->name);
+    }
+}
+
 /* True if the compose file declares the Docker volume `origin` as external. */
 static bool is_declared_external(const struct compose_project *project, struct bytes origin)
 {

@@ -52,6 +52,28 @@ static const json_t *find_namesake(const struct deploy_command *d, const struct 
     return NULL;
 }
 
+static bool is_orphan(const struct deploy_command *d, const json_t *service)
+{
+    for (size_t i = 0; i < d->count; i++) {
+        if (bytes_eq_str(manifest_short_name(&d->services[i].manifest),
+                         client_text(service, "short_name"))) {
+            return false;
+        }
+    }
+    return bytes_eq_str(project_of(d), client_text(service, "project")) &&
+           !cli_fleet_field_is(service, "state", "removing");
+}
+
+static int fetch_newest_release(const struct deploy_command *d, const json_t *service,
+                                json_t **ret_release)
+{
+    char path[CLI_FLEET_PATH_MAX];
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%u",
+                   client_text(service, "name"),
+                   cli_fleet_uint_field(json_object_get(service, "release"), "number"));
+    return cli_fleet_get(&d->work->client, path, ret_release);
+}
+
 /* ---- comparing a namesake with the file ------------------------------------------------------ */
 
 /* Counts the volumes and secrets that a namesake uses. */
@@ -172,15 +194,12 @@ static int compare_with_namesake(const struct deploy_command *d,
 {
     const json_t *namesake = find_namesake(d, &s->manifest);
     struct data_evidence evidence = {0};
-    char path[CLI_FLEET_PATH_MAX];
     json_t *release = NULL;
     *ret_likeness = NO_NAMESAKE;
     if (namesake == NULL) {
         return CLIENT_OK;
     }
-    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%u", s->name,
-                   cli_fleet_uint_field(json_object_get(namesake, "release"), "number"));
-    CLIENT_TRY(cli_fleet_get(&s->work.client, path, &release));
+    CLIENT_TRY(fetch_newest_release(d, namesake, &release));
     const json_t *file = json_object_get(release, "file");
     weigh_volumes(d, &s->manifest, file, &evidence);
     weigh_secrets(project_of(d), json_object_get(file, "env"), json_object_get(s->json, "env"),
@@ -199,30 +218,31 @@ static int compare_with_namesake(const struct deploy_command *d,
 
 /* ---- adoption -------------------------------------------------------------------------------- */
 
-/* True if the project ran before its file named it: its data is in use, a part of it has been
- * adopted, or the project is new and the whole file is running. */
+/* Counts the project's deployed services, or only those that were adopted. */
+static size_t count_members(const struct deploy_command *d, bool only_adopted)
+{
+    size_t count = 0;
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        count += bytes_eq_str(project_of(d), client_text(service, "project")) &&
+                 (!only_adopted || cli_fleet_field_is_truthy(service, "adopted"));
+    }
+    return count;
+}
+
+/* True if the project runs without its name: its data is in use, or the project is new and the
+ * whole file is running. */
 static bool is_project_running(const struct deploy_command *d, const size_t counts[LIKENESSES])
 {
-    bool has_members = false;
-    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
-        if (bytes_eq_str(project_of(d), client_text(service, "project"))) {
-            if (cli_fleet_field_is_truthy(service, "adopted")) {
-                return true;
-            }
-            has_members = true;
-        }
-    }
-    return counts[HAS_OWN_DATA] > 0 || (!has_members && counts[SAME_DEFINITION] == d->count);
+    return counts[HAS_OWN_DATA] > 0 ||
+           (count_members(d, false) == 0 && counts[SAME_DEFINITION] == d->count);
 }
 
 /* True if the cluster has a volume of the project, but none of its services. Either the user has
  * restored that volume, or the project ran until another one replaced its database. */
 static bool has_only_volumes(const struct deploy_command *d)
 {
-    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
-        if (bytes_eq_str(project_of(d), client_text(service, "project"))) {
-            return false;
-        }
+    if (count_members(d, false) > 0) {
+        return false;
     }
     json_t *answer = cli_fleet_try_get(&d->work->client, CLI_VOLUMES);
     bool found = false;
@@ -240,6 +260,10 @@ static bool has_only_volumes(const struct deploy_command *d)
 static enum likeness find_least_doubtful(const struct deploy_command *d,
                                          const size_t counts[LIKENESSES])
 {
+    /* An earlier deployment may have adopted only a part, or the file has gained a service. */
+    if (count_members(d, true) > 0) {
+        return OTHER_PROGRAM;
+    }
     if (counts[SAME_PROGRAM] + counts[SAME_DEFINITION] > 0 && has_only_volumes(d)) {
         return SAME_PROGRAM;
     }
@@ -321,6 +345,120 @@ static int choose_adoptions(struct deploy_command *d)
     return code;
 }
 
+/* ---- another application with the project's name --------------------------------------------- */
+
+/* True if the file both adds services to the project and lacks some of its deployed services. */
+static bool exchanges_services(const struct deploy_command *d)
+{
+    bool adds = false;
+    bool lacks = false;
+    for (size_t i = 0; i < d->count; i++) {
+        adds = adds || find_member(d, manifest_short_name(&d->services[i].manifest)) == NULL;
+    }
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        lacks = lacks || is_orphan(d, service);
+    }
+    return adds && lacks;
+}
+
+/* Writes the names of the deployed services that the file changes, if it changes one that has
+ * volumes or leaves none as it is. */
+static int list_doubtful_replacements(const struct deploy_command *d, struct writer *names)
+{
+    bool keeps_any = false;
+    bool changes_data = false;
+    for (size_t i = 0; i < d->count; i++) {
+        const struct deploy_service_definition *s = &d->services[i];
+        const json_t *member = find_member(d, manifest_short_name(&s->manifest));
+        json_t *release = NULL;
+        if (member == NULL || cli_fleet_field_is(member, "state", "removing")) {
+            continue;
+        }
+        CLIENT_TRY(fetch_newest_release(d, member, &release));
+        const json_t *file = json_object_get(release, "file");
+        if (compare_programs(file, s->json) == SAME_DEFINITION) {
+            keeps_any = true;
+        } else if (s->is_chosen) {
+            changes_data = changes_data || json_array_size(json_object_get(file, "volumes")) > 0;
+            CLI_WRITE(names, "%s%s", names->to->len > 0 ? "," : "", s->name);
+        }
+        json_decref(release);
+    }
+    if (keeps_any && !changes_data) {
+        buf_clear(names->to);
+    }
+    return CLIENT_OK;
+}
+
+/* Compose names a project after its directory, so unrelated applications can have one name. */
+static int reject_other_application(const struct deploy_command *d)
+{
+    const char *list = fleet_options(d->work)->adopt;
+    if ((list != NULL && strcmp(list, "none") != 0) || !exchanges_services(d)) {
+        return CLIENT_OK;
+    }
+    struct buf names;
+    buf_init(&names, DEPLOY_FILE_MAX);
+    struct writer w = writer_of(&names);
+    int code = list_doubtful_replacements(d, &w);
+    if (code == CLIENT_OK && names.len > 0) {
+        (void)client_fail(&d->work->client, CLIENT_FAILED,
+                          "nothing was deployed, because the running project %.*s has other "
+                          "services than this file, and may be another application",
+                          BYTES_PRINT(project_of(d)));
+        code = client_next(CLIENT_FAILED,
+                           "choose another name (flotilla import compose --force --project NAME, "
+                           "or \"project\" in your own file), or deploy with --adopt %.*s to "
+                           "replace these services",
+                           BYTES_PRINT(buf_bytes(&names)));
+    }
+    buf_done(&names);
+    return code;
+}
+
+/* ---- before the deployment ------------------------------------------------------------------- */
+
+static bool is_name_of_other_project(const struct deploy_command *d, struct bytes name)
+{
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        if (bytes_eq_str(name, client_text(service, "name"))) {
+            return cli_fleet_field_is_truthy(service, "project") && find_member(d, name) == NULL;
+        }
+    }
+    return false;
+}
+
+static bool refers_to(const struct manifest *m, struct bytes name)
+{
+    bool found = bytes_eq(m->sidecar_of, name);
+    for (uint32_t i = 0; i < m->needs.count; i++) {
+        found = found || bytes_eq(m->needs.at[i].name, name);
+    }
+    return found;
+}
+
+/* A node takes a name that the project does not have yet for a cluster-wide name. */
+static int reject_reference_to_omitted_service(const struct deploy_command *d)
+{
+    for (size_t i = 0; i < d->count; i++) {
+        const struct deploy_service_definition *omitted = &d->services[i];
+        const struct bytes name = manifest_short_name(&omitted->manifest);
+        if (omitted->is_chosen || !is_name_of_other_project(d, name)) {
+            continue;
+        }
+        for (size_t k = 0; k < d->count; k++) {
+            if (d->services[k].is_chosen && refers_to(&d->services[k].manifest, name)) {
+                (void)client_fail(&d->work->client, CLIENT_FAILED,
+                                  "%s would use the service %.*s of another project, because this "
+                                  "project's is not deployed",
+                                  d->services[k].name, BYTES_PRINT(name));
+                return client_next(CLIENT_FAILED, "add %s to --only", omitted->name);
+            }
+        }
+    }
+    return CLIENT_OK;
+}
+
 static int require_projects(const struct client *client)
 {
     json_t *status = cli_fleet_try_get(client, "/v1/flotilla/status");
@@ -357,6 +495,8 @@ int cli_deploy_prepare_project(struct deploy_command *d)
         return CLIENT_OK;
     }
     CLIENT_TRY(require_projects(&d->work->client));
+    CLIENT_TRY(reject_other_application(d));
+    CLIENT_TRY(reject_reference_to_omitted_service(d));
     return choose_adoptions(d);
 }
 
@@ -421,18 +561,6 @@ void cli_deploy_name_siblings(const struct deploy_command *d,
 }
 
 /* ---- services that the file no longer has ---------------------------------------------------- */
-
-static bool is_orphan(const struct deploy_command *d, const json_t *service)
-{
-    for (size_t i = 0; i < d->count; i++) {
-        if (bytes_eq_str(manifest_short_name(&d->services[i].manifest),
-                         client_text(service, "short_name"))) {
-            return false;
-        }
-    }
-    return bytes_eq_str(project_of(d), client_text(service, "project")) &&
-           !cli_fleet_field_is(service, "state", "removing");
-}
 
 int cli_deploy_handle_orphans(const struct deploy_command *d)
 {

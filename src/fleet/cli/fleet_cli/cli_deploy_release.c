@@ -138,10 +138,11 @@ static int wait_for_ready_instance(struct cli_api_resource_watch *watch,
                                 !cli_fleet_field_is(watch->now, "state", "down");
         if (loop_clock() - start >
             CLK_S(s->work.options.timeout_s) + (is_blocked ? 0 : s->manifest.health.start)) {
+            char argument[CLI_FLEET_PATH_MAX];
             return client_fail(&s->work.client, CLIENT_FAILED,
                                "no instance is ready, and other services wait for this one; see "
                                "flotilla why %s",
-                               s->name);
+                               cli_fleet_service_argument(watch->now, s->name, argument));
         }
         if (is_first) {
             cli_fleet_print(&s->work, "waiting for a ready instance");

@@ -197,10 +197,11 @@ static int wait_for_action(struct cli_api_resource_watch *watch, const char *nam
         }
         cli_watch_print_wait_reason(watch);
         if (has_stall_timed_out(&stall, work, is_action_blocked(now, action), left)) {
+            char argument[CLI_FLEET_PATH_MAX];
             code = client_fail(&work->client, CLIENT_FAILED,
                                "timed out waiting for the operation, which is blocked but remains "
                                "in effect; see flotilla why %s",
-                               name);
+                               cli_fleet_service_argument(now, name, argument));
         }
     }
     return code;

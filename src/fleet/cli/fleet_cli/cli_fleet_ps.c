@@ -219,11 +219,9 @@ static int print_ps(const struct cli_work *work, const json_t *services, const j
         const char *name = client_text(service, "name");
         cli_fleet_print_awaited_callers(work, service, NULL, 0);
         if (cli_fleet_field_is_truthy(service, "problem")) {
-            const char *project = client_text(service, "project");
-            cli_fleet_print(work, "%s %s: flotilla why %s%s%s", name,
-                            describe_service_problem(service), project,
-                            project[0] != '\0' ? "/" : "",
-                            project[0] != '\0' ? client_text(service, "short_name") : name);
+            char argument[CLI_FLEET_PATH_MAX];
+            cli_fleet_print(work, "%s %s: flotilla why %s", name, describe_service_problem(service),
+                            cli_fleet_service_argument(service, name, argument));
         }
     }
     return code;

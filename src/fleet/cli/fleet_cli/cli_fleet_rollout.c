@@ -139,13 +139,15 @@ static void print_rollout_stage(struct rollout_follower *f)
     } else {
         cli_fleet_print(f->work, "%s%s%s", phase, reason[0] != '\0' ? ": " : "", reason);
     }
+    char text[CLI_FLEET_PATH_MAX];
+    const char *argument = cli_fleet_service_argument(service, f->name, text);
     if (is_new && strcmp(phase, "canary") == 0) {
-        cli_fleet_print(f->work, "  to skip the steps: flotilla promote %s", f->name);
+        cli_fleet_print(f->work, "  to skip the steps: flotilla promote %s", argument);
     } else if (is_new && strcmp(phase, "watching") == 0 && !fleet_options(f->work)->no_watch) {
         cli_fleet_print(f->work,
                         "  you do not need to wait: the cluster keeps monitoring after Ctrl-C or "
                         "with --no-watch; to skip monitoring: flotilla promote %s",
-                        f->name);
+                        argument);
     }
 }
 
@@ -204,18 +206,19 @@ static int print_rollout_outcome(const struct rollout_follower *f, int code)
     } else {
         const char *reason = client_text(f->release, "reason");
         const size_t len = strcspn(reason, "\n");
+        char argument[CLI_FLEET_PATH_MAX];
         if (reason[len] != '\0' && !cli_fleet_failed_a_test(f->release)) {
             cli_fleet_print_prefixed_lines(f->work, "    | ", bytes_of_str(reason));
         }
         if (stable > 0) {
             (void)snprintf(runs, sizeof(runs), "release %u remains active", stable);
         }
-        cli_fleet_print(f->work, "%s: release %u %s, %s (flotilla why %s): %.*s", f->name,
-                        f->number,
-                        strcmp(phase, "failed") == 0       ? "FAILED"
-                        : strcmp(phase, "superseded") == 0 ? "was superseded"
-                                                           : "was ROLLED BACK",
-                        runs, f->name, (int)len, reason);
+        cli_fleet_print(
+            f->work, "%s: release %u %s, %s (flotilla why %s): %.*s", f->name, f->number,
+            strcmp(phase, "failed") == 0       ? "FAILED"
+            : strcmp(phase, "superseded") == 0 ? "was superseded"
+                                               : "was ROLLED BACK",
+            runs, cli_fleet_service_argument(service, f->name, argument), (int)len, reason);
     }
     return code;
 }

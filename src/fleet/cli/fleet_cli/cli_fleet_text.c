@@ -27,6 +27,17 @@ bool cli_fleet_field_is_truthy(const json_t *object, const char *key)
     return json_is_true(value) || json_string_length(value) > 0;
 }
 
+const char *cli_fleet_service_argument(const json_t *service, const char *name,
+                                       char dest[CLI_FLEET_PATH_MAX])
+{
+    if (!cli_fleet_field_is_truthy(service, "project")) {
+        return name;
+    }
+    (void)snprintf(dest, CLI_FLEET_PATH_MAX, "%s/%s", client_text(service, "project"),
+                   client_text(service, "short_name"));
+    return dest;
+}
+
 uint64_t cli_fleet_time_field(const json_t *object, const char *key)
 {
     uint64_t time_ms = 0;

@@ -72,10 +72,11 @@ static void print_service_summary(const struct cli_work *work, const json_t *ser
                         client_text(service, "count_reason"));
     }
     if (cli_fleet_field_is_truthy(service, "pinned")) {
+        char argument[CLI_FLEET_PATH_MAX];
         cli_fleet_print(
             work,
             "the instance count is set manually; to resume autoscaling, run flotilla scale %s auto",
-            name);
+            cli_fleet_service_argument(service, name, argument));
     }
     cli_fleet_print_prefixed_lines(work,
                                    "waiting: ", bytes_of_str(client_text(service, "waiting")));

@@ -35,7 +35,7 @@ static const struct flag FLAGS_DEPLOY[] = {
     {"check", FLAG_SWITCH, NULL, "Validate the file and print it with all defaults; a reachable node also checks your permissions",
      AT(check)},
     {"only", FLAG_LIST, "NAME,...", "Deploy only these services of the file, without waiting for the others", AT(only)},
-    {"adopt", FLAG_LIST, "NAME,...|none", "Take these services, which run without a project, into the file's project", AT(adopt)},
+    {"adopt", FLAG_LIST, "NAME,...|none", "Confirm that these running services belong to the file's project, and replace them", AT(adopt)},
     {"remove-orphans", FLAG_SWITCH, NULL, "Remove the project's services that are not in the file", AT(remove_orphans)},
     FLAG_FORCE, FLAGS_IMAGE,
     {"no-watch", FLAG_SWITCH, NULL, "Return when the release receives all traffic; the cluster keeps monitoring it",

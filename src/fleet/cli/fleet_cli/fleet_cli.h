@@ -70,6 +70,10 @@ const char *cli_fleet_format_age(uint64_t time_ms, char dest[TEXT_DURATION_MAX])
 /* Describes the instance's last exit, for example "exit 1" or "out of memory". The text is empty if
  * the instance has never exited. Returns `dest`. */
 const char *cli_fleet_describe_exit(const json_t *instance, char dest[CLI_FLEET_TEXT_MAX]);
+/* Returns the argument that names the service unambiguously in a suggested command: PROJECT/SERVICE
+ * in `dest`, or `name` if the service has no project. */
+const char *cli_fleet_service_argument(const json_t *service, const char *name,
+                                       char dest[CLI_FLEET_PATH_MAX]);
 /* Prints a formatted line on standard output, with control characters escaped. Prints nothing with
  * --json. */
 void cli_fleet_print(const struct cli_work *work, const char *format, ...)

@@ -25,9 +25,10 @@ struct conversion {
     const struct manifest *manifest; /* as it was written */
     struct err_note *note;
     struct bytes label;
-    struct bytes name;  /* the service's cluster-wide name */
-    struct buf members; /* array of struct project_member */
-    struct writer row;  /* the converted manifest */
+    struct bytes name;      /* the service's cluster-wide name */
+    struct bytes lookalike; /* another project with the same label; empty if there is none */
+    struct buf members;     /* array of struct project_member */
+    struct writer row;      /* the converted manifest */
     char label_text[MANIFEST_NAME_MAX];
     char name_text[QUALIFIED_MAX];
 };
@@ -39,10 +40,16 @@ static enum err collect_member(void *context, const struct fleet_row *row)
     struct conversion *c = context;
     struct fleet_membership membership;
     TRY(fleet_get_membership(c->txn, row->name, &membership));
-    const struct project_member member = {membership.short_name, row->name};
-    return bytes_eq(membership.project, c->manifest->project)
-               ? buf_append(&c->members, bytes_of(&member, sizeof(member)))
-               : ERR_OK;
+    if (bytes_eq(membership.project, c->manifest->project)) {
+        const struct project_member member = {membership.short_name, row->name};
+        return buf_append(&c->members, bytes_of(&member, sizeof(member)));
+    }
+    char label[MANIFEST_NAME_MAX];
+    if (!row->service.removed &&
+        bytes_eq(manifest_project_label(membership.project, label), c->label)) {
+        c->lookalike = membership.project;
+    }
+    return ERR_OK;
 }
 
 /* Returns the cluster-wide name of the project's service `short_name`; empty if there is none. */
@@ -84,6 +91,12 @@ static struct bytes format_qualified_name(struct conversion *c, unsigned attempt
 static enum err choose_name(struct conversion *c, bool adopts)
 {
     TRY(fleet_each_row(c->txn, FLEET_SERVICE, BYTES_LITERAL(""), collect_member, c));
+    if (c->lookalike.len > 0 && c->members.len == 0) {
+        return err_note_set(c->note, ERR_CONFLICT,
+                            "the project %.*s would share the volumes and secrets of the project "
+                            "%.*s: use that name for the same application, or a different one",
+                            BYTES_PRINT(c->manifest->project), BYTES_PRINT(c->lookalike));
+    }
     c->name = find_member(c, manifest_short_name(c->manifest));
     for (unsigned attempt = 0; c->name.len == 0; attempt++) {
         struct fleet_membership owner;

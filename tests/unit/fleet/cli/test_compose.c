@@ -273,6 +273,10 @@ static void the_file_names_the_project_and_the_volumes_outside_it(void **state)
     assert_int_equal(translate("{'name': 'My P', 'services': {'a': {'image': 'x'}}}", &note),
                      ERR_OK);
     HAS("\nproject: my-p-");
+    OMITS("--project");
+    assert_int_equal(translate("{'name': 'docker', 'services': {'a': {'image': 'x'}}}", &note),
+                     ERR_OK);
+    REPORTS("\"docker\" is common");
 }
 
 static void data_becomes_volumes_and_project_files_become_mounts(void **state)
