@@ -80,8 +80,9 @@ bool compose_is_project_path(struct compose_project *project, const char *path)
 
 /* Returns the volume for `origin`, which is a Docker volume's name or a path. Different origins get
  * different volumes, even if their names convert to the same label. */
-static const char *name_volume(struct compose_project *project, const char *origin)
+static const char *name_volume(struct compose_service *service, const char *origin)
 {
+    struct compose_project *project = service->project;
     const char *label = compose_to_dns_label(project, origin);
     const char *name = label;
     const json_t *owner;
@@ -89,6 +90,13 @@ static const char *name_volume(struct compose_project *project, const char *orig
                          !bytes_eq_str(json_in_text(owner), origin);
          n++) {
         name = compose_sprintf(project, "%.*s-%u", MANIFEST_NAME_MAX - 5, label, n);
+    }
+    if (name != label) {
+        compose_add_report_message(
+            service, COMPOSE_WARNING,
+            "volumes: %s is named %s, because %s comes first and has the name %s. If the project "
+            "is already deployed, check that each service keeps its volume, or it gets other data",
+            origin, name, json_string_value(json_object_get(project->volumes, label)), label);
     }
     (void)json_object_set_new(project->volumes, name, json_string(origin));
     return name;
@@ -98,7 +106,7 @@ static const char *add_volume(struct compose_service *service, const char *origi
                               const char *target)
 {
     struct compose_project *project = service->project;
-    const char *name = name_volume(project, origin);
+    const char *name = name_volume(service, origin);
     compose_append_output_if_new(service, "volumes",
                                  compose_sprintf(project, "%s:%s", name, target));
     compose_add_report_message(
@@ -162,7 +170,7 @@ static void add_data_directory(struct compose_service *service, const char *dire
     struct compose_project *project = service->project;
     const char *shown = compose_relative_path(project, project->dir, directory);
     const char *name =
-        name_volume(project, compose_sprintf(project, "%s/%s", project->name, shown));
+        name_volume(service, compose_sprintf(project, "%s/%s", project->name, shown));
     compose_append_output_if_new(service, "volumes",
                                  compose_sprintf(project, "%s%s:%s%s", name,
                                                  source + strlen(directory), target,

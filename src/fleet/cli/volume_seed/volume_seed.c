@@ -2,6 +2,7 @@
 #include "volume_seed/volume_seed.h"
 
 #include "json_in/json_in.h"
+#include "manifest/manifest_volume.h"
 #include "process/process.h"
 #include "text/text.h"
 #include "tunnel_client/tunnel_client.h"
@@ -20,6 +21,7 @@ struct seed_copy {
     const struct client *client;
     char name[VOLUME_GROUP_NAME_MAX];
     char source[PATH_MAX]; /* as the file has it, for messages */
+    char *path;
     int dir;
     uint32_t node;
     char directory[VOLUME_DIRECTORY_MAX];
@@ -56,6 +58,23 @@ static int explain_unreadable_source(const struct seed_copy *c, enum err err, co
                                          : "deploy on the machine that has the directory");
 }
 
+static int explain_busy_source(const struct seed_copy *c, const char *cause)
+{
+    (void)client_fail(c->client, CLIENT_FAILED, "cannot copy %s into volume %s: %s", c->source,
+                      c->name, cause);
+    return client_next(CLIENT_FAILED, "stop the programs that write to the directory, such as with "
+                                      "docker compose stop, and deploy again");
+}
+
+static int require_unmounted_source(const struct seed_copy *c)
+{
+    char cause[96];
+    const uint64_t pid = volume_seed_find_mounting_process(c->path);
+    (void)snprintf(cause, sizeof(cause), "a running container has mounted it (process %llu)",
+                   (unsigned long long)pid);
+    return pid == 0 ? CLIENT_OK : explain_busy_source(c, cause);
+}
+
 static int send_files(const struct seed_copy *c)
 {
     char argument[VOLUME_DIRECTORY_MAX + 16];
@@ -81,10 +100,14 @@ static int fill_volume(struct seed_copy *c)
     bool has_data = false;
     process_random(&id, sizeof(id));
     (void)volume_directory_name(bytes_of_str(c->name), id | 1, c->directory);
+    const uint64_t fingerprint = volume_seed_fingerprint(c->path);
     CLIENT_TRY(post_action(c, "begin"));
     int code = check_volume_has_data(c, &has_data);
     if (code == CLIENT_OK && !has_data) {
         code = send_files(c);
+    }
+    if (code == CLIENT_OK && !has_data && volume_seed_fingerprint(c->path) != fingerprint) {
+        code = explain_busy_source(c, "its files changed during the copy");
     }
     if (code != CLIENT_OK || has_data) {
         (void)post_action(c, "abort");
@@ -104,13 +127,12 @@ static int seed_volume(struct seed_copy *c, struct bytes path)
         cli_report_removal(work, "Volume %s keeps its data; %s is not copied", c->name, c->source);
         return CLIENT_OK;
     }
-    char *full = mem_alloc(strlen(c->file->base) + path.len + 2);
-    (void)snprintf(full, strlen(c->file->base) + path.len + 2, "%s/%.*s",
+    c->path = mem_alloc(strlen(c->file->base) + path.len + 2);
+    (void)snprintf(c->path, strlen(c->file->base) + path.len + 2, "%s/%.*s",
                    bytes_has_prefix(path, BYTES_LITERAL("/")) ? "" : c->file->base,
                    BYTES_PRINT(path));
-    c->dir = open(full, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    c->dir = open(c->path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     const int cause = errno;
-    mem_free(full);
     if (c->dir < 0) {
         return explain_unreadable_source(c, err_from_errno(cause), strerrordesc_np(cause));
     }
@@ -118,9 +140,25 @@ static int seed_volume(struct seed_copy *c, struct bytes path)
                     c->source, c->name) != CLIENT_OK) {
         return client_next(CLIENT_FAILED, "to start with an empty volume, remove it from \"seed\"");
     }
+    CLIENT_TRY(require_unmounted_source(c));
     CLIENT_TRY(
         volume_seed_choose_node(c->file, json_object_get(c->answer, "volumes"), c->name, &c->node));
     return fill_volume(c);
+}
+
+/* A service that shares a volume must not create it empty, even if only another one seeds it. */
+static bool is_used_by_chosen_service(const struct volume_seed_file *file, const char *volume)
+{
+    char name[VOLUME_GROUP_NAME_MAX];
+    bool found = false;
+    for (size_t i = 0; i < file->count; i++) {
+        const struct manifest *m = file->services[i].manifest;
+        for (uint32_t k = 0; file->services[i].is_chosen && k < m->volumes.count && !found; k++) {
+            found = strcmp(volume_group_cluster_name(m, manifest_volume_at(m, k).name, name),
+                           volume) == 0;
+        }
+    }
+    return found;
 }
 
 /* `done` has the names of the volumes that earlier entries have covered, as keys. */
@@ -128,7 +166,8 @@ static int seed_entry(const struct volume_seed_file *file, const struct manifest
                       const struct shape_item *entry, json_t *done)
 {
     struct seed_copy c = {.file = file, .client = &file->work->client, .dir = -1};
-    if (json_object_get(done, volume_group_cluster_name(manifest, entry->name, c.name)) != NULL) {
+    if (json_object_get(done, volume_group_cluster_name(manifest, entry->name, c.name)) != NULL ||
+        !is_used_by_chosen_service(file, c.name)) {
         return CLIENT_OK;
     }
     (void)json_object_set_new(done, c.name, json_true());
@@ -138,6 +177,7 @@ static int seed_entry(const struct volume_seed_file *file, const struct manifest
     if (c.dir >= 0) {
         (void)close(c.dir);
     }
+    mem_free(c.path);
     json_decref(c.answer);
     return code;
 }
@@ -148,8 +188,7 @@ int volume_seed_new_volumes(const struct volume_seed_file *file)
     int code = CLIENT_OK;
     for (size_t i = 0; i < file->count; i++) {
         const struct manifest *m = file->services[i].manifest;
-        for (uint32_t k = 0; file->services[i].is_chosen && k < m->seed.count && code == CLIENT_OK;
-             k++) {
+        for (uint32_t k = 0; k < m->seed.count && code == CLIENT_OK; k++) {
             code = seed_entry(file, m, &m->seed.at[k], done);
         }
     }

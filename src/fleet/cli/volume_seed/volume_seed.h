@@ -17,7 +17,7 @@ struct volume_seed_file {
     size_t count;
 };
 
-/* Creates and fills each volume in the `seed` of a chosen service, unless it exists. */
+/* Creates and fills each volume of a chosen service that is in a `seed`, unless it exists. */
 int volume_seed_new_volumes(const struct volume_seed_file *file);
 /* Makes the nodes publish their labels and capacity, which they otherwise do at the cluster's first
  * deployment. A node can take a volume only afterwards. */
