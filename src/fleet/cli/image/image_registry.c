@@ -27,7 +27,8 @@ enum {
 
 struct registry_client {
     const struct image_name *name;
-    bool is_insecure;
+    bool is_insecure; /* the user has named the registry in --insecure-registry */
+    bool is_plain;    /* HTTPS has failed */
     struct tls_trust trust;
     char authorities[IMAGE_PATH_MAX];
     struct buf authorization; /* the value of that header; empty for none */
@@ -35,7 +36,7 @@ struct registry_client {
     struct http_reply reply; /* of the latest request; its status is 0 after a failure */
 };
 
-/* Sends a request to `url`. As in Docker, an address of this machine counts as insecure. */
+/* Sends a request to `url`. A registry without HTTPS must be insecure or on this machine. */
 static void send_request(struct registry_client *c, enum http1_method method)
 {
     const struct bytes url = buf_bytes(&c->url);
@@ -59,7 +60,8 @@ static void send_request(struct registry_client *c, enum http1_method method)
         reach_find(host, port, CLK_S(REQUEST_TIMEOUT_S), &reach, &note) != ERR_OK) {
         return;
     }
-    const bool is_insecure = c->is_insecure || reach_is_local_addr(&reach.addrs[0]);
+    const bool allows_http =
+        c->is_insecure || (c->is_plain && reach_is_local_addr(&reach.addrs[0]));
     const struct http_call call = {.addr = reach.addrs[0],
                                    .method = method,
                                    .target = bytes_from(rest, authority.len),
@@ -71,29 +73,29 @@ static void send_request(struct registry_client *c, enum http1_method method)
                                    .unverified = c->is_insecure,
                                    .timeout = CLK_S(REQUEST_TIMEOUT_S),
                                    .body_max = TEXT_BYTES_MAX};
-    if ((is_https || is_insecure) && http_call(&call, &c->reply, &note) != ERR_OK) {
+    if ((is_https || allows_http) && http_call(&call, &c->reply, &note) != ERR_OK) {
         c->reply.status = 0;
     }
 }
 
-static void request_manifest(struct registry_client *c, const char *scheme,
-                             enum http1_method method)
+static void request_manifest(struct registry_client *c, enum http1_method method)
 {
     const struct image_name *name = c->name;
     buf_clear(&c->url);
-    CHECK_OK(buf_printf(&c->url, "%s://%s/v2/%s/manifests/%s", scheme,
+    CHECK_OK(buf_printf(&c->url, "%s://%s/v2/%s/manifests/%s", c->is_plain ? "http" : "https",
                         strcmp(name->registry, DOCKER_HUB) == 0 ? "registry-1." DOCKER_HUB
                                                                 : name->registry,
                         name->repository, name->reference));
     send_request(c, method);
 }
 
-/* Takes the user's password from one file, if it has one for the registry. */
+/* Takes the user's password from one file, if it has one for the registry. As with skopeo, a
+ * password travels without TLS only to a registry that the user has declared insecure. */
 static void read_credentials(struct registry_client *c, const char *variable, const char *below)
 {
     char path[IMAGE_PATH_MAX];
     const char *top = getenv(variable);
-    if (top == NULL || c->authorization.len > 0) {
+    if (top == NULL || c->authorization.len > 0 || (c->is_plain && !c->is_insecure)) {
         return;
     }
     (void)snprintf(path, sizeof(path), "%s%s", top, below);
@@ -169,18 +171,17 @@ uint16_t image_request_manifest(const struct image *image, const struct image_na
     struct registry_client c = {
         .name = name,
         .is_insecure = image_is_insecure_registry(image, bytes_of_str(name->registry))};
-    const char *scheme = "https";
     buf_init(&c.authorization, TEXT_BYTES_MAX);
     buf_init(&c.url, TEXT_BYTES_MAX);
     find_authorities(&c, image->request.certs);
-    request_manifest(&c, scheme, method);
+    request_manifest(&c, method);
     if (c.reply.status == 0) {
-        scheme = "http";
-        request_manifest(&c, scheme, method);
+        c.is_plain = true;
+        request_manifest(&c, method);
     }
     if (c.reply.status == 401) {
         authenticate(&c);
-        request_manifest(&c, scheme, method);
+        request_manifest(&c, method);
     }
     const uint16_t status = c.reply.status;
     const struct bytes digest =

@@ -121,7 +121,10 @@ static bool contains(struct bytes text, const char *words)
 
 /* Reads the server's version with `srvr`, which no ZooKeeper can turn off, on a connection of its
  * own. A server that does not respond to it counts as another program. ERR_CANCELED; ERR_CLOSED: it
- * does not serve clients now. */
+ * does not serve clients now.
+ *
+ * Both texts matter only in the response of a Flotilla node, where they are fixed. Whatever another
+ * server responds, it gets no token, and the handshake shows whether it serves clients. */
 static enum err identify_server(struct keeper *k, clk_ns deadline, bool *ret_is_flotilla)
 {
     enum err err = dialer_dial(k->dialer, &k->cfg.servers.at[k->server], deadline);
