@@ -157,7 +157,7 @@ def the_console_the_pages_and_the_demo_are_there():
     sh("ls /usr/share/zsh/vendor-completions/_flotilla /usr/share/fish/vendor_completions.d/flotilla.fish /usr/share/flotilla/demo/hello.yaml")
     complaints = sh("systemd-analyze verify flotilla.service flotilla-backup.timer")
     check(not complaints, complaints)
-    for unit, tenths in (("flotilla", 52), ("flotilla-backup", 15)):
+    for unit, tenths in (("flotilla", 54), ("flotilla-backup", 15)):
         print("#", sh(f"LANG=C systemd-analyze security --threshold={tenths} {unit}.service").splitlines()[-1])
 
 
@@ -266,6 +266,9 @@ def containers_run_under_the_unit_with_limits_a_volume_and_a_network() -> None:
     says(fetch(), "| seeded", "| started", "-rwsr-xr-x")
     pid = sh("pgrep -f '^httpd -f'").split()[0]
     check(os.stat(f"/proc/{pid}").st_uid > 65535, "the container has a user namespace")
+    says(sh(f"grep NoNewPrivs /proc/{server()}/status"), "1")
+    (WORK / "sudo.yaml").write_text(f"name: sudo\n{image}run: grep NoNewPrivs /proc/self/status\ncontainer: {{no_new_privileges: false}}\njob: {{}}\n")
+    check("NoNewPrivs: 0" in " ".join(sh("flotilla job run sudo.yaml --timeout 300").split()), "the unit keeps containers from gaining privileges")
     for command in ("systemctl restart flotilla", "kill -KILL $(cat /var/lib/flotilla/flotilla.pid)", "systemctl reload flotilla"):
         last = server()
         sh(command)

@@ -198,6 +198,11 @@ def layers_keep_file_capabilities_whatever_bsdtar_prints():
         deploy(fleet, {"image": image.reference, "container": {"no_new_privileges": True}})
         wait_line(fleet, "0000000000000000 0000000000000000 0000000000000000")
 
+        # As an earlier version deployed it: the program starts although it requires a capability that the container lacks.
+        script = "echo old $(/two/grep NoNewPrivs /proc/self/status); exec sleep 999"
+        deploy(fleet, {"image": image.reference, "image_capabilities": False, "run": script, "container": {"cap_drop": "ALL"}})
+        wait_line(fleet, "old NoNewPrivs: 1")
+
 
 def a_bad_image_leaves_the_running_release_alone():
     with cluster(disk="320m") as fleet:
@@ -388,6 +393,7 @@ class MeteredRegistry(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         server, headers, body, status = self.server, {}, b"{}", 200
         server.requests += 1
+        server.passwords += self.headers.get("Authorization", "").startswith("Basic ")
         if self.path.startswith("/token?"):
             body = b'{"token": "granted"}' if "repository:app" in self.path.replace("%3A", ":") else b"{}"
         elif self.headers["Authorization"] != "Bearer granted":
@@ -416,6 +422,7 @@ class MeteredRegistry(http.server.BaseHTTPRequestHandler):
 def an_image_that_the_cluster_has_costs_no_pull():
     with cluster() as fleet, http.server.ThreadingHTTPServer(("127.0.0.1", 0), MeteredRegistry) as server:
         server.image, server.limited, server.pulls, server.requests = saying(fleet, "one", compress=True), (), 0, 0
+        server.passwords = 0
         threading.Thread(target=server.serve_forever, daemon=True).start()
         address = f"127.0.0.1:{server.server_port}"
         service, flags = {"image": f"{address}/app:1"}, ("--insecure-registry", address, "--detach")
@@ -426,6 +433,10 @@ def an_image_that_the_cluster_has_costs_no_pull():
         has(deploy(fleet, {**service, "name": "other"}, *flags), "already uploaded", "release 1")
         has(deploy(fleet, {"name": "other", "image": f"{address}/app:same"}, *flags), "already uploaded", "release 2")
         check(server.pulls == pulls > 0, f"{server.pulls} pulls instead of {pulls}")
+        (fleet.root / "login.json").write_text(json.dumps({"auths": {address: {"auth": "YW5uOnNlY3JldA=="}}}))
+        for given, is_sent in (((), False), (flags[:2], True)):
+            has(deploy(fleet, service, "--detach", *given, REGISTRY_AUTH_FILE=str(fleet.root / "login.json")), "no changes")
+            check((server.passwords > 0) == is_sent, f"with {given}, the password was sent {server.passwords} times without TLS")
         server.limited = ("GET", "HEAD")
         has(deploy(fleet, service, *flags), "pull limit is reached", "no changes")
 

@@ -7,6 +7,7 @@ Usage: mounts_test.py PROGRAM [CASE...]
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -72,8 +73,23 @@ def a_data_directory_is_copied_into_a_volume_once():
         (project.directory / "gitea").rename(project.directory / "away")
         has(project.flotilla("deploy", code=1), "cannot copy gitea into volume shop-gitea", 'remove it from "seed"')
         (project.directory / "away").rename(project.directory / "gitea")
-        has(project.flotilla("deploy"), "Copied gitea into the new volume shop-gitea")
+        script = "mount --bind gitea/git /mnt && echo mounted && exec cat"
+        with subprocess.Popen(["unshare", "-m", "sh", "-c", script], cwd=project.directory, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as container:
+            check(container.stdout.readline() == b"mounted\n", "cannot mount the directory")
+            has(project.flotilla("deploy", code=1), f"a running container has mounted it (process {container.pid})", "docker compose stop")
+        for node in fleet.nodes:  # The copy's own requests change these files.
+            os.link(min(node.directory.glob("wal-0*")), project.directory / f"gitea/wal-{node.http}")
+        has(project.flotilla("deploy", code=1), "its files changed during the copy")
+        for link in project.directory.glob("gitea/wal-*"):
+            link.unlink()
+        file = project.directory / "flotilla.yaml"  # Only the service that is left out has the key "seed".
+        text, count = re.subn(r"(?s)(  backup:\n.*?)    seed:\s+[^\n]*\n", r"\1", file.read_text(), count=1)
+        check(count == 1, text)
+        file.write_text(text)
+        has(project.flotilla("deploy", "--only", "backup"), "Copied gitea into the new volume shop-gitea")
+        project.flotilla("deploy")
         lines = project.shell("gitea", "cd /data; stat -c '%n %u:%g %a' . git git/HEAD host.key; cat link; echo newer >git/HEAD")
+        check(project.shell("gitea", "grep NoNewPrivs /proc/1/status") == ["NoNewPrivs:\t0"], "sudo cannot work")
         check(lines == [". 1000:1000 750", "git 1000:1000 700", "git/HEAD 1000:1000 600", "host.key 0:0 400", "from docker"], lines)
 
         project.import_services(services)

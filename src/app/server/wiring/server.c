@@ -33,6 +33,7 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/stat.h>
@@ -591,6 +592,17 @@ static bool run_once(const struct server_plan *plan, struct spawner *spawner, in
     return false;
 }
 
+/* The systemd unit requests this in place of NoNewPrivileges=, which would also apply to the
+ * spawner and its containers. A server that stays root has nothing to gain, and starts its spawner
+ * later. Call this while the process has one thread. */
+static enum err forbid_new_privileges_on_request(struct err_note *note)
+{
+    return geteuid() == 0 || getenv("FLOTILLA_NO_NEW_PRIVILEGES") == NULL ||
+                   prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0
+               ? ERR_OK
+               : err_note_set(note, ERR_IO, "cannot set no_new_privs: %s", strerrordesc_np(errno));
+}
+
 int server_run(const struct server_plan *plan)
 {
     int status = 1;
@@ -603,6 +615,7 @@ int server_run(const struct server_plan *plan)
     spawner.runtime = plan->fleet.runtime;
     if (spawner_keep_root(&spawner, plan->cluster.node.data_dir, &note) != ERR_OK ||
         process_become_owner(plan->cluster.node.data_dir, PROCESS_KEEP_PORTS, &note) != ERR_OK ||
+        forbid_new_privileges_on_request(&note) != ERR_OK ||
         rlimits_prepare(RLIMITS_SERVER, &note) != ERR_OK) {
         (void)fprintf(stderr, "flotilla server: cannot start: %s\n", note.text);
         return status;

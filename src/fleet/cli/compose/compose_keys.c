@@ -88,16 +88,6 @@ static void translate_pull_policy(struct compose_service *service, const char *i
     }
 }
 
-static void translate_no_new_privileges(struct compose_service *service)
-{
-    JSON_IN_FOREACH (option, json_object_get(service->in, "security_opt")) {
-        if (bytes_has_prefix(json_in_text(option), BYTES_LITERAL("no-new-privileges")) &&
-            fnmatch("*false", json_string_value(option), 0) != 0) {
-            compose_set_output(service, "container.no_new_privileges", "true");
-        }
-    }
-}
-
 void compose_translate_image(struct compose_service *service)
 {
     struct compose_project *project = service->project;
@@ -194,7 +184,6 @@ void compose_translate_process(struct compose_service *service)
     const char *name;
     json_t *limit;
     translate_one_to_one_keys(service);
-    translate_no_new_privileges(service);
     translate_stop_signal(service);
     json_t *ulimits = compose_take_key(project, service->in, "ulimits", JSON_OBJECT);
     json_object_foreach(ulimits, name, limit)

@@ -2,6 +2,8 @@
  * Docker, and lets it become ready if it turns out to be a worker (ADR 0135). */
 #include "compose/compose_priv.h"
 
+#include <fnmatch.h>
+
 /* How the other services of the project relate to one service. */
 struct service_relations {
     bool shares_image;
@@ -80,6 +82,18 @@ static const char *choose_worker_delay(const struct compose_service *service)
     return is_changed && !has_ports ? "30s" : NULL;
 }
 
+static void translate_no_new_privileges(struct compose_service *service)
+{
+    const char *value = "false";
+    JSON_IN_FOREACH (option, json_object_get(service->in, "security_opt")) {
+        if (bytes_has_prefix(json_in_text(option), BYTES_LITERAL("no-new-privileges")) &&
+            fnmatch("*false", json_string_value(option), 0) != 0) {
+            value = "true";
+        }
+    }
+    compose_set_output(service, "container.no_new_privileges", value);
+}
+
 void compose_translate_startup(struct compose_service *service)
 {
     struct compose_project *project = service->project;
@@ -88,5 +102,6 @@ void compose_translate_startup(struct compose_service *service)
         compose_set_output(service, "container.init", is_off ? "false" : "auto");
     }
     compose_set_output(service, "container.port_variables", "false");
+    translate_no_new_privileges(service);
     compose_set_output(service, "health.worker_after", choose_worker_delay(service));
 }

@@ -119,17 +119,19 @@ static int require_image_architecture(struct deploy_service_definition *s,
     return CLIENT_OK;
 }
 
-/* Lets the next deployment find out whether the tag has moved, if the cluster knows the key. */
-static int record_image_digest(struct deploy_service_definition *s, const char *digest)
+/* Sets the keys that feature version 4 has added, if the cluster knows them. The digest lets the
+ * next deployment find out whether the tag has moved. */
+static int record_image_details(struct deploy_service_definition *s, const char *digest)
 {
     json_t *status = NULL;
-    (void)json_object_del(s->json, "image_digest");
-    if (digest[0] == '\0') {
-        return CLIENT_OK;
-    }
     CLIENT_TRY(client_json(&s->work.client, BYTES_LITERAL("/v1/flotilla/status"), &status));
     if (client_number(json_object_get(status, "level"), "level") >= LEVEL_FOURTH) {
-        (void)json_object_set_new(s->json, "image_digest", json_string(digest));
+        if (json_object_get(s->json, "image_capabilities") == NULL) {
+            (void)json_object_set_new(s->json, "image_capabilities", json_true());
+        }
+        if (digest[0] != '\0') {
+            (void)json_object_set_new(s->json, "image_digest", json_string(digest));
+        }
     }
     json_decref(status);
     return CLIENT_OK;
@@ -155,7 +157,8 @@ static int upload_and_pin_image(struct deploy_service_definition *s,
     CLIENT_TRY(image_fetch(image));
     CLIENT_TRY(require_image_architecture(s, architectures, image));
     CLIENT_TRY(image_upload(image));
-    CLIENT_TRY(record_image_digest(s, image->digest));
+    (void)json_object_del(s->json, "image_digest");
+    CLIENT_TRY(record_image_details(s, image->digest));
     cli_deploy_resolve_order(s, &image->config);
     json_t *blobs = json_array();
     for (size_t i = 0; i < image->blobs.count; i++) {
@@ -189,7 +192,7 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
     if (s->manifest.image_blobs.count > 0) {
         cli_fleet_print(&s->work,
                         "the file sets image_blobs, so the image is not fetched or built");
-        return CLIENT_OK;
+        return record_image_details(s, "");
     }
     if (!cli_deploy_resolve_path(d, BYTES_LITERAL("."), base)) {
         return client_fail(&s->work.client, CLIENT_FAILED, "the service file's path is too long");

@@ -88,10 +88,11 @@ static enum err pin_manifest_secrets(struct table_txn *txn, const struct manifes
                               environment, most);
 }
 
-/* True for a field that does not affect what runs, so that its change alone is no new release. */
+/* True for a field that Flotilla sets itself, and whose change alone is no new release. */
 static bool is_hint(const struct shape_field *field)
 {
     return field->at == offsetof(struct manifest, image_digest) ||
+           field->at == offsetof(struct manifest, image_capabilities) ||
            field->at == offsetof(struct manifest, volume_group) ||
            field->at == offsetof(struct manifest, project_names);
 }

@@ -275,7 +275,9 @@ enum err supervised_container_fill_spec(struct supervised_instance *it, struct a
     spec->container.mounts = string_list_from_manifest(&lists, given->mounts);
     spec->container.permissions = string_list_from_manifest(&lists, given->permissions);
     spec->container.secrets = string_list_from_manifest(&lists, given->secrets);
-    spec->container.no_new_privileges = given->no_new_privileges;
+    spec->container.allows_new_privileges = given->no_new_privileges == MANIFEST_PRIVILEGES_ALLOWED;
+    spec->container.allows_file_capabilities =
+        given->no_new_privileges == MANIFEST_PRIVILEGES_AUTO && m->image_capabilities;
     spec->container.ulimits = string_list_from_manifest(&lists, given->ulimits);
     choose_container_command(it, image, &lists, &spec->container);
     spec->container.has_no_init =

@@ -279,6 +279,13 @@ enum manifest_init_mode {
     MANIFEST_INIT_AUTO /* only if the container has no entrypoint */
 };
 
+/* Whether set-user-ID bits and file capabilities have an effect in a container. */
+enum manifest_privilege_mode {
+    MANIFEST_PRIVILEGES_AUTO, /* if the release has `image_capabilities` and its image has any */
+    MANIFEST_PRIVILEGES_DENIED,
+    MANIFEST_PRIVILEGES_ALLOWED
+};
+
 /* Settings that apply only to a service with an image. Empty values select those of the image. */
 struct manifest_container {
     bool given;
@@ -295,7 +302,7 @@ struct manifest_container {
     struct shape_list permissions; /* owners and modes of mounted files, as "/PATH:OPTIONS" */
     bool keep_permissions;         /* the CLI adds those of the local files to `permissions` */
     struct shape_list secrets;     /* further paths of the secrets in `files`, as "NAME:/TARGET" */
-    bool no_new_privileges;        /* ignore the image's file capabilities */
+    uint8_t no_new_privileges;     /* enum manifest_privilege_mode */
     struct shape_list hosts;       /* additional entries of /etc/hosts, as "NAME:ADDRESS" */
     struct shape_list mounts;      /* read-only mounts of files in `dir`, as "PATH:/TARGET" */
     struct bytes hostname;
@@ -372,6 +379,8 @@ struct manifest {
     struct shape_list image_blobs;
     /* hexadecimal SHA-256 of the image's manifest in its registry; not part of a release's hash */
     struct bytes image_digest;
+    /* false in releases from before layers kept file capabilities; not part of a release's hash */
+    bool image_capabilities;
     uint8_t pull;           /* enum manifest_pull_policy */
     struct shape_list seed; /* maps volumes to the directories from which the CLI creates them */
     struct manifest_build build;

@@ -182,6 +182,7 @@ static const char *const SIGNAL_NAMES[] = {"SIGTERM", "SIGINT",  "SIGQUIT", "SIG
                                            "SIGUSR1", "SIGUSR2", NULL};
 static const char *const PROTOCOL_NAMES[] = {"http1", "h2", NULL};
 static const char *const INIT_NAMES[] = {"true", "false", "auto", NULL};
+static const char *const PRIVILEGE_NAMES[] = {"auto", "true", "false", NULL};
 static const char *const ORDER_NAMES[] = {"start-first", "stop-first", "auto", NULL};
 static const char *const PULL_NAMES[] = {"always", "missing", "never", NULL};
 static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", NULL};
@@ -371,7 +372,7 @@ static const struct shape_field CONTAINER_FIELDS[] = {
     {FOURTH(_container, keep_permissions, 41, FLAG)},
     {FOURTH(_container, secrets, 42, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = PATH_BYTES_MAX,
      .fault = manifest_validate_secret_mount},
-    {FOURTH(_container, no_new_privileges, 43, FLAG)},
+    {FOURTH(_container, no_new_privileges, 43, CHOICE), .names = PRIVILEGE_NAMES},
 };
 static const struct shape CONTAINER = SHAPE_OF(CONTAINER_FIELDS);
 
@@ -477,6 +478,7 @@ static const struct shape_field FIELDS[] = {
     {FOURTH(, pull, 141, CHOICE), .names = PULL_NAMES},
     {FOURTH(, seed, 142, MAP), .of = SHAPE_TEXT, .form = SHAPE_CASED, .items = MANIFEST_VOLUMES_MAX,
      .most = LONG_PATH_MAX, .fault = manifest_validate_name, .text_fault = validate_no_nul},
+    {FOURTH(, image_capabilities, 143, FLAG)},
     {FOURTH(, volume_group, 200, PART), .part = &VOLUME_GROUP,
      .given = offsetof(struct manifest, volume_group.given)},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,

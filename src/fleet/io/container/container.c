@@ -329,11 +329,13 @@ enum err container_start(const struct container *container,
 {
     pid_t init = 0;
     TRY(container_bundle_make(container, run, note));
-    if (container_may_gain_privileges(container) && prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) == 1) {
-        (void)dprintf(STDERR_FILENO,
-                      "flotilla: warning: the image's file capabilities have no effect for users "
-                      "other than root, because the server runs with NoNewPrivileges=yes; see "
-                      "docs/guides/containers.md\n");
+    if (container->layers.has_file_capabilities && container_may_gain_privileges(container) &&
+        prctl(PR_GET_NO_NEW_PRIVS, 0, 0, 0, 0) == 1) {
+        (void)dprintf(
+            STDERR_FILENO,
+            "flotilla: warning: the image's file capabilities have no effect, because the "
+            "server runs with NoNewPrivileges=yes: remove that line from its systemd "
+            "unit, and restart the server\n");
     }
     cgroup_lift_memory_and_pid_limits(container->cgroup);
     TRY(run_runtime(container, run, "create", note));

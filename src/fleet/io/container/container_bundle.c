@@ -286,6 +286,9 @@ static enum err recreate_and_mount_rootfs(struct container_oci_bundle *bundle,
         mkdir(work, 0700) != 0 || chdir("run") != 0 || mkdir(CONTAINER_ROOTFS, 0755) != 0) {
         return explain_failed_write(note);
     }
+    /* Even under no_new_privs, the kernel rejects a program that requires a capability which the
+     * container lacks. On a nosuid mount it ignores file capabilities. */
+    layers.is_nosuid = layers.has_file_capabilities && !container_may_gain_privileges(container);
     TRY(layers_mount(&layers, upper, work, CONTAINER_ROOTFS, note));
     const int root = open(CONTAINER_ROOTFS, O_PATH | O_CLOEXEC);
     TRY(container_user_resolve(root, container->spec->user, &bundle->user, note));

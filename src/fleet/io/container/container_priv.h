@@ -116,7 +116,8 @@ ERR_CHECKED enum err container_prepare_mounted_files(struct container_oci_bundle
 /* The kernel grants file capabilities only to processes that may gain privileges. */
 static inline bool container_may_gain_privileges(const struct container *container)
 {
-    return container->layers.has_file_capabilities && !container->spec->no_new_privileges;
+    return container->spec->allows_new_privileges ||
+           (container->spec->allows_file_capabilities && container->layers.has_file_capabilities);
 }
 
 /* container_config.c: appends the runtime's config.json to `to`. */

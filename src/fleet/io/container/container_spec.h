@@ -23,7 +23,6 @@ struct container_spec {
     struct bytes ulimits; /* list of "NAME=LIMIT" or "NAME=SOFT:HARD" */
     struct bytes permissions; /* list of "/PATH:OPTIONS", for files of `mounts` and secrets */
     struct bytes secrets;     /* list of "NAME:/TARGET": further paths of secret files */
-    bool no_new_privileges;   /* true to ignore the image's file capabilities */
     uint64_t capabilities;    /* bit N is set if the container has capability N */
     uint64_t shm_size;        /* size of /dev/shm in bytes; 0 for the default */
     bool read_only;
@@ -31,6 +30,8 @@ struct container_spec {
     bool has_exact_limits; /* true if a ulimit of -1 must not become the node's maximum */
     /* true if no variable holds the path of a secret file */
     bool has_no_secret_variables;
+    bool allows_new_privileges;    /* true if set-user-ID bits and file capabilities apply */
+    bool allows_file_capabilities; /* the same, but only if the image has file capabilities */
     /* For a sidecar: the PID of the shim of its primary, whose network it shares; otherwise 0. */
     uint32_t network_pid;
 };

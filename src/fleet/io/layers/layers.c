@@ -184,6 +184,7 @@ static bool mount_overlay(const struct image_layer_fds *layers, int upper, int w
                           const char *target)
 {
     static const char VOLATILE[] = "volatile,";
+    const unsigned long flags = MS_NODEV | (layers->is_nosuid ? MS_NOSUID : 0);
     char options[OPTIONS_MAX];
     int len = snprintf(options, sizeof(options),
                        "%sindex=off,metacopy=off,upperdir=%d,workdir=%d,lowerdir=", VOLATILE, upper,
@@ -194,9 +195,9 @@ static bool mount_overlay(const struct image_layer_fds *layers, int upper, int w
     }
     /* Without "volatile" (Linux 5.10), unmounting syncs the node's whole file system. */
     return chdir("/proc/self/fd") == 0 &&
-           (mount("overlay", target, "overlay", MS_NODEV, options) == 0 ||
+           (mount("overlay", target, "overlay", flags, options) == 0 ||
             (errno == EINVAL &&
-             mount("overlay", target, "overlay", MS_NODEV, options + strlen(VOLATILE)) == 0));
+             mount("overlay", target, "overlay", flags, options + strlen(VOLATILE)) == 0));
 }
 
 enum err layers_mount(const struct image_layer_fds *layers, const char *upper, const char *work,

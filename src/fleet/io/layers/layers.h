@@ -33,6 +33,7 @@ struct image_layer_fds {
     int fds[LAYERS_MAX]; /* the DIGEST directories, each with a shared lock; close-on-exec */
     size_t count;
     bool has_file_capabilities; /* true if a program in one of the layers has any */
+    bool is_nosuid;             /* set by the caller, for layers_mount */
 };
 
 /* Opens and locks layers. `digests` are hexadecimal and go from the bottom up, like image_blobs

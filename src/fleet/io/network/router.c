@@ -221,7 +221,7 @@ static bool drop_root_privileges(uid_t owner, gid_t group)
         return false;
     }
     (void)prctl(PR_CAP_AMBIENT, PR_CAP_AMBIENT_RAISE, CAP_NET_ADMIN, 0, 0);
-    return prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) == 0;
+    return prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) == 0 && prctl(PR_SET_DUMPABLE, 0, 0, 0, 0) == 0;
 }
 
 /* Waits until a previous router has exited, since that router may still be deleting the table. */

@@ -340,6 +340,14 @@ static void a_writable_directory_is_copied_into_a_volume_unless_it_is_configurat
     assert_int_equal(result.rejected, 1);
 }
 
+static void volumes_with_the_same_name_are_reported(void **state)
+{
+    (void)state;
+    import_services("'a': {'image': 'x', 'volumes': [{'type': 'volume', 'source': 'd_1', 'target': "
+                    "'/a'}, {'type': 'volume', 'source': 'd.1', 'target': '/b'}]}");
+    REPORTS("d.1 is named d-1-2");
+}
+
 static void pull_policies_and_privileges_are_translated(void **state)
 {
     (void)state;
@@ -349,7 +357,8 @@ static void pull_policies_and_privileges_are_translated(void **state)
     import_services("'a': {'image': 'x', 'pull_policy': 'always', 'security_opt': "
                     "['no-new-privileges=false']}, 'b': {'image': 'oci:x:1'}");
     OMITS("pull");
-    OMITS("no_new_privileges");
+    OMITS("no_new_privileges: true");
+    HAS("no_new_privileges: false");
 }
 
 static void a_second_command_in_a_built_image_is_a_worker_unless_it_is_called(void **state)
@@ -476,6 +485,7 @@ int main(void)
         cmocka_unit_test(data_becomes_volumes_and_project_files_become_mounts),
         cmocka_unit_test(source_code_is_never_taken_for_data),
         cmocka_unit_test(a_writable_directory_is_copied_into_a_volume_unless_it_is_configuration),
+        cmocka_unit_test(volumes_with_the_same_name_are_reported),
         cmocka_unit_test(pull_policies_and_privileges_are_translated),
         cmocka_unit_test(a_second_command_in_a_built_image_is_a_worker_unless_it_is_called),
         cmocka_unit_test(variables_keep_the_names_of_java_and_dotnet),
