@@ -236,11 +236,11 @@ static uint32_t resolve_name_in_cluster(struct bytes plan, const struct dnsmsg_n
         if (entry.kind == NETPLAN_NAME) {
             return entry.address;
         }
-        if (entry.port == NETPLAN_IF_UNIQUE) {
+        if (entry.port != NETPLAN_IF_UNIQUE) {
+            aliased = aliased != 0 ? aliased : entry.address;
+        } else if (bytes_find(entry.name, '.') == entry.name.len) {
             is_ambiguous = is_ambiguous || (unique != 0 && unique != entry.address);
             unique = entry.address;
-        } else if (aliased == 0) {
-            aliased = entry.address;
         }
     }
     return aliased != 0 || is_ambiguous ? aliased : unique;

@@ -137,6 +137,16 @@ static void a_short_name_resolves_outside_its_project_only_if_it_is_unique(void 
     check_response(query_for("db", DNSMSG_A), DNSMSG_SERVFAIL, 0);
 }
 
+static void a_project_does_not_shadow_a_public_name_for_other_containers(void **state)
+{
+    (void)state;
+    const struct shape_item alias = {.name = BYTES_LITERAL("s3.example.com")};
+    const struct manifest mock = {.project = BYTES_LITERAL("shop"), .aliases = {&alias, 1}};
+    struct writer w = writer_of(&plan);
+    netplan_write_aliases(&w, &mock, DB);
+    check_response(query_for("s3.example.com", DNSMSG_A), DNSMSG_SERVFAIL, 0);
+}
+
 static void a_proxy_header_names_the_client_and_the_published_port(void **state)
 {
     (void)state;
@@ -247,6 +257,7 @@ int main(void)
         TEST(a_name_wins_over_an_alias_and_the_first_alias_over_the_second),
         TEST(a_project_resolves_its_own_names_first_even_before_they_are_deployed),
         TEST(a_short_name_resolves_outside_its_project_only_if_it_is_unique),
+        TEST(a_project_does_not_shadow_a_public_name_for_other_containers),
         TEST(a_proxy_header_names_the_client_and_the_published_port),
         TEST(other_names_and_truncated_queries_are_left_to_the_resolver),
         TEST(an_older_router_gets_the_entries_that_it_knows),
