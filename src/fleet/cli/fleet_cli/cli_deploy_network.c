@@ -2,7 +2,7 @@
  *
  * A port that another service publishes is rejected before any release. Only a node can find out
  * that another program has the port, or that a firewall is closed, so the nodes' warnings are read
- * after the rollout. */
+ * after the rollout. A node's label shows which ports its warning covers. */
 #include "fleet_cli/cli_deploy.h"
 #include "json_in/json_in.h"
 #include "manifest/manifest_network.h"
@@ -11,11 +11,10 @@
 
 #include <stdio.h>
 
-#define REPORT_TIME CLK_MS(1200) /* a node reports a change of its warning within a second */
-#define RETRY_TIME  CLK_S(5)     /* a node tries again after 3 s, and then reports */
+#define RETRY_TIME CLK_S(5) /* a node tries again after 3 s, and then reports */
 
 enum {
-    POLL_MS = 200
+    POLL_MS = 100
 };
 
 static struct manifest_port parse_published_port(struct bytes text)
@@ -158,7 +157,7 @@ static bool is_firewall_closed(const json_t *node, const struct deploy_service_d
            strstr(client_text(node, "warning"), ROUTER_FIREWALL_DROPS) != NULL;
 }
 
-/* Returns a node whose warning shows that the service is cut off, or NULL. */
+/* Returns a node whose warning shows that the service is unreachable, or NULL. */
 static const json_t *find_blocked_node(const struct client *client,
                                        const struct deploy_service_definition *s,
                                        const json_t *nodes)
@@ -183,24 +182,65 @@ static const json_t *find_blocked_node(const struct client *client,
     return is_harmless ? NULL : blocked;
 }
 
+static bool has_reported_ports(const json_t *node, const struct deploy_service_definition *s)
+{
+    const char *label = strstr(client_text(node, "labels"), "," ROUTER_PORTS_LABEL);
+    for (uint32_t i = 0; label != NULL && i < s->manifest.publish.count; i++) {
+        const struct manifest_port port = parse_published_port(s->manifest.publish.at[i].name);
+        char item[sizeof("=65535/tcp")];
+        (void)snprintf(item, sizeof(item), "=%u/%s", port.node_port, port.is_udp ? "udp" : "tcp");
+        const bool is_first = strstr(label, item) != NULL;
+        item[0] = '+';
+        if (!is_first && strstr(label, item) == NULL) {
+            return false;
+        }
+    }
+    return label != NULL;
+}
+
+/* Returns a node that has not yet reported whether it could open the service's ports, or NULL. */
+static const json_t *find_pending_node(const struct client *client,
+                                       const struct deploy_service_definition *s,
+                                       const json_t *nodes)
+{
+    json_t *status = NULL;
+    const json_t *pending = NULL;
+    JSON_IN_FOREACH (node, nodes) {
+        if (pending == NULL && client_text(node, "refusal")[0] == '\0' &&
+            !has_reported_ports(node, s)) {
+            status = status != NULL ? status : cli_fleet_try_get(client, "/v1/flotilla/status");
+            pending = is_unreachable(json_object_get(status, "members"), node) ? NULL : node;
+        }
+    }
+    json_decref(status);
+    return pending;
+}
+
 int cli_deploy_check_network(const struct client *client, const struct deploy_service_definition *s,
                              int code)
 {
     if (s->manifest.publish.count == 0 && !manifest_is_container(&s->manifest)) {
         return code;
     }
-    const clk_ns start = loop_clock();
+    const clk_ns until = loop_clock() + RETRY_TIME;
     for (;; cli_pause_ms(POLL_MS)) {
         json_t *answer = cli_fleet_try_get(client, "/v1/fleet/nodes");
-        const json_t *node = find_blocked_node(client, s, json_object_get(answer, "nodes"));
-        const clk_ns open_time = s->opens_port && code == CLIENT_OK ? REPORT_TIME : 0;
-        const bool is_final = loop_clock() - start >= (node != NULL ? RETRY_TIME : open_time);
-        if (is_final && node != NULL) {
-            code =
-                client_next(client_fail(&s->work.client, code != CLIENT_OK ? code : CLIENT_FAILED,
-                                        "the service is cut off on %s: %s",
-                                        client_text(node, "name"), client_text(node, "warning")),
-                            "fix that; the release stays deployed, and the node tries again");
+        const json_t *nodes = json_object_get(answer, "nodes");
+        const json_t *blocked = find_blocked_node(client, s, nodes);
+        const json_t *pending =
+            s->opens_port && code == CLIENT_OK ? find_pending_node(client, s, nodes) : NULL;
+        const bool is_final = (blocked == NULL && pending == NULL) || loop_clock() >= until;
+        if (is_final && blocked != NULL) {
+            code = client_next(
+                client_fail(&s->work.client, code != CLIENT_OK ? code : CLIENT_FAILED,
+                            "the service is unreachable on %s: %s", client_text(blocked, "name"),
+                            client_text(blocked, "warning")),
+                "fix that; the release stays deployed, and the node tries again");
+        } else if (is_final && pending != NULL) {
+            (void)client_fail(&s->work.client, CLIENT_OK,
+                              "warning: %s has not confirmed that the published ports are open; "
+                              "check flotilla ps for a warning",
+                              client_text(pending, "name"));
         }
         json_decref(answer);
         if (is_final) {

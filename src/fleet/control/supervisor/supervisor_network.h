@@ -55,6 +55,8 @@ struct supervisor_network {
     struct buf plan;  /* the last plan that was computed */
     uint64_t planned; /* number of plans computed */
     uint64_t settled; /* value of `planned` for the last plan that is in effect or has failed */
+    struct buf planned_ports; /* the value of ROUTER_PORTS_LABEL for `plan` */
+    struct buf settled_ports; /* the same for the plan that `settled` counts */
 
     int router;       /* connection to the router; -1 if none */
     bool is_sending;  /* true until the router has replied to `plan` */
@@ -64,7 +66,8 @@ struct supervisor_network {
     bool must_repeat; /* true if the router has a warning for its next reply */
     bool has_failed;  /* true if containers cannot be connected */
     struct err_note warning;
-    /* why the router rejected the plan before its newer entries were removed; empty otherwise */
+    bool is_reduced; /* true if the newer entries of `plan` have been removed */
+    /* why the router rejected the complete plan; empty once it has accepted a complete plan */
     struct err_note rejection;
 };
 
@@ -94,9 +97,10 @@ void supervisor_stable_ports_load(struct supervisor *s);
 void supervisor_stable_ports_prune(struct supervisor *s);
 
 /* supervisor_network_plan.c */
-/* Appends the node's plan to `to`. Errors: ERR_TOO_LARGE; any other error means that the tables are
- * not ready yet. */
-ERR_CHECKED enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to);
+/* Appends the node's plan to `to`, and the value of ROUTER_PORTS_LABEL to `published`. Errors:
+ * ERR_TOO_LARGE; any other error means that the tables are not ready yet. */
+ERR_CHECKED enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to,
+                                                   struct buf *published);
 /* True if the node has been silent for so long that the router should probe its machine. The probes
  * then end about when the node's instances are rescheduled. */
 bool supervisor_is_node_silent(const struct supervisor *s, raft_node_id node);

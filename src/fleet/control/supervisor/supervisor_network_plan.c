@@ -28,6 +28,7 @@ struct network_plan_builder {
     struct table_txn *txn; /* for the fleet table */
     struct table_txn *catalog;
     struct writer plan;
+    struct buf *published;
     bool has_containers;
     uint32_t own_address;
     uint32_t addresses[2 * FLEET_SERVICES_MAX]; /* the virtual addresses that are taken */
@@ -377,6 +378,8 @@ static void plan_published_ports(struct network_plan_builder *p, struct bytes na
                 .port = port.node_port != 0 ? port.node_port : port.number,
                 .name = name};
             write_entry_for_backends(p, entry, port.number);
+            CHECK_OK(buf_printf(p->published, "%s%u/%s", p->published->len > 0 ? "+" : "",
+                                entry.port, port.is_udp ? "udp" : "tcp"));
         }
     }
 }
@@ -572,7 +575,7 @@ static enum err on_catalog_txn_for_network_plan(void *context, struct table_txn 
     return node_peek(p->supervisor->controller.edge, 0, build_network_plan_in_txn, p);
 }
 
-enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to)
+enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to, struct buf *published)
 {
     /* Until the rows have been read, the running router has a better plan. */
     if (s->instances.count > 0 &&
@@ -582,6 +585,7 @@ enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to)
     struct network_plan_builder *p = mem_alloc_sparse(sizeof(*p));
     p->supervisor = s;
     p->plan = writer_of(to);
+    p->published = published;
     manifest_arena_init(&p->arena);
     netplan_projects_init(&p->projects);
     buf_init(&p->backends, SIZE_MAX);

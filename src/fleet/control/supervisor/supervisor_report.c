@@ -6,6 +6,7 @@
 #include "level/level.h"
 #include "lifecycle/lifecycle_worker.h"
 #include "log/log.h"
+#include "network/router.h"
 #include "process/machine.h"
 #include "rollout/rollout.h"
 #include "supervisor/supervisor_network.h"
@@ -270,6 +271,12 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
     if (overlay != NULL && len < sizeof(labels)) {
         (void)snprintf(labels + len, sizeof(labels) - len, "," NETWORK_OVERLAY_LABEL "=%s:%u",
                        s->advertised_host, overlay->port.number);
+    }
+    const struct bytes published = buf_bytes(&s->network->settled_ports);
+    if (published.len > 0) {
+        const size_t used = strlen(labels);
+        (void)snprintf(labels + used, sizeof(labels) - used, "," ROUTER_PORTS_LABEL "%.*s",
+                       BYTES_PRINT(published));
     }
     char warning[FLEET_TEXT_MAX];
     const struct bytes shim_warning =

@@ -36,6 +36,11 @@ static void record_plan_outcome(struct supervisor_network *network, bool has_fai
     network->is_sending = false;
     network->has_failed = has_failed;
     network->settled = network->planned;
+    if (!bytes_eq(buf_bytes(&network->settled_ports), buf_bytes(&network->planned_ports))) {
+        buf_clear(&network->settled_ports);
+        CHECK_OK(buf_append(&network->settled_ports, buf_bytes(&network->planned_ports)));
+        supervisor_schedule_offer(s);
+    }
     if (strcmp(warning, network->warning.text) != 0) {
         (void)err_note_set(&network->warning, ERR_OK, "%s", warning);
         supervisor_schedule_offer(s);
@@ -115,9 +120,13 @@ static void exchange_with_router(struct supervisor_network *network)
                netplan_remove_newer_entries(&network->plan)) {
         /* An older router still carries out the rest of the plan. */
         (void)err_note_set(&network->rejection, ERR_UNSUPPORTED, "%s", reply + 1);
+        network->is_reduced = true;
         start_sending_plan(network);
     } else if (got > 0) {
         network->losses = 0;
+        if (!network->is_reduced) {
+            network->rejection.text[0] = '\0';
+        }
         record_plan_outcome(network, reply[0] >= ROUTER_FAILED,
                             reply[1] != '\0' ? reply + 1 : network->rejection.text);
         if (network->plan.len == 0) {
@@ -134,14 +143,17 @@ static void compute_plan(struct supervisor_network *network, bool must_send)
 {
     const clk_ns began = loop_clock();
     struct buf plan;
+    struct buf ports;
     buf_init(&plan, NETPLAN_BYTES_MAX);
+    buf_init(&ports, SIZE_MAX);
     network->is_stale = false; /* reading the tables may deliver further changes */
-    const enum err err = supervisor_build_network_plan(network->supervisor, &plan);
+    const enum err err = supervisor_build_network_plan(network->supervisor, &plan, &ports);
     const clk_ns ended = loop_clock();
     network->plan_at = ended + (err == ERR_OK ? (ended - began) * PLANNING_PAUSE : TABLES_WAIT);
     if (err != ERR_OK && err != ERR_TOO_LARGE) {
         network->is_stale = true;
         buf_done(&plan);
+        buf_done(&ports);
         return;
     }
     network->planned++;
@@ -149,12 +161,15 @@ static void compute_plan(struct supervisor_network *network, bool must_send)
                 !bytes_eq(buf_bytes(&plan), buf_bytes(&network->plan));
     if (err == ERR_TOO_LARGE) {
         buf_done(&plan);
+        buf_done(&ports);
         record_plan_outcome(network, true, "the network plan exceeds 8 MiB: expose fewer ports");
         return;
     }
     buf_done(&network->plan);
+    buf_done(&network->planned_ports);
     network->plan = plan;
-    network->rejection.text[0] = '\0';
+    network->planned_ports = ports;
+    network->is_reduced = false;
     if (must_send) {
         start_sending_plan(network);
     } else {
@@ -239,6 +254,8 @@ void supervisor_network_open(struct supervisor *s)
     network->router = -1;
     buf_init(&network->stable_ports, (FLEET_SERVICES_MAX + 1) * sizeof(struct service_relay_port));
     buf_init(&network->plan, NETPLAN_BYTES_MAX);
+    buf_init(&network->planned_ports, SIZE_MAX);
+    buf_init(&network->settled_ports, SIZE_MAX);
     s->network = network;
     supervisor_stable_ports_load(s);
     MAP_FOREACH (node, &s->instances) {
@@ -277,6 +294,8 @@ void supervisor_network_close(struct supervisor *s)
     loop_timer_cancel(s->controller.loop, &network->timer);
     buf_done(&network->stable_ports);
     buf_done(&network->plan);
+    buf_done(&network->planned_ports);
+    buf_done(&network->settled_ports);
     mem_free(network->hosts);
     mem_free(network);
     s->network = NULL;

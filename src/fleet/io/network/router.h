@@ -25,6 +25,10 @@
 #define ROUTER_FIREWALL_DROPS "a firewall drops the containers' packets. Run: "
 #define ROUTER_PORT_FORMAT    ":%d for %.*s:"
 
+/* The node label that lists the published ports whose result is in the node's warning, as in
+ * "80/tcp+53/udp". */
+#define ROUTER_PORTS_LABEL "flotilla.published="
+
 /* Files in the shims' directory. ROUTER_TABLE_FILE exists while the node may have a table. */
 #define ROUTER_SOCKET_FILE "router.socket"
 #define ROUTER_LOCK_FILE   "router.lock"
