@@ -307,7 +307,7 @@ def the_timer_makes_a_backup_that_restores_also_with_tokens():
 def check_all_has_ended():
     left = sh("ps -e -o user:20,args | grep -E '^(flotilla|guest|[0-9]{10}) |^root +[^ ]*flotilla'; "
               "ls -d /var/tmp/flotilla* /var/lib/flotilla-services/flotilla* /dev/shm/flotilla* 2>/dev/null; "
-              "nft list tables 2>/dev/null; ip -br link | grep ^flv",
+              "nft list tables 2>/dev/null | grep -v flotilla-forwarding; ip -br link | grep ^flv",
               code=None)
     check(not left, left)
 

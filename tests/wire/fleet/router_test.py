@@ -78,6 +78,7 @@ def a_project_resolves_its_own_names_before_they_are_deployed():
 def a_published_port_sends_the_proxy_header():
     machine = net.cluster.all[0]
     deploy_file(machine, {"name": "echo", **container(2, run="exec nc -ll -p 7000 -e cat", port=7000, publish=["17000:7000"], proxy_protocol="7000/v1")})
+    wait_until("each node has confirmed the port", lambda: machine.api("GET", "nodes")[0].count("flotilla.published=17000/tcp") == 3, 30, 0.1)
     for node in net.cluster.all[:2]:
         def is_echoed(node=node):
             try:
@@ -120,6 +121,7 @@ def containers_work_beside_firewalls_that_start_later():
     for machine, program in programs:
         machine.on(program, "-w", "-F", "FORWARD")
     shells[0].expect("timeout 1 redis-cli -h store ping", "PONG")
+    first.on("iptables-nft", *first.on("iptables-nft", "-S", "FORWARD").splitlines()[-1].replace('"', "").split())  # a copy must be deleted too
 
     # No other program may change a table with this flag, which firewalld 2.2 sets.
     with subprocess.Popen(["nsenter", "-t", str(third.holder.pid), "-n", "nft", "-i"], stdin=subprocess.PIPE, stdout=subprocess.DEVNULL) as owner:
@@ -168,14 +170,13 @@ def connections_to_a_lost_machine_are_reset_but_not_those_to_a_stopped_server():
     deploy_file(first, {"project": "jobs", "services": {"broker": container(3, run=f"({REDIS} --port 7001) & {REDIS}", publish=["16379:6379"]),
                                                         "worker": container(1, run="exec sleep 984", listen="none", needs=["broker"])}})
     inside = "nsenter", "-t", first.holder.pid, "-n", machines.PROGRAM, "exec", "worker", "--", "sh", "-c"
-    commands = [(*inside, f"exec redis-cli {address} blpop work 0") for address in ("-h broker", "-h broker -p 7001", "-h $BROKER_HOST -p $BROKER_PORT")]
-    commands.append(("redis-cli", "-h", first.address, "-p", 16379, "blpop", "work", 0))
+    routes = [(inside, "-h broker"), (inside, "-h broker -p 7001"), (inside, "-h $BROKER_HOST -p $BROKER_PORT"), (("sh", "-c"), f"-h {first.address} -p 16379")]
 
     def blocked():
         return machines.run(*inside, "for p in 6379 7001; do timeout 1 redis-cli -h broker -p $p client list; done", expected=None).count("cmd=blpop")
-    wait_until("the broker responds", lambda: machines.run(*inside, "timeout 1 redis-cli -h broker -p 7001 ping", expected=None) == "PONG\n", 30)
-    wait_until("the port is published", lambda: machines.run(*commands[-1][:5], "ping", expected=None) == "PONG\n", 30)
-    clients = [subprocess.Popen([str(word) for word in command], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT) for command in commands]
+    wait_until("all routes work", lambda: all(machines.run(*shell, f"timeout 3 redis-cli {to} ping", expected=None) == "PONG\n" for shell, to in routes), 60)
+    clients = [subprocess.Popen([*map(str, shell), f"exec redis-cli {to} blpop work 0"], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+               for shell, to in routes]
     try:
         wait_until("the clients wait", lambda: blocked() == len(clients), 30)
         wait_until("the setting is taken", lambda: first.request("PUT", "/v1/flotilla/settings/fleet.lost_ms", {"value": 5000}).status == 200, 30)

@@ -71,8 +71,13 @@ static bool update_iptables_rules(const struct host_filter *filter, const char *
                                 filter->comment, "-C"};
         const size_t action = 9;
         memcpy(argv + action + 1, rules[i], sizeof(rules[i]));
-        if (host_tool_run(argv, NO_INPUT, NULL) != filter->is_needed) {
-            argv[action] = filter->is_needed ? "-I" : "-D";
+        if (!filter->is_needed) {
+            /* A rule may have copies, as after a check that timed out on the lock. */
+            argv[action] = "-D";
+            while (host_tool_run(argv, NO_INPUT, NULL)) {
+            }
+        } else if (!host_tool_run(argv, NO_INPUT, NULL)) {
+            argv[action] = "-I";
             ok = host_tool_run(argv, NO_INPUT, NULL) && ok;
         }
     }
@@ -253,9 +258,10 @@ static void update_native_chain(struct host_filter *filter, const json_t *chain)
     json_t *table = list_as_json(filter, list);
     const bool is_operators = contains(buf_bytes(&filter->listing), "\"flv*\"");
     buf_init(&script, LISTING_BYTES_MAX);
+    /* Without the listing, each check would insert the rules once more. */
     if (!(is_operators && filter->is_needed) &&
         write_chain_update(filter, table, chain, place, &script) == ERR_OK && script.len > 0 &&
-        !host_tool_load_nft(buf_bytes(&script))) {
+        (table == NULL || !host_tool_load_nft(buf_bytes(&script)))) {
         report_nft_chain(filter, chain, place);
     }
     buf_done(&script);

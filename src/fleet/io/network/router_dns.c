@@ -160,6 +160,7 @@ static enum dns_progress run_step(struct router *router, struct dns_connection *
         buf_clear(&c->query);
         buf_clear(&c->response);
         c->tries = 0;
+        list_move_to_tail(&router->dns_connections, &c->link); /* the first is replaced first */
         begin_step(router, c, DNS_READ_QUERY);
     }
     return progress;

@@ -14,6 +14,7 @@
 #include <linux/netfilter/nfnetlink.h>
 #include <linux/netfilter/nfnetlink_conntrack.h>
 #include <linux/netlink.h>
+#include <poll.h>
 #include <sys/epoll.h>
 #include <unistd.h>
 
@@ -186,7 +187,7 @@ static void delete_stale_udp_flows(struct router *router)
 static void end_probe(struct router *router, struct silent_machine *machine, int cause)
 {
     router_watch_close(router, &machine->probe);
-    if (cause == 0 || cause == ECONNREFUSED) {
+    if (cause == 0 || cause == ECONNREFUSED || cause == ECONNRESET || cause == EPIPE) {
         machine->failures = 0;
         machine->is_probing = false;
     }
@@ -225,6 +226,10 @@ void router_reset_tick(struct router *router)
     LIST_FOREACH_ENTRY (struct silent_machine, machine, &router->silent_machines, link) {
         if (router->now < machine->probe_at) {
             continue;
+        }
+        /* A busy router may not have seen the response yet. */
+        if (poll(&(struct pollfd){.fd = machine->probe.fd, .events = POLLOUT}, 1, 0) > 0) {
+            on_probe_ready(router, &machine->probe);
         }
         if (machine->is_probing && ++machine->failures % SWEEP_EVERY_PROBES == PROBES_UNTIL_LOST) {
             router->is_reset_due = true;

@@ -32,8 +32,9 @@
 #define NETPLAN_TABLE_FORMAT "flotilla-%08x"
 #define NETPLAN_LINK_FORMAT  "flv%08x"
 
-/* The bit of a packet's mark with which the node's table asks other firewalls to accept it. */
-#define NETPLAN_MARK "0x2000"
+/* The bit of a packet's mark with which the node's table asks other firewalls to accept it.
+ * Podman and Kubernetes masquerade the packets with bit 0x2000 or 0x4000. */
+#define NETPLAN_MARK "0x1000"
 
 /* printf helper: printf(NETPLAN_IP, NETPLAN_IP_PRINT(address)). */
 #define NETPLAN_IP           "%u.%u.%u.%u"
@@ -84,7 +85,8 @@ enum netplan_rank {
 };
 
 enum {
-    /* As the `port` of a NETPLAN_ALIAS: the entry counts only if no other address has its name. */
+    /* As the `port` of a NETPLAN_ALIAS: the entry counts only if no other address has its name,
+     * and if that name has no dot. A project must not take a public name from other containers. */
     NETPLAN_IF_UNIQUE = 1,
     NETPLAN_SILENT = 1 /* as the `slot` of a NETPLAN_NODE: the node's server does not respond */
 };
