@@ -11,6 +11,7 @@ const urgency = one => (one.problem || one.state === 'down' || one.state === 'de
 
 function readiness(one) {
   if (one.kind === 'job') return one.run ? [t`run ${one.run.number}`, ' ', phaseBadge(one.run.state)] : h('span.muted', t`no runs yet`);
+  if (one.state === 'completed') return '–';
   return meter(one.ready / one.count, readyOf(one), one.ready < one.count ? 'warn' : 'ok');
 }
 

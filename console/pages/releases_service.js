@@ -39,7 +39,8 @@ function troubles(service, breakers) {
 
 function totals(service) {
   const { kind, ready, count: wanted, stable, release, run, schedule, timezone, outdated } = service;
-  const lacks = ready < wanted ? { note: t`${count(wanted - ready)} missing`, tone: 'warn' } : { note: outdated > 0 ? t`${count(outdated)} pending restart` : scaleOf(service) };
+  const missing = wanted - ready - (service.completed ?? 0);
+  const lacks = missing > 0 ? { note: t`${count(missing)} missing`, tone: 'warn' } : { note: outdated > 0 ? t`${count(outdated)} pending restart` : scaleOf(service) };
   return h('.stats',
     kind === 'job' ? stat(t`Last run`, run ? `#${run.number}` : t`none`, { note: run && [phaseBadge(run.state), ' ', ago(run.since)] }) : stat(t`Ready instances`, readyOf(service), lacks),
     kind === 'job' && stat(t`Schedule`, schedule || t`none`, { note: schedule ? t`time zone: ${timezone || 'UTC'}` : t`runs on demand` }),

@@ -109,16 +109,30 @@ def the_old_spawner_runs_what_it_can_and_refuses_the_rest() -> None:
     check("restart the server once" in error, error)
 
 
+def the_old_spawner_refuses_the_keys_of_compose_projects() -> None:
+    image = images.write(fleet.root / "images", [images.busybox()], tag="plain").reference
+    flotilla("deploy", service("app", image=image, run="exec sleep 999", listen="none", rollout=AT_ONCE))
+    check("older version" in flotilla("exec", "--user", "app", "app", "true", code=1), "the old shim accepts --user")
+    refused = {"bare": {"container": {"init": False}}, "locked": {"container": {"ulimits": {"core": -1}}}, "side": {"sidecar_of": "app"}}
+    for name, keys in refused.items():
+        flotilla("deploy", "--detach", service(name, image=image, run="exec sleep 999", listen="none", rollout=AT_ONCE, **keys))
+    for name in refused:
+        wait_until(f"{name} is refused", lambda: "restart the server once" in rig.ask(node.http, "GET", f"/v1/fleet/services/{name}").text(), 60)
+
+
 def a_restart_replaces_the_spawner() -> None:
     stop_server()
     node.program = new
     node.start()
     fleet.wait_leader()
     flotilla("job", "run", "large")
+    image = images.write(fleet.root / "images", [images.busybox()], tag="plain").reference
+    flotilla("deploy", service("tap", image=image, run="exec sleep 999", sidecar_of="app", rollout=AT_ONCE))  # beside an old shim
 
 
 CASES = [an_instance_of_the_old_shim_keeps_running, larger_values_wait_for_the_feature_version, larger_releases_wait_for_the_feature_version,
-         the_old_spawner_runs_what_it_can_and_refuses_the_rest, a_restart_replaces_the_spawner]
+         the_old_spawner_runs_what_it_can_and_refuses_the_rest, the_old_spawner_refuses_the_keys_of_compose_projects,
+         a_restart_replaces_the_spawner]
 
 
 if __name__ == "__main__":

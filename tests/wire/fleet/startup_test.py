@@ -58,8 +58,7 @@ def a_first_release_is_restarted_until_its_database_is_up():
     fleet.wait_instance("web", "it is restarted", lambda it: it["restarts"] >= 2)
     up({"web": web, "db": {"image": image(User="app"), "expose": ["80"], "command": ["httpd", "-f"]}})
     check(fleet.wait_ready("web", 1)[0]["release"] == 1, "the first release failed")
-    check("exited with code 3" in up({"once": {"image": base, "command": shell("exit 3")}}, code=1), "a container without a policy is retried")
-    fleet.remove("web", "db", "once")
+    fleet.remove("web", "db")
 
 
 def a_container_without_a_restart_policy_completes():
@@ -72,48 +71,55 @@ def a_container_without_a_restart_policy_completes():
         seed = fleet.wait("seed", "it has completed", lambda service: service["state"] == "completed" and service)
         check(seed["problem"] == "" and logged("seed") == ["seeded"] * runs, (seed, logged("seed")))
     check("exited with code 0" in up({"site": {**services["site"], "command": ["true"]}}, code=1), "a server that exits is not rolled back")
-    fleet.remove("seed", "site")
+    check("exited with code 3" in up({"migrate": {"image": base, "command": shell("echo completed; exit 3")}}, code=1), "a failure is hidden")
+    fleet.wait_instance("migrate", "it has run once", lambda it: it["state"] == "ended" and it["restarts"] == 0)
+    fleet.remove("seed", "site", "migrate")
 
 
 def a_worker_needs_neither_the_port_nor_the_health_check_of_its_image():
     soon = {"health": {"worker_after": "200ms"}}
+    often = {"health": {"worker_after": "200ms", "ready": {"every": "100ms"}}}
     exposed = image(ExposedPorts={"80/tcp": {}})
     checked = image(Healthcheck={"Test": ["CMD", "false"]})
-    up({"plain": {"image": exposed, "command": ["sleep", "999"], "x-flotilla": soon},
+    servers = {"slow": {"image": exposed, "expose": ["80"], "command": ["httpd", "-f"]},
+               "undeclared": {"image": image(), "command": ["httpd", "-f"], "x-flotilla": often}}
+    up({"plain": {"image": exposed, "command": ["sleep", "999"], "x-flotilla": often},
         "checked": {"image": checked, "command": ["sleep", "999"], "x-flotilla": soon},
-        "off": {"image": checked, "expose": ["80"], "command": ["httpd", "-f"], "healthcheck": {"disable": True}},
-        "slow": {"image": exposed, "expose": ["80"], "command": ["httpd", "-f"]}})
-    check(fleet.wait_ready("plain", 1)[0]["text"] == "running as a worker", "the instance is not shown as a worker")
-    # The running instance serves its port, so its successor has to.
-    up({"slow": {"image": exposed, "expose": ["80"], "command": ["sleep", "999"], "x-flotilla": soon}}, "--detach")
-    fleet.wait_instance("slow", "it waits for its port", lambda it: it["release"] == 2 and "nothing is listening" in it["text"])
-    fleet.remove("plain", "checked", "off", "slow")
+        "off": {"image": checked, "expose": ["80"], "command": ["httpd", "-f"], "healthcheck": {"disable": True}}, **servers})
+    fleet.wait_ready("undeclared", 1, lambda it: it["text"] == "listening on an undeclared port")
+    # The running instances serve a port, so their successors have to.
+    up({name: {**keys, "command": ["httpd", "-f", "-p", "127.0.0.1:81"], "x-flotilla": soon} for name, keys in servers.items()}, "--detach")
+    for name in servers:
+        fleet.wait_instance(name, "it waits for its port", lambda it: it["release"] == 2 and "nothing is listening" in it["text"])
+    fleet.remove("checked", "off", *servers)
+    # A worker remains one for its successor after a restart of the server.
+    node.kill()
+    node.start()
+    fleet.wait_caught_up(node)
+    up({"plain": {"image": exposed, "command": ["sleep", "998"], "x-flotilla": {**soon, "rollout": {**QUICK["rollout"], "order": "start-first"}}}})
+    fleet.wait_ready("plain", 1, lambda it: it["text"] == "running as a worker")
+    fleet.remove("plain")
 
 
 def a_container_has_the_variables_and_the_first_process_of_docker():
     report = 'echo "$$ ${PORT-none} ${HOST-none} $RELEASE"; exec httpd -f'
     own_init = images.Layer().file("/init", f"#!/bin/sh\n{report}\n", 0o755)
     started = image(own_init, Entrypoint=shell(report), Env=[images.PATH, "PORT=5432", "RELEASE=own"])
+    flotilla("secret", "set", "p/password", given="sesame")
+    files = {"password": "secret:p/password", "KEY": "secret:p/password"}
     up({"entry": {"image": started, "expose": ["80"], "stop_grace_period": "1h"},
-        "wrapped": {"image": started, "expose": ["80"], "init": True},
+        "wrapped": {"image": started, "expose": ["80"], "init": True, "environment": {"KEY": "own"}, "x-flotilla": {"files": files}},
         "six": {"image": started, "expose": ["80"], "init": True, "entrypoint": ["/init"]},
         "bare": {"image": image(), "expose": ["80"], "command": shell(report), "init": False}})
     for name, line in (("entry", "1 5432 none own"), ("six", "1 5432 none own"), ("bare", "1 none none 1")):
         wait_logged(name, line)
     check(flotilla("exec", "wrapped", "--", "head", "-c", "9", "/proc/1/cmdline") == "/dev/init", "init: true has no effect")
+    # Spring and pydantic prefer a variable to the secret file of the same name.
+    output = flotilla("exec", "wrapped", "--", "sh", "-c", 'echo ${password-none} $KEY; cat /run/secrets/password /run/secrets/KEY')
+    check(output == "none own\nsesamesesame", output)
     check(flotilla("exec", "--user", "app", "entry", "sh", "-c", "id -un; echo $HOME") == "app\n/home/app\n", "--user has no effect")
     check('"nobody2" is not in' in flotilla("exec", "-u", "nobody2", "entry", "true", code=126), "an unknown user is accepted")
     fleet.remove("entry", "wrapped", "six", "bare")  # httpd has no handler for SIGTERM
-
-
-def a_secret_is_a_file_and_not_a_variable():
-    """Spring and pydantic prefer a variable to the file of the same name."""
-    flotilla("secret", "set", "p/password", given="sesame")
-    files = {"password": "secret:p/password", "KEY": "secret:p/password"}
-    up({"reader": {"image": image(), "expose": ["80"], "command": ["httpd", "-f"], "environment": {"KEY": "own"}, "x-flotilla": {"files": files}}})
-    output = flotilla("exec", "reader", "--", "sh", "-c", 'echo ${password-none} $KEY; cat /run/secrets/password /run/secrets/KEY')
-    check(output == "none own\nsesamesesame", output)
-    fleet.remove("reader")
 
 
 def limits_are_applied_or_rejected():
@@ -165,9 +171,22 @@ def a_sidecar_shares_the_network_of_each_instance():
     fleet.remove("app", "proxy")
 
 
+def a_sidecar_can_wait_until_its_service_is_healthy():
+    base = image()
+    tunnel = {"image": base, "command": ["sleep", "999"], "healthcheck": {"test": ["CMD", "test", "-e", "/up"]}}
+    up({"tunnel": tunnel, "client": {"image": base, "network_mode": "service:tunnel", "command": ["sleep", "999"],
+                                     "depends_on": {"tunnel": {"condition": "service_healthy"}}}}, "--detach")
+    fleet.wait_instance("tunnel", "its probe fails", lambda it: it["text"].startswith("ready:"))
+    fleet.wait_instance("client", "it has not started", lambda it: it["text"].startswith("waiting for the instance") and not it["pid"])
+    flotilla("exec", "tunnel", "touch", "/up")
+    fleet.wait_ready("client", 1)
+    fleet.remove("tunnel", "client")
+
+
 CASES = [a_first_release_is_restarted_until_its_database_is_up, a_container_without_a_restart_policy_completes,
          a_worker_needs_neither_the_port_nor_the_health_check_of_its_image, a_container_has_the_variables_and_the_first_process_of_docker,
-         a_secret_is_a_file_and_not_a_variable, limits_are_applied_or_rejected, a_sidecar_shares_the_network_of_each_instance]
+         limits_are_applied_or_rejected, a_sidecar_shares_the_network_of_each_instance,
+         a_sidecar_can_wait_until_its_service_is_healthy]
 
 
 def main():

@@ -356,11 +356,12 @@ static void translate_restart(struct compose_service *service)
             "imported as a job, because another service waits for its completion");
         return;
     }
-    if (strcmp(policy, "no") == 0 || strcmp(policy, "none") == 0) {
+    if (strcmp(policy, "no") == 0 || strcmp(policy, "none") == 0 ||
+        (policy[0] == '\0' && compose_is_likely_one_shot(service))) {
         compose_set_output(service, "restart.when", "never");
     } else if (policy[0] == '\0') {
-        /* Docker would not restart the container at all. It still recovers from a crash here, but a
-         * crash fails its release. */
+        /* Docker would not restart the container at all. A server or worker still recovers from a
+         * crash here, but a crash fails its release. */
         compose_set_output(service, "restart.when", "on-failure");
         compose_set_output(service, "rollout.fail.restarts", "0");
     } else {

@@ -37,6 +37,9 @@ static const char WORKER_NAMES[] = " beat bot celery celerybeat celeryworker clo
                                    "horizon jobs queue scheduler sidekiq worker workers ";
 static const char WORKER_COMMANDS[] = " beat celery consume cron crond dramatiq horizon huey "
                                       "qcluster resque rqworker schedule scheduler sidekiq ";
+static const char ONE_SHOTS[] =
+    " alembic bootstrap createbuckets fixtures flyway init initdb liquibase "
+    "loaddata migrate migration migrations migrator seed seeder seeds setup ";
 static const char SERVER_NAMES[] =
     " api app backend flower frontend gateway proxy server site web webapp www ";
 static const char SERVER_COMMANDS[] = " daphne flower fpm granian gunicorn hypercorn puma "
@@ -306,6 +309,17 @@ static bool is_called(const struct compose_service *service, bool has_command)
         }
     }
     return false;
+}
+
+bool compose_is_likely_one_shot(const struct compose_service *service)
+{
+    const json_t *own = definition_of(service);
+    return json_object_get(service->out, "port") == NULL &&
+           json_object_get(own, "healthcheck") == NULL &&
+           (has_word(ONE_SHOTS, bytes_of_str(service->original)) ||
+            has_word(ONE_SHOTS, image_name(own)) ||
+            (command_has_word(ONE_SHOTS, own) && !command_has_word(SERVER_COMMANDS, own) &&
+             !command_has_word(WORKER_COMMANDS, own) && !is_called(service, true)));
 }
 
 /* Returns the order for a single instance that keeps no data, or only plain files. */

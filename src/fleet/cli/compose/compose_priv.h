@@ -93,6 +93,8 @@ void compose_move_sidecar_ports(struct compose_project *project);
 bool compose_translate_sidecar(struct compose_service *service);
 /* Rejects a sidecar whose service is not imported. Runs after all services are translated. */
 void compose_check_primary(struct compose_service *service);
+/* True if the service's name, image or command suggests a script, such as a migration. */
+bool compose_is_likely_one_shot(const struct compose_service *service);
 void compose_translate_ports(struct compose_service *service);
 void compose_translate_aliases(struct compose_service *service);
 void compose_translate_storage(struct compose_service *service);

@@ -67,7 +67,12 @@ bool compose_translate_sidecar(struct compose_service *service)
     (void)json_object_del(service->in, "network_mode");
     compose_set_output(service, "sidecar_of", primary->name);
     /* Compose adds this dependency, but the service may be ready only with its sidecar. */
-    (void)json_object_del(json_object_get(service->in, "depends_on"), primary->original);
+    json_t *dependencies = json_object_get(service->in, "depends_on");
+    const json_t *dependency = json_object_get(dependencies, primary->original);
+    if (bytes_eq_str(json_in_text(json_object_get(dependency, "condition")), "service_healthy")) {
+        compose_set_output(service, "sidecar_waits", "true");
+    }
+    (void)json_object_del(dependencies, primary->original);
     /* Under Docker, too, no name leads to such a container. */
     (void)json_object_del(service->in, "container_name");
     if (service->is_job || primary->is_job) {

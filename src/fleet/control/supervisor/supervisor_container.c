@@ -405,31 +405,65 @@ enum err supervised_sidecar_fill_spec(const struct supervised_instance *it, stru
 
 /* ---- workers --------------------------------------------------------------------------------- */
 
+struct serving_peer_search {
+    const struct supervised_instance_key *key;
+    bool is_undeclared;
+};
+
 static enum err find_serving_peer(void *context, struct table_txn *txn)
 {
-    const struct supervised_instance_key *key = context;
-    return lifecycle_has_serving_peer(txn, bytes_of_str(key->name), key->number) ? ERR_EXISTS
-                                                                                 : ERR_OK;
+    const struct serving_peer_search *search = context;
+    return lifecycle_has_serving_peer(txn, bytes_of_str(search->key->name), search->key->number,
+                                      search->is_undeclared)
+               ? ERR_EXISTS
+               : ERR_OK;
 }
 
-static bool has_serving_peer(const struct supervised_instance *it)
+static bool has_serving_peer(const struct supervised_instance *it, bool is_undeclared)
 {
-    struct supervised_instance_key key = it->key;
-    return node_peek(it->supervisor->controller.edge, 0, find_serving_peer, &key) != ERR_OK;
+    struct serving_peer_search search = {&it->key, is_undeclared};
+    return node_peek(it->supervisor->controller.edge, 0, find_serving_peer, &search) != ERR_OK;
+}
+
+static bool has_default_probe(const struct supervised_instance *it)
+{
+    return lifecycle_probe_method(&it->lifecycle, LIFECYCLE_READY) == LIFECYCLE_METHOD_CONNECT;
+}
+
+/* True if the readiness probe connects to a port that neither the file nor the image names. */
+static bool probes_guessed_port(const struct supervised_instance *it)
+{
+    return it->memo.may_be_worker && has_default_probe(it);
+}
+
+/* True if the container may be a worker, and has had its time to pass the readiness probe. */
+static bool is_past_worker_delay(const struct supervised_instance *it)
+{
+    const struct instance_lifecycle *lifecycle = &it->lifecycle;
+    const clk_ns after = it->manifest.health.worker_after;
+    if (probes_guessed_port(it) && (lifecycle->was_ready || supervised_is_portless_worker(it))) {
+        return true;
+    }
+    return after != 0 && (has_default_probe(it) || it->uses_image_healthcheck) &&
+           (lifecycle->was_ready || supervised_loop_time(it) >= lifecycle->process_at + after);
 }
 
 bool supervised_is_worker(const struct supervised_instance *it)
 {
-    const struct instance_lifecycle *lifecycle = &it->lifecycle;
-    const clk_ns after = it->manifest.health.worker_after;
-    const bool connects =
-        lifecycle_probe_method(lifecycle, LIFECYCLE_READY) == LIFECYCLE_METHOD_CONNECT;
-    if (connects && supervised_is_portless_worker(it)) {
-        return !lifecycle->has_served;
-    }
-    return after != 0 && !lifecycle->has_served && (connects || it->uses_image_healthcheck) &&
-           (lifecycle->was_ready ||
-            (supervised_loop_time(it) >= lifecycle->process_at + after && !has_serving_peer(it)));
+    return !it->lifecycle.has_served && is_past_worker_delay(it) &&
+           (it->lifecycle.was_ready || !has_serving_peer(it, probes_guessed_port(it)));
+}
+
+bool supervised_accepts_any_port(const struct supervised_instance *it)
+{
+    return probes_guessed_port(it) && lifecycle_watches_workers(&it->manifest);
+}
+
+/* The delay keeps a debug port that opens first from making the instance ready at once. */
+bool supervised_has_other_listener(const struct supervised_instance *it)
+{
+    return supervised_accepts_any_port(it) && is_past_worker_delay(it) &&
+           shim_status(it->shim)->has_listener;
 }
 
 bool supervised_has_completed(const struct supervised_instance *it)
@@ -438,7 +472,7 @@ bool supervised_has_completed(const struct supervised_instance *it)
     const struct shim_status *status = shim_status(it->shim);
     return status->state == SHIM_ENDED && status->cause == SHIM_EXITED && status->exit_code == 0 &&
            manifest_is_container(&it->manifest) && !lifecycle->runs_once &&
-           !lifecycle->is_stopped && !lifecycle->has_served && !has_serving_peer(it);
+           !lifecycle->is_stopped && !lifecycle->has_served && !has_serving_peer(it, false);
 }
 
 /* ---- the node -------------------------------------------------------------------------------- */

@@ -72,7 +72,9 @@ static void retry_launch_or_give_up(struct supervised_instance *it, enum err err
 static bool has_started_primary(const struct supervised_instance *it)
 {
     const struct supervised_instance *primary = supervised_primary(it);
-    return primary != NULL && shim_status(primary->shim)->shim_pid != 0;
+    return primary != NULL && shim_status(primary->shim)->shim_pid != 0 &&
+           (!it->manifest.sidecar_waits || primary->lifecycle.has_served ||
+            primary->lifecycle.was_ready);
 }
 
 void supervised_acquire_resources(struct supervised_instance *it)

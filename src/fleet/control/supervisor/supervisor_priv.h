@@ -379,6 +379,10 @@ ERR_CHECKED enum err supervised_sidecar_fill_spec(const struct supervised_instan
 bool supervised_awaits_sidecars(const struct supervised_instance *it);
 /* True if a container that fails its readiness probe is ready nevertheless, as a worker. */
 bool supervised_is_worker(const struct supervised_instance *it);
+/* True if the container declares no port, so that any listener passes its readiness probe. */
+bool supervised_accepts_any_port(const struct supervised_instance *it);
+/* True if such a container has a listener. */
+bool supervised_has_other_listener(const struct supervised_instance *it);
 /* True if the instance is a container that was meant to run once, and has succeeded. */
 bool supervised_has_completed(const struct supervised_instance *it);
 /* Finds out whether this node can run containers, and updates `containers` and `container_gap`. */

@@ -58,7 +58,12 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
         supervised_probes_schedule(it);
         return;
     }
+    passes = passes || (probe == LIFECYCLE_READY && supervised_has_other_listener(it));
     lifecycle->has_served = lifecycle->has_served || (probe == LIFECYCLE_READY && passes);
+    if (!lifecycle->has_served && supervised_accepts_any_port(it) &&
+        supervised_loop_time(it) >= lifecycle->process_at + START_GRACE) {
+        shim_request_usage_measurement(it->shim); /* finds listeners for the next probe */
+    }
     const bool is_worker = (probe == LIFECYCLE_READY || was_ready) && supervised_is_worker(it);
     passes = passes || (probe == LIFECYCLE_READY && is_worker);
     if (passes && probe == LIFECYCLE_READY && supervised_awaits_sidecars(it)) {
@@ -66,8 +71,12 @@ void supervised_on_probe_result(struct supervised_instance *it, enum lifecycle_p
         text = BYTES_LITERAL("waiting for its sidecars");
     }
     lifecycle_record_probe(lifecycle, probe, passes);
-    if (passes && lifecycle->is_ready && (!was_ready || it->text != NULL)) {
-        supervised_set_status_message(it, bytes_of_str(is_worker ? LIFECYCLE_WORKER : ""));
+    /* An instance that was adopted after a restart of the server is ready, but has no text yet. */
+    const char *kind = is_worker                         ? LIFECYCLE_WORKER
+                       : supervised_accepts_any_port(it) ? LIFECYCLE_LISTENING
+                                                         : "";
+    if (passes && lifecycle->is_ready && (!was_ready || it->text != NULL || kind[0] != '\0')) {
+        supervised_set_status_message(it, bytes_of_str(kind));
     }
     const bool matters =
         probe == LIFECYCLE_LIVE ? lifecycle->live_fails >= it->manifest.health.live.fails

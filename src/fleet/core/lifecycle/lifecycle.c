@@ -1,6 +1,8 @@
 /* Implements the lifecycle state machine of an instance, and the timing of its health probes. */
 #include "lifecycle/lifecycle.h"
 
+#include "lifecycle/lifecycle_worker.h"
+
 #define PROBE_INTERVAL_MIN CLK_MS(2)
 /* minimum interval for command probes, each of which starts a process */
 #define COMMAND_INTERVAL_MIN CLK_MS(20)
@@ -198,7 +200,7 @@ clk_ns lifecycle_probe_interval(const struct instance_lifecycle *lifecycle,
     }
     /* A worker may yet turn out to be a server that is slow to start. */
     if (probe == LIFECYCLE_READY && lifecycle->was_ready && !lifecycle->has_served &&
-        lifecycle->manifest->health.worker_after != 0) {
+        lifecycle_watches_workers(lifecycle->manifest)) {
         return given->every;
     }
     /* Once the instance has been ready, only configured probes run. Without them, the gateways'

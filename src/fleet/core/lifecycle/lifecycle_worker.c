@@ -4,6 +4,7 @@
 struct peer_search {
     struct table_txn *txn;
     uint32_t number;
+    bool is_undeclared;
 };
 
 static enum err stop_at_serving_peer(void *context, const struct fleet_row *row)
@@ -17,15 +18,18 @@ static enum err stop_at_serving_peer(void *context, const struct fleet_row *row)
     if (err != ERR_OK) {
         return err_ignore(err, ERR_NOT_FOUND);
     }
-    return row->instance.desired != FLEET_GONE && found.report.state == FLEET_READY &&
-                   found.report.address.len > 0 &&
-                   !bytes_eq_str(found.report.text, LIFECYCLE_WORKER)
+    const bool serves =
+        search->is_undeclared
+            ? bytes_eq_str(found.report.text, LIFECYCLE_LISTENING)
+            : found.report.address.len > 0 && !bytes_eq_str(found.report.text, LIFECYCLE_WORKER);
+    return row->instance.desired != FLEET_GONE && found.report.state == FLEET_READY && serves
                ? ERR_EXISTS
                : ERR_OK;
 }
 
-bool lifecycle_has_serving_peer(struct table_txn *txn, struct bytes name, uint32_t number)
+bool lifecycle_has_serving_peer(struct table_txn *txn, struct bytes name, uint32_t number,
+                                bool is_undeclared)
 {
-    struct peer_search search = {txn, number};
+    struct peer_search search = {txn, number, is_undeclared};
     return fleet_each_row(txn, FLEET_INSTANCE, name, stop_at_serving_peer, &search) != ERR_OK;
 }

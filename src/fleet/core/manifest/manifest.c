@@ -189,7 +189,7 @@ static const char *validate_meta(const struct manifest *m)
 static const char *validate_sidecar(const struct manifest *m)
 {
     if (m->sidecar_of.len == 0) {
-        return NULL;
+        return m->sidecar_waits ? "\"sidecar_waits\" needs \"sidecar_of\"" : NULL;
     }
     if (!manifest_is_container(m) || m->job.given || bytes_eq(m->sidecar_of, m->name)) {
         return "\"sidecar_of\" needs \"image\" or \"build\", must name another service, and is "

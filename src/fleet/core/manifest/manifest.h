@@ -400,6 +400,7 @@ struct manifest {
     struct bytes short_name;            /* the name within the project; empty if it is `name` */
     struct shape_list external_volumes; /* volumes that do not belong to the project */
     struct bytes sidecar_of;            /* the service whose network the instances share */
+    bool sidecar_waits; /* true if a sidecar starts once that service passes its probe */
     struct manifest_volume_group volume_group;
     /* the DNS names of the services in the same file, as "SERVICE" or "ALIAS:SERVICE" */
     struct shape_list project_names;

@@ -471,6 +471,7 @@ static const struct shape_field FIELDS[] = {
     {FOURTH(, external_volumes, 102, TEXTS), .items = MANIFEST_VOLUMES_MAX,
      .fault = manifest_validate_name},
     {FOURTH(, sidecar_of, 110, TEXT), .fault = manifest_validate_name},
+    {FOURTH(, sidecar_waits, 111, FLAG)},
     {FOURTH(, project_names, 120, TEXTS), .items = 8 * MANIFEST_ITEMS_MAX, .most = PATH_BYTES_MAX,
      .fault = manifest_validate_project_name_entry},
     {FOURTH(, proxy_protocol, 121, TEXTS), ITEMS, .fault = manifest_validate_proxy_protocol},

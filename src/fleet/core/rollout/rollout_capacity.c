@@ -262,7 +262,7 @@ void rollout_prepare_placement(struct rollout_service_evaluation *eval,
         rollout_restrict_to_volume_node(eval, release->manifest);
     }
     if (role == FLEET_SERVER && manifest_is_container(release->manifest)) {
-        rollout_restrict_to_sidecar_volumes(eval);
+        rollout_restrict_to_sidecar_volumes(eval, release->manifest);
     }
     place_compute_zones_and_labels(round->nodes, round->machine_count, release->manifest);
     if (role == FLEET_SERVER) {
@@ -326,6 +326,26 @@ static struct place_node *find_node_with_capacity(struct rollout_planning_round 
     return place_fits_on_node(node, manifest, scope) ? node : NULL;
 }
 
+/* Returns a node that also has capacity for the sidecars of a new instance, and counts them there.
+ * Returns NULL if the service has no sidecars, or no node has that capacity. */
+static struct place_node *reserve_node_for_sidecars(struct rollout_service_evaluation *eval,
+                                                    const struct manifest *manifest,
+                                                    const struct rollout_node_state *only)
+{
+    const struct place_resource_usage use = rollout_sidecar_usage(eval);
+    if (use.instances == 0) {
+        return NULL;
+    }
+    struct manifest whole = *manifest;
+    whole.limit.memory += use.memory;
+    whole.limit.cpu += (uint32_t)use.cpu;
+    struct place_node *node = find_node_with_capacity(eval->round, &whole, PLACE_NOW, only);
+    for (uint32_t scope = 0; node != NULL && scope < PLACE_SCOPES; scope++) {
+        place_add_usage(&node->used[scope], use);
+    }
+    return node;
+}
+
 enum rollout_placement_result rollout_place_instance(struct rollout_service_evaluation *eval,
                                                      struct rollout_release *release,
                                                      const struct fleet_instance *prototype,
@@ -334,7 +354,9 @@ enum rollout_placement_result rollout_place_instance(struct rollout_service_eval
     struct rollout_planning_round *round = eval->round;
     const struct manifest *manifest = release->manifest;
     struct place_resource_usage use = place_resources_per_instance(manifest);
-    struct place_node *node = find_node_with_capacity(round, manifest, PLACE_NOW, only);
+    struct place_node *node =
+        prototype->role == FLEET_SERVER ? reserve_node_for_sidecars(eval, manifest, only) : NULL;
+    node = node != NULL ? node : find_node_with_capacity(round, manifest, PLACE_NOW, only);
     bool fits_now = node != NULL;
     if (fits_now) {
         struct rollout_node_state *machine = &round->machines[node - round->nodes];

@@ -67,7 +67,7 @@ struct rollout_planning_round {
     struct rollout_warm_standby *warm;
     struct rollout_planned_volume_location *pins;
     bool has_listed_sidecars;
-    struct rollout_pinning_sidecar *sidecars; /* valid once has_listed_sidecars is set */
+    struct rollout_sidecar_needs *sidecars; /* valid once has_listed_sidecars is set */
     struct arena round_arena;
     struct arena service_arena; /* reset before each service is evaluated */
     struct buf text;
@@ -295,7 +295,11 @@ struct bytes rollout_find_primary_failure(struct rollout_service_evaluation *eva
 /* True if the candidate is a sidecar of a service that is stopped or scaled to zero. */
 bool rollout_has_idle_primary(struct rollout_service_evaluation *eval);
 /* Closes the nodes in round->nodes that do not have the volumes of the service's sidecars. */
-void rollout_restrict_to_sidecar_volumes(struct rollout_service_evaluation *eval);
+void rollout_restrict_to_sidecar_volumes(struct rollout_service_evaluation *eval,
+                                         const struct manifest *manifest);
+/* Returns the resources that the sidecars of one instance of the service use. Call this after
+ * rollout_prepare_placement. */
+struct place_resource_usage rollout_sidecar_usage(const struct rollout_service_evaluation *eval);
 
 /* ---- rollout_volume.c ------------------------------------------------------------------------ */
 

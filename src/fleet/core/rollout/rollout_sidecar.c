@@ -8,6 +8,8 @@
  *   2. A sidecar outlasts the drain of its primary: it stops only once the primary has ended. */
 #include "rollout/rollout_priv.h"
 
+#include "fleet/fleet_anonymous.h"
+
 struct rollout_primary {
     struct rollout_primary *next; /* newest first */
     uint32_t number;
@@ -15,11 +17,13 @@ struct rollout_primary {
     const struct rollout_node_state *machine;
 };
 
-/* A sidecar with a volume, which ties the service `primary` to the volume's node. */
-struct rollout_pinning_sidecar {
-    struct rollout_pinning_sidecar *next;
+/* What a sidecar requires of the node of each instance of the service `primary`. */
+struct rollout_sidecar_needs {
+    struct rollout_sidecar_needs *next;
     struct bytes primary;
-    uint32_t node;
+    struct place_resource_usage use;
+    uint32_t volume_node;    /* 0 if the sidecar has no named volume on a node */
+    uint32_t anonymous_node; /* 0 if the sidecar keeps no data in anonymous volumes */
 };
 
 /* ---- the primaries --------------------------------------------------------------------------- */
@@ -60,18 +64,23 @@ static enum err add_primary_if_running(void *context, const struct fleet_row *ro
     return ERR_OK;
 }
 
+static bool is_replicated(const struct rollout_service_evaluation *eval, struct bytes service)
+{
+    struct fleet_row row;
+    return fleet_get_row(eval->round->input->txn, FLEET_DEPLOYMENT, service, 0, &row) == ERR_OK &&
+           row.deployment.count > 1;
+}
+
 /* A sidecar that must be the only writer of its volumes stays with the newest primary. */
 static void keep_only_newest_primary(struct rollout_service_evaluation *eval, struct bytes service)
 {
-    struct fleet_row row;
     struct rollout_primary *kept = eval->primaries;
     for (struct rollout_primary *at = kept; at != NULL; at = at->next) {
         kept = kept->row.desired == FLEET_GONE ? at : kept;
     }
     eval->primaries = kept;
     kept->next = NULL;
-    if (fleet_get_row(eval->round->input->txn, FLEET_DEPLOYMENT, service, 0, &row) == ERR_OK &&
-        row.deployment.count > 1) {
+    if (is_replicated(eval, service)) {
         rollout_set_wait_reason(
             eval,
             ROLLOUT_FORMAT(eval,
@@ -92,7 +101,10 @@ void rollout_follow_primaries(struct rollout_service_evaluation *eval,
     }
     rollout_record_error(eval->round, fleet_each_row(input->txn, FLEET_INSTANCE, service,
                                                      add_primary_if_running, eval));
-    if (eval->primaries != NULL && manifest_is_sole_writer(release->manifest)) {
+    const bool hands_over_data = release->manifest->rollout.order == MANIFEST_STOP_FIRST &&
+                                 rollout_has_anonymous_data(eval) && !is_replicated(eval, service);
+    if (eval->primaries != NULL &&
+        (hands_over_data || manifest_is_sole_writer(release->manifest))) {
         keep_only_newest_primary(eval, service);
     }
     for (struct rollout_instance *at = eval->instances; at != NULL; at = at->next) {
@@ -198,14 +210,23 @@ bool rollout_has_idle_primary(struct rollout_service_evaluation *eval)
             (planned.deployment.count == 0 && planned.deployment.candidate == 0));
 }
 
-/* ---- volumes --------------------------------------------------------------------------------- */
+/* ---- placing primaries ----------------------------------------------------------------------- */
 
 struct sidecar_search {
     struct rollout_planning_round *round;
     struct arena arena;
 };
 
-static enum err list_if_pinning_sidecar(void *context, const struct fleet_row *row)
+static enum err note_anonymous_data(void *context, const struct fleet_row *row)
+{
+    struct rollout_sidecar_needs *needs = context;
+    if (row->anonymous.detached_ms == 0 && fleet_anonymous_has_data(&row->anonymous)) {
+        needs->anonymous_node = row->anonymous.node;
+    }
+    return ERR_OK;
+}
+
+static enum err list_if_sidecar(void *context, const struct fleet_row *row)
 {
     struct sidecar_search *search = context;
     struct rollout_planning_round *round = search->round;
@@ -217,38 +238,57 @@ static enum err list_if_pinning_sidecar(void *context, const struct fleet_row *r
         manifest.sidecar_of.len == 0) {
         return ERR_OK;
     }
-    for (uint32_t i = 0; i < manifest.volumes.count; i++) {
+    struct rollout_sidecar_needs *needs = rollout_alloc(&round->round_arena, sizeof(*needs));
+    *needs = (struct rollout_sidecar_needs){.next = round->sidecars,
+                                            .primary = manifest.sidecar_of,
+                                            .use = place_resources_per_instance(&manifest)};
+    round->sidecars = needs;
+    for (uint32_t i = 0; i < manifest.volumes.count && needs->volume_node == 0; i++) {
         const struct bytes name = manifest_volume_at(&manifest, i).name;
         const enum err err = fleet_get_row(round->input->txn, FLEET_VOLUME, name, 0, &found);
         TRY(err_ignore(err, ERR_NOT_FOUND));
-        if (err == ERR_OK && found.volume.home.node != 0) {
-            struct rollout_pinning_sidecar *pin = rollout_alloc(&round->round_arena, sizeof(*pin));
-            *pin = (struct rollout_pinning_sidecar){round->sidecars, manifest.sidecar_of,
-                                                    found.volume.home.node};
-            round->sidecars = pin;
-        }
+        needs->volume_node = err == ERR_OK ? found.volume.home.node : 0;
     }
-    return ERR_OK;
+    return manifest.rollout.order == MANIFEST_STOP_FIRST && manifest.volumes.count == 0
+               ? fleet_each_row(round->input->txn, FLEET_ANONYMOUS, row->name, note_anonymous_data,
+                                needs)
+               : ERR_OK;
 }
 
-void rollout_restrict_to_sidecar_volumes(struct rollout_service_evaluation *eval)
+void rollout_restrict_to_sidecar_volumes(struct rollout_service_evaluation *eval,
+                                         const struct manifest *manifest)
 {
     struct rollout_planning_round *round = eval->round;
     if (!round->has_listed_sidecars) {
         struct sidecar_search search = {.round = round};
         manifest_arena_init(&search.arena);
-        rollout_record_error(round,
-                             fleet_each_row(round->input->txn, FLEET_SERVICE, BYTES_LITERAL(""),
-                                            list_if_pinning_sidecar, &search));
+        rollout_record_error(round, fleet_each_row(round->input->txn, FLEET_SERVICE,
+                                                   BYTES_LITERAL(""), list_if_sidecar, &search));
         arena_done(&search.arena);
         round->has_listed_sidecars = true;
     }
-    for (const struct rollout_pinning_sidecar *pin = round->sidecars; pin != NULL;
-         pin = pin->next) {
-        for (size_t i = 0; i < round->machine_count; i++) {
-            if (bytes_eq(pin->primary, eval->name) && round->machines[i].id != pin->node) {
+    /* As for a service's own anonymous volumes, failover and named volumes take precedence. */
+    const bool stays_with_data = eval->deployment.count <= 1 && manifest->scale.max <= 1 &&
+                                 !manifest->exclusive && manifest->volumes.count == 0;
+    for (const struct rollout_sidecar_needs *at = round->sidecars; at != NULL; at = at->next) {
+        const uint32_t node =
+            stays_with_data && at->anonymous_node != 0 ? at->anonymous_node : at->volume_node;
+        for (size_t i = 0; node != 0 && i < round->machine_count; i++) {
+            if (bytes_eq(at->primary, eval->name) && round->machines[i].id != node) {
                 round->nodes[i].closed = BYTES_LITERAL("does not have the volumes of its sidecar");
             }
         }
     }
+}
+
+struct place_resource_usage rollout_sidecar_usage(const struct rollout_service_evaluation *eval)
+{
+    struct place_resource_usage use = {0};
+    for (const struct rollout_sidecar_needs *at = eval->round->sidecars; at != NULL;
+         at = at->next) {
+        if (bytes_eq(at->primary, eval->name)) {
+            place_add_usage(&use, at->use);
+        }
+    }
+    return use;
 }

@@ -88,6 +88,9 @@ ERR_CHECKED enum err container_open(struct container *container, struct err_note
 ERR_CHECKED enum err container_find_primary(struct container *container);
 /* True if the run that container_find_primary found has ended. */
 bool container_has_lost_primary(const struct container *container);
+/* True if the container of the process `monitor` listens for TCP on a non-loopback
+ * address. */
+bool container_has_listener(pid_t monitor);
 /* Starts one run, with the caller's standard input and output, and returns the PID of its process
  * 1. The caller must be process 1 of a new PID namespace, and its working directory must be the
  * shims' directory. The caller becomes the container's parent, is moved to a new mount namespace,

@@ -1,4 +1,4 @@
-/* Finds the container whose network a sidecar shares. See container.h.
+/* Finds the container whose network a sidecar shares, and a container's listeners. See container.h.
  *
  * The server names only a process, and is not trusted. So the namespaces must be those of a
  * grandchild of that process that has the user IDs of a container. Source: proc(5). */
@@ -13,6 +13,10 @@
 #include <stdlib.h>
 #include <sys/pidfd.h>
 #include <unistd.h>
+
+enum {
+    SOCKET_TABLE_BYTES = 4096
+};
 
 typedef bool process_test_fn(pid_t pid, struct buf *scratch);
 
@@ -112,4 +116,32 @@ enum err container_find_primary(struct container *container)
 bool container_has_lost_primary(const struct container *container)
 {
     return container->spec->network_pid != 0 && has_exited(container->primary.init);
+}
+
+/* Listeners come first in a table of sockets, so its beginning is enough. An address is printed as
+ * little-endian words. */
+static bool lists_listener(pid_t pid, const char *table)
+{
+    char path[48];
+    char text[SOCKET_TABLE_BYTES + 1] = "";
+    (void)snprintf(path, sizeof(path), "/proc/%d/net/%s", (int)pid, table);
+    const int fd = open(path, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return false;
+    }
+    const bool has_text = read(fd, text, SOCKET_TABLE_BYTES) > 0;
+    (void)close(fd);
+    for (char *rest = text, *line; has_text && (line = strsep(&rest, "\n")) != NULL;) {
+        if (strstr(line, ":0000 0A ") != NULL && strstr(line, "00007F:") == NULL &&
+            strstr(line, " 00000000000000000000000001000000:") == NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool container_has_listener(pid_t monitor)
+{
+    const pid_t init = find_child(monitor, is_connected_container);
+    return init > 0 && (lists_listener(init, "tcp") || lists_listener(init, "tcp6"));
 }

@@ -317,6 +317,9 @@ static void measure_usage(struct instance_runner *runner)
     status->memory =
         cgroup_has_controller(group, CGROUP_MEMORY) ? cgroup_memory_usage(group) : memory;
     status->disk = runner->disk.bytes;
+    if (!status->has_listener && is_container(runner) && status->state == SHIM_RUNNING) {
+        status->has_listener = container_has_listener(runner->main.pid);
+    }
     status->measured = shim_time_since_boot();
     runner->is_unreported = true;
 }
@@ -442,6 +445,7 @@ static void start_run(struct instance_runner *runner)
     runner->is_killed = false;
     status->pid = (uint32_t)runner->main.pid;
     status->starts++;
+    status->has_listener = false;
     status->started = shim_time_since_boot();
     feed_watchdog(runner);
     enter_state(runner, SHIM_RUNNING);

@@ -188,6 +188,8 @@ struct shim_status {
     bool is_evicted;  /* true if the instance was given up for its disk use; `text` says why */
     bool can_exec;    /* false for a shim from before shim_send_exec_socket */
     bool can_exec_as; /* false for a shim from before `user` in struct exec_start_request */
+    /* true if a measurement has found a TCP listener in the current run of a container */
+    bool has_listener;
     /* Set while the instance has no processes: the reason why it cannot start, or the tail of the
      * last run's output. */
     struct bytes text;

@@ -1,6 +1,7 @@
 /* Tests how sidecars are planned. The sidecar is shop, and its service is web. */
 #include "rollout_rig.h"
 
+#include "fleet/fleet_anonymous.h"
 #include "rnd/rnd.h"
 
 #define WEB_NAME BYTES_LITERAL("web")
@@ -142,6 +143,41 @@ static void the_volume_of_a_sidecar_keeps_its_service_on_the_node(void **state)
     assert_int_equal(summarize_service(0, FLEET_SERVING).on[home], 1);
 }
 
+static void anonymous_data_of_a_sidecar_passes_to_its_successor(void **state)
+{
+    (void)state;
+    offer_containers();
+    submit(WEB);
+    submit(SIDECAR "rollout.order=stop-first");
+    assert_paired(1);
+    const uint32_t home = read_row(WEB_NAME, FLEET_INSTANCE, 1).instance.node;
+    const struct fleet_row set = {
+        FLEET_ANONYMOUS, SHOP, 1,
+        .anonymous = {home, 1, .holder = 1, .host = 1, .paths = BYTES_LITERAL("/data\0")}};
+    OK(fleet_anonymous_claim_encode(&set, 0, &s.w->body));
+    run_now(FLEET_CMD_ANONYMOUS);
+    operate_web(FLEET_RESTART, 0);
+    (void)apply_one_plan();
+    (void)apply_one_plan();
+    assert_int_equal(read_row(SHOP, FLEET_INSTANCE, 2).instance.node, home);
+    assert_int_equal(read_row(SHOP, FLEET_INSTANCE, 1).instance.desired, FLEET_GONE);
+}
+
+static void a_primary_prefers_a_node_with_memory_for_its_sidecar(void **state)
+{
+    (void)state;
+    offer_containers();
+    submit(WEB "limit.memory=300MiB");
+    submit(SIDECAR "limit.memory=300MiB");
+    assert_paired(1);
+    offer_node(3, 500, "flotilla.containers=ready");
+    operate_web(FLEET_PIN, 2);
+    assert_paired(2);
+    offer_node(1, 1300, "flotilla.containers=ready");
+    operate_web(FLEET_PIN, 3);
+    assert_paired(3);
+}
+
 static void disturb_at_random(struct rnd *rnd)
 {
     const uint32_t node = (uint32_t)rnd_range(rnd, 2, NODES);
@@ -198,6 +234,8 @@ int main(void)
         STORY(a_sidecar_outlasts_the_drain_of_its_primary),
         STORY(a_sidecar_needs_a_container_service),
         STORY(the_volume_of_a_sidecar_keeps_its_service_on_the_node),
+        STORY(anonymous_data_of_a_sidecar_passes_to_its_successor),
+        STORY(a_primary_prefers_a_node_with_memory_for_its_sidecar),
         STORY(every_primary_ends_up_with_one_sidecar),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
