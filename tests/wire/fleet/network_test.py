@@ -4,17 +4,18 @@
 Usage: network_test.py PROGRAM [CASE...]
 """
 
-import concurrent.futures
 import contextlib
 import json
 import os
 import pathlib
+import re
 import shutil
 import signal
 import socket
 import subprocess
 import sys
 import threading
+import time
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import images  # noqa: E402
@@ -44,7 +45,7 @@ UDP_ECHO = r"""perl -e 'socket S, 2, 2, 0; bind S, pack "Snx12", 2, 5300; send S
 UDP_PROBE = r"""perl -e 'alarm 1; socket S, 2, 2, 0; send S, "?", 0, pack "Sna4x8", 2, 5300, scalar gethostbyname "later"; recv S, $_, 9, 0; print'"""
 # Responds to each datagram with its sender's address and its contents.
 UDP_MIRROR = r"""perl -e 'socket S, 2, 2, 0; bind S, pack "Snx12", 2, 5301; send S, join(".", unpack "x4C4", $from) . " $_", 0, $from while $from = recv S, $_, 65000, 0'"""
-UDP_SIZES = r"""perl -e 'alarm 5; for $size (1400, 1460, 30000) { socket S, 2, 2, 0; send S, "x" x $size, 0, pack "Sna4x8", 2, 5301, scalar gethostbyname "store";
+UDP_SIZES = r"""perl -e 'alarm shift; for $size (@ARGV) { socket S, 2, 2, 0; send S, "x" x $size, 0, pack "Sna4x8", 2, 5301, scalar gethostbyname "store";
     recv S, $_, 65000, 0; print tr/x//, " " }'"""
 # As `flotilla upgrade` starts the next server: with the rights that the old one has kept.
 WITHOUT_ROOT = ["setpriv", f"--reuid={OWNER}", f"--regid={OWNER}", "--clear-groups", "--pdeathsig=KILL"]
@@ -56,6 +57,7 @@ class Machine(machines.Machine):
 
     def command(self, *flags):
         flags += ("--gateway", "0.0.0.0:8080", "--insecure-clients") if self.number == 3 else ()
+        flags += ("--labels", "pool=spare") if self.number > 1 else ()
         script = f'mount --bind {self.home.parent}/resolv.conf /etc/resolv.conf && exec "$@"'
         return ["unshare", "-m", "sh", "-c", script, "sh", *(WITHOUT_ROOT if "--take-over" in flags else []),
                 *super().command(*flags, "--publish-address", self.address)]
@@ -121,6 +123,11 @@ def ready(name, count=1):
         found = instances(name)
         return len(found) == count and all(one["state"] == "ready" for one in found) and found
     return wait_until(f"{name} is ready", poll, 90, 0.1)
+
+
+def is_passing(instance):
+    """Does not list the service, because a discovery client would delay the instance's stop."""
+    return f'"fleet:{instance}"'.encode() in cluster.all[0].request("GET", "/v1/health/state/passing?stale").body
 
 
 def remove(*names):
@@ -221,7 +228,8 @@ def all_ports_are_open_within_a_project_only():
     for shell in near, far:
         shell.expect("timeout 2 redis-cli -h store -p 7002 ping", "PONG")
         shell.expect("head -c 3000000 /dev/zero | redis-cli -h store -p 7002 -x set big; redis-cli -h store -p 7002 get big | wc -c", "OK\n3000001")
-        check(shell.run(UDP_SIZES) == "1400 1460 30000", "a large datagram was lost")
+        shell.expect(f"{UDP_SIZES} 1 77", "77")
+        check(shell.run(f"{UDP_SIZES} 30 1400 1460 30000") == "1400 1460 30000", "a large datagram was lost")
     far.expect("redis-cli -h store -p 7003 ping", "Connection refused")
     virtual = far.run("""perl -e 'print join ".", unpack "C4", gethostbyname "store"'""")
     slot = near.run("redis-cli -h store -p 7002 client info").split("laddr=10.213.")[1].split(":")[0]
@@ -237,8 +245,8 @@ def all_ports_are_open_within_a_project_only():
         far.expect("timeout 2 redis-cli -h store -p 7002 ping", "PONG")
         ping()
     # With another address, machine 2 is no longer a peer of machine 1.
-    far.machine.on("nft", "add table ip disguise; add chain ip disguise out { type nat hook postrouting priority 0; };"
-                   "add rule ip disguise out ip daddr 10.0.0.1 meta l4proto udp snat to 10.0.0.22")
+    far.machine.on("nft", "add table ip disguise; add chain ip disguise out { type filter hook postrouting priority 200; };"
+                   "add rule ip disguise out ip daddr 10.0.0.1 meta l4proto udp ip saddr set 10.0.0.22")
     far.machine.on("ip", "addr", "add", "10.0.0.22/32", "dev", "eth0")
     check("PONG" not in far.run("timeout 1 redis-cli -h store -p 7002 ping"), "the overlay accepts packets of other machines")
     far.machine.on("nft", "delete table ip disguise")
@@ -246,47 +254,83 @@ def all_ports_are_open_within_a_project_only():
     remove("store", "near", "far", "other", "loose")
     nothing_is_left()
 
-
-def instances_are_reachable_while_they_start_and_without_their_server():
-    for name, node, peer in ("one", 1, "two"), ("two", 2, "one"):
-        deploy(name, node, run=f"({REDIS} --port 7001) & {REDIS}", expose=["7001"],
-               health={"ready": {"run": f"timeout 1 redis-cli -h {peer} -p 7001 ping"}})
-    ready("one"), ready("two")
-    client, machine = Shell("client", 1), cluster.all[1]
-    machine.stop()
-    wait_until("the registry fails the instance", lambda: cluster.all[0].request("GET", "/v1/health/service/two?passing&stale").json() == [], 60, 0.1)
-    deploy("marker", 1, run=REDIS)
-    client.expect("redis-cli -h marker ping", "PONG")
-    check(client.run("redis-cli -h two -p 7001 ping") == "PONG", "the container is unreachable without its server")
-    machine.restart()
-    remove("one", "two", "client", "marker")
+    # A link that cannot be created, as without the kernel module, fails the deployment.
+    first, second, _ = cluster.all
+    port = re.search(r"flotilla.overlay=10.0.0.2:(\d+)", first.api("GET", "nodes")[0])[1]
+    second.on("ip", "link", "add", "rival", "up", "type", "vxlan", "id", "213", "dstport", port)
+    Shell("late", 2, project="shop")
+    wait_until("the node reports the link", lambda: "VXLAN" in first.api("GET", "nodes")[0], 60, 0.1)
+    path = first.home / "flotilla.yaml"
+    path.write_text(json.dumps({"name": "later", "project": "shop", "image": image.reference, "image_blobs": image.blobs, "run": REDIS, "rollout": AT_ONCE}))
+    check("on n2: cannot set up the VXLAN link" in first.on(machines.PROGRAM, "deploy", path, expected=1), "deploy does not name the cause")
+    second.on("ip", "link", "del", "rival")
+    remove("late", "later")
     nothing_is_left()
 
 
-def a_published_port_shows_the_client_and_a_release_fails_no_connection():
+def instances_are_reachable_while_they_start_and_without_their_server():
+    first = cluster.all[0]
+
+    def set_lost_ms(value):
+        wait_until("the setting is taken", lambda: first.request("PUT", "/v1/flotilla/settings/fleet.lost_ms", {"value": value}).status == 200, 30)
+    # A successor listens, but is not ready, and has no page.
+    deploy("site", run='[ $INSTANCE = site-1 ] && echo old >/tmp/index.html; exec httpd -f -p "$PORT" -h /tmp', port=80, route="/",
+           health={"ready": {"get": "/index.html"}}, place={"require": ["pool=spare"]})
+    for name, peer in ("one", "two"), ("two", "one"):
+        deploy(name, 1, run=f"({REDIS} --port 7001) & (until redis-cli -h {peer} -p 7001 ping; do sleep 0.1; done; touch /tmp/joined) & {REDIS}",
+               expose=["7001"], health={"ready": {"run": "test -e /tmp/joined"}})
+    deploy("unready", 1, run=REDIS, publish=["16381:6379"], health={"ready": {"run": "false"}})
+    client = Shell("client", 1)
+    ready("one"), ready("two")
+    client.expect("redis-cli -h unready ping", "PONG")
+    check("PONG" not in machines.run("redis-cli", "-h", first.address, "-p", 16381, "ping", expected=None), "a starting instance is published")
+
+    machine, = (one for one in cluster.all if ready("site")[0]["address"].startswith(f"{one.address}:"))
+    wait_until("the site is registered", lambda: is_passing("site-1"), 60, 0.1)
+    machine.stop()
+    set_lost_ms(5000)
+    wait_until("the registry fails the instance", lambda: not is_passing("site-1"), 60, 0.1)
+    check(first.request("GET", "/", port=8080).body == b"old\n", "the gateway drops the container of a stopped server")
+    wait_until("a successor starts", lambda: any(one["id"] != "site-1" and one["state"] == "starting" for one in instances("site")), 60, 0.1)
+    set_lost_ms(15000)
+    check(client.run("wget -qO- http://site/") == "old", "the container is unreachable before its successor is ready")
+    machine.restart()
+    remove("site", "one", "two", "unready", "client")
+    nothing_is_left()
+
+
+def a_published_port_shows_the_client_and_a_release_waits_for_the_rules():
     file = {"run": f"({UDP_MIRROR}) & {REDIS}", "publish": ["16380:6379", "15301:5301/udp"]}
     deploy("front", 1, **file)
+    client, machine = Shell("client", 2), cluster.all[0]
     first, = ready("front")
-    client, address = Shell("client", 2), cluster.all[0].address
-    wait_until("the server sees the client", lambda: f" addr={OUTSIDE}:" in machines.run("redis-cli", "-h", address, "-p", 16380, "client", "info", expected=None), 30)
-    client.expect("redis-cli -h front ping; redis-cli -h 10.0.0.3 -p 16380 ping", "PONG\nPONG")
-    loop = ("until [ -e /tmp/done ]; do for to in front '10.0.0.1 -p 16380' '10.0.0.3 -p 16380'; do redis-cli -h $to ping; done; done 2>&1 | sort -u")
-    with socket.socket(type=socket.SOCK_DGRAM) as datagrams, concurrent.futures.ThreadPoolExecutor() as pool:
+    wait_until("the server sees the client", lambda: f" addr={OUTSIDE}:" in machines.run(
+        "redis-cli", "-h", machine.address, "-p", 16380, "client", "info", expected=None), 30)
+    client.expect("redis-cli -h 10.0.0.3 -p 16380 ping", "PONG")
+    # All datagrams of each client have the same source port.
+    by_name = UDP_PROBE.replace("5300", "5301").replace("later", "front").replace("send S", 'bind S, pack "Snx12", 2, 5000; send S').replace("9, 0", "99, 0")
+    with socket.socket(type=socket.SOCK_DGRAM) as datagrams:
         def mirror():
-            datagrams.sendto(b"?", (address, 15301))
+            datagrams.sendto(b"?", (machine.address, 15301))
             with contextlib.suppress(TimeoutError):
                 return datagrams.recv(100)
             return None
+
+        def is_listed():
+            nonlocal listed_at
+            now = time.monotonic()
+            found = is_passing(first["id"])
+            listed_at = now if found else listed_at
+            return found
         datagrams.settimeout(1)
         check(wait_until("the UDP port responds", mirror, 30) == f"{OUTSIDE} ?".encode(), "the UDP server does not see the client")
-        responses = pool.submit(client.run, loop)
-        # All datagrams of this client have the same source port.
-        by_name = UDP_PROBE.replace("5300", "5301").replace("later", "front").replace("send S", 'bind S, pack "Snx12", 2, 5000; send S').replace("9, 0", "99, 0")
         client.expect(by_name, " ?")
+        listed_at = None
+        wait_until("the first instance is registered", is_listed, 30)
         deploy("front", 1, **file, env={"VERSION": "2"})
-        wait_until("the first instance has ended", lambda: [one["id"] for one in instances("front")].count(first["id"]) == 0, 50, 0.1)
-        client.run("touch /tmp/done")
-        check(responses.result() == "PONG", responses.result())
+        wait_until("the first instance has left the registry", lambda: not is_listed(), 60, 0.05)
+        wait_until("the first instance has ended", lambda: first["id"] not in [one["id"] for one in instances("front")], 60, 0.1)
+        check(time.monotonic() - listed_at > 1.9, "the instance ended before the nodes could change their rules")
         check(wait_until("the UDP flow reaches the new instance", mirror, 30) == f"{OUTSIDE} ?".encode(), "the UDP server does not see the client")
     client.expect(by_name, " ?")
     remove("front", "client")
@@ -499,7 +543,7 @@ def the_released_router_serves_a_project_until_it_is_replaced():
         wait_until("the feature version is 4", lambda: node.status()["level"]["level"] >= 4, 60)
         fleet.deploy("second", **keys, project="shop", run=f"(until redis-cli -h first set from second; do sleep 0.1; done) & {REDIS}")
         wait_until("the container has written", lambda: machines.run("redis-cli", "-p", port, "get", "from") == "second\n", 60)
-        check("the router is from an older version" in node.log(), node.log()[-2000:])
+        wait_until("the node warns", lambda: "the router is from an older version" in node.log(), 30)
         fleet.deploy("third", **keys, project="shop", project_names=["db"], run=REDIS)
         fleet.wait("third", "is rejected for its reserved names", lambda service: "older version" in json.dumps(service))
         fleet.remove("third")
@@ -512,7 +556,7 @@ def the_released_router_serves_a_project_until_it_is_replaced():
 
 CASES = [containers_reach_services_by_name_on_any_node, all_ports_are_open_within_a_project_only,
          instances_are_reachable_while_they_start_and_without_their_server,
-         a_published_port_shows_the_client_and_a_release_fails_no_connection,
+         a_published_port_shows_the_client_and_a_release_waits_for_the_rules,
          a_container_reaches_the_outside_and_only_the_listeners_that_it_needs,
          jobs_gates_and_release_commands_reach_services, connections_and_names_outlast_the_server_and_kills_leave_nothing,
          a_process_keeps_its_address_for_a_service_that_moves, a_node_without_a_router_names_the_cause_and_recovers,

@@ -188,6 +188,8 @@ def connections_to_a_lost_machine_are_reset_but_not_those_to_a_stopped_server():
         for client in clients:
             output = client.communicate(timeout=60)[0]
             check(b"reset by peer" in output, f"{client.args}: {output}")
+        wait_until("the name no longer leads to the lost machine", lambda: machines.run(
+            *inside, "for i in 1 2 3; do timeout 1 redis-cli -h broker ping; done", expected=None).count("refused") == 3, 30)
     finally:
         for client in clients:
             client.kill()

@@ -151,10 +151,12 @@ static bool is_port_closed(const json_t *node, const struct deploy_service_defin
            (s->manifest.proxy_protocol.count > 0 && strstr(warning, ROUTER_NAME) != NULL);
 }
 
-static bool is_firewall_closed(const json_t *node, const struct deploy_service_definition *s)
+static bool is_network_closed(const json_t *node, const struct deploy_service_definition *s)
 {
+    const char *warning = client_text(node, "warning");
     return manifest_is_container(&s->manifest) &&
-           strstr(client_text(node, "warning"), ROUTER_FIREWALL_DROPS) != NULL;
+           (strstr(warning, ROUTER_FIREWALL_DROPS) != NULL ||
+            (s->manifest.project.len > 0 && strstr(warning, ROUTER_NO_OVERLAY) != NULL));
 }
 
 /* Returns a node whose warning shows that the service is unreachable, or NULL. */
@@ -166,7 +168,7 @@ static const json_t *find_blocked_node(const struct client *client,
     const json_t *blocked = NULL;
     bool is_open_somewhere = false;
     JSON_IN_FOREACH (node, nodes) {
-        if (!is_port_closed(node, s) && !is_firewall_closed(node, s)) {
+        if (!is_port_closed(node, s) && !is_network_closed(node, s)) {
             is_open_somewhere = true;
             continue;
         }
@@ -176,7 +178,7 @@ static const json_t *find_blocked_node(const struct client *client,
         }
     }
     const bool is_harmless = blocked != NULL && is_open_somewhere &&
-                             !is_firewall_closed(blocked, s) &&
+                             !is_network_closed(blocked, s) &&
                              is_on_one_machine(json_object_get(status, "members"));
     json_decref(status);
     return is_harmless ? NULL : blocked;

@@ -1,14 +1,23 @@
 /* Chooses the instances that get a service's new connections. See backends.h. */
 #include "backends/backends.h"
 
+#include "deployment_source/deployment_source.h"
 #include "registry/registry.h"
 #include "text/text.h"
 #include "text/url.h"
 
+/* Groups 2 to 4 of backends.h. */
+enum backend_group {
+    GROUP_READY,
+    GROUP_REPLACED,
+    GROUP_STARTING
+};
+
 struct backend_search {
     const struct backend_query *query;
     bool has_stable_release;
-    bool takes_starting; /* selects group 3 instead of group 2 */
+    enum backend_group group;
+    uint32_t starting_release; /* of an instance that starts for the first time; 0 if none does */
     size_t found;
 };
 
@@ -31,31 +40,44 @@ static enum err consider_registered(void *context, const struct registry_instanc
         return ERR_OK;
     }
     for (struct registry_list meta = registered->meta; registry_pair_next(&meta, &pair);) {
-        instance.ports = bytes_eq_str(pair.key, BACKENDS_META_PORTS) ? pair.value : instance.ports;
+        instance.ports = bytes_eq(pair.key, DEPLOYMENT_META_PORTS) ? pair.value : instance.ports;
     }
     return choose_instance(context, &instance);
 }
 
-static bool is_in_maintenance(struct table_txn *catalog, const struct fleet_row *row)
+/* True if the instance is in maintenance mode, or if the registry knows its current health: a
+ * check other than the heartbeat has then kept the instance out of group 1. */
+static bool is_barred_by_registry(struct table_txn *catalog, const struct fleet_row *row)
 {
-    char id[FLEET_ID_MAX];
+    char text[FLEET_ID_MAX];
     uint8_t check_id[REGISTRY_CHECK_ID_MAX];
     struct registry_check check;
-    const struct bytes own = registry_named_id(
-        REGISTRY_SERVICE_MAINTENANCE, fleet_instance_id(row->name, row->number, id), check_id);
-    return registry_check_get(catalog, row->instance.node, own, &check) == ERR_OK ||
-           registry_check_get(catalog, row->instance.node, REGISTRY_NODE_MAINTENANCE, &check) ==
-               ERR_OK;
+    const struct bytes id = fleet_instance_id(row->name, row->number, text);
+    const uint32_t node = row->instance.node;
+    const struct bytes own = registry_named_id(REGISTRY_SERVICE_MAINTENANCE, id, check_id);
+    if (registry_check_get(catalog, node, own, &check) == ERR_OK ||
+        registry_check_get(catalog, node, REGISTRY_NODE_MAINTENANCE, &check) == ERR_OK) {
+        return true;
+    }
+    const struct bytes heartbeat =
+        registry_named_id(BYTES_LITERAL(DEPLOYMENT_HEARTBEAT), id, check_id);
+    return registry_check_get(catalog, node, heartbeat, &check) == ERR_OK &&
+           check.status == REGISTRY_PASSING;
 }
 
 /* A hidden instance of the first release waits for its smoke test, which may need its peers. */
-static bool is_in_wanted_group(const struct backend_search *search, uint32_t desired,
-                               uint32_t state)
+static bool is_in_wanted_group(const struct backend_search *search,
+                               const struct fleet_instance *instance, uint32_t state)
 {
-    if (!search->takes_starting) {
-        return desired == FLEET_SERVING && state == FLEET_READY;
+    if (search->group == GROUP_READY) {
+        return instance->desired == FLEET_SERVING && state == FLEET_READY;
     }
-    return (desired == FLEET_SERVING || (desired == FLEET_HIDDEN && !search->has_stable_release)) &&
+    if (search->group == GROUP_REPLACED) {
+        return instance->desired == FLEET_GONE && state == FLEET_READY &&
+               instance->release == search->starting_release;
+    }
+    return (instance->desired == FLEET_SERVING ||
+            (instance->desired == FLEET_HIDDEN && !search->has_stable_release)) &&
            (state == FLEET_STARTING || state == FLEET_READY ||
             (state == FLEET_UNREADY && search->query->is_in_project));
 }
@@ -94,22 +116,37 @@ static enum err consider_reported(void *context, const struct fleet_row *row)
 {
     struct backend_search *search = context;
     const struct backend_query *query = search->query;
-    struct fleet_row reported;
-    const enum err err =
-        fleet_get_row(query->fleet, FLEET_REPORT, row->name, row->number, &reported);
-    if (err != ERR_OK || row->instance.role != FLEET_SERVER ||
-        !is_in_wanted_group(search, row->instance.desired, reported.report.state)) {
-        return err_ignore(err, ERR_NOT_FOUND);
+    struct fleet_row reported = {.report = {.state = FLEET_FETCHING}};
+    if (row->instance.role != FLEET_SERVER || query->is_lost[(uint8_t)row->instance.node]) {
+        return ERR_OK;
+    }
+    TRY(err_ignore(fleet_get_row(query->fleet, FLEET_REPORT, row->name, row->number, &reported),
+                   ERR_NOT_FOUND));
+    if (search->group == GROUP_READY && row->instance.desired == FLEET_SERVING &&
+        reported.report.state <= FLEET_STARTING && reported.report.restarts == 0) {
+        search->starting_release = row->instance.release;
+    }
+    if (!is_in_wanted_group(search, &row->instance, reported.report.state)) {
+        return ERR_OK;
     }
     const struct backend_instance instance = {.node = row->instance.node,
                                               .host = text_host_of(reported.report.address),
                                               .port = first_reported_port(&reported.report),
                                               .ports = reported.report.ports};
-    if (instance.port == 0 || is_in_maintenance(query->catalog, row) ||
+    if (instance.port == 0 || is_barred_by_registry(query->catalog, row) ||
         (instance.ports.len == 0 && may_be_container(query->fleet, row))) {
         return ERR_OK;
     }
     return choose_instance(search, &instance);
+}
+
+static enum err search_group(struct backend_search *search, enum backend_group group)
+{
+    const struct backend_query *query = search->query;
+    search->group = group;
+    return search->found > 0 ? ERR_OK
+                             : fleet_each_row(query->fleet, FLEET_INSTANCE, query->service,
+                                              consider_reported, search);
 }
 
 enum err backends_choose(const struct backend_query *query)
@@ -118,16 +155,15 @@ enum err backends_choose(const struct backend_query *query)
     struct fleet_row row;
     TRY(registry_service_instances(query->catalog, query->service, false, consider_registered,
                                    &search));
-    if (search.found == 0) {
-        TRY(fleet_each_row(query->fleet, FLEET_INSTANCE, query->service, consider_reported,
-                           &search));
+    TRY(search_group(&search, GROUP_READY));
+    if (search.starting_release != 0) {
+        TRY(search_group(&search, GROUP_REPLACED));
     }
-    if (search.found > 0) {
+    if (search.found > 0 || !(query->is_by_name || query->is_in_project)) {
         return ERR_OK;
     }
-    search.takes_starting = true;
     search.has_stable_release =
         fleet_get_row(query->fleet, FLEET_DEPLOYMENT, query->service, 0, &row) == ERR_OK &&
         row.deployment.stable != 0;
-    return fleet_each_row(query->fleet, FLEET_INSTANCE, query->service, consider_reported, &search);
+    return search_group(&search, GROUP_STARTING);
 }

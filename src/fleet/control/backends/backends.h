@@ -4,23 +4,24 @@
  *   1. Instances that pass their checks in the registry.
  *   2. Instances that were ready at their last report. The registry omits workers, and fails an
  *      instance whose node's server is stopped, although the instance keeps running.
- *   3. Instances that are starting, because peers may need each other in order to become ready. In
- *      a project, also instances that are no longer ready. */
+ *   3. Instances that have been replaced without their node's knowledge, during the first start of
+ *      a successor.
+ *   4. Instances that are starting, because peers may need each other in order to become ready. In
+ *      a project, also instances that are no longer ready. Outside of a project, only a name leads
+ *      to this group.
+ *
+ * Groups 2 to 4 omit the instances on lost machines. */
 #ifndef BACKENDS_BACKENDS_H
 #define BACKENDS_BACKENDS_H
 
 #include "fleet/fleet.h"
-
-/* The key of a container's registry metadata whose value lists its ports: "20001:80,20002:53/udp".
- * The first is the registered port. */
-#define BACKENDS_META_PORTS "container_ports"
 
 /* The slices are borrowed from the transactions. */
 struct backend_instance {
     uint32_t node;
     struct bytes host;  /* empty for a container that has no port */
     uint16_t port;      /* at `host`; for a container also its slot (netplan/netplan.h) */
-    struct bytes ports; /* as in BACKENDS_META_PORTS; empty for a process */
+    struct bytes ports; /* as in DEPLOYMENT_META_PORTS; empty for a process */
 };
 
 struct backend_query {
@@ -28,6 +29,8 @@ struct backend_query {
     struct table_txn *catalog;
     struct bytes service;
     bool is_in_project;
+    bool is_by_name;     /* false for published ports and stable ports */
+    const bool *is_lost; /* for each node ID up to UINT8_MAX */
     /* Any result other than ERR_OK ends the query, which returns that result. */
     enum err (*visit)(void *context, const struct backend_instance *instance);
     void *context;

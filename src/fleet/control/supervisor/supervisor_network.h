@@ -47,6 +47,8 @@ struct supervisor_network {
     bool is_remote[NODE_ID_MAX + 1];
     bool is_silent[NODE_ID_MAX + 1];
     uint64_t lost_ms; /* the cluster setting */
+    /* by node ID, as of the router's last reply: true if the machine does not respond either */
+    bool is_lost[NODE_ID_MAX + 1];
 
     struct loop_timer timer;
     bool is_stale;    /* true if the plan must be computed again */
@@ -80,7 +82,7 @@ void supervised_network_release(struct supervised_instance *it);
 /* True if the instance is a container that names no port and has run for a while, so that it counts
  * as a worker and needs no open port in order to be ready. */
 bool supervised_is_portless_worker(const struct supervised_instance *it);
-/* Formats the value for BACKENDS_META_PORTS. */
+/* Formats the value for DEPLOYMENT_META_PORTS. */
 struct bytes supervised_ports_text(const struct supervised_instance *it,
                                    char dest[NETWORK_PORTS_TEXT_MAX]);
 /* Returns the address at which the instance reaches a listener of this node. */

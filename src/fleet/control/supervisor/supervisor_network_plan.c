@@ -241,7 +241,7 @@ static void write_entry_for_backends(struct network_plan_builder *p, struct netp
     netplan_write_entry(&p->plan, &entry);
 }
 
-static enum err find_backends(struct network_plan_builder *p, struct bytes name)
+static enum err find_backends(struct network_plan_builder *p, struct bytes name, bool is_by_name)
 {
     buf_clear(&p->backends);
     buf_clear(&p->ports);
@@ -249,6 +249,8 @@ static enum err find_backends(struct network_plan_builder *p, struct bytes name)
                                                    .catalog = p->catalog,
                                                    .service = name,
                                                    .is_in_project = p->manifest.project.len > 0,
+                                                   .is_by_name = is_by_name,
+                                                   .is_lost = p->supervisor->network->is_lost,
                                                    .visit = add_backend,
                                                    .context = p});
 }
@@ -437,9 +439,12 @@ static enum err plan_service_ports_and_aliases(void *context, const struct fleet
         (!p->has_containers && p->manifest.publish.count == 0)) {
         return ERR_OK;
     }
-    TRY(find_backends(p, row->name));
-    plan_published_ports(p, row->name);
+    if (p->manifest.publish.count > 0) {
+        TRY(find_backends(p, row->name, false));
+        plan_published_ports(p, row->name);
+    }
     if (p->has_containers) {
+        TRY(find_backends(p, row->name, true));
         const uint32_t address = allocate_virtual_address(p, row->name);
         netplan_write_entry(
             &p->plan,
@@ -470,7 +475,7 @@ static enum err plan_service_relay_port(struct network_plan_builder *p,
         !load_release_manifest(p, entry.name, deciding_release(&row.deployment))) {
         p->manifest.project.len = 0;
     }
-    TRY(find_backends(p, entry.name));
+    TRY(find_backends(p, entry.name, false));
     write_entry_for_backends(p, entry, 0);
     if (p->has_containers) {
         entry.kind = NETPLAN_SERVICE;

@@ -20,8 +20,8 @@
 
 #include <stdio.h>
 
-#define CHECK_NAME         BYTES_LITERAL("fleet")
-#define CHECK_PREFIX       BYTES_LITERAL("fleet:")
+#define CHECK_NAME         BYTES_LITERAL(DEPLOYMENT_HEARTBEAT)
+#define CHECK_PREFIX       BYTES_LITERAL(DEPLOYMENT_HEARTBEAT ":")
 #define NOTES_PREFIX       "process "
 #define HEARTBEAT_INTERVAL CLK_S(1)
 /* interval between registry writes that keep failing or being undone */
@@ -593,8 +593,7 @@ static enum err encode_registration(const struct supervised_instance *it, struct
     }
     if (err == ERR_OK && it->memo.mapped_count > 0) {
         char text[NETWORK_PORTS_TEXT_MAX];
-        const struct registry_pair ports = {BYTES_LITERAL(BACKENDS_META_PORTS),
-                                            supervised_ports_text(it, text)};
+        const struct registry_pair ports = {DEPLOYMENT_META_PORTS, supervised_ports_text(it, text)};
         err = registry_pair_add(&instance.meta, &ports, &meta);
     }
     err = err == ERR_OK ? supervised_add_file_meta(it, &instance.meta, &meta) : err;

@@ -94,10 +94,23 @@ static bool send_plan(struct supervisor_network *network)
     return true;
 }
 
+/* Reads the node IDs that follow the text of a reply. */
+static void record_lost_machines(struct supervisor_network *network, struct bytes reply)
+{
+    bool is_lost[NODE_ID_MAX + 1] = {false};
+    for (size_t i = bytes_find(reply, '\0') + 1; i < reply.len; i++) {
+        is_lost[reply.data[i]] = true;
+    }
+    if (memcmp(is_lost, network->is_lost, sizeof(is_lost)) != 0) {
+        memcpy(network->is_lost, is_lost, sizeof(is_lost));
+        network->is_stale = true;
+    }
+}
+
 static void exchange_with_router(struct supervisor_network *network)
 {
     struct supervisor *s = network->supervisor;
-    char reply[1 + ERR_NOTE_MAX] = "";
+    char reply[ROUTER_REPLY_MAX + 1] = "";
     if (network->is_sending && network->router < 0) {
         network->router = shims_router_connect(s->shims, network->plan.len > 0);
         if (network->router < 0 && network->plan.len == 0) {
@@ -117,6 +130,7 @@ static void exchange_with_router(struct supervisor_network *network)
         network->must_repeat = true;
         network->is_stale = true;
     } else if (got > 0 && reply[0] >= ROUTER_FAILED &&
+               bytes_has_prefix(bytes_of_str(reply + 1), BYTES_LITERAL(ROUTER_IS_OLDER)) &&
                netplan_remove_newer_entries(&network->plan)) {
         /* An older router still carries out the rest of the plan. */
         (void)err_note_set(&network->rejection, ERR_UNSUPPORTED, "%s", reply + 1);
@@ -124,6 +138,7 @@ static void exchange_with_router(struct supervisor_network *network)
         start_sending_plan(network);
     } else if (got > 0) {
         network->losses = 0;
+        record_lost_machines(network, bytes_of(reply + 1, (size_t)got - 1));
         if (!network->is_reduced) {
             network->rejection.text[0] = '\0';
         }

@@ -159,6 +159,8 @@ void router_watch_close(struct router *router, struct router_fd_watch *watch);
 /* Has the server show `text` as the node's warning for a minute. Further warnings during that time
  * are dropped. */
 void router_warn(struct router *router, const char *text);
+/* Has the server repeat its plan, so that it gets a new reply. */
+void router_announce_change(struct router *router);
 
 /* Returns whether a relayed connection to `target` can carry the address of `client`. */
 bool client_address_can_be_shown(const struct net_addr *client, const struct net_addr *target);
@@ -187,6 +189,8 @@ void router_dns_tick(struct router *router);
 void router_reset_apply_plan(struct router *router, struct bytes plan);
 /* Probes the silent machines, and resets the connections to those that are lost. */
 void router_reset_tick(struct router *router);
+/* Writes the IDs of the nodes whose machines are lost, and returns their number. */
+size_t router_reset_list_lost_nodes(const struct router *router, uint8_t dest[UINT8_MAX]);
 
 struct net_addr router_address_of_endpoint(struct netplan_endpoint at);
 void router_relay_reset_connections_to(struct router *router, uint32_t address);

@@ -5,6 +5,7 @@
  * learns nothing. The link is named like that of a container whose slot is the link's UDP port, and
  * is deleted in the same way. Sources: RFC 7348, rtnetlink(7). */
 #include "network/network_priv.h"
+#include "network/router.h"
 
 #include <errno.h>
 #include <linux/if_ether.h>
@@ -126,9 +127,10 @@ void overlay_apply_plan(uint32_t tag, struct bytes plan, struct err_note *failur
         ok = entry.kind != NETPLAN_OVERLAY_PEER || add_peer(link, own.slot, &entry);
     }
     if (!ok) {
-        (void)err_note_set(failure, ERR_IO,
-                           "cannot set up the VXLAN link for undeclared ports: %s. Load the vxlan "
-                           "kernel module and free UDP port %u, or declare the ports in \"expose\"",
-                           strerrordesc_np(errno), own.slot);
+        (void)err_note_set(
+            failure, ERR_IO,
+            ROUTER_NO_OVERLAY
+            " for undeclared ports: %s. Run \"modprobe vxlan\", and check that UDP port %u is free",
+            strerrordesc_np(errno), own.slot);
     }
 }

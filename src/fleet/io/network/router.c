@@ -84,7 +84,7 @@ static void on_server_connects(struct router *router, struct router_fd_watch *wa
     }
 }
 
-static void announce_warning(struct router *router)
+void router_announce_change(struct router *router)
 {
     if (router->server.fd >= 0) {
         (void)send(router->server.fd, &(char){ROUTER_PORT_FAILED}, 1, MSG_DONTWAIT | MSG_NOSIGNAL);
@@ -98,14 +98,15 @@ void router_warn(struct router *router, const char *text)
     }
     router->warning_until = router->now + WARNING_TIME;
     (void)err_note_set(&router->warning, ERR_FULL, "%s", text);
-    announce_warning(router);
+    router_announce_change(router);
 }
 
 static void reply_to_server(struct router *router)
 {
-    char reply[1 + ERR_NOTE_MAX];
-    const char *fatal = router->is_rejected ? "the router is from an older version: send SIGKILL "
-                                              "to " ROUTER_NAME ", and it starts again"
+    _Static_assert(1 + ERR_NOTE_MAX + UINT8_MAX <= ROUTER_REPLY_MAX, "all node IDs fit");
+    char reply[ROUTER_REPLY_MAX];
+    const char *fatal = router->is_rejected ? ROUTER_IS_OLDER ": send SIGKILL to " ROUTER_NAME
+                                                              ", and it starts again"
                                             : router->firewall.failure.text;
     const char *lasting =
         router->filter.problem.text[0] != '\0' ? router->filter.problem.text : router->failure.text;
@@ -115,9 +116,11 @@ static void reply_to_server(struct router *router)
                                            : partial[0] != '\0' ? ROUTER_PORT_FAILED
                                                                 : ROUTER_DONE;
     reply[0] = (char)result;
-    const int len =
-        snprintf(reply + 1, sizeof(reply) - 1, "%s", result == ROUTER_FAILED ? fatal : partial);
-    (void)send(router->server.fd, reply, 1 + (size_t)len, MSG_DONTWAIT | MSG_NOSIGNAL);
+    const size_t len = 1 + (size_t)snprintf(reply + 1, ERR_NOTE_MAX, "%s",
+                                            result == ROUTER_FAILED ? fatal : partial);
+    const size_t lost = router_reset_list_lost_nodes(router, (uint8_t *)reply + len + 1);
+    (void)send(router->server.fd, reply, lost > 0 ? len + 1 + lost : len,
+               MSG_DONTWAIT | MSG_NOSIGNAL);
     router->owes_reply = false;
 }
 
@@ -132,7 +135,7 @@ static void on_filter_message(struct router *router, struct router_fd_watch *wat
     router->filter.is_pending = router->filter.is_pending && watch->fd >= 0 && message[0] == 0;
     (void)err_note_set(&router->filter.problem, ERR_DENIED, "%s", message + 1);
     if (message[1] != '\0' && !router->owes_reply) {
-        announce_warning(router);
+        router_announce_change(router);
     }
 }
 

@@ -8,17 +8,22 @@
  *
  *   server -> router   is_last u8 | part of a plan
  *   router -> server   when the plan is in effect: enum router_plan_result u8 | text of a failure
+ *                      and, if machines are lost: 0 u8 | node ID u8 ...
  *   router -> server   at any time: ROUTER_PORT_FAILED without a text
  *
- * The last message says that the router has a new warning. The server then repeats its plan, and
- * the reply has the text. The message has no result of its own, because older servers take every
- * further value for ROUTER_FAILED. */
+ * The last message says that the warning or the lost machines have changed. The server then repeats
+ * its plan, and the reply has the details. The message has no result of its own, because older
+ * servers take every further value for ROUTER_FAILED. */
 #ifndef NETWORK_ROUTER_H
 #define NETWORK_ROUTER_H
 
 #include <sys/types.h>
 
 #define ROUTER_NAME "flotilla-router"
+/* Begins the text with which a router of any version rejects a plan that it cannot read. */
+#define ROUTER_IS_OLDER "the router is from an older version"
+/* Begins the text of a router that has no link for the ports of projects. */
+#define ROUTER_NO_OVERLAY "cannot set up the VXLAN link"
 
 /* Parts of a node's warning that `flotilla deploy` looks for. The first precedes a command. The
  * second is a printf format for a port that cannot be opened, and the name of its service. */
@@ -35,7 +40,8 @@
 #define ROUTER_TABLE_FILE  "router.table"
 
 enum {
-    ROUTER_PART_MAX = 32 * 1024
+    ROUTER_PART_MAX = 32 * 1024,
+    ROUTER_REPLY_MAX = 512
 };
 
 enum router_plan_result {

@@ -188,6 +188,9 @@ static void end_probe(struct router *router, struct silent_machine *machine, int
 {
     router_watch_close(router, &machine->probe);
     if (cause == 0 || cause == ECONNREFUSED || cause == ECONNRESET || cause == EPIPE) {
+        if (machine->failures >= PROBES_UNTIL_LOST) {
+            router_announce_change(router);
+        }
         machine->failures = 0;
         machine->is_probing = false;
     }
@@ -233,6 +236,7 @@ void router_reset_tick(struct router *router)
         }
         if (machine->is_probing && ++machine->failures % SWEEP_EVERY_PROBES == PROBES_UNTIL_LOST) {
             router->is_reset_due = true;
+            router_announce_change(router);
         }
         start_probe(router, machine);
     }
@@ -244,6 +248,17 @@ void router_reset_tick(struct router *router)
             delete_stale_udp_flows(router);
         }
     }
+}
+
+size_t router_reset_list_lost_nodes(const struct router *router, uint8_t dest[UINT8_MAX])
+{
+    size_t count = 0;
+    LIST_FOREACH_ENTRY (struct silent_machine, machine, &router->silent_machines, link) {
+        if (machine->failures >= PROBES_UNTIL_LOST && count < UINT8_MAX) {
+            dest[count++] = (uint8_t)machine->node;
+        }
+    }
+    return count;
 }
 
 static void watch_silent_machine(struct router *router, const struct netplan_entry *entry)

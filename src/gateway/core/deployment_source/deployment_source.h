@@ -15,6 +15,11 @@ struct node_edge;
 /* The metadata key that is present, with the value "h2", if an instance speaks HTTP/2. It belongs
  * to the instance, so a rollout can change the protocol. */
 #define DEPLOYMENT_META_PROTOCOL BYTES_LITERAL("flotilla-protocol")
+/* The metadata key that only containers have. Its value lists their ports, the registered port
+ * first: "20001:80,20002:53/udp". */
+#define DEPLOYMENT_META_PORTS BYTES_LITERAL("container_ports")
+/* The name (see registry_named_id) of the check that fails when an instance's node is silent. */
+#define DEPLOYMENT_HEARTBEAT "fleet"
 
 /* One edge thread's proxy, as the gateway presents it to the source. */
 struct deployment_follower {

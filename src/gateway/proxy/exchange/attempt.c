@@ -320,6 +320,11 @@ static void failed_before_answer(struct gw_exchange *ex, enum gateway_reason rea
     }
     bool unsent =
         reason == GATEWAY_REASON_CONNECT_FAILED || reason == GATEWAY_REASON_CONNECT_TIMEOUT;
+    if (unsent && ex->service->is_last_resort && !ex->endpoint->gone) {
+        /* Its machine is probably lost. Requests now wait for a successor. */
+        gw_endpoint_set_down(ex->endpoint, true);
+        gw_service_count(ex->service, ex->endpoint);
+    }
     if ((unsent || closed) && outlives_instance(ex, reason, unsent)) {
         return;
     }

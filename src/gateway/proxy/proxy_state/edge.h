@@ -187,6 +187,11 @@ void gateway_edge_drop_instance(struct gateway_edge *edge, struct bytes name, st
 /* Returns how many instances of the service cannot receive requests because they lack a usable
  * address or port. */
 size_t gateway_edge_unusable(struct gateway_edge *edge, struct bytes name);
+/* Records whether the instances that the service uses are only a last resort. */
+void gateway_edge_set_last_resort(struct gateway_edge *edge, struct bytes name,
+                                  bool is_last_resort);
+/* Returns whether the service is deployed, and has either no instance in use or a last resort. */
+bool gateway_edge_lacks_healthy(struct gateway_edge *edge, struct bytes name);
 /* Removes a service that is no longer registered; does nothing if it is unknown. A deployed service
  * stays known, without instances. */
 void gateway_edge_drop_service(struct gateway_edge *edge, struct bytes name);

@@ -154,6 +154,17 @@ size_t gateway_edge_unusable(struct gateway_edge *edge, struct bytes name)
     return service != NULL ? service->unusable : 0;
 }
 
+void gateway_edge_set_last_resort(struct gateway_edge *edge, struct bytes name, bool is_last_resort)
+{
+    gw_service_get(edge, name)->is_last_resort = is_last_resort;
+}
+
+bool gateway_edge_lacks_healthy(struct gateway_edge *edge, struct bytes name)
+{
+    const struct gw_service *service = gw_service_find(edge, name);
+    return service != NULL && service->deployed.is && (service->up == 0 || service->is_last_resort);
+}
+
 static void service_drop(struct gateway_edge *edge, struct gw_service *service)
 {
     if (service->deployed.is) {

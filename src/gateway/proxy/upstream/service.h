@@ -43,6 +43,7 @@ struct gw_service {
     struct loop_call serve;                   /* deferred call that resumes waiting requests */
     size_t up;                                /* endpoints that are not down */
     size_t ejected;                           /* endpoints in `up` whose breakers are not closed */
+    bool is_last_resort;                      /* see gateway_edge_set_last_resort */
     size_t unusable;   /* instances without an endpoint because they lack a port or an address */
     size_t unresolved; /* instances whose host names have no address */
     size_t named;      /* instances with a host name */

@@ -34,6 +34,9 @@ struct collector {
     struct table_txn *txn;
     const struct policy *policy;
     bool has_binary_port; /* an instance is left out because it does not speak HTTP */
+    bool has_healthy;
+    bool has_unmonitored; /* see find_unmonitored */
+    bool takes_unmonitored;
     struct gateway_endpoint_def *list;
     size_t count;
     size_t capacity;
@@ -55,6 +58,33 @@ static enum err find_objection(void *context, const struct registry_check *check
     *down =
         *down || (check->status != REGISTRY_PASSING && !catalog_is_remark(check, CATALOG_EJECTED));
     return ERR_OK;
+}
+
+static enum err fail_unless_heartbeat(void *context, const struct registry_check *check)
+{
+    bool *is_silent = context;
+    bool objects = false;
+    TRY(find_objection(&objects, check));
+    if (objects && !bytes_has_prefix(check->id, BYTES_LITERAL(DEPLOYMENT_HEARTBEAT ":"))) {
+        return ERR_EXISTS;
+    }
+    *is_silent = *is_silent || objects;
+    return ERR_OK;
+}
+
+/* Finds out whether the instance is a deployed container that is critical only because its node is
+ * silent. Such a container keeps running if merely the server is stopped (ADR 0133). */
+static enum err find_unmonitored(struct table_txn *txn, const struct registry_instance *instance,
+                                 bool *ret_is_unmonitored)
+{
+    bool is_silent = false;
+    enum err err = ERR_OK;
+    if (instance->origin == REGISTRY_ORIGIN_FLEET &&
+        instance_meta_get(instance, DEPLOYMENT_META_PORTS).len > 0) {
+        err = registry_instance_checks(txn, instance, fail_unless_heartbeat, &is_silent);
+    }
+    *ret_is_unmonitored = err == ERR_OK && is_silent;
+    return err_ignore(err, ERR_EXISTS);
 }
 
 /* 0: it has none. */
@@ -113,6 +143,13 @@ static enum err collect(void *context, const struct registry_instance *instance,
     if (err == ERR_OK && status == REGISTRY_WARNING) {
         err = registry_instance_checks(c->txn, instance, find_objection, &down);
     }
+    bool is_unmonitored = false;
+    if (err == ERR_OK && status == REGISTRY_CRITICAL) {
+        err = find_unmonitored(c->txn, instance, &is_unmonitored);
+    }
+    c->has_healthy = c->has_healthy || !down;
+    c->has_unmonitored = c->has_unmonitored || is_unmonitored;
+    down = down && !(is_unmonitored && c->takes_unmonitored);
     struct bytes deployed_id = {NULL, 0};
     if (err == ERR_OK && instance->origin != REGISTRY_ORIGIN_FLEET) {
         err = err_ignore(catalog_process_id_of(c->txn, instance, &deployed_id), ERR_NOT_FOUND);
@@ -147,6 +184,7 @@ static void hand_over(struct gateway_mount *mount, struct bytes name, struct col
 {
     size_t unusable = gateway_edge_unusable(mount->proxy, name);
     gateway_edge_set_service(mount->proxy, name, c->list, c->count);
+    gateway_edge_set_last_resort(mount->proxy, name, c->takes_unmonitored);
     if (!c->has_binary_port) {
         tell_unusable(mount, name, unusable);
     }
@@ -208,6 +246,11 @@ static enum err read_service(struct gateway_mount *mount, struct table_txn *txn,
         .audience = CATALOG_FOR_GATEWAY,
     };
     if (err == ERR_OK) {
+        err = catalog_instances(txn, &ask);
+    }
+    if (err == ERR_OK && c.has_unmonitored && !c.has_healthy) {
+        c.takes_unmonitored = true;
+        c.count = 0;
         err = catalog_instances(txn, &ask);
     }
     if (err == ERR_OK) {
@@ -279,7 +322,10 @@ static enum err read_seat(struct gateway_mount *mount, struct table_txn *txn,
         tell_unusable(mount, seat->service, unusable);
     }
     mem_free(c.list);
-    return err == ERR_NOT_FOUND ? read_service(mount, txn, seat->service) : err;
+    const bool needs_all =
+        err == ERR_NOT_FOUND ||
+        (err == ERR_OK && gateway_edge_lacks_healthy(mount->proxy, seat->service));
+    return needs_all ? read_service(mount, txn, seat->service) : err;
 }
 
 static enum err read_changes(struct gateway_mount *mount, struct table_txn *txn)
