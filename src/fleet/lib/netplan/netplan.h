@@ -81,7 +81,8 @@ enum netplan_entry_kind {
 enum netplan_rank {
     NETPLAN_RANK_NAME,
     NETPLAN_RANK_ALIAS,
-    NETPLAN_RANK_DECLARED /* in the project's file, but perhaps not deployed */
+    NETPLAN_RANK_DECLARED, /* in the project's file, but perhaps not deployed */
+    NETPLAN_RANK_DERIVED   /* added to the rank of "db" for a name such as "shop-db-1" */
 };
 
 enum {

@@ -3,6 +3,8 @@
 
 #include "manifest/manifest_project.h"
 
+#include <stdio.h>
+
 struct project_member {
     const struct manifest *manifest;
     uint16_t slot;
@@ -54,14 +56,28 @@ static bool declares_same_names(const struct manifest *a, const struct manifest 
     return is_same;
 }
 
-static void write_project_name(struct writer *w, uint16_t number, struct bytes name,
-                               enum netplan_rank rank, uint32_t address)
+/* Also writes the two names that Docker Compose derives from `name`. */
+static void write_project_name(struct writer *w, struct bytes project, uint16_t number,
+                               struct bytes name, enum netplan_rank rank, uint32_t address)
 {
-    netplan_write_entry(w, &(struct netplan_entry){.kind = NETPLAN_PROJECT_NAME,
-                                                   .address = address,
-                                                   .port = (uint16_t)rank,
-                                                   .slot = number,
-                                                   .name = name});
+    char text[NETPLAN_NAME_MAX + 1];
+    struct netplan_entry entry = {.kind = NETPLAN_PROJECT_NAME,
+                                  .address = address,
+                                  .port = (uint16_t)rank,
+                                  .slot = number,
+                                  .name = name};
+    netplan_write_entry(w, &entry);
+    if (name.len > MANIFEST_NAME_MAX) {
+        return;
+    }
+    entry.port += (uint16_t)NETPLAN_RANK_DERIVED;
+    (void)snprintf(text, sizeof(text), "%.*s-%.*s-1", BYTES_PRINT(project), BYTES_PRINT(name));
+    entry.name = bytes_of_str(text);
+    netplan_write_entry(w, &entry);
+    (void)snprintf(text, sizeof(text), "%.*s.%.*s_default", BYTES_PRINT(name),
+                   BYTES_PRINT(project));
+    entry.name = bytes_of_str(text);
+    netplan_write_entry(w, &entry);
 }
 
 static void write_declared_names(struct writer *w, const struct manifest *manifest, uint16_t number)
@@ -72,7 +88,7 @@ static void write_declared_names(struct writer *w, const struct manifest *manife
         const struct bytes name = bytes_of(text.data, bytes_find(text, ':'));
         const struct bytes service = name.len < text.len ? bytes_from(text, name.len + 1) : name;
         write_project_name(
-            w, number, name, NETPLAN_RANK_DECLARED,
+            w, manifest->project, number, name, NETPLAN_RANK_DECLARED,
             netplan_service_virtual_ip(netplan_project_key(manifest->project, service, key), 0));
     }
 }
@@ -118,8 +134,10 @@ void netplan_write_aliases(struct writer *w, const struct manifest *manifest, ui
 void netplan_write_project_names(struct writer *w, const struct manifest *manifest, uint16_t number,
                                  uint32_t address)
 {
-    write_project_name(w, number, manifest_short_name(manifest), NETPLAN_RANK_NAME, address);
+    write_project_name(w, manifest->project, number, manifest_short_name(manifest),
+                       NETPLAN_RANK_NAME, address);
     for (uint32_t i = 0; i < manifest->aliases.count; i++) {
-        write_project_name(w, number, manifest->aliases.at[i].name, NETPLAN_RANK_ALIAS, address);
+        write_project_name(w, manifest->project, number, manifest->aliases.at[i].name,
+                           NETPLAN_RANK_ALIAS, address);
     }
 }

@@ -119,6 +119,9 @@ static void a_project_resolves_its_own_names_first_even_before_they_are_deployed
     check_response(query_for("postgres", DNSMSG_A), DNSMSG_NOERROR, own_db);
     check_response(query_for("cache", DNSMSG_A), DNSMSG_NOERROR, CACHE);
     check_response(query_for("mail", DNSMSG_A), DNSMSG_NOERROR, DB);
+    check_response(query_for("shop-db-1", DNSMSG_A), DNSMSG_NOERROR, own_db);
+    check_response(query_for("shop-cache-1", DNSMSG_A), DNSMSG_NOERROR, CACHE);
+    check_response(query_for("cache.shop_default", DNSMSG_A), DNSMSG_NOERROR, CACHE);
     source++;
     check_response(query_for("db", DNSMSG_A), DNSMSG_NOERROR, DB);
     check_response(query_for("postgres", DNSMSG_A), DNSMSG_SERVFAIL, 0);
