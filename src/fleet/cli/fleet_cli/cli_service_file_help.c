@@ -39,6 +39,7 @@ static const char *const KEYS[][2] = {
     {"container.init", "Run catatonit as process 1: true, false, or auto to do so only if there is no entrypoint"},
     {"container.healthcheck", "Use the image's HEALTHCHECK as the readiness probe"},
     {"container.port_variables", "Set $PORT, $HOST and the variables of files in the container"},
+    {"container.stdin_open", "Keep the standard input open, so that a shell does not exit"},
     {"container.workdir", "Working directory inside the container"},
     {"container.read_only", "Mount the image read-only"},
     {"container.permissions", "Owners and modes of mounted files and secrets, as /PATH:uid=999,gid=999,mode=0400"},

@@ -284,6 +284,7 @@ enum err supervised_container_fill_spec(struct supervised_instance *it, struct a
         given->init == MANIFEST_INIT_NEVER ||
         (given->init == MANIFEST_INIT_AUTO && spec->container.entrypoint.len > 0);
     spec->container.has_no_secret_variables = !given->port_variables && m->files.count > 0;
+    spec->container.has_open_stdin = given->stdin_open;
     if (!m->stop.has_signal && image->stop_signal.len > 0) {
         spec->stop_signal = parse_signal(image->stop_signal);
     }

@@ -310,6 +310,7 @@ struct manifest_container {
     uint8_t init;              /* enum manifest_init_mode */
     bool healthcheck;          /* false to ignore the image's HEALTHCHECK */
     bool port_variables;       /* false if Flotilla does not set $PORT and $HOST */
+    bool stdin_open;           /* true if reading the standard input waits and never ends */
 };
 
 /* Settings of a static site, which Flotilla's own file server serves. */

@@ -367,6 +367,7 @@ static const struct shape_field CONTAINER_FIELDS[] = {
     {FOURTH(_container, init, 20, CHOICE), .names = INIT_NAMES},
     {FOURTH(_container, healthcheck, 21, FLAG)},
     {FOURTH(_container, port_variables, 22, FLAG)},
+    {FOURTH(_container, stdin_open, 30, FLAG)},
     {FOURTH(_container, permissions, 40, TEXTS), .items = MANIFEST_PERMISSIONS_MAX, .most = LONG_PATH_MAX,
      .fault = manifest_validate_permissions},
     {FOURTH(_container, keep_permissions, 41, FLAG)},

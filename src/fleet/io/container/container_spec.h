@@ -30,6 +30,7 @@ struct container_spec {
     bool has_exact_limits; /* true if a ulimit of -1 must not become the node's maximum */
     /* true if no variable holds the path of a secret file */
     bool has_no_secret_variables;
+    bool has_open_stdin;           /* true if the standard input never ends */
     bool allows_new_privileges;    /* true if set-user-ID bits and file capabilities apply */
     bool allows_file_capabilities; /* the same, but only if the image has file capabilities */
     /* For a sidecar: the PID of the shim of its primary, whose network it shares; otherwise 0. */

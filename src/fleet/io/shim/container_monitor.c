@@ -198,6 +198,19 @@ static _Noreturn void wait_for_container_or_lease_end(const struct container *co
     _exit(EXIT_SIGNALED + SIGKILL);
 }
 
+/* Makes the standard input a pipe that never ends, because the descriptor is also its writer. */
+static bool open_endless_stdin(void)
+{
+    int ends[2];
+    char path[32];
+    if (pipe2(ends, O_CLOEXEC) != 0) {
+        return false;
+    }
+    (void)snprintf(path, sizeof(path), "/proc/self/fd/%d", ends[0]);
+    const int both = open(path, O_RDWR | O_CLOEXEC);
+    return both >= 0 && dup2(both, STDIN_FILENO) >= 0;
+}
+
 /* Starts the container, and sends the outcome to the shim as a PROBED message. If the shim died
  * before PR_SET_PDEATHSIG took effect, sending fails and the monitor exits. */
 static _Noreturn void run_container_monitor(const struct instance_context *context,
@@ -218,7 +231,8 @@ static _Noreturn void run_container_monitor(const struct instance_context *conte
     launch_reset_signals_and_oom_score(context);
     if (sigprocmask(SIG_SETMASK, &all, NULL) != 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 ||
         setpgid(0, 0) != 0 || dup2(launch->output[SHIM_STDOUT], STDOUT_FILENO) < 0 ||
-        dup2(launch->output[SHIM_STDERR], STDERR_FILENO) < 0) {
+        dup2(launch->output[SHIM_STDERR], STDERR_FILENO) < 0 ||
+        (spec->container.has_open_stdin && !open_endless_stdin())) {
         _exit(1);
     }
     const bool ok =

@@ -72,6 +72,7 @@ static const struct wire_message_field FIELDS[] = {
     SPEC(container.has_no_init), SPEC(container.has_exact_limits), SPEC(container.network_pid),
     SPEC(container.has_no_secret_variables),
     SPEC(container.allows_file_capabilities), SPEC(container.allows_new_privileges),
+    SPEC(container.has_open_stdin),
     SPEC_TEXT(container.permissions), SPEC_TEXT(container.secrets),
 };
 /* clang-format on */
@@ -112,7 +113,7 @@ static uint8_t required_spec_version(const struct shim_spec *spec)
 {
     if (spec->container.has_no_init || spec->container.has_exact_limits ||
         spec->container.network_pid != 0 || spec->container.has_no_secret_variables ||
-        spec->container.allows_new_privileges) {
+        spec->container.allows_new_privileges || spec->container.has_open_stdin) {
         return WIRE_SPEC_COMPOSE;
     }
     if (spec->disk_limit > 0 || spec->variable_count > SMALL_VARIABLES ||
