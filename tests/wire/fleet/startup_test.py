@@ -61,6 +61,12 @@ def a_first_release_is_restarted_until_its_database_is_up():
     fleet.remove("web", "db")
 
 
+def a_container_with_a_terminal_waits_for_input():
+    up({"shell": {"image": image(), "tty": True, "user": "app", "command": shell("timeout 0.2 cat; echo status $?; exec sh")}}, "--detach")
+    wait_logged("shell", "status 143")
+    fleet.remove("shell")
+
+
 def a_container_without_a_restart_policy_completes():
     base = image(ExposedPorts={"80/tcp": {}})
     services = {"seed": {"image": base, "command": ["echo", "seeded"]},
@@ -186,7 +192,7 @@ def a_sidecar_can_wait_until_its_service_is_healthy():
 CASES = [a_first_release_is_restarted_until_its_database_is_up, a_container_without_a_restart_policy_completes,
          a_worker_needs_neither_the_port_nor_the_health_check_of_its_image, a_container_has_the_variables_and_the_first_process_of_docker,
          limits_are_applied_or_rejected, a_sidecar_shares_the_network_of_each_instance,
-         a_sidecar_can_wait_until_its_service_is_healthy]
+         a_sidecar_can_wait_until_its_service_is_healthy, a_container_with_a_terminal_waits_for_input]
 
 
 def main():

@@ -273,6 +273,11 @@ static void translate_dependencies(struct compose_service *service)
         if (other == NULL || other->is_rejected || other->is_disabled) {
             compose_add_report_message(service, COMPOSE_WARNING, "depends_on: %s is not imported",
                                        name);
+        } else if (compose_is_needed_by_dependency(service, name)) {
+            compose_add_report_message(service, COMPOSE_NOTE,
+                                       "depends_on: starts together with %s, whose health check "
+                                       "connects to this service",
+                                       name);
         } else {
             compose_append_output_if_new(service, "after", other->name);
         }
@@ -369,6 +374,9 @@ static enum err translate_project(struct compose_project *project, struct err_no
     compose_move_sidecar_ports(project);
     for (size_t i = 0; i < project->count; i++) {
         translate_service(&project->services[i]);
+    }
+    for (size_t i = 0; i < project->count; i++) {
+        compose_check_links(&project->services[i]);
     }
     for (size_t i = 0; i < project->count; i++) {
         compose_check_primary(&project->services[i]);

@@ -1,7 +1,7 @@
 /* Translates the ports and host names of a Compose service. */
 #include "compose/compose_priv.h"
 
-#include "manifest/manifest.h"
+#include "manifest/manifest_container.h"
 #include "text/text.h"
 
 /* The default listeners of a node. */
@@ -255,6 +255,31 @@ static void add_alias(struct compose_service *service, const char *text)
         compose_append_output_if_new(service, "aliases", lower);
     }
     mem_free(lower);
+}
+
+/* Under Docker a link's name is valid only in the service that has the link. Here it is valid in
+ * the whole project, so it would lead that service to the wrong peer. */
+void compose_check_links(struct compose_service *service)
+{
+    struct compose_project *project = service->project;
+    const json_t *own =
+        json_object_get(json_object_get(project->whole, "services"), service->original);
+    JSON_IN_FOREACH (link, json_object_get(own, "links")) {
+        const struct manifest_text_pair pair = manifest_split_at_separator(json_in_text(link), ':');
+        const char *name;
+        const json_t *owner;
+        json_object_foreach(project->hosts, name, owner)
+        {
+            if (bytes_eq_nocase(bytes_of_str(name), pair.second) &&
+                !bytes_eq(json_in_text(owner), pair.first)) {
+                compose_add_report_message(
+                    service, COMPOSE_REJECTED,
+                    "links: %s already leads to the service %s, and a name has one meaning in a "
+                    "project; remove the link and connect to %.*s, or choose another alias",
+                    name, json_string_value(owner), BYTES_PRINT(pair.first));
+            }
+        }
+    }
 }
 
 void compose_translate_aliases(struct compose_service *service)

@@ -85,6 +85,9 @@ void compose_translate_lifecycle(struct compose_service *service);
 void compose_translate_startup(struct compose_service *service);
 /* True if another service has the same image or build context. */
 bool compose_shares_image(const struct compose_service *service);
+/* True if the service only waits for `dependency` to start, and the health check of `dependency`
+ * connects to the service. Neither would become ready if the service waited for that check. */
+bool compose_is_needed_by_dependency(const struct compose_service *service, const char *dependency);
 /* Returns the service that owns the network that this service shares, or NULL if it has its own. */
 struct compose_service *compose_find_primary(const struct compose_service *service);
 /* Gives the ports of all sidecars to their services. Runs before any service is translated. */
@@ -97,6 +100,9 @@ void compose_check_primary(struct compose_service *service);
 bool compose_is_likely_one_shot(const struct compose_service *service);
 void compose_translate_ports(struct compose_service *service);
 void compose_translate_aliases(struct compose_service *service);
+/* Rejects a service whose link has the name of another service. Runs after all services are
+ * translated. */
+void compose_check_links(struct compose_service *service);
 void compose_translate_storage(struct compose_service *service);
 void compose_translate_secrets(struct compose_service *service);
 

@@ -52,7 +52,6 @@ static const struct {
     {"develop", COMPOSE_NOTE, "only docker compose watch uses it"},
     {"profiles", COMPOSE_NOTE, "the profile is active, so the service is always deployed"},
     {"tty", COMPOSE_NOTE, "a service has no terminal; use flotilla exec"},
-    {"stdin_open", COMPOSE_WARNING, "a service has no standard input, and a program that waits for input may exit"},
     {"*platform*", COMPOSE_WARNING, "the image must match the architecture of the nodes"},
     {"runtime", COMPOSE_WARNING, "the nodes choose the container runtime"},
     {"security_opt", COMPOSE_NOTE, "only no-new-privileges has an effect; every container has a user namespace and the default seccomp profile"},

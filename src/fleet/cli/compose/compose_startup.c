@@ -58,6 +58,28 @@ bool compose_shares_image(const struct compose_service *service)
         .shares_image;
 }
 
+bool compose_is_needed_by_dependency(const struct compose_service *service, const char *dependency)
+{
+    /* A host name as in "http://web/", "http://web:80", "web:80" or "nc -z web 80". */
+    static const char *const PATTERNS[][2] = {{"*://", "[/:\"' ]*"}, {"*[ =@]", "[: ][0-9][0-9]*"}};
+    struct compose_project *project = service->project;
+    const json_t *all = json_object_get(project->whole, "services");
+    const json_t *entry = json_object_get(
+        json_object_get(json_object_get(all, service->original), "depends_on"), dependency);
+    const char *check = " ";
+    bool found = false;
+    JSON_IN_FOREACH (word, compose_get_key(json_object_get(all, dependency), "healthcheck.test")) {
+        check = compose_sprintf(project, "%s%.*s ", check, BYTES_PRINT(json_in_text(word)));
+    }
+    for (size_t i = 0; i < COUNT_OF(PATTERNS); i++) {
+        found |= fnmatch(compose_sprintf(project, "%s%s%s", PATTERNS[i][0], service->original,
+                                         PATTERNS[i][1]),
+                         check, 0) == 0;
+    }
+    return found &&
+           bytes_eq_str(json_in_text(json_object_get(entry, "condition")), "service_started");
+}
+
 /* Returns the value of health.worker_after, or NULL if the service must pass its probe. A port or a
  * HEALTHCHECK of the image may be meant for another command than that of this service. */
 static const char *choose_worker_delay(const struct compose_service *service)
@@ -102,6 +124,11 @@ void compose_translate_startup(struct compose_service *service)
         compose_set_output(service, "container.init", is_off ? "false" : "auto");
     }
     compose_set_output(service, "container.port_variables", "false");
+    /* A shell that reads from a terminal does not exit either. */
+    if (compose_take_key(project, service->in, "stdin_open", JSON_TRUE) != NULL ||
+        json_is_true(json_object_get(service->in, "tty"))) {
+        compose_set_output(service, "container.stdin_open", "true");
+    }
     translate_no_new_privileges(service);
     compose_set_output(service, "health.worker_after", choose_worker_delay(service));
 }

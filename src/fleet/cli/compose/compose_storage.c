@@ -258,6 +258,12 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
         const json_t *definition = json_object_get(json_object_get(project->in, "volumes"), source);
         const char *name = json_string_value(json_object_get(definition, "name"));
         add_volume(service, name != NULL ? name : source, target);
+    } else if (json_is_true(compose_get_key(entry, "volume.nocopy"))) {
+        (void)json_object_del(json_object_get(entry, "volume"), "nocopy");
+        compose_add_report_message(service, COMPOSE_REJECTED,
+                                   "volumes: %s is an anonymous volume, which always starts with "
+                                   "the image's files; give it a \"source\", or remove \"nocopy\"",
+                                   target);
     } else {
         compose_append_output_if_new(service, "container.volumes", target);
     }

@@ -148,6 +148,45 @@ static void names_become_unique_labels_and_remain_aliases(void **state)
     REPORTS("my_db: the host name web is not imported");
 }
 
+static void a_link_never_leads_to_the_wrong_service(void **state)
+{
+    (void)state;
+    import_services("'a': {'image': 'x'}, 'b': {'image': 'x'}, 'c': {'image': 'x', 'links': "
+                    "['a:db', 'b']}, 'd': {'image': 'x', 'links': ['b:DB']}");
+    assert_int_equal(result.rejected, 1);
+    REPORTS("d: links: db already leads to the service a");
+}
+
+static void a_service_does_not_wait_for_a_health_check_that_needs_it(void **state)
+{
+    (void)state;
+    import_services(
+        "'a': {'image': 'x', 'healthcheck': {'test': ['CMD', 'wget', 'http://web']}},"
+        "'b': {'image': 'x', 'healthcheck': {'test': ['CMD-SHELL', 'nc -z web 80']}},"
+        "'c': {'image': 'x', 'healthcheck': {'test': ['CMD-SHELL', 'pg_isready -U web']}},"
+        "'web': {'image': 'x', 'depends_on': {'a': {'condition': 'service_started'}, 'b': "
+        "{'condition': 'service_started'}, 'c': {'condition': 'service_started'}}}");
+    HAS("after: [c]");
+}
+
+static void a_terminal_keeps_the_standard_input_open(void **state)
+{
+    (void)state;
+    import_services("'a': {'image': 'x', 'tty': true}");
+    HAS("stdin_open: true");
+    import_services("'a': {'image': 'x', 'stdin_open': true}");
+    HAS("stdin_open: true");
+    OMITS("Warnings");
+}
+
+static void an_anonymous_volume_with_nocopy_is_rejected(void **state)
+{
+    (void)state;
+    import_services("'a': {'image': 'x', 'volumes': [{'type': 'volume', 'target': '/data', "
+                    "'volume': {'nocopy': true}}]}");
+    assert_int_equal(result.rejected, 1);
+}
+
 static void any_text_survives_the_service_file(void **state)
 {
     static const char *const VALUES[][2] = {
@@ -475,6 +514,10 @@ int main(void)
         cmocka_unit_test(every_key_that_is_not_translated_is_reported),
         cmocka_unit_test(host_access_and_privileges_reject_only_their_service),
         cmocka_unit_test(names_become_unique_labels_and_remain_aliases),
+        cmocka_unit_test(a_link_never_leads_to_the_wrong_service),
+        cmocka_unit_test(a_service_does_not_wait_for_a_health_check_that_needs_it),
+        cmocka_unit_test(a_terminal_keeps_the_standard_input_open),
+        cmocka_unit_test(an_anonymous_volume_with_nocopy_is_rejected),
         cmocka_unit_test(any_text_survives_the_service_file),
         cmocka_unit_test(passwords_and_secrets_are_named),
         cmocka_unit_test(ports_come_from_the_service_itself),
