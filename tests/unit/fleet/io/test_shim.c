@@ -988,7 +988,7 @@ static void messages_of_other_versions_are_understood(void **state)
     assert_true(message.status.status.pid == 6 && message.status.status.starts == 0);
     assert_int_equal(wire_receive(pair[1], packet, &message, NULL), ERR_OK);
     assert_true(message.probe.serial == 9 && bytes_eq_str(message.probe.text, "ok"));
-    assert_int_equal(wire_spec_decode(BYTES_LITERAL("\4\3\0"), &spec), ERR_UNSUPPORTED);
+    assert_int_equal(wire_spec_decode(BYTES_LITERAL("\5\3\0"), &spec), ERR_UNSUPPORTED);
     wire_close_fd(&pair[0]);
     wire_close_fd(&pair[1]);
 }
