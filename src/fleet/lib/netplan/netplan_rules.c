@@ -126,15 +126,18 @@ static enum err write_projects(struct bytes plan, struct buf *to)
     return ERR_OK;
 }
 
-/* Writes the sets of the peers' addresses and of their UDP endpoints. */
+/* Writes the sets of the peers' addresses, of their UDP ports, and of both together. */
 static enum err write_overlay_peers(struct bytes plan, struct buf *to)
 {
     struct reader r = reader_of(plan);
     TRY(buf_printf(to, "set peers { type ipv4_addr; }\n"
+                       "set peer_ports { type inet_service; }\n"
                        "set peer_links { type ipv4_addr . inet_service; }\n"));
     for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
         if (entry.kind == NETPLAN_OVERLAY_PEER) {
             const struct netplan_endpoint at = netplan_target_at(entry.targets, 0);
+            TRY(buf_printf(to, "set peer_ports { type inet_service; elements = { %u }; }\n",
+                           at.port));
             TRY(buf_printf(to,
                            "set peers { type ipv4_addr; elements = { " NETPLAN_IP " }; }\n"
                            "set peer_links { type ipv4_addr . inet_service; "
@@ -183,13 +186,15 @@ static enum err write_overlay_link(struct bytes plan, const struct netplan_entry
 }
 
 /* A container's packets leave with the node's address, so no container may send to a peer's link,
- * even on a node that has no link itself. */
+ * even on a node that has no link itself. A peer may have further addresses, so datagrams to its
+ * port are dropped at any address if they begin with VXLAN's flags. */
 static enum err write_overlay(struct bytes plan, uint32_t tag, struct buf *to)
 {
     struct netplan_entry link;
     TRY(write_overlay_peers(plan, to));
     TRY(buf_printf(to, "chain overlay_leaving {\n}\n"
-                       "chain overlay_guard {\nip daddr . udp dport @peer_links drop\n}\n"));
+                       "chain overlay_guard {\nip daddr . udp dport @peer_links drop\n"
+                       "udp dport @peer_ports @th,64,32 0x08000000 drop\n}\n"));
     return netplan_find_entry(plan, NETPLAN_OVERLAY_LINK, &link)
                ? write_overlay_link(plan, &link, tag, to)
                : ERR_OK;
