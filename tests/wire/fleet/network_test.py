@@ -206,7 +206,7 @@ def containers_reach_services_by_name_on_any_node():
 
     check("PONG" not in far.run("redis-cli -h later -p 7000 ping"), "a service that is not deployed has no address")
     deploy("later", 3, run=f"({REDIS} --port 7001) & ({UDP_ECHO}) & (until redis-cli -h later -p 7000 set self reached; do sleep 0.1; done) & {REDIS}",
-           port=7000, expose=["7001", "5300/udp"], publish=["17001:7001", "15300:5300/udp"])
+           port=7000, expose=["7001", "5300/udp"], publish=["17001:7001", "15300:5300/udp", "17002:7001"], loopback_ports=["17002"])
     far.expect("redis-cli -h later -p 7000 get self", "reached")
     far.expect("redis-cli -h later -p 7001 config get port", "7001")
     far.expect(UDP_PROBE, "echoed")
@@ -217,6 +217,8 @@ def containers_reach_services_by_name_on_any_node():
         client.settimeout(30)
         client.sendto(b"\n", (cluster.all[0].address, 15300))
         check(client.recv(100) == b"echoed\n", "a published UDP port responds")
+    listeners = cluster.all[0].on("ss", "-Hltn", "sport = 17002")
+    check([line.split()[3] for line in listeners.splitlines()] == ["127.0.0.1:17002"], listeners)
     remove("cache", "sessions", "plain", "near", "far", "later")
     nothing_is_left()
 
@@ -235,6 +237,17 @@ def all_ports_are_open_within_a_project_only():
     slot = near.run("redis-cli -h store -p 7002 client info").split("laddr=10.213.")[1].split(":")[0]
     for shell, address in (strangers[0], virtual), (strangers[0], f"10.213.{slot}"), (strangers[1], virtual), (strangers[1], f"248.1.{slot}"):
         shell.expect(f"redis-cli -h {address} -p 7002 ping", "Connection refused")
+
+    # Of two datagrams to another address of machine 1, only the second, which is no VXLAN datagram, may arrive.
+    port = re.search(r"flotilla.overlay=10.0.0.1:(\d+)", near.machine.api("GET", "nodes")[0])[1]
+    near.machine.on("ip", "addr", "add", "10.0.0.11/32", "dev", "eth0")
+    near.machine.on("nft", "add table ip seen; add chain ip seen in { type filter hook prerouting priority -400; };"
+                    "add rule ip seen in ip daddr 10.0.0.11 udp length 16 counter; add rule ip seen in ip daddr 10.0.0.11 udp length 12 counter")
+    strangers[1].run(f"""perl -e 'socket S, 2, 2, 0; send S, $_, 0, pack "SnC4x8", 2, {port}, 10, 0, 0, 11 for pack("NN", 8 << 24, 213 << 8), "text"'""")
+    wait_until("the second datagram arrives", lambda: "length 12 counter packets 1" in near.machine.on("nft", "list table ip seen"))
+    check("length 16 counter packets 0" in near.machine.on("nft", "list table ip seen"), "a container can send into the overlay")
+    near.machine.on("nft", "delete table ip seen")
+    near.machine.on("ip", "addr", "del", "10.0.0.11/32", "dev", "eth0")
 
     far.machine.stop(signal.SIGKILL)
     with far.connection("store 7002") as ping:

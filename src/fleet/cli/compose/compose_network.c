@@ -79,6 +79,8 @@ static void translate_port(struct compose_service *service, json_t *entry)
     const char *suffix = protocol == NULL || strcmp(protocol, "tcp") == 0
                              ? ""
                              : compose_sprintf(project, "/%s", protocol);
+    const bool is_loopback =
+        address != NULL && (strcmp(address, "127.0.0.1") == 0 || strcmp(address, "::1") == 0);
     (void)json_object_del(entry, "mode");
     if (target == 0) {
         compose_add_report_message(service, COMPOSE_REJECTED,
@@ -89,16 +91,22 @@ static void translate_port(struct compose_service *service, json_t *entry)
         compose_add_report_message(
             service, COMPOSE_NOTE,
             "ports: a port without a fixed host port is reachable only in the cluster");
-    } else if (address != NULL && strcmp(address, "0.0.0.0") != 0 && strcmp(address, "::") != 0) {
+    } else if (!is_loopback && address != NULL && strcmp(address, "0.0.0.0") != 0 &&
+               strcmp(address, "::") != 0) {
         compose_add_report_message(
-            service, COMPOSE_WARNING,
-            "ports: a port for %s only is not published, because \"publish\" would open it "
-            "on every node",
+            service, COMPOSE_REJECTED,
+            "ports: every node opens a published port, so it cannot be bound to %s; remove the "
+            "address, and set --publish-address on the nodes",
             address);
     } else {
         compose_append_output_if_new(
             service, "publish",
             compose_sprintf(project, "%u:%u%s", read_port(published), target, suffix));
+        if (is_loopback) {
+            compose_append_output_if_new(
+                service, "loopback_ports",
+                compose_sprintf(project, "%u%s", read_port(published), suffix));
+        }
         compose_add_report_message(
             service, COMPOSE_NOTE,
             "ports: every node opens the ports in \"publish\", on 127.0.0.1 unless its "

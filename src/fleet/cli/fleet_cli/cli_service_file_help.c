@@ -69,6 +69,7 @@ static const char *const KEYS[][2] = {
     {"port", "Port at which other services reach this one"},
     {"expose", "Further ports that other services can reach, such as 9090 or 53/udp"},
     {"publish", "Ports that every node forwards to the service, such as 8080:80"},
+    {"loopback_ports", "Node ports of publish that listen only on 127.0.0.1, whatever --publish-address is"},
     {"proxy_protocol", "Ports of the service whose published connections begin with a PROXY protocol header"},
     {"project_names", "DNS names of the services in the same file; flotilla deploy sets this key"},
     {"aliases", "Additional DNS names of the service"},

@@ -376,7 +376,9 @@ static void plan_published_ports(struct network_plan_builder *p, struct bytes na
                 .kind = proxy != 0 ? NETPLAN_PROXY_RELAY : NETPLAN_RELAY,
                 .slot = proxy,
                 .is_udp = port.is_udp,
-                .address = p->supervisor->cfg.publish_address,
+                .address = manifest_is_loopback_port(&p->manifest, port)
+                               ? NETPLAN_LOOPBACK
+                               : p->supervisor->cfg.publish_address,
                 .port = port.node_port != 0 ? port.node_port : port.number,
                 .name = name};
             write_entry_for_backends(p, entry, port.number);

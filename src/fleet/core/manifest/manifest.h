@@ -406,6 +406,7 @@ struct manifest {
     /* the DNS names of the services in the same file, as "SERVICE" or "ALIAS:SERVICE" */
     struct shape_list project_names;
     struct shape_list proxy_protocol; /* published ports that get a PROXY header: "443", "25/v1" */
+    struct shape_list loopback_ports; /* node ports of `publish` that stay on 127.0.0.1 */
     /* rules of job.timezone (timezone.h), filled in by the node that receives the service file */
     struct bytes timezone_rules;
 };

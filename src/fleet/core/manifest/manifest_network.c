@@ -113,8 +113,42 @@ static bool is_proxy_protocol_port_published(const struct manifest *m, struct by
     return false;
 }
 
+static bool names_node_port(struct bytes text, struct manifest_port published)
+{
+    struct manifest_port port;
+    return manifest_parse_port(text, &port) && port.is_udp == published.is_udp &&
+           port.number == (published.node_port != 0 ? published.node_port : published.number);
+}
+
+bool manifest_is_loopback_port(const struct manifest *manifest, struct manifest_port published)
+{
+    for (uint32_t i = 0; i < manifest->loopback_ports.count; i++) {
+        if (names_node_port(manifest->loopback_ports.at[i].name, published)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool is_node_port_published(const struct manifest *m, struct bytes text)
+{
+    for (uint32_t i = 0; i < m->publish.count; i++) {
+        struct manifest_port port;
+        if (manifest_parse_port(m->publish.at[i].name, &port) && names_node_port(text, port)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 const char *manifest_validate_network(const struct manifest *m)
 {
+    for (uint32_t i = 0; i < m->loopback_ports.count; i++) {
+        if (!is_node_port_published(m, m->loopback_ports.at[i].name)) {
+            return "each port in \"loopback_ports\" must be a node port in \"publish\": for "
+                   "\"publish: 15432:5432\", write \"loopback_ports: 15432\"";
+        }
+    }
     for (uint32_t i = 0; i < m->proxy_protocol.count; i++) {
         if (!is_proxy_protocol_port_published(m, m->proxy_protocol.at[i].name)) {
             return "each port in \"proxy_protocol\" must be a TCP port of the service that is in "

@@ -17,6 +17,9 @@ struct manifest_port {
 /* Parses "[OUTER:]PORT[/tcp|/udp]". Returns false if the text has another form. */
 bool manifest_parse_port(struct bytes text, struct manifest_port *ret_port);
 
+/* True if `loopback_ports` names the node port of `published`, which is an entry of `publish`. */
+bool manifest_is_loopback_port(const struct manifest *manifest, struct manifest_port published);
+
 /* Returns the version of the PROXY protocol with which connections to the published TCP port
  * `number` of the service begin, or 0 for none. */
 uint8_t manifest_proxy_protocol_version(const struct manifest *manifest, uint16_t number);

@@ -476,6 +476,7 @@ static const struct shape_field FIELDS[] = {
     {FOURTH(, project_names, 120, TEXTS), .items = 8 * MANIFEST_ITEMS_MAX, .most = PATH_BYTES_MAX,
      .fault = manifest_validate_project_name_entry},
     {FOURTH(, proxy_protocol, 121, TEXTS), ITEMS, .fault = manifest_validate_proxy_protocol},
+    {FOURTH(, loopback_ports, 122, TEXTS), ITEMS, .fault = manifest_validate_expose},
     {FOURTH(, image_digest, 140, TEXT), .fault = validate_digest},
     {FOURTH(, pull, 141, CHOICE), .names = PULL_NAMES},
     {FOURTH(, seed, 142, MAP), .of = SHAPE_TEXT, .form = SHAPE_CASED, .items = MANIFEST_VOLUMES_MAX,

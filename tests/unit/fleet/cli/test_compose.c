@@ -247,10 +247,13 @@ static void ports_come_from_the_service_itself(void **state)
         "'host_ip': '127.0.0.1'}, {'target': 53, 'published': '53', 'protocol': 'udp'}],"
         "'expose': ['90-91']}, 'db': {'image': 'x'}, 'worker': {'image': 'x'}");
     assert_int_equal(result.imported, 3);
-    HAS("port: 81\n    expose: [80, 53/udp, 90, 91]\n    publish: [8080:80, 53:53/udp]\n");
+    HAS("port: 81\n    expose: [80, 53/udp, 90, 91]\n    publish: [8080:80, 81:81, 53:53/udp]\n");
+    HAS("loopback_ports: [81]\n");
     HAS("  db:\n    image: x\n    pull: missing\n    restart");
     HAS("  worker:\n    image: x\n    pull: missing\n    restart");
-    REPORTS("a port for 127.0.0.1 only is not published");
+    import_services(
+        "'a': {'image': 'x', 'ports': [{'target': 80, 'published': '80', 'host_ip': '10.0.0.5'}]}");
+    REPORTS("cannot be bound to 10.0.0.5");
     import_services("'a': {'image': 'x', 'ports': [{'target': 4317, 'published': '4317'}]}");
     REPORTS("the nodes use port 4317");
     import_services("'a': {'image': 'x', 'expose': ['2-1']}");
