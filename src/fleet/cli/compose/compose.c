@@ -235,7 +235,7 @@ static void validate_translated_service(struct compose_service *service)
 static void translate_service(struct compose_service *service)
 {
     json_t *overrides = compose_take_key(service->project, service->in, "x-flotilla", JSON_OBJECT);
-    compose_reject_privileged_keys(service);
+    compose_reject_unsupported_keys(service);
     compose_translate_image(service);
     if (!compose_translate_sidecar(service)) {
         compose_translate_ports(service);

@@ -44,6 +44,11 @@ bool compose_is_data_file(const char *source)
     return matches_any(DATABASE_FILES, strrchr(source, '/') + 1);
 }
 
+bool compose_is_data_target(const char *target)
+{
+    return matches_any(DATA_TARGETS, target);
+}
+
 enum directory_contents {
     CONTENTS_NOT_A_DIRECTORY,
     CONTENTS_NONE, /* the directory is missing or empty */
@@ -108,7 +113,7 @@ static bool is_data_mount(struct compose_project *project, const json_t *service
     }
     return contents != CONTENTS_NOT_A_DIRECTORY &&
            !json_is_true(json_object_get(entry, "read_only")) &&
-           (contents == CONTENTS_DATABASE || matches_any(DATA_TARGETS, target) ||
+           (contents == CONTENTS_DATABASE || compose_is_data_target(target) ||
             (!matches_any(CONFIGURATION_TARGETS, target) &&
              !has_only_configuration_or_code(source)));
 }

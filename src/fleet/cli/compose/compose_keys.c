@@ -167,6 +167,10 @@ static void translate_stop_signal(struct compose_service *service)
         return;
     }
     const char *name = given + (strncasecmp(given, "SIG", 3) == 0 ? 3 : 0);
+    if (strcasecmp(name, "KILL") == 0 || strcmp(name, "9") == 0) {
+        compose_set_output(service, "stop.grace", "0s");
+        return;
+    }
     for (size_t i = 0; i < COUNT_OF(SIGNALS); i++) {
         if (strcasecmp(name, SIGNALS[i][0]) == 0 || strcmp(name, SIGNALS[i][1]) == 0) {
             compose_set_output(service, "stop.signal",
@@ -174,8 +178,10 @@ static void translate_stop_signal(struct compose_service *service)
             return;
         }
     }
-    compose_add_report_message(service, COMPOSE_WARNING,
-                               "stop_signal is not imported: %s is not supported", given);
+    compose_add_report_message(service, COMPOSE_REJECTED,
+                               "stop_signal: %s is not supported here; remove the key, and set "
+                               "STOPSIGNAL in the image, or use TERM, INT, QUIT, HUP, USR1 or USR2",
+                               given);
 }
 
 void compose_translate_process(struct compose_service *service)

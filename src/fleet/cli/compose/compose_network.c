@@ -69,6 +69,23 @@ static void report_port_collision(struct compose_service *service, unsigned port
     }
 }
 
+/* True if Docker gives the service no route to the outside, and so publishes none of its ports. */
+static bool is_isolated(const struct compose_service *service)
+{
+    const json_t *whole = service->project->whole;
+    const json_t *own = json_object_get(json_object_get(whole, "services"), service->original);
+    json_t *networks = json_object_get(own, "networks");
+    const char *name;
+    const json_t *unused;
+    bool is_internal = json_object_size(networks) > 0;
+    json_object_foreach(networks, name, unused)
+    {
+        const json_t *network = json_object_get(json_object_get(whole, "networks"), name);
+        is_internal &= json_is_true(json_object_get(network, "internal"));
+    }
+    return is_internal || bytes_eq_str(json_in_text(json_object_get(own, "network_mode")), "none");
+}
+
 static void translate_port(struct compose_service *service, json_t *entry)
 {
     struct compose_project *project = service->project;
@@ -91,6 +108,10 @@ static void translate_port(struct compose_service *service, json_t *entry)
         compose_add_report_message(
             service, COMPOSE_NOTE,
             "ports: a port without a fixed host port is reachable only in the cluster");
+    } else if (is_isolated(service)) {
+        compose_add_report_message(
+            service, COMPOSE_NOTE,
+            "ports: as under Docker, a service on internal networks publishes no ports");
     } else if (!is_loopback && address != NULL && strcmp(address, "0.0.0.0") != 0 &&
                strcmp(address, "::") != 0) {
         compose_add_report_message(
@@ -237,16 +258,17 @@ void compose_translate_ports(struct compose_service *service)
     }
 }
 
-static void add_alias(struct compose_service *service, const char *text)
+/* `if_taken` is the section of the report for a name that another service has. */
+static void add_alias(struct compose_service *service, const char *text,
+                      enum compose_report_section if_taken)
 {
     struct compose_project *project = service->project;
     if (text == NULL || strcmp(text, service->name) == 0) {
         return;
     }
-    if (service->is_job || json_object_get(service->out, "listen") != NULL) {
-        compose_add_report_message(
-            service, COMPOSE_NOTE,
-            "DNS names are not imported: a job or a worker accepts no connections");
+    if (service->is_job) {
+        compose_add_report_message(service, COMPOSE_NOTE,
+                                   "DNS names are not imported: a job accepts no connections");
         return;
     }
     char *lower = mem_strdup(text);
@@ -255,9 +277,11 @@ static void add_alias(struct compose_service *service, const char *text)
     }
     const char *owner = json_string_value(json_object_get(project->hosts, lower));
     if (owner != NULL && strcmp(owner, service->original) != 0) {
-        compose_add_report_message(service, COMPOSE_WARNING,
-                                   "the host name %s is not imported: it belongs to the service %s",
-                                   text, owner);
+        compose_add_report_message(
+            service, if_taken,
+            "the host name %s is not imported: it belongs to the service %s, and a name leads to "
+            "one service; rename one of the two, or use one service with several replicas",
+            text, owner);
     } else if (strcmp(lower, service->name) != 0) {
         (void)json_object_set_new(project->hosts, lower, json_string(service->original));
         compose_append_output_if_new(service, "aliases", lower);
@@ -290,24 +314,58 @@ void compose_check_links(struct compose_service *service)
     }
 }
 
+/* Rejects the service if the compose file connects to it at its fixed address. */
+static void reject_address_in_use(struct compose_service *service, const char *address)
+{
+    static const char *const KEYS[] = {"environment", "command", "entrypoint",
+                                       "extra_hosts", "dns",     "healthcheck"};
+    const char *name;
+    const json_t *other;
+    json_object_foreach(json_object_get(service->project->whole, "services"), name, other)
+    {
+        for (size_t i = 0; i < COUNT_OF(KEYS) && address != NULL; i++) {
+            if (json_contains_text(json_object_get(other, KEYS[i]), address)) {
+                compose_add_report_message(service, COMPOSE_REJECTED,
+                                           "ipv4_address: addresses are assigned automatically; "
+                                           "replace %s with %s in the %s of %s",
+                                           address, service->name, KEYS[i], name);
+            }
+        }
+    }
+}
+
 void compose_translate_aliases(struct compose_service *service)
 {
     struct compose_project *project = service->project;
     const char *link_start = compose_sprintf(project, "%s:", service->original);
     const char *name;
     json_t *value;
-    add_alias(service, service->original);
-    add_alias(service, compose_take_text(project, service->in, "container_name"));
+    add_alias(service, service->original, COMPOSE_WARNING);
+    add_alias(service, compose_take_text(project, service->in, "container_name"), COMPOSE_WARNING);
     const char *hostname = compose_take_text(project, service->in, "hostname");
-    add_alias(service, hostname);
+    add_alias(service, hostname, COMPOSE_WARNING);
+    const char *domain =
+        hostname != NULL ? compose_take_text(project, service->in, "domainname") : NULL;
+    if (domain != NULL && domain[0] != '\0') {
+        hostname = compose_sprintf(project, "%s.%s", hostname, domain);
+        compose_add_report_message(service, COMPOSE_NOTE, "domainname: the host name is %s",
+                                   hostname);
+    }
     compose_set_output(service, "container.hostname", hostname);
+    if (is_isolated(service)) {
+        compose_add_report_message(
+            service, COMPOSE_WARNING,
+            "is not isolated as under Docker: it can connect to the internet, and every service "
+            "of the cluster can connect to its declared ports");
+    }
     json_t *networks = compose_take_key(project, service->in, "networks", JSON_OBJECT);
     json_object_foreach(networks, name, value)
     {
         const json_t *aliases = compose_take_key(project, value, "aliases", JSON_ARRAY);
         JSON_IN_FOREACH (alias, aliases) {
-            add_alias(service, json_string_value(alias));
+            add_alias(service, json_string_value(alias), COMPOSE_REJECTED);
         }
+        reject_address_in_use(service, json_string_value(json_object_get(value, "ipv4_address")));
         compose_report_untranslated(service, compose_sprintf(project, "networks.%s", name), value);
     }
     /* A link "db:database" of any service is an alias of db. Compose adds it to depends_on. */
@@ -316,7 +374,7 @@ void compose_translate_aliases(struct compose_service *service)
     {
         JSON_IN_FOREACH (link, json_object_get(value, "links")) {
             if (bytes_has_prefix(json_in_text(link), bytes_of_str(link_start))) {
-                add_alias(service, json_string_value(link) + strlen(link_start));
+                add_alias(service, json_string_value(link) + strlen(link_start), COMPOSE_WARNING);
             }
         }
     }

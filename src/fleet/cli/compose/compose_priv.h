@@ -134,6 +134,8 @@ void compose_mark_external_volumes(struct compose_service *service);
 /* Returns the outermost directory that is or contains `source`, and that a service of the project
  * mounts to store data. Returns NULL if there is none, or if `source` is a file. */
 const char *compose_find_data_directory(struct compose_project *project, const char *source);
+/* True if programs commonly store data at this path of a container. */
+bool compose_is_data_target(const char *target);
 /* True if the file's name is that of a well-known database or log. */
 bool compose_is_data_file(const char *source);
 /* True if a new, empty volume would differ from the directory. */
@@ -159,8 +161,9 @@ void compose_choose_rollout_order(struct compose_service *service);
 /* Adds a message about the service to the report. */
 void compose_add_report_message(struct compose_service *service, enum compose_report_section level,
                                 const char *format, ...) __attribute__((format(printf, 3, 4)));
-/* Rejects the service if it needs privileges, devices or the host's namespaces. */
-void compose_reject_privileged_keys(struct compose_service *service);
+/* Rejects the service if it needs privileges, devices, the host's namespaces, or another key that
+ * is not supported and that it would not work without. */
+void compose_reject_unsupported_keys(struct compose_service *service);
 /* Reports every key below `value` that has an effect. `path` is the path of `value`, or "". */
 void compose_report_untranslated(struct compose_service *service, const char *path, json_t *value);
 void compose_write_report(struct compose_project *project, struct writer *w);

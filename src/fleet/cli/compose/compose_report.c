@@ -5,14 +5,18 @@
 
 #include <fnmatch.h>
 #include <stdarg.h>
+#include <stdlib.h>
 
 #define ONE_NETWORK "the cluster has one network, in which every service can reach all others"
 #define NO_DEVICES  "containers have no access to devices"
 #define NOT_OF_HOST "containers cannot share the host's namespaces"
+#define NOT_SHARED                                                                                 \
+    "services can share only a network and volumes; run both programs in one container"
+#define NODE_DNS "containers use the name servers of their node"
 
 /* clang-format off */
-/* The values that are rejected. `pattern` is for fnmatch(3), and is matched against a string, each
- * item of a list, or "" for any other value. */
+/* The values that are rejected. `pattern` is for fnmatch(3) with FNM_EXTMATCH, and is
+ * matched against a string, each item of a list, or "" for any other value. */
 static const struct {
     const char *path;
     const char *pattern;
@@ -31,6 +35,14 @@ static const struct {
     {"uts", "host", NOT_OF_HOST},
     {"cgroup", "host", NOT_OF_HOST},
     {"userns_mode", "host", NOT_OF_HOST},
+    {"pid", "*:*", NOT_SHARED},
+    {"ipc", "*:*", NOT_SHARED},
+    {"runtime", "!(runc|crun|io.containerd.runc.*)", "the nodes choose the container runtime; remove the key if the service does not depend on it"},
+    {"group_add", "*", "groups come from the image; add the user to the group in its /etc/group, or set \"user\" to USER:GROUP"},
+    {"dns", "!(1.1.1.1|1.0.0.1|8.8.8.8|8.8.4.4|9.9.9.9|127.0.0.11)", NODE_DNS "; add the server to the nodes' /etc/resolv.conf or the names to \"extra_hosts\", and remove the key"},
+    {"dns_search", "!(.)", NODE_DNS "; use fully qualified names, and remove the key"},
+    {"post_start", "*", "there are no hooks; run the command in the entrypoint"},
+    {"pre_stop", "*", "there are no hooks; run the command when the entrypoint gets the stop signal"},
 };
 
 /* What it means that a key is not imported. `pattern` is for fnmatch(3); the first match wins. */
@@ -53,9 +65,9 @@ static const struct {
     {"profiles", COMPOSE_NOTE, "the profile is active, so the service is always deployed"},
     {"tty", COMPOSE_NOTE, "a service has no terminal; use flotilla exec"},
     {"*platform*", COMPOSE_WARNING, "the image must match the architecture of the nodes"},
-    {"runtime", COMPOSE_WARNING, "the nodes choose the container runtime"},
+    {"runtime", COMPOSE_NOTE, "the nodes choose the container runtime"},
     {"security_opt", COMPOSE_NOTE, "only no-new-privileges has an effect; every container has a user namespace and the default seccomp profile"},
-    {"sysctls", COMPOSE_WARNING, "kernel parameters keep their defaults"},
+    {"sysctls", COMPOSE_NOTE, "kernel parameters keep their defaults"},
     {"volumes.*driver*", COMPOSE_WARNING, "a volume is a directory on one node"},
     {"volumes.*.external", COMPOSE_WARNING, "the volume is created if the cluster does not have it"},
     {"volumes.read_only", COMPOSE_WARNING, "the volume is mounted writable"},
@@ -70,6 +82,10 @@ static const struct {
 };
 
 /* clang-format on */
+
+enum {
+    DEFAULT_SOMAXCONN = 4096 /* since Linux 5.4 */
+};
 
 /* Docker's default capabilities, which are the most that a container can have. */
 static const char CAPABILITIES[] = " AUDIT_WRITE CHOWN DAC_OVERRIDE FOWNER FSETID KILL MKNOD "
@@ -117,12 +133,35 @@ static bool value_matches_pattern(const char *pattern, json_t *value)
         found = found || value_matches_pattern(pattern, json_array_get(value, i));
     }
     const char *text = json_is_string(value) ? json_string_value(value) : "";
-    return found || (is_nonempty_json_value(value) && fnmatch(pattern, text, 0) == 0);
+    return found || (!json_is_array(value) && is_nonempty_json_value(value) &&
+                     fnmatch(pattern, text, FNM_EXTMATCH) == 0);
 }
 
-void compose_reject_privileged_keys(struct compose_service *service)
+/* A container has no IPv6 route, may bind any port and ping, and has the kernel's backlog. */
+static void reject_sysctls_with_an_effect(struct compose_service *service)
+{
+    static const char SATISFIED[] = "@(net.ipv6.conf.*.disable_ipv6|net.ipv4.ping_group_range|"
+                                    "net.ipv4.ip_unprivileged_port_start)";
+    const char *name;
+    const json_t *value;
+    json_object_foreach(json_object_get(service->in, "sysctls"), name, value)
+    {
+        const long long number = json_is_string(value) ? strtoll(json_string_value(value), NULL, 10)
+                                                       : json_integer_value(value);
+        if (fnmatch(SATISFIED, name, FNM_EXTMATCH) != 0 &&
+            (strcmp(name, "net.core.somaxconn") != 0 || number > DEFAULT_SOMAXCONN)) {
+            compose_add_report_message(service, COMPOSE_REJECTED,
+                                       "sysctls: %s cannot be set; remove it if the service works "
+                                       "with the kernel's default",
+                                       name);
+        }
+    }
+}
+
+void compose_reject_unsupported_keys(struct compose_service *service)
 {
     struct compose_project *project = service->project;
+    reject_sysctls_with_an_effect(service);
     for (size_t i = 0; i < COUNT_OF(REJECTED); i++) {
         json_t *value = compose_get_key(service->in, REJECTED[i].path);
         if (value != NULL && value_matches_pattern(REJECTED[i].pattern, value)) {

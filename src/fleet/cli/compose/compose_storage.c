@@ -152,6 +152,7 @@ static bool is_source_code_bind_mount(struct compose_service *service, const cha
         JSON_IN_FOREACH (volume, all) {
             const char *inner = json_string_value(json_object_get(volume, "target"));
             if (outer != NULL && inner != NULL && is_inside_directory(inner, outer) &&
+                !compose_is_data_target(outer) &&
                 bytes_eq_str(json_in_text(json_object_get(bind, "type")), "bind") &&
                 bytes_eq_str(json_in_text(json_object_get(volume, "type")), "volume") &&
                 json_object_get(volume, "source") == NULL &&
@@ -227,6 +228,36 @@ static void translate_bind(struct compose_service *service, json_t *entry, json_
     }
 }
 
+static void translate_tmpfs(struct compose_service *service, json_t *entry, const char *target)
+{
+    struct compose_project *project = service->project;
+    const char *size = compose_take_text(project, entry, "tmpfs.size");
+    const json_t *mode = compose_take_key(project, entry, "tmpfs.mode", JSON_INTEGER);
+    const char *text = size != NULL ? compose_sprintf(project, "%s:size=%s", target, size) : target;
+    if (mode != NULL) {
+        text = compose_sprintf(project, "%s%cmode=%llo", text, size != NULL ? ',' : ':',
+                               (unsigned long long)json_integer_value(mode));
+    }
+    compose_append_output_if_new(service, "container.tmpfs", text);
+}
+
+/* The service would neither find the data of such a volume nor write to where users expect it. */
+static void reject_volume_stored_elsewhere(struct compose_service *service, const char *source,
+                                           const json_t *definition)
+{
+    const char *driver = json_string_value(json_object_get(definition, "driver"));
+    const char *device = json_string_value(compose_get_key(definition, "driver_opts.device"));
+    const char *place = driver != NULL && strcmp(driver, "local") != 0 ? driver : device;
+    if (place != NULL && strcmp(place, "tmpfs") != 0) {
+        compose_add_report_message(
+            service, COMPOSE_REJECTED,
+            "volumes: %s is stored in %s, but a volume is a directory of Flotilla on one node; "
+            "remove "
+            "\"driver\" and \"driver_opts\", and copy the data with \"seed\" in flotilla.yaml",
+            source, place);
+    }
+}
+
 static void translate_volume(struct compose_service *service, json_t *entry, json_t *mounts)
 {
     struct compose_project *project = service->project;
@@ -246,17 +277,15 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
     } else if (strcmp(type, "bind") == 0 && source != NULL) {
         translate_bind(service, entry, mounts, source, target);
     } else if (strcmp(type, "tmpfs") == 0) {
-        const char *size = compose_take_text(project, entry, "tmpfs.size");
-        compose_append_output_if_new(
-            service, "container.tmpfs",
-            size != NULL ? compose_sprintf(project, "%s:size=%s", target, size) : target);
+        translate_tmpfs(service, entry, target);
     } else if (strcmp(type, "volume") != 0) {
-        compose_add_report_message(service, COMPOSE_WARNING,
-                                   "volumes: %s is not imported: the type %s is not supported",
-                                   target, type);
+        compose_add_report_message(
+            service, COMPOSE_REJECTED,
+            "volumes: %s has the unsupported type %s; copy its files into the image", target, type);
     } else if (source != NULL) {
         const json_t *definition = json_object_get(json_object_get(project->in, "volumes"), source);
         const char *name = json_string_value(json_object_get(definition, "name"));
+        reject_volume_stored_elsewhere(service, source, definition);
         add_volume(service, name != NULL ? name : source, target);
     } else if (json_is_true(compose_get_key(entry, "volume.nocopy"))) {
         (void)json_object_del(json_object_get(entry, "volume"), "nocopy");
@@ -291,8 +320,9 @@ static void translate_config_mount(struct compose_service *service, json_t *entr
     target = target != NULL ? target : name;
     if (file == NULL && content == NULL) {
         compose_add_report_message(
-            service, COMPOSE_WARNING,
-            "configs: %s is not imported: it has neither \"file\" nor \"content\"", name);
+            service, COMPOSE_REJECTED,
+            "configs: %s needs \"file\" or \"content\", which can be a variable such as ${NAME}",
+            name);
         return;
     }
     target = target[0] == '/' ? target : compose_sprintf(project, "/%s", target);

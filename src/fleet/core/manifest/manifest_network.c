@@ -155,8 +155,10 @@ const char *manifest_validate_network(const struct manifest *m)
                    "\"publish\": for \"publish: 8443:443\", write \"proxy_protocol: 443\"";
         }
     }
+    /* A project reaches all ports of its workers. Nodes of feature version 3 get no projects. */
+    const uint32_t aliases = m->project.len > 0 && !m->job.given ? 0 : m->aliases.count;
     if ((m->listen == MANIFEST_LISTEN_NONE || m->job.given) &&
-        m->port + m->expose.count + m->publish.count + m->aliases.count > 0) {
+        m->port + m->expose.count + m->publish.count + aliases > 0) {
         return "port, expose, publish and aliases are not allowed in a job or with \"listen: "
                "none\"";
     }

@@ -134,6 +134,60 @@ static void host_access_and_privileges_reject_only_their_service(void **state)
     assert_int_equal(result.rejected, 0);
 }
 
+static void a_service_is_rejected_if_it_would_break_without_a_key(void **state)
+{
+    static const char *const KEYS[] = {
+        "'pid': 'service:b'",
+        "'ipc': 'service:b'",
+        "'runtime': 'runsc'",
+        "'group_add': ['mail']",
+        "'dns': ['8.8.8.8', '10.0.0.2']",
+        "'dns_search': ['corp.example']",
+        "'sysctls': {'net.ipv4.tcp_keepalive_time': '60'}",
+        "'sysctls': {'net.core.somaxconn': '65535'}",
+        "'stop_signal': 'SIGWINCH'",
+        "'post_start': [{'command': ['chown']}]",
+        "'configs': [{'source': 'c'}]",
+        "'networks': {'n': {'aliases': ['api']}}",
+        "'networks': {'n': {'ipv4_address': '172.20.0.5'}}",
+        "'volumes': [{'type': 'volume', 'source': 'nas', 'target': '/s'}]",
+        "'volumes': [{'type': 'image', 'source': 'x', 'target': '/s'}]",
+    };
+    char services[512];
+    (void)state;
+    for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
+        (void)snprintf(services, sizeof(services),
+                       "'b': {'image': 'x', 'extra_hosts': ['h=172.20.0.5'], 'networks': {'n': "
+                       "{'aliases': ['api']}}}, 'a': {'image': 'x', %s}",
+                       KEYS[i]);
+        import_project(services, ", 'volumes': {'nas': {'driver_opts': {'device': ':/export'}}}");
+        assert_int_equal(result.rejected, 1);
+        HAS("  # a:\n");
+    }
+    import_services(
+        "'a': {'image': 'x', 'runtime': 'runc', 'dns': ['8.8.8.8'], 'ipc': 'shareable', "
+        "'sysctls': {'net.core.somaxconn': '1024'}, 'stop_signal': 'SIGKILL', "
+        "'hostname': 'mail', 'domainname': 'example.com', 'volumes': [{'type': "
+        "'tmpfs', 'target': '/t', 'tmpfs': {'mode': 448}}], 'networks': {'n': "
+        "{'ipv4_address': '172.20.0.5'}}}");
+    assert_int_equal(result.rejected, 0);
+    HAS("stop: {grace: 0s}");
+    HAS("hostname: mail.example.com");
+    HAS("/t:mode=700");
+}
+
+static void a_service_on_internal_networks_publishes_no_ports(void **state)
+{
+    (void)state;
+    import_project("'a': {'image': 'x', 'ports': [{'target': 1, 'published': '1'}], 'networks': "
+                   "{'n': null}}, 'b': {'image': 'x', 'ports': [{'target': 2, 'published': '2'}], "
+                   "'networks': {'n': null, 'm': null}}",
+                   ", 'networks': {'n': {'internal': true}, 'm': {}}");
+    OMITS("publish: [1:1]");
+    HAS("publish: [2:2]");
+    REPORTS("  a: is not isolated");
+}
+
 static void names_become_unique_labels_and_remain_aliases(void **state)
 {
     (void)state;
@@ -356,6 +410,10 @@ static void source_code_is_never_taken_for_data(void **state)
         "{'type': 'bind', 'source': '~/schema.sql', 'target': '/app/PG_VERSION'}]}");
     HAS("mounts: [pg:/app, ");
     OMITS("seed:");
+    import_services(
+        "'a': {'build': {'context': '~'}, 'volumes': [{'type': 'bind', 'source': '~/pg', "
+        "'target': '/data'}, {'type': 'volume', 'target': '/data/cache'}]}");
+    HAS("volumes: [p-pg:/data]");
 }
 
 static void a_writable_directory_is_copied_into_a_volume_unless_it_is_configuration(void **state)
@@ -413,8 +471,7 @@ static void a_second_command_in_a_built_image_is_a_worker_unless_it_is_called(vo
         "'command': ['work'], 'container_name': 'celery'}");
     assert_int_equal(result.imported, 4);
     REPORTS("\n  tasks: imported as a worker");
-    REPORTS("tasks: DNS names are not imported");
-    HAS("  tasks:\n    build: {context: .}\n    listen: none\n");
+    HAS("  tasks:\n    build: {context: .}\n    listen: none\n    aliases: [celery]\n");
 }
 
 static void variables_keep_the_names_of_java_and_dotnet(void **state)
@@ -516,6 +573,8 @@ int main(void)
         cmocka_unit_test(common_keys_are_translated),
         cmocka_unit_test(every_key_that_is_not_translated_is_reported),
         cmocka_unit_test(host_access_and_privileges_reject_only_their_service),
+        cmocka_unit_test(a_service_is_rejected_if_it_would_break_without_a_key),
+        cmocka_unit_test(a_service_on_internal_networks_publishes_no_ports),
         cmocka_unit_test(names_become_unique_labels_and_remain_aliases),
         cmocka_unit_test(a_link_never_leads_to_the_wrong_service),
         cmocka_unit_test(a_service_does_not_wait_for_a_health_check_that_needs_it),
