@@ -1,0 +1,7 @@
+"""The blog's table."""
+
+from django.db import models
+
+
+class Post(models.Model):
+    title = models.TextField(unique=True)

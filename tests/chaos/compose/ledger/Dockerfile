@@ -1,0 +1,6 @@
+FROM eclipse-temurin:17-jre
+RUN useradd --system spring
+USER spring
+COPY target/ledger.jar /app.jar
+EXPOSE 8080
+ENTRYPOINT ["java", "-jar", "/app.jar"]
