@@ -173,6 +173,21 @@ def projects_share_volumes_and_ports_only_on_purpose() -> None:
     expect(deploy("b", {"site": published}, code=1), f"publishes port {fleet.ports.first}")
 
 
+def an_external_volume_must_exist() -> None:
+    def file(volume: str) -> dict:
+        return {"reader": {**JOB, "volumes": volume, "external_volumes": volume, "seed": {volume: "external"}}}
+
+    (fleet.root / "rows").mkdir()
+    (fleet.root / "rows" / "table").touch()
+    env = {**os.environ, "FLOTILLA_ADDR": f"127.0.0.1:{fleet.any().http}", "TMPDIR": str(fleet.root)}
+    for index, volume in enumerate(["filled", "blank"]):
+        output = deploy("vault", file(volume), code=1)
+        expect(output, f"the external volume {volume} does not exist")
+        command = [line for line in output.splitlines() if line.startswith("  tar ")][index]
+        subprocess.run(command.replace("DIRECTORY", "rows").replace("flotilla", str(PROGRAM)), shell=True, check=True, cwd=fleet.root, env=env)
+        deploy("vault", file(volume))
+
+
 def another_application_cannot_take_a_project_by_its_name() -> None:
     first = {"sql": {**JOB, "volumes": "rows", "env": {"OF": "first"}}, "memo": JOB, "till": JOB}
     second = {"sql": {**JOB, "volumes": "rows", "env": {"OF": "second"}}, "memo": JOB, "feed": JOB}
@@ -196,7 +211,7 @@ CASES = [each_project_has_its_own_services_volumes_and_secrets, commands_take_a_
          projects_that_race_for_a_long_name_each_get_a_service, a_running_project_is_adopted_and_a_namesake_with_other_data_is_not,
          without_evidence_the_user_decides_about_adoption, a_project_whose_database_was_replaced_is_not_duplicated,
          projects_share_volumes_and_ports_only_on_purpose, another_application_cannot_take_a_project_by_its_name,
-         services_that_left_the_file_are_reported_or_removed]
+         an_external_volume_must_exist, services_that_left_the_file_are_reported_or_removed]
 
 if __name__ == "__main__":
     fleet = Fleet(sys.argv[1], size=1, flags=lambda number: {"secret_file": fleet.root / "secret"})

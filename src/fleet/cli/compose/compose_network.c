@@ -83,7 +83,7 @@ static bool is_isolated(const struct compose_service *service)
         const json_t *network = json_object_get(json_object_get(whole, "networks"), name);
         is_internal &= json_is_true(json_object_get(network, "internal"));
     }
-    return is_internal || bytes_eq_str(json_in_text(json_object_get(own, "network_mode")), "none");
+    return is_internal;
 }
 
 static void translate_port(struct compose_service *service, json_t *entry)

@@ -48,6 +48,19 @@ static bool is_declared_external(const struct compose_project *project, struct b
     return false;
 }
 
+/* Keeps flotilla deploy from creating the volume, unless `x-flotilla` names a directory for it. */
+static void require_existing_volume(struct compose_service *service, const char *name)
+{
+    json_t *seed = json_object_get(service->out, "seed");
+    if (json_object_get(seed, name) == NULL) {
+        compose_set_output(service, compose_sprintf(service->project, "seed.%s", name), "external");
+        compose_add_report_message(service, COMPOSE_WARNING,
+                                   "volumes: %s is external, so flotilla deploy stops until the "
+                                   "cluster has it; create it with flotilla volume restore",
+                                   name);
+    }
+}
+
 void compose_mark_external_volumes(struct compose_service *service)
 {
     struct compose_project *project = service->project;
@@ -56,10 +69,14 @@ void compose_mark_external_volumes(struct compose_service *service)
         const char *text = json_is_string(entry) ? json_string_value(entry) : "";
         const struct bytes name = bytes_of(text, strcspn(text, ":/"));
         const json_t *origin = json_object_getn(project->volumes, text, name.len);
-        if (manifest_strip_project(key, name).len == name.len ||
-            (origin != NULL && is_declared_external(project, json_in_text(origin)))) {
-            compose_append_output_if_new(service, "external_volumes",
-                                         compose_sprintf(project, "%.*s", BYTES_PRINT(name)));
+        const char *volume = compose_sprintf(project, "%.*s", BYTES_PRINT(name));
+        const bool is_external =
+            origin != NULL && is_declared_external(project, json_in_text(origin));
+        if (is_external || manifest_strip_project(key, name).len == name.len) {
+            compose_append_output_if_new(service, "external_volumes", volume);
+        }
+        if (is_external) {
+            require_existing_volume(service, volume);
         }
     }
 }

@@ -13,6 +13,11 @@
 #define NOT_SHARED                                                                                 \
     "services can share only a network and volumes; run both programs in one container"
 #define NODE_DNS "containers use the name servers of their node"
+/* Cloudflare, Google, Quad9, OpenDNS, AliDNS, DNSPod and 114DNS, which have no private names. */
+#define PUBLIC_DNS                                                                                 \
+    "1.1.1.1|1.0.0.1|2606:4700:4700::1111|2606:4700:4700::1001|8.8.8.8|8.8.4.4|"                   \
+    "2001:4860:4860::8888|2001:4860:4860::8844|9.9.9.9|149.112.112.112|208.67.222.222|"            \
+    "208.67.220.220|223.5.5.5|223.6.6.6|119.29.29.29|114.114.114.114"
 
 /* clang-format off */
 /* The values that are rejected. `pattern` is for fnmatch(3) with FNM_EXTMATCH, and is
@@ -30,6 +35,7 @@ static const struct {
     {"gpus", "*", NO_DEVICES},
     {"deploy.resources.reservations.devices", "*", NO_DEVICES},
     {"network_mode", "host", NOT_OF_HOST "; list the ports under \"ports\""},
+    {"network_mode", "none", "a container cannot be isolated from the network; remove the key if the service may connect to other services and the internet"},
     {"pid", "host", NOT_OF_HOST},
     {"ipc", "host", NOT_OF_HOST},
     {"uts", "host", NOT_OF_HOST},
@@ -39,7 +45,7 @@ static const struct {
     {"ipc", "*:*", NOT_SHARED},
     {"runtime", "!(runc|crun|io.containerd.runc.*)", "the nodes choose the container runtime; remove the key if the service does not depend on it"},
     {"group_add", "*", "groups come from the image; add the user to the group in its /etc/group, or set \"user\" to USER:GROUP"},
-    {"dns", "!(1.1.1.1|1.0.0.1|8.8.8.8|8.8.4.4|9.9.9.9|127.0.0.11)", NODE_DNS "; add the server to the nodes' /etc/resolv.conf or the names to \"extra_hosts\", and remove the key"},
+    {"dns", "!(127.0.0.11|" PUBLIC_DNS ")", NODE_DNS "; add the server to the nodes' /etc/resolv.conf or the names to \"extra_hosts\", and remove the key"},
     {"dns_search", "!(.)", NODE_DNS "; use fully qualified names, and remove the key"},
     {"post_start", "*", "there are no hooks; run the command in the entrypoint"},
     {"pre_stop", "*", "there are no hooks; run the command when the entrypoint gets the stop signal"},
@@ -69,7 +75,6 @@ static const struct {
     {"security_opt", COMPOSE_NOTE, "only no-new-privileges has an effect; every container has a user namespace and the default seccomp profile"},
     {"sysctls", COMPOSE_NOTE, "kernel parameters keep their defaults"},
     {"volumes.*driver*", COMPOSE_WARNING, "a volume is a directory on one node"},
-    {"volumes.*.external", COMPOSE_WARNING, "the volume is created if the cluster does not have it"},
     {"volumes.read_only", COMPOSE_WARNING, "the volume is mounted writable"},
     {"volumes.bind", COMPOSE_NOTE, "options of a bind mount do not apply to uploaded files"},
     {"build.cache_*", COMPOSE_NOTE, "the builder uses its local cache"},
@@ -137,19 +142,31 @@ static bool value_matches_pattern(const char *pattern, json_t *value)
                      fnmatch(pattern, text, FNM_EXTMATCH) == 0);
 }
 
-/* A container has no IPv6 route, may bind any port and ping, and has the kernel's backlog. */
-static void reject_sysctls_with_an_effect(struct compose_service *service)
+/* A container has no IPv6 route, may bind any port and ping, and has the kernel's backlog. A
+ * service also works without the parameters that tune queues, buffers and timers. */
+static void review_sysctls(struct compose_service *service)
 {
     static const char SATISFIED[] = "@(net.ipv6.conf.*.disable_ipv6|net.ipv4.ping_group_range|"
                                     "net.ipv4.ip_unprivileged_port_start)";
+    static const char TUNING[] = "net.@(core.somaxconn|core.[rw]mem_*|core.netdev_max_backlog|"
+                                 "ipv4.tcp_*|ipv4.udp_*mem*|ipv4.ip_local_port_range|"
+                                 "unix.max_dgram_qlen)";
     const char *name;
     const json_t *value;
     json_object_foreach(json_object_get(service->in, "sysctls"), name, value)
     {
         const long long number = json_is_string(value) ? strtoll(json_string_value(value), NULL, 10)
                                                        : json_integer_value(value);
-        if (fnmatch(SATISFIED, name, FNM_EXTMATCH) != 0 &&
-            (strcmp(name, "net.core.somaxconn") != 0 || number > DEFAULT_SOMAXCONN)) {
+        if (fnmatch(SATISFIED, name, FNM_EXTMATCH) == 0 ||
+            (strcmp(name, "net.core.somaxconn") == 0 && number <= DEFAULT_SOMAXCONN)) {
+            continue;
+        }
+        if (fnmatch(TUNING, name, FNM_EXTMATCH) == 0) {
+            compose_add_report_message(service, COMPOSE_WARNING,
+                                       "sysctls: %s keeps the kernel's default, which can affect "
+                                       "throughput and timeouts",
+                                       name);
+        } else {
             compose_add_report_message(service, COMPOSE_REJECTED,
                                        "sysctls: %s cannot be set; remove it if the service works "
                                        "with the kernel's default",
@@ -161,7 +178,7 @@ static void reject_sysctls_with_an_effect(struct compose_service *service)
 void compose_reject_unsupported_keys(struct compose_service *service)
 {
     struct compose_project *project = service->project;
-    reject_sysctls_with_an_effect(service);
+    review_sysctls(service);
     for (size_t i = 0; i < COUNT_OF(REJECTED); i++) {
         json_t *value = compose_get_key(service->in, REJECTED[i].path);
         if (value != NULL && value_matches_pattern(REJECTED[i].pattern, value)) {

@@ -184,7 +184,7 @@ static void add_data_directory(struct compose_service *service, const char *dire
         return;
     }
     (void)json_object_set_new(compose_get_or_create_output_key(service, "seed", JSON_OBJECT), name,
-                              json_string(shown));
+                              json_string(strcmp(shown, "external") == 0 ? "./external" : shown));
     compose_add_report_message(
         service, COMPOSE_WARNING,
         "volumes: %s becomes the volume %s, which is kept on one node. The first flotilla deploy "
@@ -283,8 +283,9 @@ static void translate_volume(struct compose_service *service, json_t *entry, jso
             service, COMPOSE_REJECTED,
             "volumes: %s has the unsupported type %s; copy its files into the image", target, type);
     } else if (source != NULL) {
-        const json_t *definition = json_object_get(json_object_get(project->in, "volumes"), source);
+        json_t *definition = json_object_get(json_object_get(project->in, "volumes"), source);
         const char *name = json_string_value(json_object_get(definition, "name"));
+        (void)json_object_del(definition, "external"); /* see compose_mark_external_volumes */
         reject_volume_stored_elsewhere(service, source, definition);
         add_volume(service, name != NULL ? name : source, target);
     } else if (json_is_true(compose_get_key(entry, "volume.nocopy"))) {

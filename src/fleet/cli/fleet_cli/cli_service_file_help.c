@@ -28,7 +28,7 @@ static const char *const KEYS[][2] = {
     {"image_capabilities", "Apply the image's file capabilities; flotilla deploy sets this key"},
     {"image_digest", "Digest of the image in its registry; flotilla deploy sets this key"},
     {"pull", "When to check the registry for a newer image if the cluster has one of this name"},
-    {"seed", "Local directories from which flotilla deploy fills new volumes, as {VOLUME: PATH}"},
+    {"seed", "Local directories that fill new volumes, as {VOLUME: PATH}; the PATH external requires an existing volume"},
     {"build.context", "Directory from which buildah, podman or docker builds the image"},
     {"build.file", "Containerfile or Dockerfile, relative to build.context"},
     {"build.target", "Stage of a multi-stage build"},

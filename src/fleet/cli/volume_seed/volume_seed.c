@@ -146,6 +146,32 @@ static int seed_volume(struct seed_copy *c, struct bytes path)
     return fill_volume(c);
 }
 
+static bool is_external(const struct shape_item *entry)
+{
+    return bytes_eq_str(entry->text, "external");
+}
+
+static int require_existing_volume(struct seed_copy *c)
+{
+    bool has_data = false;
+    CLIENT_TRY(check_volume_has_data(c, &has_data));
+    if (has_data) {
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(
+        volume_seed_choose_node(c->file, json_object_get(c->answer, "volumes"), c->name, &c->node));
+    (void)client_fail(c->client, CLIENT_FAILED, "the external volume %s does not exist", c->name);
+    return client_next(
+        CLIENT_FAILED,
+        "create the volume, and deploy again. To fill it, stop the programs that "
+        "write to the data, and run:\n"
+        "  tar -C DIRECTORY -cf %s.tar . && flotilla volume restore %s %s.tar --node %u\n"
+        "For a Docker volume, DIRECTORY is the Mountpoint in docker volume inspect. "
+        "To start without data, run:\n"
+        "  tar -C \"$(mktemp -d)\" -cf - . | flotilla volume restore %s - --node %u",
+        c->name, c->name, c->name, c->node, c->name, c->node);
+}
+
 /* A service that shares a volume must not create it empty, even if only another one seeds it. */
 static bool is_used_by_chosen_service(const struct volume_seed_file *file, const char *volume)
 {
@@ -173,7 +199,8 @@ static int seed_entry(const struct volume_seed_file *file, const struct manifest
     (void)json_object_set_new(done, c.name, json_true());
     (void)snprintf(c.source, sizeof(c.source), "%.*s", BYTES_PRINT(entry->text));
     text_hide_controls((uint8_t *)c.source, strlen(c.source));
-    const int code = seed_volume(&c, entry->text);
+    const int code =
+        is_external(entry) ? require_existing_volume(&c) : seed_volume(&c, entry->text);
     if (c.dir >= 0) {
         (void)close(c.dir);
     }
@@ -182,15 +209,26 @@ static int seed_entry(const struct volume_seed_file *file, const struct manifest
     return code;
 }
 
+static int seed_entries(const struct volume_seed_file *file, bool external, json_t *done)
+{
+    for (size_t i = 0; i < file->count; i++) {
+        const struct manifest *m = file->services[i].manifest;
+        for (uint32_t k = 0; k < m->seed.count; k++) {
+            if (is_external(&m->seed.at[k]) == external) {
+                CLIENT_TRY(seed_entry(file, m, &m->seed.at[k], done));
+            }
+        }
+    }
+    return CLIENT_OK;
+}
+
 int volume_seed_new_volumes(const struct volume_seed_file *file)
 {
     json_t *done = json_object();
-    int code = CLIENT_OK;
-    for (size_t i = 0; i < file->count; i++) {
-        const struct manifest *m = file->services[i].manifest;
-        for (uint32_t k = 0; k < m->seed.count && code == CLIENT_OK; k++) {
-            code = seed_entry(file, m, &m->seed.at[k], done);
-        }
+    /* Directories come first: one service may fill a volume that is external for another. */
+    int code = seed_entries(file, false, done);
+    if (code == CLIENT_OK) {
+        code = seed_entries(file, true, done);
     }
     json_decref(done);
     return code;

@@ -143,8 +143,8 @@ static void a_service_is_rejected_if_it_would_break_without_a_key(void **state)
         "'group_add': ['mail']",
         "'dns': ['8.8.8.8', '10.0.0.2']",
         "'dns_search': ['corp.example']",
-        "'sysctls': {'net.ipv4.tcp_keepalive_time': '60'}",
-        "'sysctls': {'net.core.somaxconn': '65535'}",
+        "'sysctls': {'net.ipv4.ip_forward': '1'}",
+        "'network_mode': 'none'",
         "'stop_signal': 'SIGWINCH'",
         "'post_start': [{'command': ['chown']}]",
         "'configs': [{'source': 'c'}]",
@@ -165,12 +165,14 @@ static void a_service_is_rejected_if_it_would_break_without_a_key(void **state)
         HAS("  # a:\n");
     }
     import_services(
-        "'a': {'image': 'x', 'runtime': 'runc', 'dns': ['8.8.8.8'], 'ipc': 'shareable', "
-        "'sysctls': {'net.core.somaxconn': '1024'}, 'stop_signal': 'SIGKILL', "
+        "'a': {'image': 'x', 'runtime': 'runc', 'dns': ['208.67.222.222'], 'ipc': 'shareable', "
+        "'sysctls': {'net.core.somaxconn': '65535', 'net.ipv4.tcp_syncookies': '0'}, "
+        "'stop_signal': 'SIGKILL', "
         "'hostname': 'mail', 'domainname': 'example.com', 'volumes': [{'type': "
         "'tmpfs', 'target': '/t', 'tmpfs': {'mode': 448}}], 'networks': {'n': "
         "{'ipv4_address': '172.20.0.5'}}}");
     assert_int_equal(result.rejected, 0);
+    REPORTS("a: sysctls: net.core.somaxconn keeps the kernel's default");
     HAS("stop: {grace: 0s}");
     HAS("hostname: mail.example.com");
     HAS("/t:mode=700");
@@ -363,6 +365,7 @@ static void the_file_names_the_project_and_the_volumes_outside_it(void **state)
                    "'other': {'name': 'p_q_data', 'external': true}}");
     HAS("\nproject: p\nservices:\n");
     HAS("external_volumes: [media, p-q-data]");
+    HAS("seed: {p-q-data: external}");
     assert_int_equal(translate("{'name': 'my_p', 'services': {'a': {'image': 'x'}}}", &note),
                      ERR_OK);
     HAS("\nproject: my_p\n");
