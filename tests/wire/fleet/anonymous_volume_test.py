@@ -25,7 +25,7 @@ cluster = image = home = None
 
 
 def flotilla(*args, code=0):
-    return cluster.all[0].on(sys.argv[1], *args, "--timeout", "50", expected=code)
+    return cluster.all[0].on(machines.PROGRAM, *args, "--timeout", "50", expected=code)
 
 
 def get(path):
@@ -52,7 +52,7 @@ def deploy(name, **keys):
 
 
 def inside(name, script):
-    return cluster.all[0].on(sys.argv[1], "exec", name, "--", "sh", "-c", script, expected=None).strip()
+    return cluster.all[0].on(machines.PROGRAM, "exec", name, "--", "sh", "-c", script, expected=None).strip()
 
 
 def expect(name, script, output):
@@ -64,7 +64,7 @@ def an_imported_database_keeps_its_data_and_its_host_name():
         service = {"image": image.reference, "expose": ["80"], "environment": {"VERSION": version}, "x-flotilla": {"stop": QUICK["stop"]},
                    "volumes": [{"type": "volume", "target": "/extra"}]}
         (home / "project.json").write_text(json.dumps({"name": "shop", "services": {"store": service}}))
-        cluster.all[0].on("env", "-C", home, sys.argv[1], "import", "compose", "project.json", "--force")
+        cluster.all[0].on("env", "-C", home, machines.PROGRAM, "import", "compose", "project.json", "--force")
         return flotilla("deploy", home / "flotilla.yaml")
 
     output = import_and_deploy("1")
