@@ -122,7 +122,7 @@ static bool exceeds_count(const json_t *volumes, const json_t *volume, uint64_t 
 bool cli_anonymous_warn_of_action(const struct cli_work *work, const char *service,
                                   enum cli_anonymous_action action, uint64_t count)
 {
-    struct deployed_state state = {NULL};
+    struct deployed_state state = {0};
     if (action == CLI_ANONYMOUS_REMOVE) {
         fetch_deployed_state(&work->client, service, &state);
         warn_of_host_name_after_removal(&work->client, service, &state);
