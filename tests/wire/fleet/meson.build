@@ -22,7 +22,7 @@ rows = {
   'wire_orphans': {'tags': ['released'], 'timeout': 1200},
   'wire_project': {},
   'wire_rebalance': {},
-  'wire_resources': {'timeout': 600},
+  'wire_resources': {'timeout': 600, 'tags': ['unsanitized']},
   'wire_rollouts': {},
   'wire_router': {'timeout': 600},
   'wire_self_registration': {},

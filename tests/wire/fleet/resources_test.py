@@ -14,6 +14,7 @@ import sys
 from collections.abc import Iterator
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import child  # noqa: E402
 import images  # noqa: E402
 import machines  # noqa: E402
 import rig  # noqa: E402
@@ -142,6 +143,8 @@ def a_full_volume_is_kept_and_the_node_starts_to_remove_its_service() -> None:
 def the_largest_service_without_a_limit_is_killed_first() -> str | None:
     if memory_group is None:
         return "needs the memory controller of cgroup version 1; tests/package/check --vm covers version 2"
+    if child.has_sanitizer(sys.argv[1]):
+        return "with a sanitizer, the server and the shims need more than the quarter of the memory that is left to them"
     hold = "dd if=/dev/zero bs={}M count=1 2>/dev/null | sleep 999"
     deploy("reserved", hold.format(64), limit={"memory": "96MiB"})
     deploy("modest", hold.format(48))
