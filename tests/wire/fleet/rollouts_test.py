@@ -100,7 +100,7 @@ def a_browser_stays_with_one_release_during_a_rolling_update():
     fleet.deploy("rolling", route="rolling.example", scale=2)
     wait_served("rolling", 2)
     fleet.deploy("rolling", route="rolling.example", scale=2, rollout={**AT_ONCE, "batch": "50%"},
-                 health={"ready": {"run": f"test $INSTANCE = rolling-3 -o -e {gate}"}})
+                 health={"ready": {"run": f"test $INSTANCE = rolling-3 -o -e {gate} && bash -c ': </dev/tcp/$HOST/$PORT'"}})
     fleet.wait("rolling", "one instance is replaced", lambda it: any(one["id"] == "rolling-4" for one in it["instances"]))
     wait_until("the gateway uses the new instance", lambda: Browser("rolling").get("/") == 2, 60, 0.02)
     counts = collections.Counter(Browser("rolling").visit() for _ in range(40))
