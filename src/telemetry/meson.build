@@ -2,6 +2,7 @@
 modules = [
   'proto/lines',
   'proto/logql_promql_parser',
+  'proto/native_histogram',
   'proto/otlp',
   'proto/span',
   'core/segment_placement',

@@ -1,6 +1,6 @@
 # Unit tests of telemetry. tests/unit/meson.build describes the table.
 rows = [
-  {'layer': 'proto', 'names': ['lines', 'logql']},
+  {'layer': 'proto', 'names': ['lines', 'logql', 'native_histogram']},
   {'layer': 'lib', 'names': ['logql_pipeline'], 'timeout': 180},
   {'layer': 'lib', 'names': ['logql_eval'], 'with': logql_rig_dep, 'timeout': 180},
   {'layer': 'io', 'names': ['part', 'part_packs'], 'with': wal_rig, 'timeout': 120},

@@ -299,7 +299,7 @@ def acknowledged_samples_survive_the_loss_of_each_node() -> None:
 def a_bad_series_costs_only_itself() -> None:
     now, name = now_ms(), {"__name__": "mixed"}
     cases = [(time_series({"job": "x"}, 1, now), "no metric name"),
-             (time_series({**name, "a.b": "x"}, 1, now), "is not a valid name"),
+             (time_series({**name, "": "x"}, 1, now), "is not a valid name"),
              (time_series([*name.items(), ("a", "1"), ("a", "2")], 1, now), "occurs twice"),
              (time_series({**name, **{f"l{i}": "x" for i in range(31)}}, 1, now), "more than 30 labels"),
              (time_series({**name, "a": "x" * 9000}, 1, now), "exceed 8192 bytes"),

@@ -122,6 +122,7 @@ static enum err parse_samples(const struct concurrent_scrape_slot *slot, struct 
     struct batch_writer writer;
     batch_writer_init(&writer, batch);
     writer.has_binary_samples = slot->push.writer.has_binary_samples;
+    writer.has_utf8_names = slot->push.writer.has_utf8_names;
     TRY(promtext_read(text, &target, &writer, note));
     if (writer.refused > 0) {
         (void)err_note_set(note, ERR_BAD_INPUT, "%u samples were rejected; the first: %s",

@@ -241,6 +241,7 @@ enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
     run->record.len = SEGMENT_HEAD_BYTES;
     batch_writer_init(&push->writer, &run->record);
     push->writer.has_binary_samples = node_level(node_edge_node(edge)) >= LEVEL_THIRD;
+    push->writer.has_utf8_names = node_level(node_edge_node(edge)) >= LEVEL_FOURTH;
     push->run = run;
     return ERR_OK;
 }

@@ -179,11 +179,14 @@ void batch_begin_stream_unsanitized(struct batch_writer *writer, struct label *l
 }
 
 /* Returns what is wrong with the name of `labels[at]`, or NULL if the name is acceptable. */
-static const char *series_label_error(const struct label *labels, size_t at)
+static const char *series_label_error(const struct label *labels, size_t at, bool has_utf8_names)
 {
     const struct bytes name = labels[at].name;
-    if (!label_name_is_valid(name)) {
-        return "is not a valid name: use letters, digits and underscores";
+    if (has_utf8_names && !label_name_is_valid_utf8(name)) {
+        return "is not a valid name: use UTF-8 text that is not empty";
+    }
+    if (!has_utf8_names && !label_name_is_valid(name)) {
+        return "is not a valid name before feature version 4: use letters, digits and underscores";
     }
     if (bytes_eq(name, BYTES_LITERAL("__error__"))) {
         return "is reserved: rename it";
@@ -197,7 +200,7 @@ static const char *series_label_error(const struct label *labels, size_t at)
 }
 
 static enum err validate_series_labels(const struct label *labels, size_t count,
-                                       struct err_note *why)
+                                       bool has_utf8_names, struct err_note *why)
 {
     if (count > BATCH_LABELS_MAX + 1) {
         return err_note_set(why, ERR_TOO_LARGE, "a series has more than %d labels: drop some",
@@ -206,7 +209,7 @@ static enum err validate_series_labels(const struct label *labels, size_t count,
     bool has_name = false;
     for (size_t i = 0; i < count; i++) {
         const struct bytes name = labels[i].name;
-        const char *fault = series_label_error(labels, i);
+        const char *fault = series_label_error(labels, i, has_utf8_names);
         if (fault != NULL) {
             return err_note_set(why, ERR_BAD_INPUT, "the label \"%.*s\" %s",
                                 name.len < NAME_SHOWN_MAX ? (int)name.len : NAME_SHOWN_MAX,
@@ -219,7 +222,8 @@ static enum err validate_series_labels(const struct label *labels, size_t count,
 
 void batch_begin_series(struct batch_writer *writer, struct label *labels, size_t count)
 {
-    if (validate_series_labels(labels, count, &writer->stream_why) != ERR_OK) {
+    if (validate_series_labels(labels, count, writer->has_utf8_names, &writer->stream_why) !=
+        ERR_OK) {
         writer->is_open = false;
     } else if (writer->err == ERR_OK) {
         open_batch_stream(writer, labels, count);

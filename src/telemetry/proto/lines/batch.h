@@ -52,6 +52,8 @@ struct batch_writer {
     struct err_note why;
     /* true if the cluster's feature level allows the binary form of samples (sample.h) */
     bool has_binary_samples;
+    /* true if the cluster's feature level allows any UTF-8 name for the labels of a series */
+    bool has_utf8_names;
     /* The fields below are private to the writer. */
     size_t stream_at; /* offset of the open stream in `to`; `lines_at` is the offset of its lines */
     size_t lines_at;

@@ -141,6 +141,18 @@ bool label_name_is_valid(struct bytes name)
     return good == name.len && good > 0 && !text_is_digit(name.data[0]);
 }
 
+bool label_name_is_valid_utf8(struct bytes name)
+{
+    for (size_t at = 0; at < name.len;) {
+        const size_t len = name.data[at] < 0x80 ? 1 : text_letter_len(bytes_from(name, at));
+        if (len == 0) {
+            return false;
+        }
+        at += len;
+    }
+    return name.len > 0;
+}
+
 enum err label_name_sanitize(struct bytes name, struct buf *to)
 {
     CHECK(name.len > 0);

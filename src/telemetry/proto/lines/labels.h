@@ -35,6 +35,9 @@ struct bytes labels_get(struct bytes labels, struct bytes name);
 ERR_CHECKED enum err labels_print(struct bytes labels, struct buf *to);
 /* True if `name` matches [A-Za-z_][A-Za-z0-9_]*. */
 bool label_name_is_valid(struct bytes name);
+/* True if `name` is valid UTF-8 and not empty. From feature level 4 on, the labels of a metric
+ * series may have such names. */
+bool label_name_is_valid_utf8(struct bytes name);
 /* Appends a sanitized copy of `name`, which must not be empty. Each invalid character becomes '_',
  * and a leading digit gets a '_' in front. Returns ERR_FULL if `to` is full. */
 ERR_CHECKED enum err label_name_sanitize(struct bytes name, struct buf *to);

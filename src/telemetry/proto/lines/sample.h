@@ -2,6 +2,7 @@
  *
  *   text = decimal number                 readable by every version
  *        | 0 u8 | bits of a double u64    written only from feature level 3 on
+ *        | 1 u8 | native histogram        from feature level 4 on (native_histogram.h)
  *
  * A staleness marker says that its series has ended. As in Prometheus, a marker is a sample whose
  * value is one particular NaN, so only the binary form can hold it. */
