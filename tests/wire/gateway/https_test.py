@@ -294,6 +294,9 @@ def expiry_shows_in_the_status_the_metrics_and_the_log():
 
 
 def a_killed_node_serves_again_without_a_quorum():
+    for batch in range(300):  # a log that takes a while to replay
+        writes = [{"KV": {"Verb": "set", "Key": f"{batch}/{number}", "Value": "eA=="}} for number in range(64)]
+        rig.ask(NODES[1].http, "PUT", "/v1/txn", json.dumps(writes))
     store("last", "shop.example")
     NODES[1].wait_commit_recorded()
     CLUSTER.kill_all()
@@ -303,6 +306,8 @@ def a_killed_node_serves_again_without_a_quorum():
     start(NODES[2])
     CLUSTER.wait_settled()
     check(first == "last", f"the first handshake: {first}")
+    events = NODES[1].log().rpartition("node_started")[2]
+    check("level_raised" not in events.partition("door_listening")[2], f"a listener opened before the log was replayed: {events}")
 
 
 def an_upgrade_fails_no_handshake():

@@ -12,7 +12,10 @@
 #include "process/process.h"
 
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
+
+#define REPLAY_STALL_MAX CLK_S(5)
 
 /* ---- snapshot files over the network --------------------------------------------------------- */
 
@@ -95,6 +98,25 @@ static enum err start_threads(struct node *node, struct err_note *note)
     return err;
 }
 
+/* After a crash, the state is rebuilt from a snapshot and the log. A listener that opened before
+ * the entry `commit` is applied again would serve old routes, certificates and tokens. The wait
+ * ends early if the node has failed or makes no progress, so that it can report its status. */
+static void await_log_replay(struct node *node, raft_index commit)
+{
+    raft_index applied = atomic_load(&node->committed);
+    clk_ns deadline = loop_clock() + REPLAY_STALL_MAX;
+    bool has_failed = false;
+    while (applied < commit && !has_failed && loop_clock() < deadline) {
+        (void)nanosleep(&(struct timespec){.tv_nsec = (long)CLK_MS(1)}, NULL);
+        const raft_index before = applied;
+        applied = atomic_load(&node->committed);
+        deadline = applied > before ? loop_clock() + REPLAY_STALL_MAX : deadline;
+        (void)pthread_mutex_lock(&node->status_lock);
+        has_failed = node->fatal != ERR_OK;
+        (void)pthread_mutex_unlock(&node->status_lock);
+    }
+}
+
 enum err node_start(const struct node_cfg *cfg, struct node **ret_node, struct err_note *note)
 {
     CHECK(cfg->id <= NODE_ID_MAX && cfg->peer_count <= NODE_PEERS_MAX);
@@ -125,7 +147,10 @@ enum err node_start(const struct node_cfg *cfg, struct node **ret_node, struct e
     if (err == ERR_OK) {
         err = node_open(node, note);
     }
+    raft_index commit = 0;
     if (err == ERR_OK) {
+        CHECK_OK(engine_view(node->engine, META_GROUP, &node->core.status.meta));
+        commit = node->core.status.meta.commit;
         log_event(LOG_NODE_STARTED, "id=%u name=%s boot=%llu dir=%s backend=%s", node->cfg.id,
                   node->cfg.name, (unsigned long long)node->identity.boot_count, cfg->data_dir,
                   loop_backend_name(node->core.loop));
@@ -135,6 +160,7 @@ enum err node_start(const struct node_cfg *cfg, struct node **ret_node, struct e
         node_stop(node);
         return err;
     }
+    await_log_replay(node, commit);
     *ret_node = node;
     return ERR_OK;
 }
