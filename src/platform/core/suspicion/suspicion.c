@@ -23,6 +23,15 @@ void suspicion_record_local_stall(struct suspicion_local_stall_clock *suspicion,
         suspicion->episode_at = start;
         suspicion->total_before_episode = suspicion->slow_total;
     }
+    if (due > suspicion->slow_until) {
+        suspicion->previous_until = suspicion->slow_until;
+        suspicion->slow_since = due;
+    } else if (due < suspicion->slow_since) {
+        /* A thread whose work was due later has recorded the same delay first. */
+        const clk_ns since = due > suspicion->previous_until ? due : suspicion->previous_until;
+        suspicion->slow_total += suspicion->slow_since - since;
+        suspicion->slow_since = since;
+    }
     if (end > start) {
         suspicion->slow_total += end - start;
         suspicion->slow_until = end;

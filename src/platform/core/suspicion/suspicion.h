@@ -30,15 +30,17 @@ enum {
 
 /* The periods in which a process's suspicion clock ran slowly. Zeroed at the start. */
 struct suspicion_local_stall_clock {
-    clk_ns slow_until; /* the end of the last period, which may be in the future */
-    clk_ns slow_total; /* the length of all periods */
+    clk_ns previous_until; /* the end of the period before the last */
+    clk_ns slow_since;     /* the start of the last period */
+    clk_ns slow_until;     /* the end of the last period, which may be in the future */
+    clk_ns slow_total;     /* the length of all periods */
     /* An episode is a series of periods with short gaps. */
     clk_ns episode_at;
     clk_ns total_before_episode;
 };
 
 /* Records that a thread had work at `due`, but could not start it before `now`. Delays of several
- * threads may overlap. */
+ * threads may overlap, and may be recorded in any order. */
 void suspicion_record_local_stall(struct suspicion_local_stall_clock *suspicion, clk_ns due,
                                   clk_ns now);
 /* Returns how far the suspicion clock is behind the monotonic time `now`. A delay is recorded only

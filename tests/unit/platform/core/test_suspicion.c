@@ -39,6 +39,16 @@ static void one_delay_counts_once_and_the_clock_recovers(void **state)
     assert_int_equal(clock_at(&suspicion, START + CLK_MS(2600)), START + CLK_MS(1100));
 }
 
+static void a_delay_counts_in_full_whichever_thread_records_it_first(void **state)
+{
+    (void)state;
+    struct suspicion_local_stall_clock suspicion = {0};
+    suspicion_record_local_stall(&suspicion, START + CLK_MS(1400), START + CLK_MS(1600));
+    suspicion_record_local_stall(&suspicion, START, START + CLK_MS(1600));
+    suspicion_record_local_stall(&suspicion, START + CLK_MS(800), START + CLK_MS(1600));
+    assert_int_equal(clock_at(&suspicion, START + CLK_MS(1600)), START + CLK_MS(100));
+}
+
 static void the_clock_of_a_starved_process_is_slow_but_runs(void **state)
 {
     (void)state;
@@ -86,6 +96,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(short_delays_do_not_slow_the_clock),
         cmocka_unit_test(one_delay_counts_once_and_the_clock_recovers),
+        cmocka_unit_test(a_delay_counts_in_full_whichever_thread_records_it_first),
         cmocka_unit_test(the_clock_of_a_starved_process_is_slow_but_runs),
         cmocka_unit_test(only_lasting_delays_are_an_overload),
         cmocka_unit_test(timeouts_are_excused_only_while_slow_and_not_for_ever),
