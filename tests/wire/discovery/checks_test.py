@@ -106,7 +106,7 @@ class Scripted(socketserver.ThreadingTCPServer):
             self.wfile.write(self.server.responses[int(re.search(rb" /(\d+)", head)[1])].replace(b"HEAD", head))
             self.rfile.read()
 
-    daemon_threads, request_queue_size = True, 256
+    allow_reuse_address, daemon_threads, request_queue_size = True, True, 256
 
     def __init__(self, responses):
         super().__init__(("127.0.0.1", free_ports(1)[0]), Scripted.Handler)
