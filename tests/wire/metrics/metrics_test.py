@@ -302,7 +302,7 @@ def a_bad_series_costs_only_itself() -> None:
              (time_series({**name, "": "x"}, 1, now), "is not a valid name"),
              (time_series([*name.items(), ("a", "1"), ("a", "2")], 1, now), "occurs twice"),
              (time_series({**name, **{f"l{i}": "x" for i in range(31)}}, 1, now), "more than 30 labels"),
-             (time_series({**name, "a": "x" * 9000}, 1, now), "exceed 8192 bytes"),
+             (time_series({**name, "a": "x" * 9000}, 1, now), "more than 8192 bytes"),
              (time_series(name, 1, 1 << 62), "timestamp too new"),
              (time_series(name, 1, now // 1000), "timestamp too old"),
              (time_series(name, 1, -1), "before 1970"),

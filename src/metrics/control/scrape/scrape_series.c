@@ -187,17 +187,6 @@ void scrape_series_mark_unlisted_targets(struct scrape_series_tracker *tracker,
 
 /* ---- samples and markers --------------------------------------------------------------------- */
 
-/* Starts a stream with an encoded label set. */
-static void begin_series_stream(struct batch_writer *to, struct bytes labels)
-{
-    struct label list[BATCH_LABELS_MAX + 2];
-    size_t count = 0;
-    while (count < COUNT_OF(list) && labels_next(&labels, &list[count])) {
-        count++;
-    }
-    batch_begin_stream_unsanitized(to, list, count);
-}
-
 /* Records a sample, and returns whether it is new. `series` may be NULL. */
 static bool track_sample_and_test_if_new(const struct scrape_series_tracker *tracker,
                                          struct tracked_series *series, int64_t time,
@@ -225,7 +214,7 @@ void scrape_series_copy_new_samples(struct scrape_series_tracker *tracker,
     for (struct bytes labels, lines; batch_next_stream(&batch, &labels, &lines);) {
         struct tracked_series *series =
             tracked != NULL ? find_or_add_series(tracker, tracked, labels) : NULL;
-        begin_series_stream(to, labels);
+        batch_begin_encoded_stream(to, labels);
         for (struct log_entry line; batch_next_line(&lines, &line);) {
             if (track_sample_and_test_if_new(tracker, series, line.time, line.time != time)) {
                 batch_add_line(to, line.time, line.text, NULL, 0);
@@ -243,7 +232,7 @@ static void mark_missing_series_stale(struct scrape_series_tracker *tracker,
             continue;
         }
         if (!series->has_own_time) {
-            begin_series_stream(to, bytes_of(series->labels, series->size));
+            batch_begin_encoded_stream(to, bytes_of(series->labels, series->size));
             batch_add_sample(to, tracker->round_time, sample_from_bits(SAMPLE_STALE_BITS));
         }
         forget_series(tracker, series);

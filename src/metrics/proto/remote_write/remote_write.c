@@ -38,7 +38,7 @@ static bool read_label(struct bytes message, struct label *ret_label)
 /* Starts the stream of a series. Returns false if the message is malformed. */
 static bool begin_series_stream(struct bytes series, struct batch_writer *to)
 {
-    struct label labels[BATCH_LABELS_MAX + 2]; /* one too many, which the writer rejects */
+    struct label labels[BATCH_SERIES_LABELS_MAX + 2]; /* one too many, which the writer rejects */
     size_t count = 0;
     struct reader from = reader_of(series);
     for (struct protobuf_field field; protobuf_next_field(&from, &field);) {

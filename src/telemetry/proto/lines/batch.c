@@ -80,15 +80,14 @@ static enum err append_label_blob(struct buf *to, struct label *list, size_t cou
 
 /* ---- streams --------------------------------------------------------------------------------- */
 
-/* Starts a stream. Its header is written past the buffer's current length and becomes part of the
- * batch only when the first line arrives, so a batch never contains an empty stream. If the labels
- * equal those of the previous stream, that stream is continued. */
-static void open_batch_stream(struct batch_writer *writer, struct label *list, size_t count)
+/* Starts a stream whose labels were appended at offset `at`, with the result `err`. Its header
+ * stays past the buffer's length and becomes part of the batch only when the first line arrives, so
+ * a batch never contains an empty stream. If the labels equal those of the previous stream, that
+ * stream is continued. */
+static void open_stream_at(struct batch_writer *writer, size_t at, enum err err)
 {
     struct buf *to = writer->to;
-    const size_t at = to->len;
     const bool has_one = writer->is_open && writer->stream_at < at;
-    enum err err = append_label_blob(to, list, count, BATCH_LABELS_BYTES_MAX);
     const size_t size = to->len - at;
     if (err == ERR_OK) {
         err = buf_reserve(to, sizeof(uint32_t));
@@ -106,6 +105,23 @@ static void open_batch_stream(struct batch_writer *writer, struct label *list, s
                memcmp(to->data + writer->stream_at, to->data + at, size) != 0) {
         writer->stream_at = at;
         writer->lines_at = at + size + sizeof(uint32_t);
+    }
+}
+
+static void open_batch_stream(struct batch_writer *writer, struct label *list, size_t count,
+                              size_t bytes_max)
+{
+    const size_t at = writer->to->len;
+    open_stream_at(writer, at, append_label_blob(writer->to, list, count, bytes_max));
+}
+
+void batch_begin_encoded_stream(struct batch_writer *writer, struct bytes labels)
+{
+    if (writer->err == ERR_OK) {
+        const size_t at = writer->to->len;
+        struct writer to = writer_of(writer->to);
+        write_blob(&to, labels);
+        open_stream_at(writer, at, to.err);
     }
 }
 
@@ -168,13 +184,13 @@ void batch_begin_stream(struct batch_writer *writer, struct label *labels, size_
     /* The derived service label goes last, so that a service label from the sender takes
      * precedence. */
     list[count] = (struct label){LABEL_SERVICE, derive_service_name(list, count)};
-    open_batch_stream(writer, list, count + 1);
+    open_batch_stream(writer, list, count + 1, BATCH_LABELS_BYTES_MAX);
 }
 
 void batch_begin_stream_unsanitized(struct batch_writer *writer, struct label *labels, size_t count)
 {
     if (!reject_stream_if_too_many_labels(writer, count > 0 ? count - 1 : 0)) {
-        open_batch_stream(writer, labels, count);
+        open_batch_stream(writer, labels, count, BATCH_LABELS_BYTES_MAX);
     }
 }
 
@@ -202,10 +218,6 @@ static const char *series_label_error(const struct label *labels, size_t at, boo
 static enum err validate_series_labels(const struct label *labels, size_t count,
                                        bool has_utf8_names, struct err_note *why)
 {
-    if (count > BATCH_LABELS_MAX + 1) {
-        return err_note_set(why, ERR_TOO_LARGE, "a series has more than %d labels: drop some",
-                            BATCH_LABELS_MAX);
-    }
     bool has_name = false;
     for (size_t i = 0; i < count; i++) {
         const struct bytes name = labels[i].name;
@@ -220,17 +232,44 @@ static enum err validate_series_labels(const struct label *labels, size_t count,
     return has_name ? ERR_OK : err_note_set(why, ERR_BAD_INPUT, "a series has no metric name");
 }
 
+static void reject_large_series(struct batch_writer *writer, struct bytes name, size_t limit,
+                                const char *unit)
+{
+    writer->is_open = false;
+    name.len = min_u64(name.len, NAME_SHOWN_MAX);
+    (void)err_note_set(&writer->stream_why, ERR_TOO_LARGE,
+                       "a series%s%.*s has more than %zu %s: drop some%s",
+                       name.len > 0 ? " of " : "", BYTES_PRINT(name), limit, unit,
+                       writer->has_large_series ? "" : ", or upgrade to feature version 4");
+}
+
+static struct bytes find_metric_name(const struct label *labels, size_t count)
+{
+    for (size_t i = 0; i < count; i++) {
+        if (bytes_eq(labels[i].name, LABEL_METRIC)) {
+            return labels[i].value;
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
 void batch_begin_series(struct batch_writer *writer, struct label *labels, size_t count)
 {
+    const size_t count_max = writer->has_large_series ? BATCH_SERIES_LABELS_MAX : BATCH_LABELS_MAX;
+    const size_t bytes_max =
+        writer->has_large_series ? BATCH_SERIES_LABELS_BYTES_MAX : BATCH_LABELS_BYTES_MAX;
+    if (count > count_max + 1) {
+        reject_large_series(writer, find_metric_name(labels, count_max + 1), count_max, "labels");
+        return;
+    }
     if (validate_series_labels(labels, count, writer->has_utf8_names, &writer->stream_why) !=
         ERR_OK) {
         writer->is_open = false;
     } else if (writer->err == ERR_OK) {
-        open_batch_stream(writer, labels, count);
+        open_batch_stream(writer, labels, count, bytes_max);
         if (!writer->is_open) {
-            (void)err_note_set(&writer->stream_why, ERR_TOO_LARGE,
-                               "the labels of a series exceed %d bytes: drop or shorten some",
-                               BATCH_LABELS_BYTES_MAX);
+            reject_large_series(writer, find_metric_name(labels, count), bytes_max,
+                                "bytes of labels");
         }
     }
 }
@@ -356,6 +395,16 @@ bool batch_next_stream(struct bytes *batch, struct bytes *ret_labels, struct byt
     *ret_labels = labels;
     *ret_lines = lines;
     return true;
+}
+
+bool batch_has_samples(struct bytes batch)
+{
+    for (struct bytes labels, lines; batch_next_stream(&batch, &labels, &lines);) {
+        if (labels_get(labels, LABEL_METRIC).len > 0) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static __attribute__((noinline)) bool read_line_slow_path(struct bytes *lines,

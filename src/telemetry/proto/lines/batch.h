@@ -23,6 +23,10 @@ enum {
     BATCH_TEXT_MAX = 256 * 1024, /* maximum bytes of a line's text */
     BATCH_LABELS_MAX = 30,       /* maximum labels per stream */
     BATCH_LABELS_BYTES_MAX = 8 * 1024,
+    /* Limit (count): The labels of a metric series, apart from its name. */
+    BATCH_SERIES_LABELS_MAX = 256,
+    /* Limit (bytes): The names and values of all labels of a metric series. */
+    BATCH_SERIES_LABELS_BYTES_MAX = 32 * 1024,
     BATCH_METADATA_MAX = 128, /* maximum metadata entries per line */
     BATCH_METADATA_BYTES_MAX = 64 * 1024
 };
@@ -54,6 +58,9 @@ struct batch_writer {
     bool has_binary_samples;
     /* true if the cluster's feature level allows any UTF-8 name for the labels of a series */
     bool has_utf8_names;
+    /* True if the samples go to the metric store. Otherwise a series has the lower limits of a
+     * stream, because a part cannot hold more. */
+    bool has_large_series;
     /* The fields below are private to the writer. */
     size_t stream_at; /* offset of the open stream in `to`; `lines_at` is the offset of its lines */
     size_t lines_at;
@@ -73,8 +80,10 @@ void batch_begin_stream_unsanitized(struct batch_writer *writer, struct label *l
                                     size_t count);
 /* Starts the stream of a metric series. Changing a label could merge two series, so the samples are
  * rejected if LABEL_METRIC is missing, or if a name is invalid or occurs twice. May modify
- * `labels`. If `count` exceeds BATCH_LABELS_MAX + 1, `labels` is not read. */
+ * `labels`. At most BATCH_SERIES_LABELS_MAX + 1 labels are read. */
 void batch_begin_series(struct batch_writer *writer, struct label *labels, size_t count);
+/* Starts a stream with the encoded labels of a stream in another batch, without checking them. */
+void batch_begin_encoded_stream(struct batch_writer *writer, struct bytes labels);
 /* Appends a line to the current stream. Metadata names are sanitized. May modify `metadata`. */
 void batch_add_line(struct batch_writer *writer, int64_t time, struct bytes text,
                     struct label *metadata, size_t count);
@@ -93,5 +102,7 @@ ERR_CHECKED enum err batch_writer_error(const struct batch_writer *writer, struc
  * case the first argument is not empty. */
 bool batch_next_stream(struct bytes *batch, struct bytes *ret_labels, struct bytes *ret_lines);
 bool batch_next_line(struct bytes *lines, struct log_entry *ret_line);
+/* Returns whether the batch has a stream of metric samples. */
+bool batch_has_samples(struct bytes batch);
 
 #endif

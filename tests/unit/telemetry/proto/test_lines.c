@@ -257,6 +257,47 @@ static void lines_are_read_with_lengths_of_one_two_and_three_bytes(void **state)
     buf_done(&encoded);
 }
 
+/* Writes one sample of a series with `count` further labels, of which the first has a value of
+ * `value_bytes`. Returns why the sample was rejected, or an empty text. */
+static struct err_note write_large_series(bool has_large_series, size_t count, size_t value_bytes)
+{
+    static char value[BATCH_SERIES_LABELS_BYTES_MAX];
+    static char names[BATCH_SERIES_LABELS_MAX + 1][24];
+    static struct label labels[BATCH_SERIES_LABELS_MAX + 2];
+    labels[0] = (struct label)LABEL("__name__", "m");
+    for (size_t i = 0; i < count; i++) {
+        (void)snprintf(names[i], sizeof(names[i]), "l%zu", i);
+        labels[i + 1] =
+            (struct label){bytes_of_str(names[i]), bytes_of(value, i == 0 ? value_bytes : 1)};
+    }
+    struct buf batch;
+    struct batch_writer writer;
+    buf_init(&batch, BATCH_BYTES_MAX);
+    batch_writer_init(&writer, &batch);
+    writer.has_large_series = has_large_series;
+    batch_begin_series(&writer, labels, count + 1);
+    batch_add_sample(&writer, 1, 1);
+    assert_int_equal(batch_has_samples(buf_bytes(&batch)), writer.refused == 0);
+    buf_done(&batch);
+    return writer.why;
+}
+
+/* Tests the limit BATCH_SERIES_LABELS_MAX. Tests the limit BATCH_SERIES_LABELS_BYTES_MAX. */
+static void only_the_metric_store_takes_series_with_many_or_long_labels(void **state)
+{
+    (void)state;
+    const size_t longest = BATCH_SERIES_LABELS_BYTES_MAX - 17; /* without names and lengths */
+    assert_string_equal(write_large_series(true, BATCH_SERIES_LABELS_MAX, 1).text, "");
+    assert_string_equal(write_large_series(true, BATCH_SERIES_LABELS_MAX + 1, 1).text,
+                        "a series of m has more than 256 labels: drop some");
+    assert_string_equal(write_large_series(true, 1, longest).text, "");
+    assert_string_equal(write_large_series(true, 1, longest + 1).text,
+                        "a series of m has more than 32768 bytes of labels: drop some");
+    assert_string_equal(write_large_series(false, BATCH_LABELS_MAX, 1).text, "");
+    assert_non_null(strstr(write_large_series(false, BATCH_LABELS_MAX + 1, 1).text, "version 4"));
+    assert_non_null(strstr(write_large_series(false, 1, BATCH_LABELS_BYTES_MAX).text, "version 4"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -265,6 +306,7 @@ int main(void)
         cmocka_unit_test(what_is_beyond_a_limit_is_left_out_and_the_rest_goes_on),
         cmocka_unit_test(a_full_buffer_and_a_cut_batch_are_noticed_at_every_byte),
         cmocka_unit_test(lines_are_read_with_lengths_of_one_two_and_three_bytes),
+        cmocka_unit_test(only_the_metric_store_takes_series_with_many_or_long_labels),
         cmocka_unit_test(an_exposition_becomes_samples_with_the_labels_of_its_target),
         cmocka_unit_test(labels_and_timestamps_are_read_as_prometheus_reads_them),
         cmocka_unit_test(what_is_no_exposition_is_refused_by_its_line),
