@@ -1,3 +1,4 @@
 lib_sources += files('metric_eval.c', 'metric_eval_binary.c', 'metric_eval_functions.c', 'metric_eval_cell.c', 'metric_eval_aggregate.c',
   'metric_eval_labels.c', 'metric_eval_series.c', 'metric_eval_points.c', 'metric_eval_relabel.c', 'metric_eval_subquery.c',
-  'metric_eval_range.c')
+  'metric_eval_range.c', 'metric_eval_range_points.c', 'metric_eval_plan.c', 'metric_eval_stream.c', 'metric_eval_rows.c',
+  'metric_eval_accumulator.c', 'metric_eval_sort.c', 'metric_eval_partial.c')

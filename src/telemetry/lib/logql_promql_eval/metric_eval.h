@@ -1,28 +1,43 @@
 /* Evaluates a metric query (see ql_parser.h): computes the result series from the values of log
  * lines or samples.
  *
- * A *leaf* is a selector with a range. Each node that stores lines aggregates their values into
- * *cells*, one per series and time slice. This module merges the cells from all nodes, in any
- * order, and computes the rest of the query.
+ * A *leaf* is a selector with a range. Its data arrives in one of two ways:
  *
- *   lines --> pipeline --> metric_eval_slice_for_aggregate, slice_aggregate_add_value ...
- *   metric_eval_add_slice_to_leaf --> metric_eval_compute_result
+ *   - Metric series are read from cursors, one at a time. Each series becomes a *row* with one
+ *     value per step, which is added at once to the enclosing aggregation. Another node can do this
+ *     for the series that only it has, and send its *partial result*.
+ *
+ *       metric_eval_read_series --> metric_eval_encode_partial ... metric_eval_merge_partial
+ *
+ *   - Each node that stores lines aggregates their values into *cells*, one per series and time
+ *     slice. This module merges the cells from all nodes, in any order, and then makes the rows.
+ *
+ *       lines --> pipeline --> metric_eval_slice_for_aggregate, slice_aggregate_add_value ...
+ *       metric_eval_add_slice_to_leaf
+ *
+ * metric_eval_compute_result then computes the rest of the query. A result is always complete: an
+ * evaluation keeps its first error, and returns it from every later call.
  *
  * This module makes no system calls. Only one thread may use an evaluation at a time, but any
  * thread may read its leaves. */
 #ifndef LOGQL_PROMQL_EVAL_METRIC_EVAL_H
 #define LOGQL_PROMQL_EVAL_METRIC_EVAL_H
 
+#include "lines/series_cursor.h"
 #include "logql_pipeline/logql_pipeline.h"
 #include "map/map.h"
 #include "progress/progress.h"
 #include "text/real.h"
 
 enum {
+    /* Limit (count): The steps of a range query. */
     METRIC_EVAL_STEPS_MAX = 11000,
-    METRIC_EVAL_LEAVES_MAX = 32,
-    METRIC_EVAL_SUBQUERIES_MAX = 16,
-    METRIC_EVAL_SUBQUERY_STEPS_MAX = 100000
+    /* Limit (count): The selectors in a LogQL or PromQL query. */
+    METRIC_EVAL_LEAVES_MAX = 256,
+    /* Limit (count): The steps of a PromQL subquery. */
+    METRIC_EVAL_SUBQUERY_STEPS_MAX = 5000000,
+    /* No record of a partial result is larger than this plus the labels of one series. */
+    METRIC_EVAL_RECORD_BYTES_MAX = 32 * 1024
 };
 
 struct metric_evaluation;
@@ -48,6 +63,7 @@ struct metric_eval_range_selector {
     int64_t step;
     int64_t steps;
     unsigned needs;
+    double scale; /* the factor of each value in a sum */
 };
 
 /* An aggregate of the values of one series in one time slice. Each step's window contains either
@@ -100,7 +116,7 @@ struct metric_eval_result {
 };
 
 /* Creates an evaluation. `expr` must outlive it. On failure, sets `note` and returns ERR_BAD_INPUT,
- * or ERR_TOO_LARGE if there are too many steps, leaves or subqueries. */
+ * or ERR_TOO_LARGE if there are too many steps or leaves. */
 ERR_CHECKED enum err metric_eval_new(const struct ql_expr *expr, struct metric_eval_step_times grid,
                                      size_t memory_max, struct hash_seed seed,
                                      struct metric_evaluation **ret_evaluation,
@@ -114,12 +130,36 @@ size_t metric_eval_memory(const struct metric_evaluation *evaluation);
 const struct metric_eval_range_selector *
 metric_eval_get_leaf(const struct metric_evaluation *evaluation, size_t number);
 /* Adds a cell to a leaf. `series` is copied, and `slice` is the value that
- * metric_eval_slice_for_aggregate returned. Returns ERR_FULL once half of the memory limit is used;
- * the evaluation can still be finished with the cells added so far. Returns ERR_BAD_INPUT if the
- * slice does not exist or `series` is not a valid label set. */
+ * metric_eval_slice_for_aggregate returned. Returns ERR_FULL at the memory limit, which fails the
+ * evaluation. Returns ERR_BAD_INPUT, and changes nothing, if the slice does not exist or `series`
+ * is not a valid label set. */
 ERR_CHECKED enum err metric_eval_add_slice_to_leaf(struct metric_evaluation *evaluation,
                                                    size_t leaf, struct bytes series, int64_t slice,
                                                    const struct time_slice_aggregate *cell);
+/* True if a sample with a time in [from, to] can affect the leaf. A reader may skip other samples,
+ * which saves most of the work if the step is longer than the range. */
+bool metric_eval_leaf_needs_times(const struct metric_eval_range_selector *leaf, int64_t from,
+                                  int64_t to);
+/* Adds all series of `cursor` to a leaf of a PromQL query. The cursor must have only series that
+ * match the leaf's selector; samples outside the leaf's time range are ignored. This function may
+ * be called several times for a leaf, but all samples of one series must be in one call on one
+ * node. Returns ERR_FULL at the memory limit, ERR_CANCELED, or the cursor's error; each sets `note`
+ * and fails the evaluation. */
+ERR_CHECKED enum err metric_eval_read_series(struct metric_evaluation *evaluation, size_t leaf,
+                                             struct series_cursor *cursor,
+                                             struct progress *progress, struct err_note *note);
+/* Appends the next piece of the partial result, which is what metric_eval_read_series has added to
+ * all leaves. Stops after the record with which the piece reaches `piece_bytes` (> 0), and sets
+ * `*ret_is_last` if nothing is left. A piece may be empty. After the first call, the evaluation can
+ * only be encoded further or freed. Returns ERR_FULL and sets `note` if `to` is full. */
+ERR_CHECKED enum err metric_eval_encode_partial(struct metric_evaluation *evaluation,
+                                                size_t piece_bytes, struct buf *to,
+                                                bool *ret_is_last, struct err_note *note);
+/* Merges pieces from an evaluation of the same query and grid. Each piece must be merged exactly
+ * once, in any order and before or after metric_eval_read_series. Returns ERR_MISMATCH if the piece
+ * is malformed, or ERR_FULL at the memory limit; both set `note` and fail the evaluation. */
+ERR_CHECKED enum err metric_eval_merge_partial(struct metric_evaluation *evaluation,
+                                               struct bytes piece, struct err_note *note);
 /* Computes the result; call this only once. Returns ERR_BAD_INPUT if the series cannot be matched
  * as the query requires, or ERR_FULL if the memory limit is reached; both set `note`. May also
  * return ERR_CANCELED. */

@@ -50,15 +50,19 @@ static struct instant_vector next_group(struct instant_vector *rest)
 
 /* ---- sorting --------------------------------------------------------------------------------- */
 
-static int compare_items_by_value(const void *a, const void *b, void *context)
+int metric_eval_compare_items(const struct vector_item *one, const struct vector_item *other,
+                              bool is_descending)
 {
-    const struct vector_item *one = a;
-    const struct vector_item *other = b;
     int order = metric_eval_compare_doubles(one->value, other->value);
     if (order == 0) {
         return metric_eval_compare_labels(one->set->labels, other->set->labels);
     }
-    return *(const bool *)context || isnan(one->value) || isnan(other->value) ? -order : order;
+    return is_descending || isnan(one->value) || isnan(other->value) ? -order : order;
+}
+
+static int compare_items_by_value(const void *a, const void *b, void *context)
+{
+    return metric_eval_compare_items(a, b, *(const bool *)context);
 }
 
 void metric_eval_sort_vector(struct instant_vector vector, bool is_descending)
@@ -101,93 +105,36 @@ bool metric_eval_locate_quantile(double q, size_t count, size_t *ret_index, doub
 
 /* ---- aggregations ---------------------------------------------------------------------------- */
 
-static double quantile_of_group(struct instant_vector group, double q)
+static double quantile_of_group(struct metric_evaluation *evaluation, struct instant_vector group,
+                                double q)
 {
     size_t index = 0;
     double share = 0;
-    if (!metric_eval_locate_quantile(q, group.count, &index, &share)) {
+    struct ranked_value *entries = metric_eval_reserve_ranks(evaluation, group.count);
+    if (entries == NULL || !metric_eval_locate_quantile(q, group.count, &index, &share)) {
         return share;
     }
-    metric_eval_sort_vector(group, true);
-    const struct vector_item *below = &group.at[group.count - 1 - index];
-    return share > 0 ? below->value * (1 - share) + below[-1].value * share : below->value;
-}
-
-static double sum_of_group(struct instant_vector group, double divisor)
-{
-    struct compensated_sum total = {0};
     for (size_t i = 0; i < group.count; i++) {
-        compensated_add(&total, group.at[i].value / divisor);
+        entries[i] = (struct ranked_value){metric_eval_sort_key(group.at[i].value), i};
     }
-    return compensated_total(total);
-}
-
-static double mean_of_group(struct instant_vector group)
-{
-    double sum = sum_of_group(group, 1);
-    return isfinite(sum) ? sum / (double)group.count : sum_of_group(group, (double)group.count);
-}
-
-static double variance_of_group(struct instant_vector group)
-{
-    double mean = 0;
-    double squares = 0;
-    for (size_t i = 0; i < group.count; i++) {
-        double distance = group.at[i].value - mean;
-        mean += distance / (double)(i + 1);
-        squares += distance * (group.at[i].value - mean);
-    }
-    return squares / (double)group.count;
-}
-
-static double extreme_of_group(struct instant_vector group, double (*choose)(double, double))
-{
-    double value = group.at->value;
-    for (size_t i = 1; i < group.count; i++) {
-        value = choose(value, group.at[i].value);
-    }
-    return value;
+    const struct ranked_value *sorted = metric_eval_sort_ranks(entries, group.count);
+    const double below = group.at[sorted[index].index].value;
+    return share > 0 ? below * (1 - share) + group.at[sorted[index + 1].index].value * share
+                     : below;
 }
 
 /* Aggregates one group in place. Stores the resulting items at the start of the group and returns
  * their number. */
-static size_t aggregate_group(enum ql_aggregation aggregation, struct instant_vector group,
-                              double parameter)
+static size_t aggregate_group(struct metric_evaluation *evaluation, enum ql_aggregation aggregation,
+                              struct instant_vector group, double parameter)
 {
-    double value = 1;
-    switch (aggregation) {
-    case QL_AGGREGATE_SUM:
-        value = sum_of_group(group, 1);
-        break;
-    case QL_AGGREGATE_AVG:
-        value = mean_of_group(group);
-        break;
-    case QL_AGGREGATE_MIN:
-        value = extreme_of_group(group, metric_eval_min);
-        break;
-    case QL_AGGREGATE_MAX:
-        value = extreme_of_group(group, metric_eval_max);
-        break;
-    case QL_AGGREGATE_COUNT:
-    case QL_AGGREGATE_COUNT_VALUES:
-        value = (double)group.count;
-        break;
-    case QL_AGGREGATE_GROUP:
-        break;
-    case QL_AGGREGATE_STDDEV:
-        value = sqrt(variance_of_group(group));
-        break;
-    case QL_AGGREGATE_STDVAR:
-        value = variance_of_group(group);
-        break;
-    case QL_AGGREGATE_QUANTILE:
-        value = quantile_of_group(group, parameter);
-        break;
-    case QL_AGGREGATE_TOPK:
-    case QL_AGGREGATE_BOTTOMK:
+    if (aggregation == QL_AGGREGATE_TOPK || aggregation == QL_AGGREGATE_BOTTOMK) {
         return select_top_k(group, (size_t)fmin(fmax(parameter, 0), (double)group.count),
                             aggregation == QL_AGGREGATE_TOPK);
     }
+    const double value = aggregation == QL_AGGREGATE_QUANTILE
+                             ? quantile_of_group(evaluation, group, parameter)
+                             : metric_eval_accumulate_vector(aggregation, group);
     *group.at = (struct vector_item){.set = group.at->group, .value = value};
     return 1;
 }
@@ -225,21 +172,17 @@ static void derive_label_union(struct metric_evaluation *evaluation, const struc
     }
 }
 
-/* Returns the group of an item for count_values: its usual group, with its value as a label. */
-static struct interned_labels *count_values_group_of_item(struct metric_evaluation *evaluation,
-                                                          const struct ql_expr *expr,
-                                                          const struct vector_item *item)
+struct interned_labels *metric_eval_count_values_group(struct metric_evaluation *evaluation,
+                                                       const struct ql_expr *expr,
+                                                       struct interned_labels *group, double value)
 {
     char text[DECIMAL_TEXT_MAX];
-    struct label label = {expr->texts->text, format_plain_decimal(item->value, text)};
+    struct label label = {expr->texts->text, format_plain_decimal(value, text)};
     buf_clear(&evaluation->encoded);
     metric_eval_fail_if_labels_too_long(evaluation, labels_encode(&label, 1, &evaluation->encoded));
-    struct interned_labels *value =
-        metric_eval_find_labels(evaluation, buf_bytes(&evaluation->encoded));
-    value = value != NULL ? value
-                          : metric_eval_intern_labels(evaluation, buf_bytes(&evaluation->encoded));
-    struct interned_labels *group =
-        metric_eval_derive_labels(evaluation, derive_label_union, NULL, item->group, value);
+    const struct interned_labels *added =
+        metric_eval_find_or_intern_labels(evaluation, buf_bytes(&evaluation->encoded));
+    group = metric_eval_derive_labels(evaluation, derive_label_union, NULL, group, added);
     return expr->grouping->is_without ? metric_eval_grouping_labels(evaluation, expr, group)
                                       : group;
 }
@@ -257,13 +200,14 @@ void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct ql
     for (size_t i = 0; i < rest.count; i++) {
         rest.at[i].group = metric_eval_grouping_labels(evaluation, expr, rest.at[i].set);
         if (expr->aggregation == QL_AGGREGATE_COUNT_VALUES) {
-            rest.at[i].group = count_values_group_of_item(evaluation, expr, &rest.at[i]);
+            rest.at[i].group = metric_eval_count_values_group(evaluation, expr, rest.at[i].group,
+                                                              rest.at[i].value);
         }
     }
     rest = order_by_group(evaluation, base);
     for (evaluation->top = base; rest.count > 0;) {
         struct instant_vector group = next_group(&rest);
-        size_t count = aggregate_group(expr->aggregation, group, parameter);
+        size_t count = aggregate_group(evaluation, expr->aggregation, group, parameter);
         memmove(evaluation->stack + evaluation->top, group.at, count * sizeof(*group.at));
         evaluation->top += count;
     }
@@ -274,9 +218,13 @@ void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct ql
 /* Returns a histogram bucket's upper bound (its "le" label), or NaN if the item is not a bucket. */
 static double bound_of_bucket(const struct vector_item *item)
 {
-    double bound = 0;
-    struct bytes text = labels_get(item->set->labels, BYTES_LITERAL("le"));
-    return ql_read_number(text, QL_NUMBER, &bound) ? bound : (double)NAN;
+    struct interned_labels *set = item->set;
+    if (!set->has_bound &&
+        !ql_read_number(labels_get(set->labels, BYTES_LITERAL("le")), QL_NUMBER, &set->bound)) {
+        set->bound = (double)NAN;
+    }
+    set->has_bound = true;
+    return set->bound;
 }
 
 static int compare_bucket_bounds(const void *a, const void *b)

@@ -40,11 +40,6 @@ static double apply_operator(const struct ql_expr *expr, double left, double rig
     return pow(left, right);
 }
 
-static bool is_filtering_comparison(const struct ql_expr *expr)
-{
-    return ql_is_comparison(expr->binary) && !expr->is_bool;
-}
-
 static void apply_operator_with_scalar(struct metric_evaluation *evaluation,
                                        const struct ql_expr *expr)
 {
@@ -66,6 +61,21 @@ static void apply_operator_with_scalar(struct metric_evaluation *evaluation,
     if (!is_filtering_comparison(expr)) {
         metric_eval_drop_metric_names(evaluation, expr,
                                       metric_eval_vector_on_stack(evaluation, base));
+    }
+}
+
+void metric_eval_apply_operator_to_row(const struct series_stage *stage, struct series_row *row)
+{
+    const struct ql_expr *expr = stage->expr;
+    const bool is_filter = is_filtering_comparison(expr);
+    const double *scalars = stage->parameters[0] + row->first;
+    for (uint32_t i = 0; i < row->count; i++) {
+        if (row_has_value(row, i)) {
+            const double value = expr->right->is_scalar
+                                     ? apply_operator(expr, row->values[i], scalars[i])
+                                     : apply_operator(expr, scalars[i], row->values[i]);
+            row->values[i] = !is_filter ? value : value > 0 ? row->values[i] : row_no_value();
+        }
     }
 }
 

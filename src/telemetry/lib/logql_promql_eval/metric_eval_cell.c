@@ -23,6 +23,16 @@ int64_t metric_eval_slice_for_aggregate(const struct metric_eval_range_selector 
     return slice >= 0 && leaf->needs >= METRIC_EVAL_VALUES ? METRIC_EVAL_OWN_CELL : slice;
 }
 
+bool metric_eval_leaf_needs_times(const struct metric_eval_range_selector *leaf, int64_t from,
+                                  int64_t to)
+{
+    from = from > leaf->from ? from : leaf->from;
+    to = to < leaf->to ? to : leaf->to;
+    /* If `from` is between two windows, the next window must begin by `to`. */
+    return from <= to && (metric_eval_time_slice(leaf, from) >= 0 ||
+                          (from - leaf->from) / leaf->step < (to - leaf->from) / leaf->step);
+}
+
 void slice_aggregate_add_value(struct time_slice_aggregate *cell, int64_t time, double value)
 {
     if (cell->count == 0) {

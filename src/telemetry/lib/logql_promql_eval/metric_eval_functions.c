@@ -74,6 +74,27 @@ static double apply_instant_function(enum ql_instant_function call, double value
     return call == QL_CALL_TIMESTAMP ? ql_ns_to_seconds(now) : plain[call](value);
 }
 
+bool metric_eval_is_pointwise_function(const struct ql_expr *expr)
+{
+    return expr->call <= QL_CALL_TIMESTAMP || expr->call >= QL_CALL_MINUTE;
+}
+
+void metric_eval_apply_function_to_row(const struct series_stage *stage, struct series_row *row)
+{
+    const enum ql_instant_function call = stage->expr->call;
+    for (uint32_t i = 0; i < row->count; i++) {
+        const uint32_t step = row->first + i;
+        const double parameters[2] = {stage_parameter(stage, 0, step),
+                                      stage_parameter(stage, 1, step)};
+        if (call == QL_CALL_CLAMP && parameters[0] > parameters[1]) {
+            row->values[i] = row_no_value();
+        } else if (row_has_value(row, i)) {
+            row->values[i] = apply_instant_function(call, row->values[i], parameters,
+                                                    stage_step_time(stage, step));
+        }
+    }
+}
+
 void metric_eval_instant_function(struct metric_evaluation *evaluation, const struct ql_expr *expr)
 {
     const enum ql_instant_function call = expr->call;

@@ -43,6 +43,26 @@ struct interned_labels *metric_eval_intern_labels(struct metric_evaluation *eval
     return set;
 }
 
+struct interned_labels *metric_eval_find_or_intern_labels(struct metric_evaluation *evaluation,
+                                                          struct bytes labels)
+{
+    struct interned_labels *set = metric_eval_find_labels(evaluation, labels);
+    return set != NULL ? set : metric_eval_intern_labels(evaluation, labels);
+}
+
+bool metric_eval_is_label_set(struct bytes labels)
+{
+    struct label label;
+    struct bytes before = {NULL, 0};
+    while (labels_next(&labels, &label)) {
+        if (label.value.len == 0 || (before.data != NULL && bytes_cmp(before, label.name) >= 0)) {
+            return false;
+        }
+        before = label.name;
+    }
+    return labels.len == 0;
+}
+
 void metric_eval_fail_if_labels_too_long(struct metric_evaluation *evaluation, enum err err)
 {
     if (err != ERR_OK && evaluation->err == ERR_OK) {
@@ -71,10 +91,7 @@ static struct interned_labels *build_derived_label_set(struct metric_evaluation 
         metric_eval_fail_if_labels_too_long(
             evaluation, labels_encode((void *)evaluation->list.data, count, &evaluation->encoded));
     }
-    struct interned_labels *set =
-        metric_eval_find_labels(evaluation, buf_bytes(&evaluation->encoded));
-    return set != NULL ? set
-                       : metric_eval_intern_labels(evaluation, buf_bytes(&evaluation->encoded));
+    return metric_eval_find_or_intern_labels(evaluation, buf_bytes(&evaluation->encoded));
 }
 
 static bool derivation_key_equals(const struct map_node *node, const void *key)
@@ -88,14 +105,19 @@ static bool derivation_key_equals(const struct map_node *node, const void *key)
 struct interned_labels *metric_eval_derive_labels(struct metric_evaluation *evaluation,
                                                   metric_eval_labels_fn *make,
                                                   const struct ql_expr *expr,
-                                                  const struct interned_labels *set,
+                                                  struct interned_labels *set,
                                                   const struct interned_labels *other)
 {
     const struct derived_labels_cache_key from = {make, expr, set, other != NULL ? other : set};
+    const struct derived_labels_cache_entry **recent = &set->recent[other != NULL];
+    if (*recent != NULL && derivation_key_equals(&(*recent)->node, &from)) {
+        return (*recent)->set;
+    }
     uint64_t hash = hash_u64(set->node.hash + 2 * from.other->node.hash + (uintptr_t)expr);
     struct map_node *node = map_find(&evaluation->derived, hash, derivation_key_equals, &from);
     if (node != NULL) {
-        return CONTAINER_OF(node, struct derived_labels_cache_entry, node)->set;
+        *recent = CONTAINER_OF(node, struct derived_labels_cache_entry, node);
+        return (*recent)->set;
     }
     struct derived_labels_cache_entry *derived =
         metric_eval_may_continue(evaluation) ? metric_eval_alloc(evaluation, sizeof(*derived))
@@ -106,6 +128,7 @@ struct interned_labels *metric_eval_derive_labels(struct metric_evaluation *eval
     derived->from = from;
     derived->set = build_derived_label_set(evaluation, &from);
     map_insert(&evaluation->derived, &derived->node, hash);
+    *recent = derived;
     return derived->set;
 }
 
@@ -149,7 +172,7 @@ static void derive_group_labels(struct metric_evaluation *evaluation, const stru
 
 struct interned_labels *metric_eval_grouping_labels(struct metric_evaluation *evaluation,
                                                     const struct ql_expr *expr,
-                                                    const struct interned_labels *set)
+                                                    struct interned_labels *set)
 {
     if (expr->grouping->names == NULL && !expr->grouping->is_without) {
         return &evaluation->no_labels;
@@ -157,14 +180,50 @@ struct interned_labels *metric_eval_grouping_labels(struct metric_evaluation *ev
     return metric_eval_derive_labels(evaluation, derive_group_labels, expr, set, NULL);
 }
 
+struct interned_labels *metric_eval_group_of_labels(struct metric_evaluation *evaluation,
+                                                    const struct ql_expr *expr, struct bytes labels)
+{
+    const struct interned_labels set = {.labels = labels};
+    return build_derived_label_set(
+        evaluation, &(struct derived_labels_cache_key){derive_group_labels, expr, &set, &set});
+}
+
+struct bytes metric_eval_labels_without_name(struct metric_evaluation *evaluation,
+                                             struct bytes labels)
+{
+    struct bytes rest = labels;
+    struct label label;
+    for (size_t at = 0; labels_next(&rest, &label); at = labels.len - rest.len) {
+        if (!bytes_eq(label.name, LABEL_METRIC)) {
+            continue;
+        }
+        if (at == 0) {
+            return rest;
+        }
+        struct writer to = writer_of_cleared_buf(&evaluation->nameless);
+        write_raw(&to, bytes_of(labels.data, at));
+        write_raw(&to, rest);
+        metric_eval_fail_if_labels_too_long(evaluation, to.err);
+        return buf_bytes(&evaluation->nameless);
+    }
+    return labels;
+}
+
 void metric_eval_drop_metric_names(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                                    struct instant_vector vector)
 {
     static const struct ql_grouping nothing_else = {.is_without = true};
     static const struct ql_expr nameless = {.grouping = &nothing_else};
-    for (size_t i = 0; expr->dialect == QL_DIALECT_PROMQL && i < vector.count; i++) {
+    if (expr->dialect != QL_DIALECT_PROMQL) {
+        return;
+    }
+    for (size_t i = 0; i < vector.count; i++) {
         vector.at[i].set = metric_eval_grouping_labels(evaluation, &nameless, vector.at[i].set);
     }
+    metric_eval_check_unique_labels(
+        evaluation, vector,
+        "two series have the same labels once the metric name is dropped; select one metric, or "
+        "copy the name to a label with label_replace");
 }
 
 /* Adds the labels for the result of absent(): each label that occurs in exactly one matcher of the

@@ -1,14 +1,26 @@
 /* Private declarations of the metric query evaluator.
  *
- * The expression tree is evaluated one step at a time on a stack of samples: each operation
- * replaces the vectors on top of the stack with its result. Only the leaves and the final result
- * therefore need memory proportional to the number of steps. Label sets are interned, and the set
- * that an operation derives from another set is cached. The first error is kept, and all vectors
- * are empty from then on. */
+ * A query is evaluated in two parts. First, each series of a leaf passes on its own through a chain
+ * of *stages*: the range function, and the operations around it that need no other series. The
+ * resulting row goes into the leaf's *table*, which also applies the enclosing aggregation.
+ *
+ * The rest of the expression tree is evaluated one step at a time on a stack of samples: each
+ * operation replaces the vectors on top of the stack with its result. Only the tables and the final
+ * result therefore need memory proportional to the number of steps. Label sets are interned, and
+ * the set that an operation derives from another set is cached. The first error is kept, and all
+ * vectors are empty from then on.
+ *
+ *   metric_eval_plan.c           divides the tree into tables and the rest
+ *   metric_eval_stream.c         passes series from cursors or cells through the stages
+ *   metric_eval_range.c          range functions that combine aggregates, such as sum_over_time
+ *   metric_eval_range_points.c   range functions that need each point, such as rate
+ *   metric_eval_rows.c           stores and aggregates rows, and pushes them on the stack
+ *   metric_eval_partial.c        encodes and merges tables */
 #ifndef LOGQL_PROMQL_EVAL_METRIC_EVAL_PRIV_H
 #define LOGQL_PROMQL_EVAL_METRIC_EVAL_PRIV_H
 
 #include "lines/labels.h"
+#include "lines/sample.h"
 #include "list/list.h"
 #include "logql_promql_eval/metric_eval.h"
 #include "logql_promql_parser/ql_expr.h"
@@ -19,6 +31,10 @@ enum {
     METRIC_EVAL_LABELS_MAX = 1024 * 1024, /* maximum bytes of a derived label set */
     METRIC_EVAL_REPLACES_MAX = 64
 };
+
+/* The terms of an average are multiplied by this power of two, so that their sum cannot overflow.
+ * The multiplication is exact for all values above 1e-298. */
+#define METRIC_EVAL_MEAN_SCALE 0x1p-32
 
 /* Which aggregate of its values a leaf needs. */
 enum metric_eval_statistic {
@@ -42,7 +58,11 @@ struct interned_labels {
     uint64_t stamp;
     size_t index;
     bool is_matched;
-    size_t series; /* 1-based index in the result; 0 if the set is not in the result */
+    bool has_bound;  /* `bound` is set */
+    uint32_t series; /* 1-based index in the result; 0 if the set is not in the result */
+    double bound;    /* the number in the label "le", or NaN */
+    /* the latest derivations from this set alone, and from this set and another */
+    const struct derived_labels_cache_entry *recent[2];
 };
 
 struct vector_item {
@@ -75,7 +95,6 @@ struct series_point_or_aggregate {
     };
 
     union {
-        /* the sum; for a point, its contribution relative to the previous point */
         struct compensated_sum total;
         int64_t time;
 
@@ -113,11 +132,7 @@ struct compressed_points {
     struct linear_predictor value;
 };
 
-/* The data of one series of one leaf. The elements in [low, high) are in the current window. Each
- * element before `middle` has been merged with all later elements up to `middle`, and `back` is the
- * merge of the elements from `middle` on. The window therefore slides in constant time per element,
- * without ever subtracting. Points stay compressed in `pack`, and exist as elements only from just
- * before they enter the window until soon after they leave it. */
+/* The cells of one series of one table. */
 struct selector_series_data {
     struct map_node node;
     struct interned_labels *set;
@@ -126,51 +141,156 @@ struct selector_series_data {
     struct series_point_or_aggregate *elements;
     uint32_t count;
     uint32_t capacity;
-    uint32_t low;
-    uint32_t middle;
-    uint32_t high;
-    struct series_point_or_aggregate back;
 };
 
-/* An entry in a leaf's list of series. Most series have data in only a few windows, and `next_key`
- * lets a step skip a series without reading its data. */
-struct series_list_entry {
-    struct selector_series_data *series;
-    int64_t next_key; /* a window that ends before this key has no data for the series */
+/* The values of one series at the steps [first, first + count). A step without a value holds a
+ * staleness marker. */
+struct series_row {
+    struct interned_labels *set; /* NULL until the row is stored in a table */
+    uint32_t first;
+    uint32_t count;
+    double *values;
 };
 
-/* The series of one leaf or subquery. */
-struct series_table {
-    struct metric_eval_range_selector leaf;
+/* An operation that is applied to one series at a time: a range function, a function of one value,
+ * or a binary operator with a scalar. */
+struct series_stage {
+    struct series_stage *next;
     const struct ql_expr *expr;
-    struct map by_set;
+    struct metric_eval_step_times grid; /* the steps of the stage's result */
+    uint32_t steps;
+    double *parameters[2]; /* the scalar operands at each step; NULL if absent */
+    /* The fields below are for a range function. */
+    struct metric_eval_range_selector windows;
+    double *values; /* space for the resulting row */
+};
+
+/* The state of an aggregation of one group at one step. A zeroed struct is empty. */
+struct accumulator {
+    uint64_t count;
+
+    union {
+        struct compensated_sum total;
+        double extreme;
+
+        struct {
+            double mean;
+            double squares; /* sum of squared deviations from the mean */
+        };
+
+        struct {
+            /* For topk and bottomk: a heap of `count` items with the worst item at the root. */
+            struct vector_item *heap;
+            size_t heap_capacity;
+        };
+    };
+};
+
+/* The accumulators of one group at the steps [first, first + count). */
+struct row_group {
+    struct map_node node;
+    struct row_group *next;
+    struct interned_labels *set;
+    uint32_t first;
+    uint32_t count;
+    struct accumulator *states;
+};
+
+/* What a table keeps of the rows that leave its last stage. */
+enum table_output {
+    TABLE_ROWS,       /* every row */
+    TABLE_GROUP_ROWS, /* every row, with the labels of its group only; for quantile */
+    TABLE_BEST_ROWS,  /* the best values of each group and step; for topk and bottomk */
+    TABLE_GROUPS      /* the accumulators of each group */
+};
+
+/* The series of a leaf, or of a subquery that is not a stage of a leaf. Such a subquery is
+ * evaluated on its own grid before the expression around it, and its results become cells. */
+struct series_table {
+    struct map_node node;      /* in the evaluation's map, by `top` */
+    struct series_table *next; /* a table comes after the tables that it depends on */
+    struct metric_eval_range_selector leaf;
+    const struct ql_expr *expr; /* the range function */
+    const struct ql_expr *top;  /* the expression whose values are in `rows` */
+    struct metric_eval_step_times subquery_grid;
+
+    struct map by_set; /* the cells, as struct selector_series_data */
     /* the samples of one series usually arrive in a row */
     struct selector_series_data *last_put;
-    /* sorted by labels after the last metric_eval_add_slice_to_leaf */
-    struct series_list_entry *sorted;
+    /* Samples from cursors are stored as cells too, because the query returns them, or because a
+     * parameter of the range function depends on other series. */
+    bool keeps_samples;
+
+    struct series_stage stages;
+    struct series_stage *last_stage;
+    bool drops_name; /* a stage removes the metric name */
+    /* The metric name is removed on the stack, where series that differ only in their names are
+     * detected. */
+    bool drops_name_on_stack;
+    enum table_output output;
+    const struct ql_expr *aggregate; /* NULL for TABLE_ROWS */
+
+    struct map groups;
+    struct row_group *first_group;
+    struct row_group *last_group;
+    /* On the stack, the rows are sorted by their first step. A row has ended and is freed if it is
+     * before `rows_ended`, and has not begun if it is at `rows_begun` or later. */
+    struct series_row *rows;
+    size_t row_count;
+    size_t row_capacity;
+    size_t rows_ended;
+    size_t rows_begun;
 };
 
-/* A subquery is evaluated on its own grid before the expression around it. Its results then serve
- * as the samples of `table`, like those of a leaf. */
-struct subquery {
-    struct series_table table;
-    struct metric_eval_step_times grid;
-    size_t first_leaf; /* the leaves in [first_leaf, end_leaf) are inside the subquery */
-    size_t end_leaf;
+/* The points of the current series that may still be in a window. */
+struct point_window {
+    int64_t *times;
+    double *values;
+    size_t count;
+    size_t capacity;
+    size_t low; /* the points in [low, high) are in the window */
+    size_t high;
+    uint32_t step; /* the next step to compute */
+    size_t events; /* the number of changes, or of counter resets, in the window */
+    double lost;   /* the sum of the values before the counter resets */
 };
 
-/* One metric query in its three phases: planned by metric_eval_new, filled with cells by
- * metric_eval_add_slice_to_leaf, and computed by metric_eval_compute_result. */
+/* The range function that is being computed for one series. The arrays are reused. */
+struct range_state {
+    const struct series_stage *stage;
+    struct series_row row;
+    struct selector_series_data slices;
+    struct point_window points;
+};
+
+/* How far metric_eval_encode_partial has come. */
+struct partial_position {
+    size_t leaf;
+    bool has_begun_leaf;
+    size_t row;
+    const struct row_group *group;
+    struct map_node *series;
+    uint32_t offset; /* within the row, the group or the series */
+};
+
+/* One metric query in its three phases: planned by metric_eval_new, filled with series, cells or
+ * partial results, and computed by metric_eval_compute_result. */
 struct metric_evaluation {
     const struct ql_expr *root;
     struct metric_eval_step_times whole_grid;
     /* of the query or subquery that is being planned or computed */
     struct metric_eval_step_times grid;
     int64_t steps;
-    struct series_table leaves[METRIC_EVAL_LEAVES_MAX];
+    struct series_table *leaves[METRIC_EVAL_LEAVES_MAX];
     size_t leaf_count;
-    struct subquery subqueries[METRIC_EVAL_SUBQUERIES_MAX]; /* inner subqueries come first */
-    size_t subquery_count;
+    struct map tables;
+    struct series_table *first_table;
+    struct series_table *last_table;
+    struct range_state range;
+    struct ranked_value *ranks;
+    size_t ranks_bytes;
+    struct partial_position encoded_to;
+    bool is_closed; /* no more data may be added */
 
     struct {
         const struct ql_expr *expr;
@@ -181,18 +301,16 @@ struct metric_evaluation {
     bool is_sorted; /* the query specifies the order of the result */
 
     size_t memory_max;
-    /* sorting and merging failed to free space, so later metric_eval_add_slice_to_leaf calls fail
-     * at once */
-    bool is_full;
     size_t arrays_bytes; /* total size of the arrays allocated with metric_eval_resize_array */
     struct arena arena;
     struct hash_seed seed;
     struct map sets;
     struct map derived;
     struct interned_labels no_labels;
-    struct buf list;    /* array of struct label for the set being built */
-    struct buf value;   /* value of one label of the set being built */
-    struct buf encoded; /* encoding of the set being built */
+    struct buf list;     /* array of struct label for the set being built */
+    struct buf value;    /* value of one label of the set being built */
+    struct buf encoded;  /* encoding of the set being built */
+    struct buf nameless; /* the labels of the current series without its metric name */
 
     enum err err;
     struct err_note note;
@@ -225,6 +343,43 @@ static inline void metric_eval_set_step_times(struct metric_evaluation *evaluati
     evaluation->grid = grid;
     evaluation->steps = (grid.end - grid.start) / grid.step + 1;
     evaluation->step = 0;
+}
+
+/* True if the binary operation is a comparison that removes items and keeps the metric name. */
+static inline bool is_filtering_comparison(const struct ql_expr *expr)
+{
+    return ql_is_comparison(expr->binary) && !expr->is_bool;
+}
+
+static inline int64_t stage_step_time(const struct series_stage *stage, uint32_t step)
+{
+    return stage->grid.start + step * stage->grid.step;
+}
+
+/* Returns a scalar operand at a step, or 1, the default for an omitted parameter. */
+static inline double stage_parameter(const struct series_stage *stage, size_t number, uint32_t step)
+{
+    return stage->parameters[number] != NULL ? stage->parameters[number][step] : 1;
+}
+
+static inline double row_no_value(void)
+{
+    return sample_from_bits(SAMPLE_STALE_BITS);
+}
+
+static inline bool row_has_value(const struct series_row *row, uint32_t index)
+{
+    return !sample_is_staleness_marker(row->values[index]);
+}
+
+/* Sets the value at `step`, which must be after the row's last step. */
+static inline void row_append(struct series_row *row, uint32_t step, double value)
+{
+    row->first = row->count == 0 ? step : row->first;
+    while (row->first + row->count < step) {
+        row->values[row->count++] = row_no_value();
+    }
+    row->values[row->count++] = value;
 }
 
 /* True if a == b for doubles, so false if either is NaN. */
@@ -293,6 +448,14 @@ bool metric_eval_check_memory(struct metric_evaluation *evaluation, size_t bytes
  * memory limit first. */
 void *metric_eval_resize_array(struct metric_evaluation *evaluation, void *array, size_t old_bytes,
                                size_t bytes);
+/* Like metric_eval_resize_array, but checks the limit. Returns NULL, and leaves `array` unchanged,
+ * if the evaluation has failed. */
+void *metric_eval_grow_array(struct metric_evaluation *evaluation, void *array, size_t old_bytes,
+                             size_t bytes);
+void metric_eval_free_array(struct metric_evaluation *evaluation, void *array, size_t bytes);
+/* Returns the evaluation's error, and copies its description to `note`. */
+ERR_CHECKED enum err metric_eval_get_error(const struct metric_evaluation *evaluation,
+                                           struct err_note *note);
 /* Allocates zeroed memory owned by the evaluation. Returns NULL if the evaluation has failed. */
 void *metric_eval_alloc(struct metric_evaluation *evaluation, size_t bytes);
 /* Fails the evaluation with ERR_BAD_INPUT. The error message is `message` followed by the labels
@@ -318,13 +481,23 @@ double metric_eval_evaluate_scalar(struct metric_evaluation *evaluation,
 /* Evaluates `expr` at the current step on an empty stack, as the result of a query or subquery. */
 struct instant_vector metric_eval_evaluate_step(struct metric_evaluation *evaluation,
                                                 const struct ql_expr *expr);
-/* Returns the series of a range function: those of its leaf or of its subquery. */
-const struct series_table *metric_eval_series_table(const struct metric_evaluation *evaluation,
-                                                    const struct ql_expr *expr);
 /* Fails the evaluation with `message` if two items of the vector have the same label
  * set. */
 void metric_eval_check_unique_labels(struct metric_evaluation *evaluation,
                                      struct instant_vector vector, const char *message);
+
+/* Adds a point to the result. `left` is the maximum number of points still to come for the series,
+ * including this point. */
+void metric_eval_add_result_point(struct metric_evaluation *evaluation, struct interned_labels *set,
+                                  struct metric_eval_point point, size_t left);
+
+/* ---- metric_eval_plan.c ---------------------------------------------------------------------- */
+
+/* Creates the tables of the query. */
+ERR_CHECKED enum err metric_eval_plan(struct metric_evaluation *evaluation, struct err_note *note);
+/* Returns the table that has the values of `expr`, or NULL if `expr` is computed on the stack. */
+struct series_table *metric_eval_find_table(const struct metric_evaluation *evaluation,
+                                            const struct ql_expr *expr);
 
 /* ---- metric_eval_labels.c -------------------------------------------------------------------- */
 
@@ -338,8 +511,19 @@ struct interned_labels *metric_eval_intern_labels(struct metric_evaluation *eval
 struct interned_labels *metric_eval_derive_labels(struct metric_evaluation *evaluation,
                                                   metric_eval_labels_fn *make,
                                                   const struct ql_expr *expr,
-                                                  const struct interned_labels *set,
+                                                  struct interned_labels *set,
                                                   const struct interned_labels *other);
+/* Returns the interned set equal to `labels`, and interns it if there is none yet. */
+struct interned_labels *metric_eval_find_or_intern_labels(struct metric_evaluation *evaluation,
+                                                          struct bytes labels);
+/* Like metric_eval_grouping_labels, for labels that need not be interned. Nothing is cached. */
+struct interned_labels *metric_eval_group_of_labels(struct metric_evaluation *evaluation,
+                                                    const struct ql_expr *expr,
+                                                    struct bytes labels);
+/* Returns `labels` without the metric name. The result is valid until the next call. */
+struct bytes metric_eval_labels_without_name(struct metric_evaluation *evaluation,
+                                             struct bytes labels);
+bool metric_eval_is_label_set(struct bytes labels);
 /* Adds a label to the set being built; call this from an metric_eval_labels_fn. If a name is added
  * twice, the first value is used. */
 void metric_eval_add_label(struct metric_evaluation *evaluation, struct bytes name,
@@ -353,9 +537,9 @@ int metric_eval_compare_labels(struct bytes a, struct bytes b);
 /* Returns the labels of `set` that remain after applying the grouping (by/without) of `expr`. */
 struct interned_labels *metric_eval_grouping_labels(struct metric_evaluation *evaluation,
                                                     const struct ql_expr *expr,
-                                                    const struct interned_labels *set);
+                                                    struct interned_labels *set);
 /* Removes the metric name from each item of `vector`, the result of `expr`, if the query is
- * PromQL. */
+ * PromQL. Fails the evaluation if two items then have the same labels. */
 void metric_eval_drop_metric_names(struct metric_evaluation *evaluation, const struct ql_expr *expr,
                                    struct instant_vector vector);
 /* Implements absent() on the vector at stack index `base`. An empty vector is replaced with one
@@ -409,12 +593,90 @@ void metric_eval_pack_point(struct metric_evaluation *evaluation, struct compres
 void metric_eval_pack_rewind(struct compressed_points *pack);
 struct metric_eval_point metric_eval_unpack_point(struct compressed_points *pack);
 
-/* ---- metric_eval_range.c --------------------------------------------------------------------- */
+/* ---- metric_eval_stream.c -------------------------------------------------------------------- */
 
-/* Sorts and indexes a leaf's series for evaluation. Call this once, after the last
- * metric_eval_add_slice_to_leaf. */
-void metric_eval_prepare_leaf(struct metric_evaluation *evaluation, struct series_table *leaf);
-void metric_eval_range_function(struct metric_evaluation *evaluation, const struct ql_expr *expr);
+/* These three add one series to a leaf. Samples must be in ascending order of time, and may be
+ * staleness markers; `run.histograms` is ignored. Only one series can be open at a time. */
+void metric_eval_begin_series(struct metric_evaluation *evaluation, struct series_table *table);
+void metric_eval_add_samples(struct metric_evaluation *evaluation, struct series_table *table,
+                             struct bytes labels, struct sample_run run);
+void metric_eval_end_series(struct metric_evaluation *evaluation, struct series_table *table,
+                            struct bytes labels);
+/* Passes the table's cells through its stages and frees them. The raw samples of a range go to the
+ * result instead. */
+void metric_eval_convert_cells(struct metric_evaluation *evaluation, struct series_table *table);
+
+/* ---- metric_eval_range.c, metric_eval_range_points.c ----------------------------------------- */
+
+/* Starts to compute the range function of `stage` for one series, into `evaluation->range.row`. */
+void metric_eval_range_begin(struct metric_evaluation *evaluation,
+                             const struct series_stage *stage);
+/* Adds samples, which must be in order of time and within the time range of the stage. */
+void metric_eval_range_add(struct metric_evaluation *evaluation, struct sample_run run);
+void metric_eval_range_end(struct metric_evaluation *evaluation);
+/* Computes the row from a series' compacted slices, in place of the two functions above. Modifies
+ * the elements. */
+void metric_eval_range_of_slices(struct metric_evaluation *evaluation,
+                                 struct selector_series_data *series);
+/* These two implement metric_eval_range_add and metric_eval_range_end for METRIC_EVAL_POINTS. */
+void metric_eval_points_add(struct metric_evaluation *evaluation, struct sample_run run);
+void metric_eval_points_end(struct metric_evaluation *evaluation);
+
+/* ---- metric_eval_rows.c ---------------------------------------------------------------------- */
+
+/* Adds the row of the series `labels`, as it leaves the last stage, to the table's output. */
+void metric_eval_add_row(struct metric_evaluation *evaluation, struct series_table *table,
+                         struct bytes labels, struct series_row row);
+/* Appends a copy of `row` to the table's rows. Long gaps take no space. */
+void metric_eval_store_row(struct metric_evaluation *evaluation, struct series_table *table,
+                           struct series_row row);
+/* Returns the accumulators of the group `set` for `count` (> 0) steps from `first` on, or NULL if
+ * the evaluation has failed. They are valid until the next call. */
+struct accumulator *metric_eval_group_states(struct metric_evaluation *evaluation,
+                                             struct series_table *table,
+                                             struct interned_labels *set, uint32_t first,
+                                             uint32_t count);
+/* Replaces the table's groups with rows of their results. */
+void metric_eval_convert_groups(struct metric_evaluation *evaluation, struct series_table *table);
+/* Sorts the rows for metric_eval_push_rows. Call this after the last row is stored. */
+void metric_eval_sort_rows(const struct metric_evaluation *evaluation, struct series_table *table);
+/* Pushes the table's values at the current step, which must not decrease between calls. */
+void metric_eval_push_rows(struct metric_evaluation *evaluation, struct series_table *table);
+void metric_eval_free_row(struct metric_evaluation *evaluation, struct series_row *row);
+void metric_eval_free_rows(struct metric_evaluation *evaluation, struct series_table *table);
+
+/* ---- metric_eval_accumulator.c --------------------------------------------------------------- */
+
+/* These three implement all aggregations except quantile, topk and bottomk. The first adds each
+ * value of `row` to the accumulator with the same index. The result requires at least one value. */
+void metric_eval_accumulate(enum ql_aggregation aggregation, struct accumulator *states,
+                            const struct series_row *row);
+void metric_eval_merge_accumulators(enum ql_aggregation aggregation, struct accumulator *to,
+                                    const struct accumulator *other);
+double metric_eval_accumulator_result(enum ql_aggregation aggregation,
+                                      const struct accumulator *state);
+/* Returns the result of such an aggregation for the items of one group. */
+double metric_eval_accumulate_vector(enum ql_aggregation aggregation, struct instant_vector group);
+
+/* ---- metric_eval_sort.c ---------------------------------------------------------------------- */
+
+struct ranked_value {
+    uint64_t key;
+    size_t index;
+};
+
+/* Returns a key that orders values like metric_eval_compare_doubles. */
+static inline uint64_t metric_eval_sort_key(double value)
+{
+    const uint64_t bits = sample_to_bits(value);
+    return isnan(value) ? 0 : bits >> 63 != 0 ? ~bits : bits | UINT64_C(1) << 63;
+}
+
+/* Returns space for `count` entries and for sorting them, which is valid until the next call.
+ * Returns NULL if the evaluation has failed. */
+struct ranked_value *metric_eval_reserve_ranks(struct metric_evaluation *evaluation, size_t count);
+/* Sorts the entries from metric_eval_reserve_ranks by key, and returns their new place. */
+const struct ranked_value *metric_eval_sort_ranks(struct ranked_value *entries, size_t count);
 
 /* ---- metric_eval_subquery.c ------------------------------------------------------------------ */
 
@@ -424,8 +686,9 @@ ERR_CHECKED enum err metric_eval_subquery_step_times(const struct metric_eval_ra
                                                      int64_t interval,
                                                      struct metric_eval_step_times *ret_grid,
                                                      struct err_note *note);
-/* Evaluates all subqueries. Call this once, after the leaves are prepared. */
-void metric_eval_run_subqueries(struct metric_evaluation *evaluation);
+/* Evaluates a subquery and adds its results to `table` as cells. The tables inside the subquery
+ * must be finished. */
+void metric_eval_run_subquery(struct metric_evaluation *evaluation, struct series_table *table);
 
 /* ---- metric_eval_aggregate.c ----------------------------------------------------------------- */
 
@@ -433,6 +696,14 @@ void metric_eval_run_subqueries(struct metric_evaluation *evaluation);
  * from the value at `*ret_index` to the next value. If `q` is not in [0, 1], returns false and sets
  * `*ret_value` to the query result (an infinity or NaN). */
 bool metric_eval_locate_quantile(double q, size_t count, size_t *ret_index, double *ret_value);
+/* Compares two items in the order of metric_eval_sort_vector. Equal values are ordered by
+ * labels. */
+int metric_eval_compare_items(const struct vector_item *one, const struct vector_item *other,
+                              bool is_descending);
+/* Returns the group for count_values: the usual `group`, with `value` as a label. */
+struct interned_labels *metric_eval_count_values_group(struct metric_evaluation *evaluation,
+                                                       const struct ql_expr *expr,
+                                                       struct interned_labels *group, double value);
 /* Sorts a vector by value. NaN comes last in both directions. */
 void metric_eval_sort_vector(struct instant_vector vector, bool is_descending);
 void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct ql_expr *expr);
@@ -444,5 +715,10 @@ void metric_eval_bucket_quantiles(struct metric_evaluation *evaluation, size_t b
 
 void metric_eval_binary(struct metric_evaluation *evaluation, const struct ql_expr *expr);
 void metric_eval_instant_function(struct metric_evaluation *evaluation, const struct ql_expr *expr);
+/* True if the function computes each value from one value of its input, and drops the name. */
+bool metric_eval_is_pointwise_function(const struct ql_expr *expr);
+/* These two apply a stage to a row in place. */
+void metric_eval_apply_operator_to_row(const struct series_stage *stage, struct series_row *row);
+void metric_eval_apply_function_to_row(const struct series_stage *stage, struct series_row *row);
 
 #endif

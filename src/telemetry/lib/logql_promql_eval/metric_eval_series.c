@@ -7,11 +7,6 @@
 
 #include <stdlib.h>
 
-enum {
-    /* extra bytes for a new label set and series: allocation rounding and hash maps */
-    SERIES_OVERHEAD = 128
-};
-
 /* Merges the count, mean and sum of squared deviations of `other` into `to`. Source: Chan, Golub
  * and LeVeque, "Updating formulae and a pairwise algorithm", 1979. */
 static void merge_variances(struct series_point_or_aggregate *to,
@@ -31,10 +26,7 @@ void metric_eval_merge_elements(enum metric_eval_statistic needs,
     switch (needs) {
     case METRIC_EVAL_COUNT:
     case METRIC_EVAL_SUM:
-    case METRIC_EVAL_POINTS:
-        if (needs != METRIC_EVAL_POINTS) {
-            to->count += other->count;
-        }
+        to->count += other->count;
         compensated_add(&to->total, other->total.sum);
         to->total.rest += other->total.rest;
         break;
@@ -57,6 +49,9 @@ void metric_eval_merge_elements(enum metric_eval_statistic needs,
         break;
     case METRIC_EVAL_VALUES:
         to->weight += other->weight;
+        break;
+    case METRIC_EVAL_POINTS:
+        to->value = metric_eval_max(to->value, other->value);
         break;
     }
 }
@@ -81,11 +76,7 @@ static bool try_merge_element(const struct series_table *leaf, struct series_poi
         (needs == METRIC_EVAL_POINTS && leaf->expr->dialect == QL_DIALECT_LOGQL)) {
         return false;
     }
-    if (needs == METRIC_EVAL_POINTS) {
-        to->value = metric_eval_max(to->value, other->value);
-    } else {
-        metric_eval_merge_elements(needs, to, other);
-    }
+    metric_eval_merge_elements(needs, to, other);
     return true;
 }
 
@@ -122,7 +113,7 @@ static bool element_from_slice_aggregate(const struct metric_eval_range_selector
         element.total.sum = element.count;
         break;
     case METRIC_EVAL_SUM:
-        element.total = (struct compensated_sum){cell->sum, cell->rest};
+        element.total = (struct compensated_sum){cell->sum * leaf->scale, cell->rest * leaf->scale};
         break;
     case METRIC_EVAL_VARIANCE:
         element.mean = slice_aggregate_mean(cell);
@@ -160,27 +151,6 @@ static bool element_from_slice_aggregate(const struct metric_eval_range_selector
     return slice > 0 && slice < 2 * leaf->steps && cell->count > 0;
 }
 
-static bool is_valid_label_set(struct bytes labels)
-{
-    struct label label;
-    struct bytes before = {NULL, 0};
-    while (labels_next(&labels, &label)) {
-        if (label.value.len == 0 || (before.data != NULL && bytes_cmp(before, label.name) >= 0)) {
-            return false;
-        }
-        before = label.name;
-    }
-    return labels.len == 0;
-}
-
-/* The leaves may use half of the memory. The results of subqueries, which are added once the stack
- * exists, may use another quarter. */
-static bool fits_input_memory_budget(const struct metric_evaluation *evaluation, size_t bytes)
-{
-    const size_t quarters = evaluation->stack == NULL ? 2 : 3;
-    return metric_eval_memory(evaluation) + bytes <= evaluation->memory_max / 4 * quarters;
-}
-
 static bool series_has_label_set(const struct map_node *node, const void *set)
 {
     return CONTAINER_OF_CONST(node, struct selector_series_data, node)->set == set;
@@ -207,20 +177,18 @@ static enum err find_or_add_series(struct metric_evaluation *evaluation, struct 
         *ret_series = CONTAINER_OF(node, struct selector_series_data, node);
         return ERR_OK;
     }
-    if (!is_valid_label_set(labels)) {
+    if (!metric_eval_is_label_set(labels)) {
         return ERR_BAD_INPUT;
     }
-    size_t pack_bytes =
-        leaf->leaf.needs == METRIC_EVAL_POINTS ? sizeof(struct compressed_points) : 0;
-    if (!fits_input_memory_budget(evaluation, sizeof(*set) + labels.len +
-                                                  sizeof(struct selector_series_data) + pack_bytes +
-                                                  SERIES_OVERHEAD)) {
-        return ERR_FULL;
-    }
+    const bool has_pack = leaf->leaf.needs == METRIC_EVAL_POINTS;
+    set = set != NULL ? set : metric_eval_intern_labels(evaluation, labels);
+    struct compressed_points *pack = has_pack ? metric_eval_alloc(evaluation, sizeof(*pack)) : NULL;
     struct selector_series_data *series = metric_eval_alloc(evaluation, sizeof(*series));
-    CHECK(series != NULL);
-    series->set = set != NULL ? set : metric_eval_intern_labels(evaluation, labels);
-    series->pack = pack_bytes > 0 ? metric_eval_alloc(evaluation, pack_bytes) : NULL;
+    if (series == NULL) {
+        return evaluation->err;
+    }
+    series->set = set;
+    series->pack = pack;
     metric_eval_resize_series(evaluation, series, 1);
     map_insert(&leaf->by_set, &series->node, series->set->node.hash);
     *ret_series = series;
@@ -238,37 +206,21 @@ static bool reserve_element(struct metric_evaluation *evaluation, const struct s
     if (series->count < series->capacity - series->capacity / 4) {
         return true;
     }
-    if (capacity > INT32_MAX ||
-        !fits_input_memory_budget(evaluation, (capacity - series->capacity) * size)) {
+    if (!metric_eval_check_memory(evaluation, (capacity - series->capacity) * size)) {
         return false;
     }
     metric_eval_resize_series(evaluation, series, capacity);
     return true;
 }
 
-/* Appends a point to the pack. Also checks that the whole series would fit in memory uncompressed,
- * because it must be unpacked for sorting. */
-static enum err pack_point_if_memory_allows(struct metric_evaluation *evaluation,
-                                            struct compressed_points *pack,
-                                            const struct series_point_or_aggregate *element)
-{
-    if (!fits_input_memory_budget(evaluation, metric_eval_pack_extra_bytes_needed(pack) +
-                                                  pack->count * sizeof(*element))) {
-        return ERR_FULL;
-    }
-    metric_eval_pack_point(evaluation, pack,
-                           (struct metric_eval_point){element->key, element->value});
-    return ERR_OK;
-}
-
 enum err metric_eval_add_slice_to_leaf(struct metric_evaluation *evaluation, size_t leaf,
                                        struct bytes series, int64_t slice,
                                        const struct time_slice_aggregate *cell)
 {
-    CHECK(evaluation->stack == NULL);
+    CHECK(!evaluation->is_closed);
     return leaf < evaluation->leaf_count
-               ? metric_eval_add_slice_to_table(evaluation, &evaluation->leaves[leaf], series,
-                                                slice, cell)
+               ? metric_eval_add_slice_to_table(evaluation, evaluation->leaves[leaf], series, slice,
+                                                cell)
                : ERR_BAD_INPUT;
 }
 
@@ -280,22 +232,23 @@ enum err metric_eval_add_slice_to_table(struct metric_evaluation *evaluation,
     if (!element_from_slice_aggregate(&table->leaf, slice, cell, &element)) {
         return ERR_BAD_INPUT;
     }
-    if (evaluation->is_full) {
-        return ERR_FULL;
-    }
+    TRY(evaluation->err);
     if (table->last_put == NULL || !bytes_eq(table->last_put->set->labels, series)) {
         TRY(find_or_add_series(evaluation, table, series, &table->last_put));
     }
     struct selector_series_data *data = table->last_put;
     if (data->pack != NULL) {
-        return pack_point_if_memory_allows(evaluation, data->pack, &element);
+        if (metric_eval_check_memory(evaluation, metric_eval_pack_extra_bytes_needed(data->pack))) {
+            metric_eval_pack_point(evaluation, data->pack,
+                                   (struct metric_eval_point){element.key, element.value});
+        }
+        return evaluation->err;
     }
     if (data->count > 0 && try_merge_element(table, &data->elements[data->count - 1], &element)) {
         return ERR_OK;
     }
     if (data->count == data->capacity && !reserve_element(evaluation, table, data)) {
-        evaluation->is_full = true;
-        return ERR_FULL;
+        return evaluation->err;
     }
     data->elements[data->count++] = element;
     return ERR_OK;

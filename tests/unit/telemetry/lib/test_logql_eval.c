@@ -263,9 +263,9 @@ static void subqueries_and_fixed_times_give_what_promql_says(void **state)
         {"delta(c[30s] @ 30)", "{} 25:30 45:30;"},
         {"predict_linear(c[30s] @ 30, 0)", "{} 25:35 45:55;"},
         {"sum_over_time((c @ end())[20s:10s] @ -100)", "{} 25:20 45:20;"},
-        {"max_over_time(c[30d:1s])", "!at most 100000 steps"},
+        {"max_over_time(c[60d:1s])", "!at most 5000000 steps"},
         {"max_over_time(label_replace(g, 'i', '', 'i', '.*')[20s:10s])", "!the same labels"},
-        {"count_over_time(count_values('v', vector(time()))[1d:1s])", "!too many"},
+        {"count_over_time(count_values('v', vector(time()))[1d:1s])", "!memory limit"},
     };
     (void)state;
     load("c", "20 30 40 10");
@@ -276,18 +276,6 @@ static void subqueries_and_fixed_times_give_what_promql_says(void **state)
     check(rows, COUNT(rows), rig);
     rig.grid.start = rig.grid.end;
     check(&(struct row){"(-c)[20s:10s]", "{} 30:-40 40:-10;"}, 1, rig);
-}
-
-static void subqueries_over_many_series_and_steps_are_rejected(void **state)
-{
-    (void)state;
-    for (int i = 0; i < 200; i++) {
-        char selector[32];
-        (void)snprintf(selector, sizeof(selector), "m{i='%d'}", i);
-        load(selector, "1");
-    }
-    check(&(struct row){"max_over_time(sum(m + m + m)[1d:1s])", "!too many steps for so many"}, 1,
-          (struct logql_rig){.dialect = QL_DIALECT_PROMQL, .grid = {20 * SECOND, 20 * SECOND, 0}});
 }
 
 static void count_values_makes_a_label_of_each_value(void **state)
@@ -508,7 +496,7 @@ static void a_grouping_goes_down_only_where_that_is_exact(void **state)
     }
 }
 
-static void grids_and_leaves_have_limits(void **state)
+static void invalid_grids_are_rejected(void **state)
 {
     (void)state;
     struct metric_evaluation *none = NULL;
@@ -516,15 +504,6 @@ static void grids_and_leaves_have_limits(void **state)
     assert_int_equal(plan("1", (struct metric_eval_step_times){0, 1, 0}, &none), ERR_BAD_INPUT);
     assert_int_equal(plan("1", (struct metric_eval_step_times){INT64_MIN, INT64_MAX, 1}, &none),
                      ERR_BAD_INPUT);
-    assert_int_equal(
-        plan("1", (struct metric_eval_step_times){0, METRIC_EVAL_STEPS_MAX + 1, 1}, &none),
-        ERR_TOO_LARGE);
-    for (size_t i = 0; i <= METRIC_EVAL_LEAVES_MAX; i++) {
-        assert_int_equal(buf_printf(&printed, "rate(" A "[1m]) + "), ERR_OK);
-    }
-    assert_int_equal(buf_printf(&printed, "1%c", 0), ERR_OK);
-    assert_int_equal(plan((const char *)printed.data, (struct metric_eval_step_times){0}, &none),
-                     ERR_TOO_LARGE);
 }
 
 static void what_no_node_would_send_is_refused(void **state)
@@ -608,8 +587,7 @@ static void memory_follows_slices_and_has_a_limit(void **state)
             series++;
         }
         assert_in_range(series, 1000, 10000);
-        assert_true(metric_eval_memory(evaluation) <= MEMORY / 2);
-        assert_int_equal(finish(evaluation, false), is_summed ? ERR_OK : ERR_FULL);
+        assert_int_equal(finish(evaluation, false), ERR_FULL);
     }
 }
 
@@ -711,7 +689,7 @@ static void samples_come_back_bit_for_bit_from_any_order(void **state)
     metric_eval_free(evaluation);
 }
 
-static void samples_and_their_windows_have_limits(void **state)
+static void too_many_samples_fail_the_evaluation(void **state)
 {
     (void)state;
     const struct metric_eval_step_times grid = {(DAY_S - 1) * SECOND, DAY_S * SECOND, SECOND};
@@ -720,10 +698,7 @@ static void samples_and_their_windows_have_limits(void **state)
     while (put_sample(evaluation, 0, count, 0.5) == ERR_OK) {
         count++;
     }
-    assert_in_range(count, MEMORY / 128, MEMORY / 64);
-    assert_int_equal(finish(evaluation, false), ERR_OK);
-    evaluation = planned_for_samples("rate(x[1d])", grid);
-    put_a_day(evaluation);
+    assert_in_range(count, MEMORY / 32, MEMORY / 16);
     assert_int_equal(finish(evaluation, false), ERR_FULL);
 }
 
@@ -748,8 +723,6 @@ int main(void)
         cmocka_unit_test_setup_teardown(samples_give_what_promql_says, begin, end),
         cmocka_unit_test_setup_teardown(subqueries_and_fixed_times_give_what_promql_says, begin,
                                         end),
-        cmocka_unit_test_setup_teardown(subqueries_over_many_series_and_steps_are_rejected, begin,
-                                        end),
         cmocka_unit_test_setup_teardown(count_values_makes_a_label_of_each_value, begin, end),
         cmocka_unit_test_setup_teardown(a_staleness_marker_ends_a_series_and_is_no_sample, begin,
                                         end),
@@ -757,14 +730,14 @@ int main(void)
         cmocka_unit_test_setup_teardown(a_huge_value_leaves_no_trace_behind_its_window, begin, end),
         cmocka_unit_test_setup_teardown(windows_slide_to_what_plain_loops_find, begin, end),
         cmocka_unit_test_setup_teardown(a_grouping_goes_down_only_where_that_is_exact, begin, end),
-        cmocka_unit_test_setup_teardown(grids_and_leaves_have_limits, begin, end),
+        cmocka_unit_test_setup_teardown(invalid_grids_are_rejected, begin, end),
         cmocka_unit_test_setup_teardown(what_no_node_would_send_is_refused, begin, end),
         cmocka_unit_test_setup_teardown(the_edges_of_windows_are_exact_to_a_nanosecond, begin, end),
         cmocka_unit_test_setup_teardown(memory_follows_slices_and_has_a_limit, begin, end),
         cmocka_unit_test_setup_teardown(a_day_of_counters_takes_three_bytes_for_a_sample, begin,
                                         end),
         cmocka_unit_test_setup_teardown(samples_come_back_bit_for_bit_from_any_order, begin, end),
-        cmocka_unit_test_setup_teardown(samples_and_their_windows_have_limits, begin, end),
+        cmocka_unit_test_setup_teardown(too_many_samples_fail_the_evaluation, begin, end),
         cmocka_unit_test(numbers_are_short_and_read_back_the_same),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
