@@ -25,6 +25,7 @@ export default {
   files_corrupt: ['{subject} 有损坏的文件', '尚未修复的文件：{files}。'],
   log_repairing: ['{subject} 正在修复 Raft 日志', '该节点正在从其他节点获取丢失的日志。'],
   logs_evicted: ['{subject} 最近的 {part} 正在被删除', '日志存储已满，{subject} 占用最多，其 {part} 只保留 {kept_ms}。'],
+  telemetry_dropped: ['{subject} 的部分 {part} 正在被丢弃', '丢弃的条目：{entries}。丢弃的批次：{batches}。最近的发送方：{sender}。最近的原因：{detail}'],
   groups_lost: ['数据组已丢失', '失去多数磁盘及其消息流的数据组：{groups}。'],
   groups_waiting: ['数据组没有法定人数', '消息流不可用的数据组：{groups}。'],
   replicas_incomplete: ['{subject} 可能缺少消息', '该节点上副本不完整的数据组：{groups}。'],

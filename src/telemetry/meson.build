@@ -13,6 +13,7 @@ modules = [
   'io/part',
   'io/segment',
   'node/logstore',
+  'control/dropped_data',
   'control/ingest',
   'control/logstore_controller',
   'control/search',

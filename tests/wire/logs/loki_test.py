@@ -156,7 +156,9 @@ def pushes_come_in_every_coding_and_count_once():
 
 
 def bad_pushes_are_refused_for_good():
-    refused(post(body_of("mixed", [(AT, "good"), (AT, "long" * 70000)])), 400, "lines_refused", "1 of 2 entries were rejected")
+    refused(post(body_of("mixed", [(AT, "good"), (-1, "early")])), 400, "lines_refused", "1 of 2 entries were rejected")
+    equal(post(body_of("long", [(AT, "long" * 70000)])).status, 204)
+    equal([len(text) for text in texts("long")], [256 * 1024])
     for node in (0, 0, 1):  # a resent push counts once
         refused(post(body_of("mixed", [(2 * AT, "ahead"), (AT + 1, "kept")]), node=node), 400, "lines_refused",
                 """entry for stream '{service_name="mixed"}' has timestamp too new""")

@@ -114,6 +114,11 @@
       "Log storage is full, and {subject} uses the most of it. Its {part} are kept for only "      \
       "{kept_ms}.",                                                                                \
       "Reduce what {subject} sends, or raise \"logs-disk\".")                                      \
+    X(PROBLEM_TELEMETRY_DROPPED, "telemetry_dropped", SERVICE, WARNING, 0, IS_LOCAL,               \
+      "Some {part} of {subject} are being dropped",                                                \
+      "Dropped entries: {entries}. Dropped batches: {batches}. Last sender: {sender}. "            \
+      "Last reason: {detail}",                                                                     \
+      "Correct the sender. The problem clears 5 minutes after the last loss.")                     \
     /* data groups and queues */                                                                   \
     X(PROBLEM_GROUPS_LOST, "groups_lost", CLUSTER, CRITICAL, 0, IS_PUBLIC | IS_GROUP,              \
       "Data groups are lost",                                                                      \

@@ -64,6 +64,9 @@ struct web_frontend {
     /* Writes the body of an error response to `request->out` and returns its content type. If NULL,
      * `errors` selects the format. */
     const char *(*word_refusal)(struct http_request *request, uint16_t status, const char *text);
+    /* Called before each error response is sent. `reason` is its reason code. May be NULL. */
+    void (*on_error)(struct web_frontend *frontend, struct http_request *request, uint16_t status,
+                     const char *reason, const char *text);
     /* An optional check that runs before authentication. Returns true if it has ended the request
      * or will end it. */
     bool (*refuses)(const struct web_ask *request);

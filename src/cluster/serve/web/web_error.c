@@ -83,7 +83,7 @@ static const char *write_body(const struct web_frontend *door, struct http_reque
     return door->errors == WEB_ERRORS_PLAIN ? "text/plain; charset=utf-8" : "application/json";
 }
 
-static void refuse(const struct web_frontend *door, struct http_request *request,
+static void refuse(struct web_frontend *door, struct http_request *request,
                    const struct refusal *refusal)
 {
     struct http_field fields[FIELDS_MAX];
@@ -108,6 +108,9 @@ static void refuse(const struct web_frontend *door, struct http_request *request
     }
     if (door->refusal_field != NULL) {
         fields[count++] = door->refusal_field(door, request);
+    }
+    if (door->on_error != NULL) {
+        door->on_error(door, request, refusal->status, refusal->reason, refusal->text);
     }
     const char *type = write_body(door, request, refusal);
     struct http_answer answer = {

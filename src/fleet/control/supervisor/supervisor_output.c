@@ -70,8 +70,18 @@ static void schedule_forwarding(struct instance_log_forwarder *output, clk_ns pa
     loop_timer_set(loop, &output->timer, loop_clock() + pause, forward_output);
 }
 
-static void log_lost_lines(const struct instance_log_forwarder *output, const char *why)
+/* `count` is 0 if the number of lines is unknown. */
+static void report_lost_lines(const struct instance_log_forwarder *output, uint64_t count,
+                              const char *why)
 {
+    ingest_report_dropped(
+        output->supervisor->deps.ingest,
+        &(struct dropped_data_report){.signal = DROPPED_LOGS,
+                                      .service = bytes_of_str(output->key.name),
+                                      .sender = BYTES_LITERAL("the output of an instance"),
+                                      .entries = count,
+                                      .batches = count == 0,
+                                      .reason = why});
     log_event(LOG_INSTANCE_LINES_LOST, "instance=%s-%u detail=%s", output->key.name,
               output->key.number, why);
 }
@@ -100,7 +110,7 @@ static void on_batch_stored(struct ingest_push *push, enum err err)
         return;
     }
     if (push->writer.refused > 0) {
-        log_lost_lines(output, push->writer.why.text);
+        report_lost_lines(output, push->writer.refused, push->writer.why.text);
     }
     batch->is_stored = true;
     LIST_FOREACH_SAFE (link, after, &output->batches) {
@@ -286,7 +296,7 @@ static bool is_time_slot_complete(struct instance_log_forwarder *output, uint64_
 static void skip_corrupt_spool(struct instance_log_forwarder *output, uint64_t end)
 {
     if (output->batch_count == 0 && end > shim_status(output->shim)->acknowledged) {
-        log_lost_lines(output, "the instance's log spool is corrupt");
+        report_lost_lines(output, 0, "the instance's log spool is corrupt");
         output->sent = output->stored = end;
         shim_acknowledge_output(output->shim, end);
     }
@@ -311,8 +321,8 @@ static void forward_output(struct loop_timer *timer)
     if (output->instance == NULL && is_over && output->batch_count == 0 &&
         (!has_more || now > output->moved_at + LINGERING)) {
         if (has_more) {
-            log_lost_lines(output,
-                           "the instance has exited, and the log store is not accepting logs");
+            report_lost_lines(output, 0,
+                              "the instance has exited, and the log store is not accepting logs");
         }
         free_output(output);
         shim_remove(shim);
@@ -330,8 +340,9 @@ void supervised_output_on_shim_change(struct instance_log_forwarder *output)
         (output->dropped == 0 || now > output->dropped_at + CLK_S(60))) {
         output->dropped = status->dropped;
         output->dropped_at = now;
-        log_lost_lines(
-            output, "the instance logs faster than the log store accepts, and its spool is full");
+        report_lost_lines(
+            output, 0,
+            "the instance logs faster than the log store accepts, and its spool is full");
     }
     if (!loop_timer_is_set(&output->timer) || status->state >= SHIM_ENDED) {
         schedule_forwarding(output, 0);

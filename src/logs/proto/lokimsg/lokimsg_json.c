@@ -83,7 +83,8 @@ static void read_json_log_entry(struct json_push_decoder *push)
     if (!push->has_labels) {
         batch_reject_lines(push->to, 1, &push->first_error);
     } else if (text_parse_u64(digits, &time) == ERR_OK && time <= INT64_MAX) {
-        batch_add_line(push->to, (int64_t)time, text, push->pairs.list, push->pairs.count);
+        batch_add_line_or_truncate(push->to, (int64_t)time, text, push->pairs.list,
+                                   push->pairs.count);
     } else {
         batch_reject_lines(push->to, 1, &BAD_JSON_TIME);
     }

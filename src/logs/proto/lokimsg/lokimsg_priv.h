@@ -5,8 +5,7 @@
 #include "lokimsg/lokimsg.h"
 
 /* The labels of a stream, or the metadata of a line. Pairs that do not fit in `list` are counted
- * but not stored. This is safe because the batch writer rejects such a count without reading the
- * list. */
+ * but not stored. This is safe because the batch writer reads no more pairs than fit. */
 struct lokimsg_label_list {
     struct label list[BATCH_METADATA_MAX];
     size_t count;

@@ -187,7 +187,7 @@ static bool read_protobuf_log_entry(struct protobuf_push_decoder *push, struct b
         __builtin_add_overflow(time, (int32_t)stamp[1].number, &time)) {
         batch_reject_lines(push->to, 1, &BAD_PROTOBUF_TIME);
     } else {
-        batch_add_line(push->to, time, text, push->pairs.list, push->pairs.count);
+        batch_add_line_or_truncate(push->to, time, text, push->pairs.list, push->pairs.count);
     }
     return true;
 }

@@ -38,6 +38,7 @@ struct syslogmsg_default_time_and_host {
      * zone. NULL if the senders' zone is unknown. */
     int64_t (*offset_s)(struct bytes zone, int64_t time_s);
     struct bytes zone;
+    bool is_truncated; /* the message has been cut to SYSLOGMSG_MAX bytes */
 };
 
 /* Converts a message of up to SYSLOGMSG_MAX bytes to one log line in the batch. The line is always

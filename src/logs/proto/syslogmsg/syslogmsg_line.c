@@ -386,6 +386,19 @@ static void parse_rfc3164_header(struct bytes *text, struct syslog_header *head)
     }
 }
 
+/* Removes an incomplete UTF-8 character from the end of a text. */
+static struct bytes without_partial_character(struct bytes text)
+{
+    for (size_t back = 1; back <= 3 && back <= text.len; back++) {
+        const uint8_t byte = text.data[text.len - back];
+        if (!text_is_utf8_continuation(byte)) {
+            const size_t size = byte >= 0xf0 ? 4 : byte >= 0xe0 ? 3 : byte >= 0xc0 ? 2 : 1;
+            return bytes_of(text.data, size > back ? text.len - back : text.len);
+        }
+    }
+    return text;
+}
+
 void syslogmsg_parse_into_batch(struct bytes message,
                                 const struct syslogmsg_default_time_and_host *arrival,
                                 struct batch_writer *to)
@@ -416,5 +429,9 @@ void syslogmsg_parse_into_batch(struct bytes message,
     metadata[count++] = (struct label){BYTES_LITERAL("procid"), head.procid};
     metadata[count++] = (struct label){BYTES_LITERAL("sent_at"), head.stamp};
     batch_begin_stream(to, labels, COUNT_OF(labels));
-    batch_add_line(to, time, text, metadata, count);
+    if (arrival->is_truncated) {
+        batch_add_truncated_line(to, time, without_partial_character(text), metadata, count);
+    } else {
+        batch_add_line(to, time, text, metadata, count);
+    }
 }

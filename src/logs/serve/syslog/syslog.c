@@ -37,11 +37,20 @@ static const struct {
 /* clang-format on */
 
 void syslog_count_and_log_dropped(struct syslog *frontend, enum syslog_counter reason,
-                                  uint64_t count, const char *detail)
+                                  uint64_t count, const char *host, const char *detail)
 {
     const clk_ns now = loop_now(frontend->loop);
     clk_ns *logged_at = &frontend->logged_at[reason];
     metric_add(&frontend->counts[reason], count);
+    const bool is_connection = reason == SYSLOG_TOO_MANY || reason == SYSLOG_TLS_FAILED;
+    ingest_report_dropped(frontend->cfg.ingest,
+                          &(struct dropped_data_report){
+                              .signal = DROPPED_LOGS,
+                              .service = BYTES_LITERAL("syslog"),
+                              .sender = bytes_of_str(host != NULL ? host : "syslog clients"),
+                              .entries = is_connection ? 0 : count,
+                              .batches = is_connection ? count : 0,
+                              .reason = detail});
     if (count > 0 && (*logged_at == 0 || now >= *logged_at + SYSLOG_DROP_LOG_INTERVAL)) {
         *logged_at = now;
         log_event(LOG_SYSLOG_DROPPED, "reason=%s detail=%s", SYSLOG_METRICS[reason].reason, detail);
@@ -72,7 +81,7 @@ void syslog_count_denied(struct syslog *frontend, const char *host)
                        "%s is not allowed to send logs: grant logs_intake = \"write\" to the "
                        "anonymous token, or to the token of the sender's certificate",
                        host);
-    syslog_count_and_log_dropped(frontend, SYSLOG_DENIED, 1, note.text);
+    syslog_count_and_log_dropped(frontend, SYSLOG_DENIED, 1, host, note.text);
 }
 
 /* ---- datagrams ------------------------------------------------------------------------------- */
@@ -98,13 +107,13 @@ static void on_syslog_datagrams(struct udp_socket *socket, enum err err,
             dropped++;
         } else if (message.len > 0) {
             metric_add(&frontend->counts[SYSLOG_BY_UDP], 1);
-            metric_add(&frontend->counts[SYSLOG_TRUNCATED], message.len > SYSLOGMSG_MAX);
-            message.len = message.len < SYSLOGMSG_MAX ? message.len : SYSLOGMSG_MAX;
-            syslog_queue_add(frontend, bytes_of_str(host), message);
+            const bool is_truncated = message.len > SYSLOGMSG_MAX;
+            message.len = is_truncated ? SYSLOGMSG_MAX : message.len;
+            syslog_queue_add(frontend, bytes_of_str(host), message, is_truncated);
         }
     }
     syslog_count_and_log_dropped(
-        frontend, SYSLOG_BUSY, dropped,
+        frontend, SYSLOG_BUSY, dropped, NULL,
         "UDP datagrams arrive faster than they can be stored: use TCP, which makes senders wait");
 }
 

@@ -95,9 +95,9 @@ struct syslog {
 /* ---- syslog.c -------------------------------------------------------------------------------- */
 
 /* Adds `count` to the counter for `reason`, which must be SYSLOG_BUSY or a later value. Logs each
- * reason at most once a minute. */
+ * reason at most once a minute, and lists a problem. `host` is the sender, or NULL if unknown. */
 void syslog_count_and_log_dropped(struct syslog *frontend, enum syslog_counter reason,
-                                  uint64_t count, const char *detail);
+                                  uint64_t count, const char *host, const char *detail);
 /* Checks whether a sender with this TLS session (NULL without TLS) may send logs now. Returns
  * ERR_DENIED if it may not (report that with syslog_count_denied), and ERR_NO_LEADER if the node
  * has not loaded the ACL tokens yet. */
@@ -109,7 +109,8 @@ void syslog_count_denied(struct syslog *frontend, const char *host);
 void syslog_queue_init(struct syslog *frontend);
 /* Appends a message to the queue. Call only while the queue holds less than SYSLOG_UDP_QUEUE_LIMIT
  * bytes. */
-void syslog_queue_add(struct syslog *frontend, struct bytes host, struct bytes message);
+void syslog_queue_add(struct syslog *frontend, struct bytes host, struct bytes message,
+                      bool is_truncated);
 /* Schedules work for the end of the event loop iteration: storing queued messages, resuming paused
  * connections, and completing a shutdown once nothing is left to do. */
 void syslog_schedule_processing(struct syslog *frontend);

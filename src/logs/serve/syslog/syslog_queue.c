@@ -16,14 +16,17 @@ enum {
     SYSLOG_QUEUE_KEPT = 64 * 1024
 };
 
-void syslog_queue_add(struct syslog *frontend, struct bytes host, struct bytes message)
+void syslog_queue_add(struct syslog *frontend, struct bytes host, struct bytes message,
+                      bool is_truncated)
 {
+    metric_add(&frontend->counts[SYSLOG_TRUNCATED], is_truncated);
     const int64_t now = (int64_t)CLK_MS(loop_wall_ms(frontend->loop));
     const bool is_same_moment =
         now <= frontend->last_time && frontend->last_time - now < (int64_t)CLK_S(1);
     frontend->last_time = is_same_moment ? frontend->last_time + 1 : now;
     struct writer out = writer_of(&frontend->queue);
     write_u64(&out, (uint64_t)frontend->last_time);
+    write_u8(&out, is_truncated);
     write_blob(&out, host);
     write_blob(&out, message);
     CHECK(out.err == ERR_OK);
@@ -44,10 +47,10 @@ static void on_syslog_batch_stored(struct ingest_push *push, enum err err)
 {
     struct syslog *frontend = CONTAINER_OF(push, struct syslog, push);
     if (err == ERR_OK) {
-        syslog_count_and_log_dropped(frontend, SYSLOG_REFUSED, push->writer.refused,
+        syslog_count_and_log_dropped(frontend, SYSLOG_REFUSED, push->writer.refused, NULL,
                                      push->writer.why.text);
     } else if (frontend->stop_by != 0) {
-        syslog_count_and_log_dropped(frontend, SYSLOG_NOT_STORED, frontend->sent_count,
+        syslog_count_and_log_dropped(frontend, SYSLOG_NOT_STORED, frontend->sent_count, NULL,
                                      err_text(err));
     } else {
         frontend->sent_bytes = 0;
@@ -83,6 +86,7 @@ static void push_syslog_queue(struct syslog *frontend)
         .zone = {frontend->zone, frontend->zone_len}};
     while (reader_left(&from) > 0 && writer->to->len < SYSLOG_BATCH_LIMIT) {
         arrival.time = (int64_t)read_u64(&from);
+        arrival.is_truncated = read_u8(&from) != 0;
         arrival.host = read_blob(&from, NET_IP_TEXT_MAX);
         syslogmsg_parse_into_batch(read_blob(&from, SYSLOGMSG_MAX), &arrival, writer);
     }

@@ -68,12 +68,11 @@ static bool enqueue_buffered_messages(struct syslog_conn *conn)
         if (err == ERR_DENIED) {
             syslog_count_denied(frontend, conn->host);
         } else if (err != ERR_OK) {
-            syslog_count_and_log_dropped(frontend, SYSLOG_NOT_STORED, 1,
+            syslog_count_and_log_dropped(frontend, SYSLOG_NOT_STORED, 1, conn->host,
                                          "the node is stopping and has not loaded the ACL tokens");
         } else {
             metric_add(&frontend->counts[tls != NULL ? SYSLOG_BY_TLS : SYSLOG_BY_TCP], 1);
-            metric_add(&frontend->counts[SYSLOG_TRUNCATED], conn->framer.is_truncated);
-            syslog_queue_add(frontend, host, message);
+            syslog_queue_add(frontend, host, message, conn->framer.is_truncated);
         }
     }
     buf_consume(&conn->in, conn->in.len - rest.len);
@@ -145,7 +144,7 @@ static void on_syslog_recv(struct conn *from, enum err err, struct bytes data)
     if (err != ERR_OK && tls != NULL && !tls_is_open(tls) && tls_reason(tls)[0] != '\0') {
         struct err_note note;
         (void)err_note_set(&note, err, "%s: %s", conn->host, tls_reason(tls));
-        syslog_count_and_log_dropped(conn->frontend, SYSLOG_TLS_FAILED, 1, note.text);
+        syslog_count_and_log_dropped(conn->frontend, SYSLOG_TLS_FAILED, 1, conn->host, note.text);
     }
     conn->is_done = data.len == 0;
     conn->has_ended = conn->is_done || buf_append(&conn->in, data) != ERR_OK;
@@ -212,7 +211,7 @@ static bool admit_conn_evicting_idle(struct syslog *frontend)
     if (frontend->conn_count == SYSLOG_CONNS_MAX + SYSLOG_EVICTED_MAX || other == NULL ||
         loop_now(frontend->loop) < other->last_read_at + SYSLOG_EVICT_IDLE) {
         syslog_count_and_log_dropped(
-            frontend, SYSLOG_TOO_MANY, 1,
+            frontend, SYSLOG_TOO_MANY, 1, NULL,
             "all 512 connections are in use: send to several nodes, or through a relay");
         return false;
     }

@@ -66,6 +66,7 @@ static void init_api_frontends(struct loki_listener *loki, struct web *web,
                                         .held = loki->held,
                                         .responses = &loki->responses,
                                         .decode_queue = &loki->turns[node_edge_number(web->edge)]};
+        frontends[api].frontend.on_error = telemetry_report_rejected_push;
     }
 }
 

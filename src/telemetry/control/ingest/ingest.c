@@ -8,6 +8,7 @@
 #include "ingest/ingest_series.h"
 #include "level/level.h"
 #include "lines/batch_id.h"
+#include "lines/sender.h"
 #include "map/map_hashed.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
@@ -59,6 +60,7 @@ struct ingest {
     struct node *node;
     struct node_edge *controller_thread;
     struct logstore_controller *logs;
+    struct dropped_data *dropped;
     struct hash_seed seed;
 
     /* The callback set by ingest_set_observer; called on the controller thread. */
@@ -99,7 +101,10 @@ static struct sender_inflight_bytes *find_sender_inflight(const struct ingest *i
 enum err ingest_start(struct node *node, struct logstore_controller *logs,
                       struct ingest **ret_ingest)
 {
+    struct dropped_data *dropped = NULL;
+    TRY(dropped_data_start(node, &dropped));
     struct ingest *ingest = mem_alloc(sizeof(*ingest));
+    ingest->dropped = dropped;
     process_random(&ingest->seed, sizeof(ingest->seed));
     ingest->controller_thread = node_duties(node);
     ingest->node = node;
@@ -126,13 +131,14 @@ static void finish_shutdown(struct ingest *ingest)
 {
     void (*on_stopped)(void *self) = ingest->on_stopped;
     void *self = ingest->on_stopped_self;
+    struct dropped_data *dropped = ingest->dropped;
     map_done(&ingest->shares);
     ingest_label_limiter_done(&ingest->values);
     ingest_series_done(&ingest->series);
     (void)pthread_mutex_destroy(&ingest->series_lock);
     (void)pthread_mutex_destroy(&ingest->lock);
     mem_free(ingest);
-    on_stopped(self);
+    dropped_data_stop(dropped, on_stopped, self);
 }
 
 void ingest_stop(struct ingest *ingest, void (*on_stopped)(void *self), void *self)
@@ -145,6 +151,11 @@ void ingest_stop(struct ingest *ingest, void (*on_stopped)(void *self), void *se
     if (is_idle) {
         finish_shutdown(ingest);
     }
+}
+
+void ingest_report_dropped(struct ingest *ingest, const struct dropped_data_report *report)
+{
+    dropped_data_record(ingest->dropped, report);
 }
 
 void ingest_set_observer(struct ingest *ingest, void (*taken)(void *self, struct bytes record),
@@ -242,6 +253,7 @@ enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
     batch_writer_init(&push->writer, &run->record);
     push->writer.has_binary_samples = node_level(node_edge_node(edge)) >= LEVEL_THIRD;
     push->writer.has_utf8_names = node_level(node_edge_node(edge)) >= LEVEL_FOURTH;
+    push->writer.has_span_resources = node_level(node_edge_node(edge)) >= LEVEL_FOURTH;
     push->run = run;
     return ERR_OK;
 }
@@ -397,6 +409,7 @@ static bool keep_or_reject_metric_series(struct batch_limit_enforcement *filter,
 {
     struct err_note why = {""};
     if (!admit_series(filter, labels, to->refused == 0 ? &why : NULL)) {
+        batch_set_rejected_service(to, sender_from_labels(labels).name.value);
         for (struct log_entry line; batch_next_line(&lines, &line);) {
             batch_reject_lines(to, 1, &why);
         }
@@ -451,6 +464,7 @@ static void rebuild_record_with_rejections(struct batch_limit_enforcement *filte
     buf_init(&run->record, SEGMENT_RECORD_MAX);
     CHECK_OK(buf_append(&run->record, bytes_of(old.data, SEGMENT_HEAD_BYTES)));
     batch_writer_init(writer, &run->record);
+    batch_set_rejected_service(writer, bytes_of_str(before.rejected_service));
     batch_reject_lines(writer, before.refused, &before.why);
     arena_init(&filter->names, BATCH_LABELS_BYTES_MAX, 2 * BATCH_LABELS_BYTES_MAX);
     struct bytes rest = bytes_from(buf_bytes(&old), SEGMENT_HEAD_BYTES);

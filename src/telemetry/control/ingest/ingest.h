@@ -15,6 +15,7 @@
 #ifndef INGEST_INGEST_H
 #define INGEST_INGEST_H
 
+#include "dropped_data/dropped_data.h"
 #include "logstore_controller/logstore_controller.h"
 
 struct ingest;
@@ -72,6 +73,9 @@ void ingest_commit(struct ingest_push *push);
 /* Ensures that `push->done` is not called. Call after ingest_begin, either instead of ingest_commit
  * or after it. */
 void ingest_cancel(struct ingest_push *push);
+
+/* Lists data that is lost for good as a problem. May be called on any thread. */
+void ingest_report_dropped(struct ingest *ingest, const struct dropped_data_report *report);
 
 /* Sets the callback that is called on the controller thread for each batch that this node has
  * ingested and durably stored. NULL removes the callback. `record` has the format of segment.h and

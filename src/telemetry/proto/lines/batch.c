@@ -3,7 +3,9 @@
 
 #include "lines/lines_priv.h"
 #include "lines/sample.h"
+#include "lines/sender.h"
 #include "text/real.h"
+#include "text/text.h"
 
 enum {
     NAME_SHOWN_MAX = 64 /* maximum bytes of a label name in an error message */
@@ -253,6 +255,16 @@ static struct bytes find_metric_name(const struct label *labels, size_t count)
     return BYTES_LITERAL("");
 }
 
+/* Names the job of a series whose labels are not accepted. */
+static void set_rejected_job(struct batch_writer *writer, const struct label *labels, size_t count)
+{
+    for (size_t i = 0; i < min_u64(count, BATCH_SERIES_LABELS_MAX + 1); i++) {
+        if (bytes_eq_str(labels[i].name, "job")) {
+            batch_set_rejected_service(writer, labels[i].value);
+        }
+    }
+}
+
 void batch_begin_series(struct batch_writer *writer, struct label *labels, size_t count)
 {
     const size_t count_max = writer->has_large_series ? BATCH_SERIES_LABELS_MAX : BATCH_LABELS_MAX;
@@ -272,14 +284,38 @@ void batch_begin_series(struct batch_writer *writer, struct label *labels, size_
                                 "bytes of labels");
         }
     }
+    if (!writer->is_open) {
+        set_rejected_job(writer, labels, count);
+    }
 }
 
 /* ---- lines ----------------------------------------------------------------------------------- */
+
+void batch_set_rejected_service(struct batch_writer *writer, struct bytes service)
+{
+    if (writer->refused == 0) {
+        service = text_truncate(service, BATCH_SERVICE_SHOWN_MAX);
+        bytes_copy((uint8_t *)writer->rejected_service, service);
+        writer->rejected_service[service.len] = '\0';
+    }
+}
+
+/* Returns the service of the open stream, whose header may lie past the buffer's length. */
+static struct bytes service_of_open_stream(const struct batch_writer *writer)
+{
+    struct reader from = reader_of(
+        bytes_of(writer->to->data + writer->stream_at, writer->lines_at - writer->stream_at));
+    return sender_from_labels(read_blob(&from, BATCH_BYTES_MAX)).name.value;
+}
 
 void batch_reject_lines(struct batch_writer *writer, uint32_t lines, const struct err_note *why)
 {
     if (writer->refused == 0) {
         writer->why = *why;
+        if (lines > 0 && writer->is_open && writer->err == ERR_OK &&
+            writer->rejected_service[0] == '\0') {
+            batch_set_rejected_service(writer, service_of_open_stream(writer));
+        }
     }
     writer->refused += lines;
 }
@@ -326,19 +362,18 @@ static void reject_invalid_line(struct batch_writer *writer, int64_t time, size_
     batch_reject_lines(writer, 1, &why);
 }
 
-void batch_add_line(struct batch_writer *writer, int64_t time, struct bytes text,
-                    struct label *metadata, size_t count)
+bool batch_add_line_if_it_fits(struct batch_writer *writer, int64_t time, struct bytes text,
+                               struct label *metadata, size_t count)
 {
     if (writer->err != ERR_OK) {
-        return;
+        return true;
     }
     if (!writer->is_open) {
         batch_reject_lines(writer, 1, &writer->stream_why);
-        return;
+        return true;
     }
     if (time < 0 || text.len > BATCH_TEXT_MAX) {
-        reject_invalid_line(writer, time, text.len);
-        return;
+        return false;
     }
     struct buf *to = writer->to;
     const size_t before = to->len;
@@ -357,13 +392,20 @@ void batch_add_line(struct batch_writer *writer, int64_t time, struct bytes text
         put_u32(to->data + writer->lines_at - sizeof(uint32_t),
                 (uint32_t)(to->len - writer->lines_at));
         writer->lines++;
-        return;
+        return true;
     }
     to->len = before;
-    if (err == ERR_TOO_LARGE) {
-        reject_invalid_line(writer, time, text.len);
-    } else {
+    if (err != ERR_TOO_LARGE) {
         writer->err = ERR_TOO_LARGE;
+    }
+    return err != ERR_TOO_LARGE;
+}
+
+void batch_add_line(struct batch_writer *writer, int64_t time, struct bytes text,
+                    struct label *metadata, size_t count)
+{
+    if (!batch_add_line_if_it_fits(writer, time, text, metadata, count)) {
+        reject_invalid_line(writer, time, text.len);
     }
 }
 

@@ -16,10 +16,13 @@
 #include "lines/labels.h"
 
 #define BATCH_NO_SERVICE BYTES_LITERAL("unknown_service")
+/* the metadata that marks a line whose text or metadata has been shortened */
+#define BATCH_TRUNCATED BYTES_LITERAL("truncated")
 
 enum {
     BATCH_BYTES_MAX = 16 * 1024 * 1024,
     BATCH_ID_BYTES = 16,
+    BATCH_SERVICE_SHOWN_MAX = 128,
     BATCH_TEXT_MAX = 256 * 1024, /* maximum bytes of a line's text */
     BATCH_LABELS_MAX = 30,       /* maximum labels per stream */
     BATCH_LABELS_BYTES_MAX = 8 * 1024,
@@ -54,6 +57,7 @@ struct batch_writer {
     /* Reason why the first rejected line was rejected. If no line was rejected, this may hold
      * advice for the sender. */
     struct err_note why;
+    char rejected_service[BATCH_SERVICE_SHOWN_MAX + 1]; /* of that line; empty if unknown */
     /* true if the cluster's feature level allows the binary form of samples (sample.h) */
     bool has_binary_samples;
     /* true if the cluster's feature level allows any UTF-8 name for the labels of a series */
@@ -61,6 +65,8 @@ struct batch_writer {
     /* True if the samples go to the metric store. Otherwise a series has the lower limits of a
      * stream, because a part cannot hold more. */
     bool has_large_series;
+    /* true if the cluster's feature level allows the resources of spans (span.h) */
+    bool has_span_resources;
     /* The fields below are private to the writer. */
     size_t stream_at; /* offset of the open stream in `to`; `lines_at` is the offset of its lines */
     size_t lines_at;
@@ -84,14 +90,30 @@ void batch_begin_stream_unsanitized(struct batch_writer *writer, struct label *l
 void batch_begin_series(struct batch_writer *writer, struct label *labels, size_t count);
 /* Starts a stream with the encoded labels of a stream in another batch, without checking them. */
 void batch_begin_encoded_stream(struct batch_writer *writer, struct bytes labels);
-/* Appends a line to the current stream. Metadata names are sanitized. May modify `metadata`. */
+/* Appends a line to the current stream. Metadata names are sanitized. `metadata` is not
+ * modified. */
 void batch_add_line(struct batch_writer *writer, int64_t time, struct bytes text,
                     struct label *metadata, size_t count);
+/* Like batch_add_line, but returns false, and counts nothing, if the line's size or time is out of
+ * range. */
+bool batch_add_line_if_it_fits(struct batch_writer *writer, int64_t time, struct bytes text,
+                               struct label *metadata, size_t count);
+/* Appends a line with the metadata BATCH_TRUNCATED. The text and the longest values are cut between
+ * two UTF-8 characters, and the last metadata entries are left out, as far as the limits require.
+ * At most BATCH_METADATA_MAX entries are read. */
+void batch_add_truncated_line(struct batch_writer *writer, int64_t time, struct bytes text,
+                              const struct label *metadata, size_t count);
+/* Appends a log line from a sender: unchanged if it fits, and otherwise truncated. */
+void batch_add_line_or_truncate(struct batch_writer *writer, int64_t time, struct bytes text,
+                                struct label *metadata, size_t count);
 /* Appends a metric sample to the current stream. Without `has_binary_samples`, the value is written
  * as decimal text, and a staleness marker is skipped. */
 void batch_add_sample(struct batch_writer *writer, int64_t time, double value);
 /* Counts lines that the caller has rejected for a reason of its own, given in `why`. */
 void batch_reject_lines(struct batch_writer *writer, uint32_t lines, const struct err_note *why);
+/* Names the service of the lines that are rejected next, unless a line has been rejected already.
+ * The default is the service of the current stream. */
+void batch_set_rejected_service(struct batch_writer *writer, struct bytes service);
 /* Returns the writer's error status. On error, `note` receives a message for the sender. */
 ERR_CHECKED enum err batch_writer_error(const struct batch_writer *writer, struct err_note *note);
 

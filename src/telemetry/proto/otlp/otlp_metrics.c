@@ -80,6 +80,7 @@ static void reject_point(struct otlp_metrics_decoder *request, const char *reaso
         (void)err_note_set(&why, ERR_BAD_INPUT, "the metric %.*s %s",
                            name.len < 64 ? (int)name.len : 64, (const char *)name.data, reason);
     }
+    batch_set_rejected_service(to, request->job);
     batch_reject_lines(to, 1, &why);
 }
 

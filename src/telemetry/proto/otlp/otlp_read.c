@@ -12,7 +12,12 @@
 enum {
     OTLP_GENERATED_MAX = BATCH_TEXT_MAX + 2 * BATCH_METADATA_BYTES_MAX,
     /* a map attribute is flattened only if its name has at most this many bytes */
-    OTLP_PREFIX_MAX = 128
+    OTLP_PREFIX_MAX = 128,
+    /* the severity's two fields, the two IDs, the event name, and the mark of a truncated line */
+    OTLP_RECORD_FIELDS = 6,
+    /* attributes that a truncated record keeps, however many its resource and scope have */
+    OTLP_OWN_ATTRIBUTES_MIN = 32,
+    OTLP_STACK_MAX = BATCH_METADATA_MAX + OTLP_OWN_ATTRIBUTES_MIN + OTLP_RECORD_FIELDS
 };
 
 /* Resource attributes that become stream labels. This is Loki's list, without the attributes that
@@ -27,17 +32,14 @@ static const char *const OTLP_LABELS[] = {"service.name",           "service.nam
                                           "k8s.daemonset.name",     "k8s.cronjob.name"};
 #define OTLP_LABEL_COUNT (COUNT_OF(OTLP_LABELS))
 
-static const struct err_note OTLP_OVERSIZED = {
-    "a record's body is too long, or it has too many attributes, including resource and scope "
-    "attributes: the limits are 256 KiB for the body, and 128 attributes of 64 KiB in total"};
-
 struct otlp_logs_decoder {
     const struct err_note *why_malformed;
     bool has_malformed; /* a record, scope or resource was malformed */
     struct batch_writer *to;
     int64_t now_ns;
     struct otlp_decode_state state;
-    struct label stack[BATCH_METADATA_MAX];
+    struct label stack[OTLP_STACK_MAX];
+    size_t count_max; /* further entries are left out */
     size_t count;     /* entries in use, at the end of `stack` */
     size_t bytes;     /* total size of the entries in use */
     size_t inherited; /* bytes of inherited attributes, summed over the records so far */
@@ -50,11 +52,11 @@ static void push_metadata(struct otlp_logs_decoder *request, struct bytes name, 
     if (name.len == 0 || value.len == 0) {
         return;
     }
-    if (request->count == BATCH_METADATA_MAX) {
+    if (request->count >= request->count_max) {
         request->state.is_over_limit = true;
         return;
     }
-    request->stack[BATCH_METADATA_MAX - ++request->count] = (struct label){name, value};
+    request->stack[OTLP_STACK_MAX - ++request->count] = (struct label){name, value};
     request->bytes += name.len + value.len + 2;
 }
 
@@ -183,40 +185,68 @@ static void read_record_field(struct otlp_logs_decoder *request, struct protobuf
     }
 }
 
+/* Reads a record again that has too many attributes. The first attributes are kept, and they leave
+ * space for the record's other fields and for the `inherited` entries of its resource and scope. */
+static void reread_with_fewer_attributes(struct otlp_logs_decoder *request, struct bytes message,
+                                         size_t inherited, struct otlp_log_record *record)
+{
+    request->count = inherited;
+    request->count_max =
+        max_u64(BATCH_METADATA_MAX - OTLP_RECORD_FIELDS, inherited + OTLP_OWN_ATTRIBUTES_MIN);
+    for (int pass = 0; pass < 2; pass++) {
+        struct reader from = reader_of(message);
+        for (struct protobuf_field field; otlp_next_field(&request->state, &from, &field);) {
+            if ((field.tag == OTLP_RECORD_ATTRIBUTES) == (pass == 0)) {
+                read_record_field(request, field, record);
+            }
+        }
+        request->count_max = OTLP_STACK_MAX;
+    }
+    request->count_max = BATCH_METADATA_MAX;
+}
+
+/* Converts a record's body to text. If the text does not fit, returns its beginning. */
+static struct bytes body_to_text(struct otlp_decode_state *state, struct bytes body)
+{
+    const size_t start = state->generated.len;
+    const struct bytes text = otlp_value_to_text(state, otlp_read_any_value(state, body));
+    return text.len > 0 ? text : bytes_from(buf_bytes(&state->generated), start);
+}
+
 static void read_otlp_record(struct otlp_logs_decoder *request, struct bytes message)
 {
     struct otlp_decode_state *state = &request->state;
     if (state->is_malformed) {
         return;
     }
-    if (state->is_over_limit || request->bytes > BATCH_METADATA_BYTES_MAX) {
-        batch_reject_lines(request->to, 1, &OTLP_OVERSIZED);
-        return;
-    }
-    request->inherited += request->bytes;
+    request->inherited += min_u64(request->bytes, BATCH_METADATA_BYTES_MAX);
     if (request->inherited > BATCH_BYTES_MAX) {
         request->to->err = ERR_TOO_LARGE;
         return;
     }
+    const size_t inherited = request->count;
+    const size_t generated = state->generated.len;
     struct otlp_log_record record = {0};
     struct reader from = reader_of(message);
     for (struct protobuf_field field; otlp_next_field(state, &from, &field);) {
         read_record_field(request, field, &record);
     }
-    const struct bytes text = otlp_value_to_text(state, otlp_read_any_value(state, record.body));
+    if (state->is_over_limit) {
+        state->generated.len = generated;
+        reread_with_fewer_attributes(request, message, inherited, &record);
+    }
+    const struct bytes text = body_to_text(state, record.body);
     if (state->is_malformed) {
         return;
     }
+    const uint64_t given = record.time != 0 ? record.time : record.observed_time;
+    const int64_t time = given != 0 ? (int64_t)given : request->now_ns;
+    struct label *metadata = request->stack + OTLP_STACK_MAX - request->count;
     if (state->is_over_limit) {
-        batch_reject_lines(request->to, 1, &OTLP_OVERSIZED);
-        return;
+        batch_add_truncated_line(request->to, time, text, metadata, request->count);
+    } else {
+        batch_add_line_or_truncate(request->to, time, text, metadata, request->count);
     }
-    const uint64_t time = record.time != 0 ? record.time : record.observed_time;
-    struct label metadata[BATCH_METADATA_MAX];
-    memcpy(metadata, request->stack + BATCH_METADATA_MAX - request->count,
-           request->count * sizeof(*metadata));
-    batch_add_line(request->to, time != 0 ? (int64_t)time : request->now_ns, text, metadata,
-                   request->count);
 }
 
 static void read_otlp_scope(struct otlp_logs_decoder *request, struct bytes group)
@@ -269,8 +299,11 @@ enum err otlp_read_logs(struct bytes body, int64_t now_ns, const struct err_note
                         struct batch_writer *to, struct err_note *note)
 {
     struct otlp_logs_decoder request = {.why_malformed = why_malformed, .to = to, .now_ns = now_ns};
-    buf_init(&request.state.generated, OTLP_GENERATED_MAX);
-    CHECK_OK(buf_reserve(&request.state.generated, OTLP_GENERATED_MAX));
+    request.count_max = BATCH_METADATA_MAX;
+    /* A value that is too long is converted to text before it is truncated. */
+    buf_init(&request.state.generated,
+             OTLP_GENERATED_MAX + (body.len > BATCH_TEXT_MAX / 2 ? 2 * body.len : 0));
+    CHECK_OK(buf_reserve(&request.state.generated, request.state.generated.max));
     read_otlp_items(&request, body, OTLP_REQUEST_RESOURCES, read_otlp_resource);
     buf_done(&request.state.generated);
     if (request.state.is_malformed || (request.has_malformed && to->lines == 0)) {

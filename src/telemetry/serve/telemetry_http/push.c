@@ -76,6 +76,74 @@ static struct otlp_format otlp_format_of(const struct push_request *push)
     return (struct otlp_format){push->signal, push->is_json ? OTLP_JSON : OTLP_PROTOBUF};
 }
 
+/* Returns the value of a query parameter, or an empty text. */
+static struct bytes query_value(const struct http_request *request, const char *name)
+{
+    struct bytes value;
+    return http_query_get(request->query, name, request->arena, &value) == ERR_OK
+               ? value
+               : BYTES_LITERAL("");
+}
+
+/* Returns the name under which a push is charged. Deployed services share one address and have no
+ * token, so their sender keys tell them apart. */
+static struct bytes sender_name_for_quota(const struct web *web, struct http_request *request)
+{
+    struct bytes key = query_value(request, TOKEN_CACHE_SENDER);
+    key = key.len > 0 ? key : http_request_header(request, BYTES_LITERAL(TOKEN_CACHE_SENDER));
+    const struct bytes service = token_cache_service_of_telemetry_key(web->node, key);
+    return service.len > 0 ? service : web_registrar(request).principal;
+}
+
+/* ---- reporting dropped data ------------------------------------------------------------------ */
+
+static bool is_push_request(const struct web_frontend *frontend, const struct http_request *request)
+{
+    for (size_t i = 0; i < frontend->route_count; i++) {
+        const struct web_route *route = &frontend->routes[i];
+        if (route->resource == ACCESS_LOGS_INTAKE && bytes_eq_str(request->path, route->path)) {
+            return request->method == HTTP1_METHOD_POST;
+        }
+    }
+    return false;
+}
+
+static enum dropped_signal signal_of_push(const struct telemetry_frontend *frontend,
+                                          struct bytes path)
+{
+    if (frontend->api == TELEMETRY_API_PROMETHEUS ||
+        memmem(path.data, path.len, "metrics", strlen("metrics")) != NULL) {
+        return DROPPED_METRICS;
+    }
+    return frontend->api == TELEMETRY_API_ZIPKIN ||
+                   memmem(path.data, path.len, "trace", strlen("trace")) != NULL
+               ? DROPPED_TRACES
+               : DROPPED_LOGS;
+}
+
+/* Completes a report with the signal and the sender of a push, and submits it. */
+static void report_dropped_data(const struct telemetry_frontend *frontend,
+                                struct http_request *request, struct dropped_data_report report)
+{
+    report.signal = signal_of_push(frontend, request->path);
+    report.sender = sender_name_for_quota(frontend->frontend.web, request);
+    ingest_report_dropped(frontend->cfg->ingest, &report);
+}
+
+void telemetry_report_rejected_push(struct web_frontend *frontend, struct http_request *request,
+                                    uint16_t status, const char *reason, const char *text)
+{
+    /* on_push_stored reports the entries behind these three reasons. */
+    const bool is_counted = strcmp(reason, "push_refused") == 0 ||
+                            strcmp(reason, "lines_refused") == 0 ||
+                            strcmp(reason, "label_refused") == 0;
+    const bool is_retried = status == 429 || (status >= 500 && status != 501);
+    if (!is_counted && !is_retried && is_push_request(frontend, request)) {
+        report_dropped_data(CONTAINER_OF(frontend, struct telemetry_frontend, frontend), request,
+                            (struct dropped_data_report){.batches = 1, .reason = text});
+    }
+}
+
 /* ---- finishing a push ------------------------------------------------------------------------ */
 
 static void drop_push_body(struct push_request *push)
@@ -136,6 +204,13 @@ static void on_push_stored(struct ingest_push *ingest, enum err err)
         return;
     }
     web_op_end(&push->op);
+    if (writer->refused > 0) {
+        report_dropped_data(
+            push->frontend, push->op.request,
+            (struct dropped_data_report){.service = bytes_of_str(writer->rejected_service),
+                                         .entries = writer->refused,
+                                         .reason = writer->why.text});
+    }
     const bool is_zipkin = push->frontend->api == TELEMETRY_API_ZIPKIN;
     const char *items = push->frontend->api == TELEMETRY_API_PROMETHEUS ? "samples"
                         : is_zipkin                                     ? "spans"
@@ -382,26 +457,6 @@ static bool reject_spans_if_unsupported(const struct web_ask *request)
     return true;
 }
 
-/* Returns the value of a query parameter, or an empty text. */
-static struct bytes query_value(const struct http_request *request, const char *name)
-{
-    struct bytes value;
-    return http_query_get(request->query, name, request->arena, &value) == ERR_OK
-               ? value
-               : BYTES_LITERAL("");
-}
-
-/* Returns the name under which a push is charged. Deployed services share one address and have no
- * token, so their sender keys tell them apart. */
-static struct bytes sender_name_for_quota(const struct web_ask *request)
-{
-    struct bytes key = query_value(request->http, TOKEN_CACHE_SENDER);
-    key = key.len > 0 ? key : http_request_header(request->http, BYTES_LITERAL(TOKEN_CACHE_SENDER));
-    const struct bytes service =
-        token_cache_service_of_telemetry_key(request->frontend->web->node, key);
-    return service.len > 0 ? service : web_registrar(request->http).principal;
-}
-
 static void begin_push(const struct web_ask *web_request, enum otlp_signal signal,
                        telemetry_decode_fn *decode)
 {
@@ -431,7 +486,7 @@ static void begin_push(const struct web_ask *web_request, enum otlp_signal signa
     }
     push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
     push->sender =
-        (struct ingest_sender){.name = sender_name_for_quota(web_request),
+        (struct ingest_sender){.name = sender_name_for_quota(web_request->frontend->web, request),
                                .may_resend = true,
                                .dedups_entries = bytes_eq_str(request->path, "/loki/api/v1/push")};
     push->held = &push->frontend->held[crc32c(0, push->sender.name.data, push->sender.name.len) %

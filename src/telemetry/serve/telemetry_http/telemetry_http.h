@@ -116,6 +116,10 @@ typedef enum err telemetry_decode_fn(struct bytes body, bool is_json, int64_t no
 /* These two handle a push in the format of the frontend's API, and an OTLP export request. */
 void telemetry_handle_push(const struct web_ask *request, telemetry_decode_fn *decode);
 void telemetry_handle_otlp_push(const struct web_ask *request, enum otlp_signal signal);
+/* Lists a push that has been rejected for good as a problem. It is the `on_error` of a struct
+ * telemetry_frontend, so that it also sees the pushes that access control rejects. */
+void telemetry_report_rejected_push(struct web_frontend *frontend, struct http_request *request,
+                                    uint16_t status, const char *reason, const char *text);
 /* Returns whether the request's Content-Type is application/json. Any other push is treated as
  * protobuf. */
 bool telemetry_is_json(const struct http_request *request);

@@ -172,8 +172,8 @@ static void only_the_bad_line_of_a_push_is_rejected(void **state)
     expect_decoded_lines(LOKI_JSON,
                          ALL(json_from_single_quotes("{'streams':[{'values':[['1','x',{"),
                              TIMES(200, json_from_single_quotes("'k':'v',")),
-                             json_from_single_quotes("'k':'v'}],['1','a']]}]}")),
-                         1, line);
+                             json_from_single_quotes("'k':'v'}]]}]}")),
+                         0, "{service_name='unknown_service'} 1 x {k='v', truncated='true'}\n");
     expect_decoded_lines(LOKI_PROTOBUF,
                          IN(1, TEXT(1, "{}"), IN(2, IN(1, INT(1, INT64_MAX))),
                             IN(2, IN(1, INT(1, -1))), IN(2, IN(1, INT(2, 1)), TEXT(2, "a"))),
@@ -318,26 +318,64 @@ static void deeply_nested_values_are_truncated(void **state)
         "at byte");
 }
 
-static void only_an_oversized_record_is_rejected(void **state)
+/* Decodes a request with one log line, and returns that line, which must be marked. */
+static struct log_entry decode_truncated_line(enum push_format format, struct bytes body)
 {
-    (void)state;
-    const struct bytes controls = TIMES(BATCH_TEXT_MAX / 2, BYTES_LITERAL("\1"));
-    expect_decoded_lines(OTEL_PROTOBUF,
-                         RECORDS(IN(2, TIMES(BATCH_METADATA_MAX + 1, PAIR(6, "a", INT(3, 1)))),
-                                 IN(2, IN(5, IN(5, IN(1, IN(1, controls))))),
-                                 IN(2, IN(5, INT(3, 1)))),
-                         2, UNKNOWN "77 1 {}\n");
+    assert_int_equal(decode_push(format, body), ERR_OK);
+    assert_true(writer.lines == 1 && writer.refused == 0);
+    struct bytes streams = buf_bytes(&batch);
+    struct bytes labels;
+    struct bytes lines;
+    struct log_entry line;
+    assert_true(batch_next_stream(&streams, &labels, &lines) && batch_next_line(&lines, &line));
+    assert_true(bytes_eq_str(labels_get(line.metadata, BATCH_TRUNCATED), "true"));
+    return line;
 }
 
-static void only_the_records_of_an_oversized_resource_are_rejected(void **state)
+static bool has_metadata(struct log_entry line, const char *name)
+{
+    return labels_get(line.metadata, bytes_of_str(name)).len > 0;
+}
+
+static void an_oversized_text_is_truncated_between_characters(void **state)
+{
+    (void)state;
+    const struct bytes euros = TIMES(BATCH_TEXT_MAX / 3 + 1, BYTES_LITERAL("\xe2\x82\xac"));
+    const size_t kept = (size_t)BATCH_TEXT_MAX / 3 * 3;
+    struct log_entry line =
+        decode_truncated_line(OTEL_PROTOBUF, RECORDS(IN(2, IN(5, IN(1, euros)))));
+    assert_int_equal(line.text.len, kept);
+    line = decode_truncated_line(LOKI_JSON,
+                                 ALL(json_from_single_quotes("{'streams':[{'values':[['1','"),
+                                     euros, json_from_single_quotes("']]}]}")));
+    assert_int_equal(line.text.len, kept);
+    line = decode_truncated_line(OTEL_PROTOBUF,
+                                 RECORDS(IN(2, IN(5, IN(5, IN(1, IN(1, TIMES(4, euros))))))));
+    assert_true(line.text.len > BATCH_TEXT_MAX - 3 && line.text.data[0] == '[');
+}
+
+static void a_record_with_too_many_attributes_keeps_its_severity_and_resource(void **state)
+{
+    (void)state;
+    const struct bytes record = IN(2, TEXT(3, "WARN"), PAIR(6, "first", INT(3, 1)),
+                                   TIMES(BATCH_METADATA_MAX, PAIR(6, "a", INT(3, 1))),
+                                   PAIR(6, "last", INT(3, 1)), TEXT(10, "12345678"));
+    const struct log_entry line = decode_truncated_line(
+        OTEL_PROTOBUF, IN(1, IN(1, PAIR(1, "pod", INT(3, 1))), IN(2, record)));
+    assert_true(has_metadata(line, "severity_text") && has_metadata(line, "span_id") &&
+                has_metadata(line, "pod") && has_metadata(line, "first"));
+    assert_false(has_metadata(line, "last"));
+}
+
+static void only_the_longest_attributes_are_shortened(void **state)
 {
     (void)state;
     const struct bytes value = TIMES(BATCH_METADATA_BYTES_MAX, BYTES_LITERAL("v"));
-    expect_decoded_lines(
-        OTEL_PROTOBUF,
-        ALL(IN(1, IN(1, PAIR(1, "a", IN(1, value))), IN(2, TIMES(10000, TEXT(2, "")))),
-            RECORDS(TEXT(2, ""))),
-        10000, UNKNOWN "77  {}\n");
+    const struct log_entry line =
+        decode_truncated_line(OTEL_PROTOBUF, IN(1, IN(1, PAIR(1, "a", IN(1, value))),
+                                                IN(2, IN(2, PAIR(6, "b", TEXT(1, "whole"))))));
+    assert_true(labels_get(line.metadata, BYTES_LITERAL("a")).len > value.len / 2);
+    assert_true(bytes_eq_str(labels_get(line.metadata, BYTES_LITERAL("b")), "whole"));
 }
 
 /* These lines are refused for their time, and so would never fill the batch. */
@@ -689,8 +727,9 @@ int main(void)
         cmocka_unit_test(attributes_become_labels_and_metadata_in_both_encodings),
         cmocka_unit_test(a_body_of_any_type_becomes_text),
         cmocka_unit_test(deeply_nested_values_are_truncated),
-        cmocka_unit_test(only_an_oversized_record_is_rejected),
-        cmocka_unit_test(only_the_records_of_an_oversized_resource_are_rejected),
+        cmocka_unit_test(an_oversized_text_is_truncated_between_characters),
+        cmocka_unit_test(a_record_with_too_many_attributes_keeps_its_severity_and_resource),
+        cmocka_unit_test(only_the_longest_attributes_are_shortened),
         cmocka_unit_test(only_a_malformed_item_is_rejected),
         cmocka_unit_test(attributes_times_records_end_at_the_limit_of_a_batch),
         cmocka_unit_test(a_body_that_is_not_a_request_is_rejected),

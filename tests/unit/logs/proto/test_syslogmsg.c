@@ -243,10 +243,30 @@ static void a_late_message_keeps_its_time_in_the_configured_zone(void **state)
     expect_line_at(&at, "<14>Oct 25 02:50:00 h a: summer", "user.info h a -1800000|summer|{}");
 }
 
+static void a_truncated_message_is_marked_and_ends_with_a_whole_character(void **state)
+{
+    (void)state;
+    const struct syslogmsg_default_time_and_host arrival = {.time = 1, .is_truncated = true};
+    struct buf batch;
+    struct batch_writer writer;
+    buf_init(&batch, BATCH_BYTES_MAX);
+    batch_writer_init(&writer, &batch);
+    syslogmsg_parse_into_batch(BYTES_LITERAL("5 \xe2\x82\xac\xe2\x82"), &arrival, &writer);
+    struct bytes streams = buf_bytes(&batch);
+    struct bytes labels;
+    struct bytes lines;
+    struct log_entry line;
+    assert_true(batch_next_stream(&streams, &labels, &lines) && batch_next_line(&lines, &line));
+    assert_true(bytes_eq_str(line.text, "5 \xe2\x82\xac"));
+    assert_true(bytes_eq_str(labels_get(line.metadata, BATCH_TRUNCATED), "true"));
+    buf_done(&batch);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_framing_method_is_detected_for_each_frame),
+        cmocka_unit_test(a_truncated_message_is_marked_and_ends_with_a_whole_character),
         cmocka_unit_test(a_long_message_is_truncated_and_the_next_is_intact),
         cmocka_unit_test(rfc_5424_has_labels_and_metadata),
         cmocka_unit_test(structured_data_that_cannot_be_metadata_stays_text),
