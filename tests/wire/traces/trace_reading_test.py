@@ -99,6 +99,28 @@ def a_search_matches_the_tags_of_a_process_and_shortens_long_names() -> None:
     check(len(rows) == 1 and rows[0].startswith("ab" * 16) and f" {'x' * 60}... " in rows[0], rows)
 
 
+def spans_keep_their_resource_also_beyond_the_limit_on_label_values() -> None:
+    def attributes(**values: str) -> list[dict[str, Any]]:
+        return [{"key": key.replace("_", "."), "value": {"stringValue": value}} for key, value in values.items()]
+
+    def group(pod: int) -> dict[str, Any]:
+        span = {"traceId": f"{pod:032x}", "spanId": "cd" * 8, "startTimeUnixNano": start, "attributes": attributes(cart="big")}
+        resource = attributes(service_name="pods", k8s_pod_name=f"pod-{pod}", **({"note": "x" * 2000} if pod == 5001 else {}))
+        return {"resource": {"attributes": resource}, "scopeSpans": [{"spans": [span]}]}
+
+    start = (START_US - 30 * 3600 * 10**6) * 1000
+    body = json.dumps({"resourceSpans": [group(pod) for pod in range(5001, 6003)]})
+    answer = until_accepted("spans", lambda: ask(world.node.http, "POST", "/otlp/v1/traces", body, {"Content-Type": "application/json"}), server_error)
+    check(answer.status == 200, answer.text())
+    for pod in (5002, 6002):
+        wait_until("the span", lambda pod=pod: found(since="2d", tag=[f"k8s.pod.name=pod-{pod}", "cart=big"]) == [f"{pod:032x}"])
+        check(found(since="2d", tag=[f"k8s.pod.name=pod-{pod}", "cart=small"]) == [], "one of two tags is enough")
+        tags = read(f"/jaeger/api/traces/{pod:032x}")["data"][0]["processes"]["p1"]["tags"]
+        check(tags == [{"key": "k8s.pod.name", "type": "string", "value": f"pod-{pod}"}], tags)
+    shown = command(f"flotilla trace {5001:032x} --attributes")
+    check(f'resource k8s.pod.name="pod-5001" note="{"x" * 1024}" truncated="true"' in shown, shown)
+
+
 def bad_requests_are_rejected_with_a_reason() -> None:
     for target, status, reason in [("/xyz", 400, "not a trace ID"), ("/123", 404, "not found"), ("?limit=201", 400, "1 to 200"),
                                    ("?min_duration=soon", 400, "not a duration"), ("?tag=x", 400, "NAME=VALUE"), ("?since=0", 400, "empty")]:
@@ -190,6 +212,7 @@ if __name__ == "__main__":
     with TracedWorld(sys.argv[1]) as world:
         code = run_cases([a_trace_is_assembled_from_all_nodes_with_its_log_lines, a_search_applies_each_condition,
                           the_commands_take_ages_and_timestamps, a_search_matches_the_tags_of_a_process_and_shortens_long_names,
+                          spans_keep_their_resource_also_beyond_the_limit_on_label_values,
                           bad_requests_are_rejected_with_a_reason, the_requests_of_grafanas_jaeger_source_work,
                           a_program_without_an_sdk_has_traces_and_edges, reading_needs_permission_to_read_logs,
                           a_trace_is_whole_after_a_node_that_received_spans_is_killed])

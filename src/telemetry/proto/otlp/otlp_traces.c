@@ -1,17 +1,21 @@
 /* Converts OTLP spans to lines in a batch, in the form that span.h defines.
  *
- * Of a resource, only a few attributes are kept, as stream labels. The work for a span is therefore
+ * The attributes of a resource are kept in stream labels. The work for a span is therefore
  * proportional to its own size. */
 #include "otlp/otlp_priv.h"
 
 #include "list/list.h"
 #include "span/span.h"
+#include "text/text.h"
 
 enum {
-    SCOPE_NAME_MAX = 256 /* longer names are truncated */
+    SCOPE_NAME_MAX = 256,      /* longer names are truncated */
+    RESOURCE_VALUE_MAX = 1024, /* longer strings are truncated */
+    /* the label bytes that remain free for label names, the mark of truncation and the origin */
+    RESOURCE_SPARE_BYTES = 1024
 };
 
-/* The resource attributes that are kept, and their labels. The service comes first. */
+/* The resource attributes that have labels of their own. The service comes first. */
 static const char *const KEPT_ATTRIBUTES[][2] = {
     {"service.name", "service_name"},
     {"service.instance.id", "instance"},
@@ -212,18 +216,97 @@ static void read_scope_spans(struct otlp_request_walker *walk, struct bytes grou
     otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_span);
 }
 
+/* Appends the member for one attribute to the JSON object in `state->generated`, and its key to
+ * `keys`. Returns false if the value has been shortened. */
+static bool write_resource_attribute(struct otlp_decode_state *state, struct json_out *out,
+                                     struct bytes pair, struct writer *keys)
+{
+    const struct bytes key = span_truncate_key_at_nul(otlp_find_bytes(state, pair, OTLP_PAIR_KEY));
+    struct protobuf_field value =
+        otlp_read_any_value(state, otlp_find_bytes(state, pair, OTLP_PAIR_VALUE));
+    if (key.len == 0 || bytes_eq_str(key, KEPT_ATTRIBUTES[0][0])) {
+        return true;
+    }
+    const size_t len = value.bytes.len;
+    if (value.tag == OTLP_VALUE_STRING) {
+        value.bytes = text_truncate(value.bytes, RESOURCE_VALUE_MAX);
+    }
+    json_out_key_bytes(out, key);
+    otlp_write_value_as_json(state, out, value);
+    keys->err = label_name_sanitize(key, keys->to);
+    write_u8(keys, ',');
+    return value.bytes.len == len;
+}
+
+/* Makes the labels SPAN_RESOURCE and SPAN_RESOURCE_KEYS from the attributes that fit in `bytes_max`
+ * bytes. The second label's value is in `keys`. */
+static void make_resource_labels(struct otlp_decode_state *state, struct bytes resource,
+                                 size_t bytes_max, struct buf *keys, struct label labels[2])
+{
+    const size_t start = state->generated.len;
+    struct writer to_keys = writer_of(keys);
+    struct json_out out;
+    bool is_whole = true;
+    write_u8(&to_keys, ',');
+    json_out_init(&out, &state->generated, false);
+    json_out_object(&out);
+    struct reader from = reader_of(resource);
+    for (struct protobuf_field pair; otlp_next_field(state, &from, &pair);) {
+        const struct json_out before = out;
+        const size_t len = state->generated.len;
+        const size_t keys_len = keys->len;
+        is_whole &= pair.tag != OTLP_RESOURCE_ATTRIBUTES ||
+                    write_resource_attribute(state, &out, pair.bytes, &to_keys);
+        if (out.err != ERR_OK || to_keys.err != ERR_OK ||
+            state->generated.len - start + keys->len > bytes_max) {
+            out = before;
+            state->generated.len = len;
+            keys->len = keys_len;
+            to_keys.err = ERR_OK;
+            is_whole = false;
+        }
+    }
+    if (!is_whole) {
+        json_out_field_bool(&out, "truncated", true);
+    }
+    json_out_object_end(&out);
+    if (out.err == ERR_OK && (keys->len > 1 || !is_whole)) {
+        labels[0] = (struct label){BYTES_LITERAL(SPAN_RESOURCE),
+                                   bytes_from(buf_bytes(&state->generated), start)};
+        labels[1] = (struct label){BYTES_LITERAL(SPAN_RESOURCE_KEYS), buf_bytes(keys)};
+    }
+}
+
+static void begin_resource_stream(struct otlp_request_walker *walk, struct bytes resource,
+                                  struct label labels[COUNT_OF(KEPT_ATTRIBUTES) + 2])
+{
+    size_t used = RESOURCE_SPARE_BYTES;
+    for (size_t i = 0; i < COUNT_OF(KEPT_ATTRIBUTES); i++) {
+        used += labels[i].value.len;
+    }
+    struct buf keys;
+    buf_init(&keys, BATCH_LABELS_BYTES_MAX);
+    if (walk->to->has_span_resources && used < BATCH_LABELS_BYTES_MAX) {
+        make_resource_labels(&walk->state, resource, BATCH_LABELS_BYTES_MAX - used, &keys,
+                             labels + COUNT_OF(KEPT_ATTRIBUTES));
+    }
+    span_begin_stream(walk->to, labels[0].value, labels + 1, COUNT_OF(KEPT_ATTRIBUTES) + 1);
+    buf_done(&keys);
+}
+
 static void read_resource_spans(struct otlp_request_walker *walk, struct bytes group)
 {
     struct otlp_decode_state *state = &walk->state;
-    struct label labels[COUNT_OF(KEPT_ATTRIBUTES)] = {0};
-    struct reader from = reader_of(otlp_find_bytes(state, group, OTLP_GROUP_HEAD));
+    struct label labels[COUNT_OF(KEPT_ATTRIBUTES) + 2] = {0};
+    const struct bytes resource = otlp_find_bytes(state, group, OTLP_GROUP_HEAD);
+    struct reader from = reader_of(resource);
     buf_clear(&state->generated);
     for (struct protobuf_field pair; otlp_next_field(state, &from, &pair);) {
         if (pair.tag != OTLP_RESOURCE_ATTRIBUTES) {
             continue;
         }
         const struct bytes key = otlp_find_bytes(state, pair.bytes, OTLP_PAIR_KEY);
-        for (size_t i = 0; i < COUNT_OF(labels); i++) {
+        for (size_t i = 0; i < COUNT_OF(KEPT_ATTRIBUTES); i++) {
             if (bytes_eq_str(key, KEPT_ATTRIBUTES[i][0])) {
                 const struct bytes value = otlp_find_bytes(state, pair.bytes, OTLP_PAIR_VALUE);
                 labels[i] =
@@ -232,7 +315,7 @@ static void read_resource_spans(struct otlp_request_walker *walk, struct bytes g
             }
         }
     }
-    span_begin_stream(walk->to, labels[0].value, labels + 1, COUNT_OF(labels) - 1);
+    begin_resource_stream(walk, resource, labels);
     otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_scope_spans);
 }
 

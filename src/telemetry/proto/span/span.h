@@ -1,6 +1,8 @@
 /* Defines how a span of a distributed trace is stored as a log line.
  *
- *   stream    LABEL_SPAN="1", LABEL_SERVICE, and a few attributes of the sending process
+ *   stream    LABEL_SPAN="1", LABEL_SERVICE, and a few attributes of the sending process; from
+ *   feature
+ *             level 4 on also SPAN_RESOURCE and SPAN_RESOURCE_KEYS
  *   time      the start of the span, rounded down to a microsecond
  *   metadata  trace_id, span_id   lower-case hexadecimal, 32 and 16 digits
  *             parent_id           16 digits; absent for a root span
@@ -14,6 +16,11 @@
  *
  * "message" describes the status, and "scope" names the instrumentation library.
  *
+ * SPAN_RESOURCE is a JSON object with the attributes of an OTLP resource. As a label, it is stored
+ * once for all spans of a process. SPAN_RESOURCE_KEYS has the object's keys, sanitized like label
+ * names, with a comma before and after each. It has few values, so it remains a label that searches
+ * can select when ingestion turns SPAN_RESOURCE into metadata.
+ *
  * A query sees spans only if its selector requires LABEL_SPAN, as SPAN_MATCHER does. Log senders
  * cannot set that label. A span may be stored twice, and a Zipkin server span may have the ID of
  * its client span. */
@@ -23,6 +30,9 @@
 #include "lines/batch.h"
 
 #define SPAN_MATCHER "__span__=\"1\""
+
+#define SPAN_RESOURCE      "__resource__"
+#define SPAN_RESOURCE_KEYS "__resource_keys__"
 
 #define SPAN_TRACE_ID  BYTES_LITERAL("trace_id")
 #define SPAN_ID        BYTES_LITERAL("span_id")

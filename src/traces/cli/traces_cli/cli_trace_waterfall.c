@@ -23,6 +23,7 @@ struct waterfall_printer {
     uint64_t duration_us;
     bool has_colour;
     bool with_attributes;
+    const json_t *process; /* of the previous span */
 };
 
 const char *traces_cli_format_duration(uint64_t us, char dest[TRACES_CLI_DURATION_MAX])
@@ -116,6 +117,14 @@ static void write_span_rows(struct waterfall_printer *w, const json_t *span)
     }
     write_attributes(w, w->with_attributes ? json_object_get(span, "attributes") : NULL);
     end_row(w);
+    json_t *process = json_object_get(span, "process");
+    if (w->with_attributes && json_object_size(process) > 0 && !json_equal(process, w->process)) {
+        write_time_columns_and_bar(w, DIM, client_number(span, "start_us"), NULL, depth + 1);
+        write_raw(&w->to, BYTES_LITERAL("resource"));
+        write_attributes(w, process);
+        end_row(w);
+    }
+    w->process = process;
     const json_t *events = w->with_attributes ? json_object_get(span, "events") : NULL;
     JSON_IN_FOREACH (event, events) {
         write_time_columns_and_bar(w, DIM, client_number(event, "time_us"), NULL, depth + 1);

@@ -230,7 +230,7 @@ static int run_service_map_command(const struct cli_work *work)
 #define FLAG_UNTIL                                                                                 \
     {"until", FLAG_TEXT, "TIME", "End of the range: an age, or a timestamp such as 2026-01-31T12:00:00Z (default: now)", AT(until)}
 static const struct flag FLAGS_TRACE[] = {
-    {"attributes", FLAG_SWITCH, NULL, "Also show the attributes and events of each span", AT(attributes)},
+    {"attributes", FLAG_SWITCH, NULL, "Also show the attributes, resource and events of each span", AT(attributes)},
     CLI_FLAGS_COMMON};
 static const struct flag FLAGS_TRACES[] = {
     {"errors", FLAG_SWITCH, NULL, "Match only failed spans", AT(errors)},

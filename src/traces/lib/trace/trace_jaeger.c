@@ -47,12 +47,11 @@ static const char *tag_type(enum json_scan_kind kind, struct bytes value)
                                                                                      : "float64";
 }
 
-/* Writes the attributes of a span or an event. `omitted` is a key to leave out, or NULL. */
-static void write_attribute_tags(const struct trace_lookup *lookup, struct bytes owner,
+/* Writes the members of a JSON object as tags. `omitted` is a key to leave out, or NULL. */
+static void write_attribute_tags(const struct trace_lookup *lookup, struct bytes object,
                                  const char *omitted, struct json_out *out)
 {
-    struct json_scan scan =
-        json_scan_of(trace_json_member(lookup, owner, "attributes"), lookup->scan_buffer);
+    struct json_scan scan = json_scan_of(object, lookup->scan_buffer);
     struct bytes key;
     json_scan_object(&scan);
     while (json_scan_key(&scan, &key)) {
@@ -68,7 +67,8 @@ static void write_span_tags(const struct trace_lookup *lookup, const struct trac
                             struct json_out *out)
 {
     json_out_field_array(out, "tags");
-    write_attribute_tags(lookup, span->text, span->is_error ? "error" : NULL, out);
+    write_attribute_tags(lookup, trace_json_member(lookup, span->text, "attributes"),
+                         span->is_error ? "error" : NULL, out);
     write_text_tag(out, "span.kind", span->kind);
     write_text_tag(out, "otel.scope.name", trace_json_string(lookup, span->text, "scope"));
     if (span->is_error) {
@@ -93,7 +93,7 @@ static void write_span_logs(const struct trace_lookup *lookup, const struct trac
         json_out_field_u64(out, "timestamp", err == ERR_OK ? time_us : span->start_us);
         json_out_field_array(out, "fields");
         write_text_tag(out, "event", trace_json_string(lookup, event, "name"));
-        write_attribute_tags(lookup, event, NULL, out);
+        write_attribute_tags(lookup, trace_json_member(lookup, event, "attributes"), NULL, out);
         json_out_array_end(out);
         json_out_object_end(out);
     }
@@ -158,7 +158,8 @@ static void write_jaeger_span(const struct trace_lookup *lookup, const struct tr
     json_out_object_end(out);
 }
 
-static void write_process(const struct trace_span *span, size_t number, struct json_out *out)
+static void write_process(const struct trace_lookup *lookup, const struct trace_span *span,
+                          size_t number, struct json_out *out)
 {
     char id[PROCESS_ID_BYTES];
     json_out_field_object(out, format_process_id(number, id));
@@ -166,10 +167,12 @@ static void write_process(const struct trace_span *span, size_t number, struct j
     json_out_field_array(out, "tags");
     struct bytes labels = span->process;
     for (struct label label; labels_next(&labels, &label);) {
-        if (!bytes_eq(label.name, LABEL_SPAN) && !bytes_eq(label.name, LABEL_SERVICE)) {
+        if (trace_is_process_tag(label.name)) {
             write_tag(out, label.name, "string", label.value);
         }
     }
+    write_attribute_tags(lookup, labels_get(span->process, BYTES_LITERAL(SPAN_RESOURCE)), NULL,
+                         out);
     json_out_array_end(out);
     json_out_object_end(out);
 }
@@ -209,7 +212,7 @@ static void write_jaeger_trace(const struct trace_lookup *lookup, const struct t
     json_out_field_object(out, "processes");
     for (size_t i = 0, process = 0; i < trace->count; i++) {
         if (is_first_span_of_process(trace, i)) {
-            write_process(trace->spans[i], ++process, out);
+            write_process(lookup, trace->spans[i], ++process, out);
         }
     }
     json_out_object_end(out);

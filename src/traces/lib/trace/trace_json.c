@@ -51,6 +51,32 @@ static void copy_span_json_member(const struct trace_lookup *lookup, const struc
     json_out_field_raw(out, key, json.len > 0 ? json : bytes_of_str(absent));
 }
 
+/* Writes the labels of the span's stream, and the attributes of its resource that have other
+ * names. */
+static void write_span_process(const struct trace_lookup *lookup, const struct trace_span *span,
+                               struct json_out *out)
+{
+    json_out_field_object(out, "process");
+    struct bytes labels = span->process;
+    for (struct label label; labels_next(&labels, &label);) {
+        if (trace_is_process_tag(label.name)) {
+            json_out_key_bytes(out, label.name);
+            json_out_bytes(out, label.value);
+        }
+    }
+    struct json_scan scan =
+        json_scan_of(labels_get(span->process, BYTES_LITERAL(SPAN_RESOURCE)), lookup->scan_buffer);
+    json_scan_object(&scan);
+    for (struct bytes key; json_scan_key(&scan, &key);) {
+        const struct bytes value = json_scan_text(&scan);
+        if (labels_get(span->process, key).len == 0) {
+            json_out_key_bytes(out, key);
+            json_out_bytes(out, value);
+        }
+    }
+    json_out_object_end(out);
+}
+
 static void write_waterfall_span(const struct trace_lookup *lookup, const struct trace_span *span,
                                  struct json_out *out)
 {
@@ -70,15 +96,7 @@ static void write_waterfall_span(const struct trace_lookup *lookup, const struct
     copy_span_json_member(lookup, span, "attributes", "{}", out);
     copy_span_json_member(lookup, span, "events", "[]", out);
     copy_span_json_member(lookup, span, "links", "[]", out);
-    json_out_field_object(out, "process");
-    struct bytes labels = span->process;
-    for (struct label label; labels_next(&labels, &label);) {
-        if (!bytes_eq(label.name, LABEL_SPAN) && !bytes_eq(label.name, LABEL_SERVICE)) {
-            json_out_key_bytes(out, label.name);
-            json_out_bytes(out, label.value);
-        }
-    }
-    json_out_object_end(out);
+    write_span_process(lookup, span, out);
     json_out_object_end(out);
 }
 

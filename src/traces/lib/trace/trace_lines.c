@@ -8,7 +8,8 @@
 #define DURATION_MAX_US (UINT64_C(1) << 53)
 
 enum {
-    LOG_TEXT_MAX = 8 * 1024
+    LOG_TEXT_MAX = 8 * 1024,
+    RECENT_SPANS = 32 /* spans that are searched for an equal process */
 };
 
 /* The access log's fields that a span is made of. */
@@ -138,6 +139,37 @@ static void add_span_if_ids_are_valid(struct trace_lookup *lookup, struct trace_
     }
 }
 
+bool trace_is_process_tag(struct bytes label_name)
+{
+    return !bytes_has_prefix(label_name, BYTES_LITERAL("__")) &&
+           !bytes_eq(label_name, LABEL_SERVICE);
+}
+
+/* Keeps the labels of a span's stream, with the resource if ingestion has made it metadata. The
+ * labels can be much larger than a span, so spans share them. */
+static bool keep_process(struct trace_lookup *lookup, const struct trace_result_row *row,
+                         struct bytes *ret_process)
+{
+    const struct bytes resource = labels_get(row->metadata, BYTES_LITERAL(SPAN_RESOURCE));
+    *ret_process = row->labels;
+    if (resource.len > 0) {
+        struct writer to = writer_of_cleared_buf(&lookup->scratch);
+        write_blob(&to, BYTES_LITERAL(SPAN_RESOURCE));
+        write_blob(&to, resource);
+        write_raw(&to, row->labels);
+        *ret_process = buf_bytes(&lookup->scratch);
+    }
+    const struct trace_span *spans = TRACE_ITEMS(lookup->spans, struct trace_span);
+    const size_t count = TRACE_COUNT(lookup->spans, struct trace_span);
+    for (size_t back = 1; back <= min_u64(count, RECENT_SPANS); back++) {
+        if (bytes_eq(spans[count - back].process, *ret_process)) {
+            *ret_process = spans[count - back].process;
+            return true;
+        }
+    }
+    return trace_arena_copy(lookup, ret_process);
+}
+
 void trace_add_stored_span(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
     const struct trace_request *request = &lookup->request;
@@ -145,10 +177,9 @@ void trace_add_stored_span(struct trace_lookup *lookup, const struct trace_resul
     const bool needs_text =
         request->kind == TRACE_BY_ID || request->kind == TRACE_MAP || lookup->chosen.len > 0;
     struct bytes metadata = row->metadata;
-    struct trace_span span = {.process = row->labels,
-                              .text = needs_text ? row->text : BYTES_LITERAL(""),
+    struct trace_span span = {.text = needs_text ? row->text : BYTES_LITERAL(""),
                               .start_us = (uint64_t)row->time / 1000};
-    if (!trace_arena_copy(lookup, &metadata) || !trace_arena_copy(lookup, &span.process) ||
+    if (!trace_arena_copy(lookup, &metadata) || !keep_process(lookup, row, &span.process) ||
         !trace_arena_copy(lookup, &span.text)) {
         return;
     }

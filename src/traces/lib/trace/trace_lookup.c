@@ -49,6 +49,7 @@ static const struct trace_lookup_step STEPS[TRACE_REQUEST_KINDS][STEPS_MAX] = {
         {trace_query_logs_by_metadata, trace_add_log_entry, LIMIT_CUTS_LOGS}},
     [TRACE_SEARCH] = {
         {trace_query_matching_spans, trace_add_stored_span, LIMIT_SAMPLES},
+        {trace_query_spans_with_matching_resource, trace_add_stored_span, LIMIT_SAMPLES},
         {trace_query_matching_access_log, trace_add_gateway_span, LIMIT_SAMPLES},
         {trace_query_newest_traces_access_log, trace_add_gateway_span, LIMIT_CUTS_SPANS},
         {trace_query_spans_of_newest_traces, trace_add_stored_span, LIMIT_CUTS_SPANS}},

@@ -123,6 +123,7 @@ bool trace_query_logs_by_id_in_text(struct trace_lookup *lookup);
 bool trace_query_logs_by_uppercase_id(struct trace_lookup *lookup);
 bool trace_query_logs_by_metadata(struct trace_lookup *lookup);
 bool trace_query_matching_spans(struct trace_lookup *lookup);
+bool trace_query_spans_with_matching_resource(struct trace_lookup *lookup);
 bool trace_query_matching_access_log(struct trace_lookup *lookup);
 bool trace_query_spans_of_newest_traces(struct trace_lookup *lookup);
 bool trace_query_newest_traces_access_log(struct trace_lookup *lookup);
@@ -141,6 +142,8 @@ bool trace_query_p95_latency(struct trace_lookup *lookup);
 void trace_add_stored_span(struct trace_lookup *lookup, const struct trace_result_row *row);
 void trace_add_gateway_span(struct trace_lookup *lookup, const struct trace_result_row *row);
 void trace_add_log_entry(struct trace_lookup *lookup, const struct trace_result_row *row);
+/* False for the labels of a span's stream that are not shown as tags of its process. */
+bool trace_is_process_tag(struct bytes label_name);
 /* Returns the access log's field for an attribute of the gateway's spans, or NULL. */
 const char *trace_access_log_field(struct bytes attribute);
 /* Returns the source text of the member `key` of a JSON object; empty if there is none. */

@@ -197,10 +197,11 @@ static void add_span_tag_filter(struct trace_lookup *lookup, struct label tag)
     }
 }
 
-bool trace_query_matching_spans(struct trace_lookup *lookup)
+/* Completes a selector of spans, and adds the conditions of a search. `before_tags` is a stage that
+ * precedes the filters for tags. */
+static bool append_span_conditions(struct trace_lookup *lookup, const char *before_tags)
 {
     const struct trace_request *request = &lookup->request;
-    append_query(lookup, "{" SPAN_MATCHER);
     if (request->service.len > 0) {
         append_quoted(lookup, ",service_name=", request->service);
     }
@@ -209,11 +210,35 @@ bool trace_query_matching_spans(struct trace_lookup *lookup)
         append_quoted(lookup, " | name=", request->operation);
     }
     add_duration_filters(lookup);
+    append_query(lookup, "%s", before_tags);
     for (size_t i = 0; i < request->tag_count; i++) {
         add_span_tag_filter(lookup, request->tags[i]);
     }
     limit_to_newest_matches(lookup);
     return request->ids.len == 0;
+}
+
+bool trace_query_matching_spans(struct trace_lookup *lookup)
+{
+    append_query(lookup, "{" SPAN_MATCHER);
+    return append_span_conditions(lookup, "");
+}
+
+/* Searches the resource and the span together, so that each tag may be in either. Such a query
+ * cannot use the Bloom filters, so it selects only the resources that have one of the keys. */
+bool trace_query_spans_with_matching_resource(struct trace_lookup *lookup)
+{
+    const struct trace_request *request = &lookup->request;
+    append_query(lookup, "{" SPAN_MATCHER "," SPAN_RESOURCE_KEYS "=~\".*,(");
+    for (size_t i = 0; i < request->tag_count; i++) {
+        const struct bytes name = request->tags[i].name;
+        append_query(lookup, "%s", i > 0 ? "|" : "");
+        lookup->is_too_long |=
+            name.len > 0 && label_name_sanitize(name, &lookup->query_text) != ERR_OK;
+    }
+    append_query(lookup, "),.*\"");
+    return request->tag_count > 0 &&
+           append_span_conditions(lookup, " | line_format `{{." SPAN_RESOURCE "}}{{__line__}}`");
 }
 
 /* A request through the gateway also counts as a span of the service that it was for. */
