@@ -258,7 +258,7 @@ static struct bytes find_metric_name(const struct label *labels, size_t count)
 /* Names the job of a series whose labels are not accepted. */
 static void set_rejected_job(struct batch_writer *writer, const struct label *labels, size_t count)
 {
-    for (size_t i = 0; i < min_u64(count, BATCH_SERIES_LABELS_MAX + 1); i++) {
+    for (size_t i = 0; i < count; i++) {
         if (bytes_eq_str(labels[i].name, "job")) {
             batch_set_rejected_service(writer, labels[i].value);
         }
@@ -272,6 +272,7 @@ void batch_begin_series(struct batch_writer *writer, struct label *labels, size_
         writer->has_large_series ? BATCH_SERIES_LABELS_BYTES_MAX : BATCH_LABELS_BYTES_MAX;
     if (count > count_max + 1) {
         reject_large_series(writer, find_metric_name(labels, count_max + 1), count_max, "labels");
+        set_rejected_job(writer, labels, count_max + 1);
         return;
     }
     if (validate_series_labels(labels, count, writer->has_utf8_names, &writer->stream_why) !=
