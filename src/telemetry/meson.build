@@ -12,6 +12,7 @@ modules = [
   'io/local_time',
   'io/part',
   'io/segment',
+  'io/series_block',
   'node/logstore',
   'control/dropped_data',
   'control/ingest',

@@ -30,6 +30,8 @@ fuzz_targets = [
   ['wal', 'raft', [io_dep, mem_disk_dep], 'wal'],
   ['blocks', 'queue', [io_dep, mem_disk_dep], 'blocks'],
   ['part', 'telemetry', [io_dep, mem_disk_dep], 'part'],
+  ['series_block', 'telemetry', [io_dep, mem_disk_dep, declare_dependency(link_args: '-Wl,--wrap=crc32c,--wrap=ZSTD_compressCCtx')],
+    'series_block'],
   ['snapshot', 'raft', [io_dep], 'snapshot'],
   ['traffic', 'gateway', [io_dep, declare_dependency(sources: files('../lib/traffic_text.c'))], 'traffic'],
   ['addr_template', 'consul', [io_dep], 'addr_template'],
@@ -64,7 +66,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'request_pack': 1, 'dns_override': 1, 'addr_template': 1, 'agent_store': 1, 'rule_file': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'jetstream': 2, 'nats_archive': 1, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
+fuzz_seconds = {'request_pack': 1, 'dns_override': 1, 'addr_template': 1, 'agent_store': 1, 'rule_file': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'series_block': 1, 'jetstream': 2, 'nats_archive': 1, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 fuzz_seconds += {'partial_result': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)

@@ -2,8 +2,9 @@
  *
  * The set uses open addressing and only 12 to 20 bytes of overhead per key, because a segment can
  * have half a million batches. The numbers do not depend on the hash seed. */
+#include "part/part_set.h"
+
 #include "mem/mem.h"
-#include "part/part_priv.h"
 #include "process/process.h"
 
 enum {

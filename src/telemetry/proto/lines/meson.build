@@ -1,1 +1,1 @@
-proto_sources += files('batch.c', 'batch_truncate.c', 'labels.c', 'sender.c')
+proto_sources += files('batch.c', 'batch_truncate.c', 'labels.c', 'sender.c', 'series_merge.c')

@@ -1,0 +1,229 @@
+/* Indexes segments as blocks in memory, and keeps these indexes for later queries.
+ *
+ * The records that a segment has gained since the last query become another block. Small blocks are
+ * merged, so that an index has few of them. Blocks are immutable and counted by reference, so a
+ * query reads them without a lock, also after the cache has dropped them. */
+#include "mutex/mutex.h"
+#include "series_block/series_block_priv.h"
+
+enum {
+    INDEX_BLOCKS_MAX = 8,
+    CACHE_ENTRIES_MAX = 128,
+    CACHE_BYTES_MAX = 64 * 1024 * 1024
+};
+
+/* Holds a reference to each of its blocks. */
+struct segment_index {
+    struct segment_position position;
+    size_t count;
+    struct memory_block *blocks[INDEX_BLOCKS_MAX];
+};
+
+struct cache_entry {
+    struct disk_file file; /* only identifies the segment */
+    bool is_used;
+    struct segment_index index;
+};
+
+struct segment_cache {
+    /* Held while an index is extended, so that concurrent queries do the work once. */
+    pthread_mutex_t extension_lock;
+    pthread_mutex_t entries_lock; /* protects the fields below */
+    size_t count;
+    struct cache_entry entries[CACHE_ENTRIES_MAX]; /* the least recently extended comes first */
+};
+
+/* ---- indexes --------------------------------------------------------------------------------- */
+
+static void truncate_index(struct segment_index *index, size_t count)
+{
+    while (index->count > count) {
+        memory_block_unref(index->blocks[--index->count]);
+    }
+}
+
+static struct segment_index copy_index(const struct segment_index *index)
+{
+    for (size_t i = 0; i < index->count; i++) {
+        (void)memory_block_ref(index->blocks[i]);
+    }
+    return *index;
+}
+
+/* Merges the newest blocks. An older block takes part unless it is larger than those after it, so
+ * that a sample is copied only a few times. */
+static enum err merge_newest_blocks(struct segment_index *index, struct progress *progress,
+                                    struct err_note *note)
+{
+    size_t first = index->count - 2;
+    uint64_t samples = index->blocks[first]->samples + index->blocks[first + 1]->samples;
+    while (first > 0 && index->blocks[first - 1]->samples <= samples) {
+        samples += index->blocks[--first]->samples;
+    }
+    struct block_set set;
+    CHECK_OK(block_set_init(&set, &(struct series_selection){.to = INT64_MAX}, note));
+    for (size_t i = first; i < index->count; i++) {
+        block_set_add_memory(&set, index->blocks[i]);
+    }
+    struct memory_block *merged = NULL;
+    const enum err err = memory_block_new(block_set_merge(&set), progress, &merged, note);
+    block_set_done(&set);
+    TRY(err);
+    truncate_index(index, first);
+    index->blocks[index->count++] = merged;
+    return ERR_OK;
+}
+
+/* After a failure, the index must be discarded. */
+static enum err extend_index(struct segment_index *index, const struct series_file *segment,
+                             struct progress *progress, struct err_note *note)
+{
+    if (index->count == INDEX_BLOCKS_MAX) {
+        TRY(merge_newest_blocks(index, progress, note));
+    }
+    struct series_table *table = series_table_new();
+    enum err err = segment_collect_samples(segment, &index->position, table, progress, note);
+    if (err == ERR_OK && series_table_bytes(table) > 0) {
+        err = memory_block_new(series_table_sort(table), progress, &index->blocks[index->count],
+                               note);
+        index->count += err == ERR_OK ? 1 : 0;
+    }
+    series_table_free(table);
+    return err;
+}
+
+/* ---- the cache ------------------------------------------------------------------------------- */
+
+struct segment_cache *segment_cache_new(void)
+{
+    struct segment_cache *cache = mem_alloc(sizeof(*cache));
+    cache->extension_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    cache->entries_lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
+    return cache;
+}
+
+static void remove_entry(struct segment_cache *cache, size_t at)
+{
+    truncate_index(&cache->entries[at].index, 0);
+    cache->count--;
+    memmove(&cache->entries[at], &cache->entries[at + 1],
+            (cache->count - at) * sizeof(cache->entries[0]));
+}
+
+void segment_cache_free(struct segment_cache *cache)
+{
+    while (cache != NULL && cache->count > 0) {
+        remove_entry(cache, cache->count - 1);
+    }
+    mem_free(cache);
+}
+
+bool segment_cache_expire(struct segment_cache *cache)
+{
+    mutex_lock(&cache->entries_lock);
+    for (size_t i = cache->count; i-- > 0;) {
+        if (cache->entries[i].is_used) {
+            cache->entries[i].is_used = false;
+        } else {
+            remove_entry(cache, i);
+        }
+    }
+    const bool has_entries = cache->count > 0;
+    mutex_unlock(&cache->entries_lock);
+    return has_entries;
+}
+
+/* Returns the position of the file's entry, or the number of entries. */
+static size_t find_entry(const struct segment_cache *cache, const struct disk_file *file)
+{
+    size_t at = 0;
+    while (at < cache->count && (cache->entries[at].file.disk != file->disk ||
+                                 strcmp(cache->entries[at].file.name, file->name) != 0)) {
+        at++;
+    }
+    return at;
+}
+
+/* Returns a copy of the file's index, or an empty index. */
+static struct segment_index get_cached_index(struct segment_cache *cache,
+                                             const struct disk_file *file)
+{
+    struct segment_index index = {0};
+    mutex_lock(&cache->entries_lock);
+    const size_t at = find_entry(cache, file);
+    if (at < cache->count) {
+        cache->entries[at].is_used = true;
+        index = copy_index(&cache->entries[at].index);
+    }
+    mutex_unlock(&cache->entries_lock);
+    return index;
+}
+
+static size_t cached_bytes(const struct segment_cache *cache)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < cache->count; i++) {
+        const struct segment_index *index = &cache->entries[i].index;
+        for (size_t k = 0; k < index->count; k++) {
+            bytes += index->blocks[k]->size;
+        }
+    }
+    return bytes;
+}
+
+static void put_cached_index(struct segment_cache *cache, const struct disk_file *file,
+                             const struct segment_index *index)
+{
+    mutex_lock(&cache->entries_lock);
+    const size_t at = find_entry(cache, file);
+    if (at < cache->count || cache->count == CACHE_ENTRIES_MAX) {
+        remove_entry(cache, at < cache->count ? at : 0);
+    }
+    cache->entries[cache->count++] = (struct cache_entry){*file, true, copy_index(index)};
+    while (cached_bytes(cache) > CACHE_BYTES_MAX) {
+        remove_entry(cache, 0);
+    }
+    mutex_unlock(&cache->entries_lock);
+}
+
+/* Fills in `index`, which the caller must truncate even on failure. An index with corrupt records
+ * is not cached, because a later read may succeed. */
+static enum err index_segment_with_cache(const struct series_selection *selection,
+                                         const struct series_file *segment,
+                                         struct segment_index *index, struct err_note *note)
+{
+    struct segment_cache *cache = selection->cache;
+    *index = get_cached_index(cache, segment->file);
+    if (index->position.offset >= segment->size) {
+        return ERR_OK;
+    }
+    truncate_index(index, 0);
+    mutex_lock(&cache->extension_lock);
+    *index = get_cached_index(cache, segment->file);
+    enum err err = ERR_OK;
+    if (index->position.offset < segment->size) {
+        err = extend_index(index, segment, selection->progress, note);
+        if (err == ERR_OK && index->position.damaged_bytes == 0) {
+            put_cached_index(cache, segment->file, index);
+        }
+    }
+    mutex_unlock(&cache->extension_lock);
+    return err;
+}
+
+enum err block_set_add_segment(struct block_set *set, const struct series_file *segment,
+                               struct err_note *note)
+{
+    struct segment_index index = {0};
+    const enum err err = set->selection.cache != NULL
+                             ? index_segment_with_cache(&set->selection, segment, &index, note)
+                             : extend_index(&index, segment, set->selection.progress, note);
+    for (size_t i = 0; err == ERR_OK && i < index.count; i++) {
+        block_set_add_memory(set, index.blocks[i]);
+    }
+    truncate_index(&index, 0);
+    if (err == ERR_OK && index.position.damaged_bytes > 0) {
+        return err_note_set(note, ERR_CORRUPT, "%s has corrupt records", segment->file->name);
+    }
+    return err;
+}

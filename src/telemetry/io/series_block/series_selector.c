@@ -1,0 +1,78 @@
+/* Compiles the label matchers of a selector, and tests label values and label sets with them. */
+#include "regex/regex_go.h"
+#include "series_block/series_block_priv.h"
+
+static bool has_regex(const struct ql_matcher *matcher)
+{
+    return matcher->op == QL_RE || matcher->op == QL_NRE;
+}
+
+static enum err compile_matcher(const struct ql_matcher *from, struct label_matcher *matcher,
+                                struct err_note *note)
+{
+    *matcher = (struct label_matcher){.name = from->name,
+                                      .value = from->value,
+                                      .is_negated = from->op == QL_NE || from->op == QL_NRE};
+    buf_init(&matcher->prefix, SIZE_MAX / 4);
+    struct writer prefix = writer_of(&matcher->prefix);
+    write_blob(&prefix, from->name);
+    if (has_regex(from)) {
+        TRY(regex_go_new(from->value, REGEX_GO_WHOLE, &matcher->regex, note));
+    } else if (from->value.len > 0) {
+        write_blob(&prefix, from->value);
+    }
+    CHECK_OK(prefix.err);
+    return label_matcher_test(matcher, BYTES_LITERAL(""), &matcher->accepts_empty, note);
+}
+
+enum err series_selector_init(struct series_selector *selector, const struct ql_matcher *matchers,
+                              struct err_note *note)
+{
+    size_t count = 0;
+    for (const struct ql_matcher *each = matchers; each != NULL; each = each->next) {
+        count++;
+    }
+    *selector = (struct series_selector){mem_alloc_array(count, sizeof(struct label_matcher)), 0};
+    for (int pass = 0; pass < 2; pass++) {
+        for (const struct ql_matcher *each = matchers; each != NULL; each = each->next) {
+            if (has_regex(each) == (pass == 1)) {
+                TRY(compile_matcher(each, &selector->matchers[selector->count++], note));
+            }
+        }
+    }
+    return ERR_OK;
+}
+
+void series_selector_done(struct series_selector *selector)
+{
+    for (size_t i = 0; i < selector->count; i++) {
+        regex_go_free(selector->matchers[i].regex);
+        buf_done(&selector->matchers[i].prefix);
+    }
+    mem_free(selector->matchers);
+}
+
+enum err label_matcher_test(const struct label_matcher *matcher, struct bytes value,
+                            bool *ret_matches, struct err_note *note)
+{
+    bool is_found = false;
+    if (matcher->regex != NULL) {
+        TRY(regex_go_matches(matcher->regex, value, &is_found, note));
+    } else {
+        is_found = bytes_eq(value, matcher->value);
+    }
+    *ret_matches = is_found != matcher->is_negated;
+    return ERR_OK;
+}
+
+enum err series_selector_test(const struct series_selector *selector, struct bytes labels,
+                              bool *ret_matches, struct err_note *note)
+{
+    bool matches = true;
+    for (size_t i = 0; matches && i < selector->count; i++) {
+        const struct label_matcher *matcher = &selector->matchers[i];
+        TRY(label_matcher_test(matcher, labels_get(labels, matcher->name), &matches, note));
+    }
+    *ret_matches = matches;
+    return ERR_OK;
+}
