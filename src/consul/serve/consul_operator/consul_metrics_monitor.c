@@ -13,7 +13,7 @@
 #include <stdlib.h>
 
 enum {
-    METRICS_BYTES_MAX = 16 * 1024 * 1024,
+    METRICS_BYTES_MAX = 64 * 1024 * 1024,
     NUMBER_TEXT_MAX = 32,
     LABEL_MAX = 1024,
     STAMP_LEN = 24, /* length of a log line's timestamp */

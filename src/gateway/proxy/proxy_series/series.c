@@ -4,7 +4,9 @@
 #include "proxy_series/series.h"
 
 #include "breaker/breaker.h"
+#include "map/map.h"
 #include "mem/mem.h"
+#include "process/process.h"
 
 #include <pthread.h>
 #include <stdio.h>
@@ -18,6 +20,7 @@ _Static_assert((int)BREAKER_RESULTS <= (int)GW_RESULTS, "each result has its pla
 
 struct gw_series {
     struct list link;
+    struct map_node by_name;
     struct gateway_series *all;
     uint32_t edges;
     uint32_t users;   /* tallies that are held, and readers */
@@ -32,12 +35,14 @@ struct gw_series {
 
 struct series_list {
     struct list all; /* struct gw_series; the shared one first */
+    struct map by_name;
     size_t count;
 };
 
 struct gateway_series {
     pthread_mutex_t lock; /* guards lists, users, readers and told */
     uint32_t edges;
+    struct hash_seed seed;
     struct series_list lists[GW_SERIES_KINDS];
     struct metrics_source source;
 };
@@ -109,6 +114,11 @@ static char *make_labels(enum gw_series_kind kind, struct bytes group, struct by
     return labels;
 }
 
+static uint64_t hash_of(const struct gateway_series *all, struct bytes group, struct bytes name)
+{
+    return hash_bytes((struct hash_seed){hash_bytes(all->seed, group), all->seed.k1}, name);
+}
+
 static struct gw_series *series_new(struct gateway_series *all, enum gw_series_kind kind,
                                     struct bytes group, struct bytes name)
 {
@@ -123,6 +133,7 @@ static struct gw_series *series_new(struct gateway_series *all, enum gw_series_k
         series->tallies[i].series = series;
     }
     list_push_back(&all->lists[kind].all, &series->link);
+    map_insert(&all->lists[kind].by_name, &series->by_name, hash_of(all, group, name));
     all->lists[kind].count++;
     return series;
 }
@@ -130,6 +141,7 @@ static struct gw_series *series_new(struct gateway_series *all, enum gw_series_k
 static void series_free(struct series_list *list, struct gw_series *series)
 {
     list_remove(&series->link);
+    map_remove(&list->by_name, &series->by_name);
     list->count--;
     mem_free((void *)(uintptr_t)series->group.data);
     mem_free((void *)(uintptr_t)series->name.data);
@@ -144,6 +156,7 @@ struct gateway_series *gateway_series_new(uint32_t edges)
     int rc = pthread_mutex_init(&all->lock, NULL);
     CHECK(rc == 0);
     all->edges = edges;
+    process_random(&all->seed, sizeof(all->seed));
     for (enum gw_series_kind kind = 0; kind < GW_SERIES_KINDS; kind++) {
         list_init(&all->lists[kind].all);
         const struct bytes other = BYTES_LITERAL("(other)");
@@ -165,6 +178,7 @@ void gateway_series_free(struct gateway_series *all)
             CHECK(series->users == (series->shared ? 1 : 0));
             series_free(&all->lists[kind], series);
         }
+        map_done(&all->lists[kind].by_name);
     }
     (void)pthread_mutex_destroy(&all->lock);
     mem_free(all);
@@ -172,21 +186,24 @@ void gateway_series_free(struct gateway_series *all)
 
 /* --- tallies --- */
 
-/* The one of this name; else, when the list is full, NULL or one that nobody uses any more. */
-static struct gw_series *find(struct series_list *list, struct bytes group, struct bytes name,
-                              struct gw_series **ret_unused)
+/* `key` is an array of the group and the name. */
+static bool has_group_and_name(const struct map_node *node, const void *key)
 {
-    *ret_unused = NULL;
+    const struct gw_series *series = CONTAINER_OF_CONST(node, struct gw_series, by_name);
+    const struct bytes *parts = key;
+    return !series->shared && bytes_eq(series->group, parts[0]) && bytes_eq(series->name, parts[1]);
+}
+
+/* Frees one series that nobody uses. Returns false if there is none. */
+static bool free_unused_series(struct series_list *list)
+{
     LIST_FOREACH (link, &list->all) {
-        struct gw_series *series = series_of(link);
-        if (!series->shared && bytes_eq(series->group, group) && bytes_eq(series->name, name)) {
-            return series;
-        }
-        if (series->users == 0 && *ret_unused == NULL) {
-            *ret_unused = series;
+        if (series_of(link)->users == 0) {
+            series_free(list, series_of(link));
+            return true;
         }
     }
-    return NULL;
+    return false;
 }
 
 struct gw_tally *gw_tally_get(struct gateway_series *all, uint32_t edge, enum gw_series_kind kind,
@@ -195,15 +212,14 @@ struct gw_tally *gw_tally_get(struct gateway_series *all, uint32_t edge, enum gw
     struct series_list *list = &all->lists[kind];
     CHECK(edge < all->edges);
     lock(all);
-    struct gw_series *unused = NULL;
-    struct gw_series *series = find(list, group, name, &unused);
-    bool full = list->count > COUNT_MAX[kind]; /* the shared one is not counted */
-    if (series == NULL && full && unused != NULL) {
-        series_free(list, unused);
-        full = false;
-    }
-    if (series == NULL) {
-        series = full ? series_of(list->all.next) : series_new(all, kind, group, name);
+    const struct bytes key[] = {group, name};
+    struct map_node *known =
+        map_find(&list->by_name, hash_of(all, group, name), has_group_and_name, key);
+    struct gw_series *series = series_of(list->all.next);
+    if (known != NULL) {
+        series = CONTAINER_OF(known, struct gw_series, by_name);
+    } else if (list->count <= COUNT_MAX[kind] || free_unused_series(list)) {
+        series = series_new(all, kind, group, name); /* the shared one is not counted */
     }
     series->users++;
     series->told = false;

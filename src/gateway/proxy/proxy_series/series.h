@@ -22,10 +22,10 @@ struct gateway_series;
 struct gw_series;
 
 enum {
-    GW_SERVICES_MAX = 256,
-    GW_INSTANCES_MAX = 512,
-    GW_ROUTES_MAX = 256,
-    GW_CALLS_MAX = 512, /* pairs of a service and a caller */
+    GW_SERVICES_MAX = 8192,
+    GW_INSTANCES_MAX = 16384,
+    GW_ROUTES_MAX = 16384,
+    GW_CALLS_MAX = 16384, /* pairs of a service and a caller */
     GW_RESULTS = 6
 };
 

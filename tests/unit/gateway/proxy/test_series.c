@@ -15,7 +15,7 @@ static const struct bytes NONE = {NULL, 0};
 /* As the node's metrics would be. */
 static const char *print(struct metrics_set *set)
 {
-    static char text[1024 * 1024];
+    static char text[64 * 1024 * 1024];
     struct buf out;
     buf_init(&out, sizeof(text) - 1);
     assert_int_equal(metrics_print(set, &out), ERR_OK);
@@ -62,7 +62,7 @@ static void routes_beyond_the_limit_share_one_series(void **state)
     (void)state;
     struct metrics_set set;
     struct gateway_series *all = gateway_series_new(1);
-    struct gw_tally *tallies[GW_ROUTES_MAX + 10];
+    static struct gw_tally *tallies[GW_ROUTES_MAX + 10];
     metrics_init(&set);
     gateway_series_add_metrics(all, &set);
     for (size_t i = 0; i < GW_ROUTES_MAX + 10; i++) {
@@ -73,7 +73,7 @@ static void routes_beyond_the_limit_share_one_series(void **state)
         assert_int_equal(gw_tally_is_shared(tallies[i]), i >= GW_ROUTES_MAX);
     }
     const char *text = print(&set);
-    has(text, "flotilla_gateway_route_requests_total{route=\"r255\",class=\"2xx\"} 1\n");
+    has(text, "flotilla_gateway_route_requests_total{route=\"r16383\",class=\"2xx\"} 1\n");
     has(text, "flotilla_gateway_route_requests_total{route=\"(other)\",class=\"2xx\"} 10\n");
     /* One that goes makes place for another. */
     gw_tally_drop(tallies[7]);
