@@ -166,7 +166,10 @@ def bad_pushes_are_refused_for_good():
     equal(sorted(texts("mixed")), ["good", "kept"])
     users = [{"stream": {"service_name": "users", "user": str(user)}, "values": [[str(AT), f"of {user}"]]} for user in range(1001)]
     refused(post(json.dumps({"streams": users}).encode()), 400, "label_refused", "the label user of service users reached 1000 values")
-    equal([value[1] for stream in whole("query_range", query='{service_name="users"} | user="1000"', **AROUND)["data"]["result"] for value in stream["values"]], ["of 1000"])
+    for query in ('{service_name="users"} | user="1000"', '{user="1000"}', '{service_name="users", user!~".{1,3}"}', '{user=~"none|__overflow__"}'):
+        equal([(stream["stream"]["user"], value[1]) for stream in whole("query_range", query=query, **AROUND)["data"]["result"] for value in stream["values"]],
+              [("1000", "of 1000")])
+    equal(whole("query_range", query='{user=~".*flow.*|1001"}', **AROUND)["data"]["result"], [])
     refused(post(b'{"streams": [{'), 400, "bad_input", "")
     refused(post(body_of("untyped", [(AT, "x")]), {}), 400, "bad_input", "Content-Type: application/json")
     refused(post(b"plain", {**JSON, "Content-Encoding": "gzip"}), 400, "bad_input", "Content-Encoding")

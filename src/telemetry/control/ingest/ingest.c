@@ -324,6 +324,7 @@ static bool stream_has_rejected_labels(struct batch_limit_enforcement *filter, s
 {
     struct ingest *ingest = filter->run->ingest;
     mutex_lock(&ingest->lock);
+    ingest->values.marks_overflow = node_level(ingest->node) >= LEVEL_FOURTH;
     ingest_label_limiter_admit(&ingest->values, filter->run->sender, labels, filter->now_ms,
                                &filter->split);
     mutex_unlock(&ingest->lock);

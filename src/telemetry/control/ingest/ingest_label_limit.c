@@ -29,7 +29,8 @@ void ingest_label_limiter_done(struct ingest_label_limiter *values)
 {
     mem_free(values->senders);
     mem_free(values->slots);
-    *values = (struct ingest_label_limiter){.seed = values->seed};
+    *values = (struct ingest_label_limiter){.seed = values->seed,
+                                            .marks_overflow = values->marks_overflow};
 }
 
 /* Returns the slot that holds `hash`, or else the free slot in which to insert it. */
@@ -200,5 +201,9 @@ void ingest_label_limiter_admit(struct ingest_label_limiter *values, uint64_t se
             describe_label_limit(err, label.name, service, &ret_split->why);
         }
         ret_split->refused[ret_split->refused_count++] = label;
+        if (values->marks_overflow && of_service == ERR_OK) {
+            ret_split->kept[ret_split->kept_count++] =
+                (struct label){label.name, LABEL_VALUE_OVERFLOW};
+        }
     }
 }

@@ -28,6 +28,9 @@ enum {
 /* The label values seen in the current hour. To initialize, zero the struct and set `seed`. */
 struct ingest_label_limiter {
     struct hash_seed seed;
+    /* A rejected label stays in its stream with the value LABEL_VALUE_OVERFLOW, so that selectors
+     * still find its lines. Needs feature version 4. */
+    bool marks_overflow;
     clk_ms hour;
     /* indexed by the low bits of the sender's hash */
     struct trace_sender_label_quota_usage *senders;

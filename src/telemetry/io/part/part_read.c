@@ -174,6 +174,7 @@ static enum err choose_streams(struct part_read_state *self)
         const bool is_wanted =
             part_scan_overlaps_time_range(scan, row.oldest, row.newest) && scan->stream(scan, &row);
         if (is_wanted) {
+            scan->hints.no_metadata &= !labels_have_overflow(row.labels);
             self->streams[self->stream_count++] = (struct stream_selected_for_scan){
                 row.labels, self->streams_wanted++, line, line + (uint32_t)stored, is_packed};
         }

@@ -15,6 +15,9 @@ struct selector_matcher {
     struct bytes name;
     struct string_matcher test;
     bool is_needed; /* a stream without this label fails the test */
+    /* The matcher asks for LABEL_VALUE_OVERFLOW, as a dashboard does that lists a label's
+     * values. */
+    bool selects_overflow;
 };
 
 struct logql_pipeline {
@@ -44,6 +47,9 @@ struct logql_pipeline {
     bool no_metadata;
     double value; /* numeric value of the current line */
     struct buf out;
+    struct buf stream;   /* the stream labels of the previous line */
+    bool has_overflow;   /* `stream` has a label with the value LABEL_VALUE_OVERFLOW */
+    struct buf restored; /* the labels and then the metadata of a line of such a stream */
 };
 
 /* ---- preparing the pipeline ------------------------------------------------------------------ */
@@ -61,6 +67,10 @@ static void plan_selector(struct logql_pipeline *pipeline, const struct ql_match
         each->name = matchers->name;
         each->test = string_matcher_compile(plan, matchers->op, matchers->value);
         each->is_needed = !string_matcher_matches(&each->test, bytes_of(NULL, 0), &plan->fields);
+        each->selects_overflow =
+            !each->test.is_negated &&
+            offset_in_text(matchers->value, LABEL_VALUE_OVERFLOW) != SIZE_MAX &&
+            string_matcher_matches(&each->test, LABEL_VALUE_OVERFLOW, &plan->fields);
         needs_any |= each->is_needed;
         pipeline->is_of_spans |= each->is_needed && bytes_eq(each->name, LABEL_SPAN);
         if (matchers->op == QL_EQ && each->is_needed) {
@@ -199,6 +209,8 @@ enum err logql_pipeline_new(const struct ql_log_query *log, enum logql_pipeline_
     plan->fields.host = log->host;
     plan->note = note;
     buf_init(&pipeline->out, 2 * (size_t)FIELDS_ARENA_MAX);
+    buf_init(&pipeline->stream, SIZE_MAX / 4);
+    buf_init(&pipeline->restored, SIZE_MAX / 4);
     pipeline->passes_markers = goal == LOGQL_PIPELINE_LATEST;
     pipeline->goal = pipeline->passes_markers ? LOGQL_PIPELINE_VALUE : goal;
     pipeline->is_promql = log->dialect == QL_DIALECT_PROMQL;
@@ -229,6 +241,8 @@ void logql_pipeline_free(struct logql_pipeline *pipeline)
     fields_done(&pipeline->plan.fields);
     arena_done(&pipeline->plan.arena);
     buf_done(&pipeline->out);
+    buf_done(&pipeline->stream);
+    buf_done(&pipeline->restored);
     mem_free(pipeline);
 }
 
@@ -244,13 +258,15 @@ static bool stream_signal_type_matches(const struct logql_pipeline *pipeline, st
             labels_get(labels, LABEL_SPAN).len == 0);
 }
 
+/* A matcher of a log label with the value LABEL_VALUE_OVERFLOW is left to the stream's lines. */
 static bool selector_matches(struct logql_pipeline *pipeline, struct bytes labels)
 {
     bool matches = stream_signal_type_matches(pipeline, labels);
     for (size_t i = 0; matches && i < pipeline->selector_count; i++) {
         const struct selector_matcher *each = &pipeline->selector[i];
-        matches = string_matcher_matches(&each->test, labels_get(labels, each->name),
-                                         &pipeline->plan.fields);
+        const struct bytes value = labels_get(labels, each->name);
+        matches = (!pipeline->is_promql && bytes_eq(value, LABEL_VALUE_OVERFLOW)) ||
+                  string_matcher_matches(&each->test, value, &pipeline->plan.fields);
     }
     return matches;
 }
@@ -401,17 +417,64 @@ static bool line_has_error_not_in_grouping(const struct logql_pipeline *pipeline
     return fields_have_error(&pipeline->plan.fields) && !pipeline->counts_errors;
 }
 
+static bool stream_has_overflow(struct logql_pipeline *pipeline, struct bytes labels)
+{
+    if (!pipeline->is_promql && !bytes_eq(labels, buf_bytes(&pipeline->stream))) {
+        buf_clear(&pipeline->stream);
+        CHECK_OK(buf_append(&pipeline->stream, labels));
+        pipeline->has_overflow = labels_have_overflow(labels);
+    }
+    return pipeline->has_overflow;
+}
+
+/* Gives a line the labels with which it was sent, by moving them back from its metadata. Returns
+ * whether they pass the matchers that selector_matches has left to the line. */
+static bool restore_overflow_labels(struct logql_pipeline *pipeline, struct bytes *labels,
+                                    struct log_entry *line)
+{
+    const struct bytes stored = *labels;
+    buf_clear(&pipeline->restored);
+    struct writer to = writer_of(&pipeline->restored);
+    for (struct label label; labels_next(labels, &label);) {
+        const struct bytes own = labels_get(line->metadata, label.name);
+        write_blob(&to, label.name);
+        write_blob(&to,
+                   own.len > 0 && bytes_eq(label.value, LABEL_VALUE_OVERFLOW) ? own : label.value);
+    }
+    const size_t labels_len = pipeline->restored.len;
+    for (struct label entry; labels_next(&line->metadata, &entry);) {
+        if (!bytes_eq(labels_get(stored, entry.name), LABEL_VALUE_OVERFLOW)) {
+            write_blob(&to, entry.name);
+            write_blob(&to, entry.value);
+        }
+    }
+    CHECK_OK(to.err);
+    *labels = bytes_of(pipeline->restored.data, labels_len);
+    line->metadata = bytes_from(buf_bytes(&pipeline->restored), labels_len);
+    bool matches = true;
+    for (size_t i = 0; matches && i < pipeline->selector_count; i++) {
+        const struct selector_matcher *each = &pipeline->selector[i];
+        matches = each->selects_overflow ||
+                  !bytes_eq(labels_get(stored, each->name), LABEL_VALUE_OVERFLOW) ||
+                  string_matcher_matches(&each->test, labels_get(*labels, each->name),
+                                         &pipeline->plan.fields);
+    }
+    return matches;
+}
+
 static bool run_pipeline_on_line(struct logql_pipeline *pipeline, struct bytes labels,
                                  const struct log_entry *given)
 {
     struct line_fields *fields = &pipeline->plan.fields;
     struct log_entry line = *given;
-    line.metadata.len = pipeline->no_metadata ? 0 : line.metadata.len;
     fields->text = line.text;
     pipeline->value = 0;
-    if (pipeline->is_undecided && !selector_matches(pipeline, labels)) {
+    if ((pipeline->is_undecided && !selector_matches(pipeline, labels)) ||
+        (stream_has_overflow(pipeline, labels) &&
+         !restore_overflow_labels(pipeline, &labels, &line))) {
         return false;
     }
+    line.metadata.len = pipeline->no_metadata ? 0 : line.metadata.len;
     if (pipeline->is_promql && pipeline->goal == LOGQL_PIPELINE_VALUE &&
         (!ql_read_sample_value(line.text, &pipeline->value) ||
          (sample_is_staleness_marker(pipeline->value) && !pipeline->passes_markers))) {

@@ -81,6 +81,16 @@ bool labels_next(struct bytes *labels, struct label *ret_label)
     return true;
 }
 
+bool labels_have_overflow(struct bytes labels)
+{
+    for (struct label label; labels_next(&labels, &label);) {
+        if (bytes_eq(label.value, LABEL_VALUE_OVERFLOW)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 struct bytes labels_get(struct bytes labels, struct bytes name)
 {
     struct label label;

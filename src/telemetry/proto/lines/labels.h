@@ -17,6 +17,9 @@
 #define LABEL_SERVICE BYTES_LITERAL("service_name")
 /* marks a stream of spans (span.h) */
 #define LABEL_SPAN BYTES_LITERAL("__span__")
+/* A stream label's value that stands for the values beyond the limit on label cardinality. Each
+ * line of such a stream has its own value in its metadata, under the label's name. */
+#define LABEL_VALUE_OVERFLOW BYTES_LITERAL("__overflow__")
 
 struct label {
     struct bytes name;
@@ -31,6 +34,8 @@ ERR_CHECKED enum err labels_encode(struct label *list, size_t count, struct buf 
 bool labels_next(struct bytes *labels, struct label *ret_label);
 /* Returns the value of the label `name`, or an empty value if the set has no such label. */
 struct bytes labels_get(struct bytes labels, struct bytes name);
+/* True if a label of the set has the value LABEL_VALUE_OVERFLOW. */
+bool labels_have_overflow(struct bytes labels);
 /* Appends the label set in selector syntax: {a="b", c="d"}. Returns ERR_FULL if `to` is full. */
 ERR_CHECKED enum err labels_print(struct bytes labels, struct buf *to);
 /* True if `name` matches [A-Za-z_][A-Za-z0-9_]*. */
