@@ -328,7 +328,7 @@ void metric_eval_add_result_point(struct metric_evaluation *evaluation, struct i
 static void move_rows_to_result(struct metric_evaluation *evaluation, struct series_table *table)
 {
     for (size_t i = 0; i < table->row_count && metric_eval_may_continue(evaluation); i++) {
-        struct series_row *row = &table->rows[i];
+        struct stored_row *row = &table->rows[i];
         const struct metric_eval_series *earlier =
             row->set->series > 0 ? &evaluation->series[row->set->series - 1] : NULL;
         if (earlier != NULL && earlier->points[earlier->count - 1].time >=
@@ -337,9 +337,9 @@ static void move_rows_to_result(struct metric_evaluation *evaluation, struct ser
         }
         for (uint32_t at = 0; at < row->count; at++) {
             const uint32_t step = row->first + at;
-            if (row_has_value(row, at)) {
-                const struct metric_eval_point point = {stage_step_time(table->last_stage, step),
-                                                        row->values[at]};
+            const struct metric_eval_point point = {stage_step_time(table->last_stage, step),
+                                                    stored_row_value(row, at)};
+            if (!sample_is_staleness_marker(point.value)) {
                 metric_eval_add_result_point(evaluation, row->set, point,
                                              table->last_stage->steps - step);
             }

@@ -140,8 +140,34 @@ bool metric_eval_names_include(const struct ql_matcher *names, struct bytes name
     return names != NULL;
 }
 
+/* Returns the size of some leading labels that two sets have in common. This is a fast path: it
+ * stops at a name or value whose length takes more than one byte. */
+static size_t size_of_common_labels(struct bytes a, struct bytes b)
+{
+    const size_t len = min_u64(a.len, b.len);
+    size_t same = 0;
+    while (same + 8 <= len && get_u64(a.data + same) == get_u64(b.data + same)) {
+        same += 8;
+    }
+    while (same < len && a.data[same] == b.data[same]) {
+        same++;
+    }
+    size_t size = 0;
+    while (size < same && a.data[size] < 0x80) {
+        const size_t value = size + 1 + a.data[size];
+        if (value >= same || a.data[value] >= 0x80 || value + 1 + a.data[value] > same) {
+            break;
+        }
+        size = value + 1 + a.data[value];
+    }
+    return size;
+}
+
 int metric_eval_compare_labels(struct bytes a, struct bytes b)
 {
+    const size_t common = size_of_common_labels(a, b);
+    a = bytes_from(a, common);
+    b = bytes_from(b, common);
     struct label one;
     struct label other;
     while (labels_next(&a, &one)) {

@@ -40,13 +40,14 @@ static uint32_t write_head(const struct partial_position *at, struct writer *to,
     return count;
 }
 
-static void write_row_record(struct partial_position *at, const struct series_row *row,
+static void write_row_record(struct partial_position *at, const struct stored_row *row,
                              struct writer *to)
 {
     const uint32_t count =
         write_head(at, to, row->set, row->first + at->offset, row->count - at->offset);
-    write_raw(to, bytes_of(row->values + at->offset, count * sizeof(double)));
-    at->offset += count;
+    for (uint32_t i = 0; i < count; i++) {
+        write_u64(to, sample_to_bits(stored_row_value(row, at->offset++)));
+    }
     if (at->offset == row->count) {
         at->offset = 0;
         at->row++;

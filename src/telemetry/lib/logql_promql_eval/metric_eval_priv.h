@@ -152,6 +152,15 @@ struct series_row {
     double *values;
 };
 
+/* A row in a table. */
+struct stored_row {
+    struct interned_labels *set;
+    uint32_t first;
+    uint32_t count;
+    double *values; /* NULL if every step has the value `constant` */
+    double constant;
+};
+
 /* An operation that is applied to one series at a time: a range function, a function of one value,
  * or a binary operator with a scalar. */
 struct series_stage {
@@ -235,7 +244,7 @@ struct series_table {
     struct row_group *last_group;
     /* On the stack, the rows are sorted by their first step. A row has ended and is freed if it is
      * before `rows_ended`, and has not begun if it is at `rows_begun` or later. */
-    struct series_row *rows;
+    struct stored_row *rows;
     size_t row_count;
     size_t row_capacity;
     size_t rows_ended;
@@ -370,6 +379,12 @@ static inline double row_no_value(void)
 static inline bool row_has_value(const struct series_row *row, uint32_t index)
 {
     return !sample_is_staleness_marker(row->values[index]);
+}
+
+/* Returns a staleness marker if the row has no value at this index. */
+static inline double stored_row_value(const struct stored_row *row, uint32_t index)
+{
+    return row->values != NULL ? row->values[index] : row->constant;
 }
 
 /* Sets the value at `step`, which must be after the row's last step. */
@@ -627,7 +642,7 @@ void metric_eval_points_end(struct metric_evaluation *evaluation);
 /* Adds the row of the series `labels`, as it leaves the last stage, to the table's output. */
 void metric_eval_add_row(struct metric_evaluation *evaluation, struct series_table *table,
                          struct bytes labels, struct series_row row);
-/* Appends a copy of `row` to the table's rows. Long gaps take no space. */
+/* Appends a copy of `row` to the table's rows. Long gaps and repetitions take no space. */
 void metric_eval_store_row(struct metric_evaluation *evaluation, struct series_table *table,
                            struct series_row row);
 /* Returns the accumulators of the group `set` for `count` (> 0) steps from `first` on, or NULL if
@@ -642,7 +657,7 @@ void metric_eval_convert_groups(struct metric_evaluation *evaluation, struct ser
 void metric_eval_sort_rows(const struct metric_evaluation *evaluation, struct series_table *table);
 /* Pushes the table's values at the current step, which must not decrease between calls. */
 void metric_eval_push_rows(struct metric_evaluation *evaluation, struct series_table *table);
-void metric_eval_free_row(struct metric_evaluation *evaluation, struct series_row *row);
+void metric_eval_free_row(struct metric_evaluation *evaluation, struct stored_row *row);
 void metric_eval_free_rows(struct metric_evaluation *evaluation, struct series_table *table);
 
 /* ---- metric_eval_accumulator.c --------------------------------------------------------------- */

@@ -2,56 +2,89 @@
  * pushes their values on the stack step by step.
  *
  * Rows and groups cover only the steps at which they have values, so series that exist for a short
- * time take little memory in a long graph. */
+ * time take little memory in a long graph. A value that is repeated for many steps is stored once:
+ * this is typical of info metrics, and of rare log lines within a long range. */
 #include "logql_promql_eval/metric_eval_priv.h"
 
 #include <stdlib.h>
 
 enum {
-    GAP_STEPS_MAX = 8 /* a row is divided at a longer gap */
+    REPEATED_STEPS_MIN = 12 /* a row is divided around so many equal values, or steps without one */
 };
 
 /* ---- rows ------------------------------------------------------------------------------------ */
 
+static struct series_row part_of_row(struct series_row row, uint32_t from, uint32_t to)
+{
+    return (struct series_row){row.set, row.first + from, to - from, row.values + from};
+}
+
+/* Returns the index of the first value after `from` that differs from the value at `from`. */
+static uint32_t end_of_repetition(const struct series_row *row, uint32_t from)
+{
+    uint32_t to = from + 1;
+    while (to < row->count &&
+           sample_to_bits(row->values[to]) == sample_to_bits(row->values[from])) {
+        to++;
+    }
+    return to;
+}
+
+static struct series_row without_empty_ends(struct series_row row)
+{
+    while (row.count > 0 && !row_has_value(&row, row.count - 1)) {
+        row.count--;
+    }
+    return row.count > 0 && !row_has_value(&row, 0)
+               ? part_of_row(row, end_of_repetition(&row, 0), row.count)
+               : row;
+}
+
 static void append_row(struct metric_evaluation *evaluation, struct series_table *table,
                        struct series_row row)
 {
+    row = without_empty_ends(row);
+    if (row.count == 0) {
+        return;
+    }
+    struct stored_row stored = {row.set, row.first, row.count, NULL, row.values[0]};
     if (table->row_count == table->row_capacity) {
         const size_t capacity = table->row_count + table->row_count / 2 + 4;
-        struct series_row *rows = metric_eval_grow_array(
-            evaluation, table->rows, table->row_capacity * sizeof(row), capacity * sizeof(row));
+        struct stored_row *rows =
+            metric_eval_grow_array(evaluation, table->rows, table->row_capacity * sizeof(stored),
+                                   capacity * sizeof(stored));
         if (rows == NULL) {
             return;
         }
         table->rows = rows;
         table->row_capacity = capacity;
     }
-    double *values = metric_eval_grow_array(evaluation, NULL, 0, row.count * sizeof(double));
-    if (values != NULL) {
-        row.values = memcpy(values, row.values, row.count * sizeof(double));
-        table->rows[table->row_count++] = row;
+    if (end_of_repetition(&row, 0) < row.count) {
+        stored.values = metric_eval_grow_array(evaluation, NULL, 0, row.count * sizeof(double));
+        if (stored.values == NULL) {
+            return;
+        }
+        memcpy(stored.values, row.values, row.count * sizeof(double));
     }
+    table->rows[table->row_count++] = stored;
 }
 
 void metric_eval_store_row(struct metric_evaluation *evaluation, struct series_table *table,
                            struct series_row row)
 {
-    for (uint32_t from = 0; from < row.count; from++) {
-        if (!row_has_value(&row, from)) {
-            continue;
+    uint32_t stored = 0;
+    for (uint32_t from = 0, to = 0; from < row.count; from = to) {
+        to = end_of_repetition(&row, from);
+        if (to - from >= REPEATED_STEPS_MIN) {
+            append_row(evaluation, table, part_of_row(row, stored, from));
+            append_row(evaluation, table, part_of_row(row, from, to));
+            stored = to;
         }
-        uint32_t last = from;
-        for (uint32_t i = from + 1; i < row.count && i - last <= GAP_STEPS_MAX; i++) {
-            last = row_has_value(&row, i) ? i : last;
-        }
-        append_row(
-            evaluation, table,
-            (struct series_row){row.set, row.first + from, last + 1 - from, row.values + from});
-        from = last;
     }
+    append_row(evaluation, table, part_of_row(row, stored, row.count));
 }
 
-void metric_eval_free_row(struct metric_evaluation *evaluation, struct series_row *row)
+void metric_eval_free_row(struct metric_evaluation *evaluation, struct stored_row *row)
 {
     metric_eval_free_array(evaluation, row->values, row->count * sizeof(double));
     row->values = NULL;
@@ -137,14 +170,12 @@ static void count_values_of_row(struct metric_evaluation *evaluation, struct ser
 {
     for (uint32_t from = 0, to = 0; from < row.count && evaluation->err == ERR_OK; from = to) {
         const double value = row.values[from];
-        while (to < row.count && sample_to_bits(row.values[to]) == sample_to_bits(value)) {
-            to++;
-        }
+        to = end_of_repetition(&row, from);
         if (row_has_value(&row, from)) {
             accumulate_row(
                 evaluation, table,
                 metric_eval_count_values_group(evaluation, table->aggregate, group, value),
-                (struct series_row){NULL, row.first + from, to - from, row.values + from});
+                part_of_row(row, from, to));
         }
     }
 }
@@ -216,17 +247,6 @@ static void keep_best_values(struct metric_evaluation *evaluation, struct series
 }
 
 /* ---- the output of a table ------------------------------------------------------------------- */
-
-static struct series_row without_empty_ends(struct series_row row)
-{
-    while (row.count > 0 && !row_has_value(&row, row.count - 1)) {
-        row.count--;
-    }
-    while (row.count > 0 && !row_has_value(&row, 0)) {
-        row = (struct series_row){row.set, row.first + 1, row.count - 1, row.values + 1};
-    }
-    return row;
-}
 
 void metric_eval_add_row(struct metric_evaluation *evaluation, struct series_table *table,
                          struct bytes labels, struct series_row row)
@@ -326,8 +346,8 @@ void metric_eval_free_rows(struct metric_evaluation *evaluation, struct series_t
  * next, so that the result does not depend on the order in which series have arrived. */
 static int compare_rows(const void *a, const void *b, void *uses_labels)
 {
-    const struct series_row *one = a;
-    const struct series_row *other = b;
+    const struct stored_row *one = a;
+    const struct stored_row *other = b;
     if (one->first != other->first) {
         return one->first < other->first ? -1 : 1;
     }
@@ -359,14 +379,17 @@ void metric_eval_push_rows(struct metric_evaluation *evaluation, struct series_t
         return;
     }
     for (size_t i = table->rows_ended; i < table->rows_begun; i++) {
-        struct series_row *row = &table->rows[i];
+        struct stored_row *row = &table->rows[i];
         if (step - row->first >= row->count) {
             metric_eval_free_row(evaluation, row);
             *row = table->rows[table->rows_ended];
             table->rows[table->rows_ended++].values = NULL;
-        } else if (row_has_value(row, step - row->first)) {
+            continue;
+        }
+        const double value = stored_row_value(row, step - row->first);
+        if (!sample_is_staleness_marker(value)) {
             evaluation->stack[evaluation->top++] =
-                (struct vector_item){.set = row->set, .value = row->values[step - row->first]};
+                (struct vector_item){.set = row->set, .value = value};
         }
     }
     if (table->expr->window == QL_RANGE_ABSENT) {

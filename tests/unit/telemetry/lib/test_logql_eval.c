@@ -591,6 +591,16 @@ static void memory_follows_slices_and_has_a_limit(void **state)
     }
 }
 
+static void rare_lines_in_a_long_range_take_little_memory(void **state)
+{
+    (void)state;
+    struct metric_evaluation *evaluation = planned("count(sum by (a) (rate(" A "[1h])))");
+    for (uint32_t series = 0; series < 1000; series++) {
+        assert_int_equal(put_numbered(evaluation, series, series * SECOND), ERR_OK);
+    }
+    assert_int_equal(finish(evaluation, false), ERR_OK);
+}
+
 /* ---- many samples ---------------------------------------------------------------------------- */
 
 enum {
@@ -734,6 +744,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(what_no_node_would_send_is_refused, begin, end),
         cmocka_unit_test_setup_teardown(the_edges_of_windows_are_exact_to_a_nanosecond, begin, end),
         cmocka_unit_test_setup_teardown(memory_follows_slices_and_has_a_limit, begin, end),
+        cmocka_unit_test_setup_teardown(rare_lines_in_a_long_range_take_little_memory, begin, end),
         cmocka_unit_test_setup_teardown(a_day_of_counters_takes_three_bytes_for_a_sample, begin,
                                         end),
         cmocka_unit_test_setup_teardown(samples_come_back_bit_for_bit_from_any_order, begin, end),
