@@ -58,11 +58,11 @@ ERR_CHECKED enum err series_reader_new(const struct series_selection *selection,
 /* Frees the reader and its cursor. Accepts NULL. */
 void series_reader_free(struct series_reader *reader);
 
-/* Adds a file, which must stay open until the reader is freed. ERR_CORRUPT means that the file is
- * corrupt or was made from a corrupt segment. The reader then has the data that could be read, and
- * remains usable, for example to add a copy of the file. May also return ERR_IO, ERR_MISMATCH,
- * ERR_CANCELED, or ERR_TOO_LARGE if a regular expression is too expensive or the selected samples
- * of parts need too much memory. */
+/* Adds a file. A block must stay open until the reader is freed; other files are read at once.
+ * ERR_CORRUPT means that the file is corrupt or was made from a corrupt segment. The reader then
+ * has the data that could be read, and remains usable, for example to add a copy of the file. May
+ * also return ERR_IO, ERR_MISMATCH, ERR_CANCELED, or ERR_TOO_LARGE if a regular expression is too
+ * expensive or the selected samples of parts need too much memory. */
 ERR_CHECKED enum err series_reader_add(struct series_reader *reader, const struct series_file *file,
                                        struct err_note *note);
 /* Returns the cursor over all added files, with only the samples in the time range. Call it once.

@@ -1,5 +1,6 @@
 /* Tests io/series_block and lines/series_merge: any mix of blocks, segments and parts must show the
  * same series as a plain list of their samples. */
+#include "crc/crc32c.h"
 #include "lines/sample.h"
 #include "lines/series_merge.h"
 #include "mem_disk.h"
@@ -12,6 +13,7 @@
 #include "test.h"
 
 #include <math.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -377,7 +379,7 @@ static const struct ql_matcher *parse_matchers(struct fixture *f, const char *te
 static void add_random_sample(struct fixture *f, struct bytes labels, int64_t time, uint64_t style)
 {
     const uint64_t bits = rnd_u64(&f->rnd);
-    const double special[] = {STALE, NAN, -0.0, INFINITY, 0x1p52, 0x1p53, -1e-9, 5e-324};
+    const double special[] = {STALE, (double)NAN, -0.0, HUGE_VAL, 0x1p52, 0x1p53, -1e-9, 5e-324};
     const double values[] = {7,
                              (double)((uint64_t)(time - T0) >> 10),
                              (double)(bits % 2000) / 100 - 10,
@@ -459,7 +461,7 @@ static void the_larger_sample_wins_a_timestamp(void **state)
 {
     (void)state;
     const struct bytes none = {0};
-    const double ascending[] = {STALE, NAN, -INFINITY, -1, -0.0, 0, 2, INFINITY};
+    const double ascending[] = {STALE, (double)NAN, -HUGE_VAL, -1, -0.0, 0, 2, HUGE_VAL};
     for (size_t i = 0; i < COUNT_OF(ascending); i++) {
         for (size_t k = 0; k < COUNT_OF(ascending); k++) {
             assert_int_equal(sample_replaces(ascending[i], none, ascending[k], none), i > k);
@@ -643,6 +645,69 @@ static void a_cached_segment_is_read_once_while_it_grows(void **state)
     segment_cache_free(selection.cache);
 }
 
+enum {
+    GROWING_RECORDS = 100
+};
+
+struct growing_segment {
+    struct series_selection selection;
+    struct series_file file; /* with records of equal size, each with another series */
+};
+
+/* Reads ever more of the segment, and finds at least the series of the requested records. */
+static void *query_growing_segment(void *context)
+{
+    const struct growing_segment *segment = context;
+    for (uint64_t records = 1; records <= GROWING_RECORDS; records++) {
+        struct series_file file = segment->file;
+        file.size = file.size / GROWING_RECORDS * records;
+        struct series_reader *reader = NULL;
+        struct series_cursor *cursor = NULL;
+        CHECK_OK(series_reader_new(&segment->selection, &reader, NULL));
+        CHECK_OK(series_reader_add(reader, &file, NULL));
+        CHECK_OK(series_reader_start(reader, &cursor, NULL));
+        (void)segment_cache_expire(segment->selection.cache);
+        for (uint64_t i = 0; i < records; i++) {
+            struct bytes labels = {0};
+            CHECK(cursor->next_series(cursor, &labels) == ERR_OK && labels.len > 0);
+        }
+        series_reader_free(reader);
+    }
+    return NULL;
+}
+
+static void threads_share_the_segment_cache(void **state)
+{
+    struct fixture *f = *state;
+    for (unsigned i = 0; i < GROWING_RECORDS; i++) {
+        add_value(f, labels_of(f, 3000 + 12 * i), T0, i);
+        end_batch(f);
+    }
+    (void)end_file(f, SERIES_FILE_SEGMENT);
+    struct growing_segment segment = {{.to = INT64_MAX, .cache = segment_cache_new()}, f->files[0]};
+    pthread_t threads[3];
+    for (size_t i = 0; i < COUNT_OF(threads); i++) {
+        assert_int_equal(pthread_create(&threads[i], NULL, query_growing_segment, &segment), 0);
+    }
+    for (size_t i = 0; i < COUNT_OF(threads); i++) {
+        assert_int_equal(pthread_join(threads[i], NULL), 0);
+    }
+    segment_cache_free(segment.selection.cache);
+}
+
+static void a_newer_format_is_not_reported_as_corrupt(void **state)
+{
+    struct fixture *f = *state;
+    struct disk_file *file = end_file(f, SERIES_FILE_BLOCK);
+    uint8_t header[110];
+    memcpy(header, mem_disk_content(f->disk, file->name).data, sizeof(header));
+    put_u16(header + 8, 2);
+    put_u32(header + 106, crc32c(0, header, 106));
+    assert_true(mem_disk_overwrite(f->disk, file->name, 0, bytes_of(header, sizeof(header))));
+    assert_int_equal(series_block_verify(file, NULL, NULL), ERR_MISMATCH);
+    series_reader_free(open_reader(f, EVERYTHING, ERR_MISMATCH));
+}
+
 static void a_cancel_a_full_disk_and_a_bad_regex_are_errors(void **state)
 {
     struct fixture *f = *state;
@@ -700,6 +765,8 @@ int main(void)
         CASE(a_cursor_names_the_file_that_it_cannot_read),
         CASE(a_corrupt_record_is_reported_and_costs_only_itself),
         CASE(a_cached_segment_is_read_once_while_it_grows),
+        CASE(threads_share_the_segment_cache),
+        CASE(a_newer_format_is_not_reported_as_corrupt),
         CASE(a_cancel_a_full_disk_and_a_bad_regex_are_errors),
         CASE(too_many_samples_in_parts_are_an_error),
     };
