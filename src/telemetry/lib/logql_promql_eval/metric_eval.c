@@ -308,6 +308,7 @@ void metric_eval_add_result_point(struct metric_evaluation *evaluation, struct i
     if (evaluation->err != ERR_OK || (set->series == 0 && !add_result_series(evaluation, set))) {
         return;
     }
+    CHECK(evaluation->series != NULL);
     struct metric_eval_series *series = &evaluation->series[set->series - 1];
     struct metric_eval_point **points = &evaluation->points[set->series - 1];
     size_t count = series->count;

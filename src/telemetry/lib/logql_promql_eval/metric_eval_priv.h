@@ -8,14 +8,7 @@
  * operation replaces the vectors on top of the stack with its result. Only the tables and the final
  * result therefore need memory proportional to the number of steps. Label sets are interned, and
  * the set that an operation derives from another set is cached. The first error is kept, and all
- * vectors are empty from then on.
- *
- *   metric_eval_plan.c           divides the tree into tables and the rest
- *   metric_eval_stream.c         passes series from cursors or cells through the stages
- *   metric_eval_range.c          range functions that combine aggregates, such as sum_over_time
- *   metric_eval_range_points.c   range functions that need each point, such as rate
- *   metric_eval_rows.c           stores and aggregates rows, and pushes them on the stack
- *   metric_eval_partial.c        encodes and merges tables */
+ * vectors are empty from then on. */
 #ifndef LOGQL_PROMQL_EVAL_METRIC_EVAL_PRIV_H
 #define LOGQL_PROMQL_EVAL_METRIC_EVAL_PRIV_H
 
