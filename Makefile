@@ -111,7 +111,7 @@ Benchmarks:
   bench-grpc            Compare unary gRPC calls per CPU second with nginx and HAProxy
   bench-https           Compare the time to the first HTTPS response with Caddy
   bench-logs            Push and search GB=10 of logs (10 minutes; needs a fifth of that size on disk)
-  bench-metrics         Compare storing and querying 100,000 series with Prometheus and VictoriaMetrics
+  bench-metrics         Compare 100,000 series, and 30 days of 1,000, with Prometheus and VictoriaMetrics
   bench-queue           Compare messages, requests and streams with nats-server
   bench-queue-memory    Measure the memory of many subjects, consumers and connections, and a slow consumer
   bench-raft            Compare writes and reads with ZooKeeper, etcd and libraft (15 minutes)
