@@ -22,10 +22,10 @@ test('sim_ap_store_fixed', sim_ap_store_exe, args: ['--seeds', '36'], suite: ['s
 test('sim_ap_store_random', sim_ap_store_exe, args: ['--seeds', '36', '--from', 'random'], suite: ['sim', 'cluster'], timeout: 300)
 # An instance is removed three times running, each time in the millisecond of its registration.
 test('sim_ap_store_removed_often', sim_ap_store_exe, args: ['--seed', '77755890'], suite: ['sim', 'cluster'])
-test('sim_logs_fixed', sim_logs_exe, args: ['--seeds', '9'], suite: ['sim', 'telemetry'], timeout: 300)
+test('sim_logs_fixed', sim_logs_exe, args: ['--seeds', '18'], suite: ['sim', 'telemetry'], timeout: 300)
 # The date steps back while a node is paused, and the node fills a segment before its next round.
 test('sim_logs_step_in_pause', sim_logs_exe, args: ['--seeds', '1', '--from', '1000005'], suite: ['sim', 'telemetry'])
-test('sim_logs_random', sim_logs_exe, args: ['--seeds', '9', '--from', 'random'], suite: ['sim', 'telemetry'], timeout: 300)
+test('sim_logs_random', sim_logs_exe, args: ['--seeds', '27', '--from', 'random'], suite: ['sim', 'telemetry'], timeout: 300)
 test('sim_fleet_fixed', sim_fleet_exe, args: ['--seeds', '960'], suite: ['sim', 'fleet'], timeout: 300)
 test('sim_fleet_random', sim_fleet_exe, args: ['--seeds', '40', '--from', 'random'], suite: ['sim', 'fleet'], timeout: 300)
 # Small bounds, each explored to its end; the audit shows that the states taken for equal are.

@@ -141,6 +141,9 @@
     X(LOG_LOGS_EVICTED, "logs_evicted", WARN,                                                      \
       "The named sender uses the most log storage on this node, so its oldest logs, metrics or "   \
       "traces are being deleted early. Reduce its volume, or raise --logs-disk.")                  \
+    X(LOG_METRICS_EVICTED, "metrics_evicted", WARN,                                                \
+      "Metric storage reached its disk limit, so samples up to the given time were deleted "       \
+      "early. Store fewer series, or raise --metrics-disk or --logs-disk.")                        \
     X(LOG_LOGS_DAMAGED, "logs_damaged", ERROR,                                                     \
       "A log storage file is corrupt. A replica replaces it, if one exists. Check the disk.")      \
     X(LOG_LOGS_DISK_FAILED, "logs_disk_failed", ERROR,                                             \

@@ -433,6 +433,28 @@
     X(METRIC_LOGS_FAILURES, COUNTER, "flotilla_logs_disk_failures_total",                          \
       "",                                                                                          \
       "Failed reads, writes and syncs of log storage files.")                                      \
+    G("metric storage")                                                                            \
+    X(METRIC_STORE_DISK, GAUGE, "flotilla_metric_store_disk_bytes",                                \
+      "",                                                                                          \
+      "Size of the metric store's segments and blocks on this disk, including replicas.")          \
+    X(METRIC_STORE_FILES, GAUGE, "flotilla_metric_store_files",                                    \
+      "",                                                                                          \
+      "Number of the metric store's segments and blocks on this disk.")                            \
+    X(METRIC_STORE_UNREPLICATED, GAUGE, "flotilla_metric_store_unreplicated_bytes",                \
+      "",                                                                                          \
+      "Bytes of the metric store with no known replica on another node.")                          \
+    X(METRIC_STORE_CORRUPT, GAUGE, "flotilla_metric_store_corrupt_files",                          \
+      "",                                                                                          \
+      "Corrupt segments and blocks that have not been replaced from a replica yet.")               \
+    X(METRIC_STORE_MERGED_BYTES, COUNTER, "flotilla_metric_store_compaction_bytes_total",          \
+      "",                                                                                          \
+      "Bytes written by merging blocks into longer blocks.")                                       \
+    X(METRIC_STORE_EVICTIONS, COUNTER, "flotilla_metric_store_evictions_total",                    \
+      "",                                                                                          \
+      "Files of the metric store deleted before their retention ends, to free space.")             \
+    X(METRIC_STORE_FAILURES, COUNTER, "flotilla_metric_store_disk_failures_total",                 \
+      "",                                                                                          \
+      "Failed reads, writes and syncs of the metric store's files.")                               \
     G("log queries")                                                                               \
     X(METRIC_SEARCHES, COUNTER, "flotilla_logs_searches_total",                                    \
       "outcome",                                                                                   \

@@ -5,17 +5,21 @@
  *   2. After all has healed, soon each unit is a part on exactly two nodes, its origin is one of
  *      them, damage that a copy can mend is mended; and then nothing is sent or written any more.
  *   3. A put is done soon, and not alone when all are well.
- *   4. A node's files take no more than its limit, and one write of each kind. */
+ *   4. A node's files take no more than its limit, and one write of each kind.
+ *   5. The metric store deletes no file that a query has pinned, and keeps few files at rest. */
 #include "logs/world.h"
 
 #include "map/map.h"
 #include "mem/mem.h"
+#include "series_block/series_block.h"
+#include "series_block/series_reader.h"
 
 enum {
     FILES_MAX = 256,
     REST_S = 45,  /* less than between two sweeps, which must not be needed */
     QUIET_S = 12, /* more than any pause before another attempt */
     SWEEP_S = 60,
+    BLOCKS_AT_REST_MAX = 24, /* for each node; without merges there would be over 100 */
     UNIT_TIME_SHIFT = 22 /* a unit's number begins with its time: docs/internals/disk-format.md */
 };
 
@@ -116,6 +120,60 @@ static struct part_or_segment_file open_found(const struct found *found)
     return file;
 }
 
+void end_query(struct node *node)
+{
+    for (size_t i = 0; i < node->pinned_count; i++) {
+        disarm_disk(node);
+        disk_close(open_found(&(struct found){.unit = node->pinned[i], .node = node}).file);
+        logstore_unpin_file(node->store, &node->pinned[i]);
+        world.seen->pinned_files++;
+    }
+    mem_free(node->pinned);
+    node->pinned = NULL;
+    node->pinned_count = 0;
+}
+
+static enum err count_series(struct series_cursor *cursor, struct bytes labels, struct found *found)
+{
+    uint32_t batch = 0;
+    memcpy(&batch, labels_get(labels, BYTES_LITERAL("batch")).data, sizeof(batch));
+    CHECK(batch < world.batch_count);
+    for (struct sample_run run = {.count = 1}; run.count > 0;) {
+        TRY(cursor->next_samples(cursor, &run));
+        for (size_t i = 0; i < run.count; i++) {
+            const int64_t time = run.times[i];
+            if ((int64_t)run.values[i] != time - world.batches[batch].date) {
+                violated("a sample of batch %u has changed", batch);
+            }
+            if (time < found->unit.oldest || time > found->unit.newest) {
+                violated("a sample of batch %u is outside of its unit's times", batch);
+            }
+            found->lines[batch]++;
+        }
+    }
+    return ERR_OK;
+}
+
+/* Returns false if the file is corrupt. */
+static bool count_samples(const struct part_or_segment_file *opened, struct found *found)
+{
+    const struct series_file file = {
+        opened->file, opened->is_sealed ? SERIES_FILE_BLOCK : SERIES_FILE_SEGMENT, opened->size};
+    struct series_reader *reader = NULL;
+    struct series_cursor *cursor = NULL;
+    struct err_note note;
+    CHECK_OK(series_reader_new(&(struct series_selection){.to = INT64_MAX}, &reader, &note));
+    const bool is_intact = series_reader_add(reader, &file, &note) == ERR_OK;
+    enum err err = series_reader_start(reader, &cursor, &note);
+    struct bytes labels;
+    while (err == ERR_OK && (err = cursor->next_series(cursor, &labels)) == ERR_OK &&
+           labels.len > 0) {
+        err = count_series(cursor, labels, found);
+    }
+    series_reader_free(reader);
+    return is_intact && err == ERR_OK;
+}
+
 static void read_files(void)
 {
     struct part_reader *reader = part_reader_new();
@@ -128,7 +186,9 @@ static void read_files(void)
         reading.found = found;
         reading.scan =
             (struct part_scan){.to = INT64_MAX, .stream = wants_stream, .line = count_line};
-        found->fails = part_scan(reader, &file, &reading.scan, &note) != ERR_OK;
+        found->fails = world.profile->holds_metrics
+                           ? !count_samples(&file, found)
+                           : part_scan(reader, &file, &reading.scan, &note) != ERR_OK;
         disk_close(file.file);
     }
     buf_done(&reading.text);
@@ -226,16 +286,35 @@ struct service_summary {
     bool is_at_origin;
 };
 
+/* Returns whether a part or block is sound, and sets `*covers` unless its summary is corrupt. */
+static bool examine_sealed_file(struct disk_file *file, uint64_t *covers)
+{
+    struct err_note note;
+    if (world.profile->holds_metrics) {
+        struct series_block_summary summary;
+        if (series_block_read_summary(file, &summary, &note) != ERR_OK) {
+            return false;
+        }
+        *covers = summary.segment_bytes;
+        return summary.damaged_bytes == 0 &&
+               (!world.profile->has_rot || series_block_verify(file, NULL, &note) == ERR_OK);
+    }
+    struct part_summary summary;
+    if (part_summary_read(file, &summary, &note) != ERR_OK) {
+        return false;
+    }
+    *covers = summary.segment_bytes;
+    return summary.damaged_bytes == 0 &&
+           (!world.profile->has_rot || part_verify(file, NULL, &note) == ERR_OK);
+}
+
 static void count_part(const struct found *found, struct service_summary *service_summary)
 {
     const struct part_or_segment_file file = open_found(found);
-    struct part_summary summary = {0};
-    struct err_note note;
-    bool is_sound = part_summary_read(file.file, &summary, &note) == ERR_OK &&
-                    summary.damaged_bytes == 0 &&
-                    (!world.profile->has_rot || part_verify(file.file, NULL, &note) == ERR_OK);
+    uint64_t covers = 0;
+    const bool is_sound = examine_sealed_file(file.file, &covers);
     /* Without a summary only its node may still know how much it had. */
-    const uint64_t covers = summary.segment_bytes > 0 ? summary.segment_bytes : UINT64_MAX;
+    covers = covers > 0 ? covers : UINT64_MAX;
     disk_close(file.file);
     if (is_sound) {
         service_summary->sound++;
@@ -391,6 +470,10 @@ void check_quiescent_state(void)
 {
     wait_until_quiescent();
     world.seen->units_at_rest += file_count;
+    if (world.profile->holds_metrics && world.profile->limit == 0 &&
+        file_count > (size_t)BLOCKS_AT_REST_MAX * world.profile->nodes) {
+        violated("%zu files are left at rest", file_count);
+    }
     world.victim = NULL;
     for (uint32_t i = 0; i < world.batch_count && world.profile->nodes > 1; i++) {
         struct batch *batch = &world.batches[i];

@@ -40,15 +40,39 @@ static void send_to(struct node *node, struct batch *batch)
     }
 }
 
+/* The value of each sample is its position in the batch. */
+static void write_samples(uint32_t number, struct batch_writer *writer)
+{
+    const struct batch *batch = &world.batches[number];
+    struct label labels[] = {{LABEL_METRIC, BYTES_LITERAL("orders")},
+                             {BYTES_LITERAL("batch"), bytes_of(&number, sizeof(number))}};
+    writer->has_binary_samples = true;
+    batch_begin_series(writer, labels, COUNT_OF(labels));
+    for (uint32_t line = 0; line < batch->lines; line++) {
+        batch_add_sample(writer, batch->date + line, line);
+    }
+}
+
+static void write_lines(uint32_t number, struct batch_writer *writer)
+{
+    const struct batch *batch = &world.batches[number];
+    struct label label = {BYTES_LITERAL("app"), BYTES_LITERAL("shop")};
+    struct buf text;
+    buf_init(&text, 200);
+    batch_begin_stream(writer, &label, 1);
+    for (uint32_t line = 0; line < batch->lines; line++) {
+        batch_text(number, line, &text);
+        batch_add_line(writer, batch->date + line, buf_bytes(&text), NULL, 0);
+    }
+    buf_done(&text);
+}
+
 void push_batch(struct node *node)
 {
     CHECK(world.batch_count < BATCHES_MAX);
     const uint32_t number = world.batch_count++;
     struct batch *batch = &world.batches[number];
-    struct label label = {BYTES_LITERAL("app"), BYTES_LITERAL("shop")};
     struct batch_writer writer;
-    struct buf text;
-    buf_init(&text, 200);
     buf_init(&batch->record, RECORD_BYTES_MAX);
     struct writer head = writer_of(&batch->record);
     (void)writer_take(&head, SEGMENT_HEAD_BYTES);
@@ -56,14 +80,9 @@ void push_batch(struct node *node)
     batch->date = batch->time + date_step_ns();
     batch->lines = (uint32_t)(one_in(25) ? draw(60, 130) : draw(1, 8));
     batch_writer_init(&writer, &batch->record);
-    batch_begin_stream(&writer, &label, 1);
-    for (uint32_t line = 0; line < batch->lines; line++) {
-        batch_text(number, line, &text);
-        batch_add_line(&writer, batch->date + line, buf_bytes(&text), NULL, 0);
-    }
+    (world.profile->holds_metrics ? write_samples : write_lines)(number, &writer);
     CHECK(writer.err == ERR_OK && writer.lines == batch->lines);
     segment_record_finish(batch->record.data, batch->record.len, bytes_of(NULL, 0));
-    buf_done(&text);
     send_to(node, batch);
 }
 
@@ -252,6 +271,10 @@ void run_with_faults(void)
             strike_victim();
         } else if (one_in(25)) {
             check_searches();
+        } else if (world.profile->holds_metrics && node->store != NULL && one_in(10)) {
+            end_query(node);
+            node->pinned =
+                logstore_pin_sample_files(node->store, 0, INT64_MAX, &node->pinned_count);
         }
     }
 }
@@ -260,6 +283,7 @@ void heal(void)
 {
     trace("all heals");
     for (struct node *node = world.nodes; node < world.end; node++) {
+        end_query(node);
         disarm_disk(node);
         mem_disk_stall(node->disk, 0);
         node->dies_in_job = false;

@@ -22,15 +22,24 @@ enum {
 };
 
 static const struct profile PROFILES[] = {
-    {"three", 3, false, false, false, MONTH_MS, 0},
-    {"two", 2, true, true, false, MONTH_MS, 0},
-    {"wiped", 4, false, true, false, MONTH_MS, 0},
-    {"errors", 3, true, false, false, MONTH_MS, 0},
-    {"rot", 3, false, true, true, MONTH_MS, 0},
-    {"five", 5, true, true, true, MONTH_MS, 0},
-    {"aging", 3, false, true, false, 40000, 0},
-    {"crowded", 3, true, true, false, MONTH_MS, 16000},
-    {"one", 1, true, false, false, MONTH_MS, 0},
+    {"three", 3, false, false, false, MONTH_MS, 0, false},
+    {"two", 2, true, true, false, MONTH_MS, 0, false},
+    {"wiped", 4, false, true, false, MONTH_MS, 0, false},
+    {"errors", 3, true, false, false, MONTH_MS, 0, false},
+    {"rot", 3, false, true, true, MONTH_MS, 0, false},
+    {"five", 5, true, true, true, MONTH_MS, 0, false},
+    {"aging", 3, false, true, false, 40000, 0, false},
+    {"crowded", 3, true, true, false, MONTH_MS, 16000, false},
+    {"one", 1, true, false, false, MONTH_MS, 0, false},
+    {"metrics_three", 3, false, false, false, MONTH_MS, 0, true},
+    {"metrics_two", 2, true, true, false, MONTH_MS, 0, true},
+    {"metrics_wiped", 4, false, true, false, MONTH_MS, 0, true},
+    {"metrics_errors", 3, true, false, false, MONTH_MS, 0, true},
+    {"metrics_rot", 3, false, true, true, MONTH_MS, 0, true},
+    {"metrics_five", 5, true, true, true, MONTH_MS, 0, true},
+    {"metrics_aging", 3, false, true, false, 40000, 0, true},
+    {"metrics_crowded", 3, true, true, false, MONTH_MS, 10000, true},
+    {"metrics_one", 1, true, false, false, MONTH_MS, 0, true},
 };
 
 struct world world;
@@ -138,9 +147,12 @@ static bool env_send(void *self, raft_node_id to, struct bytes bytes)
 static enum err env_run(void *self, struct job *job)
 {
     struct node *node = self;
-    CHECK(node->job == NULL);
-    node->job = job;
-    node->job_ends_at = world.now + draw(CLK_US(100), one_in(30) ? CLK_S(1) : CLK_MS(30));
+    const bool is_merge = job->rank == JOB_COMPACT;
+    struct running_job *running = &node->jobs[is_merge ? 1 : 0];
+    CHECK(running->job == NULL);
+    running->job = job;
+    running->ends_at =
+        world.now + draw(CLK_US(100), one_in(is_merge ? 3 : 30) ? CLK_S(1) : CLK_MS(30));
     return ERR_OK;
 }
 
@@ -239,16 +251,20 @@ void node_new_disk(struct node *node)
 
 static void node_start(struct node *node)
 {
-    const struct logstore_cfg cfg = {.node = node->id,
-                                     .storage_id = node->storage,
-                                     .seed = rnd_u64(&world.rnd),
-                                     .retention_ms = world.profile->retention_ms,
-                                     .segment_bytes = SEGMENT_BYTES,
-                                     .piece_bytes = 700,
-                                     .segment_age = SEGMENT_AGE,
-                                     .repair_delay = PATIENCE,
-                                     .scrub_bytes_per_s = world.profile->has_rot ? 1 << 20 : 0,
-                                     .scrub_every = CLK_S(20)};
+    const struct logstore_cfg cfg = {
+        .node = node->id,
+        .storage_id = node->storage,
+        .seed = rnd_u64(&world.rnd),
+        .retention_ms = world.profile->retention_ms,
+        .segment_bytes = world.profile->holds_metrics ? SEGMENT_BYTES / 20 : SEGMENT_BYTES,
+        .piece_bytes = 700,
+        .segment_age = SEGMENT_AGE,
+        .repair_delay = PATIENCE,
+        .scrub_bytes_per_s = world.profile->has_rot ? 1 << 20 : 0,
+        .scrub_every = CLK_S(20),
+        .holds_metrics = world.profile->holds_metrics,
+        .quiet_period = CLK_MS(300),
+        .block_bytes = 4 * SEGMENT_BYTES};
     const struct logstore_env env = {node,     env_now,  env_cluster_ms, env_aging,
                                      env_wake, env_send, env_run,        env_make_disk};
     struct disk *disk = mem_disk_name(node->disk, 0) != NULL ? mem_disk_base(node->disk) : NULL;
@@ -270,9 +286,13 @@ static void node_end(struct node *node)
     const struct logstore_counts counts = logstore_get_counters(node->store);
     world.seen->seals += counts.seals;
     world.seen->evictions += counts.evictions;
+    world.seen->merges += counts.merges;
     logstore_free(node->store);
+    mem_free(node->pinned);
+    node->pinned = NULL;
+    node->pinned_count = 0;
     node->store = NULL;
-    node->job = NULL;
+    node->jobs[0].job = node->jobs[1].job = NULL;
     node->is_stopping = node->dies_in_job = false;
     node->paused_until = 0;
     node->starts_at = world.now + draw(CLK_MS(10), one_in(4) ? 2 * PATIENCE : CLK_S(1));
@@ -333,7 +353,7 @@ static enum err dying_sync_dir(struct disk *disk, struct err_note *note)
     return lives() ? living_ops->sync_dir(disk, note) : ERR_IO;
 }
 
-static void die_in_job(struct node *node)
+static void die_in_job(struct node *node, struct job *job)
 {
     struct disk *disk = mem_disk_base(node->disk);
     struct disk_ops ops = *disk->ops;
@@ -345,7 +365,7 @@ static void die_in_job(struct node *node)
     living_ops = disk->ops;
     changes_left = draw(0, 7);
     disk->ops = &ops;
-    node->job->work(node->job);
+    job->work(job);
     disk->ops = living_ops;
     world.seen->crashes_in_jobs++;
     node_crash(node, (enum mem_disk_crash_kind)draw(0, MEM_DISK_CRASH_KINDS));
@@ -370,7 +390,9 @@ static clk_ns node_due(const struct node *node)
         return node->is_member ? node->starts_at : CLK_NEVER;
     }
     clk_ns at = node->is_woken ? world.now : sooner_of(node->due, node->learns_at);
-    at = sooner_of(at, node->job != NULL ? node->job_ends_at : CLK_NEVER);
+    for (size_t i = 0; i < COUNT_OF(node->jobs); i++) {
+        at = sooner_of(at, node->jobs[i].job != NULL ? node->jobs[i].ends_at : CLK_NEVER);
+    }
     return later_of(sooner_of(at, mem_disk_deadline(node->disk)), node->paused_until);
 }
 
@@ -384,13 +406,16 @@ static void node_step(struct node *node)
     if (world.now >= node->learns_at) {
         learn_members(node);
     }
-    struct job *job = node->job;
-    if (job != NULL && world.now >= node->job_ends_at) {
+    for (size_t i = 0; i < COUNT_OF(node->jobs); i++) {
+        struct job *job = node->jobs[i].job;
+        if (job == NULL || world.now < node->jobs[i].ends_at) {
+            continue;
+        }
         if (node->dies_in_job) {
-            die_in_job(node);
+            die_in_job(node, job);
             return;
         }
-        node->job = NULL;
+        node->jobs[i].job = NULL;
         job->work(job);
         job->done(job);
     }
@@ -398,7 +423,8 @@ static void node_step(struct node *node)
     node->due = logstore_run_pending_work(node->store);
     check_budget(node);
     if (logstore_has_stopped(node->store)) {
-        CHECK(mem_disk_pending(node->disk) == 0 && node->job == NULL);
+        CHECK(mem_disk_pending(node->disk) == 0 && node->jobs[0].job == NULL &&
+              node->jobs[1].job == NULL);
         trace("n%u has stopped", node->id);
         node_end(node);
     }
@@ -451,7 +477,8 @@ const char *sim_profile_name(size_t profile)
 
 size_t sim_profile_by_seed(uint64_t seed)
 {
-    return seed % sim_profile_count();
+    const size_t of_logs = sim_profile_count() / 2;
+    return (seed % of_logs) + (seed / of_logs % 3 == 1 ? of_logs : 0);
 }
 
 static void begin_world(void)

@@ -1,7 +1,8 @@
 /* The simulator of the log store: some logstores over virtual clocks, disks and links.
  *
  * Place: tests. A run is some epochs. In each, senders push under faults, and at most one node, the
- * victim, loses what was on its disk; then all heals, and must come to rest. */
+ * victim, loses what was on its disk; then all heals, and must come to rest. Each profile exists a
+ * second time for the metric store, in which a batch is the samples of one series. */
 #ifndef LOGS_WORLD_H
 #define LOGS_WORLD_H
 
@@ -27,6 +28,7 @@ struct profile {
     bool has_rot; /* of the victim's files */
     uint64_t retention_ms;
     uint64_t limit; /* of the smallest disk; 0: none */
+    bool holds_metrics;
 };
 
 /* clang-format off */
@@ -34,7 +36,7 @@ struct profile {
     X(acknowledged) X(alone) X(refused) X(retried) X(crashes) X(crashes_in_jobs) X(stops) \
     X(pauses) X(cuts) X(stalls) X(disk_errors) X(wipes) X(rollbacks) X(removals) X(flips) \
     X(searches) X(not_whole) X(second_rounds) X(seals) X(evictions) X(units_at_rest) \
-    X(damaged_at_rest)
+    X(damaged_at_rest) X(merges) X(pinned_files)
 
 /* clang-format on */
 
@@ -66,6 +68,11 @@ struct link {
     clk_ns connects_at; /* not before */
 };
 
+struct running_job {
+    struct job *job; /* NULL if there is none */
+    clk_ns ends_at;
+};
+
 struct node {
     raft_node_id id;
     uint64_t storage;
@@ -82,9 +89,10 @@ struct node {
     clk_ns due;
     clk_ns starts_at;
     clk_ns paused_until;
-    clk_ns learns_at; /* of the members */
-    struct job *job;
-    clk_ns job_ends_at;
+    clk_ns learns_at;                  /* of the members */
+    struct running_job jobs[2];        /* a task and a merge */
+    struct logstore_file_info *pinned; /* the files of a query that is running */
+    size_t pinned_count;
     struct link to[NODES_MAX];
 };
 
@@ -131,6 +139,8 @@ void heal(void);
 void batch_text(uint32_t batch, uint32_t line, struct buf *to);
 void check_budget(const struct node *node);
 void check_searches(void);
+/* Checks that the files of the node's running query still exist, and ends the query. */
+void end_query(struct node *node);
 void check_quiescent_state(void);
 
 #endif

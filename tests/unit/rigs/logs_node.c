@@ -31,7 +31,8 @@ bool is_done(void)
 
 void logs_node_start(struct logs_node *parts, struct node *node)
 {
-    const struct logstore_controller_cfg cfg = {.retention_ms = 3600000};
+    const struct logstore_controller_cfg cfg = {.retention_ms = 3600000,
+                                                .metric_retention_ms = 3600000};
     struct err_note note = {{0}};
     assert_int_equal(gossip_start(node, &parts->gossip), ERR_OK);
     assert_int_equal(logstore_controller_start(node, &cfg, &parts->logs, &note), ERR_OK);

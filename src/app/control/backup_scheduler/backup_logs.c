@@ -9,11 +9,18 @@
 #include <unistd.h>
 
 /* Parts are listed after all segments were read, so a segment that is sealed meanwhile is found as
- * its part. Tar exits with 1 for a file that grows, and any prefix of a segment is valid. */
+ * its part. Tar exits with 1 for a file that grows, and any prefix of a segment is valid. Samples
+ * move from parts to blocks and from blocks to longer blocks, so the blocks come last, and are
+ * listed again if one has disappeared. */
 static const char PACK_SCRIPT[] =
     "exec 2>/dev/null; tar -cf - -T /dev/null || exit; [ -d logs ] || exit 0; cd logs || exit\n"
-    "for kind in seg part; do for file in *.$kind; do\n"
-    "  [ ! -e \"$file\" ] || tar -b 1 -cf - \"$file\" || [ $? = 1 ] || [ ! -e \"$file\" ] || exit\n"
+    "pack() { tar -b 1 -cf - \"$1\" || [ $? = 1 ] || { [ ! -e \"$1\" ] || exit 2; false; }; }\n"
+    "for kind in '*.seg' '*.part' 'metrics/*.seg'; do for file in $kind; do\n"
+    "  [ ! -e \"$file\" ] || pack \"$file\"\n"
+    "done; done\n"
+    "packed= again=1; while [ -n \"$again\" ]; do again=; for file in metrics/*.part; do\n"
+    "  case \"$packed metrics/*.part\" in *\"$file\"*) continue; esac\n"
+    "  if pack \"$file\"; then packed=\"$packed $file\"; else again=1; fi\n"
     "done; done";
 
 static void on_tar_process_exit(struct process *process, int exit_code, int signal)

@@ -85,6 +85,9 @@ enum err problem_scan_storage(struct problem_scan *scan)
     const struct node_status *status = &sources->status;
     const struct logs_status logs =
         sources->env.logs != NULL ? logs_status(sources->env.logs) : (struct logs_status){0};
+    const struct logs_status metrics = sources->env.logs != NULL
+                                           ? metric_store_status(sources->env.logs)
+                                           : (struct logs_status){0};
     node_status_get(sources->controller.edge, &sources->status);
     struct statvfs disk = {0};
     (void)statvfs(node_config(sources->controller.node)->data_dir, &disk);
@@ -94,7 +97,7 @@ enum err problem_scan_storage(struct problem_scan *scan)
         problem_add(scan->found, &(struct problem){.code = PROBLEM_DISK_STALLED});
     }
     sources->wal_durable_seq = status->wal_durable_seq;
-    const uint64_t corrupt = status->scrub.damaged_now + logs.damaged;
+    const uint64_t corrupt = status->scrub.damaged_now + logs.damaged + metrics.damaged;
     if (corrupt > 0) {
         problem_add(scan->found, &(struct problem){.code = PROBLEM_FILES_CORRUPT,
                                                    .params = {PROBLEM_NUMBER("files", corrupt)}});
@@ -106,6 +109,12 @@ enum err problem_scan_storage(struct problem_scan *scan)
         problem_add(scan->found, &(struct problem){
                                      .code = PROBLEM_LOGS_REJECTED,
                                      .params = {PROBLEM_STRING("detail", err_text(logs.refuses))}});
+    }
+    if (metrics.refuses != ERR_OK) {
+        problem_add(
+            scan->found,
+            &(struct problem){.code = PROBLEM_METRICS_REJECTED,
+                              .params = {PROBLEM_STRING("detail", err_text(metrics.refuses))}});
     }
     return find_rejected_writes(scan);
 }

@@ -307,14 +307,13 @@ static void write_room(const struct status_rows *rows)
     json_out_object_end(out);
 }
 
-static void write_logs_status(struct json_out *out, struct logstore_controller *logs)
+static void write_store_status(struct json_out *out, const char *key, struct logs_status status)
 {
-    const struct logs_status status = logs_status(logs);
     char oldest[25] = "";
     if (status.oldest > 0) {
         text_utc((uint64_t)status.oldest / CLK_MS(1), oldest);
     }
-    json_out_key(out, "logs");
+    json_out_key(out, key);
     json_out_object(out);
     json_out_field_u64(out, "bytes", status.disk_bytes);
     json_out_field_u64(out, "files", status.units);
@@ -405,7 +404,8 @@ static enum err render_status(struct api_read *read, struct json_out *out,
     write_room(&rows);
     api_write_rejected_publishes(out, web->edge, snapshot->txn, status);
     if (rows.api->logs != NULL) {
-        write_logs_status(out, rows.api->logs);
+        write_store_status(out, "logs", logs_status(rows.api->logs));
+        write_store_status(out, "metrics", metric_store_status(rows.api->logs));
         json_out_key(out, "rules");
         alert_rules_write_unwell(rows.api->rules, out);
     }

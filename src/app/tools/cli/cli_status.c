@@ -269,39 +269,40 @@ static enum err add_waits(const json_t *rows, struct buf *to)
     return err;
 }
 
-static enum err add_unreplicated_logs(const json_t *status, bool has_others, struct buf *to)
+static enum err add_unreplicated_data(const json_t *status, const char *store, bool has_others,
+                                      struct buf *to)
 {
     const char *name = client_text(json_object_get(status, "node"), "name");
-    const json_t *logs = json_object_get(status, "logs");
+    const json_t *logs = json_object_get(status, store);
     enum err err = ERR_OK;
     if (has_others && client_number(logs, "alone_bytes") > 0) {
-        err = buf_printf(to, "logs: %s has %llu KiB that are not replicated\n", name,
+        err = buf_printf(to, "%s: %s has %llu KiB that are not replicated\n", store, name,
                          (unsigned long long)(client_number(logs, "alone_bytes") + 1023) / 1024);
     }
     return err;
 }
 
-/* What each node keeps, and who gets the copy of what it takes. */
-static enum err add_logs(const json_t *rows, struct buf *to)
+/* What each node keeps, and who gets the copy of what it takes. `store` is "logs" or "metrics". */
+static enum err add_store(const json_t *rows, const char *store, struct buf *to)
 {
     size_t begin = to->len;
     enum err err = ERR_OK;
     for (size_t i = 0; i < json_array_size(rows) && err == ERR_OK; i++) {
         const json_t *status = json_object_get(json_array_get(rows, i), "status");
-        const json_t *logs = json_object_get(status, "logs");
+        const json_t *logs = json_object_get(status, store);
         const json_t *follower =
             cli_row(json_object_get(status, "members"), "id", client_number(logs, "follower"));
         if (logs != NULL) {
-            err = buf_printf(to, "%s%s %llu MiB, %s%s", to->len > begin ? "; " : "logs: ",
-                             client_text(json_object_get(status, "node"), "name"),
-                             mebibytes(logs, "bytes"),
-                             follower != NULL ? "replicated to " : "not replicated",
-                             client_text(follower, "name"));
+            err = buf_printf(
+                to, "%s%s %s %llu MiB, %s%s", to->len > begin ? "" : store,
+                to->len > begin ? ";" : ":", client_text(json_object_get(status, "node"), "name"),
+                mebibytes(logs, "bytes"), follower != NULL ? "replicated to " : "not replicated",
+                client_text(follower, "name"));
         }
     }
     err = err == ERR_OK && to->len > begin ? buf_append(to, BYTES_LITERAL("\n")) : err;
     for (size_t i = 0; i < json_array_size(rows) && err == ERR_OK; i++) {
-        err = add_unreplicated_logs(json_object_get(json_array_get(rows, i), "status"),
+        err = add_unreplicated_data(json_object_get(json_array_get(rows, i), "status"), store,
                                     json_array_size(rows) > 1, to);
     }
     return err;
@@ -491,7 +492,10 @@ static int print_rows(const struct cli_work *work, const json_t *first, const js
         err = add_soft_map(first, rows, &text);
     }
     if (err == ERR_OK) {
-        err = add_logs(rows, &text);
+        err = add_store(rows, "logs", &text);
+    }
+    if (err == ERR_OK) {
+        err = add_store(rows, "metrics", &text);
     }
     err = err == ERR_OK ? cli_add_clocks(first, &text) : err;
     for (size_t i = 0; err == ERR_OK && i < sizeof(LISTED_DOORS) / sizeof(LISTED_DOORS[0]); i++) {

@@ -100,6 +100,11 @@
       "{subject} is rejecting new logs",                                                           \
       "The log store reports: {detail}.",                                                          \
       "Check the disk of that machine.")                                                           \
+    X(PROBLEM_METRICS_REJECTED, "metrics_rejected", NODE, WARNING, 10,                             \
+      IS_LOCAL | IS_PUBLIC | AFTER_DISK,                                                           \
+      "{subject} is rejecting new metric samples",                                                 \
+      "The metric store reports: {detail}.",                                                       \
+      "Check the disk of that machine.")                                                           \
     X(PROBLEM_FILES_CORRUPT, "files_corrupt", NODE, CRITICAL, 10, IS_LOCAL | IS_PUBLIC,            \
       "{subject} has corrupt files",                                                               \
       "Files that are not repaired yet: {files}.",                                                 \
@@ -119,6 +124,12 @@
       "Dropped entries: {entries}. Dropped batches: {batches}. Last sender: {sender}. "            \
       "Last reason: {detail}",                                                                     \
       "Correct the sender. The problem clears 5 minutes after the last loss.")                     \
+    X(PROBLEM_METRICS_EVICTED, "metrics_evicted", NODE, WARNING, 0,                                \
+      IS_LOCAL | IS_PUBLIC | AFTER_DISK,                                                           \
+      "{subject} deletes metrics before their retention ends",                                     \
+      "Metrics have filled their {limit_bytes} of disk space, and are kept for only {kept_ms}.",   \
+      "Raise \"metrics-disk\" or \"logs-disk\", store fewer series, or lower "                     \
+      "\"metrics-retention\".")                                                                    \
     /* data groups and queues */                                                                   \
     X(PROBLEM_GROUPS_LOST, "groups_lost", CLUSTER, CRITICAL, 0, IS_PUBLIC | IS_GROUP,              \
       "Data groups are lost",                                                                      \

@@ -54,7 +54,9 @@ enum err artifact_sync_check_space(struct artifact_sync *artifacts, struct node_
     uint64_t space = free_bytes;
     if (task->space_timeout > 0) {
         space += atomic_load_explicit(&artifacts->evictable_bytes, memory_order_relaxed);
-        space += artifacts->cfg.logs != NULL ? logs_status(artifacts->cfg.logs).disk_bytes : 0;
+        struct logstore_controller *logs = artifacts->cfg.logs;
+        space +=
+            logs != NULL ? logs_status(logs).disk_bytes + metric_store_status(logs).disk_bytes : 0;
     }
     space = space > task->min_free_bytes ? space - task->min_free_bytes : 0;
     if (free_bytes == 0 || bytes <= space) {

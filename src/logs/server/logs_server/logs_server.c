@@ -16,15 +16,19 @@
 
 #define LOKI_DEFAULT   "127.0.0.1:3100"
 #define SYSLOG_DEFAULT "127.0.0.1:5514"
+#define NOT_GIVEN      UINT64_MAX
 #define AT(field)      offsetof(struct logs_settings, field)
 #define PLAN(field)    offsetof(struct logs_resolved_config, field)
 
 enum {
     LOKI_DEFAULT_PORT = 3100,
     RETENTION_MAX_DAYS = 3650,
+    LOGS_RETENTION_DAYS = 30,
+    METRICS_RETENTION_DAYS = 397, /* any 13 months */
     SCRAPE_MIN_MS = 100,
     SCRAPE_MAX_MS = 240000, /* PromQL looks back for five minutes */
     DISK_MIN_MIB = 64,
+    METRICS_DISK_MIN_MIB = 8,
     DISK_MAX_MIB = 1 << 30
 };
 
@@ -39,24 +43,60 @@ static const struct {
 
 static void set_defaults(void *settings)
 {
-    *(struct logs_settings *)settings =
-        (struct logs_settings){.retention = 30 * 86400, .requests = "on", .scrape_every = 15000};
+    *(struct logs_settings *)settings = (struct logs_settings){.retention = NOT_GIVEN,
+                                                               .metrics_retention = NOT_GIVEN,
+                                                               .requests = "on",
+                                                               .scrape_every = 15000};
+}
+
+/* Leaves `*retention_ms` unchanged if the flag is not given. */
+static enum err apply_retention_flag(const char *flag, uint64_t seconds, uint64_t *retention_ms,
+                                     struct planner *p)
+{
+    if (seconds == NOT_GIVEN) {
+        return ERR_OK;
+    }
+    /* Reject a retention below one hour: writing "90" for 90 days, or "6m" for six months, would
+     * delete everything. */
+    if (seconds < 3600 || seconds > RETENTION_MAX_DAYS * UINT64_C(86400)) {
+        return PLANNER_REJECT(p,
+                              "--%s: must be from 1h to %dd, such as 90d; a bare number is seconds",
+                              flag, RETENTION_MAX_DAYS);
+    }
+    *retention_ms = seconds * 1000;
+    return ERR_OK;
+}
+
+static enum err plan_retention(const struct logs_settings *given,
+                               struct logstore_controller_cfg *store, struct planner *p)
+{
+    const uint64_t day_ms = UINT64_C(86400) * 1000;
+    store->retention_ms = LOGS_RETENTION_DAYS * day_ms;
+    TRY(apply_retention_flag("logs-retention", given->retention, &store->retention_ms, p));
+    store->metric_retention_ms =
+        given->retention != NOT_GIVEN ? store->retention_ms : METRICS_RETENTION_DAYS * day_ms;
+    return apply_retention_flag("metrics-retention", given->metrics_retention,
+                                &store->metric_retention_ms, p);
 }
 
 static enum err validate_logs_limits(const struct logs_settings *given,
                                      struct logs_resolved_config *plan, struct planner *p)
 {
-    /* Reject a retention below one hour: writing "90" for 90 days, or "6m" for six months, would
-     * delete all logs. */
-    if (given->retention < 3600 || given->retention > RETENTION_MAX_DAYS * UINT64_C(86400)) {
-        return PLANNER_REJECT(
-            p, "--logs-retention: must be from 1h to %dd, such as 90d; a bare number is seconds",
-            RETENTION_MAX_DAYS);
-    }
+    TRY(plan_retention(given, &plan->store, p));
     if (given->disk > DISK_MAX_MIB || (given->disk > 0 && given->disk < DISK_MIN_MIB)) {
         return PLANNER_REJECT(
             p, "--logs-disk: must be from %d to %d MiB, or 0 to use spare disk space", DISK_MIN_MIB,
             DISK_MAX_MIB);
+    }
+    if (given->metrics_disk > DISK_MAX_MIB ||
+        (given->metrics_disk > 0 && given->metrics_disk < METRICS_DISK_MIN_MIB)) {
+        return PLANNER_REJECT(
+            p, "--metrics-disk: must be from %d to %d MiB, or 0 to use up to half of --logs-disk",
+            METRICS_DISK_MIN_MIB, DISK_MAX_MIB);
+    }
+    if (given->disk > 0 && given->metrics_disk >= given->disk) {
+        return PLANNER_REJECT(p, "--metrics-disk: must be less than --logs-disk, which is the "
+                                 "total for logs, traces and metrics");
     }
     if (text_read_flag(bytes_of_str(given->requests), &plan->requests) != ERR_OK) {
         return PLANNER_REJECT(p, "--logs-requests: must be on or off");
@@ -69,7 +109,7 @@ static enum err validate_logs_limits(const struct logs_settings *given,
                               SCRAPE_MIN_MS);
     }
     plan->scrape_every_ms = given->scrape_every;
-    plan->store.retention_ms = given->retention * 1000;
+    plan->store.metric_disk_bytes = given->metrics_disk << 20;
     plan->store.disk_bytes = given->disk << 20;
     return ERR_OK;
 }
@@ -228,7 +268,9 @@ static const struct flag FLAGS[] = {
     {"syslog-tls", FLAG_TEXT, "HOST:PORT", "Syslog TLS listener address (default: none)", AT(syslog_tls)},
     {"syslog-timezone", FLAG_TEXT, "ZONE", "Time zone of syslog timestamps that name none, such as Europe/Berlin (default: use the time of arrival)", AT(syslog_timezone)},
     {"logs-retention", FLAG_SECONDS, "TIME", "Log retention period (default 30d)", AT(retention)},
-    {"logs-disk", FLAG_MIB, "MIB", "Disk limit for logs on this node, oldest deleted first; 0 to use spare disk space (default 0)", AT(disk)},
+    {"logs-disk", FLAG_MIB, "MIB", "Disk limit for logs, traces and metrics on this node; 0 to use spare disk space (default 0)", AT(disk)},
+    {"metrics-retention", FLAG_SECONDS, "TIME", "Metric retention period (default: --logs-retention if given, else 397d, which is 13 months)", AT(metrics_retention)},
+    {"metrics-disk", FLAG_MIB, "MIB", "Part of --logs-disk that metrics may use, oldest deleted first; 0 for half (default 0)", AT(metrics_disk)},
     {"logs-requests", FLAG_TEXT, "on|off", "Store the gateway's access log in the log store (default on)", AT(requests)},
     {"scrape-every", FLAG_MS, "TIME", "Interval for scraping and storing node and instance metrics; 0 to disable (default 15s)", AT(scrape_every)},
 };

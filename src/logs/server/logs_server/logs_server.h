@@ -15,7 +15,9 @@ struct logs_settings {
     const char *syslog_tls;                /* listen address; NULL if disabled */
     const char *syslog_timezone;           /* IANA name; NULL if unknown */
     const char *receivers[LOKI_RECEIVERS]; /* like `loki` */
-    uint64_t retention;                    /* seconds */
+    uint64_t retention;                    /* seconds; UINT64_MAX if not given */
+    uint64_t metrics_retention;            /* likewise */
+    uint64_t metrics_disk;                 /* MiB; 0 for half of the space */
     uint64_t disk;                         /* MiB; 0 to use whatever the disk can spare */
     const char *requests;                  /* "on" or "off" */
     uint64_t scrape_every;                 /* scrape interval in ms; 0 disables scraping */

@@ -27,13 +27,19 @@ struct loki_thread_web_server {
     struct telemetry_frontend frontends[TELEMETRY_APIS];
 };
 
+/* The memory behind struct push_resources, for all edge threads. */
+struct shared_push_resources {
+    struct telemetry_memory_budget bodies;
+    atomic_size_t held[TELEMETRY_SENDER_BUCKETS];
+    struct push_decode_queue turns[NODE_EDGES_MAX];
+};
+
 /* The ports of the frontend, and the memory budgets that all edge threads share. */
 struct loki_listener {
     struct telemetry_http_cfg cfg;
-    struct telemetry_memory_budget bodies;
-    atomic_size_t held[TELEMETRY_SENDER_BUCKETS];
+    struct shared_push_resources log_pushes;
+    struct shared_push_resources metric_pushes;
     struct telemetry_memory_budget responses;
-    struct push_decode_queue turns[NODE_EDGES_MAX];
     /* the frontends mounted on the node's HTTP port, per edge thread */
     struct telemetry_frontend http_port_frontends[NODE_EDGES_MAX][TELEMETRY_APIS];
     struct loki_thread_web_server *ports[PORT_EDGES_MAX + 1]; /* the last is for the receivers */
@@ -47,6 +53,13 @@ struct loki_listener {
     void *stopped_self;
 };
 
+static struct push_resources push_resources_of(struct shared_push_resources *shared,
+                                               const struct web *web)
+{
+    return (struct push_resources){&shared->bodies, shared->held,
+                                   &shared->turns[node_edge_number(web->edge)]};
+}
+
 static void init_api_frontends(struct loki_listener *loki, struct web *web,
                                struct telemetry_frontend frontends[TELEMETRY_APIS])
 {
@@ -58,14 +71,13 @@ static void init_api_frontends(struct loki_listener *loki, struct web *web,
         [TELEMETRY_API_TRACES] = &TRACES_API,
         [TELEMETRY_API_JAEGER] = &JAEGER_API};
     for (enum telemetry_api api = TELEMETRY_API_LOKI; api < TELEMETRY_APIS; api++) {
-        frontends[api] =
-            (struct telemetry_frontend){.frontend = *APIS[api],
-                                        .api = api,
-                                        .cfg = &loki->cfg,
-                                        .bodies = &loki->bodies,
-                                        .held = loki->held,
-                                        .responses = &loki->responses,
-                                        .decode_queue = &loki->turns[node_edge_number(web->edge)]};
+        frontends[api] = (struct telemetry_frontend){
+            .frontend = *APIS[api],
+            .api = api,
+            .cfg = &loki->cfg,
+            .log_pushes = push_resources_of(&loki->log_pushes, web),
+            .metric_pushes = push_resources_of(&loki->metric_pushes, web),
+            .responses = &loki->responses};
         frontends[api].frontend.on_error = telemetry_report_rejected_push;
     }
 }
@@ -176,10 +188,11 @@ enum err loki_start(struct node *node, const struct telemetry_http_cfg *cfg,
     struct loki_listener *loki = mem_alloc(sizeof(*loki));
     CHECK(sem_init(&loki->step_done, 0, 0) == 0);
     loki->cfg = *cfg;
-    loki->bodies.max = BODIES_BYTES_MAX;
+    loki->log_pushes.bodies.max = loki->metric_pushes.bodies.max = BODIES_BYTES_MAX;
     loki->responses.max = RESPONSES_BYTES_MAX;
     for (size_t i = 0; i < NODE_EDGES_MAX; i++) {
-        list_init(&loki->turns[i].waiting);
+        list_init(&loki->log_pushes.turns[i].waiting);
+        list_init(&loki->metric_pushes.turns[i].waiting);
     }
     uint32_t edges = cfg->addr.len > 0 || cfg->secure.len > 0 ? node_edge_count(node) : 0;
     for (uint32_t i = 0; i < edges && i < PORT_EDGES_MAX && loki->err == ERR_OK; i++) {

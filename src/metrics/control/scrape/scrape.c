@@ -93,7 +93,8 @@ static void on_samples_stored(struct ingest_push *push, enum err err)
 static bool begin_ingest_push(const struct scrape_controller *scrape, struct ingest_push *push,
                               void (*done)(struct ingest_push *push, enum err err))
 {
-    const struct ingest_sender sender = {.name = BYTES_LITERAL("system:scrape"), .is_own = true};
+    const struct ingest_sender sender = {
+        .name = BYTES_LITERAL("system:scrape"), .sends_metrics = true, .is_own = true};
     push->done = done;
     return ingest_begin(scrape->ingest, scrape->controller.edge, &sender, push) == ERR_OK;
 }

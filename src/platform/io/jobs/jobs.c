@@ -17,7 +17,7 @@ static const struct {
     [JOB_RESTORE] = {1, false}, [JOB_LOOK] = {2, true},      [JOB_MESSAGES] = {2, false},
     [JOB_BLOCKS] = {1, false},  [JOB_SEAL] = {1, false},     [JOB_SEARCH] = {2, true},
     [JOB_WEB] = {2, false},     [JOB_TAIL] = {1, true},      [JOB_GATHER] = {2, false},
-    [JOB_RELEASE] = {2, false},
+    [JOB_RELEASE] = {2, false}, [JOB_COMPACT] = {1, true},
 };
 
 enum {

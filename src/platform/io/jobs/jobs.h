@@ -49,6 +49,7 @@ enum job_priority {
     JOB_GATHER,  /* merges search results; a separate rank, so that slow searches do not delay it */
     JOB_TAIL,    /* filters newly ingested log entries for live tails */
     JOB_RELEASE, /* writes, verifies, unpacks and removes the files of releases */
+    JOB_COMPACT, /* merges the blocks of the metric store; lower priority than client requests */
     JOB_RANKS
 };
 

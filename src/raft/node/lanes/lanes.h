@@ -69,6 +69,7 @@ enum lanes_message_kind {
     LANES_BACKLOG,
     LANES_TUNNEL,
     LANES_MISSED_LOOKUP, /* only sent within a node */
+    LANES_METRICS,
     LANES_KINDS
 };
 

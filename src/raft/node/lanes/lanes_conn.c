@@ -40,7 +40,7 @@ enum {
     FRAME_MAX = 16 * 1024,
     HEAD = 8, /* size of a message's header */
     SLICE = FRAME_MAX - FRAME_HEAD - HEAD,
-    LOGS_SLICES = 4, /* slices per write of LANES_LOGS, whose cost per byte matters most */
+    LOGS_SLICES = 4, /* slices per write of logs and metrics, whose cost per byte matters most */
     MORE = 1,
     CREDIT_BYTES = 9,
     KEEP = 64 * 1024,           /* larger buffers are freed when they become empty */
@@ -259,7 +259,7 @@ static size_t append_next_slice(struct lanes_conn *conn, uint8_t kind, size_t bu
 static void append_large_message_slices(struct lanes_conn *conn)
 {
     for (uint8_t kind = LANES_INTERNAL + 1; kind < (uint8_t)LANES_KINDS; kind++) {
-        size_t budget = kind == LANES_LOGS ? LOGS_SLICES * SLICE : SLICE;
+        size_t budget = kind == LANES_LOGS || kind == LANES_METRICS ? LOGS_SLICES * SLICE : SLICE;
         while (budget > 0 && !list_empty(&conn->flows[kind].sliced)) {
             size_t used = append_next_slice(conn, kind, min_u64(budget, SLICE));
             budget -= used + HEAD < budget ? used + HEAD : budget;

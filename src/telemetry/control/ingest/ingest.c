@@ -9,6 +9,7 @@
 #include "level/level.h"
 #include "lines/batch_id.h"
 #include "lines/sender.h"
+#include "logstore_controller/metric_files.h"
 #include "map/map_hashed.h"
 #include "mem/mem.h"
 #include "metrics/metrics.h"
@@ -38,18 +39,29 @@ struct sender_inflight_bytes {
     size_t bytes;
 };
 
+/* The pushes in flight of either logs or metrics. */
+struct inflight_pool {
+    size_t bytes;
+    struct map shares; /* struct sender_inflight_bytes */
+};
+
 /* A push from ingest_begin until its completion. It outlives a cancelled struct ingest_push. */
 struct inflight_push {
-    struct logstore_put_request put;
+    struct logstore_put_request put;        /* for the log store; its record may be empty */
+    struct logstore_put_request sample_put; /* likewise for the metric store */
+    uint32_t pending_puts;
     struct ingest *ingest;
+    struct inflight_pool *pool;
     struct node_edge *edge;
     struct ingest_push *push; /* NULL if the push was cancelled; accessed only on the edge thread */
     struct buf record;
-    uint64_t sender; /* hash of the sender's name */
+    struct buf split_lines; /* the record of log lines, if the batch has both lines and samples */
+    uint64_t sender;        /* hash of the sender's name */
     bool may_resend;
     bool dedups_entries;
     bool is_own;
     bool is_checked;
+    bool is_for_metric_store; /* `record` goes to the metric store */
     size_t cost; /* bytes charged against the in-flight limit; 0 until the push is committed */
     uint32_t lines;
     enum err result;
@@ -73,8 +85,8 @@ struct ingest {
 
     pthread_mutex_t lock; /* guards all fields below */
     struct ingest_label_limiter values;
-    size_t in_flight; /* bytes in flight, over all senders */
-    struct map shares;
+    struct inflight_pool log_pool;
+    struct inflight_pool metric_pool;
     uint64_t salts; /* number of salts used so far; a salt makes a batch's id unique */
     uint64_t stamp; /* the last arrival stamp, before it is cut to 32 bits */
     void (*on_stopped)(void *self);
@@ -89,11 +101,17 @@ struct ingest {
 /* Returns the in-flight accounting of a sender, or NULL if the sender has nothing in flight. The
  * caller holds the lock. The 64-bit hash, made with a secret seed, is enough to identify a
  * sender. */
-static struct sender_inflight_bytes *find_sender_inflight(const struct ingest *ingest,
+static struct sender_inflight_bytes *find_sender_inflight(const struct inflight_pool *pool,
                                                           uint64_t sender)
 {
-    struct map_node *node = map_find_by_hash_only(&ingest->shares, sender);
+    struct map_node *node = map_find_by_hash_only(&pool->shares, sender);
     return node != NULL ? CONTAINER_OF(node, struct sender_inflight_bytes, by_name) : NULL;
+}
+
+/* The caller holds the lock. */
+static bool has_nothing_in_flight(const struct ingest *ingest)
+{
+    return ingest->log_pool.bytes + ingest->metric_pool.bytes == 0;
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
@@ -110,7 +128,9 @@ enum err ingest_start(struct node *node, struct logstore_controller *logs,
     ingest->node = node;
     ingest->logs = logs;
     ingest->values.seed = ingest->seed;
-    ingest->series.seed = ingest->seed;
+    ingest->series = (struct ingest_series_limiter){.seed = ingest->seed,
+                                                    .of_job_max = INGEST_SERIES_OF_JOB_MAX,
+                                                    .total_max = INGEST_SERIES_MAX};
     CHECK(pthread_mutex_init(&ingest->series_lock, NULL) == 0);
     CHECK(pthread_mutex_init(&ingest->lock, NULL) == 0);
 
@@ -132,7 +152,8 @@ static void finish_shutdown(struct ingest *ingest)
     void (*on_stopped)(void *self) = ingest->on_stopped;
     void *self = ingest->on_stopped_self;
     struct dropped_data *dropped = ingest->dropped;
-    map_done(&ingest->shares);
+    map_done(&ingest->log_pool.shares);
+    map_done(&ingest->metric_pool.shares);
     ingest_label_limiter_done(&ingest->values);
     ingest_series_done(&ingest->series);
     (void)pthread_mutex_destroy(&ingest->series_lock);
@@ -146,7 +167,7 @@ void ingest_stop(struct ingest *ingest, void (*on_stopped)(void *self), void *se
     mutex_lock(&ingest->lock);
     ingest->on_stopped = on_stopped;
     ingest->on_stopped_self = self;
-    const bool is_idle = ingest->in_flight == 0;
+    const bool is_idle = has_nothing_in_flight(ingest);
     mutex_unlock(&ingest->lock);
     if (is_idle) {
         finish_shutdown(ingest);
@@ -170,6 +191,7 @@ void ingest_set_observer(struct ingest *ingest, void (*taken)(void *self, struct
 static void free_inflight_push(struct inflight_push *run)
 {
     buf_done(&run->record);
+    buf_done(&run->split_lines);
     mem_free(run);
 }
 
@@ -180,19 +202,19 @@ static void complete_push(void *self)
     struct ingest_push *push = run->push;
     const enum err result = run->result;
     mutex_lock(&ingest->lock);
-    ingest->in_flight -= run->cost;
-    struct sender_inflight_bytes *share = find_sender_inflight(ingest, run->sender);
+    run->pool->bytes -= run->cost;
+    struct sender_inflight_bytes *share = find_sender_inflight(run->pool, run->sender);
     CHECK(share != NULL);
     share->bytes -= run->cost;
     if (share->bytes == 0) {
-        map_remove(&ingest->shares, &share->by_name);
+        map_remove(&run->pool->shares, &share->by_name);
         mem_free(share);
     }
     if (result == ERR_OK) {
         metric_add(&ingest->lines, run->lines);
-        metric_add(&ingest->bytes, run->put.record.len);
+        metric_add(&ingest->bytes, run->put.record.len + run->sample_put.record.len);
     }
-    const bool is_last = ingest->in_flight == 0 && ingest->on_stopped != NULL;
+    const bool is_last = has_nothing_in_flight(ingest) && ingest->on_stopped != NULL;
     mutex_unlock(&ingest->lock);
     free_inflight_push(run);
     if (push != NULL) {
@@ -204,22 +226,42 @@ static void complete_push(void *self)
     }
 }
 
-static void on_push_stored(struct logstore_put_request *put, enum err err)
+static void count_completed_put(struct inflight_push *run, enum err err)
+{
+    run->result = err != ERR_OK ? err : run->result;
+    if (--run->pending_puts == 0) {
+        NODE_EDGE_MUST_POST(run->edge, complete_push, run);
+    }
+}
+
+static void on_samples_stored(struct logstore_put_request *put, enum err err)
+{
+    count_completed_put(CONTAINER_OF(put, struct inflight_push, sample_put), err);
+}
+
+static void on_lines_stored(struct logstore_put_request *put, enum err err)
 {
     struct inflight_push *run = CONTAINER_OF(put, struct inflight_push, put);
     const struct ingest *ingest = run->ingest;
     if (err == ERR_OK && ingest->observer != NULL) {
         ingest->observer(ingest->observer_self, put->record);
     }
-    run->result = err;
-    NODE_EDGE_MUST_POST(run->edge, complete_push, run);
+    count_completed_put(run, err);
 }
 
 static void store_push(void *self)
 {
     struct inflight_push *run = self;
-    run->put.done = on_push_stored;
-    logstore_controller_put(run->ingest->logs, &run->put);
+    if (run->put.record.len > 0) {
+        run->pending_puts++;
+        run->put.done = on_lines_stored;
+        logstore_controller_put(run->ingest->logs, &run->put);
+    }
+    if (run->sample_put.record.len > 0) {
+        run->pending_puts++;
+        run->sample_put.done = on_samples_stored;
+        logstore_controller_put_samples(run->ingest->logs, &run->sample_put);
+    }
 }
 
 /* Admits a push if its sender has fewer bytes in flight than are still free. A single sender can
@@ -230,10 +272,10 @@ enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
                       const struct ingest_sender *sender, struct ingest_push *push)
 {
     const uint64_t name = hash_bytes(ingest->seed, sender->name);
+    struct inflight_pool *pool = sender->sends_metrics ? &ingest->metric_pool : &ingest->log_pool;
     mutex_lock(&ingest->lock);
-    const struct sender_inflight_bytes *share = find_sender_inflight(ingest, name);
-    const bool must_wait =
-        ingest->in_flight + (share != NULL ? share->bytes : 0) >= INGEST_BYTES_MAX;
+    const struct sender_inflight_bytes *share = find_sender_inflight(pool, name);
+    const bool must_wait = pool->bytes + (share != NULL ? share->bytes : 0) >= INGEST_BYTES_MAX;
     metric_add(&ingest->waits, must_wait ? 1 : 0);
     mutex_unlock(&ingest->lock);
     if (must_wait) {
@@ -241,6 +283,7 @@ enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
     }
     struct inflight_push *run = mem_alloc(sizeof(*run));
     *run = (struct inflight_push){.ingest = ingest,
+                                  .pool = pool,
                                   .edge = edge,
                                   .push = push,
                                   .sender = name,
@@ -254,6 +297,7 @@ enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
     push->writer.has_binary_samples = node_level(node_edge_node(edge)) >= LEVEL_THIRD;
     push->writer.has_utf8_names = node_level(node_edge_node(edge)) >= LEVEL_FOURTH;
     push->writer.has_span_resources = node_level(node_edge_node(edge)) >= LEVEL_FOURTH;
+    push->writer.has_large_series = metric_store_is_active(ingest->logs);
     push->run = run;
     return ERR_OK;
 }
@@ -312,8 +356,9 @@ static void reject_line_time(const struct batch_limit_enforcement *filter, struc
                            "%s acceptable timestamp is: %s; %s",
                            BYTES_PRINT(label), BYTES_PRINT(service), is_new ? "new" : "old", seen,
                            is_new ? "newest" : "oldest", limit,
-                           is_new || is_sample ? "check the sender's clock"
-                                               : "send nanoseconds, or raise --logs-retention");
+                           is_new      ? "check the sender's clock"
+                           : is_sample ? "check the sender's clock, or raise --metrics-retention"
+                                       : "send nanoseconds, or raise --logs-retention");
     }
     batch_reject_lines(writer, 1, &why);
 }
@@ -403,7 +448,7 @@ static void move_rejected_labels_to_metadata(struct batch_limit_enforcement *fil
     arena_reset(&filter->names);
 }
 
-/* Keeps all labels of a metric series and returns true, or rejects all of its samples. */
+/* Starts the stream of a metric series and returns true, or rejects all of its samples. */
 static bool keep_or_reject_metric_series(struct batch_limit_enforcement *filter,
                                          struct bytes labels, struct bytes lines,
                                          struct batch_writer *to)
@@ -416,12 +461,8 @@ static bool keep_or_reject_metric_series(struct batch_limit_enforcement *filter,
         }
         return false;
     }
-    struct ingest_kept_and_rejected_labels *split = &filter->split;
-    split->kept_count = split->refused_count = 0;
-    for (struct label label; labels_next(&labels, &label);) {
-        CHECK(split->kept_count < COUNT_OF(split->kept));
-        split->kept[split->kept_count++] = label;
-    }
+    filter->split.refused_count = 0;
+    batch_begin_encoded_stream(to, labels);
     return true;
 }
 
@@ -436,10 +477,12 @@ static void copy_stream_applying_limits(struct batch_limit_enforcement *filter, 
         if (!keep_or_reject_metric_series(filter, labels, lines, to)) {
             return;
         }
-    } else if (stream_has_rejected_labels(filter, labels) && to->why.text[0] == '\0') {
-        to->why = split->why;
+    } else {
+        if (stream_has_rejected_labels(filter, labels) && to->why.text[0] == '\0') {
+            to->why = split->why;
+        }
+        batch_begin_stream_unsanitized(to, split->kept, split->kept_count);
     }
-    batch_begin_stream_unsanitized(to, split->kept, split->kept_count);
     for (struct log_entry line; batch_next_line(&lines, &line);) {
         if (line.time > filter->newest) {
             reject_line_time(filter, labels, line.time);
@@ -496,7 +539,9 @@ static void apply_time_and_label_limits(struct inflight_push *run)
 {
     const clk_ms now_ms = clk_wall_ms();
     const clk_ms aged_ms = clk_cluster_offset_ms() > 0 ? clk_cluster_ms() : now_ms;
-    const uint64_t retention_ms = logstore_controller_config(run->ingest->logs)->retention_ms;
+    const struct logstore_controller_cfg *cfg = logstore_controller_config(run->ingest->logs);
+    const uint64_t retention_ms =
+        run->is_for_metric_store ? cfg->metric_retention_ms : cfg->retention_ms;
     struct batch_limit_enforcement filter = {
         .run = run,
         .oldest = aged_ms > retention_ms ? (int64_t)(aged_ms - retention_ms) * NS_PER_MS : 0,
@@ -526,7 +571,8 @@ static void dedup_and_assign_batch_id(struct inflight_push *run)
 {
     struct ingest *ingest = run->ingest;
     /* Below this level, a resent push must get the same id as on a node of an older version. */
-    const bool is_marked = !run->is_own && node_level(ingest->node) >= LEVEL_THIRD;
+    const bool is_marked =
+        !run->is_own && !run->is_for_metric_store && node_level(ingest->node) >= LEVEL_THIRD;
     if (is_marked && run->dedups_entries) {
         run->record.len =
             SEGMENT_HEAD_BYTES + ingest_dedup_batch(run->record.data + SEGMENT_HEAD_BYTES,
@@ -534,15 +580,50 @@ static void dedup_and_assign_batch_id(struct inflight_push *run)
                                                     run->push->writer.lines, ingest->seed);
     }
     uint64_t salt[3] = {ingest->seed.k0, ingest->seed.k1};
-    if (!run->may_resend) {
+    /* Readers of samples need no id to find duplicates, so their batch is not hashed. */
+    const bool is_hashed = run->may_resend && !run->is_for_metric_store;
+    if (!is_hashed) {
         mutex_lock(&ingest->lock);
         salt[2] = ingest->salts++;
         mutex_unlock(&ingest->lock);
     }
     segment_record_finish(run->record.data, run->record.len,
-                          bytes_of(salt, run->may_resend ? 0 : sizeof(salt)));
+                          bytes_of(salt, is_hashed ? 0 : sizeof(salt)));
     if (is_marked) {
         stamp_arrival_time(run);
+    }
+}
+
+/* Moves the streams of log lines, if there are any, from `record` to `split_lines`. Both records
+ * have the same id. */
+static void split_off_log_lines(struct inflight_push *run)
+{
+    struct bytes rest = bytes_from(buf_bytes(&run->record), SEGMENT_HEAD_BYTES);
+    struct buf *moved = &run->split_lines;
+    size_t kept = SEGMENT_HEAD_BYTES;
+    struct bytes labels;
+    struct bytes lines;
+    buf_init(moved, SEGMENT_RECORD_MAX);
+    for (const uint8_t *at = rest.data; batch_next_stream(&rest, &labels, &lines); at = rest.data) {
+        const struct bytes stream = bytes_of(at, (size_t)(rest.data - at));
+        if (is_metric_series(labels)) {
+            if (moved->len > 0) {
+                memmove(run->record.data + kept, stream.data, stream.len);
+            }
+            kept += stream.len;
+            continue;
+        }
+        if (moved->len == 0) {
+            CHECK_OK(buf_append(moved, bytes_of(run->record.data, SEGMENT_HEAD_BYTES)));
+        }
+        CHECK_OK(buf_append(moved, stream));
+    }
+    run->record.len = kept > SEGMENT_HEAD_BYTES ? kept : 0;
+    if (moved->len > 0) {
+        segment_record_update_head(moved->data, moved->len);
+    }
+    if (moved->len > 0 && run->record.len > 0) {
+        segment_record_update_head(run->record.data, run->record.len);
     }
 }
 
@@ -551,9 +632,15 @@ void ingest_finish_and_apply_limits(struct ingest_push *push)
     struct inflight_push *run = push->run;
     CHECK(push->writer.err == ERR_OK && run->cost == 0);
     if (!run->is_checked && push->writer.lines > 0) {
+        run->is_for_metric_store =
+            metric_store_is_active(run->ingest->logs) &&
+            batch_has_samples(bytes_from(buf_bytes(&run->record), SEGMENT_HEAD_BYTES));
         dedup_and_assign_batch_id(run);
         if (!run->is_own) {
             apply_time_and_label_limits(run);
+        }
+        if (run->is_for_metric_store && push->writer.lines > 0) {
+            split_off_log_lines(run);
         }
     }
     run->is_checked = true;
@@ -565,19 +652,21 @@ void ingest_commit(struct ingest_push *push)
     struct ingest *ingest = run->ingest;
     ingest_finish_and_apply_limits(push);
     run->lines = push->writer.lines;
-    run->cost = run->record.cap + PUSH_COST_BYTES;
+    run->cost = run->record.cap + run->split_lines.cap + PUSH_COST_BYTES;
     mutex_lock(&ingest->lock);
-    ingest->in_flight += run->cost;
-    struct sender_inflight_bytes *share = find_sender_inflight(ingest, run->sender);
+    run->pool->bytes += run->cost;
+    struct sender_inflight_bytes *share = find_sender_inflight(run->pool, run->sender);
     if (share == NULL) {
         share = mem_alloc(sizeof(*share));
-        map_insert(&ingest->shares, &share->by_name, run->sender);
+        map_insert(&run->pool->shares, &share->by_name, run->sender);
     }
     share->bytes += run->cost;
     metric_add(&ingest->refused, push->writer.refused);
     mutex_unlock(&ingest->lock);
     if (run->lines > 0) {
-        run->put.record = buf_bytes(&run->record);
+        run->put.record = buf_bytes(run->is_for_metric_store ? &run->split_lines : &run->record);
+        run->sample_put.record =
+            bytes_of(run->record.data, run->is_for_metric_store ? run->record.len : 0);
         NODE_EDGE_MUST_POST(ingest->controller_thread, store_push, run);
     } else {
         NODE_EDGE_MUST_POST(run->edge, complete_push, run);

@@ -1,12 +1,13 @@
 /* Log ingestion: the single entry point for log lines. It applies backpressure to senders, rejects
  * invalid lines, and hands batches over from an edge thread to the log store
- * (logstore_controller.h).
+ * (logstore_controller.h). From feature version 4, metric samples go to the metric store.
  *
  * There is one instance per node, used by all edge threads.
  *
  * Guarantees:
  *   1. The amount of data in flight is bounded, and under contention a sender gets only its share.
- *      A sender that floods the node has to wait, while the other senders continue.
+ *      A sender that floods the node has to wait, while the other senders continue. Logs and
+ *      metrics have separate bounds.
  *   2. A label has a bounded number of values at a time; further values become metadata. The
  *      labels of a metric are never changed: series beyond a limit are rejected (ingest_series.h).
  *   3. An invalid line is rejected without affecting the other lines.
@@ -22,7 +23,8 @@ struct ingest;
 struct inflight_push;
 
 enum {
-    /* limit on bytes in flight; each edge thread may exceed it by one batch */
+    /* limit on bytes in flight, for logs and again for metrics; each edge thread may exceed it by
+     * one batch */
     INGEST_BYTES_MAX = 32 * 1024 * 1024
 };
 
@@ -49,6 +51,7 @@ struct ingest_sender {
     /* true if entries with equal stream, timestamp, text and metadata count once, even in different
      * batches; requires `may_resend` */
     bool dedups_entries;
+    bool sends_metrics; /* the batch counts against the in-flight limit of metrics */
     bool is_own; /* true if the sender is this node itself, whose lines are accepted unchecked */
 };
 

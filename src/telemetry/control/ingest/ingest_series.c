@@ -28,7 +28,8 @@ void ingest_series_done(struct ingest_series_limiter *series)
 {
     mem_free(series->slots);
     mem_free(series->counts);
-    *series = (struct ingest_series_limiter){.seed = series->seed};
+    *series = (struct ingest_series_limiter){
+        .seed = series->seed, .of_job_max = series->of_job_max, .total_max = series->total_max};
 }
 
 /* Returns the slot that holds the series `key`, or else the free slot in which to insert it. */
@@ -113,10 +114,10 @@ enum err ingest_series_admit(struct ingest_series_limiter *series, uint64_t send
     if (slot->hash == 0) {
         uint32_t *of_job = &series->counts->of_job[key.job];
         uint32_t *of_sender = &series->counts->of_sender[key.sender];
-        if (*of_job >= INGEST_SERIES_OF_JOB_MAX) {
+        if (*of_job >= series->of_job_max) {
             return series_limit_error(labels, "job", *of_job, why);
         }
-        if (*of_sender + series->used >= INGEST_SERIES_MAX) {
+        if (*of_sender + series->used >= series->total_max) {
             return series_limit_error(labels, "sender", *of_sender, why);
         }
         ++*of_job;

@@ -18,14 +18,20 @@
 #include "map/map.h"
 
 enum {
-    INGEST_SERIES_OF_JOB_MAX = 250000,
-    INGEST_SERIES_MAX = 1000000,
+    /* Limit (count): The active series with one job label that one sender pushes to one node. */
+    INGEST_SERIES_OF_JOB_MAX = 4000000,
+    /* Limit (count): The active series that all senders push to one node. One sender may have half
+     * of them. */
+    INGEST_SERIES_MAX = 12000000,
     INGEST_SERIES_PERIOD_MS = 600000
 };
 
-/* The active series. To initialize, zero the struct and set `seed`. */
+/* The active series. To initialize, zero the struct and set the first three fields. A series takes
+ * 11 to 22 bytes. */
 struct ingest_series_limiter {
     struct hash_seed seed;
+    uint32_t of_job_max; /* INGEST_SERIES_OF_JOB_MAX, except in tests */
+    uint32_t total_max;  /* likewise INGEST_SERIES_MAX */
     clk_ms period;
     struct series_count_per_job_and_sender *counts;
     struct ingest_series_slot *slots;

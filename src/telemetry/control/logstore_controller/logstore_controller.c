@@ -1,70 +1,40 @@
-/* Runs the log store (logstore.h) on the controller thread's event loop, and publishes its metrics.
- * See logstore_controller.h. */
+/* Runs the log store and the metric store (logstore.h) on the controller thread's event loop,
+ * divides the disk space between them, and publishes their metrics. See logstore_controller.h. */
 #include "logstore_controller/logstore_controller.h"
 
 #include "broadcast/news.h"
 #include "cluster_clock/cluster_clock.h"
-#include "controller/controller.h"
 #include "deletion/deletion_row.h"
-#include "lanes/lanes.h"
 #include "level/level.h"
 #include "logstore_controller/logstore_controller_evictions.h"
+#include "logstore_controller/logstore_controller_priv.h"
 #include "mem/mem.h"
 #include "member/member.h"
-#include "metrics/metrics.h"
 #include "node/node_ext.h"
-#include "problem_monitor/problem_monitor.h"
 #include "process/process.h"
 #include "segment/segment.h"
 #include "segment_placement/segment_placement.h"
 
 #include <assert.h>
-#include <pthread.h>
 #include <stdio.h>
 #include <sys/statvfs.h>
 
 #define LOGSTORE_CONTROLLER_ROUND CLK_S(1)
 /* shorter update interval while this node's removal from the cluster waits for its logs */
 #define LOGSTORE_CONTROLLER_ROUND_AWAITED CLK_MS(200)
+#define SEGMENT_CACHE_ROUND               CLK_S(60)
+#define METRIC_QUIET_PERIOD               CLK_S(20) /* longer than the default scrape interval */
 
 enum {
-    LOGSTORE_CONTROLLER_METRICS = 13
-};
-
-/* The node's log store and its event sources. It belongs to the controller thread. */
-struct logstore_controller {
-    struct controller controller;
-    struct logstore_controller_cfg cfg;
-    char path[sizeof(((struct node_cfg *)NULL)->data_dir) + 8];
-    struct disk_loop *disk; /* NULL until the logs directory exists */
-    struct logstore *store;
-    struct buf deletions;
-    struct logstore_evictions evictions; /* as last broadcast */
-    uint64_t broadcast_eviction_count;
-    struct problem_source problems;
-    struct lanes_handler handler;
-    struct loop_call call;
-    struct loop_timer timer;
-    struct loop_timer round;
-    struct node_watch watch;        /* watches the member table */
-    struct node_status node_status; /* kept here because it is too large for the stack */
-    /* guards `published`, which threads other than the controller thread read */
-    pthread_mutex_t lock;
-    struct logs_status published;
-    uint64_t published_alone_puts;
-    struct metric_entry entries[LOGSTORE_CONTROLLER_METRICS];
-
-    union {
-        struct metric_counter counter;
-        struct metric_gauge gauge;
-    } values[LOGSTORE_CONTROLLER_METRICS];
+    METRIC_BLOCK_BYTES = 1024 * 1024 * 1024,
+    LEAST_LOG_PART = 8 /* logs keep at least this part of the disk space */
 };
 
 /* ---- metrics and status ---------------------------------------------------------------------- */
 
 static enum metric_id metric_id_at(size_t place)
 {
-    static_assert(METRIC_LOGS_FAILURES - METRIC_LOGS_DISK + 1 == LOGSTORE_CONTROLLER_METRICS,
+    static_assert(METRIC_STORE_FAILURES - METRIC_LOGS_DISK + 1 == LOGSTORE_CONTROLLER_METRICS,
                   "in one run");
     return (enum metric_id)(METRIC_LOGS_DISK + place);
 }
@@ -89,19 +59,47 @@ static void publish_metric(struct logstore_controller *logs, enum metric_id id, 
     }
 }
 
+static struct logs_status publish_status(struct hosted_store *hosted)
+{
+    const struct logs_status status = logstore_status(hosted->store);
+    (void)pthread_mutex_lock(&hosted->owner->lock);
+    hosted->published = status;
+    (void)pthread_mutex_unlock(&hosted->owner->lock);
+    hosted->published_alone_puts = logstore_get_counters(hosted->store).alone_puts;
+    return status;
+}
+
+static struct logs_status read_published_status(const struct hosted_store *hosted)
+{
+    (void)pthread_mutex_lock(&hosted->owner->lock);
+    const struct logs_status status = hosted->published;
+    (void)pthread_mutex_unlock(&hosted->owner->lock);
+    return status;
+}
+
+static void publish_metric_store(struct logstore_controller *logs)
+{
+    const struct logs_status status = publish_status(&logs->metric_store);
+    const struct logstore_counts counts = logstore_get_counters(logs->metric_store.store);
+    publish_metric(logs, METRIC_STORE_DISK, status.disk_bytes);
+    publish_metric(logs, METRIC_STORE_FILES, status.units);
+    publish_metric(logs, METRIC_STORE_UNREPLICATED, status.alone_bytes);
+    publish_metric(logs, METRIC_STORE_CORRUPT, status.damaged);
+    publish_metric(logs, METRIC_STORE_MERGED_BYTES, counts.merged_bytes);
+    publish_metric(logs, METRIC_STORE_EVICTIONS, counts.evictions);
+    publish_metric(logs, METRIC_STORE_FAILURES, counts.failures);
+}
+
 static void publish_status_and_metrics(struct logstore_controller *logs)
 {
-    const struct logs_status status = logstore_status(logs->store);
-    const struct logstore_counts counts = logstore_get_counters(logs->store);
-    (void)pthread_mutex_lock(&logs->lock);
-    logs->published = status;
-    (void)pthread_mutex_unlock(&logs->lock);
-    logs->published_alone_puts = counts.alone_puts;
+    const struct logs_status status = publish_status(&logs->log_store);
+    const struct logstore_counts counts = logstore_get_counters(logs->log_store.store);
+    publish_metric_store(logs);
     publish_metric(logs, METRIC_LOGS_DISK, status.disk_bytes);
     publish_metric(logs, METRIC_LOGS_UNITS, status.units);
     publish_metric(logs, METRIC_LOGS_UNREPLICATED, status.alone_bytes);
     publish_metric(logs, METRIC_LOGS_DAMAGED, status.damaged);
-    publish_metric(logs, METRIC_LOGS_WHOLE, logstore_has_all_own_lines(logs->store));
+    publish_metric(logs, METRIC_LOGS_WHOLE, logstore_has_all_own_lines(logs->log_store.store));
     publish_metric(logs, METRIC_LOGS_FOLLOWER, status.follower);
     publish_metric(logs, METRIC_LOGS_SYNCS, counts.syncs);
     publish_metric(logs, METRIC_LOGS_UNREPLICATED_PUTS, counts.alone_puts);
@@ -116,42 +114,60 @@ static void publish_status_and_metrics(struct logstore_controller *logs)
 
 static void broadcast_evictions(struct logstore_controller *logs)
 {
-    logs->broadcast_eviction_count = logstore_get_counters(logs->store).evictions;
-    evictions_broadcast(logs->controller.edge, logstore_evictions(logs->store),
+    logs->broadcast_eviction_count = logstore_get_counters(logs->log_store.store).evictions;
+    evictions_broadcast(logs->controller.edge, logstore_evictions(logs->log_store.store),
                         logs->cfg.retention_ms, &logs->evictions);
 }
 
-static void run_logstore_and_publish_status(struct logstore_controller *logs);
+static void close_store(struct hosted_store *hosted)
+{
+    if (hosted->store != NULL) {
+        logstore_free(hosted->store);
+    }
+    disk_loop_close(hosted->disk);
+}
+
+static void end_controller(struct logstore_controller *logs)
+{
+    struct hosted_store *const both[] = {&logs->log_store, &logs->metric_store};
+    segment_cache_free(logs->segment_cache);
+    for (size_t i = 0; i < COUNT_OF(both); i++) {
+        loop_timer_cancel(logs->controller.loop, &both[i]->timer);
+        loop_call_cancel(&both[i]->call);
+        close_store(both[i]);
+    }
+    buf_done(&logs->deletions);
+    (void)pthread_mutex_destroy(&logs->lock);
+    controller_end(logs);
+}
+
+static void run_store(struct hosted_store *hosted);
 
 static void on_store_wakeup(struct loop_call *call)
 {
-    run_logstore_and_publish_status(CONTAINER_OF(call, struct logstore_controller, call));
+    run_store(CONTAINER_OF(call, struct hosted_store, call));
 }
 
 static void on_store_timer(struct loop_timer *timer)
 {
-    run_logstore_and_publish_status(CONTAINER_OF(timer, struct logstore_controller, timer));
+    run_store(CONTAINER_OF(timer, struct hosted_store, timer));
 }
 
-static void run_logstore_and_publish_status(struct logstore_controller *logs)
+static void run_store(struct hosted_store *hosted)
 {
-    struct loop *loop = logs->controller.loop;
-    loop_timer_set(loop, &logs->timer, logstore_run_pending_work(logs->store), on_store_timer);
-    if (logs->published.alone_bytes == 0 &&
-        logstore_get_counters(logs->store).alone_puts != logs->published_alone_puts) {
+    struct logstore_controller *logs = hosted->owner;
+    loop_timer_set(logs->controller.loop, &hosted->timer, logstore_run_pending_work(hosted->store),
+                   on_store_timer);
+    if (hosted->published.alone_bytes == 0 &&
+        logstore_get_counters(hosted->store).alone_puts != hosted->published_alone_puts) {
         publish_status_and_metrics(logs);
     }
-    if (logstore_get_counters(logs->store).evictions != logs->broadcast_eviction_count) {
+    if (logstore_get_counters(logs->log_store.store).evictions != logs->broadcast_eviction_count) {
         broadcast_evictions(logs);
     }
-    if (logstore_has_stopped(logs->store)) {
-        loop_timer_cancel(loop, &logs->timer);
-        loop_call_cancel(&logs->call);
-        logstore_free(logs->store);
-        buf_done(&logs->deletions);
-        disk_loop_close(logs->disk);
-        (void)pthread_mutex_destroy(&logs->lock);
-        controller_end(logs);
+    if (logstore_has_stopped(logs->log_store.store) &&
+        logstore_has_stopped(logs->metric_store.store)) {
+        end_controller(logs);
     }
 }
 
@@ -169,8 +185,8 @@ static clk_ms env_cluster_ms(void *self)
 
 static enum logstore_age_basis env_retention_age_basis(void *self)
 {
-    const struct logstore_controller *logs = self;
-    if (!cluster_clock_is_usable(node_clock(logs->controller.node))) {
+    const struct hosted_store *hosted = self;
+    if (!cluster_clock_is_usable(node_clock(hosted->owner->controller.node))) {
         return LOGSTORE_NO_EXPIRY;
     }
     return clk_cluster_offset_ms() == 0 ? LOGSTORE_BY_LINES : LOGSTORE_BY_ARRIVAL;
@@ -178,51 +194,65 @@ static enum logstore_age_basis env_retention_age_basis(void *self)
 
 static void env_wake_store(void *self)
 {
-    struct logstore_controller *logs = self;
-    loop_defer(logs->controller.loop, &logs->call, on_store_wakeup);
+    struct hosted_store *hosted = self;
+    loop_defer(hosted->owner->controller.loop, &hosted->call, on_store_wakeup);
 }
 
 static bool env_send_message(void *self, raft_node_id to, struct bytes message)
 {
-    const struct logstore_controller *logs = self;
+    const struct hosted_store *hosted = self;
     const struct lanes_node_thread_address at = {to, LANES_CONTROLLER_THREAD};
-    return lanes_send(node_lanes(logs->controller.edge), at, LANES_LOGS, message) == ERR_OK;
+    return lanes_send(node_lanes(hosted->owner->controller.edge), at, hosted->lane, message) ==
+           ERR_OK;
 }
 
 static enum err env_run_job(void *self, struct job *job)
 {
-    const struct logstore_controller *logs = self;
-    return jobs_run(node_jobs(logs->controller.edge), job);
+    const struct hosted_store *hosted = self;
+    return jobs_run(node_jobs(hosted->owner->controller.edge), job);
 }
 
-static enum err make_logs_directory(void *self, struct disk **ret_disk, struct err_note *note)
+static enum err create_directory(struct hosted_store *hosted, struct disk *parent,
+                                 struct err_note *note)
 {
-    struct logstore_controller *logs = self;
-    if (logs->disk == NULL) {
-        TRY(disk_loop_open(logs->controller.loop, logs->path, true, &logs->disk, note));
+    if (hosted->disk == NULL) {
+        TRY(disk_loop_open(hosted->owner->controller.loop, hosted->path, true, &hosted->disk,
+                           note));
     }
-    TRY(disk_sync_dir(node_disk(logs->controller.node), note));
-    *ret_disk = disk_loop_base(logs->disk);
+    return disk_sync_dir(parent, note);
+}
+
+/* The metric store's directory is inside that of the log store. The calls of the two stores do not
+ * overlap, because their jobs run on the same worker thread. */
+static enum err env_make_directory(void *self, struct disk **ret_disk, struct err_note *note)
+{
+    struct hosted_store *hosted = self;
+    struct hosted_store *log_store = &hosted->owner->log_store;
+    TRY(create_directory(log_store, node_disk(hosted->owner->controller.node), note));
+    if (hosted != log_store) {
+        TRY(create_directory(hosted, disk_loop_base(log_store->disk), note));
+    }
+    *ret_disk = disk_loop_base(hosted->disk);
     return ERR_OK;
 }
 
-/* ---- notifying the store --------------------------------------------------------------------- */
+/* ---- notifying the stores -------------------------------------------------------------------- */
 
-static void on_logs_message(struct lanes_handler *handler, struct lanes_node_thread_address from,
+static void on_peer_message(struct lanes_handler *handler, struct lanes_node_thread_address from,
                             struct bytes body)
 {
-    logstore_on_peer_message(CONTAINER_OF(handler, struct logstore_controller, handler)->store,
-                             from.node, body);
+    logstore_on_peer_message(CONTAINER_OF(handler, struct hosted_store, handler)->store, from.node,
+                             body);
 }
 
 static void on_peer_writable(struct lanes_handler *handler, raft_node_id node)
 {
-    logstore_peer_writable(CONTAINER_OF(handler, struct logstore_controller, handler)->store, node);
+    logstore_peer_writable(CONTAINER_OF(handler, struct hosted_store, handler)->store, node);
 }
 
 static void on_peer_lost(struct lanes_handler *handler, raft_node_id node)
 {
-    logstore_peer_lost(CONTAINER_OF(handler, struct logstore_controller, handler)->store, node);
+    logstore_peer_lost(CONTAINER_OF(handler, struct hosted_store, handler)->store, node);
 }
 
 static bool is_log_storing_peer(const struct node_status *status, raft_node_id node)
@@ -230,7 +260,7 @@ static bool is_log_storing_peer(const struct node_status *status, raft_node_id n
     return node != status->self && controller_peer_has_logs(node_status_peer(status, node));
 }
 
-/* Passes the other members of the AP store to the log store, except for nodes whose version cannot
+/* Passes the other members of the AP store to both stores, except for nodes whose version cannot
  * store logs. */
 static void update_store_peers(struct logstore_controller *logs, const struct node_status *status)
 {
@@ -244,27 +274,46 @@ static void update_store_peers(struct logstore_controller *logs, const struct no
         }
     }
     if (ap_status.member_count > 0) {
-        logstore_set_members(logs->store, members, count);
+        logstore_set_members(logs->log_store.store, members, count);
+        logstore_set_members(logs->metric_store.store, members, count);
     }
 }
 
-static void update_store_disk_limit(struct logstore_controller *logs,
-                                    const struct node_status *status)
+/* Returns the disk space for both stores together, of which they have `used` bytes. */
+static uint64_t total_disk_limit(const struct logstore_controller *logs,
+                                 const struct node_status *status, uint64_t used)
 {
-    uint64_t limit = logs->cfg.disk_bytes > 0 ? logs->cfg.disk_bytes : UINT64_MAX;
+    const uint64_t limit = logs->cfg.disk_bytes > 0 ? logs->cfg.disk_bytes : UINT64_MAX;
     struct statvfs fs;
     /* Try the logs directory first, because it may be on a separate file system. */
-    if (statvfs(logs->path, &fs) == 0 ||
-        statvfs(node_config(logs->controller.node)->data_dir, &fs) == 0) {
-        /* On a full disk, the budget's deficit (`owes`) equals the space that must stay free. */
-        struct disk_budget_bytes_to_free of_full_disk = {0};
-        budget_see(&of_full_disk, 0, status->room.reserve_bytes);
-        const uint64_t stays = of_full_disk.owes[BUDGET_LOGS];
-        const uint64_t all = logstore_used_bytes(logs->store) + (uint64_t)fs.f_bavail * fs.f_frsize;
-        const uint64_t available = all > stays ? all - stays : 0;
-        limit = available < limit ? available : limit;
+    if (statvfs(logs->log_store.path, &fs) != 0 &&
+        statvfs(node_config(logs->controller.node)->data_dir, &fs) != 0) {
+        return limit;
     }
-    logstore_set_disk_limit(logs->store, limit);
+    /* On a full disk, the budget's deficit (`owes`) equals the space that must stay free. */
+    struct disk_budget_bytes_to_free of_full_disk = {0};
+    budget_see(&of_full_disk, 0, status->room.reserve_bytes);
+    const uint64_t stays = of_full_disk.owes[BUDGET_LOGS];
+    const uint64_t all = used + ((uint64_t)fs.f_bavail * fs.f_frsize);
+    return min_u64(limit, all > stays ? all - stays : 0);
+}
+
+/* The share of metrics does not depend on the volume of logs. Logs get what metrics do not use. */
+static void update_store_disk_limits(struct logstore_controller *logs,
+                                     const struct node_status *status)
+{
+    struct logstore *metric_store = logs->metric_store.store;
+    const uint64_t used =
+        logstore_used_bytes(logs->log_store.store) + logstore_used_bytes(metric_store);
+    const uint64_t total = total_disk_limit(logs, status, used);
+    logs->metric_limit = logs->cfg.metric_disk_bytes > 0 ? min_u64(logs->cfg.metric_disk_bytes,
+                                                                   total - (total / LEAST_LOG_PART))
+                                                         : total / 2;
+    logstore_set_disk_limit(metric_store, logs->metric_limit);
+    logstore_set_free_bytes(metric_store, total > used ? total - used : 0);
+    logstore_set_disk_limit(logs->log_store.store,
+                            total -
+                                min_u64(logstore_claimed_bytes(metric_store), logs->metric_limit));
 }
 
 /* The members that are leaving, read from the member table at a single Raft index. Of two nodes
@@ -300,7 +349,13 @@ static void on_member_table_read(struct node_reading *reading, enum err err,
     }
 }
 
-/* Passes the set of leaving nodes to the store. If this node is leaving, also reports its
+static uint64_t bytes_to_hand_over(const struct logstore *store)
+{
+    const struct logs_status status = logstore_status(store);
+    return status.is_handing_over ? status.alone_bytes : 0;
+}
+
+/* Passes the set of leaving nodes to the stores. If this node is leaving, also reports its
  * unreplicated bytes to the leader's member controller. Returns whether the leader must still wait
  * before it removes this node. */
 static bool update_leaving_members(struct logstore_controller *logs,
@@ -315,16 +370,18 @@ static bool update_leaving_members(struct logstore_controller *logs,
         leavers.index == 0) {
         return false;
     }
-    logstore_set_leaving_nodes(logs->store, leavers.leaves);
+    logstore_set_leaving_nodes(logs->log_store.store, leavers.leaves);
+    logstore_set_leaving_nodes(logs->metric_store.store, leavers.leaves);
     if (!leavers.leaves[status->self]) {
         news_drop(logs->controller.edge, NEWS_LEAVING, no_key);
         return false;
     }
-    const struct logs_status lines = logstore_status(logs->store);
-    const bool is_awaited = lines.is_handing_over && leavers.has_successor;
+    const uint64_t bytes =
+        bytes_to_hand_over(logs->log_store.store) + bytes_to_hand_over(logs->metric_store.store);
+    const bool is_awaited = bytes > 0 && leavers.has_successor;
     uint8_t value[16];
     put_u64(value, leavers.index);
-    put_u64(value + 8, is_awaited ? lines.alone_bytes : 0);
+    put_u64(value + 8, is_awaited ? bytes : 0);
     enum err err =
         news_put(logs->controller.edge, NEWS_LEAVING, no_key, bytes_of(value, sizeof(value)));
     return is_awaited || err != ERR_OK;
@@ -335,16 +392,28 @@ static void update_store_deletions(struct logstore_controller *logs)
 {
     const struct bytes no_key = {NULL, 0};
     const struct bytes list = logstore_controller_deletions(logs);
-    logstore_set_deletions(logs->store, list);
+    logstore_set_deletions(logs->log_store.store, list);
     if (list.len == 0) {
         news_drop(logs->controller.edge, BROADCAST_PURGED, no_key);
         return;
     }
     uint8_t value[8];
-    put_u64(value, logstore_purged_until(logs->store));
+    put_u64(value, logstore_purged_until(logs->log_store.store));
     CHECK_OK(err_ignore(
         news_put(logs->controller.edge, BROADCAST_PURGED, no_key, bytes_of(value, sizeof(value))),
         ERR_FULL));
+}
+
+static void update_metric_store(struct logstore_controller *logs)
+{
+    const clk_ns now = loop_now(logs->controller.loop);
+    if (metric_store_is_active(logs)) {
+        logstore_begin_migration(logs->metric_store.store, logs->log_store.store);
+    }
+    if (now >= logs->cache_expires_at) {
+        logs->cache_expires_at = now + SEGMENT_CACHE_ROUND;
+        (void)segment_cache_expire(logs->segment_cache);
+    }
 }
 
 static void on_periodic_update(struct loop_timer *timer)
@@ -352,8 +421,11 @@ static void on_periodic_update(struct loop_timer *timer)
     struct logstore_controller *logs = CONTAINER_OF(timer, struct logstore_controller, round);
     node_status_get(logs->controller.edge, &logs->node_status);
     update_store_peers(logs, &logs->node_status);
-    update_store_disk_limit(logs, &logs->node_status);
-    logstore_allow_forwarding(logs->store, node_level(logs->controller.node) >= LEVEL_FOURTH);
+    update_store_disk_limits(logs, &logs->node_status);
+    logstore_allow_forwarding(logs->log_store.store,
+                              node_level(logs->controller.node) >= LEVEL_FOURTH);
+    logstore_allow_forwarding(logs->metric_store.store, true);
+    update_metric_store(logs);
     update_store_deletions(logs);
     broadcast_evictions(logs);
     clk_ns pause = update_leaving_members(logs, &logs->node_status)
@@ -375,8 +447,10 @@ static void on_logs_members_changed(struct node_watch *watch, const struct apply
 
 static enum err collect_eviction_problems(struct problem_source *source, struct problem_list *found)
 {
-    evictions_add_problems(
-        CONTAINER_OF(source, struct logstore_controller, problems)->controller.edge, found);
+    const struct logstore_controller *logs =
+        CONTAINER_OF(source, struct logstore_controller, problems);
+    evictions_add_problems(logs->controller.edge, found);
+    metric_store_add_problems(logs, found);
     return ERR_OK;
 }
 
@@ -384,9 +458,8 @@ static void on_controller_open(struct controller *controller)
 {
     struct logstore_controller *logs =
         CONTAINER_OF(controller, struct logstore_controller, controller);
-    logs->handler =
-        (struct lanes_handler){on_logs_message, on_peer_writable, on_peer_lost, on_peer_writable};
-    lanes_set_handler(node_lanes(controller->edge), LANES_LOGS, &logs->handler);
+    lanes_set_handler(node_lanes(controller->edge), LANES_LOGS, &logs->log_store.handler);
+    lanes_set_handler(node_lanes(controller->edge), LANES_METRICS, &logs->metric_store.handler);
     logs->watch.changed = on_logs_members_changed;
     /* Cannot fail, because this is among the first watches of this thread. */
     CHECK_OK(
@@ -402,43 +475,56 @@ static void on_controller_close(struct controller *controller)
     struct logstore_controller *logs =
         CONTAINER_OF(controller, struct logstore_controller, controller);
     lanes_set_handler(node_lanes(controller->edge), LANES_LOGS, NULL);
+    lanes_set_handler(node_lanes(controller->edge), LANES_METRICS, NULL);
     problem_source_remove(controller->node, &logs->problems);
     node_watch_remove(controller->edge, &logs->watch);
     loop_timer_cancel(controller->loop, &logs->round);
-    logstore_stop(logs->store);
+    logstore_stop(logs->log_store.store);
+    logstore_stop(logs->metric_store.store);
 }
 
 static const struct controller_kind LOGSTORE_CONTROLLER_CONTROLLER = {.open = on_controller_open,
                                                                       .close = on_controller_close};
 
-static enum err load_store(struct logstore_controller *logs, struct node *node,
+static enum err load_store(struct logstore_controller *logs, bool holds_metrics,
                            struct err_note *note)
 {
+    struct node *node = logs->controller.node;
     const struct node_cfg *of_node = node_config(node);
-    /* Set early, because the store reads the time before the controller starts. */
-    logs->controller.node = node;
-    node_status_get(node_duties(node), &logs->node_status);
+    struct hosted_store *hosted = holds_metrics ? &logs->metric_store : &logs->log_store;
+    hosted->owner = logs;
+    hosted->lane = holds_metrics ? LANES_METRICS : LANES_LOGS;
+    hosted->handler =
+        (struct lanes_handler){on_peer_message, on_peer_writable, on_peer_lost, on_peer_writable};
+    (void)snprintf(hosted->path, sizeof(hosted->path), "%s/logs%s", of_node->data_dir,
+                   holds_metrics ? "/metrics" : "");
     uint64_t seed;
     process_random(&seed, sizeof(seed));
     const struct logstore_cfg cfg = {.node = of_node->id,
-                                     .storage_id = logs->node_status.storage_id,
+                                     .storage_id = logs->storage_id,
                                      .seed = seed,
-                                     .retention_ms = logs->cfg.retention_ms,
+                                     .retention_ms = holds_metrics ? logs->cfg.metric_retention_ms
+                                                                   : logs->cfg.retention_ms,
                                      .segment_bytes = SEGMENT_FULL_BYTES,
                                      .piece_bytes = LOGSTORE_PIECE_BYTES,
                                      .segment_age = CLK_S(3600),
                                      .repair_delay = CLK_S(300),
                                      .scrub_bytes_per_s = of_node->scrub_bytes_per_s,
-                                     .scrub_every = of_node->scrub_every};
+                                     .scrub_every = of_node->scrub_every,
+                                     .holds_metrics = holds_metrics,
+                                     .quiet_period = METRIC_QUIET_PERIOD,
+                                     .block_bytes = METRIC_BLOCK_BYTES};
     const struct logstore_env env = {
-        logs,           env_now,          env_cluster_ms, env_retention_age_basis,
-        env_wake_store, env_send_message, env_run_job,    make_logs_directory};
+        hosted,         env_now,          env_cluster_ms, env_retention_age_basis,
+        env_wake_store, env_send_message, env_run_job,    env_make_directory};
     struct loop *loop = node_edge_loop(node_duties(node));
-    enum err err = disk_loop_open(loop, logs->path, false, &logs->disk, note);
-    TRY(err_ignore(err, ERR_NOT_FOUND));
-    note->text[0] = '\0';
-    return logstore_new(&cfg, &env, logs->disk != NULL ? disk_loop_base(logs->disk) : NULL,
-                        &logs->store, note);
+    enum err err = disk_loop_open(loop, hosted->path, false, &hosted->disk, note);
+    if (err == ERR_OK || err == ERR_NOT_FOUND) {
+        note->text[0] = '\0';
+        err = logstore_new(&cfg, &env, hosted->disk != NULL ? disk_loop_base(hosted->disk) : NULL,
+                           &hosted->store, note);
+    }
+    return err == ERR_OK ? ERR_OK : err_note_wrap(note, err, "%s", hosted->path);
 }
 
 enum err logstore_controller_start(struct node *node, const struct logstore_controller_cfg *cfg,
@@ -447,23 +533,32 @@ enum err logstore_controller_start(struct node *node, const struct logstore_cont
     struct logstore_controller *logs = mem_alloc(sizeof(*logs));
     logs->cfg = *cfg;
     logs->lock = (pthread_mutex_t)PTHREAD_MUTEX_INITIALIZER;
-    (void)snprintf(logs->path, sizeof(logs->path), "%s/logs", node_config(node)->data_dir);
-    enum err err = load_store(logs, node, note);
-    struct logstore *store = logs->store;
-    struct disk_loop *disk = logs->disk;
-    if (err != ERR_OK) {
-        err = err_note_wrap(note, err, "%s", logs->path);
-        mem_free(logs);
-    } else if ((err = controller_start(&logs->controller, node, &LOGSTORE_CONTROLLER_CONTROLLER)) !=
-               ERR_OK) {
-        logstore_free(store);
-    } else {
-        add_logs_metrics(logs, node);
-        *ret_logs = logs;
-        return ERR_OK;
+    /* Set early, because the stores read the time before the controller starts. */
+    logs->controller.node = node;
+    node_status_get(node_duties(node), &logs->node_status);
+    logs->storage_id = logs->node_status.storage_id;
+    enum err err = load_store(logs, false, note);
+    if (err == ERR_OK) {
+        err = load_store(logs, true, note);
     }
-    disk_loop_close(disk);
-    return err;
+    logs->had_metric_store = logs->metric_store.disk != NULL;
+    /* A failure of controller_start frees `logs`. */
+    struct hosted_store loaded[] = {logs->log_store, logs->metric_store};
+    struct segment_cache *cache = logs->segment_cache = segment_cache_new();
+    if (err != ERR_OK) {
+        mem_free(logs);
+    } else {
+        err = controller_start(&logs->controller, node, &LOGSTORE_CONTROLLER_CONTROLLER);
+    }
+    if (err != ERR_OK) {
+        segment_cache_free(cache);
+        close_store(&loaded[0]);
+        close_store(&loaded[1]);
+        return err;
+    }
+    add_logs_metrics(logs, node);
+    *ret_logs = logs;
+    return ERR_OK;
 }
 
 void logstore_controller_stop(struct logstore_controller *logs, void (*on_stopped)(void *self),
@@ -480,25 +575,31 @@ logstore_controller_config(const struct logstore_controller *logs)
 
 void logstore_controller_put(struct logstore_controller *logs, struct logstore_put_request *put)
 {
-    logstore_put(logs->store, put);
+    logstore_put(logs->log_store.store, put);
+}
+
+void logstore_controller_put_samples(struct logstore_controller *logs,
+                                     struct logstore_put_request *put)
+{
+    logstore_put(logs->metric_store.store, put);
 }
 
 struct logstore_file_info *logstore_controller_list_files(struct logstore_controller *logs,
                                                           int64_t from, int64_t to,
                                                           size_t *ret_count)
 {
-    return logstore_list_files_in_range(logs->store, from, to, ret_count);
+    return logstore_list_files_in_range(logs->log_store.store, from, to, ret_count);
 }
 
 bool logstore_controller_has_own_lines(const struct logstore_controller *logs)
 {
-    return logstore_has_all_own_lines(logs->store);
+    return logstore_has_all_own_lines(logs->log_store.store);
 }
 
 bool logstore_controller_report_corrupt(struct logstore_controller *logs,
                                         const struct logstore_file_info *unit)
 {
-    return logstore_report_corrupt(logs->store, unit);
+    return logstore_report_corrupt(logs->log_store.store, unit);
 }
 
 struct bytes logstore_controller_deletions(struct logstore_controller *logs)
@@ -516,15 +617,17 @@ struct bytes logstore_controller_deletions(struct logstore_controller *logs)
 
 struct logs_status logs_status(struct logstore_controller *logs)
 {
-    (void)pthread_mutex_lock(&logs->lock);
-    const struct logs_status status = logs->published;
-    (void)pthread_mutex_unlock(&logs->lock);
-    return status;
+    return read_published_status(&logs->log_store);
+}
+
+struct logs_status metric_store_status(struct logstore_controller *logs)
+{
+    return read_published_status(&logs->metric_store);
 }
 
 enum err logstore_controller_open_file(struct logstore_controller *logs,
                                        const struct logstore_file_info *unit,
                                        struct part_or_segment_file *ret_file, struct err_note *note)
 {
-    return logstore_open_log_file(logs->store, unit, ret_file, note);
+    return logstore_open_log_file(logs->log_store.store, unit, ret_file, note);
 }

@@ -1,5 +1,6 @@
 /* The log store controller: manages the log lines that this node stores, both its own and its
- * copies of other nodes' lines (ADR 0047).
+ * copies of other nodes' lines (ADR 0047). It also runs the metric store (ADR 0137), which queries
+ * read through metric_files.h.
  *
  * There is one instance per node, running on the controller thread. It connects logstore.h to the
  * node's disk, lanes, jobs, member list and disk budget. Nothing here needs a leader or a
@@ -14,9 +15,11 @@ struct logstore_controller;
 
 struct logstore_controller_cfg {
     uint64_t retention_ms;
-    /* disk space limit for logs on this node; 0 if only the disk budget (disk_budget.h) limits
-     * it */
+    /* disk space limit for both stores on this node; 0 if only the disk budget (disk_budget.h)
+     * limits it */
     uint64_t disk_bytes;
+    uint64_t metric_retention_ms;
+    uint64_t metric_disk_bytes; /* the metric store's share of that space; 0 for half */
 };
 
 /* Starts the controller and loads DATA/logs. Puts are accepted as soon as this function returns. On
@@ -38,6 +41,9 @@ logstore_controller_config(const struct logstore_controller *logs);
 /* Stores and replicates a record of log lines, then calls `put->done`. The caller must limit how
  * much data is in flight. */
 void logstore_controller_put(struct logstore_controller *logs, struct logstore_put_request *put);
+/* Likewise for a record that has only metric samples. Requires metric_store_is_active. */
+void logstore_controller_put_samples(struct logstore_controller *logs,
+                                     struct logstore_put_request *put);
 
 /* Returns the units (segments and parts) that have log lines with timestamps in from..to,
  * inclusive. They include the data of every completed put. A corrupt unit's time range is wider
@@ -70,5 +76,7 @@ ERR_CHECKED enum err logstore_controller_open_file(struct logstore_controller *l
 /* Returns the store's status, which is at most one second old. As an exception, `alone_bytes` is
  * nonzero as soon as a put has completed without a copy on another node. */
 struct logs_status logs_status(struct logstore_controller *logs);
+/* Likewise for the metric store. */
+struct logs_status metric_store_status(struct logstore_controller *logs);
 
 #endif

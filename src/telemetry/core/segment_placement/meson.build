@@ -1,1 +1,1 @@
-core_sources += files('segment_placement.c')
+core_sources += files('block_merge.c', 'segment_placement.c')

@@ -217,6 +217,17 @@ static bool must_seal_foreign_segment(const struct segment_placement_cluster *vi
            !segment_placement_node_would_keep(&view->self, unit->key, peer_copy);
 }
 
+static bool is_retired_elsewhere(const struct log_file_replica_set *unit)
+{
+    for (uint32_t i = 0; i < unit->holder_count; i++) {
+        const struct log_file_replica peer_copy = unit->holders[i].copy;
+        if (peer_copy.is_retired && peer_copy.covers >= unit->local.covers) {
+            return true;
+        }
+    }
+    return false;
+}
+
 struct segment_placement_decision
 segment_placement_plan(const struct segment_placement_cluster *view,
                        const struct log_file_replica_set *unit)
@@ -227,7 +238,7 @@ segment_placement_plan(const struct segment_placement_cluster *view,
         return (struct segment_placement_decision){SEGMENT_PLACEMENT_KEEP, 0};
     }
     if ((local_copy.is_sealed && copy_is_expired(&view->self, unit->key, local_copy)) ||
-        (!is_own && local_replica_is_redundant(view, unit))) {
+        (!is_own && local_replica_is_redundant(view, unit)) || is_retired_elsewhere(unit)) {
         return (struct segment_placement_decision){SEGMENT_PLACEMENT_DROP, 0};
     }
     if (!local_copy.is_sealed) {
@@ -239,6 +250,81 @@ segment_placement_plan(const struct segment_placement_cluster *view,
     uint32_t to = local_copy.is_damaged ? 0 : choose_part_receiver(view, unit);
     return (struct segment_placement_decision){
         to != 0 ? SEGMENT_PLACEMENT_SEND : SEGMENT_PLACEMENT_KEEP, to};
+}
+
+/* True if the block has a copy that counts, or if no node that counts would keep one. */
+static bool has_all_possible_copies(const struct segment_placement_cluster *view,
+                                    const struct log_file_replica_set *block)
+{
+    bool is_wanted = false;
+    for (uint32_t i = 0; i < view->peer_count; i++) {
+        const struct segment_placement_node *peer = view->peers[i];
+        if (!peer->is_counted) {
+            continue;
+        }
+        if (replica_covers_other_replica(segment_placement_replica_on_node(block, peer->id),
+                                         block->local)) {
+            return true;
+        }
+        is_wanted = is_wanted || segment_placement_node_would_keep(peer, block->key, block->local);
+    }
+    return !is_wanted;
+}
+
+/* The merging node drops its copy last, because the other holders would send the unit back. */
+enum segment_placement_action
+segment_placement_plan_merged(const struct segment_placement_cluster *view,
+                              const struct log_file_replica_set *unit,
+                              const struct log_file_replica_set *block)
+{
+    bool has_other_holder = false;
+    for (uint32_t i = 0; i < view->peer_count; i++) {
+        const struct segment_placement_node *peer = view->peers[i];
+        const struct log_file_replica peer_copy = segment_placement_replica_on_node(unit, peer->id);
+        has_other_holder =
+            has_other_holder || ((peer->is_counted || peer->is_live) && peer_copy.is_present &&
+                                 peer_copy.covers <= unit->local.covers);
+    }
+    if (has_pending_inventory(view)) {
+        return SEGMENT_PLACEMENT_KEEP;
+    }
+    if (!has_other_holder || is_retired_elsewhere(unit)) {
+        return SEGMENT_PLACEMENT_DROP;
+    }
+    return !unit->local.is_retired && has_all_possible_copies(view, block)
+               ? SEGMENT_PLACEMENT_RETIRE
+               : SEGMENT_PLACEMENT_KEEP;
+}
+
+bool segment_placement_may_merge(const struct segment_placement_cluster *view,
+                                 const struct log_file_replica_set *unit)
+{
+    const struct log_file_replica copy = unit->local;
+    if (!copy.is_sealed || copy.is_damaged || copy.is_retired || view->is_leaving ||
+        copy_is_expired(&view->self, unit->key, copy)) {
+        return false;
+    }
+    if (unit->key.origin == view->self.storage) {
+        return true;
+    }
+    for (uint32_t i = 0; i < view->peer_count; i++) {
+        if (!view->peers[i]->is_listed || view->peers[i]->storage == unit->key.origin) {
+            return false;
+        }
+    }
+    return is_top_ranked_holder(view, unit);
+}
+
+bool segment_placement_may_replace_a_copy(const struct segment_placement_cluster *view,
+                                          const struct log_file_replica_set *unit)
+{
+    for (uint32_t i = 0; i < unit->holder_count; i++) {
+        const struct log_file_replica peer_copy = unit->holders[i].copy;
+        if (!peer_copy.is_sealed || replica_supersedes_old_replica(unit->local, peer_copy)) {
+            return true;
+        }
+    }
+    return has_pending_inventory(view);
 }
 
 uint32_t segment_placement_replicated_bytes(const struct segment_placement_cluster *view,

@@ -13,7 +13,9 @@
  *   1. All nodes rank the holders of a unit in the same order. The first two holders and the origin
  *      keep the unit.
  *   2. A copy is replaced only by a copy that includes it.
- *   3. Nothing is sent to a node whose retention policy would delete it. */
+ *   3. Nothing is sent to a node whose retention policy would delete it.
+ *   4. A node makes other nodes drop a unit that it has merged only when the merged block has a
+ *      copy, or when no other node would keep that block. */
 #ifndef SEGMENT_PLACEMENT_SEGMENT_PLACEMENT_H
 #define SEGMENT_PLACEMENT_SEGMENT_PLACEMENT_H
 
@@ -36,6 +38,8 @@ struct log_file_replica {
     bool is_sealed;
     bool is_open; /* the origin node is still appending to this copy */
     bool is_damaged;
+    /* only in the metric store: a replicated block has all samples of this copy */
+    bool is_retired;
     uint32_t covers; /* length of the segment prefix in this copy, in bytes */
     int64_t newest;  /* timestamp of the newest line */
 };
@@ -98,7 +102,8 @@ enum segment_placement_action {
     SEGMENT_PLACEMENT_KEEP,
     SEGMENT_PLACEMENT_SEAL,
     SEGMENT_PLACEMENT_SEND,
-    SEGMENT_PLACEMENT_DROP
+    SEGMENT_PLACEMENT_DROP,
+    SEGMENT_PLACEMENT_RETIRE /* set `is_retired`, so that the other holders drop their copies */
 };
 
 struct segment_placement_decision {
@@ -109,6 +114,19 @@ struct segment_placement_decision {
 struct segment_placement_decision
 segment_placement_plan(const struct segment_placement_cluster *view,
                        const struct log_file_replica_set *unit);
+/* Returns the action for a unit that this node has merged into the intact local unit `block`: keep,
+ * retire or drop. `block` may be NULL if the unit is retired already. */
+enum segment_placement_action
+segment_placement_plan_merged(const struct segment_placement_cluster *view,
+                              const struct log_file_replica_set *unit,
+                              const struct log_file_replica_set *block);
+/* True if this node may merge the unit. That is for its origin to do or, if the origin is no longer
+ * a member, for its first holder. */
+bool segment_placement_may_merge(const struct segment_placement_cluster *view,
+                                 const struct log_file_replica_set *unit);
+/* True if another node may have a copy that the local part would replace. */
+bool segment_placement_may_replace_a_copy(const struct segment_placement_cluster *view,
+                                          const struct log_file_replica_set *unit);
 /* Chooses the node that should receive a replica of the unit's open segment. Returns 0 if no node
  * is suitable. `salt` spreads the choices across the nodes. */
 uint32_t segment_placement_pick_replica_node(const struct segment_placement_cluster *view,

@@ -67,7 +67,7 @@ struct log_file_id logstore_decode_file_id(struct reader *from)
 void logstore_encode_replica_state(struct writer *to, struct log_file_replica copy)
 {
     write_u8(to, (uint8_t)(copy.is_present | copy.is_sealed << 1 | copy.is_open << 2 |
-                           copy.is_damaged << 3));
+                           copy.is_damaged << 3 | copy.is_retired << 4));
     write_u32(to, copy.covers);
     write_u64(to, (uint64_t)copy.newest);
 }
@@ -78,7 +78,8 @@ struct log_file_replica logstore_decode_replica_state(struct reader *from)
     struct log_file_replica copy = {.is_present = (flags & 1) != 0,
                                     .is_sealed = (flags & 2) != 0,
                                     .is_open = (flags & 4) != 0,
-                                    .is_damaged = (flags & 8) != 0};
+                                    .is_damaged = (flags & 8) != 0,
+                                    .is_retired = (flags & 16) != 0};
     copy.covers = read_u32(from);
     copy.newest = (int64_t)read_u64(from);
     return copy;
@@ -119,7 +120,7 @@ enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env 
     store->cfg = *cfg;
     store->env = *env;
     store->disk = disk;
-    store->limit = UINT64_MAX;
+    store->limit = store->compaction.free_bytes = UINT64_MAX;
     store->view.self = (struct segment_placement_node){.id = cfg->node, .storage = cfg->storage_id};
     rnd_init(&store->rnd, cfg->seed);
     list_init(&store->to_evaluate);
@@ -154,6 +155,7 @@ void logstore_stop(struct logstore *store)
 {
     store->is_stopping = true;
     progress_cancel(&store->task.job.progress);
+    progress_cancel(&store->compaction.task.job.progress);
     logstore_wake(store);
 }
 
@@ -164,7 +166,8 @@ bool logstore_has_stopped(const struct logstore *store)
             return false;
         }
     }
-    return store->is_stopping && store->task.kind == UNIT_TASK_NONE && store->open.unit == NULL &&
+    return store->is_stopping && store->task.kind == UNIT_TASK_NONE &&
+           store->compaction.task.kind == UNIT_TASK_NONE && store->open.unit == NULL &&
            list_empty(&store->open.queued) && list_empty(&store->forwarding.puts) &&
            list_empty(&store->incoming);
 }
@@ -210,6 +213,9 @@ clk_ns logstore_run_pending_work(struct logstore *store)
         store->refuses = ERR_OK;
     }
     logstore_update_peer_status(store, is_round);
+    if (store->cfg.holds_metrics) {
+        compaction_advance(store, is_round);
+    }
     log_files_run_eviction_and_placement(store);
     incoming_transfers_process(store);
     forwarding_send_puts_and_acks(store);
@@ -316,6 +322,46 @@ struct logstore_file_info *logstore_list_files_in_range(const struct logstore *s
         }
     }
     return found;
+}
+
+struct logstore_file_info *logstore_pin_sample_files(struct logstore *store, int64_t from,
+                                                     int64_t to, size_t *ret_count)
+{
+    const bool is_all = store->cfg.holds_metrics;
+    const size_t capacity = is_all ? store->held : store->migration.counts[SAMPLES_PRESENT];
+    struct logstore_file_info *found = mem_alloc_array(capacity, sizeof(*found));
+    size_t count = 0;
+    for (size_t i = 0; i < store->unit_count && count < capacity; i++) {
+        struct stored_log_file *unit = store->units[i];
+        if ((is_all || unit->samples == SAMPLES_PRESENT) &&
+            log_file_overlaps_time_range(store, unit, from, to)) {
+            unit->readers++;
+            found[count++] = log_file_info_for_readers(store, unit);
+        }
+    }
+    *ret_count = count;
+    return found;
+}
+
+void logstore_unpin_file(struct logstore *store, const struct logstore_file_info *unit)
+{
+    log_file_unpin(store, log_files_find(store, (struct log_file_id){unit->number, unit->origin}));
+}
+
+bool logstore_lacks_own_unit_since(const struct logstore *store, int64_t from)
+{
+    for (size_t i = 0; i < store->unit_count; i++) {
+        const struct log_file_replica_set *unit = &store->units[i]->placement;
+        if (unit->key.origin != store->cfg.storage_id || unit->local.is_present) {
+            continue;
+        }
+        for (uint32_t k = 0; k < unit->holder_count; k++) {
+            if (unit->holders[k].copy.newest >= from) {
+                return true;
+            }
+        }
+    }
+    return false;
 }
 
 bool logstore_has_all_own_lines(const struct logstore *store)

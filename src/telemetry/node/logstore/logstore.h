@@ -2,6 +2,9 @@
  * (ADR 0047). Log lines are appended to a segment, which is later sealed into a sorted, compressed
  * part. A "unit" is one segment, or the part made from that segment.
  *
+ * A node's metric store is a second instance (ADR 0137). Its parts are blocks (series_block.h),
+ * which it merges into longer ones.
+ *
  * The store has no thread, clock or socket of its own: logstore_controller.c supplies those of the
  * node, and tests/sim/logs supplies simulated ones. segment_placement.h decides what to do with
  * each unit.
@@ -49,6 +52,10 @@ struct logstore_cfg {
     /* rate at which parts are reread to detect corruption; 0 disables scrubbing */
     uint64_t scrub_bytes_per_s;
     clk_ns scrub_every; /* pause before each scrub pass */
+    /* The remaining fields are only for the metric store. */
+    bool holds_metrics;
+    clk_ns quiet_period;  /* a segment that has hardly grown for this long is sealed */
+    uint64_t block_bytes; /* size up to which blocks are merged */
 };
 
 /* How retention determines the age of a unit (a log segment or part). */
@@ -69,7 +76,8 @@ struct logstore_env {
     /* Sends a copy of `message` to node `to`. Messages arrive in order, and any loss is reported
      * with logstore_peer_lost. Returns false if the message was not accepted for sending. */
     bool (*send)(void *self, raft_node_id to, struct bytes message);
-    /* Runs `job` on a worker thread, like jobs_run. The store runs one job at a time. */
+    /* Runs `job` on a worker thread, like jobs_run. The store runs one job of each rank at a
+     * time. */
     enum err (*run)(void *self, struct job *job);
     /* Creates the store's directory and syncs it. Called inside a job. The store borrows
      * `*ret_disk` for its whole lifetime. */
@@ -114,7 +122,8 @@ struct logs_status {
     enum err refuses; /* error with which puts currently fail; ERR_OK if puts are accepted */
 };
 
-/* Records that a node has deleted a sender's oldest data for lack of disk space. */
+/* Records that a node has deleted a sender's oldest data for lack of disk space. The metric store
+ * has one such record for all senders, without labels. */
 struct logstore_sender_eviction {
     int64_t until; /* timestamp of the newest deleted line */
     clk_ms at_ms;  /* cluster time of the last deletion */
@@ -137,6 +146,8 @@ struct logstore_counts {
     uint64_t seals;
     uint64_t evictions; /* segments and parts deleted or trimmed for lack of disk space */
     uint64_t failures;  /* disk errors */
+    uint64_t merges;
+    uint64_t merged_bytes; /* bytes that merges have written */
 };
 
 /* Creates the store and loads the existing files, blocking while it reads them. May be called on
@@ -175,6 +186,14 @@ void logstore_set_deletions(struct logstore *store, struct bytes list);
 clk_ms logstore_purged_until(const struct logstore *store);
 /* Returns how many bytes of disk space the store's files use. */
 uint64_t logstore_used_bytes(const struct logstore *store);
+/* Like logstore_used_bytes, but includes the space for a merge that is running or waiting. */
+uint64_t logstore_claimed_bytes(const struct logstore *store);
+/* Sets how much of the disk space that both stores share is free. A merge waits until that is
+ * enough. Initially there is no limit. */
+void logstore_set_free_bytes(struct logstore *store, uint64_t bytes);
+/* Starts moving the samples in the files of `log_store` to `metric_store`. May be called again.
+ * Neither store may be freed until both have stopped. */
+void logstore_begin_migration(struct logstore *metric_store, struct logstore *log_store);
 
 /* Handles a message from another node's log store. Malformed messages are dropped. */
 void logstore_on_peer_message(struct logstore *store, raft_node_id from, struct bytes message);
@@ -189,6 +208,14 @@ struct logstore_file_info *logstore_list_files_in_range(const struct logstore *s
                                                         int64_t to, size_t *ret_count);
 bool logstore_has_all_own_lines(const struct logstore *store);
 bool logstore_report_corrupt(struct logstore *store, const struct logstore_file_info *unit);
+/* Like logstore_list_files_in_range, but lists only files that may have metric samples, and keeps
+ * each of them on disk until logstore_unpin_file. */
+struct logstore_file_info *logstore_pin_sample_files(struct logstore *store, int64_t from,
+                                                     int64_t to, size_t *ret_count);
+void logstore_unpin_file(struct logstore *store, const struct logstore_file_info *unit);
+/* True if another node has one of this node's units with data from the time `from` on, and this
+ * node does not, whatever the reason. */
+bool logstore_lacks_own_unit_since(const struct logstore *store, int64_t from);
 /* Opens the file of a segment or part for reading, as described at logstore_controller_open_file.
  * May be called on any thread. */
 ERR_CHECKED enum err logstore_open_log_file(const struct logstore *store,

@@ -23,8 +23,6 @@ enum {
     RETRIES_MAX = 10
 };
 
-#define FAILED_PART_PAUSE CLK_S(60)
-
 /* The disk space that one sender uses in all measured parts. */
 struct sender_total_disk_usage {
     struct map_node by_id;
@@ -128,7 +126,7 @@ static struct stored_log_file *find_oldest_part_of_sender(const struct logstore 
 {
     for (size_t i = 0; i < store->unit_count; i++) {
         struct stored_log_file *unit = store->units[i];
-        if (unit->eviction_retry_at <= at && sender_usage_find(unit->shares, id) != NULL) {
+        if (unit->retry_at <= at && sender_usage_find(unit->shares, id) != NULL) {
             return unit;
         }
     }
@@ -213,7 +211,7 @@ static bool schedule_retry(struct logstore *store, const struct log_file_task *t
         ++*failures;
         store->tasks_resume_at = store->now + LOGSTORE_ROUND;
     } else {
-        task->unit->eviction_retry_at = store->now + FAILED_PART_PAUSE;
+        task->unit->retry_at = store->now + LOGSTORE_RETRY;
         log_file_suspect_corruption(store, task->unit);
     }
     log_file_queue_placement_check(store, task->unit);
@@ -263,8 +261,7 @@ static bool must_evict_whole_files(const struct logstore *store)
     return store->held > LOGSTORE_UNITS_MAX || (store->limit == 0 && is_short_of_space(store));
 }
 
-/* Returns false if no unit can be deleted now. */
-static bool evict_oldest_log_file(struct logstore *store, size_t *from)
+bool eviction_remove_oldest_file(struct logstore *store, size_t *from)
 {
     for (; *from < store->unit_count; ++*from) {
         struct stored_log_file *unit = store->units[*from];
@@ -297,9 +294,7 @@ static bool measure_senders_of_next_part(struct logstore *store)
     return false;
 }
 
-/* Turns segments into parts, whose senders are known, even if they are other nodes' segments.
- * Returns false if that is not possible. */
-static bool seal_segments_for_eviction(struct logstore *store)
+bool eviction_seal_segments(struct logstore *store)
 {
     if (store->refuses != ERR_OK) {
         return false;
@@ -369,7 +364,7 @@ void eviction_free_space_if_needed(struct logstore *store)
         state->rewrites_without_space = 0;
     }
     while (must_evict_whole_files(store)) {
-        if (!evict_oldest_log_file(store, &from)) {
+        if (!eviction_remove_oldest_file(store, &from)) {
             return;
         }
     }
@@ -379,10 +374,10 @@ void eviction_free_space_if_needed(struct logstore *store)
     }
     /* While most of the space is in segments, the largest sender is not known. */
     const uint64_t unsealed_bytes = store->used - store->leaving - state->sealed_bytes;
-    if (unsealed_bytes > store->limit / 2 && seal_segments_for_eviction(store)) {
+    if (unsealed_bytes > store->limit / 2 && eviction_seal_segments(store)) {
         return;
     }
     if (!evict_oldest_of_largest_sender(store)) {
-        (void)evict_oldest_log_file(store, &from);
+        (void)eviction_remove_oldest_file(store, &from);
     }
 }

@@ -8,6 +8,7 @@
 #include "mem/mem.h"
 #include "part/part_purge.h"
 #include "segment/segment.h"
+#include "series_block/series_block.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -64,12 +65,24 @@ enum err files_create(struct disk *disk, struct log_file_id key, enum log_file_k
 
 /* ---- examining file contents ----------------------------------------------------------------- */
 
-static enum err read_part_info(struct disk_file *file, struct log_file_content_summary *info,
-                               struct err_note *note)
+static enum err read_block_summary(struct disk_file *file, struct part_summary *ret_summary,
+                                   struct err_note *note)
+{
+    struct series_block_summary block;
+    TRY(series_block_read_summary(file, &block, note));
+    *ret_summary = (struct part_summary){.segment_bytes = block.segment_bytes,
+                                         .oldest = block.oldest,
+                                         .newest = block.newest,
+                                         .damaged_bytes = block.damaged_bytes};
+    return ERR_OK;
+}
+
+static enum err read_part_info(const struct logstore *store, struct disk_file *file,
+                               struct log_file_content_summary *info, struct err_note *note)
 {
     struct part_summary summary;
     TRY(disk_size(file, &info->bytes, note));
-    TRY(part_summary_read(file, &summary, note));
+    TRY((store->cfg.holds_metrics ? read_block_summary : part_summary_read)(file, &summary, note));
     info->oldest = summary.oldest;
     info->copy = (struct log_file_replica){.is_present = true,
                                            .is_sealed = true,
@@ -79,15 +92,15 @@ static enum err read_part_info(struct disk_file *file, struct log_file_content_s
     return ERR_OK;
 }
 
-static struct log_file_content_summary read_part_content_summary(struct disk *disk,
+static struct log_file_content_summary read_part_content_summary(const struct logstore *store,
                                                                  struct log_file_id key)
 {
     struct err_note note;
     struct disk_file *file = NULL;
     struct log_file_content_summary info = {0};
-    enum err err = files_open(disk, key, FILE_OF_PART, &file, &note);
+    enum err err = files_open(store->disk, key, FILE_OF_PART, &file, &note);
     if (err == ERR_OK) {
-        err = read_part_info(file, &info, &note);
+        err = read_part_info(store, file, &info, &note);
     }
     disk_close(file);
     if (err != ERR_OK) {
@@ -151,6 +164,7 @@ static bool scan_segment_records(struct bytes all, struct log_file_content_summa
         info->oldest =
             !copy->is_present || record.oldest < info->oldest ? record.oldest : info->oldest;
         copy->newest = record.newest > copy->newest ? record.newest : copy->newest;
+        info->has_samples = info->has_samples || batch_has_samples(record.batch);
         *last = copy->covers;
         copy->covers += (uint32_t)record.size;
         copy->is_present = true;
@@ -246,7 +260,7 @@ static void load_listed_log_file(struct logstore *store, struct listed_file file
     struct log_file_content_summary info = {0};
     struct err_note note;
     if (file.which == FILE_OF_PART) {
-        info = read_part_content_summary(store->disk, file.key);
+        info = read_part_content_summary(store, file.key);
     } else if (file.which == FILE_OF_SEGMENT &&
                read_segment_content_summary(store->disk, file.key, &info, &note) != ERR_OK) {
         logstore_report_disk_error(store, &note);
@@ -261,6 +275,11 @@ static void load_listed_log_file(struct logstore *store, struct listed_file file
         remove_log_file_ignoring_errors(store->disk, file.key, FILE_OF_SEGMENT);
     }
     log_file_set_summary(store, unit, info);
+    const bool is_examined = !info.copy.is_sealed && !info.copy.is_damaged;
+    if (!store->cfg.holds_metrics &&
+        (info.has_samples || (!is_examined && !store->migration.is_marked))) {
+        migration_set_samples(store, unit, SAMPLES_PRESENT);
+    }
     unit->checks_left = info.copy.covers == UINT32_MAX ? LOGSTORE_CHECKS : 0;
     if (file.key.origin == store->cfg.storage_id) {
         store->open.last_number = file.key.number;
@@ -281,6 +300,7 @@ enum err files_load_directory(struct logstore *store, struct err_note *note)
         qsort(listed.data, count, sizeof(struct listed_file), listed_file_cmp);
         err = disk_sync_dir(store->disk, note);
     }
+    store->migration.is_marked = !store->cfg.holds_metrics && migration_marker_exists(store->disk);
     for (size_t i = 0; err == ERR_OK && i < count; i++) {
         struct listed_file file;
         memcpy(&file, listed.data + i * sizeof(file), sizeof(file));
@@ -288,14 +308,37 @@ enum err files_load_directory(struct logstore *store, struct err_note *note)
     }
     buf_done(&listed);
     evictions_load(store->disk, &store->eviction.list);
+    if (store->cfg.holds_metrics) {
+        compaction_load_links(store);
+    }
     return err;
 }
 
 /* ---- background tasks ------------------------------------------------------------------------ */
 
+enum err files_scan_part(struct log_file_task *task, struct disk_file *part, struct part_scan *scan)
+{
+    const struct part_or_segment_file file = {.file = part, .is_sealed = true};
+    struct part_reader *reader = part_reader_new();
+    scan->to = INT64_MAX;
+    scan->progress = &task->job.progress;
+    enum err err = part_scan(reader, &file, scan, &task->note);
+    part_reader_free(reader);
+    return err;
+}
+
+static enum err verify_part_or_block(struct log_file_task *task)
+{
+    return (task->store->cfg.holds_metrics ? series_block_verify : part_verify)(
+        task->file, &task->job.progress, &task->note);
+}
+
 static enum err rename_temp_file_to_part(struct log_file_task *task)
 {
     char name[DISK_NAME_MAX];
+    if (task->adds_samples) {
+        TRY(migration_remove_marker(task));
+    }
     format_log_file_name(task->key, FILE_OF_PART, name);
     TRY(disk_sync(task->file, &task->note));
     TRY(disk_rename(task->file, name, &task->note));
@@ -305,16 +348,37 @@ static enum err rename_temp_file_to_part(struct log_file_task *task)
     return ERR_OK;
 }
 
+enum err files_publish_draft(struct log_file_task *task)
+{
+    TRY(read_part_info(task->store, task->file, &task->info, &task->note));
+    return rename_temp_file_to_part(task);
+}
+
+static enum err write_sealed_draft(struct log_file_task *task, struct disk_file *segment)
+{
+    if (task->store->cfg.holds_metrics) {
+        const struct series_block_target target = {.file = task->file,
+                                                   .segment_bytes = task->info.copy.covers,
+                                                   .progress = &task->job.progress};
+        struct series_block_summary summary;
+        return series_block_seal(segment, &target, &summary, &task->note);
+    }
+    const struct part_or_segment_file file = {.file = segment, .size = task->info.copy.covers};
+    struct part_summary summary;
+    return part_seal_with_buffer(&task->store->seal_memory, &file, task->file, &task->job.progress,
+                                 &summary, &task->note);
+}
+
 static enum err seal_segment_into_part(struct log_file_task *task)
 {
     struct err_note *note = &task->note;
     struct disk_file *segment = NULL;
-    struct part_summary summary;
     enum err err = ERR_OK;
     if (task->info.copy.is_damaged && task->info.copy.newest == INT64_MAX) {
         /* Examine the segment again, because reading it may have failed at startup. Otherwise an
          * incomplete write at its end would count as corruption. */
         err = read_segment_content_summary(task->disk, task->key, &task->info, note);
+        task->adds_samples |= task->info.has_samples && !task->store->cfg.holds_metrics;
     }
     if (err == ERR_OK) {
         err = files_open(task->disk, task->key, FILE_OF_SEGMENT, &segment, note);
@@ -323,24 +387,24 @@ static enum err seal_segment_into_part(struct log_file_task *task)
         err = files_create(task->disk, task->key, FILE_OF_DRAFT, &task->file, note);
     }
     if (err == ERR_OK) {
-        const struct part_or_segment_file file = {.file = segment, .size = task->info.copy.covers};
-        err = part_seal_with_buffer(&task->store->seal_memory, &file, task->file,
-                                    &task->job.progress, &summary, note);
+        err = write_sealed_draft(task, segment);
     }
     disk_close(segment);
     TRY(err);
-    TRY(read_part_info(task->file, &task->info, note));
-    return rename_temp_file_to_part(task);
+    return files_publish_draft(task);
 }
 
 static enum err verify_and_install_received_part(struct log_file_task *task)
 {
     const struct log_file_replica old = task->info.copy;
-    TRY(part_verify(task->file, &task->job.progress, &task->note));
-    TRY(read_part_info(task->file, &task->info, &task->note));
+    TRY(verify_part_or_block(task));
+    TRY(read_part_info(task->store, task->file, &task->info, &task->note));
     if (!replica_supersedes_old_replica(task->info.copy, old)) {
         return err_note_set(&task->note, ERR_CORRUPT,
                             "%s does not match the file that the peer offered", task->file->name);
+    }
+    if (!task->store->cfg.holds_metrics) {
+        TRY(migration_part_has_samples(task, task->file, &task->adds_samples));
     }
     return rename_temp_file_to_part(task);
 }
@@ -352,8 +416,8 @@ static enum err verify_stored_part(struct log_file_task *task)
     if (task->info.copy.is_damaged) {
         TRY(disk_sync_dir(task->disk, &task->note));
     }
-    TRY(read_part_info(task->file, &task->info, &task->note));
-    return part_verify(task->file, &task->job.progress, &task->note);
+    TRY(read_part_info(task->store, task->file, &task->info, &task->note));
+    return verify_part_or_block(task);
 }
 
 static enum err purge_deleted_lines_from_part(struct log_file_task *task, struct disk_file *part,
@@ -368,8 +432,7 @@ static enum err purge_deleted_lines_from_part(struct log_file_task *task, struct
     }
     TRY(files_create(task->disk, task->key, FILE_OF_DRAFT, &task->file, note));
     TRY(part_purge(part, filter, task->file, &task->job.progress, note));
-    TRY(read_part_info(task->file, &task->info, note));
-    return rename_temp_file_to_part(task);
+    return files_publish_draft(task);
 }
 
 static enum err open_and_purge_part(struct log_file_task *task)
@@ -387,22 +450,26 @@ static enum err open_and_purge_part(struct log_file_task *task)
     return err;
 }
 
-static enum err measure_or_evict_senders_in_part(struct log_file_task *task)
+/* Opens the unit's part for `process`, and replaces the part if that function writes a draft. */
+static enum err process_part(struct log_file_task *task,
+                             enum err (*process)(struct log_file_task *task,
+                                                 struct disk_file *part))
 {
     struct disk_file *part = NULL;
     TRY(files_open(task->disk, task->key, FILE_OF_PART, &part, &task->note));
-    enum err err = (task->kind == UNIT_TASK_MEASURE ? senders_measure_usage_in_part
-                                                    : senders_evict_from_part)(task, part);
+    enum err err = process(task, part);
     disk_close(part);
     if (err != ERR_OK || task->file == NULL) {
         return err;
     }
-    TRY(read_part_info(task->file, &task->info, &task->note));
-    return rename_temp_file_to_part(task);
+    return files_publish_draft(task);
 }
 
 static enum err remove_all_forms_of_log_file(struct log_file_task *task)
 {
+    if (task->evictions != NULL) {
+        evictions_save(task->disk, task->evictions);
+    }
     for (int which = 0; which < FILES_OF_UNIT; which++) {
         TRY(remove_log_file(task->disk, task->key, (enum log_file_kind)which, &task->note));
     }
@@ -415,6 +482,8 @@ static enum err dispatch_task(struct log_file_task *task)
     switch (task->kind) {
     case UNIT_TASK_CREATE_DIR:
         return env->make_disk(env->self, &task->disk, &task->note);
+    case UNIT_TASK_MARK_MIGRATED:
+        return migration_create_marker(task);
     case UNIT_TASK_SEAL:
         return seal_segment_into_part(task);
     case UNIT_TASK_INSTALL:
@@ -424,26 +493,37 @@ static enum err dispatch_task(struct log_file_task *task)
     case UNIT_TASK_PURGE:
         return open_and_purge_part(task);
     case UNIT_TASK_MEASURE:
+        return process_part(task, senders_measure_usage_in_part);
     case UNIT_TASK_EVICT:
-        return measure_or_evict_senders_in_part(task);
+        return process_part(task, senders_evict_from_part);
+    case UNIT_TASK_STRIP:
+        return process_part(task, migration_strip_part);
     case UNIT_TASK_DISCARD_DRAFT:
         return remove_log_file(task->disk, task->key, FILE_OF_DRAFT, &task->note);
     case UNIT_TASK_REMOVE:
         return remove_all_forms_of_log_file(task);
+    case UNIT_TASK_MERGE:
     case UNIT_TASK_NONE:
         break;
     }
     CHECK_UNREACHABLE();
 }
 
+void files_close_draft(struct log_file_task *task)
+{
+    const enum log_file_task_kind kind = task->kind;
+    disk_close(task->file);
+    task->file = NULL;
+    if (task->err != ERR_OK &&
+        (kind == UNIT_TASK_SEAL || kind == UNIT_TASK_INSTALL || kind == UNIT_TASK_PURGE ||
+         kind == UNIT_TASK_EVICT || kind == UNIT_TASK_STRIP || kind == UNIT_TASK_MERGE)) {
+        remove_log_file_ignoring_errors(task->disk, task->key, FILE_OF_DRAFT);
+    }
+}
+
 void files_run_task(struct job *job)
 {
     struct log_file_task *task = CONTAINER_OF(job, struct log_file_task, job);
     task->err = dispatch_task(task);
-    disk_close(task->file);
-    task->file = NULL;
-    if (task->err != ERR_OK && (task->kind == UNIT_TASK_SEAL || task->kind == UNIT_TASK_INSTALL ||
-                                task->kind == UNIT_TASK_PURGE || task->kind == UNIT_TASK_EVICT)) {
-        remove_log_file_ignoring_errors(task->disk, task->key, FILE_OF_DRAFT);
-    }
+    files_close_draft(task);
 }

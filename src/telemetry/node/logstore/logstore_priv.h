@@ -1,13 +1,14 @@
 /* Declarations shared by the files of the log store.
  *
- *   logstore.c         lifecycle, the processing step (logstore_run_pending_work), functions for
- *   readers logstore_units.c   the table of units, the plans that segment_placement.h makes for
- *   them, disk
- *                      space
+ *   logstore.c         lifecycle, the processing step, functions for readers
+ *   logstore_units.c   the table of units, the plans of segment_placement.h, disk space
  *   logstore_files.c   all blocking I/O: loading at startup, and the work of background tasks
  *   logstore_tasks.c   background tasks, one at a time: seal, install, check, remove
  *   logstore_purge.c   which parts to check for deleted lines
  *   logstore_evict.c   what to delete when disk space is short
+ *   logstore_evict_blocks.c  the same for the metric store
+ *   logstore_compact.c merging the blocks of the metric store
+ *   logstore_migrate.c moving samples from the log store to the metric store
  *   logstore_senders.c blocking work on senders: measuring a part, and the list of evictions
  *   logstore_put.c     the open segment, and the puts that wait for it
  *   logstore_forward.c puts that another node stores, because this node has no disk space
@@ -28,7 +29,8 @@
  *   forward   = 6 | ticket u64 | total bytes u32 | offset u32 | a piece of the records
  *   forwarded = 7 | ticket u64 | are stored u8
  *   key       = number u64 | origin u64
- *   copy      = flags u8 (present 1, sealed 2, open 4, corrupt 8) | covers u32 | newest i64 */
+ *   copy      = flags u8 | covers u32 | newest i64
+ *   flags     = present 1, sealed 2, open 4, corrupt 8, retired 16 */
 #ifndef LOGSTORE_LOGSTORE_PRIV_H
 #define LOGSTORE_LOGSTORE_PRIV_H
 
@@ -36,10 +38,12 @@
 #include "logstore/logstore.h"
 #include "map/map.h"
 #include "rnd/rnd.h"
-#include "segment_placement/segment_placement.h"
+#include "segment/segment.h"
+#include "segment_placement/block_merge.h"
 
 #define LOGSTORE_ROUND   CLK_S(1)
 #define LOGSTORE_PAUSE   CLK_S(5)  /* backoff after a disk error or a peer's failure */
+#define LOGSTORE_RETRY   CLK_S(60) /* how long a part is passed over after a failed rewrite */
 #define LOGSTORE_TIMEOUT CLK_S(30) /* timeout for a part transfer that makes no progress */
 
 enum {
@@ -78,12 +82,15 @@ enum transfer_status {
 enum log_file_task_kind {
     UNIT_TASK_NONE,
     UNIT_TASK_CREATE_DIR,
+    UNIT_TASK_MARK_MIGRATED,
     UNIT_TASK_SEAL,
     UNIT_TASK_INSTALL, /* verifies and installs a part received from another node */
     UNIT_TASK_CHECK,
     UNIT_TASK_PURGE,         /* rewrites a part if it has deleted lines */
     UNIT_TASK_MEASURE,       /* finds out how much of a part each sender uses */
     UNIT_TASK_EVICT,         /* rewrites a part without some senders */
+    UNIT_TASK_STRIP,         /* rewrites a part without its metric samples */
+    UNIT_TASK_MERGE,         /* writes a block from other files; not in the queue of tasks */
     UNIT_TASK_DISCARD_DRAFT, /* deletes an incompletely received part */
     UNIT_TASK_REMOVE
 };
@@ -95,11 +102,20 @@ enum log_file_kind {
     FILES_OF_UNIT
 };
 
+/* Whether a file of the log store has metric samples. */
+enum log_file_samples {
+    SAMPLES_NONE,
+    SAMPLES_PRESENT, /* or not known to be absent */
+    SAMPLES_COPIED,  /* the metric store has them too */
+    SAMPLES_STATES
+};
+
 /* Summary of the contents of a segment or part file. */
 struct log_file_content_summary {
     struct log_file_replica copy;
     int64_t oldest;
     uint64_t bytes;
+    bool has_samples; /* set only when a segment is read */
 };
 
 /* The disk space that one sender uses in one part. */
@@ -128,7 +144,12 @@ struct stored_log_file {
     /* generation of the deletions against which the part was checked, or the segment was begun */
     uint32_t purged;
     struct part_disk_usage_by_sender shares;
-    clk_ns eviction_retry_at; /* after a failed rewrite, the part is passed over until then */
+    clk_ns retry_at;      /* after a failed rewrite or merge, the part is passed over until then */
+    clk_ns recent_until;  /* see `is_recent` in struct merge_candidate */
+    uint64_t merged_into; /* number of this node's block that includes this block, or 0 */
+    uint32_t readers;     /* queries and merges for which the file must stay on disk */
+    enum log_file_samples samples;
+    bool has_sources; /* some unit's `merged_into` names this block */
     bool is_streamed; /* true if this is the open segment, or an incoming transfer writes to it */
     uint8_t checks_left; /* remaining attempts to reread the part */
     bool has_draft;      /* true if `file` is the temporary file of an incoming part */
@@ -152,6 +173,7 @@ struct log_file_task {
     struct part_disk_usage_by_sender shares;
     struct logstore_evictions *evictions;
     clk_ms started_ms; /* cluster time */
+    bool adds_samples; /* UNIT_TASK_SEAL or UNIT_TASK_INSTALL adds a log part with samples */
     bool is_renamed;   /* true once the new part has its final name, even if a later step failed */
     enum err err;
     struct err_note note;
@@ -207,6 +229,7 @@ struct log_file_append {
     bool is_first;
     bool is_in_flight;
     bool has_ended;
+    bool has_samples;
     enum err err;
     uint64_t bytes;
     int64_t oldest;
@@ -217,6 +240,8 @@ struct log_file_append {
 struct open_segment {
     struct stored_log_file *unit; /* NULL if no segment is open */
     clk_ns since;
+    clk_ns measured_at; /* start of the current quiet period, and the segment's size then */
+    uint64_t measured_bytes;
     bool is_ending; /* true if the segment accepts no more writes */
     uint64_t done;  /* end offset of the last put that has completed */
     uint64_t last_number;
@@ -268,6 +293,37 @@ struct eviction_state {
     uint32_t failed_measurements;    /* consecutive failures to read the current part */
     uint32_t rewrites_without_space; /* consecutive rewrites that found the disk full */
     struct logstore_evictions list;
+    bool is_unsaved; /* in the metric store: UNIT_TASK_REMOVE must first store `list` */
+};
+
+struct merge_source {
+    struct log_file_id key;
+    uint32_t covers;
+};
+
+/* The job of the metric store that writes a block from other files. */
+struct compaction_state {
+    struct log_file_task task;
+    struct logstore *owner; /* the store that has the sources */
+    struct merge_source sources[BLOCK_MERGE_SOURCES_MAX];
+    size_t count;
+    size_t failed;              /* index of the source that the job could not read, or `count` */
+    struct logstore *log_store; /* NULL until the migration begins */
+    uint64_t wanted_bytes;      /* disk space for the job that is running or waiting */
+    uint64_t free_bytes;
+    clk_ns resume_at;
+    bool is_due; /* choose a job without waiting for the next round */
+};
+
+/* The log store's side of the migration of metric samples. */
+struct migration_state {
+    bool is_on;
+    bool is_marked;                /* the marker file exists */
+    size_t counts[SAMPLES_STATES]; /* of units; not kept for SAMPLES_NONE */
+    struct log_file_id copy_cursor;
+    struct log_file_id strip_cursor;
+    clk_ns strip_at;
+    clk_ns mark_at;
 };
 
 /* One node's log store. It belongs to the thread that calls logstore_run_pending_work. */
@@ -305,7 +361,8 @@ struct logstore {
     size_t held;     /* number of units stored on this node */
     size_t unsealed; /* number of this node's own intact segments that are not sealed yet */
     uint64_t used;
-    uint64_t leaving; /* bytes of `used` that belong to files being deleted */
+    uint64_t segment_bytes; /* bytes of `used` that belong to segments */
+    uint64_t leaving;       /* bytes of `used` that belong to files being deleted */
     uint64_t limit;
     uint64_t largest_evicted;
     struct list to_evaluate; /* units to evaluate, because they may need an action */
@@ -327,6 +384,8 @@ struct logstore {
     clk_ns scrub_at;
     struct purge_state purging;
     struct eviction_state eviction;
+    struct compaction_state compaction;
+    struct migration_state migration;
 
     struct open_segment open;
     struct put_forwarding_state forwarding;
@@ -370,6 +429,10 @@ void log_file_set_remote_replica(struct logstore *store, struct stored_log_file 
 /* Reports that the unit's file seems corrupt. A part is queued for verification; a segment is
  * marked as corrupt. */
 void log_file_suspect_corruption(struct logstore *store, struct stored_log_file *unit);
+/* Deletes the unit. Its file stays on disk until it has no readers. */
+void log_file_queue_removal(struct logstore *store, struct stored_log_file *unit);
+/* Decrements the unit's `readers`. */
+void log_file_unpin(struct logstore *store, struct stored_log_file *unit);
 /* Deletes the unit for lack of disk space, and raises the floor so that it is not sent back. */
 void log_file_evict(struct logstore *store, struct stored_log_file *unit);
 /* Releases a unit that is no longer written to, because the open segment was closed or an incoming
@@ -393,6 +456,13 @@ ERR_CHECKED enum err files_create(struct disk *disk, struct log_file_id key,
                                   enum log_file_kind which, struct disk_file **ret_file,
                                   struct err_note *note);
 ERR_CHECKED enum err files_load_directory(struct logstore *store, struct err_note *note);
+/* Scans all times of a part for a task. Returns the errors of part_scan. */
+ERR_CHECKED enum err files_scan_part(struct log_file_task *task, struct disk_file *part,
+                                     struct part_scan *scan);
+/* Makes the draft `task->file` the unit's durable part, and describes it in `task->info`. */
+ERR_CHECKED enum err files_publish_draft(struct log_file_task *task);
+/* Closes `task->file`, and deletes the draft if the task has failed. */
+void files_close_draft(struct log_file_task *task);
 void files_run_task(struct job *job);
 
 /* ---- logstore_tasks.c ------------------------------------------------------------------------ */
@@ -416,7 +486,47 @@ void eviction_free_space_if_needed(struct logstore *store);
 /* Fill in the input of a UNIT_TASK_EVICT, and apply the result of that or a UNIT_TASK_MEASURE. */
 void eviction_choose_senders_for_part(struct logstore *store, struct log_file_task *task);
 void eviction_finish_task(struct logstore *store, struct log_file_task *task);
+/* Turns segments into parts, even if they are other nodes' segments. Returns false if that is not
+ * possible. */
+bool eviction_seal_segments(struct logstore *store);
+/* Deletes the first unit from the index `*from` on. Returns false if none can be deleted now. */
+bool eviction_remove_oldest_file(struct logstore *store, size_t *from);
 void eviction_free(struct logstore *store);
+
+/* ---- logstore_evict_blocks.c ----------------------------------------------------------------- */
+void eviction_free_block_space(struct logstore *store);
+/* Adds a unit of the metric store that is about to be evicted to the list of evictions. */
+void eviction_record_lost_samples(struct logstore *store, const struct stored_log_file *unit);
+
+/* ---- logstore_compact.c ---------------------------------------------------------------------- */
+uint64_t compaction_block_bytes_max(const struct logstore *store);
+/* Returns the `recent_until` of a block that is added now. */
+clk_ns compaction_recent_until(const struct logstore *store);
+/* Sets `merged_into` in the units that have been loaded; blocks. */
+void compaction_load_links(struct logstore *store);
+/* Returns the intact block into which this node has merged `source`, or NULL. */
+struct stored_log_file *compaction_find_merged_block(const struct logstore *store,
+                                                     const struct stored_log_file *source);
+void compaction_advance(struct logstore *store, bool is_round);
+
+/* ---- logstore_migrate.c; `store` is the log store -------------------------------------------- */
+void migration_set_samples(struct logstore *store, struct stored_log_file *unit,
+                           enum log_file_samples samples);
+bool migration_marker_exists(struct disk *disk);
+bool migration_wants_marker(const struct logstore *store);
+ERR_CHECKED enum err migration_create_marker(struct log_file_task *task);
+ERR_CHECKED enum err migration_remove_marker(struct log_file_task *task);
+ERR_CHECKED enum err migration_part_has_samples(struct log_file_task *task, struct disk_file *part,
+                                                bool *ret_has);
+/* Writes the part without its samples to a draft, `task->file`. */
+ERR_CHECKED enum err migration_strip_part(struct log_file_task *task, struct disk_file *part);
+/* Returns a part whose samples the metric store should copy now, or NULL. */
+const struct stored_log_file *migration_next_part_to_copy(struct logstore *store);
+/* Records that the metric store has all samples of a part. */
+void migration_finish_copy(struct logstore *store, struct merge_source part, bool had_samples);
+/* Queues UNIT_TASK_STRIP for the next part that needs it, if any. */
+void migration_strip_next_part(struct logstore *store);
+void migration_finish_strip(struct logstore *store, const struct log_file_task *task);
 
 /* ---- logstore_senders.c ---------------------------------------------------------------------- */
 /* Returns the share of the sender `id`, or NULL. */
@@ -425,6 +535,7 @@ struct sender_part_disk_usage *sender_usage_find(struct part_disk_usage_by_sende
 struct logstore_sender_eviction *evictions_find(struct logstore_evictions *list, uint32_t id);
 /* Reads the stored list of evictions. A missing or corrupt file yields an empty list. */
 void evictions_load(struct disk *disk, struct logstore_evictions *ret_list);
+void evictions_save(struct disk *disk, const struct logstore_evictions *list);
 /* Sets `task->shares` from the task's part. Returns the errors of part_scan. */
 ERR_CHECKED enum err senders_measure_usage_in_part(struct log_file_task *task,
                                                    struct disk_file *part);
@@ -434,9 +545,8 @@ ERR_CHECKED enum err senders_evict_from_part(struct log_file_task *task, struct 
 
 /* ---- logstore_put.c -------------------------------------------------------------------------- */
 void append_init(struct log_file_append *append, struct logstore *store);
-/* Adds a record's size and time range to the totals of the next write. */
-void append_extend_size_and_time_range(struct log_file_append *append, size_t bytes, int64_t oldest,
-                                       int64_t newest);
+/* Adds a record to the totals of the next write. `record->batch` must be set. */
+void append_add_record(struct log_file_append *append, const struct segment_record *record);
 void append_start(struct log_file_append *append, struct stored_log_file *unit, struct iovec *iov,
                   int count);
 /* Processes a completed write: extends the unit on success, or puts the store into the failed

@@ -15,6 +15,8 @@
 
 enum {
     UNSEALED_MAX = 4,
+    /* a segment is quiet if it has grown by less than this part of its size in a quiet period */
+    QUIET_GROWTH_PART = 64,
     /* at least this many segments must fit in the disk limit, since retention deletes whole
      * files */
     SEGMENTS_IN_LIMIT = 16
@@ -41,12 +43,19 @@ void append_init(struct log_file_append *append, struct logstore *store)
     *append = (struct log_file_append){.store = store, .oldest = INT64_MAX};
 }
 
-void append_extend_size_and_time_range(struct log_file_append *append, size_t bytes, int64_t oldest,
-                                       int64_t newest)
+static void append_extend_size_and_time_range(struct log_file_append *append, size_t bytes,
+                                              int64_t oldest, int64_t newest)
 {
     append->bytes += bytes;
     append->oldest = oldest < append->oldest ? oldest : append->oldest;
     append->newest = newest > append->newest ? newest : append->newest;
+}
+
+void append_add_record(struct log_file_append *append, const struct segment_record *record)
+{
+    append_extend_size_and_time_range(append, record->size, record->oldest, record->newest);
+    append->has_samples = append->has_samples ||
+                          (!append->store->cfg.holds_metrics && batch_has_samples(record->batch));
 }
 
 void append_start(struct log_file_append *append, struct stored_log_file *unit, struct iovec *iov,
@@ -91,6 +100,9 @@ enum err append_finish(struct log_file_append *append, struct stored_log_file *u
         info.copy.is_present = true;
         info.copy.is_open = unit == store->open.unit;
         log_file_set_summary(store, unit, info);
+        if (append->has_samples) {
+            migration_set_samples(store, unit, SAMPLES_PRESENT);
+        }
     }
     append_init(append, store);
     return err;
@@ -166,7 +178,8 @@ static void begin_own_segment(struct logstore *store)
     open->unit->is_streamed = true;
     open->unit->purged = store->purging.generation;
     open->last_number = key.number;
-    open->since = store->now;
+    open->since = open->measured_at = store->now;
+    open->measured_bytes = 0;
     open->done = 0;
     open->is_ending = false;
 }
@@ -182,7 +195,8 @@ static void write_queued_puts(struct logstore *store)
         struct segment_record record;
         enum err err = segment_head_read(put->record, &record);
         CHECK(err == ERR_OK && record.size == put->record.len);
-        append_extend_size_and_time_range(append, record.size, record.oldest, record.newest);
+        record.batch = bytes_from(put->record, SEGMENT_HEAD_BYTES);
+        append_add_record(append, &record);
         put->end = offset + append->bytes;
         open->iov[count++] = (struct iovec){(void *)(uintptr_t)put->record.data, record.size};
         list_move_to_tail(&open->written, &put->link);
@@ -284,7 +298,8 @@ static bool replica_node_may_appear_soon(const struct logstore *store)
 static void track_unreplicated_puts(struct logstore *store, bool is_alone)
 {
     store->counts.alone_puts += is_alone;
-    if (is_alone != store->open.is_alone && store->view.peer_count > 0) {
+    if (is_alone != store->open.is_alone && store->view.peer_count > 0 &&
+        !store->cfg.holds_metrics) {
         store->open.is_alone = is_alone;
         log_event_bare(is_alone ? LOG_LOGS_ALONE : LOG_LOGS_FOLLOWED);
     }
@@ -316,6 +331,20 @@ static void complete_synced_puts(struct logstore *store)
 
 /* ---- advancing the open segment -------------------------------------------------------------- */
 
+/* Starts the next quiet period if the current one is over. */
+static bool segment_has_gone_quiet(struct logstore *store)
+{
+    struct open_segment *open = &store->open;
+    if (!store->cfg.holds_metrics || store->now < open->measured_at + store->cfg.quiet_period) {
+        return false;
+    }
+    const uint64_t bytes = open->unit->placement.local.covers;
+    const uint64_t growth = bytes - open->measured_bytes;
+    open->measured_at = store->now;
+    open->measured_bytes = bytes;
+    return growth * QUIET_GROWTH_PART < bytes;
+}
+
 static bool must_close_current_segment(const struct logstore *store)
 {
     const struct log_file_replica_set *placement = &store->open.unit->placement;
@@ -335,6 +364,7 @@ static bool must_close_current_segment(const struct logstore *store)
     }
     return store->is_stopping || placement->local.is_damaged ||
            log_file_awaits_purge(store, store->open.unit) ||
+           (store->migration.is_on && store->open.unit->samples != SAMPLES_NONE) ||
            placement->local.covers >= segment_size_limit(store) ||
            store->now >= store->open.since + store->cfg.segment_age;
 }
@@ -348,7 +378,8 @@ void advance_puts_and_open_segment(struct logstore *store)
     if (open->unit != NULL) {
         choose_segment_replica_node(store);
         complete_synced_puts(store);
-        open->is_ending = open->is_ending || must_close_current_segment(store);
+        open->is_ending =
+            open->is_ending || must_close_current_segment(store) || segment_has_gone_quiet(store);
         if (open->is_ending && !open->append.is_in_flight && list_empty(&open->synced)) {
             outgoing_transfer_end(&store->outgoing[0]);
             log_file_end_writing(store, open->unit);

@@ -243,7 +243,7 @@ static bool collect_complete_records(struct incoming_transfer *transfer)
         if (err != ERR_OK) {
             return err == ERR_INCOMPLETE;
         }
-        append_extend_size_and_time_range(append, record.size, record.oldest, record.newest);
+        append_add_record(append, &record);
     }
     return true;
 }

@@ -37,18 +37,6 @@ struct sender_part_disk_usage *sender_usage_find(struct part_disk_usage_by_sende
     return at < shares.count && shares.list[at].id == id ? &shares.list[at] : NULL;
 }
 
-static enum err scan_part(struct log_file_task *task, struct disk_file *part,
-                          struct part_scan *scan)
-{
-    const struct part_or_segment_file file = {.file = part, .is_sealed = true};
-    struct part_reader *reader = part_reader_new();
-    scan->to = INT64_MAX;
-    scan->progress = &task->job.progress;
-    enum err err = part_scan(reader, &file, scan, &task->note);
-    part_reader_free(reader);
-    return err;
-}
-
 /* ---- measuring ------------------------------------------------------------------------------- */
 
 /* Collects the uncompressed size of each sender in `shares`. */
@@ -96,13 +84,13 @@ enum err senders_measure_usage_in_part(struct log_file_task *task, struct disk_f
 {
     struct sender_size_scan self = {.scan = {.stream = add_stream_size_to_sender}};
     self.shares.list = mem_alloc_array(SHARES_MAX + 1, sizeof(*self.shares.list));
-    enum err err = scan_part(task, part, &self.scan);
+    enum err err = files_scan_part(task, part, &self.scan);
     /* The table of streams omits metadata. Read it if the text cannot explain the file's size. */
     if (err == ERR_OK && self.total < 2 * task->info.bytes) {
         self.scan = (struct part_scan){.stream = add_stream_size_to_sender,
                                        .line = add_metadata_size_to_sender,
                                        .hints = {.no_text = true}};
-        err = scan_part(task, part, &self.scan);
+        err = files_scan_part(task, part, &self.scan);
     }
     for (uint32_t i = 0; i < self.shares.count; i++) {
         struct sender_part_disk_usage *share = &self.shares.list[i];
@@ -166,7 +154,7 @@ void evictions_load(struct disk *disk, struct logstore_evictions *ret_list)
 }
 
 /* Errors are ignored: eviction must work on a full disk, and the list stays in memory. */
-static void save_evictions(struct disk *disk, const struct logstore_evictions *list)
+void evictions_save(struct disk *disk, const struct logstore_evictions *list)
 {
     struct buf file;
     struct err_note ignored;
@@ -223,8 +211,8 @@ enum err senders_evict_from_part(struct log_file_task *task, struct disk_file *p
     struct sender_eviction_scan self = {.scan = {.stream = record_evicted_stream},
                                         .choice = {stream_survives_eviction},
                                         .task = task};
-    TRY(scan_part(task, part, &self.scan));
-    save_evictions(task->disk, task->evictions);
+    TRY(files_scan_part(task, part, &self.scan));
+    evictions_save(task->disk, task->evictions);
     if (!self.has_others) {
         return ERR_OK;
     }

@@ -3,6 +3,7 @@
  *
  * While a unit has a task, no other operation may use the unit. */
 #include "logstore/logstore_priv.h"
+#include "mem/mem.h"
 
 /* how long the memory for sealing is kept for the next segment */
 #define SEAL_MEMORY_KEPT CLK_S(3)
@@ -29,9 +30,11 @@ static void handle_task_success(struct logstore *store, const struct log_file_ta
     if (task->kind == UNIT_TASK_SEAL) {
         store->counts.seals++;
         store->sealed_at = store->now;
+        store->compaction.is_due = true;
     }
     if (task->kind != UNIT_TASK_CHECK && task->kind != UNIT_TASK_DISCARD_DRAFT) {
         unit->placement.is_fresh = task->kind == UNIT_TASK_SEAL;
+        unit->recent_until = compaction_recent_until(store);
     }
     unit->checks_left = task->kind == UNIT_TASK_DISCARD_DRAFT ? unit->checks_left : 0;
     log_file_queue_placement_check(store, unit);
@@ -101,8 +104,12 @@ static void on_task_done(struct job *job)
     struct log_file_task *task = CONTAINER_OF(job, struct log_file_task, job);
     struct logstore *store = task->store;
     struct stored_log_file *unit = task->unit;
-    if (unit == NULL && task->err == ERR_OK) {
+    if (task->kind == UNIT_TASK_MARK_MIGRATED) {
+        store->migration.is_marked = task->err == ERR_OK;
+        store->migration.mark_at = store->now + LOGSTORE_RETRY;
+    } else if (unit == NULL && task->err == ERR_OK) {
         store->disk = task->disk;
+        store->compaction.is_due = true;
     } else if (unit == NULL) {
         logstore_suspend_writes(store, task->err, &task->note);
     } else {
@@ -110,10 +117,16 @@ static void on_task_done(struct job *job)
         unit->installed = task->err;
         log_file_set_temp_file_bytes(store, unit, 0);
         unit->purged = task->is_renamed ? 0 : unit->purged;
+        if (task->adds_samples) {
+            store->migration.is_marked = false;
+            migration_set_samples(store, unit, SAMPLES_PRESENT);
+        }
         if (task->kind == UNIT_TASK_MEASURE || task->kind == UNIT_TASK_EVICT) {
             eviction_finish_task(store, task);
         } else if (task->kind == UNIT_TASK_PURGE) {
             apply_purge_result(store, task, unit);
+        } else if (task->kind == UNIT_TASK_STRIP) {
+            migration_finish_strip(store, task);
         } else if (task->err == ERR_OK) {
             handle_task_success(store, task, unit);
         } else if (!store->is_stopping) {
@@ -125,7 +138,9 @@ static void on_task_done(struct job *job)
     logstore_wake(store);
 }
 
-static void start_task(struct logstore *store, struct stored_log_file *unit)
+/* `unit` is NULL for a task that concerns the directory. */
+static void start_task(struct logstore *store, struct stored_log_file *unit,
+                       enum log_file_task_kind kind)
 {
     struct log_file_task *task = &store->task;
     buf_done(&task->deletions);
@@ -134,13 +149,14 @@ static void start_task(struct logstore *store, struct stored_log_file *unit)
     *task = (struct log_file_task){
         .job = {.work = files_run_task, .done = on_task_done, .rank = JOB_SEAL},
         .store = store,
-        .kind = unit != NULL ? unit->task : UNIT_TASK_CREATE_DIR,
+        .kind = kind,
         .unit = unit,
         .disk = store->disk};
     if (unit != NULL) {
         task->key = unit->placement.key;
         task->info = log_file_get_summary(unit);
         task->file = unit->file;
+        task->adds_samples = kind == UNIT_TASK_SEAL && unit->samples != SAMPLES_NONE;
     }
     if (task->kind == UNIT_TASK_PURGE) {
         buf_init(&task->deletions, DELETION_LIST_BYTES_MAX);
@@ -150,6 +166,10 @@ static void start_task(struct logstore *store, struct stored_log_file *unit)
     if (task->kind == UNIT_TASK_EVICT) {
         eviction_choose_senders_for_part(store, task);
     }
+    if (task->kind == UNIT_TASK_REMOVE && store->eviction.is_unsaved) {
+        task->evictions = mem_alloc(sizeof(*task->evictions));
+        *task->evictions = store->eviction.list;
+    }
     if (store->env.run(store->env.self, &task->job) != ERR_OK) {
         task->kind = UNIT_TASK_NONE; /* A later call of logstore_run_pending_work retries. */
         task->file = NULL;
@@ -157,6 +177,7 @@ static void start_task(struct logstore *store, struct stored_log_file *unit)
         list_remove(&unit->link);
         unit->file = NULL;
         unit->has_draft = false;
+        store->eviction.is_unsaved = store->eviction.is_unsaved && task->evictions == NULL;
     }
 }
 
@@ -190,13 +211,20 @@ void log_file_tasks_start_next(struct logstore *store)
     if (list_empty(&store->tasks)) {
         purge_next_part(store);
     }
+    if (list_empty(&store->tasks)) {
+        migration_strip_next_part(store);
+    }
     if (list_empty(&store->tasks) && store->cfg.scrub_bytes_per_s > 0 &&
         store->now >= store->scrub_at) {
         scrub_next_part(store);
     }
     if (store->wants_disk) {
-        start_task(store, NULL);
+        start_task(store, NULL, UNIT_TASK_CREATE_DIR);
+    } else if (migration_wants_marker(store)) {
+        start_task(store, NULL, UNIT_TASK_MARK_MIGRATED);
     } else if (!list_empty(&store->tasks)) {
-        start_task(store, CONTAINER_OF(store->tasks.next, struct stored_log_file, link));
+        struct stored_log_file *unit =
+            CONTAINER_OF(store->tasks.next, struct stored_log_file, link);
+        start_task(store, unit, unit->task);
     }
 }

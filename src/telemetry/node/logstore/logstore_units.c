@@ -86,13 +86,14 @@ bool log_file_is_busy(const struct stored_log_file *unit)
 
 struct log_file_content_summary log_file_get_summary(const struct stored_log_file *unit)
 {
-    return (struct log_file_content_summary){unit->placement.local, unit->oldest, unit->bytes};
+    return (struct log_file_content_summary){
+        .copy = unit->placement.local, .oldest = unit->oldest, .bytes = unit->bytes};
 }
 
 static bool replicas_have_same_flags(struct log_file_replica a, struct log_file_replica b)
 {
     return a.is_present == b.is_present && a.is_sealed == b.is_sealed && a.is_open == b.is_open &&
-           a.is_damaged == b.is_damaged;
+           a.is_damaged == b.is_damaged && a.is_retired == b.is_retired;
 }
 
 static bool waits_for_seal(const struct logstore *store, const struct stored_log_file *unit)
@@ -100,6 +101,11 @@ static bool waits_for_seal(const struct logstore *store, const struct stored_log
     const struct log_file_replica local_copy = unit->placement.local;
     return unit->placement.key.origin == store->cfg.storage_id && local_copy.is_present &&
            !local_copy.is_sealed && !local_copy.is_damaged;
+}
+
+static uint64_t bytes_of_segment(const struct stored_log_file *unit)
+{
+    return unit->placement.local.is_present && !unit->placement.local.is_sealed ? unit->bytes : 0;
 }
 
 void log_file_set_summary(struct logstore *store, struct stored_log_file *unit,
@@ -110,9 +116,12 @@ void log_file_set_summary(struct logstore *store, struct stored_log_file *unit,
     store->unsealed -= waits_for_seal(store, unit);
     store->held = store->held - was.is_present + info.copy.is_present;
     store->used = store->used - unit->bytes + info.bytes;
+    store->segment_bytes -= bytes_of_segment(unit);
     unit->placement.local = info.copy;
     unit->oldest = info.oldest;
     unit->bytes = info.bytes;
+    unit->merged_into = was.covers == info.copy.covers ? unit->merged_into : 0;
+    store->segment_bytes += bytes_of_segment(unit);
     store->unsealed += waits_for_seal(store, unit);
     if (info.copy.is_damaged && !was.is_damaged) {
         log_event(LOG_LOGS_DAMAGED, "unit=%016llx-%016llx",
@@ -174,11 +183,24 @@ void log_file_suspect_corruption(struct logstore *store, struct stored_log_file 
     }
 }
 
-static void queue_log_file_removal(struct logstore *store, struct stored_log_file *unit)
+void log_file_queue_removal(struct logstore *store, struct stored_log_file *unit)
 {
     log_file_set_summary(store, unit, (struct log_file_content_summary){.bytes = unit->bytes});
+    migration_set_samples(store, unit, SAMPLES_NONE);
     store->leaving += unit->bytes;
     log_file_queue_task(store, unit, UNIT_TASK_REMOVE);
+    if (unit->readers > 0) {
+        list_remove(&unit->link);
+    }
+}
+
+void log_file_unpin(struct logstore *store, struct stored_log_file *unit)
+{
+    CHECK(unit != NULL && unit->readers > 0);
+    if (--unit->readers == 0 && unit->task == UNIT_TASK_REMOVE) {
+        list_push_front(&store->tasks, &unit->link);
+        logstore_wake(store);
+    }
 }
 
 void log_file_end_writing(struct logstore *store, struct stored_log_file *unit)
@@ -193,7 +215,7 @@ void log_file_end_writing(struct logstore *store, struct stored_log_file *unit)
         return;
     }
     if (!info.copy.is_present) {
-        queue_log_file_removal(store, unit);
+        log_file_queue_removal(store, unit);
     } else if (unit->has_draft) {
         log_file_queue_task(store, unit, UNIT_TASK_DISCARD_DRAFT);
     } else {
@@ -207,7 +229,7 @@ void log_file_end_writing(struct logstore *store, struct stored_log_file *unit)
 void log_files_raise_eviction_floor(struct logstore *store, uint64_t number, uint64_t bytes)
 {
     struct segment_placement_node *self = &store->view.self;
-    if (self->floor == 0) {
+    if (self->floor == 0 && !store->cfg.holds_metrics) {
         log_event(LOG_LOGS_CROWDED, "used_mib=%llu limit_mib=%llu",
                   (unsigned long long)(store->used >> 20),
                   (unsigned long long)(store->limit >> 20));
@@ -220,7 +242,10 @@ void log_file_evict(struct logstore *store, struct stored_log_file *unit)
 {
     log_files_raise_eviction_floor(store, unit->placement.key.number, unit->bytes);
     store->counts.evictions++;
-    queue_log_file_removal(store, unit);
+    if (store->cfg.holds_metrics) {
+        eviction_record_lost_samples(store, unit);
+    }
+    log_file_queue_removal(store, unit);
 }
 
 static void reset_eviction_floor_if_space(struct logstore *store)
@@ -242,7 +267,8 @@ enum err logstore_check_writable(const struct logstore *store)
     if (store->refuses != ERR_OK || store->used < store->limit) {
         return store->refuses;
     }
-    bool is_made = store->task.kind != UNIT_TASK_NONE || !list_empty(&store->tasks);
+    bool is_made = store->task.kind != UNIT_TASK_NONE || !list_empty(&store->tasks) ||
+                   store->leaving > 0 || (store->cfg.holds_metrics && store->segment_bytes > 0);
     return is_made && store->limit > 0 ? ERR_FULL : ERR_NO_SPACE;
 }
 
@@ -263,6 +289,17 @@ void log_files_recheck_all_placements(struct logstore *store)
     }
 }
 
+static enum segment_placement_action choose_placement_action(const struct logstore *store,
+                                                             const struct stored_log_file *unit)
+{
+    const struct stored_log_file *block = compaction_find_merged_block(store, unit);
+    if (block == NULL && !unit->placement.local.is_retired) {
+        return segment_placement_plan(&store->view, &unit->placement).action;
+    }
+    return segment_placement_plan_merged(&store->view, &unit->placement,
+                                         block != NULL ? &block->placement : NULL);
+}
+
 static void apply_placement_plan(struct logstore *store, struct stored_log_file *unit)
 {
     if (log_file_is_busy(unit)) {
@@ -275,10 +312,13 @@ static void apply_placement_plan(struct logstore *store, struct stored_log_file 
         }
         return;
     }
-    enum segment_placement_action act =
-        segment_placement_plan(&store->view, &unit->placement).action;
+    const enum segment_placement_action act = choose_placement_action(store, unit);
     if (act == SEGMENT_PLACEMENT_DROP) {
-        queue_log_file_removal(store, unit);
+        log_file_queue_removal(store, unit);
+    } else if (act == SEGMENT_PLACEMENT_RETIRE) {
+        struct log_file_content_summary info = log_file_get_summary(unit);
+        info.copy.is_retired = true;
+        log_file_set_summary(store, unit, info);
     } else if (act == SEGMENT_PLACEMENT_SEAL) {
         log_file_queue_task(store, unit, UNIT_TASK_SEAL);
     } else if (unit->checks_left > 0) {
@@ -294,7 +334,7 @@ static void apply_placement_plan(struct logstore *store, struct stored_log_file 
 
 void log_files_run_eviction_and_placement(struct logstore *store)
 {
-    eviction_free_space_if_needed(store);
+    (store->cfg.holds_metrics ? eviction_free_block_space : eviction_free_space_if_needed)(store);
     reset_eviction_floor_if_space(store);
     for (int i = 0; i < EVALUATIONS_PER_STEP && !list_empty(&store->to_evaluate); i++) {
         apply_placement_plan(

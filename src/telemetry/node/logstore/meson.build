@@ -1,7 +1,10 @@
 node_sources += files(
   'logstore.c',
   'logstore_tasks.c',
+  'logstore_compact.c',
   'logstore_evict.c',
+  'logstore_evict_blocks.c',
+  'logstore_migrate.c',
   'logstore_files.c',
   'logstore_forward.c',
   'logstore_senders.c',

@@ -19,7 +19,8 @@
 
 /* Time limit for receiving the whole body. Without it, a few slow clients could hold the entire
  * memory budget. */
-#define PUSH_BODY_TIME CLK_S(60)
+#define PUSH_BODY_TIME        CLK_S(60)
+#define STARTUP_POLL_INTERVAL CLK_MS(5)
 #define PUSH_TOO_LARGE                                                                             \
     "the push exceeds 16 MiB as sent, decompressed or decoded: send smaller batches"
 
@@ -39,13 +40,14 @@ enum push_state {
 struct push_request {
     struct web_op op; /* must be the first member */
     struct telemetry_frontend *frontend;
+    const struct push_resources *resources;
     enum push_state state;
     struct list link; /* link in the edge thread's queue, in PUSH_QUEUED */
     clk_ns until;
     struct loop_timer pace; /* checks the upload rate while the body is being received */
     size_t paced_bytes;     /* body length when the `pace` timer was set */
     struct ingest_sender sender;
-    size_t reserved;     /* bytes that this push has reserved from `frontend->bodies` */
+    size_t reserved;     /* bytes that this push has reserved from `resources->bodies` */
     atomic_size_t *held; /* bytes reserved from that budget by all pushes of the same sender */
 
     /* The worker thread owns the following fields while it decodes the push. */
@@ -150,7 +152,7 @@ static void drop_push_body(struct push_request *push)
 {
     loop_timer_cancel(push->op.frontend->web->loop, &push->pace);
     buf_done(&push->body);
-    telemetry_budget_release(push->frontend->bodies, push->reserved);
+    telemetry_budget_release(push->resources->bodies, push->reserved);
     *push->held -= push->reserved;
     push->reserved = 0;
 }
@@ -314,7 +316,7 @@ static void start_decoding_push(struct push_request *push)
         ingest_begin(push->frontend->cfg->ingest, web->edge, &push->sender, &push->ingest);
     if (err != ERR_OK) {
         reject_push(push, ERR_FULL,
-                    "this client sends logs faster than they can be stored: retry later");
+                    "this client sends data faster than it can be stored: retry later");
         return;
     }
     push->now = (int64_t)loop_wall_ms(web->loop) * (TELEMETRY_SECOND / 1000);
@@ -325,7 +327,7 @@ static void start_decoding_push(struct push_request *push)
         return;
     }
     push->state = PUSH_DECODING;
-    push->frontend->decode_queue->is_decoding = true;
+    push->resources->decode_queue->is_decoding = true;
 }
 
 static void start_decoding_next_push(struct push_decode_queue *queue)
@@ -339,7 +341,7 @@ static void start_decoding_next_push(struct push_decode_queue *queue)
 static void on_push_decoded(struct job *job)
 {
     struct push_request *push = CONTAINER_OF(job, struct push_request, job);
-    struct push_decode_queue *queue = push->frontend->decode_queue;
+    struct push_decode_queue *queue = push->resources->decode_queue;
     if (push->err == ERR_OK) {
         drop_push_body(push);
         push->state = PUSH_STORING;
@@ -360,13 +362,13 @@ static void cancel_push(struct web_op *op)
     }
     if (push->state == PUSH_DECODING) {
         jobs_stop(&push->job);
-        push->frontend->decode_queue->is_decoding = false;
+        push->resources->decode_queue->is_decoding = false;
     }
     if (push->state == PUSH_DECODING || push->state == PUSH_STORING) {
         ingest_cancel(&push->ingest);
     }
     drop_push_body(push);
-    start_decoding_next_push(push->frontend->decode_queue);
+    start_decoding_next_push(push->resources->decode_queue);
 }
 
 /* ---- receiving ------------------------------------------------------------------------------- */
@@ -377,7 +379,7 @@ static void on_upload_rate_check(struct loop_timer *timer)
 {
     struct push_request *push = CONTAINER_OF(timer, struct push_request, pace);
     struct loop *loop = push->op.frontend->web->loop;
-    const struct telemetry_memory_budget *budget = push->frontend->bodies;
+    const struct telemetry_memory_budget *budget = push->resources->bodies;
     if (push->body.len - push->paced_bytes < INFLOW_RATE * INFLOW_GRACE / CLK_S(1) &&
         atomic_load(&budget->used) > budget->max / 2) {
         reject_push(push, ERR_FULL, "the push arrived too slowly on a busy node: send it again");
@@ -385,6 +387,25 @@ static void on_upload_rate_check(struct loop_timer *timer)
     }
     push->paced_bytes = push->body.len;
     loop_timer_after(loop, timer, INFLOW_GRACE, on_upload_rate_check);
+}
+
+/* Queues a push whose body is complete. Samples first wait for a new cluster to raise its feature
+ * level, which decides their limits. The web server holds only small requests for that. */
+static void queue_received_push(struct loop_timer *timer)
+{
+    struct push_request *push = CONTAINER_OF(timer, struct push_request, pace);
+    const struct web *web = push->op.frontend->web;
+    loop_timer_cancel(web->loop, timer);
+    if (!push->sender.sends_metrics || !node_is_young(web->node)) {
+        push->state = PUSH_QUEUED;
+        push->op.for_client_only = false;
+        list_push_back(&push->resources->decode_queue->waiting, &push->link);
+        start_decoding_next_push(push->resources->decode_queue);
+    } else if (loop_now(web->loop) < push->until) {
+        loop_timer_after(web->loop, timer, STARTUP_POLL_INTERVAL, queue_received_push);
+    } else {
+        respond_retry_later(push, ERR_NO_LEADER);
+    }
 }
 
 /* Handles the next piece of a request body. The memory budget is charged for the bytes received,
@@ -398,7 +419,7 @@ static void on_push_body_chunk(struct http_request *request, struct bytes piece)
     }
     size_t more = PUSH_BYTES_OWN + push->body.len - push->reserved;
     bool is_small = !request->in_pieces && push->body.len <= INFLOW_SMALL_BYTES;
-    if (!telemetry_budget_reserve(push->frontend->bodies, is_small ? 0 : *push->held, more)) {
+    if (!telemetry_budget_reserve(push->resources->bodies, is_small ? 0 : *push->held, more)) {
         reject_push(push, ERR_FULL,
                     "too many pushes are in progress: retry later, or send smaller batches");
         return;
@@ -406,11 +427,7 @@ static void on_push_body_chunk(struct http_request *request, struct bytes piece)
     push->reserved += more;
     *push->held += more;
     if (!request->in_pieces) {
-        loop_timer_cancel(request->server->loop, &push->pace);
-        push->state = PUSH_QUEUED;
-        push->op.for_client_only = false;
-        list_push_back(&push->frontend->decode_queue->waiting, &push->link);
-        start_decoding_next_push(push->frontend->decode_queue);
+        queue_received_push(&push->pace);
     } else if (loop_now(request->server->loop) < push->until) {
         http_request_take(request, on_push_body_chunk);
     } else {
@@ -489,8 +506,12 @@ static void begin_push(const struct web_ask *web_request, enum otlp_signal signa
         (struct ingest_sender){.name = sender_name_for_quota(web_request->frontend->web, request),
                                .may_resend = true,
                                .dedups_entries = bytes_eq_str(request->path, "/loki/api/v1/push")};
-    push->held = &push->frontend->held[crc32c(0, push->sender.name.data, push->sender.name.len) %
-                                       TELEMETRY_SENDER_BUCKETS];
+    push->sender.sends_metrics =
+        signal == OTLP_METRICS || push->frontend->api == TELEMETRY_API_PROMETHEUS;
+    push->resources =
+        push->sender.sends_metrics ? &push->frontend->metric_pushes : &push->frontend->log_pushes;
+    push->held = &push->resources->held[crc32c(0, push->sender.name.data, push->sender.name.len) %
+                                        TELEMETRY_SENDER_BUCKETS];
     push->job = (struct job){.work = run_decode_job, .done = on_push_decoded, .rank = JOB_WEB};
     push->ingest.done = on_push_stored;
     push->op.cancel = cancel_push;

@@ -70,15 +70,22 @@ struct push_decode_queue {
     bool is_decoding;
 };
 
+/* What pushes share until they are decoded. Metrics have their own, so that a flood of logs cannot
+ * delay them. */
+struct push_resources {
+    struct telemetry_memory_budget *bodies;
+    /* bytes of `bodies` in use, for each of the TELEMETRY_SENDER_BUCKETS sender buckets */
+    atomic_size_t *held;
+    struct push_decode_queue *decode_queue;
+};
+
 struct telemetry_frontend {
     struct web_frontend frontend;
     enum telemetry_api api;
     const struct telemetry_http_cfg *cfg;
-    struct telemetry_memory_budget *bodies;
-    /* bytes of `bodies` in use, for each of the TELEMETRY_SENDER_BUCKETS sender buckets */
-    atomic_size_t *held;
+    struct push_resources log_pushes; /* also for spans */
+    struct push_resources metric_pushes;
     struct telemetry_memory_budget *responses;
-    struct push_decode_queue *decode_queue;
 };
 
 static inline struct telemetry_frontend *telemetry_frontend_of(const struct web_ask *request)

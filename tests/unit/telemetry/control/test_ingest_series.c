@@ -2,7 +2,18 @@
 #include "ingest/ingest_series.h"
 #include "test.h"
 
-static struct ingest_series_limiter series = {.seed = {1, 2}};
+/* Tests the limits INGEST_SERIES_OF_JOB_MAX and INGEST_SERIES_MAX. They are scaled down. */
+enum {
+    OF_JOB_MAX = 250000,
+    TOTAL_MAX = 1000000
+};
+
+_Static_assert(INGEST_SERIES_OF_JOB_MAX >= 2000000 &&
+                   INGEST_SERIES_MAX / 2 > INGEST_SERIES_OF_JOB_MAX,
+               "a job with a million series can be replaced, and leaves capacity for others");
+
+static struct ingest_series_limiter series = {
+    .seed = {1, 2}, .of_job_max = OF_JOB_MAX, .total_max = TOTAL_MAX};
 static struct err_note why;
 
 static enum err admit(uint64_t sender, const char *job, uint32_t number, clk_ms now_ms)
@@ -20,7 +31,7 @@ static enum err admit(uint64_t sender, const char *job, uint32_t number, clk_ms 
 static uint32_t flood(uint64_t sender, const char *job, clk_ms now_ms)
 {
     uint32_t count = 0;
-    while (count <= INGEST_SERIES_MAX && admit(sender, job, count, now_ms) == ERR_OK) {
+    while (count <= TOTAL_MAX && admit(sender, job, count, now_ms) == ERR_OK) {
         count++;
     }
     return count;
@@ -37,10 +48,10 @@ static int end(void **state)
 static void a_flood_stops_only_its_own_new_series(void **state)
 {
     (void)state;
-    assert_in_range(flood(1, "a", 0), INGEST_SERIES_OF_JOB_MAX, INGEST_SERIES_OF_JOB_MAX + 100);
+    assert_in_range(flood(1, "a", 0), OF_JOB_MAX, OF_JOB_MAX + 100);
     assert_non_null(strstr(why.text, "m{job=\"a\"} exceeds the limit of 250000 active series"));
     assert_int_equal(admit(1, "a", 7, 0), ERR_OK);
-    assert_in_range(flood(1, "b", 0), INGEST_SERIES_OF_JOB_MAX, INGEST_SERIES_OF_JOB_MAX + 100);
+    assert_in_range(flood(1, "b", 0), OF_JOB_MAX, OF_JOB_MAX + 100);
     assert_int_equal(flood(1, "c", 0), 0);
     assert_non_null(strstr(why.text, "500000 active series for this sender"));
     assert_int_equal(admit(2, "a", 0, 0), ERR_OK);
