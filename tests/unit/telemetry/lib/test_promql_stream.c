@@ -698,12 +698,15 @@ static void extreme_values_are_merged_as_in_prometheus(void **state)
         const char *query;
         double values[4];
         double result;
-    } cases[] = {
-        {"sum(m)", {2, 1e100, 8, -1e100}, 10},     {"avg(m)", {1e308, 1e308, 1e308, 1e308}, 1e308},
-        {"sum(m)", {1, INFINITY, 2, 3}, INFINITY}, {"avg(m)", {1, INFINITY, -INFINITY, 3}, NAN},
-        {"min(m)", {NAN, 2, 1, NAN}, 1},           {"max(m)", {NAN, NAN, NAN, NAN}, NAN},
-        {"count(m)", {NAN, 2, 1, NAN}, 4},         {"stddev(m)", {1, INFINITY, 2, 3}, NAN},
-        {"bottomk(1, m)", {NAN, 2, 1, NAN}, 1}};
+    } cases[] = {{"sum(m)", {2, 1e100, 8, -1e100}, 10},
+                 {"avg(m)", {1e308, 1e308, 1e308, 1e308}, 1e308},
+                 {"sum(m)", {1, HUGE_VAL, 2, 3}, HUGE_VAL},
+                 {"avg(m)", {1, HUGE_VAL, -HUGE_VAL, 3}, (double)NAN},
+                 {"min(m)", {(double)NAN, 2, 1, (double)NAN}, 1},
+                 {"max(m)", {(double)NAN, (double)NAN, (double)NAN, (double)NAN}, (double)NAN},
+                 {"count(m)", {(double)NAN, 2, 1, (double)NAN}, 4},
+                 {"stddev(m)", {1, HUGE_VAL, 2, 3}, (double)NAN},
+                 {"bottomk(1, m)", {(double)NAN, 2, 1, (double)NAN}, 1}};
 
     (void)state;
     for (size_t i = 0; i < COUNT_OF(cases); i++) {
