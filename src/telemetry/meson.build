@@ -7,6 +7,7 @@ modules = [
   'proto/span',
   'core/segment_placement',
   'lib/deletion',
+  'lib/histogram_math',
   'lib/logql_pipeline',
   'lib/logql_promql_eval',
   'io/local_time',

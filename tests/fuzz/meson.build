@@ -21,6 +21,7 @@ fuzz_targets = [
   ['pipeline', 'telemetry', [io_dep], 'pipeline'],
   ['logql', 'telemetry', [io_dep], 'logql'],
   ['partial_result', 'telemetry', [io_dep], 'partial_result'],
+  ['native_histogram', 'telemetry', [io_dep], 'native_histogram'],
   ['trace', 'traces', [io_dep], 'trace'],
   ['acme', 'gateway', [io_dep], 'acme'],
   ['auth', 'gateway', [core_dep], 'auth'],
@@ -66,7 +67,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'request_pack': 1, 'dns_override': 1, 'addr_template': 1, 'agent_store': 1, 'rule_file': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'series_block': 1, 'jetstream': 2, 'nats_archive': 1, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
+fuzz_seconds = {'native_histogram': 1, 'request_pack': 1, 'dns_override': 1, 'addr_template': 1, 'agent_store': 1, 'rule_file': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'series_block': 1, 'jetstream': 2, 'nats_archive': 1, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 fuzz_seconds += {'partial_result': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)

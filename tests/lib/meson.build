@@ -8,3 +8,5 @@ wall_clock_lib = shared_module('wall_clock', 'wall_clock.c', name_prefix: '', ov
 # Compiled once for all who use it.
 mem_disk_dep = declare_dependency(link_with: static_library('mem_disk', 'mem_disk.c', dependencies: io_dep))
 logql_rig_dep = declare_dependency(link_with: static_library('logql_rig', 'logql_rig.c', dependencies: io_dep))
+promql_rig_dep = declare_dependency(link_with: static_library('promql_rig', 'promql_rig.c', dependencies: serve_dep),
+  dependencies: serve_dep)

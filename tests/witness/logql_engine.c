@@ -1,12 +1,14 @@
-/* The query engine for logql_witness.py, without a node around it. Requests on the standard input:
+/* The query engine for logql_witness.py and promql_witness.py, without a node around it. Requests
+ * on the standard input:
  *
  *   request = size u32 | kind u8 | rest
  *   'c'  forget all lines
  *   'l'  time u64 | labels blob | metadata blob | text blob
  *   'q'  dialect u8 | is_backward u8 | start u64 | end u64 | step u64 | query blob
  *
- * A query is answered by a row "FAILED SIZE", and so many bytes of logql_rig_query. */
-#include "logql_rig.h"
+ * A query is answered by a row "FAILED SIZE", and so many bytes of logql_rig_query, or of
+ * promql_rig_query for PromQL. */
+#include "promql_rig.h"
 
 #include <stdio.h>
 
@@ -35,7 +37,8 @@ static void answer_query(struct reader *from, const struct buf *lines)
     rig.grid.step = (int64_t)read_u64(from);
     struct buf text;
     buf_init(&text, MEMORY_MAX);
-    enum err err = logql_rig_query(&rig, read_blob(from, MEMORY_MAX), &text);
+    enum err err = (rig.dialect == QL_DIALECT_PROMQL ? promql_rig_query : logql_rig_query)(
+        &rig, read_blob(from, MEMORY_MAX), &text);
     printf("%d %zu\n", err != ERR_OK, text.len);
     CHECK(text.len == 0 || fwrite(text.data, text.len, 1, stdout) == 1);
     CHECK(fflush(stdout) == 0);

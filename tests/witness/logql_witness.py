@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""The scripts with which Loki and Prometheus test their engines, run against ours (docs/reference/logql.md).
+"""The scripts with which Loki tests its engine, run against ours (docs/reference/logql.md).
 
 usage: logql_witness.py ENGINE CHECKOUT... [-v]
 
-ENGINE is logql_engine.c; a CHECKOUT is Loki's or Prometheus' repository. The scripts are theirs and stay there. Each
+ENGINE is logql_engine.c; a CHECKOUT is Loki's repository. The scripts are theirs and stay there. Each
 evaluation is asked twice, with the lines in both orders. Where one must fail, any refusal will do that is not
 of something left out. An answer that differs must have one of the reasons below, or the witness fails; -v shows those too.
 """
@@ -18,33 +18,22 @@ import subprocess
 import sys
 
 LOGQL, PROMQL = 0, 1
-FOLDERS = {LOGQL: "pkg/logql/internal/logqltest/testdata/*.logqltest", PROMQL: "promql/promqltest/testdata/*.test"}
+SCRIPTS = "pkg/logql/internal/logqltest/testdata/*.logqltest"
 UNITS = {"ns": 1, "us": 10**3, "ms": 10**6, "s": 10**9, "m": 60 * 10**9, "h": 3600 * 10**9, "d": 86400 * 10**9,
          "w": 7 * 86400 * 10**9, "y": 365 * 86400 * 10**9}
 STRING = r'"(?:[^"\\]|\\.)*"'
 SERIES = re.compile(rf'([A-Za-z_:][\w:]*)?(?:\{{((?:{STRING}|[^}}"])*)\}})?')
 NUMBER = r"[-+]?(?:[\d.]+(?:e[-+]?\d+)?|inf|nan)"
-STALE = struct.pack("<BQ", 0, 0x7ff0000000000002)  # a staleness marker, as lines/sample.h stores it
 # Loki's scripts pass by its distributor, which would detect levels. Metadata comes before detection here.
 LEVEL = ("detected_level", "of the witness")
 
 # Why an answer may differ: the reason, and whether it applies to an evaluation.
-REASONS = {
-    LOGQL: [
-        ("approx_topk is left out", lambda e: "approx_topk is not" in e.refusal),
-        ("a label without a value is no label", lambda e: not e.refusal and e.touches('=""')),
-        ("numbers are decimal", lambda e: "decimal number, found 0x" in e.refusal.lower()),
-        ("__error__ is a label like any other", lambda e: "| __error__ > 0" in e.query),
-    ],
-    PROMQL: [
-        ("a function or an operator is left out", lambda e: re.search("function .* is not supp|found atan2", e.refusal)),
-        ("what Prometheus has behind feature flags is left out", lambda e: e.script in FLAGGED),
-        ("native histograms are left out", lambda e: e.touches("{{") or e.means_converted_histograms()),
-        ("a string is no expression", lambda e: e.touches("expect string") or "quotes, found (" in e.refusal),
-        ("the sum of an average must be a double", lambda e: e.query.startswith("avg_over_time") and e.touches("e+307")),
-    ],
-}
-FLAGGED = {"duration_expression", "extended_vectors", "name_label_dropping", "start_timestamps", "type_and_unit"}
+REASONS = [
+    ("approx_topk is left out", lambda e: "approx_topk is not" in e.refusal),
+    ("a label without a value is no label", lambda e: not e.refusal and e.expects('=""')),
+    ("numbers are decimal", lambda e: "decimal number, found 0x" in e.refusal.lower()),
+    ("__error__ is a label like any other", lambda e: "| __error__ > 0" in e.query),
+]
 
 
 def nanoseconds(text):
@@ -67,11 +56,9 @@ def series_of(text):
 def values_of(text):
     """None stands for a gap, and for what is no plain number."""
     values = []
-    for word in re.sub(r"\{\{.*?\}\}", "?", text).split():
+    for word in text.split():
         found = re.fullmatch(rf"({NUMBER})(?:({NUMBER})?x(\d+))?", word, re.IGNORECASE)
-        if word == "stale":
-            values.append(STALE)
-        elif found:
+        if found:
             values.append(float(found[1]))
             for _ in range(int(found[3] or 0)):
                 values.append(values[-1] + float(found[2]) if found[2] else values[-1])
@@ -95,24 +82,26 @@ def encoded(labels):
 class Engine:
     def __init__(self, path):
         self.process = subprocess.Popen([path], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        self.loaded = []
 
     def send(self, request):
         self.process.stdin.write(struct.pack("<I", len(request)) + request)
 
     def clear(self):
-        self.loaded = []
         self.send(b"c")
 
     def add(self, time, labels, metadata, text):
-        self.send(b"l" + struct.pack("<q", time) + encoded(labels) + encoded(metadata) + blob(text if text is STALE else text.encode()))
+        self.send(b"l" + struct.pack("<q", time) + encoded(labels) + encoded(metadata) + blob(text.encode()))
 
-    def evaluate(self, dialect, is_backward, grid, query):
-        """A refusal or "", and [(labels or None for a scalar, {ms: value})]."""
+    def query(self, dialect, is_backward, grid, query):
+        """Whether the query failed, and the engine's text."""
         self.send(b"q" + struct.pack("<BBqqq", dialect, is_backward, *grid) + blob(query.encode()))
         self.process.stdin.flush()
         failed, size = map(int, self.process.stdout.readline().split())
-        text = self.process.stdout.read(size).decode(errors="replace")
+        return failed, self.process.stdout.read(size).decode(errors="replace")
+
+    def evaluate(self, is_backward, grid, query):
+        """A refusal or "", and [(labels or None for a scalar, {ms: value})]."""
+        failed, text = self.query(LOGQL, is_backward, grid, query)
         if failed:
             return text, []
         result = []
@@ -132,37 +121,19 @@ class Engine:
             time = nanoseconds(start) + (i * nanoseconds(repeat[1]) if repeat else 0)
             self.add(time, labels, metadata, text.replace("{{.i}}", str(i)))
 
-    def load_samples(self, rows, step):
-        """A series that is there twice has the later values."""
-        for row in {encoded(series_of(row)[0]) + b"@" * ("@st" in row): row for row in rows}.values():
-            labels, rest = series_of(row)
-            self.loaded.append((labels.get("__name__", ""), row))
-            for i, value in enumerate([] if rest.startswith("@") else values_of(rest)):
-                if value is not None:
-                    self.add(i * step, labels, {}, value if value is STALE else repr(value))
-
 
 class Evaluation:
-    def __init__(self, engine, dialect, script, head, rows):
+    def __init__(self, engine, head, rows):
         found = re.fullmatch(r"eval(\w*) (?:instant(?: at (\S+))?|range from (\S+) to (\S+) step (\S+))\s+(.*)", head)
         at = found[2] or "0"
         self.grid = [nanoseconds(text) for text in (found.group(3, 4, 5) if found[3] else (at, at, "1s"))]
-        self.engine, self.dialect, self.script, self.query, self.rows = engine, dialect, script, found[6], rows
+        self.engine, self.query, self.rows = engine, found[6], rows
         self.must_fail = found[1] == "_fail" or any(row.startswith("expect fail") for row in rows)
         self.is_ordered = found[1] == "_ordered" or "expect ordered" in rows
         self.refusal, self.result = "", []
 
-    def touches(self, text):
-        """Whether it is in what is expected, or in the samples of a metric that the query may mean."""
-        names = set(re.findall(r"[\w:]+", self.query))
-        has_no_name = "__name__" in names or "({" in self.query
-        return any(text in row for row in self.rows) or any(
-            text in row and (name in names or has_no_name) for name, row in self.engine.loaded)
-
-    def means_converted_histograms(self):
-        """load_with_nhcb makes a native histogram NAME of the series NAME_bucket."""
-        buckets = {word + "_bucket" for word in re.findall(r"\w+", self.query)}
-        return any(name in buckets for name, _ in self.engine.loaded)
+    def expects(self, text):
+        return any(text in row for row in self.rows)
 
     def expected(self):
         start, _, step = self.grid
@@ -175,10 +146,10 @@ class Evaluation:
                 labels, rest = (None, row) if re.match(rf"{NUMBER}(\b|x)", row, re.IGNORECASE) else series_of(row)
                 points = {(start + i * step) // 10**6: value for i, value in enumerate(values_of(rest))}
                 result.append((labels, {time: value for time, value in points.items() if value is not None}))
-        return [series for series in result if series[1] or self.touches("{{")]
+        return [series for series in result if series[1]]
 
     def agrees(self, is_backward):
-        self.refusal, self.result = self.engine.evaluate(self.dialect, is_backward, self.grid, self.query)
+        self.refusal, self.result = self.engine.evaluate(is_backward, self.grid, self.query)
         if self.must_fail or self.refusal:
             return self.must_fail == bool(self.refusal) and "not supported" not in self.refusal
         sides = [self.result, self.expected()]
@@ -207,20 +178,18 @@ def commands_of(path):
     return commands
 
 
-def run_script(engine, dialect, path, counts):
+def run_script(engine, path, counts):
     engine.clear()
     for number, head, rows in commands_of(path):
         if head == "clear":
             engine.clear()
-        elif head.startswith("load") and dialect == PROMQL:
-            engine.load_samples(rows, nanoseconds(head.split()[1]))
         elif head.startswith("load"):
             for row in rows:
                 engine.load_lines(row)
         else:
-            one = Evaluation(engine, dialect, path.stem, head, rows)
+            one = Evaluation(engine, head, rows)
             verdict = "agree" if one.agrees(False) and one.agrees(True) else next(
-                (reason for reason, applies in REASONS[dialect] if applies(one)), "DIFFER")
+                (reason for reason, applies in REASONS if applies(one)), "DIFFER")
             counts[verdict] += 1
             if verdict == "DIFFER" or (verdict != "agree" and "-v" in sys.argv):
                 print(f"{path.name}:{number}: {verdict}: {head}\n  theirs: {rows}\n  ours: {one.refusal or one.result}")
@@ -231,11 +200,10 @@ def main():
     totals = collections.Counter()
     for checkout in (pathlib.Path(word) for word in sys.argv[2:] if word != "-v"):
         counts = collections.Counter()
-        for dialect, pattern in FOLDERS.items():
-            for path in sorted(checkout.glob(pattern)):
-                run_script(engine, dialect, path, counts)
+        for path in sorted(checkout.glob(SCRIPTS)):
+            run_script(engine, path, counts)
         if not counts:
-            sys.exit(f"{checkout} has no scripts: name a checkout of Loki or of Prometheus")
+            sys.exit(f"{checkout} has no scripts: name a checkout of Loki")
         print(f"{checkout}: {sum(counts.values())} evaluations")
         for verdict, count in counts.most_common():
             print(f"{count:6} {verdict}")

@@ -90,6 +90,7 @@ void metric_eval_free(struct metric_evaluation *evaluation)
     mem_free(evaluation->range.slices.elements);
     mem_free(evaluation->range.points.times);
     mem_free(evaluation->range.points.values);
+    metric_eval_histograms_done(&evaluation->histograms);
     map_done(&evaluation->tables);
     map_done(&evaluation->sets);
     map_done(&evaluation->derived);
@@ -273,6 +274,7 @@ struct instant_vector metric_eval_evaluate_step(struct metric_evaluation *evalua
                                                 const struct ql_expr *expr)
 {
     evaluation->top = 0;
+    metric_eval_release_histograms(evaluation);
     metric_eval_evaluate_to_stack(evaluation, expr);
     struct instant_vector vector = metric_eval_vector_on_stack(evaluation, 0);
     metric_eval_check_unique_labels(evaluation, vector, SAME_LABELS_MESSAGE);
@@ -321,6 +323,7 @@ void metric_eval_add_result_point(struct metric_evaluation *evaluation, struct i
                                            (count + more) * sizeof(point));
         series->points = *points;
     }
+    point.value = metric_eval_keep_value(evaluation, point.value);
     (*points)[series->count++] = point;
 }
 
@@ -398,10 +401,16 @@ enum err metric_eval_compute_result(struct metric_evaluation *evaluation, struct
         qsort(evaluation->series, evaluation->series_count, sizeof(*evaluation->series),
               compare_result_series);
     }
-    *ret_result = (struct metric_eval_result){.is_scalar = root->is_scalar,
-                                              .is_matrix = is_raw,
-                                              .series = evaluation->series,
-                                              .count = evaluation->series_count};
+    *ret_result = (struct metric_eval_result){
+        .is_scalar = root->is_scalar,
+        .is_matrix = is_raw,
+        .is_string = root->is_string,
+        .string = root->string,
+        .annotations = evaluation->annotations,
+        .histograms =
+            metric_eval_has_histograms(&evaluation->histograms) ? &evaluation->histograms : NULL,
+        .series = evaluation->series,
+        .count = evaluation->series_count};
     return ERR_OK;
 }
 

@@ -37,7 +37,7 @@ enum {
     /* Limit (count): The steps of a PromQL subquery. */
     METRIC_EVAL_SUBQUERY_STEPS_MAX = 5000000,
     /* No record of a partial result is larger than this plus the labels of one series. */
-    METRIC_EVAL_RECORD_BYTES_MAX = 32 * 1024
+    METRIC_EVAL_RECORD_BYTES_MAX = 192 * 1024
 };
 
 struct metric_evaluation;
@@ -106,6 +106,33 @@ struct metric_eval_series {
     size_t count; /* number of points, at least 1 */
 };
 
+/* Remarks about a result, which the Prometheus API returns as `warnings` and `infos`. Partial
+ * results contain these numbers. */
+enum metric_eval_annotation {
+    METRIC_EVAL_WARN_QUANTILE,
+    METRIC_EVAL_WARN_SORT,
+    METRIC_EVAL_WARN_BUCKET_LABEL,
+    METRIC_EVAL_WARN_FLOATS_AND_HISTOGRAMS,
+    METRIC_EVAL_WARN_CLASSIC_AND_NATIVE,
+    METRIC_EVAL_WARN_BUCKET_SCHEMAS,
+    METRIC_EVAL_WARN_NOT_COUNTER,
+    METRIC_EVAL_WARN_NOT_GAUGE,
+    METRIC_EVAL_WARN_RESET_HINTS,
+    METRIC_EVAL_INFO_HISTOGRAM_IGNORED,
+    METRIC_EVAL_INFO_OPERAND_TYPES,
+    METRIC_EVAL_INFO_BOUNDS_MERGED,
+    METRIC_EVAL_INFO_NOT_MONOTONIC,
+    METRIC_EVAL_INFO_NAN_OBSERVATIONS,
+    METRIC_EVAL_ANNOTATION_COUNT
+};
+
+/* the bits of the annotations that are warnings */
+#define METRIC_EVAL_WARNINGS ((1U << (unsigned)METRIC_EVAL_INFO_HISTOGRAM_IGNORED) - 1)
+
+const char *metric_eval_annotation_text(enum metric_eval_annotation annotation);
+
+struct metric_eval_histograms;
+
 /* The result of a query. Its memory is owned by the evaluation. */
 struct metric_eval_result {
     bool is_scalar; /* the result is a scalar, given as one series without labels */
@@ -113,7 +140,15 @@ struct metric_eval_result {
     /* sorted by labels, unless the query specifies an order */
     const struct metric_eval_series *series;
     size_t count;
+    bool is_string; /* the result is `string`, with the time of the scalar */
+    struct bytes string;
+    unsigned annotations; /* a bit for each enum metric_eval_annotation */
+    const struct metric_eval_histograms *histograms; /* NULL if no point can be a histogram */
 };
+
+/* The value of a point that is a native histogram is a NaN. Returns the text of that histogram
+ * (native_histogram.h), or an empty string if the value is a float. */
+struct bytes metric_eval_result_histogram(const struct metric_eval_result *result, double value);
 
 /* Creates an evaluation. `expr` must outlive it. On failure, sets `note` and returns ERR_BAD_INPUT,
  * or ERR_TOO_LARGE if there are too many steps or leaves. */

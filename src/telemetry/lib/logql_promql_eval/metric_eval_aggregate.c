@@ -1,4 +1,4 @@
-/* Evaluates aggregations and histogram quantiles over groups of series at one step. */
+/* Evaluates aggregations over groups of series at one step. */
 #include "logql_promql_eval/metric_eval_priv.h"
 
 #include <stdlib.h>
@@ -7,9 +7,7 @@ enum {
     DECIMAL_TEXT_MAX = 400 /* any double without an exponent */
 };
 
-/* Reorders the stack items from `base` on so that the items of each group are adjacent. The order
- * within a group is preserved. */
-static struct instant_vector order_by_group(struct metric_evaluation *evaluation, size_t base)
+struct instant_vector metric_eval_order_by_group(struct metric_evaluation *evaluation, size_t base)
 {
     if (!metric_eval_reserve_stack(evaluation, evaluation->top - base)) {
         evaluation->top = base;
@@ -37,8 +35,7 @@ static struct instant_vector order_by_group(struct metric_evaluation *evaluation
     return vector;
 }
 
-/* Removes and returns the first group of a vector that order_by_group has ordered. */
-static struct instant_vector next_group(struct instant_vector *rest)
+struct instant_vector metric_eval_next_group(struct instant_vector *rest)
 {
     struct instant_vector group = {rest->at, 1};
     while (group.count < rest->count && group.at[group.count].group == group.at->group) {
@@ -128,6 +125,10 @@ static double quantile_of_group(struct metric_evaluation *evaluation, struct ins
 static size_t aggregate_group(struct metric_evaluation *evaluation, enum ql_aggregation aggregation,
                               struct instant_vector group, double parameter)
 {
+    if (metric_eval_has_histograms(&evaluation->histograms) &&
+        metric_eval_aggregate_histograms(evaluation, aggregation, &group)) {
+        return group.count;
+    }
     if (aggregation == QL_AGGREGATE_TOPK || aggregation == QL_AGGREGATE_BOTTOMK) {
         return select_top_k(group, (size_t)fmin(fmax(parameter, 0), (double)group.count),
                             aggregation == QL_AGGREGATE_TOPK);
@@ -178,6 +179,12 @@ struct interned_labels *metric_eval_count_values_group(struct metric_evaluation 
 {
     char text[DECIMAL_TEXT_MAX];
     struct label label = {expr->texts->text, format_plain_decimal(value, text)};
+    if (metric_eval_is_histogram(value)) {
+        buf_clear(&evaluation->value);
+        metric_eval_fail_if_labels_too_long(
+            evaluation, metric_eval_print_histogram(evaluation, value, &evaluation->value));
+        label.value = buf_bytes(&evaluation->value);
+    }
     buf_clear(&evaluation->encoded);
     metric_eval_fail_if_labels_too_long(evaluation, labels_encode(&label, 1, &evaluation->encoded));
     const struct interned_labels *added =
@@ -191,6 +198,9 @@ void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct ql
 {
     size_t base = evaluation->top;
     double parameter = metric_eval_evaluate_scalar(evaluation, expr->parameters[0]);
+    if (expr->aggregation == QL_AGGREGATE_QUANTILE) {
+        metric_eval_check_quantile(evaluation, parameter);
+    }
     if (isnan(parameter) && expr->aggregation != QL_AGGREGATE_QUANTILE) {
         evaluation->err = err_note_set(&evaluation->note, ERR_BAD_INPUT,
                                        "topk and bottomk take a number of series, not NaN");
@@ -204,113 +214,11 @@ void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct ql
                                                               rest.at[i].value);
         }
     }
-    rest = order_by_group(evaluation, base);
+    rest = metric_eval_order_by_group(evaluation, base);
     for (evaluation->top = base; rest.count > 0;) {
-        struct instant_vector group = next_group(&rest);
+        struct instant_vector group = metric_eval_next_group(&rest);
         size_t count = aggregate_group(evaluation, expr->aggregation, group, parameter);
         memmove(evaluation->stack + evaluation->top, group.at, count * sizeof(*group.at));
         evaluation->top += count;
-    }
-}
-
-/* ---- histograms ------------------------------------------------------------------------------ */
-
-/* Returns a histogram bucket's upper bound (its "le" label), or NaN if the item is not a bucket. */
-static double bound_of_bucket(const struct vector_item *item)
-{
-    struct interned_labels *set = item->set;
-    if (!set->has_bound &&
-        !ql_read_number(labels_get(set->labels, BYTES_LITERAL("le")), QL_NUMBER, &set->bound)) {
-        set->bound = (double)NAN;
-    }
-    set->has_bound = true;
-    return set->bound;
-}
-
-static int compare_bucket_bounds(const void *a, const void *b)
-{
-    return metric_eval_compare_doubles(bound_of_bucket(a), bound_of_bucket(b));
-}
-
-/* Sorts histogram buckets by bound and merges buckets with equal bounds. A count that is below the
- * previous count, or differs from it only by rounding error, is set to the previous count. */
-static struct instant_vector normalize_buckets(struct instant_vector buckets)
-{
-    struct vector_item *at = buckets.at;
-    qsort(at, buckets.count, sizeof(*at), compare_bucket_bounds);
-    size_t count = 1;
-    for (size_t i = 1; i < buckets.count; i++) {
-        if (compare_bucket_bounds(&at[count - 1], &at[i]) == 0) {
-            at[count - 1].value += at[i].value;
-        } else {
-            at[count++] = at[i];
-        }
-    }
-    for (size_t i = 1; i < count; i++) {
-        double before = at[i - 1].value;
-        if (at[i].value - before < 1e-12 * (fabs(at[i].value) + fabs(before))) {
-            at[i].value = before;
-        }
-    }
-    return (struct instant_vector){at, count};
-}
-
-/* Estimates the quantile `q` of a histogram. Assumes that values are evenly distributed within a
- * bucket, and that the first bucket starts at 0. */
-static double quantile_of_buckets(struct instant_vector buckets, double q)
-{
-    if (!(q >= 0 && q <= 1)) {
-        return q * HUGE_VAL;
-    }
-    buckets = normalize_buckets(buckets);
-    const struct vector_item *last = &buckets.at[buckets.count - 1];
-    if (buckets.count < 2 || bound_of_bucket(last) < HUGE_VAL ||
-        metric_eval_doubles_equal(last->value, 0)) {
-        return (double)NAN;
-    }
-    double rank = q * last->value;
-    const struct vector_item *bucket = buckets.at;
-    while (bucket < last && !(bucket->value >= rank)) {
-        bucket++;
-    }
-    double upper = bound_of_bucket(bucket);
-    if (bucket == buckets.at) {
-        return upper <= 0 ? upper : upper * (rank / bucket->value);
-    }
-    double lower = bound_of_bucket(bucket - 1);
-    double share = (rank - bucket[-1].value) / (bucket->value - bucket[-1].value);
-    return bucket == last ? lower : lower + (upper - lower) * share;
-}
-
-static void derive_labels_without_le(struct metric_evaluation *evaluation,
-                                     const struct ql_expr *expr, struct bytes labels,
-                                     struct bytes other)
-{
-    (void)expr;
-    (void)other;
-    for (struct label label; labels_next(&labels, &label);) {
-        if (!bytes_eq_str(label.name, "le")) {
-            metric_eval_add_label(evaluation, label.name, label.value);
-        }
-    }
-}
-
-void metric_eval_bucket_quantiles(struct metric_evaluation *evaluation, size_t base, double q)
-{
-    struct instant_vector rest = metric_eval_vector_on_stack(evaluation, base);
-    evaluation->top = base;
-    for (size_t i = 0; i < rest.count; i++) {
-        if (!isnan(bound_of_bucket(&rest.at[i]))) {
-            rest.at[i].group = metric_eval_derive_labels(evaluation, derive_labels_without_le, NULL,
-                                                         rest.at[i].set, NULL);
-            evaluation->stack[evaluation->top++] = rest.at[i];
-        }
-    }
-    rest = order_by_group(evaluation, base);
-    for (evaluation->top = base; rest.count > 0;) {
-        struct instant_vector buckets = next_group(&rest);
-        double value = quantile_of_buckets(buckets, q);
-        evaluation->stack[evaluation->top++] =
-            (struct vector_item){.set = buckets.at->group, .value = value};
     }
 }

@@ -2,9 +2,7 @@
  * replaces both operands on the stack. */
 #include "logql_promql_eval/metric_eval_priv.h"
 
-/* Applies a binary operator to two numbers. A comparison returns 1 or 0. In LogQL, division by 0
- * gives NaN. */
-static double apply_operator(const struct ql_expr *expr, double left, double right)
+double metric_eval_apply_operator(const struct ql_expr *expr, double left, double right)
 {
     bool divides = expr->dialect == QL_DIALECT_PROMQL || !metric_eval_doubles_equal(right, 0);
     switch (expr->binary) {
@@ -30,7 +28,11 @@ static double apply_operator(const struct ql_expr *expr, double left, double rig
         return divides ? left / right : (double)NAN;
     case QL_BINARY_MODULO:
         return fmod(left, right);
+    case QL_BINARY_ATAN2:
+        return atan2(left, right);
     case QL_BINARY_POWER:
+    case QL_BINARY_TRIM_UPPER:
+    case QL_BINARY_TRIM_LOWER:
     case QL_BINARY_OR:
     case QL_BINARY_AND:
     case QL_BINARY_UNLESS:
@@ -38,6 +40,18 @@ static double apply_operator(const struct ql_expr *expr, double left, double rig
     }
     CHECK(expr->binary == QL_BINARY_POWER);
     return pow(left, right);
+}
+
+/* Applies a binary operator to floats or histograms. Returns false if it does not support them. */
+static bool apply_to_values(struct metric_evaluation *evaluation, const struct ql_expr *expr,
+                            double left, double right, double *ret_value)
+{
+    if (metric_eval_is_histogram(left) || metric_eval_is_histogram(right) ||
+        ql_is_trim_operator(expr->binary)) {
+        return metric_eval_histogram_operator(evaluation, expr->binary, left, right, ret_value);
+    }
+    *ret_value = metric_eval_apply_operator(expr, left, right);
+    return true;
 }
 
 static void apply_operator_with_scalar(struct metric_evaluation *evaluation,
@@ -51,29 +65,36 @@ static void apply_operator_with_scalar(struct metric_evaluation *evaluation,
     evaluation->top = base;
     for (size_t i = 0; i < vector.count; i++) {
         struct vector_item item = vector.at[i];
-        double value = is_right ? apply_operator(expr, item.value, scalar)
-                                : apply_operator(expr, scalar, item.value);
+        double value = 0;
+        if (!apply_to_values(evaluation, expr, is_right ? item.value : scalar,
+                             is_right ? scalar : item.value, &value)) {
+            continue;
+        }
         item.value = is_filtering_comparison(expr) ? item.value : value;
         if (!is_filtering_comparison(expr) || value > 0) {
             evaluation->stack[evaluation->top++] = item;
         }
     }
-    if (!is_filtering_comparison(expr)) {
+    if (binary_drops_name(expr)) {
         metric_eval_drop_metric_names(evaluation, expr,
                                       metric_eval_vector_on_stack(evaluation, base));
     }
 }
 
-void metric_eval_apply_operator_to_row(const struct series_stage *stage, struct series_row *row)
+void metric_eval_apply_operator_to_row(struct metric_evaluation *evaluation,
+                                       const struct series_stage *stage, struct series_row *row)
 {
     const struct ql_expr *expr = stage->expr;
     const bool is_filter = is_filtering_comparison(expr);
+    const bool is_right = expr->right->is_scalar;
     const double *scalars = stage->parameters[0] + row->first;
     for (uint32_t i = 0; i < row->count; i++) {
-        if (row_has_value(row, i)) {
-            const double value = expr->right->is_scalar
-                                     ? apply_operator(expr, row->values[i], scalars[i])
-                                     : apply_operator(expr, scalars[i], row->values[i]);
+        double value = 0;
+        if (!row_has_value(row, i) ||
+            !apply_to_values(evaluation, expr, is_right ? row->values[i] : scalars[i],
+                             is_right ? scalars[i] : row->values[i], &value)) {
+            row->values[i] = row_no_value();
+        } else {
             row->values[i] = !is_filter ? value : value > 0 ? row->values[i] : row_no_value();
         }
     }
@@ -102,7 +123,7 @@ static void derive_binary_result_labels(struct metric_evaluation *evaluation,
                                         struct bytes other)
 {
     const struct ql_grouping *grouping = expr->grouping;
-    bool drops_name = expr->dialect == QL_DIALECT_PROMQL && !is_filtering_comparison(expr);
+    bool drops_name = binary_drops_name(expr);
     for (const struct ql_matcher *name = expr->included; name != NULL; name = name->next) {
         metric_eval_add_label(evaluation, name->name, labels_get(other, name->name));
     }
@@ -111,7 +132,7 @@ static void derive_binary_result_labels(struct metric_evaluation *evaluation,
             expr->many != QL_MANY_NONE
                 ? !metric_eval_names_include(expr->included, label.name)
                 : metric_eval_names_include(grouping->names, label.name) != grouping->is_without;
-        if (stays && !(drops_name && bytes_eq(label.name, LABEL_METRIC))) {
+        if (stays && !(drops_name && metric_eval_is_metadata_label(label.name))) {
             metric_eval_add_label(evaluation, label.name, label.value);
         }
     }
@@ -164,7 +185,11 @@ static void apply_vector_matching(struct metric_evaluation *evaluation, const st
         item.group->is_matched = true;
         const struct vector_item *other = &single.at[item.group->index];
         double first = is_turned ? other->value : item.value;
-        double value = apply_operator(expr, first, is_turned ? item.value : other->value);
+        double value = 0;
+        if (!apply_to_values(evaluation, expr, first, is_turned ? item.value : other->value,
+                             &value)) {
+            continue;
+        }
         /* An item that the comparison filters out gets a NULL group. It is removed after the check
          * for duplicate labels. */
         pairs.at[pairs.count++] = (struct vector_item){

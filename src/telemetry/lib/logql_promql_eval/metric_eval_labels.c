@@ -190,7 +190,7 @@ static void derive_group_labels(struct metric_evaluation *evaluation, const stru
     const struct ql_grouping *grouping = expr->grouping;
     for (struct label label; labels_next(&labels, &label);) {
         if (metric_eval_names_include(grouping->names, label.name) != grouping->is_without &&
-            !(grouping->is_without && bytes_eq(label.name, LABEL_METRIC))) {
+            !(grouping->is_without && metric_eval_is_metadata_label(label.name))) {
             metric_eval_add_label(evaluation, label.name, label.value);
         }
     }
@@ -217,22 +217,22 @@ struct interned_labels *metric_eval_group_of_labels(struct metric_evaluation *ev
 struct bytes metric_eval_labels_without_name(struct metric_evaluation *evaluation,
                                              struct bytes labels)
 {
+    /* Metadata labels are near the start, because names are sorted. */
+    struct writer to = writer_of_cleared_buf(&evaluation->nameless);
     struct bytes rest = labels;
     struct label label;
-    for (size_t at = 0; labels_next(&rest, &label); at = labels.len - rest.len) {
-        if (!bytes_eq(label.name, LABEL_METRIC)) {
-            continue;
+    while (labels_next(&rest, &label) && (label.name.len == 0 || label.name.data[0] <= '_')) {
+        if (!metric_eval_is_metadata_label(label.name)) {
+            write_raw(&to, bytes_of(labels.data, labels.len - rest.len));
         }
-        if (at == 0) {
-            return rest;
-        }
-        struct writer to = writer_of_cleared_buf(&evaluation->nameless);
-        write_raw(&to, bytes_of(labels.data, at));
-        write_raw(&to, rest);
-        metric_eval_fail_if_labels_too_long(evaluation, to.err);
-        return buf_bytes(&evaluation->nameless);
+        labels = rest;
     }
-    return labels;
+    if (evaluation->nameless.len == 0) {
+        return labels;
+    }
+    write_raw(&to, labels);
+    metric_eval_fail_if_labels_too_long(evaluation, to.err);
+    return buf_bytes(&evaluation->nameless);
 }
 
 void metric_eval_drop_metric_names(struct metric_evaluation *evaluation, const struct ql_expr *expr,
@@ -264,7 +264,7 @@ static void derive_absent_labels(struct metric_evaluation *evaluation, const str
         for (const struct ql_matcher *each = expr->log.matchers; each != NULL; each = each->next) {
             count += bytes_eq(each->name, m->name);
         }
-        if (count == 1 && m->op == QL_EQ && !bytes_eq(m->name, LABEL_METRIC)) {
+        if (count == 1 && m->op == QL_EQ && !metric_eval_is_metadata_label(m->name)) {
             metric_eval_add_label(evaluation, m->name, m->value);
         }
     }

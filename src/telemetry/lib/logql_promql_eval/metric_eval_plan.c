@@ -144,9 +144,10 @@ static bool drops_metric_name(const struct ql_expr *expr)
         return false;
     }
     if (expr->kind == QL_RANGE) {
-        return expr->window != QL_RANGE_FIRST && expr->window != QL_RANGE_LAST;
+        return expr->window != QL_RANGE_FIRST && expr->window != QL_RANGE_LAST &&
+               expr->window != QL_RANGE_SMOOTHED;
     }
-    return expr->kind != QL_BINARY || !is_filtering_comparison(expr);
+    return expr->kind != QL_BINARY || binary_drops_name(expr);
 }
 
 /* True if two series of the range function may differ only in their metric names. */
@@ -353,6 +354,11 @@ static enum err plan_expr(struct metric_evaluation *evaluation, const struct ql_
 
 enum err metric_eval_plan(struct metric_evaluation *evaluation, struct err_note *note)
 {
+    if (evaluation->root->is_string && evaluation->steps > 1) {
+        return err_note_set(note, ERR_BAD_INPUT, "a string needs an instant query");
+    }
+    TRY(metric_eval_resolve_durations(&evaluation->arena, evaluation->grid, &evaluation->root,
+                                      note));
     TRY(plan_expr(evaluation, evaluation->root, NULL, note));
     return metric_eval_get_error(evaluation, note) == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }

@@ -16,6 +16,7 @@
 #include "lines/sample.h"
 #include "list/list.h"
 #include "logql_promql_eval/metric_eval.h"
+#include "logql_promql_eval/metric_eval_histogram_priv.h"
 #include "logql_promql_parser/ql_expr.h"
 
 #include <math.h>
@@ -233,6 +234,7 @@ struct series_table {
     const struct ql_expr *aggregate; /* NULL for TABLE_ROWS */
 
     struct map groups;
+    struct map histogram_sums; /* of struct histogram_sum */
     struct row_group *first_group;
     struct row_group *last_group;
     /* On the stack, the rows are sorted by their first step. A row has ended and is freed if it is
@@ -272,6 +274,7 @@ struct partial_position {
     size_t row;
     const struct row_group *group;
     struct map_node *series;
+    struct map_node *histogram_sum;
     uint32_t offset; /* within the row, the group or the series */
 };
 
@@ -289,6 +292,8 @@ struct metric_evaluation {
     struct series_table *first_table;
     struct series_table *last_table;
     struct range_state range;
+    struct metric_eval_histograms histograms;
+    unsigned annotations; /* a bit for each enum metric_eval_annotation */
     struct ranked_value *ranks;
     size_t ranks_bytes;
     struct partial_position encoded_to;
@@ -351,6 +356,20 @@ static inline void metric_eval_set_step_times(struct metric_evaluation *evaluati
 static inline bool is_filtering_comparison(const struct ql_expr *expr)
 {
     return ql_is_comparison(expr->binary) && !expr->is_bool;
+}
+
+static inline bool binary_drops_name(const struct ql_expr *expr)
+{
+    return expr->dialect == QL_DIALECT_PROMQL && !is_filtering_comparison(expr) &&
+           !ql_is_trim_operator(expr->binary);
+}
+
+/* True for the metric name, and for the labels that PromQL drops together with it. */
+static inline bool metric_eval_is_metadata_label(struct bytes name)
+{
+    return name.len == LABEL_METRIC.len && name.data[0] == '_' &&
+           (bytes_eq(name, LABEL_METRIC) || bytes_eq_str(name, "__type__") ||
+            bytes_eq_str(name, "__unit__"));
 }
 
 static inline int64_t stage_step_time(const struct series_stage *stage, uint32_t step)
@@ -499,6 +518,15 @@ void metric_eval_check_unique_labels(struct metric_evaluation *evaluation,
 void metric_eval_add_result_point(struct metric_evaluation *evaluation, struct interned_labels *set,
                                   struct metric_eval_point point, size_t left);
 
+/* ---- metric_eval_duration.c ------------------------------------------------------------------ */
+
+/* Replaces `*expr` with a tree in which all ranges, offsets and intervals are final. Changed nodes
+ * are copies in `arena`. */
+ERR_CHECKED enum err metric_eval_resolve_durations(struct arena *arena,
+                                                   struct metric_eval_step_times grid,
+                                                   const struct ql_expr **expr,
+                                                   struct err_note *note);
+
 /* ---- metric_eval_plan.c ---------------------------------------------------------------------- */
 
 /* Creates the tables of the query. */
@@ -604,7 +632,7 @@ struct metric_eval_point metric_eval_unpack_point(struct compressed_points *pack
 /* ---- metric_eval_stream.c -------------------------------------------------------------------- */
 
 /* These three add one series to a leaf. Samples must be in ascending order of time, and may be
- * staleness markers; `run.histograms` is ignored. Only one series can be open at a time. */
+ * staleness markers. Only one series can be open at a time. */
 void metric_eval_begin_series(struct metric_evaluation *evaluation, struct series_table *table);
 void metric_eval_add_samples(struct metric_evaluation *evaluation, struct series_table *table,
                              struct bytes labels, struct sample_run run);
@@ -629,6 +657,20 @@ void metric_eval_range_of_slices(struct metric_evaluation *evaluation,
 /* These two implement metric_eval_range_add and metric_eval_range_end for METRIC_EVAL_POINTS. */
 void metric_eval_points_add(struct metric_evaluation *evaluation, struct sample_run run);
 void metric_eval_points_end(struct metric_evaluation *evaluation);
+
+/* The samples of a window, as far as extrapolation needs them. */
+struct sampled_span {
+    int64_t first_time;
+    int64_t last_time;
+    size_t intervals; /* the number of samples minus 1 */
+    double first_value;
+    double rise;
+};
+
+/* Returns the factor that turns the rise into the result of rate, increase or delta for the window
+ * that ends at `end`. */
+double metric_eval_extrapolation(const struct ql_expr *expr, const struct sampled_span *span,
+                                 int64_t end);
 
 /* ---- metric_eval_rows.c ---------------------------------------------------------------------- */
 
@@ -715,18 +757,25 @@ struct interned_labels *metric_eval_count_values_group(struct metric_evaluation 
 /* Sorts a vector by value. NaN comes last in both directions. */
 void metric_eval_sort_vector(struct instant_vector vector, bool is_descending);
 void metric_eval_aggregate(struct metric_evaluation *evaluation, const struct ql_expr *expr);
-/* Replaces the histogram buckets on the stack, from index `base` on, with the quantile `q` of each
- * histogram. */
-void metric_eval_bucket_quantiles(struct metric_evaluation *evaluation, size_t base, double q);
+/* Reorders the stack items from `base` on so that the items of each group are adjacent. The order
+ * within a group is preserved. */
+struct instant_vector metric_eval_order_by_group(struct metric_evaluation *evaluation, size_t base);
+/* Removes and returns the first group of a vector that is ordered by group. */
+struct instant_vector metric_eval_next_group(struct instant_vector *rest);
 
 /* ---- metric_eval_binary.c, metric_eval_functions.c ------------------------------------------- */
 
+/* Applies a binary operator to two floats. A comparison returns 1 or 0. In LogQL, division by 0
+ * gives NaN. */
+double metric_eval_apply_operator(const struct ql_expr *expr, double left, double right);
 void metric_eval_binary(struct metric_evaluation *evaluation, const struct ql_expr *expr);
 void metric_eval_instant_function(struct metric_evaluation *evaluation, const struct ql_expr *expr);
 /* True if the function computes each value from one value of its input, and drops the name. */
 bool metric_eval_is_pointwise_function(const struct ql_expr *expr);
 /* These two apply a stage to a row in place. */
-void metric_eval_apply_operator_to_row(const struct series_stage *stage, struct series_row *row);
-void metric_eval_apply_function_to_row(const struct series_stage *stage, struct series_row *row);
+void metric_eval_apply_operator_to_row(struct metric_evaluation *evaluation,
+                                       const struct series_stage *stage, struct series_row *row);
+void metric_eval_apply_function_to_row(struct metric_evaluation *evaluation,
+                                       const struct series_stage *stage, struct series_row *row);
 
 #endif

@@ -302,9 +302,19 @@ void metric_eval_range_begin(struct metric_evaluation *evaluation, const struct 
     state->stage = stage;
     state->row = (struct series_row){.values = stage->values};
     state->slices.count = 0;
+    metric_eval_clear_sample_log(&evaluation->histograms.log);
     state->points = (struct point_window){.times = state->points.times,
                                           .values = state->points.values,
                                           .capacity = state->points.capacity};
+}
+
+static void add_floats(struct metric_evaluation *evaluation, struct sample_run run)
+{
+    if (evaluation->range.stage->windows.needs == METRIC_EVAL_POINTS) {
+        metric_eval_points_add(evaluation, run);
+    } else {
+        add_samples_to_slices(evaluation, run);
+    }
 }
 
 void metric_eval_range_add(struct metric_evaluation *evaluation, struct sample_run run)
@@ -312,10 +322,21 @@ void metric_eval_range_add(struct metric_evaluation *evaluation, struct sample_r
     if (run.count == 0 || evaluation->err != ERR_OK) {
         return;
     }
-    if (evaluation->range.stage->windows.needs == METRIC_EVAL_POINTS) {
-        metric_eval_points_add(evaluation, run);
-    } else {
-        add_samples_to_slices(evaluation, run);
+    metric_eval_log_samples(evaluation, run);
+    if (evaluation->range.stage->expr->extension != QL_EXTENSION_NONE) {
+        return;
+    }
+    for (size_t from = 0; from < run.count && evaluation->err == ERR_OK;) {
+        size_t to = run.histograms == NULL ? run.count : from;
+        while (to < run.count && run.histograms[to].len == 0) {
+            to++;
+        }
+        if (to > from) {
+            add_floats(evaluation, (struct sample_run){.times = run.times + from,
+                                                       .values = run.values + from,
+                                                       .count = to - from});
+        }
+        from = to + 1;
     }
 }
 
@@ -329,4 +350,5 @@ void metric_eval_range_end(struct metric_evaluation *evaluation)
     } else {
         metric_eval_range_of_slices(evaluation, &evaluation->range.slices);
     }
+    metric_eval_apply_sample_log(evaluation);
 }

@@ -10,27 +10,38 @@
 
 /* ---- the functions --------------------------------------------------------------------------- */
 
-/* Computes rate, increase or delta: the rise from the first to the last point, extrapolated to the
- * edges of the window. Where the series appears to begin or end, extrapolates by only half the
- * average interval between points. A counter is never extrapolated below 0. */
+/* The rise is extrapolated to the edges of the window. Where the series appears to begin or end, it
+ * is extrapolated by only half the average interval between points. A counter is never extrapolated
+ * below 0. */
+double metric_eval_extrapolation(const struct ql_expr *expr, const struct sampled_span *span,
+                                 int64_t end)
+{
+    const double covered = ql_ns_to_seconds(span->last_time - span->first_time);
+    const double distance = covered / (double)span->intervals;
+    double before = ql_ns_to_seconds(expr->range - (end - span->first_time));
+    double behind = ql_ns_to_seconds(end - span->last_time);
+    before = before < distance * 1.1 ? before : distance / 2;
+    behind = behind < distance * 1.1 ? behind : distance / 2;
+    if (expr->window != QL_RANGE_DELTA && span->rise > 0 && span->first_value >= 0) {
+        const double until_zero = covered * (span->first_value / span->rise);
+        before = until_zero < before ? until_zero : before;
+    }
+    const double factor = (before + covered + behind) / covered;
+    return expr->window == QL_RANGE_RATE ? factor / ql_ns_to_seconds(expr->range) : factor;
+}
+
 static double extrapolated_rate_or_delta(const struct point_window *window,
                                          const struct ql_expr *expr, int64_t end)
 {
     const size_t first = window->low;
     const size_t last = window->high - 1;
-    const double covered = ql_ns_to_seconds(window->times[last] - window->times[first]);
-    const double rise = window->values[last] - window->values[first] + window->lost;
-    const double distance = covered / (double)(last - first);
-    double before = ql_ns_to_seconds(expr->range - (end - window->times[first]));
-    double behind = ql_ns_to_seconds(end - window->times[last]);
-    before = before < distance * 1.1 ? before : distance / 2;
-    behind = behind < distance * 1.1 ? behind : distance / 2;
-    if (expr->window != QL_RANGE_DELTA && rise > 0 && window->values[first] >= 0) {
-        const double until_zero = covered * (window->values[first] / rise);
-        before = until_zero < before ? until_zero : before;
-    }
-    const double factor = (before + covered + behind) / covered;
-    return rise * (expr->window == QL_RANGE_RATE ? factor / ql_ns_to_seconds(expr->range) : factor);
+    const struct sampled_span span = {.first_time = window->times[first],
+                                      .last_time = window->times[last],
+                                      .intervals = last - first,
+                                      .first_value = window->values[first],
+                                      .rise = window->values[last] - window->values[first] +
+                                              window->lost};
+    return span.rise * metric_eval_extrapolation(expr, &span, end);
 }
 
 /* Computes deriv or predict_linear by least-squares linear regression over the window's points.

@@ -259,6 +259,9 @@ void metric_eval_add_row(struct metric_evaluation *evaluation, struct series_tab
     row.set = table->output == TABLE_ROWS
                   ? metric_eval_find_or_intern_labels(evaluation, labels)
                   : metric_eval_group_of_labels(evaluation, table->aggregate, labels);
+    if (metric_eval_has_histograms(&evaluation->histograms)) {
+        metric_eval_route_histograms(evaluation, table, &row);
+    }
     if (table->output == TABLE_ROWS || table->output == TABLE_GROUP_ROWS) {
         metric_eval_store_row(evaluation, table, row);
     } else if (table->output == TABLE_BEST_ROWS) {
@@ -310,8 +313,9 @@ static void store_group_results(struct metric_evaluation *evaluation, struct ser
                         ? metric_eval_accumulator_result(table->aggregate->aggregation, state)
                         : row_no_value();
     }
-    metric_eval_store_row(evaluation, table,
-                          (struct series_row){group->set, group->first, group->count, values});
+    const struct series_row row = {group->set, group->first, group->count, values};
+    metric_eval_finish_histogram_sums(evaluation, table, row);
+    metric_eval_store_row(evaluation, table, row);
     metric_eval_free_array(evaluation, values, bytes);
 }
 
@@ -338,6 +342,7 @@ void metric_eval_free_rows(struct metric_evaluation *evaluation, struct series_t
     }
     mem_free(table->rows);
     map_done(&table->groups);
+    metric_eval_free_histogram_sums(table);
 }
 
 /* ---- from rows to the stack ------------------------------------------------------------------ */

@@ -17,9 +17,13 @@ struct sample_batch {
 
 static void flush_batch(struct metric_evaluation *evaluation, struct sample_batch *batch)
 {
-    metric_eval_range_add(
-        evaluation,
-        (struct sample_run){.times = batch->times, .values = batch->values, .count = batch->count});
+    struct bytes texts[BATCH_SAMPLES];
+    struct sample_run run = {.times = batch->times, .values = batch->values, .count = batch->count};
+    for (size_t i = 0; metric_eval_has_histograms(&evaluation->histograms) && i < run.count; i++) {
+        texts[i] = metric_eval_histogram_text(&evaluation->histograms, run.values[i]);
+        run.histograms = texts[i].len > 0 ? texts : run.histograms;
+    }
+    metric_eval_range_add(evaluation, run);
     batch->count = 0;
 }
 
@@ -68,6 +72,11 @@ static void prepare_stages(struct metric_evaluation *evaluation, struct series_t
         if (expr->kind == QL_RANGE) {
             stage->values = metric_eval_alloc(evaluation, stage->steps * sizeof(double));
         }
+        for (uint32_t step = 0;
+             expr->kind == QL_RANGE && expr->window == QL_RANGE_QUANTILE && step < stage->steps;
+             step++) {
+            metric_eval_check_quantile(evaluation, stage_parameter(stage, 0, step));
+        }
     }
 }
 
@@ -76,6 +85,7 @@ static void begin_first_stage(struct metric_evaluation *evaluation, struct serie
     if (table->stages.values == NULL) {
         prepare_stages(evaluation, table);
     }
+    metric_eval_release_histograms(evaluation);
     metric_eval_range_begin(evaluation, &table->stages);
 }
 
@@ -111,9 +121,9 @@ static void finish_row(struct metric_evaluation *evaluation, struct series_table
         if (inner->next->expr->kind == QL_RANGE) {
             row = apply_subquery(evaluation, inner, row);
         } else if (inner->next->expr->kind == QL_BINARY) {
-            metric_eval_apply_operator_to_row(inner->next, &row);
+            metric_eval_apply_operator_to_row(evaluation, inner->next, &row);
         } else {
-            metric_eval_apply_function_to_row(inner->next, &row);
+            metric_eval_apply_function_to_row(evaluation, inner->next, &row);
         }
     }
     if (evaluation->err == ERR_OK) {
@@ -134,8 +144,12 @@ static void keep_samples(struct metric_evaluation *evaluation, struct series_tab
                          struct bytes labels, struct sample_run run)
 {
     for (size_t i = 0; i < run.count && evaluation->err == ERR_OK; i++) {
+        const bool is_histogram = run.histograms != NULL && run.histograms[i].len > 0;
         const struct time_slice_aggregate cell = {
-            .count = 1, .last = run.values[i], .last_time = run.times[i]};
+            .count = 1,
+            .last = is_histogram ? metric_eval_keep_histogram_text(evaluation, run.histograms[i])
+                                 : run.values[i],
+            .last_time = run.times[i]};
         /* A sample between two windows is rejected, and is not needed. */
         enum err err =
             metric_eval_add_slice_to_table(evaluation, table, labels, METRIC_EVAL_OWN_CELL, &cell);
@@ -160,8 +174,11 @@ void metric_eval_add_samples(struct metric_evaluation *evaluation, struct series
         while (to < run.count && !sample_is_staleness_marker(run.values[to])) {
             to++;
         }
-        const struct sample_run part = {
-            .times = run.times + from, .values = run.values + from, .count = to - from};
+        const struct sample_run part = {.times = run.times + from,
+                                        .values = run.values + from,
+                                        .histograms =
+                                            run.histograms != NULL ? run.histograms + from : NULL,
+                                        .count = to - from};
         if (table->keeps_samples) {
             keep_samples(evaluation, table, labels, part);
         } else {
@@ -265,6 +282,10 @@ static void convert_series(struct metric_evaluation *evaluation, struct series_t
         unpack_series(evaluation, series);
     }
     metric_eval_compact_series(table, series);
+    if (table->expr->window == QL_RANGE_RAW && table->expr->extension != QL_EXTENSION_NONE) {
+        metric_eval_add_extended_range(evaluation, table, series);
+        return;
+    }
     if (table->expr->window == QL_RANGE_RAW) {
         for (uint32_t i = 0; i < series->count; i++) {
             const struct metric_eval_point point = {series->elements[i].key,

@@ -35,7 +35,8 @@ static void store_subquery_step(struct metric_evaluation *evaluation, struct ser
         now % table->expr->interval == 0 ? metric_eval_slice_for_aggregate(&table->leaf, now) : -1;
     for (size_t i = 0; slice != -1 && i < vector.count && evaluation->err == ERR_OK; i++) {
         struct time_slice_aggregate cell = {0};
-        slice_aggregate_add_value(&cell, now, vector.at[i].value);
+        slice_aggregate_add_value(&cell, now,
+                                  metric_eval_keep_value(evaluation, vector.at[i].value));
         const enum err err = metric_eval_add_slice_to_table(evaluation, table,
                                                             vector.at[i].set->labels, slice, &cell);
         CHECK(err == evaluation->err);
@@ -44,6 +45,9 @@ static void store_subquery_step(struct metric_evaluation *evaluation, struct ser
 
 void metric_eval_run_subquery(struct metric_evaluation *evaluation, struct series_table *table)
 {
+    if (metric_eval_has_histograms(&evaluation->histograms)) {
+        table->leaf.needs = METRIC_EVAL_POINTS; /* a cell can aggregate only floats */
+    }
     metric_eval_set_step_times(evaluation, table->subquery_grid);
     /* Any subquery must have space for one row, which bounds the work for a small memory limit. */
     (void)metric_eval_check_memory(evaluation, (size_t)evaluation->steps * sizeof(double));

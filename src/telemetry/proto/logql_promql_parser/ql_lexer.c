@@ -38,7 +38,8 @@ static size_t skip_whitespace_and_comments(const struct ql_parser *p, size_t at)
 
 static size_t find_number_end(const struct ql_parser *p, size_t at)
 {
-    while (text_is_digit(query_byte_at(p, at)) || query_byte_at(p, at) == '.') {
+    while (text_is_digit(query_byte_at(p, at)) || query_byte_at(p, at) == '.' ||
+           query_byte_at(p, at) == '_') {
         at++;
     }
     uint8_t sign = query_byte_at(p, at + 1);
@@ -80,6 +81,9 @@ static size_t find_operator_end(const struct ql_parser *p, size_t at)
             at++;
         }
         return at;
+    }
+    if (p->dialect == QL_DIALECT_PROMQL && (first == '<' || first == '>') && second == '/') {
+        return at + 2;
     }
     for (const char *pair = pairs; *pair != '\0'; pair += 2) {
         if (first == (uint8_t)pair[0] && second == (uint8_t)pair[1]) {

@@ -89,6 +89,41 @@ static bool read_plain_number(struct bytes text, double *ret_number)
     return true;
 }
 
+/* Parses an integer with the prefix 0x (hexadecimal) or 0 (octal). */
+static bool read_prefixed_integer(struct bytes text, double *ret_number)
+{
+    if (text.len < 2 || text.data[0] != '0') {
+        return false;
+    }
+    const int base = (text.data[1] | 0x20) == 'x' && text.len > 2 ? 16 : 8;
+    int64_t number = 0;
+    for (size_t i = base == 16 ? 2 : 1; i < text.len; i++) {
+        const int digit = text_hex_digit(text.data[i]);
+        if (digit < 0 || digit >= base || __builtin_mul_overflow(number, base, &number) ||
+            __builtin_add_overflow(number, digit, &number)) {
+            return false;
+        }
+    }
+    *ret_number = (double)number;
+    return true;
+}
+
+bool ql_read_promql_number(struct bytes text, double *ret_number)
+{
+    uint8_t digits[REAL_TEXT_MAX];
+    if (bytes_find(text, '_') < text.len && text.len <= sizeof(digits)) {
+        size_t count = 0;
+        for (size_t i = 0; i < text.len; i++) {
+            const bool is_separator = text.data[i] == '_' && i > 0 && text.data[i - 1] != '.' &&
+                                      i + 1 < text.len && text_hex_digit(text.data[i + 1]) >= 0;
+            digits[count] = text.data[i];
+            count += is_separator ? 0 : 1;
+        }
+        text = bytes_of(digits, count);
+    }
+    return read_prefixed_integer(text, ret_number) || read_plain_number(text, ret_number);
+}
+
 /* Removes a time unit from the front of `*text` and returns its length in ns, or 0 if there is no
  * valid unit. */
 static int64_t consume_time_unit(struct bytes *text, bool has_days)

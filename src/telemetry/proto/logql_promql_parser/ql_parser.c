@@ -4,7 +4,6 @@
 #include "logql_promql_parser/ql_parser_priv.h"
 #include "text/text.h"
 
-#define LOOKBACK_NS (300 * INT64_C(1000000000))
 /* the default step of a subquery; Prometheus uses its default evaluation_interval */
 #define INTERVAL_NS (60 * INT64_C(1000000000))
 
@@ -76,6 +75,21 @@ static const struct query_function {
     {"log2", "v", IN_PROMQL, QL_CALL, QL_CALL_LOG2},
     {"log10", "v", IN_PROMQL, QL_CALL, QL_CALL_LOG10},
     {"sgn", "v", IN_PROMQL, QL_CALL, QL_CALL_SGN},
+    {"sin", "v", IN_PROMQL, QL_CALL, QL_CALL_SIN},
+    {"cos", "v", IN_PROMQL, QL_CALL, QL_CALL_COS},
+    {"tan", "v", IN_PROMQL, QL_CALL, QL_CALL_TAN},
+    {"asin", "v", IN_PROMQL, QL_CALL, QL_CALL_ASIN},
+    {"acos", "v", IN_PROMQL, QL_CALL, QL_CALL_ACOS},
+    {"atan", "v", IN_PROMQL, QL_CALL, QL_CALL_ATAN},
+    {"sinh", "v", IN_PROMQL, QL_CALL, QL_CALL_SINH},
+    {"cosh", "v", IN_PROMQL, QL_CALL, QL_CALL_COSH},
+    {"tanh", "v", IN_PROMQL, QL_CALL, QL_CALL_TANH},
+    {"asinh", "v", IN_PROMQL, QL_CALL, QL_CALL_ASINH},
+    {"acosh", "v", IN_PROMQL, QL_CALL, QL_CALL_ACOSH},
+    {"atanh", "v", IN_PROMQL, QL_CALL, QL_CALL_ATANH},
+    {"deg", "v", IN_PROMQL, QL_CALL, QL_CALL_DEG},
+    {"rad", "v", IN_PROMQL, QL_CALL, QL_CALL_RAD},
+    {"pi", "", IN_PROMQL | MAKES_SCALAR, QL_CALL, QL_CALL_PI},
     {"clamp", "vss", IN_PROMQL, QL_CALL, QL_CALL_CLAMP},
     {"clamp_min", "vs", IN_PROMQL, QL_CALL, QL_CALL_CLAMP_MIN},
     {"clamp_max", "vs", IN_PROMQL, QL_CALL, QL_CALL_CLAMP_MAX},
@@ -85,6 +99,12 @@ static const struct query_function {
     {"scalar", "v", IN_PROMQL | MAKES_SCALAR, QL_CALL, QL_CALL_SCALAR},
     {"absent", "v", IN_PROMQL, QL_CALL, QL_CALL_ABSENT},
     {"histogram_quantile", "sv", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_QUANTILE},
+    {"histogram_fraction", "ssv", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_FRACTION},
+    {"histogram_count", "v", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_COUNT},
+    {"histogram_sum", "v", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_SUM},
+    {"histogram_avg", "v", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_AVG},
+    {"histogram_stddev", "v", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_STDDEV},
+    {"histogram_stdvar", "v", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_STDVAR},
     {"label_replace", "vtttt", IN_BOTH, QL_CALL, QL_CALL_LABEL_REPLACE},
     {"label_join", "vtt*", IN_PROMQL, QL_CALL, QL_CALL_LABEL_JOIN},
     {"sort", "v", IN_BOTH, QL_CALL, QL_CALL_SORT},
@@ -93,6 +113,8 @@ static const struct query_function {
     {"hour", "w", IN_PROMQL, QL_CALL, QL_CALL_HOUR},
     {"day_of_week", "w", IN_PROMQL, QL_CALL, QL_CALL_DAY_OF_WEEK},
     {"day_of_month", "w", IN_PROMQL, QL_CALL, QL_CALL_DAY_OF_MONTH},
+    {"day_of_year", "w", IN_PROMQL, QL_CALL, QL_CALL_DAY_OF_YEAR},
+    {"days_in_month", "w", IN_PROMQL, QL_CALL, QL_CALL_DAYS_IN_MONTH},
     {"month", "w", IN_PROMQL, QL_CALL, QL_CALL_MONTH},
     {"year", "w", IN_PROMQL, QL_CALL, QL_CALL_YEAR},
 };
@@ -101,16 +123,16 @@ static const struct query_function {
 static const struct {
     char sign[7];
     uint8_t precedence;
-} query_operators[] = {{"or", 1}, {"and", 2}, {"unless", 2}, {"==", 3}, {"!=", 3},
-                       {">", 3},  {">=", 3},  {"<", 3},      {"<=", 3}, {"+", 4},
-                       {"-", 4},  {"*", 5},   {"/", 5},      {"%", 5},  {"^", 6}};
+} query_operators[] = {{"or", 1}, {"and", 2}, {"unless", 2}, {"==", 3}, {"!=", 3},    {">", 3},
+                       {">=", 3}, {"<", 3},   {"<=", 3},     {"</", 3}, {">/", 3},    {"+", 4},
+                       {"-", 4},  {"*", 5},   {"/", 5},      {"%", 5},  {"atan2", 5}, {"^", 6}};
 
 static const struct ql_grouping by_no_label = {.is_without = false};
 static const struct ql_grouping by_all_labels = {.is_without = true};
 
 static struct ql_expr *parse_binary_expr(struct ql_parser *p, unsigned precedence);
 
-static struct ql_expr *new_expr(struct ql_parser *p, enum ql_expr_kind kind, unsigned op)
+struct ql_expr *ql_new_expr(struct ql_parser *p, enum ql_expr_kind kind, unsigned op)
 {
     struct ql_expr *expr = QL_NEW_NODE(p, expr);
     *expr = (struct ql_expr){.dialect = p->dialect, .kind = kind, .op = op, .depth = 1};
@@ -124,14 +146,14 @@ static bool is_range_without_function(const struct ql_expr *expr)
     return expr->kind == QL_RANGE && expr->window == QL_RANGE_RAW;
 }
 
-/* Checks that `child` can be an operand of `parent`, updates the parent's depth, and returns
- * `child`. `at` is the child's offset in the query, for error messages. */
-static const struct ql_expr *check_operand_and_update_depth(struct ql_parser *p,
-                                                            struct ql_expr *parent,
-                                                            const struct ql_expr *child, size_t at)
+const struct ql_expr *ql_adopt_operand(struct ql_parser *p, struct ql_expr *parent,
+                                       const struct ql_expr *child, size_t at)
 {
     if (is_range_without_function(child)) {
         QL_FAIL(p, ERR_BAD_INPUT, at, "a range needs a function like rate() around it here");
+    }
+    if (child->is_string) {
+        QL_FAIL(p, ERR_BAD_INPUT, at, "expected series or a number, found a string");
     }
     parent->depth = child->depth >= parent->depth ? child->depth + 1 : parent->depth;
     ql_fail_if_too_deep(p, parent->depth);
@@ -139,66 +161,6 @@ static const struct ql_expr *check_operand_and_update_depth(struct ql_parser *p,
 }
 
 /* ---- selectors with their ranges ------------------------------------------------------------- */
-
-static int64_t parse_duration(struct ql_parser *p)
-{
-    int64_t ns = 0;
-    double seconds = 0;
-    if (p->dialect == QL_DIALECT_PROMQL && p->kind == QL_TOKEN_NUMBER &&
-        ql_read_number(p->token, QL_NUMBER, &seconds) && seconds < 9e9) {
-        ns = (int64_t)(seconds * 1e3 + 0.5) * 1000000;
-    } else if (!ql_read_duration(p->token, true, &ns)) {
-        ql_fail_expected(p, "a duration like 5m");
-    }
-    ql_next_token(p);
-    return ns;
-}
-
-static int64_t parse_range_length(struct ql_parser *p)
-{
-    size_t at = p->at;
-    int64_t ns = parse_duration(p);
-    if (ns == 0) {
-        QL_FAIL(p, ERR_BAD_INPUT, at, "a range must be longer than 0");
-    }
-    return ns;
-}
-
-/* Parses the argument of the @ modifier: a Unix time in seconds, start() or end(). */
-static void parse_at_modifier(struct ql_parser *p, struct ql_expr *expr)
-{
-    if (ql_token_is(p, "start") || ql_token_is(p, "end")) {
-        expr->at_modifier = ql_token_is(p, "start") ? QL_AT_START : QL_AT_END;
-        ql_next_token(p);
-        ql_expect(p, "(");
-        ql_expect(p, ")");
-        return;
-    }
-    bool is_negative = !ql_accept(p, "+") && ql_accept(p, "-");
-    if (p->kind != QL_TOKEN_NUMBER) {
-        ql_fail_expected(p, "a Unix time in seconds, start() or end()");
-    }
-    int64_t ns = parse_duration(p);
-    expr->at_modifier = QL_AT_TIME;
-    expr->at_time = is_negative ? -ns : ns;
-}
-
-/* Parses the modifiers `offset` and, in PromQL, @. They may come in either order. */
-static void parse_time_modifiers(struct ql_parser *p, struct ql_expr *expr)
-{
-    bool may_pin = p->dialect == QL_DIALECT_PROMQL;
-    if (may_pin && ql_accept(p, "@")) {
-        parse_at_modifier(p, expr);
-    }
-    if (ql_accept(p, "offset")) {
-        bool is_ahead = ql_accept(p, "-");
-        int64_t ns = parse_duration(p);
-        expr->offset = is_ahead ? -ns : ns;
-    }
-    if (may_pin && expr->at_modifier == QL_AT_NONE && ql_accept(p, "@")) {
-        parse_at_modifier(p, expr);
-    }
-}
 
 /* The colon of a subquery is scanned as the start of a name, such as ":1m". */
 static bool token_is_colon(const struct ql_parser *p)
@@ -210,8 +172,10 @@ static bool token_is_colon(const struct ql_parser *p)
 static bool token_starts_subquery(struct ql_parser *p)
 {
     size_t at = p->at;
-    ql_next_token(p);
-    ql_next_token(p);
+    do {
+        ql_next_token(p);
+    } while (p->kind != QL_TOKEN_END && !token_is_colon(p) && !ql_token_is(p, "]") &&
+             !ql_token_is(p, "["));
     bool is_subquery = token_is_colon(p);
     ql_seek_token(p, at);
     return is_subquery;
@@ -220,25 +184,24 @@ static bool token_starts_subquery(struct ql_parser *p)
 /* Parses [range:step] and its modifiers. `input`, which starts at offset `at`, precedes them. */
 static struct ql_expr *parse_subquery(struct ql_parser *p, const struct ql_expr *input, size_t at)
 {
-    struct ql_expr *expr = new_expr(p, QL_RANGE, QL_RANGE_RAW);
+    struct ql_expr *expr = ql_new_expr(p, QL_RANGE, QL_RANGE_RAW);
     if (input->is_scalar) {
         QL_FAIL(p, ERR_BAD_INPUT, at, "a subquery needs series, found a number: try vector()");
     }
-    expr->input = check_operand_and_update_depth(p, expr, input, at);
+    expr->input = ql_adopt_operand(p, expr, input, at);
     ql_expect(p, "[");
-    expr->range = parse_range_length(p);
+    ql_parse_range_length(p, expr);
     if (!token_is_colon(p)) {
         QL_FAIL(p, ERR_BAD_INPUT, p->at,
                 "a range must directly follow a selector; for a subquery, write [5m:1m] or [5m:]");
     }
     ql_seek_token(p, p->at + 1);
-    size_t step_at = p->at;
-    expr->interval = ql_token_is(p, "]") ? INTERVAL_NS : parse_duration(p);
-    if (expr->interval == 0) {
-        QL_FAIL(p, ERR_BAD_INPUT, step_at, "the step of a subquery must be longer than 0");
+    expr->interval = INTERVAL_NS;
+    if (!ql_token_is(p, "]")) {
+        ql_parse_subquery_step(p, expr);
     }
     ql_expect(p, "]");
-    parse_time_modifiers(p, expr);
+    ql_parse_time_modifiers(p, expr);
     return expr;
 }
 
@@ -274,9 +237,9 @@ static void parse_logql_range(struct ql_parser *p, struct ql_expr *expr)
     if (!ql_accept(p, "[")) {
         ql_fail_expected(p, "a stage, or a range like [5m]");
     }
-    expr->range = parse_range_length(p);
+    ql_parse_range_length(p, expr);
     ql_expect(p, "]");
-    parse_time_modifiers(p, expr);
+    ql_parse_time_modifiers(p, expr);
     if (expr->log.stages == NULL) {
         expr->is_unwrapped = logql_parse_stages(p, &expr->log);
     }
@@ -287,18 +250,18 @@ static void parse_logql_range(struct ql_parser *p, struct ql_expr *expr)
 
 static struct ql_expr *parse_promql_selector(struct ql_parser *p)
 {
-    struct ql_expr *expr = new_expr(p, QL_RANGE, QL_RANGE_RAW);
+    struct ql_expr *expr = ql_new_expr(p, QL_RANGE, QL_RANGE_RAW);
     expr->log.matchers = parse_query_selector(p);
     if (ql_token_is(p, "[") && !token_starts_subquery(p)) {
         ql_next_token(p);
-        expr->range = parse_range_length(p);
+        ql_parse_range_length(p, expr);
         ql_expect(p, "]");
     } else {
         expr->window = QL_RANGE_LAST;
         expr->is_selector = true;
-        expr->range = LOOKBACK_NS;
+        expr->range = QL_LOOKBACK_NS;
     }
-    parse_time_modifiers(p, expr);
+    ql_parse_time_modifiers(p, expr);
     return expr;
 }
 
@@ -310,6 +273,15 @@ static void parse_promql_range(struct ql_parser *p, struct ql_expr *expr)
         QL_FAIL(p, ERR_BAD_INPUT, at,
                 "expected a selector with a range, like requests[5m], or a subquery");
     }
+    const bool is_rate = expr->window >= QL_RANGE_RATE && expr->window <= QL_RANGE_DELTA;
+    if (range->extension == QL_EXTENSION_SMOOTHED && !is_rate) {
+        QL_FAIL(p, ERR_BAD_INPUT, at, "smoothed works only with rate, increase and delta");
+    } else if (range->extension == QL_EXTENSION_ANCHORED && !is_rate &&
+               expr->window != QL_RANGE_CHANGES && expr->window != QL_RANGE_RESETS) {
+        QL_FAIL(p, ERR_BAD_INPUT, at,
+                "anchored works only with rate, increase, delta, changes and resets");
+    }
+    expr->extension = range->extension;
     expr->log = range->log;
     expr->range = range->range;
     expr->offset = range->offset;
@@ -317,6 +289,9 @@ static void parse_promql_range(struct ql_parser *p, struct ql_expr *expr)
     expr->at_time = range->at_time;
     expr->input = range->input;
     expr->interval = range->interval;
+    expr->range_expr = range->range_expr;
+    expr->offset_expr = range->offset_expr;
+    expr->interval_expr = range->interval_expr;
     expr->depth = range->depth > expr->depth ? range->depth : expr->depth;
 }
 
@@ -377,13 +352,23 @@ static const struct ql_expr *parse_typed_argument(struct ql_parser *p, struct ql
     if (is_scalar && p->dialect == QL_DIALECT_LOGQL && p->kind != QL_TOKEN_NUMBER) {
         ql_fail_expected(p, "a number");
     }
-    const struct ql_expr *child =
-        check_operand_and_update_depth(p, parent, parse_binary_expr(p, 1), at);
+    const struct ql_expr *child = ql_adopt_operand(p, parent, parse_binary_expr(p, 1), at);
     if (child->is_scalar != is_scalar) {
         QL_FAIL(p, ERR_BAD_INPUT, at, "expected %s",
                 is_scalar ? "a number, found series" : "series, found a number: try vector()");
     }
     return child;
+}
+
+/* PromQL allows parentheses around a string. */
+static struct bytes parse_string_argument(struct ql_parser *p)
+{
+    size_t open = p->dialect == QL_DIALECT_PROMQL ? skip_open_parentheses(p) : 0;
+    const struct bytes text = ql_parse_string(p);
+    for (; open > 0; open--) {
+        ql_expect(p, ")");
+    }
+    return text;
 }
 
 static void parse_call_arguments(struct ql_parser *p, const char *types, struct ql_expr *expr)
@@ -408,7 +393,7 @@ static void parse_call_arguments(struct ql_parser *p, const char *types, struct 
             (p->dialect == QL_DIALECT_LOGQL ? parse_logql_range : parse_promql_range)(p, expr);
         } else {
             struct ql_line_filter_alternative *text = QL_NEW_NODE(p, operand);
-            text->text = ql_parse_string(p);
+            text->text = parse_string_argument(p);
             *text_link = text;
             text_link = &text->next;
         }
@@ -438,10 +423,10 @@ static struct ql_expr *parse_function_or_aggregation(struct ql_parser *p)
     size_t at = p->at;
     const struct query_function *function = find_query_function(p);
     if (function == NULL) {
-        return new_expr(p, QL_LITERAL, 0);
+        return ql_new_expr(p, QL_LITERAL, 0);
     }
     ql_next_token(p);
-    struct ql_expr *expr = new_expr(p, function->kind, function->op);
+    struct ql_expr *expr = ql_new_expr(p, function->kind, function->op);
     expr->is_scalar = (function->flags & MAKES_SCALAR) != 0;
     bool is_aggregation = function->kind == QL_AGGREGATE;
     if (is_aggregation) {
@@ -481,9 +466,7 @@ static bool token_starts_call(struct ql_parser *p)
     return is_call;
 }
 
-/* Parses a number literal, or returns NULL if the current token is not a number. PromQL also
- * accepts NaN, Inf, and a duration, which is converted to seconds. */
-static struct ql_expr *parse_query_literal(struct ql_parser *p)
+struct ql_expr *ql_parse_number_literal(struct ql_parser *p)
 {
     bool is_promql = p->dialect == QL_DIALECT_PROMQL;
     double number = 0;
@@ -494,11 +477,12 @@ static struct ql_expr *parse_query_literal(struct ql_parser *p)
     }
     if (is_promql && ql_read_duration(p->token, true, &ns)) {
         number = ql_ns_to_seconds(ns);
-    } else if (!ql_read_number(p->token, QL_NUMBER, &number)) {
+    } else if (is_promql ? !ql_read_promql_number(p->token, &number)
+                         : !ql_read_number(p->token, QL_NUMBER, &number)) {
         ql_fail_expected(p, "a decimal number");
     }
     ql_next_token(p);
-    struct ql_expr *expr = new_expr(p, QL_LITERAL, 0);
+    struct ql_expr *expr = ql_new_expr(p, QL_LITERAL, 0);
     expr->is_scalar = true;
     expr->number = number;
     return expr;
@@ -517,18 +501,18 @@ static struct ql_expr *parse_signed_operand(struct ql_parser *p)
     }
     unsigned precedence = query_operators[QL_BINARY_POWER].precedence;
     struct ql_expr *operand = parse_binary_expr(p, precedence + is_logql);
-    if (!is_minus) {
+    if (!is_minus && !operand->is_string) {
         return operand;
     }
-    struct ql_expr *expr = new_expr(p, QL_CALL, QL_CALL_NEGATE);
+    struct ql_expr *expr = ql_new_expr(p, QL_CALL, QL_CALL_NEGATE);
     expr->is_scalar = operand->is_scalar;
-    expr->input = check_operand_and_update_depth(p, expr, operand, at);
+    expr->input = ql_adopt_operand(p, expr, operand, at);
     return expr;
 }
 
 static struct ql_expr *parse_query_operand(struct ql_parser *p)
 {
-    struct ql_expr *expr = parse_query_literal(p);
+    struct ql_expr *expr = ql_parse_number_literal(p);
     if (expr != NULL) {
         return expr;
     }
@@ -539,6 +523,10 @@ static struct ql_expr *parse_query_operand(struct ql_parser *p)
     } else if (ql_accept(p, "(")) {
         expr = parse_binary_expr(p, 1);
         ql_expect(p, ")");
+    } else if (p->dialect == QL_DIALECT_PROMQL && p->kind == QL_TOKEN_STRING) {
+        expr = ql_new_expr(p, QL_LITERAL, 0);
+        expr->is_scalar = expr->is_string = true;
+        expr->string = ql_parse_string(p);
     } else if (is_name && token_starts_call(p)) {
         expr = parse_function_or_aggregation(p);
     } else if (p->dialect == QL_DIALECT_PROMQL && (is_name || ql_token_is(p, "{"))) {
@@ -548,7 +536,7 @@ static struct ql_expr *parse_query_operand(struct ql_parser *p)
                             : ql_token_is(p, "{")
                                 ? "a function like rate() around the selector"
                                 : "a selector like {app=\"web\"}, a function or a number");
-        expr = new_expr(p, QL_LITERAL, 0);
+        expr = ql_new_expr(p, QL_LITERAL, 0);
     }
     return p->dialect == QL_DIALECT_PROMQL && ql_token_is(p, "[") ? parse_subquery(p, expr, at)
                                                                   : expr;
@@ -588,6 +576,10 @@ static void check_operands(struct ql_parser *p, struct ql_expr *expr, size_t at)
     if (has_scalar && p->dialect == QL_DIALECT_PROMQL && expr->grouping->names != NULL) {
         QL_FAIL(p, ERR_BAD_INPUT, at, "a number has no labels to match");
     }
+    if (expr->is_scalar && ql_is_trim_operator(expr->binary)) {
+        QL_FAIL(p, ERR_BAD_INPUT, at, "%s requires native histograms on its left side",
+                query_operators[expr->binary].sign);
+    }
     if (expr->is_scalar && ql_is_comparison(expr->binary) && !expr->is_bool) {
         if (p->dialect == QL_DIALECT_PROMQL) {
             QL_FAIL(p, ERR_BAD_INPUT, at, "a comparison of two numbers needs bool");
@@ -596,29 +588,41 @@ static void check_operands(struct ql_parser *p, struct ql_expr *expr, size_t at)
     }
 }
 
+unsigned ql_find_operator(const struct ql_parser *p, unsigned precedence)
+{
+    unsigned op = 0;
+    while (op <= QL_BINARY_POWER && (!ql_token_is(p, query_operators[op].sign) ||
+                                     query_operators[op].precedence < precedence ||
+                                     (op == QL_BINARY_ATAN2 && p->dialect != QL_DIALECT_PROMQL))) {
+        op++;
+    }
+    return op;
+}
+
+unsigned ql_right_operand_precedence(enum ql_binary_op binary)
+{
+    return query_operators[binary].precedence + (binary != QL_BINARY_POWER ? 1U : 0U);
+}
+
 /* Parses an expression whose binary operators all have a precedence of at least `precedence`. */
 static struct ql_expr *parse_binary_expr(struct ql_parser *p, unsigned precedence)
 {
     size_t left_at = p->at;
     struct ql_expr *left =
-        ql_enter_nesting(p) ? parse_query_operand(p) : new_expr(p, QL_LITERAL, 0);
+        ql_enter_nesting(p) ? parse_query_operand(p) : ql_new_expr(p, QL_LITERAL, 0);
     for (;;) {
-        unsigned op = 0;
-        while (op <= QL_BINARY_POWER && !ql_token_is(p, query_operators[op].sign)) {
-            op++;
-        }
-        if (op > QL_BINARY_POWER || query_operators[op].precedence < precedence) {
+        const unsigned op = ql_find_operator(p, precedence);
+        if (op > QL_BINARY_POWER) {
             break;
         }
         size_t at = p->at;
         ql_next_token(p);
-        struct ql_expr *expr = new_expr(p, QL_BINARY, op);
-        expr->input = check_operand_and_update_depth(p, expr, left, left_at);
+        struct ql_expr *expr = ql_new_expr(p, QL_BINARY, op);
+        expr->input = ql_adopt_operand(p, expr, left, left_at);
         parse_vector_matching(p, expr);
         size_t right_at = p->at;
-        unsigned tighter = query_operators[op].precedence + (op != QL_BINARY_POWER ? 1U : 0U);
-        expr->right =
-            check_operand_and_update_depth(p, expr, parse_binary_expr(p, tighter), right_at);
+        expr->right = ql_adopt_operand(
+            p, expr, parse_binary_expr(p, ql_right_operand_precedence(expr->binary)), right_at);
         if (p->err == ERR_OK) {
             check_operands(p, expr, at);
         }

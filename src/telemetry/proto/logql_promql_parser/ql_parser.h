@@ -1,4 +1,4 @@
-/* Parses LogQL, and the subset of PromQL that dashboards use, into a syntax tree.
+/* Parses LogQL and PromQL into a syntax tree.
  *
  * Names that begin with ql_ serve both query languages, and those with logql_ only LogQL.
  * The two languages differ only in the leaves of the tree. The logql_pipeline module runs a `struct

@@ -76,6 +76,33 @@ struct bytes ql_parse_string(struct ql_parser *p);
 /* Parses a duration in the QL_DURATION syntax into nanoseconds. `has_days` also allows days,
  * weeks and years, which are valid in query text. */
 bool ql_read_duration(struct bytes text, bool has_days, int64_t *ret_ns);
+/* Parses a PromQL number without a sign. It may also be hexadecimal or octal, and may have
+ * underscores between its digits. */
+bool ql_read_promql_number(struct bytes text, double *ret_number);
+
+/* ---- ql_parser.c ----------------------------------------------------------------------------- */
+
+struct ql_expr *ql_new_expr(struct ql_parser *p, enum ql_expr_kind kind, unsigned op);
+/* Checks that `child` can be an operand of `parent`, updates the parent's depth, and returns
+ * `child`. `at` is the child's offset in the query, for error messages. */
+const struct ql_expr *ql_adopt_operand(struct ql_parser *p, struct ql_expr *parent,
+                                       const struct ql_expr *child, size_t at);
+/* Parses a number literal, or returns NULL if the current token is not a number. PromQL also
+ * accepts NaN, Inf, and a duration, which is converted to seconds. */
+struct ql_expr *ql_parse_number_literal(struct ql_parser *p);
+/* Returns the enum ql_binary_op of the current token if its precedence is at least `precedence`,
+ * and a value above QL_BINARY_POWER otherwise. */
+unsigned ql_find_operator(const struct ql_parser *p, unsigned precedence);
+/* Returns the lowest precedence of the operators that the right operand of `binary` may contain. */
+unsigned ql_right_operand_precedence(enum ql_binary_op binary);
+
+/* ---- ql_time.c ------------------------------------------------------------------------------- */
+
+/* These two parse the durations in [range:step] into `expr`. */
+void ql_parse_range_length(struct ql_parser *p, struct ql_expr *expr);
+void ql_parse_subquery_step(struct ql_parser *p, struct ql_expr *expr);
+/* Parses `offset` and, in PromQL, the other modifiers. They may come in any order. */
+void ql_parse_time_modifiers(struct ql_parser *p, struct ql_expr *expr);
 
 /* ---- ql_selector_stages.c -------------------------------------------------------------------- */
 

@@ -157,7 +157,9 @@ static void write_query_response(struct job *job)
     json_out_init(&out, &query->text, false);
     json_out_object(&out);
     query->write(query, &out);
-    if (query->result->warning_count > 0 || query->is_short || query->is_over_limit) {
+    const unsigned annotations = query->result->series.annotations;
+    if (query->result->warning_count > 0 || query->is_short || query->is_over_limit ||
+        (annotations & METRIC_EVAL_WARNINGS) != 0) {
         json_out_field_array(&out, "warnings");
         for (size_t i = 0; i < query->result->warning_count; i++) {
             json_out_str(&out, query->result->warnings[i]);
@@ -168,6 +170,12 @@ static void write_query_response(struct job *job)
         if (query->is_over_limit) {
             json_out_str(&out, "results truncated due to limit"); /* Prometheus's text */
         }
+        telemetry_write_annotations(&out, annotations & METRIC_EVAL_WARNINGS);
+        json_out_array_end(&out);
+    }
+    if ((annotations & ~METRIC_EVAL_WARNINGS) != 0) {
+        json_out_field_array(&out, "infos");
+        telemetry_write_annotations(&out, annotations & ~METRIC_EVAL_WARNINGS);
         json_out_array_end(&out);
     }
     json_out_object_end(&out);

@@ -1,4 +1,5 @@
 /* Encodes search results in the JSON formats of Loki and Prometheus. */
+#include "histogram_math/histogram_math.h"
 #include "telemetry_http/telemetry_http.h"
 #include "text/text.h"
 
@@ -120,48 +121,125 @@ void loki_write_lines(struct json_out *out, const struct search_line *lines, siz
 
 /* ---- series ---------------------------------------------------------------------------------- */
 
-static void write_series_point(struct json_out *out, struct metric_eval_point point)
+static void write_number_as_string(struct json_out *out, double value)
 {
     char digits[METRIC_EVAL_NUMBER_MAX];
+    json_out_bytes(out, metric_eval_format_number(value, digits));
+}
+
+static void write_native_histogram(struct json_out *out, struct bytes text)
+{
+    struct owned_histogram histogram = {0};
+    const enum err err = histogram_load(&histogram, text);
+    out->err = out->err != ERR_OK ? out->err : err;
+    json_out_object(out);
+    json_out_key(out, "count");
+    write_number_as_string(out, histogram.data.count);
+    json_out_key(out, "sum");
+    write_number_as_string(out, histogram.data.sum);
+    bool has_buckets = false;
+    for (size_t i = 0; i < histogram_interval_count(&histogram.data); i++) {
+        const struct histogram_interval bucket = histogram_interval_at(&histogram.data, i);
+        if (bucket.count >= 0 && bucket.count <= 0) {
+            continue;
+        }
+        if (!has_buckets) {
+            json_out_field_array(out, "buckets");
+            has_buckets = true;
+        }
+        json_out_array(out);
+        json_out_u64(out, (uint64_t)bucket.boundaries);
+        write_number_as_string(out, bucket.lower);
+        write_number_as_string(out, bucket.upper);
+        write_number_as_string(out, bucket.count);
+        json_out_array_end(out);
+    }
+    if (has_buckets) {
+        json_out_array_end(out);
+    }
+    json_out_object_end(out);
+    histogram_done(&histogram);
+}
+
+static void write_series_point(struct json_out *out, const struct metric_eval_result *result,
+                               struct metric_eval_point point)
+{
+    const struct bytes histogram = metric_eval_result_histogram(result, point.value);
     int64_t ms = point.time / (TELEMETRY_SECOND / 1000);
     json_out_array(out);
     json_out_double(out, (double)ms / 1000);
-    json_out_bytes(out, metric_eval_format_number(point.value, digits));
+    if (result->is_string) {
+        json_out_bytes(out, result->string);
+    } else if (histogram.len > 0) {
+        write_native_histogram(out, histogram);
+    } else {
+        write_number_as_string(out, point.value);
+    }
     json_out_array_end(out);
 }
 
-static void write_one_series(struct json_out *out, const struct metric_eval_series *series,
-                             bool instant)
+/* Writes the series' histograms or its floats as an array, unless it has none. */
+static void write_points_of_type(struct json_out *out, const struct metric_eval_result *result,
+                                 const struct metric_eval_series *series, bool of_histograms)
+{
+    bool is_open = false;
+    for (size_t i = 0; i < series->count; i++) {
+        if ((metric_eval_result_histogram(result, series->points[i].value).len > 0) !=
+            of_histograms) {
+            continue;
+        }
+        if (!is_open) {
+            json_out_field_array(out, of_histograms ? "histograms" : "values");
+            is_open = true;
+        }
+        write_series_point(out, result, series->points[i]);
+    }
+    if (is_open) {
+        json_out_array_end(out);
+    }
+}
+
+static void write_one_series(struct json_out *out, const struct metric_eval_result *result,
+                             const struct metric_eval_series *series, bool instant)
 {
     json_out_object(out);
     json_out_key(out, "metric");
     telemetry_write_label_set(out, series->labels);
     if (instant) {
-        json_out_key(out, "value");
-        write_series_point(out, series->points[0]);
+        const struct bytes histogram = metric_eval_result_histogram(result, series->points->value);
+        json_out_key(out, histogram.len > 0 ? "histogram" : "value");
+        write_series_point(out, result, series->points[0]);
     } else {
-        json_out_field_array(out, "values");
-        for (size_t i = 0; i < series->count; i++) {
-            write_series_point(out, series->points[i]);
+        write_points_of_type(out, result, series, false);
+        if (result->histograms != NULL) {
+            write_points_of_type(out, result, series, true);
         }
-        json_out_array_end(out);
     }
     json_out_object_end(out);
+}
+
+void telemetry_write_annotations(struct json_out *out, unsigned annotations)
+{
+    for (unsigned i = 0; i < METRIC_EVAL_ANNOTATION_COUNT; i++) {
+        if ((annotations >> i & 1) != 0) {
+            json_out_str(out, metric_eval_annotation_text((enum metric_eval_annotation)i));
+        }
+    }
 }
 
 void telemetry_write_series(struct json_out *out, const struct metric_eval_result *result,
                             bool instant)
 {
     if (instant && result->is_scalar && result->count > 0) {
-        json_out_field_str(out, "resultType", "scalar");
+        json_out_field_str(out, "resultType", result->is_string ? "string" : "scalar");
         json_out_key(out, "result");
-        write_series_point(out, result->series[0].points[0]);
+        write_series_point(out, result, result->series[0].points[0]);
         return;
     }
     json_out_field_str(out, "resultType", instant ? "vector" : "matrix");
     json_out_field_array(out, "result");
     for (size_t i = 0; i < result->count && out->err == ERR_OK; i++) {
-        write_one_series(out, &result->series[i], instant);
+        write_one_series(out, result, &result->series[i], instant);
     }
     json_out_array_end(out);
 }

@@ -192,6 +192,8 @@ void loki_write_lines(struct json_out *out, const struct search_line *lines, siz
 /* Writes the JSON members "resultType" and "result" for the result of a metric query. */
 void telemetry_write_series(struct json_out *out, const struct metric_eval_result *result,
                             bool instant);
+/* Writes the text of each annotation whose bit is set as an element of the open array. */
+void telemetry_write_annotations(struct json_out *out, unsigned annotations);
 /* Writes the label sets of the result's streams as a JSON array. This function and the next write
  * at most `limit` items, and return true if they have omitted some. */
 bool telemetry_write_stream_label_sets(struct json_out *out, const struct search_result *result,

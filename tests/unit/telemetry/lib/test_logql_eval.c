@@ -202,7 +202,7 @@ static const struct row of_samples[] = {
     {"c / 0", "{} 45:+Inf;"},
     {"year() + month() + day_of_month() + day_of_week() + hour() + minute()", "{} 45:1976;"},
     {"hour(c * 170000000) * 100 + minute(c * 170000000)", "{} 45:2213;"},
-    {"day_of_week(g)", "{i='1'} 45:4;{i='2'} 45:NaN;{i='3'} 45:NaN;"},
+    {"day_of_week(g)", "{i='1'} 45:4;{i='2'} 45:3;{i='3'} 45:NaN;"},
     {"scalar(c) % 4", "scalar 45:2;"},
     {"scalar(g)", "scalar 45:NaN;"},
     {"absent(no{a='1', b='2', b='3'})", "{a='1'} 45:1;"},

@@ -74,8 +74,8 @@ static void print_log(const struct ql_log_query *log)
 /* Which function it is, the evaluator's tests show. */
 static void print_expr(const struct ql_expr *e)
 {
-    static const char *const signs[] = {"or", "and", "unless", "==", "!=", ">", ">=", "<",
-                                        "<=", "+",   "-",      "*",  "/",  "%", "^"};
+    static const char *const signs[] = {"or", "and", "unless", "==", "!=", ">", ">=", "<",     "<=",
+                                        "</", ">/",  "+",      "-",  "*",  "/", "%",  "atan2", "^"};
     static const char *const kinds[] = {"", "window", "fold", "", "call"};
     if (e->kind == QL_LITERAL) {
         SAY("%g", e->number);

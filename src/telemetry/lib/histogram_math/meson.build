@@ -1,0 +1,1 @@
+lib_sources += files('histogram_arithmetic.c', 'histogram_estimate.c')
