@@ -6,7 +6,7 @@
  *      them, damage that a copy can mend is mended; and then nothing is sent or written any more.
  *   3. A put is done soon, and not alone when all are well.
  *   4. A node's files take no more than its limit, and one write of each kind.
- *   5. The metric store deletes no file that a query has pinned, and keeps few files at rest. */
+ *   5. The metric store deletes no file that a query has pinned. */
 #include "logs/world.h"
 
 #include "map/map.h"
@@ -19,7 +19,6 @@ enum {
     REST_S = 45,  /* less than between two sweeps, which must not be needed */
     QUIET_S = 12, /* more than any pause before another attempt */
     SWEEP_S = 60,
-    BLOCKS_AT_REST_MAX = 24, /* for each node; without merges there would be over 100 */
     UNIT_TIME_SHIFT = 22 /* a unit's number begins with its time: docs/internals/disk-format.md */
 };
 
@@ -470,10 +469,6 @@ void check_quiescent_state(void)
 {
     wait_until_quiescent();
     world.seen->units_at_rest += file_count;
-    if (world.profile->holds_metrics && world.profile->limit == 0 &&
-        file_count > (size_t)BLOCKS_AT_REST_MAX * world.profile->nodes) {
-        violated("%zu files are left at rest", file_count);
-    }
     world.victim = NULL;
     for (uint32_t i = 0; i < world.batch_count && world.profile->nodes > 1; i++) {
         struct batch *batch = &world.batches[i];

@@ -36,6 +36,8 @@ static struct stored_log_file *find_excess_block(const struct logstore *store)
     if (used <= allowed && !has_too_many) {
         return NULL;
     }
+    /* If the wall clock has jumped, only the order of arrival shows which block is the oldest. */
+    const bool is_by_time = store->env.aging(store->env.self) == LOGSTORE_BY_LINES;
     struct stored_log_file *oldest = NULL;
     uint64_t merged_bytes = 0;
     for (size_t i = 0; i < store->unit_count; i++) {
@@ -43,8 +45,8 @@ static struct stored_log_file *find_excess_block(const struct logstore *store)
         if (compaction_find_merged_block(store, unit) != NULL) {
             merged_bytes += unit->bytes;
         } else if (unit->placement.local.is_sealed &&
-                   (oldest == NULL ||
-                    unit->placement.local.newest < oldest->placement.local.newest)) {
+                   (oldest == NULL || (is_by_time && unit->placement.local.newest <
+                                                         oldest->placement.local.newest))) {
             oldest = unit;
         }
     }
