@@ -3,6 +3,7 @@ modules = [
   'proto/dnsmsg',
   'proto/grpc',
   'proto/http1',
+  'proto/smtp',
   'proto/websocket',
   'core/limit',
   'core/suspicion',

@@ -7,6 +7,7 @@ fuzz_targets = [
   ['jute', 'zookeeper', [proto_dep], 'jute'],
   ['nats_archive', 'queue', [proto_dep], 'nats_archive'],
   ['natsmsg', 'queue', [proto_dep], 'natsmsg'],
+  ['smtp', 'platform', [proto_dep], 'smtp'],
   ['websocket', 'platform', [proto_dep], 'websocket'],
   ['senders', 'logs', [io_dep], 'senders'],
   ['metrics', 'metrics', [io_dep], 'metrics'],
@@ -69,6 +70,7 @@ endif
 # How long new inputs are tried, where that is not 3 s.
 fuzz_seconds = {'native_histogram': 1, 'request_pack': 1, 'dns_override': 1, 'addr_template': 1, 'agent_store': 1, 'rule_file': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'series_block': 1, 'jetstream': 2, 'nats_archive': 1, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 fuzz_seconds += {'partial_result': 1}
+fuzz_seconds += {'smtp': 1}
 
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets

@@ -1,7 +1,7 @@
 # Unit tests of platform. tests/unit/meson.build describes the table.
 rows = [
   {'layer': 'proto', 'names': ['http1_head', 'http1_response', 'http1_body', 'http1_write'], 'with': http1_feed_rig},
-  {'layer': 'proto', 'names': ['http1_path', 'http1_trace', 'dnsmsg', 'grpc_call', 'websocket']},
+  {'layer': 'proto', 'names': ['http1_path', 'http1_trace', 'dnsmsg', 'grpc_call', 'smtp', 'websocket']},
   {'layer': 'core', 'names': ['limit'], 'with': core_rigs, 'timeout': 180},
   {'layer': 'core', 'names': ['suspicion']},
   {'layer': 'io', 'names': ['http_query', 'net', 'proxy', 'tls'], 'timeout': 180},

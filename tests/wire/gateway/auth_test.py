@@ -151,6 +151,16 @@ def keys_rotate_and_outlast_an_outage_of_the_issuer():
     expect(get(token=old), 401, "token_invalid")
 
 
+def an_issuer_may_have_a_certificate_from_the_nodes_own_ca():
+    issuer = Issuer()
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(site["pem"], site["key"])
+    with context.wrap_socket(socket.create_server(("127.0.0.1", 0)), server_side=True) as listener:
+        threading.Thread(target=lambda: issuer.server.serve(listener.accept()[0]), daemon=True).start()
+        apply(f"{{users: {{jwt: {{issuer: '{issuer.url}', jwks: 'https://127.0.0.1:{listener.getsockname()[1]}/keys', audience: api}}}}}}")
+        expect(get(token=issuer.token()), 200)
+
+
 def a_token_without_an_audience_is_judged_by_its_client_id() -> None:
     issuer = Issuer()
     apply(f"{{users: {{jwt: {{issuer: '{issuer.url}', audience: api}}}}}}")
@@ -351,6 +361,7 @@ def a_service_file_names_a_policy_and_an_unknown_one_fails_closed():
 
 
 CASES = [bad_tokens_are_rejected_with_a_status_and_a_reason, keys_rotate_and_outlast_an_outage_of_the_issuer,
+         an_issuer_may_have_a_certificate_from_the_nodes_own_ca,
          a_token_without_an_audience_is_judged_by_its_client_id, each_issuer_has_its_own_keys_and_audience,
          a_token_may_be_in_a_cookie_and_only_the_verified_one_is_forwarded, an_allowed_address_makes_each_method_optional,
          a_cached_token_ends_with_its_expiry_or_its_secret, clients_cannot_forge_identity_headers, a_client_certificate_reaches_the_service,
@@ -363,7 +374,7 @@ if __name__ == "__main__":
     origin, (tls_port,) = Origin(lambda request: response(200, request)), rig.free_ports(1)
     # With one I/O thread, every request meets the same keys, cache and rate limit.
     fleet = Fleet(PROGRAM, 1, lambda _: {"edges": 1, "access_log": access_log, "secret_file": secret_file,
-                                         "gateway_tls": f"127.0.0.1:{tls_port}",
+                                         "gateway_tls": f"127.0.0.1:{tls_port}", "tls_servers": site["pem"],
                                          "tls_certificate": site["pem"], "tls_key": site["key"], "gateway_tls_clients": partner["pem"]})
     site, partner = (certificates.certificate(fleet.root, name) for name in ("site", "partner"))
     access_log, secret_file = fleet.root / "access.log", fleet.root / "cluster.secret"

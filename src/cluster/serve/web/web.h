@@ -108,7 +108,8 @@ struct web {
     struct node_edge *edge; /* frontends may only read this field and those below */
     struct node *node;
     struct loop *loop;
-    struct api *api; /* Flotilla's own API (api.h); NULL if this port does not serve it */
+    struct api *api;           /* Flotilla's own API (api.h); NULL if this port does not serve it */
+    struct tls_context *trust; /* for web_url_cache.h; borrowed; NULL for the system's CAs */
     struct metric_gauge waiting; /* number of requests that wait for a change */
     struct metric_counter woken; /* counts how often waiting requests were rechecked */
 

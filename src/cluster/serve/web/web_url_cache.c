@@ -131,5 +131,8 @@ void web_fetch_start(struct web_fetch *fetch, const struct web_fetch_request *re
                                                 .accept = BYTES_LITERAL("application/json, */*"),
                                                 .body = request->body,
                                                 .answer_max = WEB_FETCH_RESPONSE_MAX,
-                                                .timeout = FETCH_TIMEOUT});
+                                                .timeout = FETCH_TIMEOUT,
+                                                .trust = web->trust,
+                                                .adds_system_cas = true,
+                                                .mail = request->mail});
 }

@@ -1,5 +1,7 @@
 /* Fetches JSON from a URL on another server while an HTTP request waits for the result.
  *
+ * By default, the system's CAs and those of `--tls-servers` are trusted.
+ *
  * An edge thread opens its URL fetcher (url_fetch.h) on first use. The last WEB_URL_CACHE_ENTRIES
  * cacheable responses are cached, keyed by URL and CA certificates. */
 #ifndef WEB_WEB_URL_CACHE_H
@@ -16,9 +18,10 @@ enum {
 /* Describes an outgoing request. The byte slices are borrowed only during web_fetch_start. */
 struct web_fetch_request {
     struct bytes url;
-    struct bytes authorities; /* CA certificates in PEM format; empty to use the system's */
-    struct bytes bearer;      /* bearer token for the Authorization header; empty for none */
-    struct bytes body;        /* JSON to POST; empty for a GET */
+    struct bytes authorities;     /* CA certificates in PEM format; empty for the default */
+    struct bytes bearer;          /* bearer token for the Authorization header; empty for none */
+    struct bytes body;            /* JSON to POST; empty for a GET */
+    const struct smtp_mail *mail; /* as in struct url_fetch_request */
     clk_ns age_max; /* maximum age of a cached response; 0 to neither use nor fill the cache */
 };
 

@@ -178,7 +178,9 @@ FRONTEND_OPEN_CLOSE(token_cache)
 
 static void open_web(const struct frontend_instance *at)
 {
+    const struct cluster_server *self = at->self;
     web_open(at->web, at->edge, &WEB_CONFIG_DEFAULT);
+    at->web->trust = self->certificates.outgoing[node_edge_number(at->edge)];
 }
 
 /* Completes the HTTP server once the early frontends are mounted. */

@@ -86,7 +86,9 @@ static void start_fetch(struct gw_issuer_key_cache *issuer, struct bytes url)
                                                 .authorities = issuer->authorities,
                                                 .accept = BYTES_LITERAL("application/json, */*"),
                                                 .answer_max = AUTH_KEY_SET_MAX,
-                                                .timeout = FETCH_TIMEOUT});
+                                                .timeout = FETCH_TIMEOUT,
+                                                .trust = issuer->auth->edge->trust,
+                                                .adds_system_cas = true});
 }
 
 /* Returns the fetched JSON document, or NULL after ending the fetch. */

@@ -503,6 +503,9 @@ static enum err dial_tls(const struct http_fetch *fetch, struct tls **ret_tls)
     }
     enum err err = tls_dial(fetch->tls, name, fetch->unverified, ret_tls);
     if (err == ERR_OK) {
+        if (fetch->adds_system_cas) {
+            tls_add_system_cas(*ret_tls);
+        }
         tls_believe(*ret_tls, fetch->authorities);
         tls_offer(*ret_tls, BYTES_LITERAL("\x08http/1.1"));
     }

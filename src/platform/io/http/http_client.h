@@ -101,7 +101,8 @@ struct http_fetch {
     /* The name that the server's certificate must match. If empty, the certificate must match the
      * address. The slice is needed only during http_fetch_start, unless `others` is set. */
     struct bytes server_name;
-    bool unverified; /* accept any server certificate */
+    bool unverified;      /* accept any server certificate */
+    bool adds_system_cas; /* see tls_add_system_cas */
     /* CA certificates (PEM) to trust, as for tls_believe; must stay valid as long as
      * `server_name` */
     struct bytes authorities;

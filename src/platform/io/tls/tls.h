@@ -111,6 +111,9 @@ ERR_CHECKED enum err tls_dial(struct tls_context *context, struct bytes name, bo
  * its context. Does nothing if `authorities` is empty. Call this before the handshake, which fails
  * if the text contains no certificate. */
 void tls_believe(struct tls *tls, struct bytes authorities);
+/* Makes a verifying client session trust the system's CAs as well as those of its context. Call
+ * this before tls_believe and the handshake. */
+void tls_add_system_cas(struct tls *tls);
 /* Sets the application protocols to offer (ALPN, RFC 7301), in order of preference, each preceded
  * by a length byte. `protocols` is not copied and must stay valid indefinitely. Call this before
  * the handshake; otherwise no protocol is negotiated. */

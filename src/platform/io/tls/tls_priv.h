@@ -26,6 +26,7 @@ struct tls_system_cas {
     X509_STORE *store; /* owned by the reader thread until `read` is set */
     atomic_bool read;
     bool begun;
+    bool has_context_cas; /* see tls_add_system_cas */
 };
 
 struct tls_context {

@@ -62,6 +62,19 @@ static void *load_system_cas(void *self)
     return NULL;
 }
 
+static void copy_context_cas(struct tls_context *context)
+{
+    STACK_OF(X509) *all = X509_STORE_get1_all_certs(SSL_CTX_get_cert_store(context->ssl_ctx));
+    check_allocated(all != NULL);
+    while (sk_X509_num(all) > 0) {
+        X509 *certificate = sk_X509_pop(all);
+        check_allocated(X509_STORE_add_cert(context->system.store, certificate) == 1);
+        X509_free(certificate);
+    }
+    sk_X509_free(all);
+    context->system.has_context_cas = true;
+}
+
 bool tls_believe_system(struct tls *tls)
 {
     struct tls_system_cas *system = &tls->context->system;
@@ -72,6 +85,9 @@ bool tls_believe_system(struct tls *tls)
     }
     if (!atomic_load(&system->read)) {
         return false;
+    }
+    if (!tls->context->believes_system && !system->has_context_cas) {
+        copy_context_cas(tls->context);
     }
     long rc = SSL_set1_verify_cert_store(tls->ssl, system->store);
     CHECK(rc == 1);
@@ -129,6 +145,11 @@ enum err tls_dial(struct tls_context *context, struct bytes name, bool unverifie
     }
     *ret_tls = tls;
     return ERR_OK;
+}
+
+void tls_add_system_cas(struct tls *tls)
+{
+    tls->waits = true;
 }
 
 void tls_believe(struct tls *tls, struct bytes authorities)

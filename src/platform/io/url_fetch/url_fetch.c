@@ -7,6 +7,7 @@
 #include "resolver/resolver.h"
 #include "text/text.h"
 #include "text/url.h"
+#include "url_fetch/mail_client.h"
 
 enum {
     PORT_OF_HTTP = 80,
@@ -20,6 +21,7 @@ struct url_fetcher {
     struct resolver *resolver; /* the resolver; NULL until the first DNS lookup */
     struct tls_context *trust; /* the TLS context; NULL until the first HTTPS request */
     uint32_t in_flight;
+    uint32_t limit;
     void (*on_closed)(void *self); /* NULL unless the client is closing */
     void *on_closed_self;
 };
@@ -40,12 +42,52 @@ struct fetch_operation {
     bool has_http_started;
     struct http_field fields[4];
     struct http_fetch fetch;
+    struct mail_operation *mail; /* NULL for an HTTP request */
 };
+
+struct mail_operation {
+    struct mail_client client;
+    struct fetch_operation *operation;
+};
+
+/* `*port` is the default port before the call. */
+static bool parse_authority(struct bytes authority, char host[RESOLVER_HOST_MAX + 1],
+                            uint16_t *port)
+{
+    struct net_addr addr;
+    struct bytes bare = authority;
+    if (bare.len > 2 && bare.data[0] == '[' && bare.data[bare.len - 1] == ']') {
+        bare = bytes_of(bare.data + 1, bare.len - 2);
+    }
+    return (text_parse_host_port(authority, host, RESOLVER_HOST_MAX + 1, port) == ERR_OK ||
+            bytes_to_cstr(bare, host, RESOLVER_HOST_MAX + 1) == ERR_OK) &&
+           host[0] != '\0' &&
+           (resolver_is_host(bytes_of_str(host)) ||
+            net_addr_make(bytes_of_str(host), *port, &addr) == ERR_OK);
+}
+
+static bool parse_mail_url(struct bytes text, struct smtp_url *url,
+                           char host[RESOLVER_HOST_MAX + 1], uint16_t *ret_port)
+{
+    if (text.len > URL_FETCH_URL_MAX || bytes_find(text, '\0') < text.len ||
+        !smtp_url_split(text, url)) {
+        return false;
+    }
+    *ret_port = url->default_port;
+    return parse_authority(url->authority, host, ret_port);
+}
+
+bool url_fetch_is_valid_mail_url(struct bytes url)
+{
+    struct smtp_url parts;
+    char host[RESOLVER_HOST_MAX + 1];
+    uint16_t port = 0;
+    return parse_mail_url(url, &parts, host, &port);
+}
 
 static bool parse_fetch_url(struct bytes text, struct text_url *url,
                             char host[RESOLVER_HOST_MAX + 1], uint16_t *ret_port)
 {
-    struct net_addr addr;
     for (size_t i = 0; i < text.len; i++) {
         if (text.data[i] <= ' ' || text.data[i] >= 0x7f) {
             return false;
@@ -54,16 +96,8 @@ static bool parse_fetch_url(struct bytes text, struct text_url *url,
     if (text.len > URL_FETCH_URL_MAX || !text_url_split(text, url) || url->userinfo.len > 0) {
         return false;
     }
-    struct bytes bare = url->authority;
-    if (bare.len > 2 && bare.data[0] == '[' && bare.data[bare.len - 1] == ']') {
-        bare = bytes_of(bare.data + 1, bare.len - 2);
-    }
     *ret_port = url->tls ? PORT_OF_HTTPS : PORT_OF_HTTP;
-    return (text_parse_host_port(url->authority, host, RESOLVER_HOST_MAX + 1, ret_port) == ERR_OK ||
-            bytes_to_cstr(bare, host, RESOLVER_HOST_MAX + 1) == ERR_OK) &&
-           host[0] != '\0' &&
-           (resolver_is_host(bytes_of_str(host)) ||
-            net_addr_make(bytes_of_str(host), *ret_port, &addr) == ERR_OK);
+    return parse_authority(url->authority, host, ret_port);
 }
 
 bool url_fetch_is_valid_url(struct bytes url)
@@ -80,8 +114,14 @@ struct url_fetcher *url_fetcher_new(struct loop *loop)
 {
     struct url_fetcher *fetcher = mem_alloc(sizeof(*fetcher));
     fetcher->loop = loop;
+    fetcher->limit = URL_FETCHES_MAX;
     http_client_init(&fetcher->client, loop, &HTTP_CLIENT_LIMITS_DEFAULT);
     return fetcher;
+}
+
+void url_fetcher_set_limit(struct url_fetcher *fetcher, uint32_t limit)
+{
+    fetcher->limit = limit;
 }
 
 static void free_fetcher(void *self)
@@ -128,7 +168,11 @@ static void finish_fetch(struct fetch_operation *operation, enum err err, struct
         operation->handle->request = &operation->request;
         operation->handle->done(operation->handle, err, answer, note);
     }
+    if (operation->mail != NULL && operation->texts.len > 0) {
+        explicit_bzero(operation->texts.data, operation->texts.len);
+    }
     buf_done(&operation->texts);
+    mem_free(operation->mail);
     mem_free(operation);
     fetcher->in_flight--;
     continue_close_if_idle(fetcher);
@@ -140,6 +184,8 @@ void url_fetch_cancel(struct url_fetch *handle)
     operation->handle = NULL;
     if (operation->has_http_started) {
         http_fetch_cancel(&operation->fetch);
+    } else if (operation->mail != NULL && operation->mail->client.loop != NULL) {
+        mail_client_cancel(&operation->mail->client);
     } else {
         resolver_cancel(&operation->lookup);
         finish_fetch(operation, ERR_CANCELED, bytes_of(NULL, 0), NULL);
@@ -152,6 +198,7 @@ static void on_http_response(struct http_fetch *fetch, enum err err)
     struct err_note note = {{0}};
     if (err == ERR_OK && operation->handle != NULL) {
         operation->handle->response = fetch;
+        operation->handle->has_response = true;
     }
     if (err != ERR_OK) {
         (void)err_note_set(&note, err, "%s",
@@ -160,6 +207,16 @@ static void on_http_response(struct http_fetch *fetch, enum err err)
         err = err_note_set(&note, ERR_DENIED, "the server responded with status %u", fetch->status);
     }
     finish_fetch(operation, err, err == ERR_OK ? fetch->answer : bytes_of(NULL, 0), &note);
+}
+
+static struct tls_context *trust_of_request(const struct fetch_operation *operation)
+{
+    struct url_fetcher *fetcher = operation->fetcher;
+    if (operation->request.trust == NULL && fetcher->trust == NULL) {
+        /* cannot fail, because there is no file to read */
+        CHECK_OK(tls_context_trust(&(struct tls_trust){0}, &fetcher->trust, NULL));
+    }
+    return operation->request.trust != NULL ? operation->request.trust : fetcher->trust;
 }
 
 static void start_http_request(struct fetch_operation *operation, size_t addr_count)
@@ -177,12 +234,6 @@ static void start_http_request(struct fetch_operation *operation, size_t addr_co
         operation->fields[count++] =
             (struct http_field){BYTES_LITERAL("Authorization"), request->bearer};
     }
-    if (operation->url.tls && request->trust == NULL && operation->fetcher->trust == NULL) {
-        /* cannot fail, because there is no file to read */
-        CHECK_OK(tls_context_trust(&(struct tls_trust){NULL, NULL, NULL},
-                                   &operation->fetcher->trust, NULL));
-    }
-    struct tls_context *trust = request->trust != NULL ? request->trust : operation->fetcher->trust;
     operation->has_http_started = true;
     operation->fetch = (struct http_fetch){
         .addr = operation->addrs[0],
@@ -197,7 +248,9 @@ static void start_http_request(struct fetch_operation *operation, size_t addr_co
         .timeout = request->timeout,
         .body_max = request->answer_max,
         .fresh = true,
-        .tls = operation->url.tls ? trust : NULL,
+        .tls = operation->url.tls ? trust_of_request(operation) : NULL,
+        .adds_system_cas = request->adds_system_cas,
+        .cut_body = request->cuts_response,
         .server_name = bytes_of_str(operation->host),
         .authorities = request->authorities,
         .on_done = on_http_response,
@@ -213,13 +266,39 @@ static void start_http_request(struct fetch_operation *operation, size_t addr_co
     http_fetch_start(&operation->fetcher->client, &operation->fetch);
 }
 
+static void on_mail_done(struct mail_client *client, enum err err, struct err_note *note)
+{
+    struct fetch_operation *operation =
+        CONTAINER_OF(client, struct mail_operation, client)->operation;
+    if (operation->handle != NULL) {
+        operation->handle->has_response = client->has_response;
+    }
+    finish_fetch(operation, err, bytes_of(NULL, 0), note);
+}
+
+static void connect_to_addresses(struct fetch_operation *operation, size_t addr_count)
+{
+    if (operation->mail == NULL) {
+        start_http_request(operation, addr_count);
+        return;
+    }
+    struct mail_client *client = &operation->mail->client;
+    client->loop = operation->fetcher->loop;
+    client->addrs = operation->addrs;
+    client->addr_count = addr_count;
+    client->server_name = bytes_of_str(operation->host);
+    client->trust = trust_of_request(operation);
+    client->on_done = on_mail_done;
+    mail_client_start(client, operation->request.timeout);
+}
+
 static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
                              const struct resolver_result *found)
 {
     struct fetch_operation *operation = CONTAINER_OF(lookup, struct fetch_operation, lookup);
     struct err_note note = {.text = "the server's name does not resolve"};
     if (err == ERR_OK) {
-        start_http_request(
+        connect_to_addresses(
             operation, resolver_interleave_addr_families(found, operation->port, operation->addrs));
     } else {
         finish_fetch(operation, err, bytes_of(NULL, 0), &note);
@@ -261,15 +340,47 @@ static bool copy_request(struct fetch_operation *operation, const struct url_fet
     operation->request.answer_max = request->answer_max;
     operation->request.timeout = request->timeout;
     operation->request.trust = request->trust;
+    operation->request.adds_system_cas = request->adds_system_cas;
+    operation->request.cuts_response = request->cuts_response;
     operation->request.custom = request->custom;
     return w.err == ERR_OK && text_url_split(operation->request.url, &operation->url);
+}
+
+/* Like copy_request, for an email. */
+static bool copy_mail(struct fetch_operation *operation, const struct url_fetch_request *request)
+{
+    struct smtp_url url;
+    operation->mail = mem_alloc(sizeof(*operation->mail));
+    operation->mail->operation = operation;
+    struct smtp_session *session = &operation->mail->client.session;
+    session->mail = *request->mail;
+    struct bytes *const parts[] = {&session->mail.from, &session->mail.to, &session->mail.username,
+                                   &session->mail.password, &session->mail.message};
+    size_t total = 0;
+    for (size_t i = 0; i < COUNT_OF(parts); i++) {
+        total += parts[i]->len;
+    }
+    if (!parse_mail_url(request->url, &url, operation->host, &operation->port) ||
+        buf_reserve(&operation->texts, total) != ERR_OK) {
+        return false;
+    }
+    for (size_t i = 0; i < COUNT_OF(parts); i++) {
+        const size_t at = operation->texts.len;
+        CHECK_OK(buf_append(&operation->texts, *parts[i]));
+        *parts[i] = bytes_from(buf_bytes(&operation->texts), at);
+    }
+    session->security = url.security;
+    operation->request.timeout = request->timeout;
+    operation->request.trust = request->trust;
+    return true;
 }
 
 void url_fetch_start(struct url_fetcher *fetcher, struct url_fetch *handle,
                      const struct url_fetch_request *request)
 {
     handle->response = NULL;
-    if (fetcher->in_flight >= URL_FETCHES_MAX) {
+    handle->has_response = false;
+    if (fetcher->in_flight >= fetcher->limit) {
         handle->done(handle, ERR_FULL, bytes_of(NULL, 0), &(struct err_note){""});
         return;
     }
@@ -280,12 +391,12 @@ void url_fetch_start(struct url_fetcher *fetcher, struct url_fetch *handle,
     buf_init(&operation->texts, URL_FETCH_REQUEST_MAX);
     fetcher->in_flight++;
     handle->operation = operation;
-    if (!copy_request(operation, request)) {
+    if (!(request->mail != NULL ? copy_mail : copy_request)(operation, request)) {
         finish_fetch(operation, ERR_BAD_INPUT, bytes_of(NULL, 0), &note);
     } else if (net_addr_make(bytes_of_str(operation->host), operation->port, operation->addrs) ==
                ERR_OK) {
         operation->addrs[1] = net_addr_other(bytes_of_str(operation->host), operation->port);
-        start_http_request(operation, operation->addrs[1].len > 0 ? 2 : 1);
+        connect_to_addresses(operation, operation->addrs[1].len > 0 ? 2 : 1);
     } else {
         fetcher->resolver =
             fetcher->resolver != NULL ? fetcher->resolver : resolver_new(fetcher->loop);

@@ -1,0 +1,1 @@
+proto_sources += files('mail_message.c', 'smtp.c')
