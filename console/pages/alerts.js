@@ -51,13 +51,16 @@ const silencesTable = (page, { silences }) => table(page, {
 });
 
 const receiversTable = (page, data) => table(page, {
-  label: 'receivers', rows: data.receivers, key: row => row.name, filter: row => `${row.name} ${row.format} ${row.host}`,
-  tools: [h('span.grow'), actionButton(t`Add a receiver`, setReceiver(data), 'primary')],
-  empty: empty(t`No receivers yet. A receiver is a webhook, Alertmanager or a chat service.`, ['receivers', 'set', '--help']),
+  label: 'receivers', rows: data.receivers, key: row => row.name, filter: row => `${row.name} ${row.format} ${row.host} ${row.matchers}`,
+  tools: [h('span.grow'), actionButton(t`Email`, setReceiver(data, null, 'email')), actionButton('PagerDuty', setReceiver(data, null, 'pagerduty')),
+    actionButton(t`Add a receiver`, setReceiver(data), 'primary')],
+  empty: empty(t`No receivers yet. A receiver is a webhook, Alertmanager, a chat service, email or PagerDuty.`, ['receivers', 'set', '--help']),
   columns: [
     { name: 'Receiver', cell: row => h('strong', row.name), sort: row => row.name },
     { name: 'Format', class: 'nowrap', cell: row => FORMATS[row.format] },
-    { name: 'Host', class: 'rest', wide: true, cell: row => row.host },
+    { name: 'Host', wide: true, cell: row => row.host },
+    { name: 'Matchers', class: 'rest', wide: true, cell: row => row.matchers },
+    { name: 'Repeat interval', class: 'nowrap', wide: true, cell: row => row.repeat },
     { name: 'Actions', unnamed: true, class: 'actions', cell: row => [
       actionButton(t`Test`, sendTest('receiver', row.name), 'small'), actionButton(t`Update`, setReceiver(data, row), 'small'),
       actionButton(t`Remove`, removeReceiver(row), 'small')] },

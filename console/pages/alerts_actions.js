@@ -1,4 +1,4 @@
-/* The dialogs that change alerting rules, silences and receivers. No API returns a receiver's URL or signing secret, and no
+/* The dialogs that change alerting rules, silences and receivers. No API returns a receiver's URL or other credentials, and no
  * command that is shown here contains one. */
 import { PLAIN_HTTP } from '../lib/action.js';
 import { del, path, post, put } from '../lib/api.js';
@@ -6,9 +6,10 @@ import { flag, words } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
 import { pairsOf } from './alerts_source.js';
 
-export const FORMATS = {
+const URL_FORMATS = {
   webhook: 'Webhook', alertmanager: 'Alertmanager', slack: 'Slack', discord: 'Discord', dingtalk: t`DingTalk`, feishu: t`Feishu`, wecom: t`WeCom`,
 };
+export const FORMATS = { ...URL_FORMATS, email: t`Email`, pagerduty: 'PagerDuty' };
 const DURATIONS = { '2h': t`2 hours`, '30m': t`30 minutes`, '8h': t`8 hours`, '24h': t`24 hours`, '168h': t`7 days` };
 
 const given = (values, ...names) => names.filter(name => values[name]).map(name => [name, values[name]]);
@@ -89,21 +90,53 @@ export const endSilence = ({ id }) => ({
   command: words(['silences', 'rm'], id), run: () => del(path`/v1/flotilla/alerts/silences/${id}`),
 });
 
-/* Without `receiver`, the dialog adds a receiver. */
-export const setReceiver = ({ receivers }, receiver) => ({
-  title: receiver ? t`Update receiver ${receiver.name}` : t`Add a receiver`, verb: t`Save`,
-  about: t`The URL and the signing secret cannot be viewed later.`,
+/* An empty field of the matchers removes them. */
+const routingFields = receiver => [
+  { name: 'matchers', label: t`Matchers`, value: receiver?.matchers, placeholder: '{severity="critical"}', help: t`The receiver also gets all alerts with these labels.` },
+  { name: 'repeat', label: t`Repeat interval`, placeholder: receiver?.repeat ?? '4h', help: t`How often firing alerts are sent again. 0 means never.` },
+];
+
+const SECRETS = { secret: ['signing-secret', '@secret.txt'], routing_key: ['routing-key', '@key.txt'], password: ['password', '@password.txt'] };
+
+function destinationFields(kind, receiver) {
+  const url = { name: 'url', label: 'URL', type: 'url', required: !receiver && kind !== 'pagerduty', help: receiver && t`Leave this empty to keep the URL and the credentials.` };
+  if (kind === 'pagerduty') {
+    return [{ name: 'routing_key', label: t`Integration key`, type: 'password', required: !receiver, help: url.help },
+      { ...url, help: null, placeholder: 'https://events.pagerduty.com/v2/enqueue' }];
+  }
+  if (kind === 'email') {
+    return [{ ...url, placeholder: 'smtp://mail.example.com:587' },
+      { name: 'username', label: t`SMTP user name`, autocomplete: 'off' }, { name: 'password', label: t`SMTP password`, type: 'password', autocomplete: 'new-password' },
+      { name: 'from', label: t`Sender address`, required: true, value: receiver?.from },
+      { name: 'to', label: t`Recipients`, required: true, value: receiver?.to, placeholder: 'a@example.com, b@example.com' }];
+  }
+  return [url, { name: 'format', label: t`Format`, value: receiver?.format, options: { '': t`Detect from the URL`, ...URL_FORMATS } },
+    { name: 'secret', label: t`Signing secret`, type: 'password', help: t`Only for DingTalk and Feishu bots that require a signature.` }];
+}
+
+/* The server accepts a format only together with a URL. */
+function receiverBody(values, receiver) {
+  const names = ['url', ...(values.url || values.format !== receiver?.format ? ['format'] : []), 'username', 'from', 'to', 'repeat', ...Object.keys(SECRETS)];
+  return { ...Object.fromEntries(given(values, ...names)), ...((values.matchers || receiver?.matchers) && { matchers: values.matchers }) };
+}
+
+function receiverCommand(name, { url, matchers, ...body }) {
+  const flags = Object.entries(body).flatMap(([key, value]) => flag(...(SECRETS[key] ?? [key, value])));
+  return words(['receivers', 'set', ...flags, ...(matchers === undefined ? [] : ['--match', matchers])], name, ...(url ? ['@url.txt'] : []));
+}
+
+/* Without `receiver`, the dialog adds a receiver. `kind` is "email", "pagerduty", or anything else for the other formats. */
+export const setReceiver = ({ receivers }, receiver, kind = receiver?.format) => ({
+  title: receiver ? t`Update receiver ${receiver.name}` : { email: t`Add an email receiver`, pagerduty: t`Add a PagerDuty receiver` }[kind] ?? t`Add a receiver`,
+  verb: t`Save`, about: t`The URL and the credentials cannot be viewed later.`,
   fields: [
     ...(receiver ? [] : [{ name: 'name', label: t`Name`, required: true, value: receivers.some(one => one.name === 'default') ? '' : 'default',
-      help: t`The receiver named default gets the alerts of all rules that name no other, including the built-in rules.` }]),
-    { name: 'url', label: 'URL', type: 'url', required: true },
-    { name: 'format', label: t`Format`, value: receiver?.format, options: { '': t`Detect from the URL`, ...FORMATS } },
-    { name: 'secret', label: t`Signing secret`, type: 'password', help: t`Only for DingTalk and Feishu bots that require a signature.` },
+      help: t`The receiver named default gets the alerts that go to no other, including those of the built-in rules.` }]),
+    ...destinationFields(kind, receiver), ...routingFields(receiver),
   ],
   danger: ({ name }) => (receivers.some(one => one.name === name) ? t`Receiver ${name} already exists and will be replaced.` : PLAIN_HTTP),
-  command: values => words(['receivers', 'set', ...flag('format', values.format), ...flag('signing-secret', values.secret && '@secret.txt')],
-    receiver?.name ?? values.name, '@url.txt'),
-  run: ({ name = receiver.name, ...body }) => put(path`/v1/flotilla/alerts/receivers/${name}`, body),
+  command: values => receiverCommand(receiver?.name ?? values.name, receiverBody(values, receiver)),
+  run: values => put(path`/v1/flotilla/alerts/receivers/${receiver?.name ?? values.name}`, receiverBody(values, receiver)),
 });
 
 /* `kind` is "receiver" or "rule". */
@@ -113,6 +146,6 @@ export const sendTest = (kind, name) => ({
 });
 
 export const removeReceiver = ({ name }) => ({
-  title: t`Remove receiver ${name}`, danger: t`Rules that use this receiver will send no notifications.`,
+  title: t`Remove receiver ${name}`, danger: t`Alerts that have no other receiver will go to the default receiver, if there is one.`,
   command: words(['receivers', 'rm'], name), run: () => del(path`/v1/flotilla/alerts/receivers/${name}`),
 });

@@ -32,9 +32,14 @@ function findings(rule) {
   ];
 }
 
+/* Matchers choose the receivers of each alert, so these are known only while the rule has alerts. */
 function destinationOf({ receivers }, rule) {
-  const name = rule.receiver || (receivers.some(one => one.name === 'default') && 'default');
-  return rule.webhook_host || (name ? link(name, 'alerts', '', { tab: 'receivers', q: name }) : '–');
+  const routed = rule.delivery?.receivers ?? [];
+  const isDefault = routed.length === 0 && !rule.webhook_host;
+  const own = rule.receiver || (isDefault && receivers.some(one => one.name === 'default') && 'default');
+  const links = [...new Set([own, ...routed].filter(Boolean))].map(name => link(name, 'alerts', '', { tab: 'receivers', q: name }));
+  const parts = [rule.webhook_host, ...links, isDefault && receivers.some(one => one.matchers) && t`by label`].filter(Boolean);
+  return parts.length > 0 ? parts.flatMap(part => [', ', part]).slice(1) : '–';
 }
 
 function actionsOf(data, rule) {

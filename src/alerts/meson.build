@@ -1,7 +1,9 @@
 # The modules of alerts: alerting rules, silences and notifications.
 modules = [
   'lib/alert_template',
+  'lib/notify_schedule',
   'lib/rule_file',
+  'control/notification',
   'control/alert_rules',
   'serve/alerts_api',
   'cli/alerts_cli',

@@ -1,4 +1,5 @@
 # Unit tests of alerts. tests/unit/meson.build describes the table.
 rows = [
-  {'layer': 'control', 'names': ['alert_rules', 'problem_alerts']},
+  {'layer': 'lib', 'names': ['notify_receipts']},
+  {'layer': 'control', 'names': ['alert_rules', 'notification', 'problem_alerts']},
 ]

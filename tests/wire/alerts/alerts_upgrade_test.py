@@ -96,6 +96,8 @@ def an_upgraded_node_sends_the_rules_that_the_sender_lacks() -> None:
         new = cluster.nodes[2]
         released.replace(cluster, new, NEW)
         must(new, "receivers", "set", "default", shared["url"])
+        for args in (["--match", "a=b"], ["--repeat", "1h"], ["--routing-key", "key"]):
+            check("higher feature version" in run(new, "receivers", "set", "newer", shared["url"], *args).stderr, f"{args} is accepted")
         must(new, "rules", "enable", "flotilla-breaker-forced", "--every", "300ms")
         for order, status in (("open", "firing"), ("auto", "resolved")):
             body = json.dumps({"service": "pay", "order": order})

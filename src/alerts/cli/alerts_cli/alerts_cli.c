@@ -33,10 +33,18 @@ static const struct flag FLAGS_ALERTS_HISTORY[] = {
     CLI_FLAGS_COMMON};
 static const struct flag FLAGS_RECEIVER[] = {
     {"format", FLAG_TEXT, "FORMAT",
-     "webhook, alertmanager, slack, discord, dingtalk, feishu or wecom (default: detected from the URL)",
+     "webhook, alertmanager, slack, discord, dingtalk, feishu, wecom, email or pagerduty (default: detected)",
      AT(format)},
     {"signing-secret", FLAG_TEXT, "SECRET", "Signing secret of a DingTalk or Feishu bot, or @FILE",
      AT(signing_secret)},
+    {"match", FLAG_TEXTS, "MATCHER",
+     "Send the alerts that satisfy all matchers, such as severity=critical; repeatable; '' for none", AT(matchers)},
+    {"repeat", FLAG_TEXT, "TIME", "Interval for repeating firing alerts; 0 for never (default 4h)", AT(repeat)},
+    {"routing-key", FLAG_TEXT, "KEY", "Integration key of a PagerDuty service, or @FILE", AT(routing_key)},
+    {"from", FLAG_TEXT, "ADDRESS", "Sender of the emails", AT(from)},
+    {"to", FLAG_TEXTS, "ADDRESS", "Recipient of the emails; repeatable", AT(to)},
+    {"username", FLAG_TEXT, "NAME", "User name for the SMTP server", AT(username)},
+    {"password", FLAG_TEXT, "PASSWORD", "Password for the SMTP server, or @FILE", AT(password)},
     CLI_FLAGS_COMMON};
 static const struct flag FLAGS_SILENCE[] = {
     {"for", FLAG_TEXT, "TIME", "Duration of the silence (default 2h)", AT(since)},
@@ -86,12 +94,15 @@ static const struct cli_command COMMANDS[] = {
      "Shows only the host of each URL, because the rest is a credential.\n",
      "  flotilla receivers ls\n",
      FLAGS_OF(FLAGS_COMMON), CLI_ACTION(cli_receivers_ls, 0, 0)},
-    {"receivers set", "RECEIVER URL", "Create or update a receiver of alerts",
-     "The receiver named default gets the alerts of all rules that name no other, including the\n"
-     "built-in rules. URL can be @FILE, or - for standard input.\n",
+    {"receivers set", "RECEIVER [URL]", "Create or update a receiver of alerts",
+     "A receiver gets the alerts of the rules that name it, and the alerts that satisfy its matchers.\n"
+     "The receiver named default gets the alerts that go to no other. URL can be @FILE, or - for\n"
+     "standard input. Without URL, an existing receiver keeps its URL and credentials.\n",
      "  flotilla receivers set default http://127.0.0.1:9093/api/v2/alerts\n"
-     "  flotilla receivers set team @slack-url.txt\n",
-     FLAGS_OF(FLAGS_RECEIVER), CLI_ACTION(cli_receivers_set, 2, 2)},
+     "  flotilla receivers set team @slack-url.txt\n"
+     "  flotilla receivers set pager --routing-key @key.txt --match severity=critical\n"
+     "  flotilla receivers set mail smtp://mail.example --from a@shop.example --to ops@shop.example\n",
+     FLAGS_OF(FLAGS_RECEIVER), CLI_ACTION(cli_receivers_set, 1, 2)},
     {"receivers test", "RECEIVER", "Send a test notification to a receiver",
      "The contacted node sends one notification and reports whether it was accepted.\n",
      "  flotilla receivers test default\n",
@@ -124,7 +135,7 @@ static const struct cli_names NAMES[] = {
 };
 
 static const struct error_help REASONS[] = {
-    {ERROR_HELP_OF_FRONTEND, "notification_failed", "the receiver did not accept the test notification", "check the receiver's URL, format and signing secret"},
+    {ERROR_HELP_OF_FRONTEND, "notification_failed", "the receiver did not accept the test notification", "check the receiver's URL, format and credentials"},
 };
 /* clang-format on */
 

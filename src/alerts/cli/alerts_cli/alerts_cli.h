@@ -20,6 +20,13 @@ struct alerts_cli_options {
     const char *alertname;
     const char *format;
     const char *signing_secret;
+    const char *routing_key;
+    const char *username;
+    const char *password;
+    const char *from;
+    const char *repeat;
+    struct flag_texts to;
+    struct flag_texts matchers;
     const char *comment;
     struct flag_texts labels;
     struct flag_texts annotations;

@@ -39,7 +39,10 @@ int cli_alerts_send_json(const struct cli_work *work, enum http1_method method, 
             text_duration(ms, duration);
             json_out_field_str(&out, field->key, duration);
         } else if (code == CLIENT_OK) {
-            code = cli_usage(work->call, "--for and --every must be durations, such as 30s or 5m");
+            code = cli_usage(work->call, "%s, such as 30s or 5m",
+                             strcmp(field->key, "repeat") == 0
+                                 ? "--repeat must be a duration"
+                                 : "--for and --every must be durations");
         }
     }
     json_out_object_end(&out);
@@ -229,10 +232,10 @@ int cli_alerts_history(const struct cli_work *work)
 
 static int print_receivers(const struct cli_work *work, const json_t *rows)
 {
-    static const struct cli_column COLUMNS[] = {{"RECEIVER", "name", cli_text_cell},
-                                                {"FORMAT", "format", cli_text_cell},
-                                                {"HOST", "host", cli_text_cell},
-                                                {"PROBLEM", "problem", cli_field_cell}};
+    static const struct cli_column COLUMNS[] = {
+        {"RECEIVER", "name", cli_text_cell},  {"FORMAT", "format", cli_text_cell},
+        {"HOST", "host", cli_text_cell},      {"MATCHERS", "matchers", cli_field_cell},
+        {"REPEAT", "repeat", cli_field_cell}, {"PROBLEM", "problem", cli_field_cell}};
     return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), rows);
 }
 
@@ -255,27 +258,95 @@ static int read_credential(const struct cli_work *work, const char *arg, struct 
     return CLIENT_OK;
 }
 
+/* Appends an argument such as job=shop, job=~shop.* or ALERTNAME in the syntax of a selector. */
+static void append_matcher(const char *arg, struct writer *to)
+{
+    const size_t name_len = strcspn(arg, "=!");
+    const bool is_bare = arg[name_len] == '\0';
+    const size_t head_len = is_bare ? 0 : name_len + min_u64(strspn(arg + name_len, "=!~"), 2);
+    struct bytes value = bytes_of_str(arg + head_len);
+    write_raw(to, is_bare ? BYTES_LITERAL("alertname=") : bytes_of(arg, head_len));
+    if (bytes_has_prefix(value, BYTES_LITERAL("\""))) {
+        write_raw(to, value);
+        return;
+    }
+    write_u8(to, '"');
+    for (size_t i = 0; i < value.len; i++) {
+        if (value.data[i] == '"' || value.data[i] == '\\') {
+            write_u8(to, '\\');
+        }
+        write_u8(to, value.data[i]);
+    }
+    write_u8(to, '"');
+}
+
+/* Initializes `ret_text` with a zero-terminated selector, or with "" for one empty argument.
+ * Returns NULL if the selector is too long. */
+static const char *make_selector(const char *const *args, size_t count, struct buf *ret_text)
+{
+    buf_init(ret_text, ALERT_TEXT_MAX);
+    if (count == 1 && (args[0][0] == '{' || args[0][0] == '\0')) {
+        return args[0];
+    }
+    struct writer to = writer_of(ret_text);
+    for (size_t i = 0; i < count; i++) {
+        write_raw(&to, bytes_of_str(i == 0 ? "{" : ", "));
+        append_matcher(args[i], &to);
+    }
+    write_raw(&to, bytes_of("}", 2));
+    return to.err == ERR_OK ? (const char *)ret_text->data : NULL;
+}
+
+/* Like make_selector, for a comma-separated list. */
+static const char *make_list(const struct flag_texts *items, struct buf *ret_text)
+{
+    buf_init(ret_text, ALERT_TEXT_MAX);
+    struct writer to = writer_of(ret_text);
+    for (size_t i = 0; i < items->count; i++) {
+        write_raw(&to, bytes_of_str(i == 0 ? "" : ", "));
+        write_raw(&to, bytes_of_str(items->at[i]));
+    }
+    write_u8(&to, 0);
+    return to.err == ERR_OK ? (const char *)ret_text->data : NULL;
+}
+
 int cli_receivers_set(const struct cli_work *work)
 {
     const struct alerts_cli_options *options = alerts_cli_options_of(work);
-    struct cli_alerts_json_body_field fields[] = {{"url", NULL, CLI_ALERT_TEXT},
-                                                  {"secret", NULL, CLI_ALERT_TEXT},
-                                                  {"format", options->format, CLI_ALERT_TEXT},
-                                                  {0}};
-    struct buf url;
-    struct buf secret;
-    buf_init(&url, ALERT_TEXT_MAX);
-    buf_init(&secret, ALERT_TEXT_MAX);
-    int code = read_credential(work, work->words.at[1], &url, &fields[0].value);
-    if (code == CLIENT_OK && options->signing_secret != NULL) {
-        code = read_credential(work, options->signing_secret, &secret, &fields[1].value);
+    struct buf selector;
+    struct buf recipients;
+    struct buf credentials[4]; /* for the first four fields */
+    const char *matchers = make_selector(options->matchers.at, options->matchers.count, &selector);
+    const char *to = make_list(&options->to, &recipients);
+    struct cli_alerts_json_body_field fields[] = {
+        {"url", work->words.count > 1 ? work->words.at[1] : NULL, CLI_ALERT_TEXT},
+        {"secret", options->signing_secret, CLI_ALERT_TEXT},
+        {"routing_key", options->routing_key, CLI_ALERT_TEXT},
+        {"password", options->password, CLI_ALERT_TEXT},
+        {"username", options->username, CLI_ALERT_TEXT},
+        {"format", options->format, CLI_ALERT_TEXT},
+        {"from", options->from, CLI_ALERT_TEXT},
+        {"to", options->to.count > 0 ? to : NULL, CLI_ALERT_TEXT},
+        {"matchers", options->matchers.count > 0 ? matchers : NULL, CLI_ALERT_TEXT},
+        {"repeat", options->repeat, CLI_ALERT_DURATION},
+        {0}};
+    int code = matchers == NULL || to == NULL ? cli_usage(work->call, "--match or --to is too long")
+                                              : CLIENT_OK;
+    for (size_t i = 0; i < COUNT_OF(credentials); i++) {
+        buf_init(&credentials[i], ALERT_TEXT_MAX);
+        if (code == CLIENT_OK && fields[i].value != NULL) {
+            code = read_credential(work, fields[i].value, &credentials[i], &fields[i].value);
+        }
     }
     if (code == CLIENT_OK) {
         code = cli_alerts_send_json(work, HTTP1_METHOD_PUT, ALERTS_PATH "/receivers/",
                                     work->words.at[0], fields);
     }
-    buf_done(&url);
-    buf_done(&secret);
+    for (size_t i = 0; i < COUNT_OF(credentials); i++) {
+        buf_done(&credentials[i]);
+    }
+    buf_done(&selector);
+    buf_done(&recipients);
     return code;
 }
 
@@ -306,51 +377,22 @@ int cli_silences_ls(const struct cli_work *work)
     return cli_show(work, ALERTS_PATH "?stale", "silences", print_silences);
 }
 
-/* Appends an argument such as job=shop, job=~shop.* or ALERTNAME in the syntax of a selector. */
-static void append_silence_matcher(const char *arg, struct writer *to)
-{
-    const size_t name_len = strcspn(arg, "=!");
-    const bool is_bare = arg[name_len] == '\0';
-    const size_t head_len = is_bare ? 0 : name_len + min_u64(strspn(arg + name_len, "=!~"), 2);
-    struct bytes value = bytes_of_str(arg + head_len);
-    write_raw(to, is_bare ? BYTES_LITERAL("alertname=") : bytes_of(arg, head_len));
-    if (bytes_has_prefix(value, BYTES_LITERAL("\""))) {
-        write_raw(to, value);
-        return;
-    }
-    write_u8(to, '"');
-    for (size_t i = 0; i < value.len; i++) {
-        if (value.data[i] == '"' || value.data[i] == '\\') {
-            write_u8(to, '\\');
-        }
-        write_u8(to, value.data[i]);
-    }
-    write_u8(to, '"');
-}
-
 int cli_silences_add(const struct cli_work *work)
 {
     const struct alerts_cli_options *options = alerts_cli_options_of(work);
-    const bool is_selector = work->words.count == 1 && work->words.at[0][0] == '{';
     uint64_t random = 0;
     char id[17];
     process_random(&random, sizeof(random));
     text_hex64(random, id);
     id[SILENCE_ID_LEN] = '\0';
     struct buf selector;
-    buf_init(&selector, ALERT_TEXT_MAX);
-    struct writer to = writer_of(&selector);
-    for (size_t i = 0; i < work->words.count; i++) {
-        write_raw(&to, bytes_of_str(i == 0 ? "{" : ", "));
-        append_silence_matcher(work->words.at[i], &to);
-    }
-    write_raw(&to, bytes_of("}", 2));
+    const char *matchers = make_selector(work->words.at, work->words.count, &selector);
     const struct cli_alerts_json_body_field fields[] = {
-        {"matchers", is_selector ? work->words.at[0] : (const char *)selector.data, CLI_ALERT_TEXT},
+        {"matchers", matchers, CLI_ALERT_TEXT},
         {"duration", options->since != NULL ? options->since : "2h", CLI_ALERT_DURATION},
         {"comment", options->comment, CLI_ALERT_TEXT},
         {0}};
-    const int code = to.err != ERR_OK ? cli_usage(work->call, "the matchers are too long")
+    const int code = matchers == NULL ? cli_usage(work->call, "the matchers are too long")
                                       : cli_alerts_send_json(work, HTTP1_METHOD_PUT,
                                                              ALERTS_PATH "/silences/", id, fields);
     buf_done(&selector);

@@ -35,7 +35,7 @@ static enum err plan_saved_alerts_update(struct next_alert_store_proposal *comma
     struct buf record;
     buf_init(&record, SETTING_LARGE_MAX);
     alerts_encode_saved_state(&runtime->alerts, command->rules->self, &record);
-    if (record.len == ALERTS_RECORD_HEAD || runtime->delivery.destination == 0) {
+    if (record.len == ALERTS_RECORD_HEAD || !runtime->delivery.has_receiver) {
         if (stored.len > 0) {
             err = plan_stored_item_removal(command, ALERT_ITEM_RECORD, runtime->rule.name);
         }

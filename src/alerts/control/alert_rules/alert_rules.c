@@ -119,6 +119,7 @@ static bool cause_rule_has_same_receiver(void *context, const struct problem *ca
     builtin_rule_name(cause->code, name);
     const struct rule_runtime *other = rule_runtime_find(runtime->rules, name);
     return other != NULL && other->rule.is_builtin && !other->is_removed &&
+           !other->delivery.has_unrouted &&
            bytes_eq(receiver_name_of_rule(&other->rule), receiver_name_of_rule(&runtime->rule));
 }
 
@@ -413,6 +414,7 @@ static void close_rules_controller(struct controller *controller)
     LIST_FOREACH_SAFE (link, after, &rules->runtimes) {
         remove_rule_runtime(CONTAINER_OF(link, struct rule_runtime, link));
     }
+    alert_rules_close_channels(rules);
     explicit_bzero(&rules->keys, sizeof(rules->keys));
     (void)pthread_mutex_destroy(&rules->lock);
     if (rules->fetcher != NULL) {
@@ -424,13 +426,14 @@ static void close_rules_controller(struct controller *controller)
 
 enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
                            struct search_service *searches, struct ingest *ingest,
-                           struct alert_rules_controller **ret_rules)
+                           struct tls_context *trust, struct alert_rules_controller **ret_rules)
 {
     static const struct controller_kind kind = {open_rules_controller, on_rules_resync,
                                                 close_rules_controller};
     struct alert_rules_controller *rules = mem_alloc(sizeof(*rules));
     rules->searches = searches;
     rules->ingest = ingest;
+    rules->trust = trust;
     secret_box_derive_keys(&rules->keys, ring);
     list_init(&rules->runtimes);
     CHECK(pthread_mutex_init(&rules->lock, NULL) == 0);

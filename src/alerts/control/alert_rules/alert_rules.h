@@ -26,11 +26,14 @@ enum {
 };
 
 struct alert_rules_controller;
+struct tls_context;
 
 /* Starts evaluating the alerting rules. `ring` holds the cluster secrets, if any, and is copied.
+ * `trust` is the controller thread's TLS context, whose CAs are trusted beside the system's.
  * Returns ERR_FULL if the controller cannot be started. */
 ERR_CHECKED enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
                                        struct search_service *searches, struct ingest *ingest,
+                                       struct tls_context *trust,
                                        struct alert_rules_controller **ret_rules);
 void alert_rules_stop(struct alert_rules_controller *rules, void (*on_stopped)(void *self),
                       void *self);
@@ -53,7 +56,7 @@ raft_node_id alert_rules_sender_node(struct alert_rules_controller *rules);
 /* Replaces the cluster secrets, as one step of a rotation. The leader then re-encrypts the
  * receivers. `ring` is copied. */
 void alert_rules_set_key_ring(struct alert_rules_controller *rules, const struct secret_ring *ring);
-/* Writes the body of the SETTING_CMD_PUT that stores a receiver which has passed receiver_validate.
+/* Writes the body of the SETTING_CMD_PUT that stores a valid receiver.
  * Returns ERR_BAD_INPUT, with the reason in `note`, if the name is invalid. */
 ERR_CHECKED enum err alert_rules_encode_receiver(struct alert_rules_controller *rules,
                                                  const struct receiver *receiver, struct buf *to,

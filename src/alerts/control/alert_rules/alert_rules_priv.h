@@ -16,19 +16,21 @@
 
 /* The state of a rule's notifications on this node. */
 struct rule_notification_state {
-    struct url_fetch fetch;
+    struct alert_route *routes; /* one for each receiver of the rule's alerts (alert_send_priv.h) */
     bool is_sending;
-    bool is_heartbeat_due;             /* until the receiver accepts the heartbeat */
-    bool is_unreachable;               /* the last request got no response */
-    enum receiver_format format;       /* of the request in progress */
-    char receiver[ALERT_NAME_MAX + 1]; /* name of the last request's receiver */
-    uint64_t destination;              /* hash of the receiver's URL and format; 0 without one */
-    uint32_t failures;                 /* consecutive failed requests */
-    struct err_note problem;           /* why the last request failed; "" if it did not */
-    clk_ms accepted_ms;                /* when the receiver last accepted a request; 0 if never */
-    clk_ms retry_ms;                   /* when the next attempt is due; 0 without failures */
-    clk_ns retry_at;                   /* the same time on the event loop's clock */
-    struct loop_timer timer;           /* starts the next attempt */
+    bool is_heartbeat_due; /* until the receiver accepts the heartbeat */
+    bool has_receiver;     /* some alert goes to a receiver */
+    bool has_unrouted;     /* some firing alert goes to none */
+    bool has_too_many_routes;
+    bool has_routing_problem; /* `problem` is not that of a request */
+    const char *receiver;     /* for the history entry that is being written */
+    struct buf receivers;     /* the names of the routes' receivers, each followed by a comma */
+    clk_ms accepted_ms;       /* when a receiver last accepted a request; 0 if never */
+    /* These three describe the route with the most failures. */
+    uint32_t failures;       /* consecutive failed requests */
+    struct err_note problem; /* why the last request failed; "" if it did not */
+    clk_ms retry_ms;         /* when the next attempt is due; 0 without failures */
+    struct loop_timer timer; /* calls rule_runtime_notify */
 };
 
 /* An alerting rule together with this node's runtime state for it. */
@@ -60,6 +62,8 @@ struct alert_rules_controller {
     struct search_service *searches;
     struct ingest *ingest;
     struct url_fetcher *fetcher; /* HTTP client; NULL until the first notification */
+    struct tls_context *trust;
+    struct alert_channel *channels; /* see alert_send_priv.h */
     struct node_reading reading;
     uint64_t changed_index; /* Raft index of the last change notification */
     struct loop_timer read_timer;
@@ -106,9 +110,6 @@ struct rule_runtime *rule_runtime_find(struct alert_rules_controller *rules, con
 /* Releases the lock and notifies the subscribers of TOPIC_RULES. Call after changing state that the
  * API shows. */
 void alert_rules_unlock_and_publish(struct alert_rules_controller *rules);
-/* True if no reachable node with a lower ID gets a response from the rule's receiver, so that this
- * node must send the rule's notifications as well. */
-bool rule_runtime_is_fallback_sender(const struct rule_runtime *runtime);
 /* Lists the stored rules that fire or fail, and the notifications that are not delivered. */
 ERR_CHECKED enum err alert_rules_collect_problems(struct problem_source *source,
                                                   struct problem_list *found);
@@ -117,11 +118,19 @@ ERR_CHECKED enum err alert_rules_collect_problems(struct problem_source *source,
 
 /* Continues from the rule's replicated record, if that has changed. */
 void rule_runtime_load_saved_alerts(struct rule_runtime *runtime);
-/* Applies the silences, writes the history, and notifies the receiver if that is due. */
+/* Applies the silences, writes the history, and notifies the receivers if that is due. */
 void rule_runtime_notify(struct rule_runtime *runtime);
 /* Calls rule_runtime_notify from the event loop. */
 void rule_runtime_notify_soon(struct rule_runtime *runtime);
 void rule_runtime_cancel_notify(struct rule_runtime *runtime);
+/* Lists the receivers that do not get the rule's notifications. */
+void rule_runtime_add_delivery_problems(const struct rule_runtime *runtime,
+                                        struct problem_list *found);
+
+/* ---- alert_send.c ---------------------------------------------------------------------------- */
+
+/* Cancels all requests. Call this after rule_runtime_cancel_notify for every rule. */
+void alert_rules_close_channels(struct alert_rules_controller *rules);
 
 /* ---- alert_replication.c --------------------------------------------------------------------- */
 

@@ -3,7 +3,6 @@
 #include "alert_rules/alert_rules_priv.h"
 #include "change_notify/change_notify.h"
 #include "clk/clk_now.h"
-#include "level/level.h"
 
 struct rule_runtime *rule_runtime_find(struct alert_rules_controller *rules, const char *name)
 {
@@ -41,6 +40,13 @@ static void write_delivery_status(const struct rule_notification_state *delivery
                                   struct json_out *out)
 {
     json_out_field_object(out, "delivery");
+    json_out_field_array(out, "receivers");
+    for (struct bytes rest = buf_bytes(&delivery->receivers); rest.len > 0;) {
+        const size_t len = bytes_find(rest, ',');
+        json_out_bytes(out, bytes_of(rest.data, len));
+        rest = bytes_from(rest, len + 1);
+    }
+    json_out_array_end(out);
     json_out_field_u64(out, "failures", delivery->failures);
     if (delivery->retry_ms != 0) {
         alerts_write_time(out, "next_attempt", delivery->retry_ms);
@@ -120,46 +126,12 @@ static void add_firing_problem(const struct rule_runtime *runtime, struct proble
     }
 }
 
-/* All rules of one receiver have the same problem. */
-static struct problem delivery_problem_of(const struct rule_runtime *runtime)
-{
-    const struct rule *rule = &runtime->rule;
-    const bool has_webhook = rule->webhook.len > 0;
-    return (struct problem){
-        .code = PROBLEM_NOTIFICATION_UNDELIVERED,
-        .subject = has_webhook ? bytes_of_str(rule->name) : receiver_name_of_rule(rule),
-        .part = bytes_of_str(has_webhook ? "rule" : "receiver"),
-        .params = {PROBLEM_STRING("detail", runtime->delivery.problem.text),
-                   PROBLEM_NUMBER("unreachable", runtime->delivery.is_unreachable)}};
-}
-
-bool rule_runtime_is_fallback_sender(const struct rule_runtime *runtime)
-{
-    const struct controller *controller = &runtime->rules->controller;
-    const struct problem key = delivery_problem_of(runtime);
-    const struct problem *listed = problem_list_find(problems_current(controller->node), &key);
-    if (listed == NULL) {
-        return false;
-    }
-    struct controller_live_nodes reachable;
-    size_t lower = 0;
-    controller_live_nodes_of_level(controller, runtime->needs_fourth_level ? LEVEL_FOURTH : 0,
-                                   &reachable);
-    while (reachable.ids[lower] != reachable.self) {
-        lower++;
-    }
-    return lower > 0 && problem_alerts_no_node_can_deliver(listed, reachable.ids, lower);
-}
-
 enum err alert_rules_collect_problems(struct problem_source *source, struct problem_list *found)
 {
     struct alert_rules_controller *rules =
         CONTAINER_OF(source, struct alert_rules_controller, problem_source);
     LIST_FOREACH_ENTRY (const struct rule_runtime, runtime, &rules->runtimes, link) {
-        if (runtime->delivery.problem.text[0] != '\0') {
-            const struct problem problem = delivery_problem_of(runtime);
-            problem_add(found, &problem);
-        }
+        rule_runtime_add_delivery_problems(runtime, found);
         if (runtime->rule.is_builtin || runtime->is_removed) {
             continue;
         }

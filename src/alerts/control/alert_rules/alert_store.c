@@ -47,7 +47,7 @@ enum err alert_store_put_encode(enum alert_store_item_kind item, struct bytes na
     uint8_t scratch[SETTING_NAME_MAX];
     struct bytes setting;
     TRY(make_item_setting_name(item, name, scratch, &setting, note));
-    return value.len > 0 && value.data[0] == ALERT_STORE_VERSION
+    return value.len > 0 && value.data[0] >= ALERT_STORE_VERSION
                ? setting_put_large_encode(setting, value, to)
                : setting_put_encode(setting, value, to);
 }

@@ -154,7 +154,7 @@ size_t alerts_count_firing(const struct alert_set *alerts)
 
 /* ---- notifications --------------------------------------------------------------------------- */
 
-bool alert_is_in_notification(const struct alert *alert)
+static bool alert_is_in_notification(const struct alert *alert)
 {
     if (alert->state == ALERT_RESOLVED) {
         return alert->notified == ALERT_FIRING ||
@@ -163,64 +163,14 @@ bool alert_is_in_notification(const struct alert *alert)
     return alert->state == ALERT_FIRING && !alert->is_silenced;
 }
 
-bool alerts_prune_and_check_if_due(struct alert_set *alerts, bool is_sender)
+void alerts_remove_if(struct alert_set *alerts, bool (*is_removed)(void *context, struct alert *),
+                      void *context)
 {
-    bool needs_notifying = false;
     for (size_t i = alerts->count; i-- > 0;) {
-        struct alert *alert = &alerts->at[i];
-        const bool is_due = alert_is_in_notification(alert) && alert->state != alert->notified;
-        const bool is_own = alert->state == ALERT_RESOLVED && alert->notified == ALERT_FIRING &&
-                            !alert->is_recorded;
-        needs_notifying = needs_notifying || (is_due && (is_sender || is_own));
-        if (alert->state != ALERT_RESOLVED ||
-            (is_due && (is_sender || is_own || alert->is_recorded))) {
-            continue;
-        }
-        if (alert->found_ms == 0) {
+        if (is_removed(context, &alerts->at[i])) {
             remove_alert(alerts, i);
-        } else {
-            alert->state = alert->notified = alert->sent = alert->reported = ALERT_PENDING;
-            alert->is_recorded = false;
         }
     }
-    return needs_notifying;
-}
-
-void alerts_mark_sent(struct alert_set *alerts)
-{
-    for (size_t i = 0; i < alerts->count; i++) {
-        struct alert *alert = &alerts->at[i];
-        alert->sent = alert_is_in_notification(alert) ? alert->state : alert->notified;
-    }
-}
-
-void alerts_mark_notified(struct alert_set *alerts)
-{
-    for (size_t i = 0; i < alerts->count; i++) {
-        alerts->at[i].notified = alerts->at[i].sent;
-    }
-}
-
-void alerts_reset_notified(struct alert_set *alerts)
-{
-    for (size_t i = 0; i < alerts->count; i++) {
-        alerts->at[i].notified = alerts->at[i].sent = ALERT_PENDING;
-        alerts->at[i].is_recorded = false;
-    }
-}
-
-size_t alerts_abandon_undelivered(struct alert_set *alerts, clk_ms now_ms)
-{
-    size_t count = 0;
-    for (size_t i = 0; i < alerts->count; i++) {
-        struct alert *alert = &alerts->at[i];
-        if (alert->state == ALERT_RESOLVED && alert->notified != ALERT_RESOLVED &&
-            now_ms >= alert->until_ms + ALERTS_RETRY_MS) {
-            alert->notified = ALERT_RESOLVED;
-            count++;
-        }
-    }
-    return count;
 }
 
 /* ---- the replicated record ------------------------------------------------------------------- */
@@ -272,7 +222,7 @@ static void restore_saved_alert(struct alert *alert, const struct rule *rule, cl
     alert->since_ms = since_ms;
     alert->found_ms = alert->state == ALERT_FIRING ? since_ms : alert->found_ms;
     if (is_notified && alert->notified == ALERT_PENDING) {
-        alert->notified = alert->sent = ALERT_FIRING;
+        alert->notified = ALERT_FIRING;
     }
 }
 
@@ -301,7 +251,6 @@ void alerts_merge_saved_state(struct alert_set *alerts, struct bytes record,
         if (alert->is_recorded && !is_present[i] && (adopts || !is_known)) {
             /* The sender has delivered the resolution. */
             alert->notified = alert->state == ALERT_RESOLVED ? ALERT_RESOLVED : ALERT_PENDING;
-            alert->sent = alert->notified;
             alert->reported = alert->state;
         }
         alert->is_recorded = is_present[i];

@@ -16,13 +16,13 @@
 #include "alert_rules/rule.h"
 #include "clk/clk.h"
 #include "logql_promql_eval/metric_eval.h"
+#include "notify_schedule/notify_receipts.h"
 #include "json/json_out.h"
 
 #define ALERT_NAME_LABEL BYTES_LITERAL("alertname")
 
 enum {
     ALERTS_MAX = 64,            /* alerts per rule; further series are only counted */
-    ALERTS_RETRY_MS = 3600000,  /* how long an undelivered resolution is kept */
     ALERTS_RECORD_HEAD = 1 + 4, /* bytes of a record before its first alert */
 };
 
@@ -34,6 +34,14 @@ enum alert_state {
 
 extern const char *const ALERT_STATES[];
 
+/* What the receivers know about an alert. Only delivery uses these fields, and they are not
+ * replicated. Initialize by zeroing. */
+struct alert_delivery {
+    struct notify_receipts receipts;
+    uint64_t routing_hash;     /* of the configuration that `receipts.routed` is from */
+    enum alert_state notified; /* the alert's `notified`, as delivery has last set it */
+};
+
 struct alert {
     struct buf series; /* the series' labels, which identify the alert; truncated if very large */
     /* The series' and the rule's labels, with "alertname". They do not change while the alert
@@ -42,9 +50,9 @@ struct alert {
     /* a label set, expanded with the most recent value or made from the alert's problem */
     struct buf annotations;
     enum alert_state state;
-    /* last state that the receiver has accepted; ALERT_PENDING if none */
+    /* last state that all receivers have accepted; ALERT_PENDING if none */
     enum alert_state notified;
-    enum alert_state sent;     /* becomes `notified` if the request in progress succeeds */
+    struct alert_delivery delivery;
     enum alert_state reported; /* last state that the alert history has */
     bool is_silenced;
     bool is_recorded; /* the replicated record has this alert */
@@ -71,21 +79,10 @@ bool alerts_apply_evaluation(struct alert_set *alerts, const struct metric_eval_
 struct alert *alerts_find(struct alert_set *alerts, struct bytes series);
 size_t alerts_count_firing(const struct alert_set *alerts);
 
-/* Returns whether the receiver must be notified. The sender reports all changes, except those of
- * silenced alerts that the receiver does not know. Any other node reports only the resolution of
- * unrecorded alerts that it reported as firing. Also discards the resolved alerts that no node has
- * to report. */
-bool alerts_prune_and_check_if_due(struct alert_set *alerts, bool is_sender);
-/* True if a notification lists this alert. */
-bool alert_is_in_notification(const struct alert *alert);
-/* Call alerts_mark_sent when a notification is sent, and alerts_mark_notified if the receiver
- * accepts it. */
-void alerts_mark_sent(struct alert_set *alerts);
-void alerts_mark_notified(struct alert_set *alerts);
-/* Marks all alerts as not notified. Call when the rule's receiver changes. */
-void alerts_reset_notified(struct alert_set *alerts);
-/* Abandons the resolutions that are undelivered after ALERTS_RETRY_MS. Returns their number. */
-size_t alerts_abandon_undelivered(struct alert_set *alerts, clk_ms now_ms);
+/* Removes the alerts for which `is_removed` returns true, in one pass. The callback may change its
+ * alert. */
+void alerts_remove_if(struct alert_set *alerts, bool (*is_removed)(void *context, struct alert *),
+                      void *context);
 
 /* Appends the record of the alerts, as far as they fit. */
 void alerts_encode_saved_state(const struct alert_set *alerts, uint32_t sender, struct buf *to);

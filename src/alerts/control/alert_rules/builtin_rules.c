@@ -194,7 +194,11 @@ static enum err visit_builtin_rule(struct table_txn *txn, const struct builtin_r
     (void)snprintf(rule.name, sizeof(rule.name), "%s", builtin->name);
     const enum err found = receiver_of_rule(txn, &rule, &receiver);
     TRY(err_ignore(found, ERR_NOT_FOUND));
-    rule.is_inactive = rule.is_disabled || (options.mode == BUILTIN_AUTO && found != ERR_OK);
+    struct receiver_routing routing;
+    TRY(receiver_routing_get(txn, &rule, &routing));
+    const bool has_receiver =
+        found == ERR_OK || (routing.has_matchers && rule.source != RULE_SOURCE_HEARTBEAT);
+    rule.is_inactive = rule.is_disabled || (options.mode == BUILTIN_AUTO && !has_receiver);
 
     struct label severity = {BYTES_LITERAL("severity"), bytes_of_str(builtin->severity)};
     struct label summary = {BYTES_LITERAL("summary"), bytes_of_str(builtin->summary)};

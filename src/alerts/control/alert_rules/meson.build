@@ -1,3 +1,3 @@
 control_sources += files('alert_history.c', 'receiver_encryption.c', 'alert_notify.c', 'alert_rules.c', 'alert_replication.c',
-  'alert_status.c', 'alert_store.c', 'alerts.c', 'builtin_rules.c', 'notification.c', 'problem_alerts.c',
+  'alert_send.c', 'alert_status.c', 'alert_store.c', 'alerts.c', 'builtin_rules.c', 'problem_alerts.c',
   'receiver.c', 'rule.c', 'silence.c')

@@ -1,15 +1,17 @@
 /* Implements the API endpoints for alerts, receivers and silences.
  *
  *   GET         alerts                 all rules with their alerts, the receivers and the silences
- *   PUT, DELETE alerts/receivers/NAME  {"url", "format", "secret"}
+ *   PUT, DELETE alerts/receivers/NAME  {"url", "format", "secret", "routing_key", "username",
+ *                                      "password", "from", "to", "matchers", "repeat"}
  *   PUT, DELETE alerts/silences/ID     {"matchers", "duration", "comment"}
  *   POST        alerts/test            {"receiver"} or {"rule"} */
 #include "alert_rules/alert_rules.h"
 #include "alert_rules/builtin_rules.h"
-#include "alert_rules/notification.h"
 #include "alert_rules/silence.h"
 #include "alerts_api/alerts_api.h"
 #include "clk/clk_now.h"
+#include "level/level.h"
+#include "notification/notification.h"
 #include "text/text.h"
 #include "web/web_url_cache.h"
 
@@ -17,6 +19,20 @@ struct receiver_json_context {
     struct alert_rules_controller *rules;
     struct json_out *out;
 };
+
+static void write_receiver_options(const struct receiver *receiver, struct json_out *out)
+{
+    char repeat[TEXT_DURATION_MAX];
+    text_duration(receiver->format == RECEIVER_ALERTMANAGER ? NOTIFICATION_RESEND_MS
+                                                            : receiver->repeat_ms,
+                  repeat);
+    json_out_field_bytes(out, "matchers", receiver->matchers);
+    json_out_field_str(out, "repeat", repeat);
+    if (receiver->format == RECEIVER_EMAIL) {
+        json_out_field_bytes(out, "from", receiver->from);
+        json_out_field_bytes(out, "to", receiver->to);
+    }
+}
 
 static enum err write_receiver(void *context, const char *name, struct bytes value)
 {
@@ -27,11 +43,12 @@ static enum err write_receiver(void *context, const char *name, struct bytes val
         const char *problem = alert_rules_receiver_key_error(listing->rules, &receiver);
         json_out_object(out);
         json_out_field_str(out, "name", name);
-        json_out_field_str(out, "format", RECEIVER_FORMATS[receiver.format]);
+        json_out_field_str(out, "format", RECEIVER_SERVICES[receiver.format].name);
         json_out_field_bytes(out, "host", receiver.host);
         json_out_field_bool(out, "signed", receiver.is_signed);
         json_out_field_bool(out, "encrypted", receiver.is_encrypted);
         json_out_field_str(out, "problem", problem != NULL ? problem : "");
+        write_receiver_options(&receiver, out);
         json_out_object_end(out);
     }
     return out->err;
@@ -81,18 +98,81 @@ void alerts_api_list_alerts(const struct web_ask *request)
     api_read_render(request, render_alerts);
 }
 
+/* Sets the destination from the request, or keeps the stored one if the request has none. The
+ * caller calls secret_box_wipe_plaintext on `plain`. */
+static enum err choose_destination(const struct alert_put_request *put,
+                                   const struct receiver_destination *given,
+                                   struct receiver *receiver, struct buf *plain)
+{
+    const bool has_key = given->routing_key.len > 0;
+    if (given->url.len > 0 || (has_key && receiver->format != RECEIVER_PAGERDUTY)) {
+        return receiver_set_destination(receiver, given, put->note);
+    }
+    if (receiver->credentials.len == 0 ||
+        given->format.len + given->signing_secret.len + given->username.len + given->password.len >
+            0) {
+        return err_note_set(put->note, ERR_BAD_INPUT,
+                            "a URL is required for a new receiver, and to change the format or "
+                            "the credentials");
+    }
+    const char *problem = alert_rules_decrypt_receiver(api_context(put->request), receiver, plain);
+    if (problem != NULL) {
+        return err_note_set(put->note, ERR_CONFLICT, "%s", problem);
+    }
+    const struct receiver_destination with_new_key = {.url = receiver->url,
+                                                      .routing_key = given->routing_key};
+    return has_key ? receiver_set_destination(receiver, &with_new_key, put->note) : ERR_OK;
+}
+
+static enum err check_and_encode_receiver(const struct alert_put_request *put,
+                                          const struct receiver *receiver)
+{
+    TRY(receiver_check_options(receiver, put->note));
+    if (receiver_needs_fourth_level(receiver) &&
+        node_level(put->request->frontend->web->node) < LEVEL_FOURTH) {
+        return err_note_set(put->note, ERR_UNSUPPORTED, WEB_NOT_YET);
+    }
+    return alert_rules_encode_receiver(api_context(put->request), receiver, put->command,
+                                       put->note);
+}
+
+/* Options that the request lacks keep their values, so that replacing a URL does not reroute
+ * alerts. */
 static enum err encode_put_receiver_command(void *context, struct table_txn *txn)
 {
     const struct alert_put_request *put = context;
-    struct receiver receiver = {.name = put->request->rest};
-    struct bytes format = {NULL, 0};
-    const struct web_field fields[] = {{"url", WEB_STRING, &receiver.url},
-                                       {"format", WEB_STRING, &format},
-                                       {"secret", WEB_STRING, &receiver.secret}};
+    struct receiver stored = {.name = put->request->rest, .repeat_ms = RECEIVER_REPEAT_DEFAULT_MS};
+    TRY(err_ignore(receiver_get(txn, stored.name, &stored), ERR_NOT_FOUND));
+    struct receiver receiver = stored;
+    struct receiver_destination given = {0};
+    uint64_t repeat_ms = UINT64_MAX;
+    const struct web_field fields[] = {{"url", WEB_STRING, &given.url},
+                                       {"format", WEB_STRING, &given.format},
+                                       {"secret", WEB_STRING, &given.signing_secret},
+                                       {"routingkey", WEB_STRING, &given.routing_key},
+                                       {"username", WEB_STRING, &given.username},
+                                       {"password", WEB_STRING, &given.password},
+                                       {"from", WEB_STRING, &receiver.from},
+                                       {"to", WEB_STRING, &receiver.to},
+                                       {"matchers", WEB_STRING, &receiver.matchers},
+                                       {"repeat", WEB_DURATION, &repeat_ms}};
     TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
-    TRY(receiver_validate(&receiver, format, put->note));
-    TRY(alert_rules_encode_receiver(api_context(put->request), &receiver, put->command, put->note));
-    return alerts_api_check_item_limit(put, txn, ALERT_ITEM_RECEIVER, RECEIVERS_MAX);
+    TRY(alerts_api_check_item_limit(put, txn, ALERT_ITEM_RECEIVER, RECEIVERS_MAX));
+    struct buf plain = {0};
+    enum err err = choose_destination(put, &given, &receiver, &plain);
+    if (receiver.format != RECEIVER_EMAIL) {
+        receiver.from.len = receiver.from.data == stored.from.data ? 0 : receiver.from.len;
+        receiver.to.len = receiver.to.data == stored.to.data ? 0 : receiver.to.len;
+    }
+    receiver.matchers = text_trim(receiver.matchers);
+    receiver.repeat_ms = repeat_ms != UINT64_MAX                    ? repeat_ms
+                         : receiver.format == RECEIVER_ALERTMANAGER ? RECEIVER_REPEAT_DEFAULT_MS
+                                                                    : stored.repeat_ms;
+    if (err == ERR_OK) {
+        err = check_and_encode_receiver(put, &receiver);
+    }
+    secret_box_wipe_plaintext(&plain);
+    return err;
 }
 
 void alerts_api_change_receiver(const struct web_ask *request)
@@ -136,6 +216,8 @@ struct test_notification_target {
     const char *console;
     enum receiver_format format;
     struct notification_request request;
+    struct buf credentials; /* the decrypted credentials of the receiver */
+    struct buf stored;      /* a copy of the receiver's value; `request` borrows from both */
     struct err_note note;
 };
 
@@ -161,15 +243,20 @@ static enum err build_test_notification_request(void *context, struct table_txn 
                             BYTES_PRINT(text_truncate(name, ALERT_NAME_MAX)));
     }
     TRY(err);
+    if (receiver.format == RECEIVER_EMAIL) {
+        struct bytes value;
+        TRY(alert_store_get(txn, ALERT_ITEM_RECEIVER, receiver.name, &value));
+        buf_init(&target->stored, value.len);
+        TRY(buf_append(&target->stored, value));
+        CHECK(receiver_decode(receiver.name, buf_bytes(&target->stored), &receiver));
+    }
     target->format = receiver.format;
-    struct buf plain;
-    const char *problem = alert_rules_decrypt_receiver(target->rules, &receiver, &plain);
-    err = problem != NULL
-              ? err_note_set(&target->note, ERR_CONFLICT, "%s", problem)
-              : notification_build_test_request(&receiver, target->console, clk_cluster_ms(),
-                                                &target->request, &target->note);
-    secret_box_wipe_plaintext(&plain);
-    return err;
+    const char *problem =
+        alert_rules_decrypt_receiver(target->rules, &receiver, &target->credentials);
+    return problem != NULL
+               ? err_note_set(&target->note, ERR_CONFLICT, "%s", problem)
+               : notification_build_test_request(&receiver, target->console, clk_wall_ms(),
+                                                 &target->request, &target->note);
 }
 
 static void on_test_notification_done(struct web_fetch *visit, enum err err, struct bytes response,
@@ -180,14 +267,15 @@ static void on_test_notification_done(struct web_fetch *visit, enum err err, str
     if (err == ERR_OK) {
         err = notification_check_response(test->format, response, note);
     }
-    if (err != ERR_OK) {
+    if (err != ERR_OK || note->text[0] != '\0') {
         web_refuse_status(test->request.frontend, test->request.http, 502, "notification_failed",
-                          "the test notification was not delivered: %s",
+                          "the test notification was not delivered%s: %s",
+                          err == ERR_OK ? " to all recipients" : "",
                           note->text[0] != '\0' ? note->text : err_text(err));
         return;
     }
     web_json_object_begin(&test->request, &out);
-    json_out_field_str(&out, "format", RECEIVER_FORMATS[test->format]);
+    json_out_field_str(&out, "format", RECEIVER_SERVICES[test->format].name);
     web_send_json_object(&test->request, &out);
 }
 
@@ -221,9 +309,13 @@ void alerts_api_test_notification(const struct web_ask *request)
         test->format = target.format;
         test->visit.done = on_test_notification_done;
         web_fetch_start(&test->visit,
-                        &(struct web_fetch_request){.url = buf_bytes(&target.request.url),
-                                                    .body = buf_bytes(&target.request.body)});
+                        &(struct web_fetch_request){
+                            .url = buf_bytes(&target.request.url),
+                            .body = buf_bytes(&target.request.body),
+                            .mail = target.request.is_mail ? &target.request.mail : NULL});
     }
     notification_request_free(&target.request);
+    secret_box_wipe_plaintext(&target.credentials);
+    secret_box_wipe_plaintext(&target.stored);
     json_decref(body);
 }

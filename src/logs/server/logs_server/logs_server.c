@@ -183,6 +183,7 @@ static enum err start_alert_rules(void *state, struct err_note *note)
     struct cluster_server *cluster = self->cluster;
     (void)note;
     TRY(alert_rules_start(cluster->node, &cluster->ring, self->searches, self->ingest,
+                          cluster->certificates.outgoing[node_edge_count(cluster->node)],
                           &self->alert_rules));
     secret_forget(&cluster->ring); /* no later component needs the secrets */
     cluster->on_secret[cluster->on_secret_count++] =

@@ -1,5 +1,5 @@
 /* What the parts around the log store decide by themselves: the values of labels, and alerts. */
-#include "alert_rules/notification.h"
+#include "alert_rules/alerts.h"
 #include "alert_template/alert_template.h"
 #include "ingest/ingest_label_limit.h"
 #include "test.h"
@@ -109,22 +109,6 @@ static bool apply_found_series(struct alert_set *alerts, const char *letters, cl
     return alerts_apply_evaluation(alerts, &found, &RULE, NOON + after_ms);
 }
 
-/* The webhook is called, and gets this text. */
-static void assert_notification(struct alert_set *alerts, bool speaks, const char *text)
-{
-    const struct receiver receiver = {.format = RECEIVER_SLACK};
-    struct notification_request request;
-    assert_true(alerts_prune_and_check_if_due(alerts, speaks));
-    assert_int_equal(
-        notification_build_request(&(struct notification){&receiver, &RULE, alerts, "", NOON},
-                                   &request, NULL),
-        ERR_OK);
-    alerts_mark_sent(alerts);
-    request.body.data[request.body.len - 2] = '\0';
-    assert_string_equal((const char *)request.body.data + strlen("{\"text\":\""), text);
-    notification_request_free(&request);
-}
-
 static void an_alert_fires_after_its_series_has_matched_long_enough(void **state)
 {
     (void)state;
@@ -132,53 +116,11 @@ static void an_alert_fires_after_its_series_has_matched_long_enough(void **state
     assert_false(apply_found_series(&alerts, "ab", 0));
     assert_false(apply_found_series(&alerts, "a", FOR_MS / 2));
     assert_false(apply_found_series(&alerts, "ab", FOR_MS - 1));
-    assert_false(alerts_prune_and_check_if_due(&alerts, true));
     assert_true(apply_found_series(&alerts, "ab", FOR_MS));
     assert_int_equal(alerts_count_firing(&alerts), 1);
-    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
-    alerts_mark_notified(&alerts);
-    assert_false(alerts_prune_and_check_if_due(&alerts, true));
     assert_true(apply_found_series(&alerts, "", FOR_MS + 1));
-    assert_notification(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
-    alerts_mark_notified(&alerts);
-    assert_false(alerts_prune_and_check_if_due(&alerts, true));
-    assert_int_equal(alerts.count, 0);
-    alert_set_free(&alerts);
-}
-
-static void a_notification_is_retried_and_later_changes_follow(void **state)
-{
-    (void)state;
-    struct alert_set alerts = {0};
-    (void)apply_found_series(&alerts, "<", 0);
-    (void)apply_found_series(&alerts, "<", FOR_MS);
-    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
-    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
-    (void)apply_found_series(&alerts, "", FOR_MS + 1);
-    (void)apply_found_series(&alerts, "<", FOR_MS + 2);
-    alerts_mark_notified(&alerts);
-    assert_notification(&alerts, true, "resolved: r is 7 `{s=\\\"?\\\"}`");
-    alerts_mark_notified(&alerts);
-    assert_false(alerts_prune_and_check_if_due(&alerts, true));
-    assert_true(apply_found_series(&alerts, "<", 2 * FOR_MS + 2));
-    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"?\\\"}`");
-    alert_set_free(&alerts);
-}
-
-static void a_former_sender_resolves_only_the_alerts_it_has_notified(void **state)
-{
-    (void)state;
-    struct alert_set alerts = {0};
-    (void)apply_found_series(&alerts, "a", 0);
-    (void)apply_found_series(&alerts, "ab", FOR_MS);
-    assert_false(alerts_prune_and_check_if_due(&alerts, false));
-    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
-    alerts_mark_notified(&alerts);
-    (void)apply_found_series(&alerts, "ab", 2 * FOR_MS);
-    (void)apply_found_series(&alerts, "a", 2 * FOR_MS + 1);
-    assert_false(alerts_prune_and_check_if_due(&alerts, false));
-    (void)apply_found_series(&alerts, "", 2 * FOR_MS + 2);
-    assert_notification(&alerts, false, "resolved: r is 7 `{s=\\\"a\\\"}`");
+    assert_int_equal(alerts.count, 1);
+    assert_int_equal(alerts.at[0].state, ALERT_RESOLVED);
     alert_set_free(&alerts);
 }
 
@@ -213,49 +155,18 @@ static void a_standby_keeps_a_resolution_until_the_sender_has_delivered_it(void 
     struct alert_set standby = {0};
     (void)apply_found_series(&sender, "ab", 0);
     (void)apply_found_series(&sender, "ab", FOR_MS);
-    alerts_mark_sent(&sender);
-    alerts_mark_notified(&sender);
+    sender.at[0].notified = sender.at[1].notified = ALERT_FIRING;
     replicate_record(&sender, &standby);
     assert_int_equal(alerts_count_firing(&standby), 2);
-    assert_false(alerts_prune_and_check_if_due(&standby, true));
 
     (void)apply_found_series(&standby, "", FOR_MS + 1);
-    assert_false(alerts_prune_and_check_if_due(&standby, false));
     (void)apply_found_series(&sender, "b", FOR_MS + 1);
-    alerts_mark_sent(&sender);
-    alerts_mark_notified(&sender);
+    sender.at[0].notified = ALERT_RESOLVED;
     replicate_record(&sender, &standby);
-    assert_notification(&standby, true, "resolved: r is 7 `{s=\\\"b\\\"}`");
+    assert_int_equal(standby.at[0].notified, ALERT_RESOLVED);
+    assert_int_equal(standby.at[1].notified, ALERT_FIRING);
     alert_set_free(&sender);
     alert_set_free(&standby);
-}
-
-static void a_silence_hides_only_the_resolutions_of_unknown_alerts(void **state)
-{
-    (void)state;
-    struct alert_set alerts = {0};
-    (void)apply_found_series(&alerts, "ab", 0);
-    (void)apply_found_series(&alerts, "ab", FOR_MS);
-    alerts.at[1].is_silenced = true;
-    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"a\\\"}`");
-    alerts_mark_notified(&alerts);
-    alerts.at[0].is_silenced = true;
-    (void)apply_found_series(&alerts, "", FOR_MS + 1);
-    assert_notification(&alerts, true, "resolved: r is 7 `{s=\\\"a\\\"}`");
-    alert_set_free(&alerts);
-}
-
-static void an_undelivered_resolution_is_abandoned_after_an_hour(void **state)
-{
-    (void)state;
-    struct alert_set alerts = {0};
-    (void)apply_found_series(&alerts, "ab", 0);
-    (void)apply_found_series(&alerts, "ab", FOR_MS);
-    (void)apply_found_series(&alerts, "b", FOR_MS + 1);
-    assert_int_equal(alerts_abandon_undelivered(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS), 0);
-    assert_int_equal(alerts_abandon_undelivered(&alerts, NOON + FOR_MS + ALERTS_RETRY_MS + 1), 1);
-    assert_notification(&alerts, true, "firing: r is 7 `{s=\\\"b\\\"}`");
-    alert_set_free(&alerts);
 }
 
 static void templates_expand_as_in_prometheus(void **state)
@@ -297,12 +208,8 @@ int main(void)
         cmocka_unit_test(the_table_of_values_is_bounded),
         cmocka_unit_test(a_service_with_many_label_names_does_not_block_others),
         cmocka_unit_test(an_alert_fires_after_its_series_has_matched_long_enough),
-        cmocka_unit_test(a_notification_is_retried_and_later_changes_follow),
-        cmocka_unit_test(a_former_sender_resolves_only_the_alerts_it_has_notified),
         cmocka_unit_test(series_beyond_the_limit_are_counted),
         cmocka_unit_test(a_standby_keeps_a_resolution_until_the_sender_has_delivered_it),
-        cmocka_unit_test(a_silence_hides_only_the_resolutions_of_unknown_alerts),
-        cmocka_unit_test(an_undelivered_resolution_is_abandoned_after_an_hour),
         cmocka_unit_test(templates_expand_as_in_prometheus),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

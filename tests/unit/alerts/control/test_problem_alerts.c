@@ -1,7 +1,7 @@
 /* Tests which problems raise the alerts of the built-in rules, and what those alerts contain. */
 #include "alert_rules/builtin_rules.h"
-#include "alert_rules/notification.h"
 #include "alert_rules/problem_alerts.h"
+#include "notification/notification.h"
 #include "test.h"
 
 #define NOON UINT64_C(1798286400000)
@@ -143,7 +143,11 @@ static void a_chat_message_has_the_cause_the_next_step_and_the_consequences(void
     struct fixture fixture = fixture_of(PROBLEM_NO_QUORUM);
     assert_int_equal(evaluate(&fixture, PROBLEM_CRITICAL, 0), 1);
     const struct receiver receiver = {.format = RECEIVER_SLACK};
-    const struct notification notification = {&receiver, &fixture.rule, &fixture.alerts, "", NOON};
+    const struct notification_alert alert = {.annotations =
+                                                 buf_bytes(&fixture.alerts.at[0].annotations)};
+    const struct notification_group group = {
+        .rule = fixture.rule.name, .is_of_problems = true, .alerts = &alert, .count = 1};
+    const struct notification notification = {&receiver, &group, 1, "", NOON};
     struct notification_request request;
     assert_int_equal(notification_build_request(&notification, &request, NULL), ERR_OK);
     assert_int_equal(buf_append(&request.body, bytes_of("", 1)), ERR_OK);

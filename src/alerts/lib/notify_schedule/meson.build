@@ -1,0 +1,1 @@
+lib_sources += files('notify_pace.c', 'notify_receipts.c')
