@@ -1,9 +1,11 @@
 /* Tests of base/text: what each form accepts, refuses, and gives. */
+#include "text/real.h"
 #include "text/text.h"
 
 #include "rnd/rnd.h"
 #include "test.h"
 
+#include <stdio.h>
 #include <string.h>
 #include <time.h>
 
@@ -653,6 +655,30 @@ static void this_machine_is_told_from_others(void **state)
     }
 }
 
+static void doubles_are_formatted_as_by_the_c_library(void **state)
+{
+    (void)state;
+    struct rnd rnd;
+    rnd_init(&rnd, 1);
+    for (uint64_t i = 0; i < 30000; i++) {
+        const uint64_t mantissa = rnd_u64(&rnd) >> 12 >> i % 53 << i % 53;
+        const uint64_t bits = i % 2 << 63 | (1005 + rnd_below(&rnd, 72)) << 52 | mantissa;
+        double value = (double)rnd_below(&rnd, 1000) / 10000;
+        if (i % 10 != 0) {
+            memcpy(&value, &bits, sizeof(value));
+        }
+        char expected[REAL_TEXT_MAX];
+        char text[REAL_TEXT_MAX];
+        double parsed = 0;
+        for (int digits = 15; digits <= 17 && (digits == 15 || parsed < value || parsed > value);
+             digits++) {
+            (void)snprintf(expected, sizeof(expected), "%.*g", digits, value);
+            assert_int_equal(real_parse_double(bytes_of_str(expected), &parsed), ERR_OK);
+        }
+        assert_true(bytes_eq_str(real_format(value, text), expected));
+    }
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -682,6 +708,7 @@ int main(void)
         cmocka_unit_test(base64_gives_the_published_texts),
         cmocka_unit_test(base64_that_no_encoder_gives_is_refused),
         cmocka_unit_test(random_bytes_survive_each_coding),
+        cmocka_unit_test(doubles_are_formatted_as_by_the_c_library),
         cmocka_unit_test(decimal_has_no_leading_zeros),
         cmocka_unit_test(hexadecimal_has_sixteen_digits),
         cmocka_unit_test(times_are_read_to_the_nanosecond),
