@@ -28,6 +28,7 @@ enum {
     GROUP_NAME_MAX = 128,     /* PCRE2's limit on the length of group names */
     SEARCHES_BEFORE_JIT = 16, /* most expressions in label selectors are used fewer times */
     TRANSLATION_MAX = 16 * REGEX_GO_PATTERN_MAX,
+    PIECE_LIST_BYTES = REGEX_GO_PATTERN_MAX / 2,
     REPAIRED_MAX = 16 * 1024 * 1024,
     REPAIRED_KEPT = 4096
 };
@@ -36,6 +37,10 @@ struct regex_go {
     struct bytes pattern; /* copy of the pattern, owned by this struct */
     enum regex_go_match_mode mode;
     struct regex_required_literals literals;
+    struct regex_literal_set set; /* if not empty, regex_go_matches needs nothing else */
+    /* A pattern beyond REGEX_GO_PATTERN_MAX has no `code`. Unless it is a set, it is a chain of
+     * shorter expressions that begins here, each with a part of its alternatives. */
+    struct regex_go *next_piece;
     pcre2_general_context *memory;
     pcre2_match_context *context;
     pcre2_match_data *data;
@@ -127,29 +132,93 @@ static enum err compile_go_pattern(struct regex_go *regex, bool is_automaton, st
     return err;
 }
 
-enum err regex_go_new(struct bytes pattern, enum regex_go_match_mode mode,
-                      struct regex_go **ret_regex, struct err_note *note)
+/* Returns the length of the longest prefix of `text` that is valid UTF-8. */
+static size_t valid_utf8_prefix_len(struct bytes text)
 {
-    if (pattern.len > REGEX_GO_PATTERN_MAX) {
-        return err_note_set(note, ERR_BAD_INPUT,
-                            "a regular expression must not be longer than %d bytes",
-                            REGEX_GO_PATTERN_MAX);
+    size_t at = 0;
+    for (size_t len = 1; at < text.len && len > 0; at += len) {
+        if (text.len - at >= 8 && (get_u64(text.data + at) & 0x8080808080808080U) == 0) {
+            len = 8;
+        } else {
+            len = text.data[at] < 0x80 ? 1 : text_letter_len(bytes_from(text, at));
+        }
     }
+    return at;
+}
+
+static struct regex_go *regex_go_alloc(struct bytes pattern, enum regex_go_match_mode mode)
+{
     struct regex_go *regex = mem_alloc(sizeof(*regex));
     regex->pattern = bytes_of(mem_dup_bytes(pattern), pattern.len);
     regex->mode = mode;
-    regex->memory = pcre2_general_context_create(pcre_heap_alloc, pcre_heap_free, regex);
     buf_init(&regex->repaired, REPAIRED_MAX);
-    if (compile_go_pattern(regex, false, note) != ERR_OK) {
+    return regex;
+}
+
+static enum err compile_for_matching(struct regex_go *regex, struct err_note *note)
+{
+    regex->memory = pcre2_general_context_create(pcre_heap_alloc, pcre_heap_free, regex);
+    TRY(compile_go_pattern(regex, false, note));
+    regex->data = pcre2_match_data_create_from_pattern(regex->code, regex->memory);
+    regex->context = pcre2_match_context_create(regex->memory);
+    (void)pcre2_set_callout(regex->context, charge_match_steps, regex);
+    (void)pcre2_set_heap_limit(regex->context, HEAP_MAX_KIB);
+    return ERR_OK;
+}
+
+static enum err report_too_long(struct err_note *note)
+{
+    return err_note_set(note, ERR_BAD_INPUT,
+                        "apart from one list of alternatives, it must not be longer than %d bytes",
+                        REGEX_GO_PATTERN_MAX);
+}
+
+/* PCRE2 limits the size of compiled code, so a long list is compiled in pieces. */
+static enum err compile_pieces(struct regex_go *regex, const struct regex_alternation *alternation,
+                               struct err_note *note)
+{
+    struct buf text;
+    buf_init(&text, REGEX_GO_PATTERN_MAX);
+    enum err err = ERR_OK;
+    for (size_t at = 0; err == ERR_OK && at <= alternation->list.len;) {
+        const struct bytes rest = bytes_from(alternation->list, at);
+        const size_t len = regex_alternatives_len(rest, PIECE_LIST_BYTES);
+        at += len + 1;
+        buf_clear(&text);
+        struct writer to = writer_of(&text);
+        write_raw(&to, alternation->before);
+        write_raw(&to, bytes_of(rest.data, len));
+        write_raw(&to, alternation->after);
+        struct regex_go *piece = regex_go_alloc(buf_bytes(&text), regex->mode);
+        piece->next_piece = regex->next_piece;
+        regex->next_piece = piece;
+        err = to.err == ERR_OK ? compile_for_matching(piece, note) : report_too_long(note);
+    }
+    buf_done(&text);
+    return err;
+}
+
+enum err regex_go_new(struct bytes pattern, enum regex_go_match_mode mode,
+                      struct regex_go **ret_regex, struct err_note *note)
+{
+    struct regex_go *regex = regex_go_alloc(pattern, mode);
+    struct regex_alternation alternation = {0};
+    const bool is_list = mode != REGEX_GO_PLAIN && regex_find_alternation(pattern, &alternation);
+    const bool is_set = is_list && mode == REGEX_GO_WHOLE &&
+                        valid_utf8_prefix_len(pattern) == pattern.len &&
+                        regex_literal_set_init(&alternation, &regex->set);
+    enum err err = ERR_OK;
+    if (pattern.len <= REGEX_GO_PATTERN_MAX) {
+        err = compile_for_matching(regex, note);
+    } else if (!is_set) {
+        err = is_list ? compile_pieces(regex, &alternation, note) : report_too_long(note);
+    }
+    if (err != ERR_OK) {
         regex_go_free(regex);
         pattern.len = pattern.len < 60 ? pattern.len : 60;
         return err_note_wrap(note, ERR_BAD_INPUT, "invalid regular expression `%.*s`",
                              BYTES_PRINT(pattern));
     }
-    regex->data = pcre2_match_data_create_from_pattern(regex->code, regex->memory);
-    regex->context = pcre2_match_context_create(regex->memory);
-    (void)pcre2_set_callout(regex->context, charge_match_steps, regex);
-    (void)pcre2_set_heap_limit(regex->context, HEAP_MAX_KIB);
     *ret_regex = regex;
     return ERR_OK;
 }
@@ -159,6 +228,13 @@ void regex_go_free(struct regex_go *regex)
     if (regex == NULL) {
         return;
     }
+    while (regex->next_piece != NULL) {
+        struct regex_go *piece = regex->next_piece;
+        regex->next_piece = piece->next_piece;
+        piece->next_piece = NULL;
+        regex_go_free(piece);
+    }
+    mem_free(regex->set.values);
     pcre2_code_free(regex->code);
     pcre2_code_free(regex->automaton);
     pcre2_match_data_free(regex->data);
@@ -176,9 +252,15 @@ size_t regex_go_required_literals(const struct regex_go *regex, const struct byt
     return regex->literals.count;
 }
 
+size_t regex_go_exact_values(const struct regex_go *regex, const struct bytes **ret_values)
+{
+    *ret_values = regex->set.values;
+    return regex->set.count;
+}
+
 size_t regex_go_group_count(const struct regex_go *regex)
 {
-    return pcre2_get_ovector_count(regex->data) - 1;
+    return regex->code == NULL ? 0 : pcre2_get_ovector_count(regex->data) - 1;
 }
 
 struct bytes regex_go_group_name(const struct regex_go *regex, size_t group)
@@ -198,20 +280,6 @@ struct bytes regex_go_group_name(const struct regex_go *regex, size_t group)
 }
 
 /* ---- searching ------------------------------------------------------------------------------- */
-
-/* Returns the length of the longest prefix of `text` that is valid UTF-8. */
-static size_t valid_utf8_prefix_len(struct bytes text)
-{
-    size_t at = 0;
-    for (size_t len = 1; at < text.len && len > 0; at += len) {
-        if (text.len - at >= 8 && (get_u64(text.data + at) & 0x8080808080808080U) == 0) {
-            len = 8;
-        } else {
-            len = text.data[at] < 0x80 ? 1 : text_letter_len(bytes_from(text, at));
-        }
-    }
-    return at;
-}
 
 static uint64_t step_budget(struct bytes text, uint64_t steps_per_byte)
 {
@@ -308,8 +376,8 @@ static bool misses_required_literal(const struct regex_go *regex, struct bytes t
             memmem(text.data, text.len, literal.data, literal.len) == NULL);
 }
 
-enum err regex_go_matches(struct regex_go *regex, struct bytes text, bool *ret_found,
-                          struct err_note *note)
+static enum err match_compiled(struct regex_go *regex, struct bytes text, bool *ret_found,
+                               struct err_note *note)
 {
     int found = PCRE2_ERROR_NOMATCH;
     if (!misses_required_literal(regex, text)) {
@@ -333,9 +401,32 @@ enum err regex_go_matches(struct regex_go *regex, struct bytes text, bool *ret_f
     return ERR_OK;
 }
 
+enum err regex_go_matches(struct regex_go *regex, struct bytes text, bool *ret_found,
+                          struct err_note *note)
+{
+    bool found = false;
+    if (regex->set.count > 0) {
+        found = regex_literal_set_contains(&regex->set, text);
+    } else if (regex->code != NULL) {
+        TRY(match_compiled(regex, text, &found, note));
+    }
+    for (struct regex_go *piece = regex->next_piece; piece != NULL && !found;
+         piece = piece->next_piece) {
+        TRY(match_compiled(piece, text, &found, note));
+    }
+    *ret_found = found;
+    return ERR_OK;
+}
+
 enum err regex_go_find_first(struct regex_go *regex, struct bytes text, bool *ret_found,
                              struct err_note *note)
 {
+    if (regex->code == NULL) {
+        return err_note_set(note, ERR_TOO_LARGE,
+                            "a regular expression that captures text must not be longer than %d "
+                            "bytes",
+                            REGEX_GO_PATTERN_MAX);
+    }
     if (set_search_text_as_valid_utf8(regex, text, STEPS_PER_BYTE) != ERR_OK) {
         return report_too_expensive(regex, note);
     }

@@ -17,7 +17,9 @@
 #include "bytes/bytes.h"
 
 enum {
-    REGEX_GO_PATTERN_MAX = 16 * 1024, /* maximum pattern length in bytes */
+    /* Limit (bytes): A regular expression in LogQL or PromQL. An expression that captures nothing
+     * may also have one list of alternatives of any length, such as the values of a variable. */
+    REGEX_GO_PATTERN_MAX = 16 * 1024,
     REGEX_GO_LITERALS_MAX = 4
 };
 
@@ -38,6 +40,10 @@ void regex_go_free(struct regex_go *regex);
 /* Sets `*ret_literals` to literal substrings that every match contains, and returns their number.
  * They are borrowed from `regex`. */
 size_t regex_go_required_literals(const struct regex_go *regex, const struct bytes **ret_literals);
+/* If the mode is REGEX_GO_WHOLE and the pattern is a list of literals, sets `*ret_values` to the
+ * texts that match, sorted and borrowed from `regex`, and returns their number. Otherwise returns
+ * 0. */
+size_t regex_go_exact_values(const struct regex_go *regex, const struct bytes **ret_values);
 /* Returns the number of capture groups. Groups are numbered from 1. */
 size_t regex_go_group_count(const struct regex_go *regex);
 /* Returns the name of a capture group, borrowed from `regex`, or an empty slice if the group has no
@@ -51,7 +57,7 @@ ERR_CHECKED enum err regex_go_matches(struct regex_go *regex, struct bytes text,
 /* regex_go_find_first finds the first match in `text`, and regex_go_find_next finds each following
  * match. The text must stay valid meanwhile. Both return ERR_TOO_LARGE with a note if the search
  * exceeds its cost limit, or if only the fallback automaton finds a match, since it cannot capture
- * groups. */
+ * groups, or if the pattern is longer than REGEX_GO_PATTERN_MAX. */
 ERR_CHECKED enum err regex_go_find_first(struct regex_go *regex, struct bytes text, bool *ret_found,
                                          struct err_note *note);
 ERR_CHECKED enum err regex_go_find_next(struct regex_go *regex, bool *ret_found,

@@ -22,4 +22,29 @@ ERR_CHECKED enum err regex_translate(struct bytes pattern, bool for_automaton, s
                                      struct regex_required_literals *literals,
                                      struct err_note *note);
 
+/* A pattern, divided around a list of alternatives. A text matches the pattern if and only if it
+ * matches with some part of the list in place of the whole list. */
+struct regex_alternation {
+    struct bytes before;
+    struct bytes list; /* a|b|c */
+    struct bytes after;
+};
+
+/* Returns false if the pattern cannot be divided in that way. */
+bool regex_find_alternation(struct bytes pattern, struct regex_alternation *ret_alternation);
+/* Returns the length of the alternatives at the start of `list` that fit into `len_max` bytes, or
+ * of the first alternative if it is longer. */
+size_t regex_alternatives_len(struct bytes list, size_t len_max);
+
+/* The only texts that an expression matches as a whole. */
+struct regex_literal_set {
+    struct bytes *values; /* sorted and distinct; the owner frees the array with mem_free */
+    size_t count;
+};
+
+/* Returns false if the pattern is not a plain list of literals. */
+bool regex_literal_set_init(const struct regex_alternation *alternation,
+                            struct regex_literal_set *ret_set);
+bool regex_literal_set_contains(const struct regex_literal_set *set, struct bytes text);
+
 #endif

@@ -556,6 +556,53 @@ static void expressions_mean_what_they_do_in_go(void **state)
     }
 }
 
+static enum err compile_list(const char *const form[3], size_t bytes, struct regex_go **ret_regex)
+{
+    struct buf pattern = {.max = QL_TEXT_MAX};
+    CHECK_OK(buf_printf(&pattern, "%s", form[0]));
+    for (unsigned i = 0; pattern.len < bytes; i++) {
+        CHECK_OK(buf_printf(&pattern, "pod%s%u|", form[1], i));
+    }
+    CHECK_OK(buf_printf(&pattern, "last%s", form[2]));
+    struct err_note note = {{0}};
+    const enum err err = regex_go_new(buf_bytes(&pattern), REGEX_GO_WHOLE, ret_regex, &note);
+    buf_done(&pattern);
+    return err;
+}
+
+/* Tests the limit REGEX_GO_PATTERN_MAX. */
+static void a_list_of_alternatives_may_have_any_length(void **state)
+{
+    (void)state;
+    /* clang-format off */
+    static const char *const rows[][5] = { /* before, within, after; a match, and no match */
+        {"", "\\.", "", "pod.7", "podx7"}, {"(", "\\|", ")", "pod|7", "7"}, {"^(?:", "-", "|)$", "", "pod"},
+        {"(", ".", ")", "podx7", "podx7x"}, {"a-(", "[|)]", "):[0-9]+", "a-last:80", "last:80"},
+        {"(?i)", "-", "", "LAST", "lastx"}, {"(?i:(", "(x|y)", "))z", "podY7z", "lastZ"},
+    };
+    /* clang-format on */
+    struct regex_go *regex = NULL;
+    for (size_t i = 0; i < 2 * COUNT(rows); i++) {
+        const struct bytes *values = NULL;
+        assert_int_equal(compile_list(rows[i / 2], i % 2 == 0 ? 200 : 100000, &regex), ERR_OK);
+        assert_int_equal(regex_go_exact_values(regex, &values) > 0, i / 2 < 3);
+        for (size_t k = 0; k < 2; k++) {
+            bool found = false;
+            assert_int_equal(
+                regex_go_matches(regex, bytes_of_str(rows[i / 2][3 + k]), &found, NULL), ERR_OK);
+            assert_int_equal(found, k == 0);
+        }
+        regex_go_free(regex);
+    }
+    static const char *const undividable[][3] = {
+        {"(", "", ")+"}, {"a|(?i)", "", ""}, {"(", "", ""}};
+    for (size_t i = 0; i < COUNT(undividable); i++) {
+        assert_int_equal(compile_list(undividable[i], REGEX_GO_PATTERN_MAX, &regex), ERR_BAD_INPUT);
+    }
+    assert_int_equal(compile_list(undividable[0], REGEX_GO_PATTERN_MAX - 16, &regex), ERR_OK);
+    regex_go_free(regex);
+}
+
 /* Backtracking alone would take years for some of these. */
 static void no_expression_takes_long(void **state)
 {
@@ -617,6 +664,7 @@ int main(void)
         WITH_RIG(what_one_line_may_cost_is_bounded),
         WITH_RIG(a_cancel_ends_a_line_and_a_selector),
         cmocka_unit_test(expressions_mean_what_they_do_in_go),
+        cmocka_unit_test(a_list_of_alternatives_may_have_any_length),
         WITH_RIG(no_expression_takes_long),
         WITH_RIG(a_deep_search_leaves_no_memory_behind),
     };
