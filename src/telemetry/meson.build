@@ -19,6 +19,7 @@ modules = [
   'control/ingest',
   'control/logstore_controller',
   'control/search',
+  'control/series_query',
   'serve/otlp_api',
   'serve/telemetry_http',
   'cli/telemetry_cli',

@@ -10,5 +10,6 @@ rows = [
   {'layer': 'control', 'names': ['search'],
     'with': [logs_node_rig, mem_disk_dep], 'backend': 'epoll', 'timeout': 600,
     'sources': files('control/search_model.c', 'control/search_nodes.c')},
+  {'layer': 'control', 'names': ['series_query'], 'with': mem_disk_dep, 'timeout': 120},
   {'layer': 'control', 'names': ['ingest_series'], 'timeout': 120},
 ]

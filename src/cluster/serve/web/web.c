@@ -124,6 +124,13 @@ static bool wants_pieces(const struct http_request *request)
     return door != NULL && door->wants_pieces != NULL && door->wants_pieces(request);
 }
 
+static bool allows_long_query(const struct http_server *server, struct bytes path)
+{
+    const struct web_frontend *frontend =
+        door_of(CONTAINER_OF_CONST(server, struct web, server), without_slashes(path));
+    return frontend != NULL && frontend->allows_long_queries;
+}
+
 /* ---- operations ------------------------------------------------------------------------------ */
 
 static void give_up(struct web_op *op)
@@ -230,6 +237,7 @@ void web_open(struct web *web, struct node_edge *edge, const struct web_config *
     http_server_init(&web->server, web->loop, &config->http, on_request);
     http_server_lanes(&web->server, lane_of);
     http_server_pieces(&web->server, wants_pieces);
+    http_server_long_queries(&web->server, allows_long_query);
     http_server_check_heads(&web->server);
     web_waits_init(web);
     web_bodies_open(web);

@@ -57,6 +57,7 @@ struct web_frontend {
     /* Selects the requests whose body is streamed to the handler; see http_server_pieces. If NULL,
      * bodies are buffered completely, up to a size limit. */
     bool (*wants_pieces)(const struct http_request *request);
+    bool allows_long_queries; /* see http_server_long_queries */
     /* Returns an extra header for each error response, allocated in the request's memory. May be
      * NULL. */
     struct http_field (*refusal_field)(const struct web_frontend *frontend,

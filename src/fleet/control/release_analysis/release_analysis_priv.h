@@ -39,7 +39,7 @@ struct release_analysis_periodic_query {
     struct buf text;
     struct bytes search_text; /* the query string passed to the search; points into `text` */
     bool runs;
-    bool has_ended; /* true once the query has finished at least once */
+    bool has_ended; /* true once the query has had a result, or was rejected for good */
     bool has_logged_error;
     clk_ns began;
     clk_ns due;

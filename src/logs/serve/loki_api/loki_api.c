@@ -73,6 +73,6 @@ static bool is_large_loki_push(const struct http_request *request)
     return telemetry_is_large_post(request) && bytes_eq_str(request->path, "/loki/api/v1/push");
 }
 
-const struct web_frontend LOKI_API = {ROUTES(LOKI_ROUTES), .errors = WEB_ERRORS_JSON,
-                                      .wants_pieces = is_large_loki_push,
-                                      .word_refusal = telemetry_write_text_error};
+const struct web_frontend LOKI_API = {
+    ROUTES(LOKI_ROUTES), .errors = WEB_ERRORS_JSON, .wants_pieces = is_large_loki_push,
+    .allows_long_queries = true, .word_refusal = telemetry_write_text_error};

@@ -16,7 +16,7 @@ enum {
      * upgrade */
     PORT_EDGES_MAX = 4,
     BODIES_BYTES_MAX = 32 * 1024 * 1024,
-    RESPONSES_BYTES_MAX = 96 * 1024 * 1024
+    RESPONSES_BYTES_MAX = 512 * 1024 * 1024
 };
 
 /* The web server of the listeners on one edge thread. */

@@ -54,16 +54,26 @@ static bool is_large_remote_write(const struct http_request *request)
             bytes_eq_str(request->path, "/prometheus/api/v1/write"));
 }
 
+static const char *error_type_of(uint16_t status, const char *text)
+{
+    if (status == 503 && bytes_has_prefix(bytes_of_str(text), BYTES_LITERAL(SEARCH_TIMED_OUT))) {
+        return "timeout";
+    }
+    return status == 404                   ? "not_found"
+           : status == 422                 ? "execution"
+           : status == 500                 ? "internal"
+           : status == 429 || status > 500 ? "unavailable"
+                                           : "bad_data";
+}
+
 static const char *write_prometheus_error(struct http_request *request, uint16_t status,
                                           const char *text)
 {
-    bool is_retryable = status == 429 || status >= 500;
     struct json_out out;
     json_out_init(&out, request->out, false);
     json_out_object(&out);
     json_out_field_str(&out, "status", "error");
-    json_out_field_str(&out, "errorType",
-                       status == 404 ? "not_found" : (is_retryable ? "unavailable" : "bad_data"));
+    json_out_field_str(&out, "errorType", error_type_of(status, text));
     json_out_field_str(&out, "error", text);
     json_out_object_end(&out);
     CHECK(out.err == ERR_OK);
@@ -88,6 +98,6 @@ static const struct web_route PROMETHEUS_ROUTES[] = {
 };
 /* clang-format on */
 
-const struct web_frontend PROMETHEUS_API = {ROUTES(PROMETHEUS_ROUTES), .errors = WEB_ERRORS_JSON,
-                                            .wants_pieces = is_large_remote_write,
-                                            .word_refusal = write_prometheus_error};
+const struct web_frontend PROMETHEUS_API = {
+    ROUTES(PROMETHEUS_ROUTES), .errors = WEB_ERRORS_JSON, .wants_pieces = is_large_remote_write,
+    .allows_long_queries = true, .word_refusal = write_prometheus_error};

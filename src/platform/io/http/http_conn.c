@@ -81,6 +81,7 @@ void http_conn_ready(struct http_conn *conn, struct http_exchange *exchange)
     if (conn->current == exchange) { /* a refusal */
         conn->current = NULL;
         buf_recycle(&exchange->content, HTTP_KEEP_BYTES);
+        buf_recycle(&exchange->long_query, 0);
         inflow_release(&conn->inflow);
         list_push_back(&conn->pending, &exchange->link);
         conn->pending_count++;
@@ -448,7 +449,7 @@ static size_t conn_read_head(struct http_conn *conn, struct bytes data)
     }
     struct http_exchange *exchange = conn->current;
     size_t used = data.len;
-    enum err err = http_head_feed(exchange->head, &exchange->head_bytes, data, &used);
+    enum err err = http_exchange_feed_head(exchange, data, &used);
     if (err == ERR_BAD_INPUT) {
         refuse_by_reason(exchange, (enum http1_reason)exchange->head->reason);
     } else if (err == ERR_OK) {
@@ -683,12 +684,13 @@ static void conn_report_inflow(struct http_conn *conn)
     size_t held = conn->ahead.len;
     size_t size = 0;
     if (exchange != NULL) {
-        held += exchange->head_bytes.len + exchange->content.len;
+        held += exchange->head_bytes.len + exchange->long_query.len + exchange->content.len;
+        size = exchange->long_query.len > 0 ? HTTP_LONG_QUERY_MAX + HTTP1_HEAD_MAX : 0;
     }
     if (exchange != NULL && conn->state == HTTP_READ_BODY) {
-        size = exchange->head_bytes.len + (exchange->head->framing == HTTP1_FRAMING_LENGTH
-                                               ? exchange->head->content_length
-                                               : conn->server->limits.http1.body_max_bytes);
+        size += exchange->head_bytes.len + (exchange->head->framing == HTTP1_FRAMING_LENGTH
+                                                ? exchange->head->content_length
+                                                : conn->server->limits.http1.body_max_bytes);
     }
     inflow_update(&conn->inflow, held, size);
 }

@@ -9,6 +9,7 @@ static struct http_exchange *exchange_new(struct http_server *server)
     const struct http_limits *limits = &server->limits;
     /* The parser's limits decide, these only have to be larger. */
     buf_init(&exchange->head_bytes, HTTP_READ_MAX);
+    buf_init(&exchange->long_query, HTTP_LONG_QUERY_MAX);
     buf_init(&exchange->content, (size_t)limits->http1.body_max_bytes + 1);
     buf_init(&exchange->out_head, limits->answer_max_bytes + HTTP1_HEAD_MAX);
     buf_init(&exchange->out, limits->answer_max_bytes + HTTP1_HEAD_MAX);
@@ -20,6 +21,7 @@ static struct http_exchange *exchange_new(struct http_server *server)
 static void exchange_free(struct http_exchange *exchange)
 {
     buf_done(&exchange->head_bytes);
+    buf_done(&exchange->long_query);
     buf_done(&exchange->content);
     buf_done(&exchange->out_head);
     buf_done(&exchange->out);
@@ -71,6 +73,7 @@ struct http_exchange *http_exchange_get(struct http_conn *conn)
     exchange->done = false;
     exchange->wants_continue = false;
     exchange->told_gone = false;
+    exchange->is_in_long_query = false;
     exchange->streaming = false;
     exchange->chunked = false;
     exchange->no_body = false;
@@ -94,7 +97,9 @@ void http_request_fill(struct http_exchange *exchange)
     } else if (request->path.len == 0) {
         request->path = BYTES_LITERAL("/");
     }
-    if (head->has_query) {
+    if (exchange->long_query.len > 0) {
+        request->query = http_query_of(buf_bytes(&exchange->long_query));
+    } else if (head->has_query) {
         request->query = http_query_of(http1_span_bytes(head->query, data));
     }
     request->body = buf_bytes(&exchange->content);
@@ -129,6 +134,7 @@ static void exchange_clean(struct http_exchange *exchange)
         exchange->head_is_cut = false;
     }
     buf_recycle(&exchange->head_bytes, HTTP_KEEP_BYTES);
+    buf_recycle(&exchange->long_query, 0);
     buf_recycle(&exchange->content, HTTP_KEEP_BYTES);
     buf_recycle(&exchange->out_head, HTTP_KEEP_BYTES);
     buf_recycle(&exchange->out, HTTP_KEEP_BYTES);

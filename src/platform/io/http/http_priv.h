@@ -122,7 +122,8 @@ struct http_exchange {
     struct http1_head *head;
     struct http1_body body;
     struct buf head_bytes;
-    struct buf content; /* the request's body */
+    struct buf long_query; /* the query string, if it did not fit into the request line */
+    struct buf content;    /* the request's body */
     /* The response head, plus the body if that was not built in `out`. For a streamed response: the
      * data that is queued behind `out`. */
     struct buf out_head;
@@ -147,7 +148,8 @@ struct http_exchange {
     /* 100 (Continue) is owed; sent after earlier responses, or when the handler reads the body */
     bool wants_continue;
     bool told_gone;
-    bool head_is_cut; /* http_request_rests has shrunk `head` to end after its last field */
+    bool is_in_long_query; /* the next bytes continue `long_query` */
+    bool head_is_cut;      /* http_request_rests has shrunk `head` to end after its last field */
     bool streaming;
     bool chunked;
     bool no_body; /* the response has no body (HEAD, 204, 304) */
@@ -168,6 +170,13 @@ static inline struct http_exchange *http_exchange_of(struct http_request *reques
  * ERR_BAD_INPUT if the head is rejected (see head->reason). */
 ERR_CHECKED enum err http_head_feed(struct http1_head *head, struct buf *held, struct bytes data,
                                     size_t *ret_used);
+
+/* --- http_long_query.c --- */
+
+/* Like http_head_feed, for a request that may have a long query string. After ERR_INCOMPLETE, only
+ * the first *ret_used bytes of `data` were consumed, which may be none. */
+ERR_CHECKED enum err http_exchange_feed_head(struct http_exchange *exchange, struct bytes data,
+                                             size_t *ret_used);
 
 /* --- http_exchange.c --- */
 

@@ -64,6 +64,13 @@ void http_server_pieces(struct http_server *server,
     server->wants_pieces = wants_pieces;
 }
 
+void http_server_long_queries(struct http_server *server,
+                              bool (*allows)(const struct http_server *server, struct bytes path))
+{
+    CHECK(server->conn_count == 0);
+    server->allows_long_query = allows;
+}
+
 void http_server_check_heads(struct http_server *server)
 {
     CHECK(server->conn_count == 0);

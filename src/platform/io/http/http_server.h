@@ -41,6 +41,8 @@ enum {
     HTTP_PIPELINE_MAX = 64,      /* concurrent requests on one connection */
     /* lane for requests that must not run concurrently with others on their connection */
     HTTP_LANE_ALONE = 0,
+    /* Limit (bytes): The query string in the URL of a request to the Loki or Prometheus API. */
+    HTTP_LONG_QUERY_MAX = 1024 * 1024,
 };
 
 struct http_limits {
@@ -130,6 +132,7 @@ struct http_server {
     void (*on_request)(struct http_request *request);
     uint8_t (*lane_of)(const struct http_request *request);
     bool (*wants_pieces)(const struct http_request *request);
+    bool (*allows_long_query)(const struct http_server *server, struct bytes path);
     struct bytes grpc_prefix;      /* empty if gRPC is not served */
     struct http1_limits unlimited; /* a copy of limits.http1 without the limit on body size */
     void (*on_drained)(struct http_server *server);
@@ -174,6 +177,11 @@ void http_server_lanes(struct http_server *server,
  * connection. Call this before the first connection. */
 void http_server_pieces(struct http_server *server,
                         bool (*wants_pieces)(const struct http_request *request));
+/* Accepts query strings of up to HTTP_LONG_QUERY_MAX bytes for the paths that `allows` selects.
+ * Such a query string is only in http_request.query, not in the parsed head. Call this before the
+ * first connection. */
+void http_server_long_queries(struct http_server *server,
+                              bool (*allows)(const struct http_server *server, struct bytes path));
 /* Lets the handler reject a request before its body is read. When a body does not arrive together
  * with its head and no earlier request is pending, on_request is first called with head_only set.
  * The handler then ends the request, which also ends the connection, or calls

@@ -13,15 +13,16 @@ static const struct {
     uint32_t workers;
     bool patient; /* the other threads of the process go first */
 } ranks[JOB_RANKS] = {
-    [JOB_SHORT] = {1, false},   [JOB_SNAPSHOT] = {1, false}, [JOB_COPY] = {2, false},
-    [JOB_RESTORE] = {1, false}, [JOB_LOOK] = {2, true},      [JOB_MESSAGES] = {2, false},
-    [JOB_BLOCKS] = {1, false},  [JOB_SEAL] = {1, false},     [JOB_SEARCH] = {2, true},
-    [JOB_WEB] = {2, false},     [JOB_TAIL] = {1, true},      [JOB_GATHER] = {2, false},
-    [JOB_RELEASE] = {2, false}, [JOB_COMPACT] = {1, true},
+    [JOB_SHORT] = {1, false},   [JOB_SNAPSHOT] = {1, false},   [JOB_COPY] = {2, false},
+    [JOB_RESTORE] = {1, false}, [JOB_LOOK] = {2, true},        [JOB_MESSAGES] = {2, false},
+    [JOB_BLOCKS] = {1, false},  [JOB_SEAL] = {1, false},       [JOB_SEARCH] = {2, true},
+    [JOB_WEB] = {2, false},     [JOB_TAIL] = {1, true},        [JOB_GATHER] = {2, false},
+    [JOB_RELEASE] = {2, false}, [JOB_COMPACT] = {1, true},     [JOB_QUERY] = {40, true},
+    [JOB_SERIES] = {24, true},  [JOB_SERIES_LONG] = {4, true},
 };
 
 enum {
-    RANK_WORKERS_MAX = 2
+    RANK_WORKERS_MAX = 40
 };
 
 struct rank {

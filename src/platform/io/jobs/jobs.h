@@ -50,6 +50,9 @@ enum job_priority {
     JOB_TAIL,    /* filters newly ingested log entries for live tails */
     JOB_RELEASE, /* writes, verifies, unpacks and removes the files of releases */
     JOB_COMPACT, /* merges the blocks of the metric store; lower priority than client requests */
+    JOB_QUERY,   /* coordinates a PromQL query, and waits for other nodes meanwhile */
+    JOB_SERIES,  /* reads metric series for a query that another node coordinates */
+    JOB_SERIES_LONG, /* does the same for a query over a long time range */
     JOB_RANKS
 };
 

@@ -13,10 +13,8 @@ enum {
 
 bool metric_store_is_active(const struct logstore_controller *logs)
 {
-    const bool queries_read_it = false; /* PromQL queries do not use this interface yet */
     /* A node that was restored or has lost its state may not know its feature level yet. */
-    return queries_read_it &&
-           (logs->had_metric_store || node_level(logs->controller.node) >= LEVEL_FOURTH);
+    return logs->had_metric_store || node_level(logs->controller.node) >= LEVEL_FOURTH;
 }
 
 int64_t metric_store_oldest_retained(const struct logstore_controller *logs)

@@ -5,15 +5,17 @@
  * only when that thread releases it. Neither thread can therefore access a freed search. */
 #include "search/search.h"
 
+#include "level/level.h"
 #include "node/node_ext.h"
 #include "search/search_priv.h"
 
-/* Default and maximum time limit of a search. Together with RUN_GRACE (search_run.c), it equals
- * Grafana's timeout of 30 s. */
-#define SEARCH_TIME CLK_S(27)
-
 enum {
-    SEARCHES_MAX = 128
+    /* default and maximum time limit, including the time in the queue; the same as in Prometheus */
+    SEARCH_SECONDS_MAX = 120,
+    /* Limit (count): The queries that a node runs or queues at a time. */
+    SEARCHES_MAX = 2048,
+    /* what nodes below feature version 4 accept */
+    RELEASED_TEXT_BYTES_MAX = 64 * 1024
 };
 
 static void searches_start_queued(struct search_service *searches)
@@ -26,6 +28,7 @@ static void searches_start_queued(struct search_service *searches)
             search_run_begin(run);
         }
     }
+    series_runs_start_queued(searches);
 }
 
 /* ---- lanes and ticks ------------------------------------------------------------------------- */
@@ -35,6 +38,9 @@ static void searches_on_tick(struct loop_timer *timer)
     struct search_service *searches = CONTAINER_OF(timer, struct search_service, tick);
     remote_calls_tick(&searches->calls);
     replies_send_heartbeats_and_retry(&searches->replies);
+    series_runs_tick(searches);
+    sessions_send_heartbeats(searches);
+    sessions_resume(searches);
     searches_start_queued(searches);
     if (request_table_count(&searches->calls.all) > 0 || searches->replies.count > 0) {
         searches_start_ticking(searches);
@@ -57,7 +63,11 @@ static void searches_on_message(struct lanes_handler *handler,
     const struct search_peer_message message = {from.node, body.data[0], get_u64(body.data + 1),
                                                 bytes_from(body, WIRE_HEAD_BYTES)};
     calls_on_message(&searches->calls, &message);
-    if (message.kind != WIRE_PIECE && message.kind != WIRE_HEARTBEAT) {
+    series_runs_on_message(searches, &message);
+    if (message.kind >= WIRE_SESSION_OPEN) {
+        sessions_on_message(searches, &message);
+        searches_start_ticking(searches);
+    } else if (message.kind != WIRE_PIECE && message.kind != WIRE_HEARTBEAT) {
         replies_on_message(&searches->replies, &message);
         searches_start_ticking(searches);
     }
@@ -68,6 +78,8 @@ static void searches_on_writable(struct lanes_handler *handler, raft_node_id nod
     (void)node;
     struct search_service *searches = CONTAINER_OF(handler, struct search_service, handler);
     calls_send_pending(&searches->calls);
+    series_runs_send_pending(searches);
+    sessions_resume(searches);
     replies_send_ready_and_start_queued(&searches->replies);
 }
 
@@ -76,20 +88,33 @@ static void searches_on_peer_lost(struct lanes_handler *handler, raft_node_id no
     struct search_service *searches = CONTAINER_OF(handler, struct search_service, handler);
     calls_on_peer_lost(&searches->calls, node);
     replies_drop_for_node(&searches->replies, node);
+    series_runs_on_peer_lost(searches, node);
+    sessions_drop_for_node(searches, node);
 }
 
 /* ---- searches, on the controller thread ------------------------------------------------------ */
 
-static void searches_finish_close_if_idle(struct search_service *searches)
+void searches_finish_close_if_idle(struct search_service *searches)
 {
     if (!searches->is_closing || atomic_load(&searches->admitted) > 0 ||
-        searches->replies.count > 0) {
+        searches->replies.count > 0 || searches->series.session_count > 0) {
         return;
     }
     replies_send_heartbeats_and_retry(&searches->replies);
     loop_timer_cancel(searches->controller.loop, &searches->tick);
     request_table_clear(&searches->calls.all);
     controller_end(searches);
+}
+
+static bool is_too_long_for_old_nodes(const struct search_coordinator_state *run)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < run->request.text_count; i++) {
+        bytes += run->request.texts[i].len;
+    }
+    const size_t texts = run->request.text_count > 1 ? 2 : 1;
+    return bytes > texts * RELEASED_TEXT_BYTES_MAX &&
+           node_level(run->searches->controller.node) < LEVEL_FOURTH;
 }
 
 static void enqueue_search_on_controller(void *self)
@@ -100,6 +125,12 @@ static void enqueue_search_on_controller(void *self)
     search_run_arm_deadline(run);
     if (searches->is_closing) {
         search_run_fail(run, ERR_STOPPING, err_text(ERR_STOPPING));
+    } else if (is_too_long_for_old_nodes(run)) {
+        search_run_fail(run, ERR_TOO_LARGE,
+                        "a query longer than 64 KiB requires feature version 4: upgrade all nodes");
+    } else if (run->stage == RUN_QUEUED && run->request.dialect == QL_DIALECT_PROMQL &&
+               run->request.kind != SEARCH_TEMPLATES && metric_store_is_active(searches->logs)) {
+        series_run_enqueue(run);
     }
     searches_start_queued(searches);
 }
@@ -165,7 +196,10 @@ static enum err search_copy_query_texts(const struct search *search,
                             "the query exceeds %d KiB or the search exceeds %d selectors",
                             QL_TEXT_MAX / 1024, SEARCH_SELECTORS_MAX);
     }
-    uint8_t *at = run->texts = mem_alloc(bytes + 1);
+    uint8_t *at = run->texts = mem_alloc(bytes + search->label.len + 1);
+    bytes_copy(at, search->label);
+    run->label = bytes_of(at, search->label.len);
+    at += search->label.len;
     for (size_t i = 0; i < search->text_count; i++) {
         struct bytes text = search->texts[i];
         run->request.texts[run->request.text_count++] =
@@ -191,7 +225,8 @@ enum err search_start(struct search_service *searches, struct node_edge *edge,
     run->search = search;
     run->is_urgent = search->is_urgent;
     run->began = loop_clock();
-    run->time = search->time > 0 && search->time < SEARCH_TIME ? search->time : SEARCH_TIME;
+    run->time = min_u64(search->time > 0 ? search->time : UINT64_MAX, CLK_S(SEARCH_SECONDS_MAX));
+    run->listing = search->listing;
     run->request = (struct search_request){.kind = search->kind,
                                            .dialect = search->dialect,
                                            .backward = search->backward,
@@ -234,6 +269,7 @@ static void searches_open(struct controller *controller)
     list_init(&searches->replies.all);
     list_init(&searches->queued);
     list_init(&searches->running);
+    series_searches_init(searches);
     searches->handler = (struct lanes_handler){.message = searches_on_message,
                                                .writable = searches_on_writable,
                                                .lost = searches_on_peer_lost,
@@ -256,7 +292,11 @@ static void searches_close(struct controller *controller)
     lanes_set_handler(searches->calls.lanes, LANES_SEARCH, NULL);
     searches_fail_all(&searches->queued);
     searches_fail_all(&searches->running);
+    searches_fail_all(&searches->series.queued[0]);
+    searches_fail_all(&searches->series.queued[1]);
+    searches_fail_all(&searches->series.running);
     replies_drop_for_node(&searches->replies, 0);
+    sessions_drop_for_node(searches, 0);
     searches_finish_close_if_idle(searches);
 }
 

@@ -9,9 +9,12 @@
  *     search_outgoing_calls            -- read file --->    a job: search_unit
  *     jobs: search_gather     <-- response ----
  *
+ * From feature version 4, searches for metric samples take the path in search_series.h instead.
+ *
  * Guarantees:
- *   1. A result is never silently incomplete: its warnings name each node that did not respond,
- *      and each limit that was reached.
+ *   1. Time series and lists of streams are complete, or the search fails. Only a node that does
+ *      not respond makes them partial. Log lines and templates are also partial at a limit or after
+ *      corruption. The warnings name each cause.
  *   2. The time and memory of a search, and the number of concurrent searches, are bounded.
  *   3. A search needs no leader and no quorum. */
 #ifndef SEARCH_SEARCH_H
@@ -19,6 +22,9 @@
 
 #include "logql_promql_eval/metric_eval.h"
 #include "logstore_controller/logstore_controller.h"
+
+/* The beginning of the message for ERR_TIMEOUT, as in Prometheus. */
+#define SEARCH_TIMED_OUT "query timed out"
 
 struct search_service;
 struct search_coordinator_state;
@@ -35,6 +41,15 @@ enum search_kind {
      * selector */
     SEARCH_STREAMS,
     SEARCH_TEMPLATES /* returns the templates (patterns) of the lines in the matching streams */
+};
+
+/* What the caller of SEARCH_STREAMS needs. A search for metric samples may leave out the rest. */
+enum search_listing {
+    /* The streams and their totals. Of metric series, only `newest` is set, and series that have
+     * only samples after the time range may be included. */
+    SEARCH_LIST_TOTALS,
+    SEARCH_LIST_SERIES, /* only the labels of the streams */
+    SEARCH_LIST_LABELS  /* the values of the label `label`, or the label names if it is empty */
 };
 
 struct search_line {
@@ -65,6 +80,7 @@ struct search_result {
     size_t line_count;
     const struct search_stream_totals *tallies; /* sorted by key */
     size_t tally_count;
+    bool has_labels; /* the keys are the texts for SEARCH_LIST_LABELS, instead of streams */
     /* true if the time or memory limit ended the search; implies `is_partial` */
     bool is_truncated;
     bool is_partial; /* true if lines may be missing; a complete result can still have warnings */
@@ -83,7 +99,11 @@ struct search {
     /* The time range. For lines, streams and templates it is start <= time < end. For time series,
      * see struct metric_eval_step_times. */
     struct metric_eval_step_times grid;
-    uint32_t limit; /* maximum number of log lines to return */
+    /* Maximum number of log lines to return. If it is not 0, a list of metric series or of their
+     * labels may end after `limit` + 1 entries. */
+    uint32_t limit;
+    enum search_listing listing;
+    struct bytes label; /* copied by search_start */
     bool backward;
     clk_ns time; /* time limit for reading; 0 selects the default, which is also the maximum */
     /* true to bypass the queue of searches; for callers that run only one search at a time */
@@ -95,7 +115,8 @@ struct search {
     /* Completion callback. Runs on the edge thread that started the search, never inside
      * search_start. All arguments are borrowed for the duration of the call. With ERR_OK, `result`
      * is set. Otherwise `why` is a human-readable message and `err` is ERR_BAD_INPUT (invalid
-     * query), ERR_TOO_LARGE, ERR_FULL (too many concurrent searches) or ERR_STOPPING. */
+     * query), ERR_TOO_LARGE, ERR_TIMEOUT, ERR_CORRUPT (a file has no readable copy), ERR_MISMATCH
+     * (an invalid response), ERR_FULL (too many concurrent searches) or ERR_STOPPING. */
     void (*done)(struct search *search, enum err err, const struct search_result *result,
                  const char *why);
     /* The remaining field is private to this module. */

@@ -4,10 +4,21 @@
 
 enum {
     /* memory budget for large responses; a single response may always be received */
-    CALLS_BUDGET_BYTES = 8 * 1024 * 1024,
-    CALL_SILENT_TICKS_MAX = 5,
-    CALL_LONG_MESSAGE_BYTES = 16 * 1024
+    CALLS_BUDGET_BYTES = 8 * 1024 * 1024
 };
+
+enum err search_send_with_body(struct lanes *lanes, raft_node_id to, enum search_message_kind kind,
+                               uint64_t tag, struct bytes body)
+{
+    uint8_t *message = mem_resize(NULL, WIRE_HEAD_BYTES + body.len);
+    message[0] = (uint8_t)kind;
+    put_u64(message + 1, tag);
+    bytes_copy(message + WIRE_HEAD_BYTES, body);
+    const enum err err =
+        search_send_message(lanes, to, bytes_of(message, WIRE_HEAD_BYTES + body.len));
+    mem_free(message);
+    return err;
+}
 
 static struct writer remote_call_begin(struct search_outgoing_calls *calls,
                                        struct search_outgoing_call *call,
@@ -123,7 +134,7 @@ void calls_on_message(struct search_outgoing_calls *calls,
 {
     /* Heartbeats can be delayed behind long messages, so a long message resets the timeout of all
      * calls to that node. */
-    if (message->rest.len >= CALL_LONG_MESSAGE_BYTES) {
+    if (message->rest.len >= WIRE_LONG_MESSAGE_BYTES) {
         LIST_FOREACH_ENTRY (struct search_outgoing_call, call, &calls->all.entries, entry.link) {
             call->silent_ticks = call->to == message->from ? 0 : call->silent_ticks;
         }
@@ -155,7 +166,7 @@ static void remote_calls_fail(struct search_outgoing_calls *calls, raft_node_id 
             CONTAINER_OF(link, struct search_outgoing_call, entry.link);
         link = link->next;
         if (call->state != CALL_OVER &&
-            (call->to == node || call->silent_ticks > CALL_SILENT_TICKS_MAX)) {
+            (call->to == node || call->silent_ticks > WIRE_SILENT_TICKS_MAX)) {
             remote_call_complete(call, why);
             link = calls->all.entries.next;
         }

@@ -7,7 +7,7 @@
 #include <stdlib.h>
 
 enum {
-    TALLIES_BYTES_MAX = 32 * 1024 * 1024
+    TEMPLATES_BYTES_MAX = 32 * 1024 * 1024
 };
 
 static bool tally_has_key(const struct map_node *node, const void *key)
@@ -155,10 +155,11 @@ enum err tallies_merge(struct stream_totals_table *tallies, const struct prepare
     if (!reader_ok(&from)) {
         return ERR_MISMATCH;
     }
+    const size_t bytes_max = query->of_templates ? TEMPLATES_BYTES_MAX : search_memory_max() / 2;
     from = reader_of(body);
     while (decode_stream_totals(&from, query, &next)) {
         struct stream_totals_entry *tally =
-            tallies_get_or_create(tallies, query->seed, next.labels, TALLIES_BYTES_MAX);
+            tallies_get_or_create(tallies, query->seed, next.labels, bytes_max);
         if (tally == NULL) {
             return ERR_FULL;
         }

@@ -11,7 +11,7 @@
 
 enum {
     SEEN_SLOTS_FIRST = 1024,
-    SEEN_SLOTS_MAX = 1024 * 1024
+    SEEN_SLOTS_MAX = 4 * 1024 * 1024
 };
 
 struct seen_batch_slot {

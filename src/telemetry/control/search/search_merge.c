@@ -4,14 +4,11 @@
 #include "search/search_results.h"
 
 enum {
-    DAMAGED_BYTES_MAX = 16 * 1024 * 1024,
-    SERIES_OF_LINES_MAX = 500,
-    SERIES_OF_SAMPLES_MAX = 10000
+    DAMAGED_BYTES_MAX = 16 * 1024 * 1024
 };
 
 struct result_merger {
     struct prepared_query *query;
-    size_t series_max;
     struct ordered_result_lines lines;
     struct stream_totals_table tallies;
     struct seen_batches seen;
@@ -49,8 +46,6 @@ enum err merger_new(const struct search_request *request, struct hash_seed seed,
     }
     struct result_merger *merger = mem_alloc(sizeof(*merger));
     merger->query = query;
-    merger->series_max =
-        request->dialect == QL_DIALECT_LOGQL ? SERIES_OF_LINES_MAX : SERIES_OF_SAMPLES_MAX;
     merger->seen.kept = (struct search_time_range){INT64_MAX, 0};
     merger->seen.overlaps = &merger->overlaps;
     buf_init(&merger->damaged, DAMAGED_BYTES_MAX);
@@ -167,12 +162,6 @@ static enum err evaluate_metric_query(struct result_merger *merger, struct progr
         metric_eval_compute_result(merger->query->evaluation, progress, &result->series, note);
     if (err != ERR_OK) {
         return err == ERR_FULL ? ERR_TOO_LARGE : err;
-    }
-    if (result->series.count > merger->series_max) {
-        return err_note_set(note, ERR_TOO_LARGE,
-                            "the result has %zu series, but the limit is %zu: aggregate with sum "
-                            "by (...) over fewer labels, use topk, or narrow the selector",
-                            result->series.count, merger->series_max);
     }
     result->has_series = true;
     return ERR_OK;

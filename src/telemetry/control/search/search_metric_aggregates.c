@@ -28,7 +28,7 @@ enum {
     CELLS_RECENT = 1024,
     CELLS_EXTENTS = 256,
     /* memory limit for the table of series, or of batches, of one file */
-    CELLS_TABLE_BYTES_MAX = 8 * 1024 * 1024
+    CELLS_TABLE_BYTES_MAX = 128 * 1024 * 1024
 };
 
 /* ---- scanning one file ----------------------------------------------------------------------- */

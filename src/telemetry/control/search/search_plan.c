@@ -111,7 +111,7 @@ static size_t rank_replicas_of_log_file(struct read_plan *plan, size_t first,
     }
     for (size_t i = 0; i < count; i++) {
         steps[i].rank = rank;
-        steps[i].is_read = false;
+        steps[i].is_read = steps[i].is_corrupt = false;
         steps[i].state = i > 0 && steps[0].is_origin ? READ_STEP_FALLBACK : READ_STEP_DUE;
     }
     return count;
@@ -180,6 +180,31 @@ void read_plan_finish_step(struct read_plan *plan, struct log_file_read_step *st
     while (plan->first < plan->count && plan->steps[plan->first].state == READ_STEP_DONE) {
         plan->first++;
     }
+}
+
+static bool has_intact_copy(const struct read_plan *plan, size_t at)
+{
+    const struct log_file_read_step *corrupt = &plan->steps[at];
+    for (size_t i = at > READ_PLAN_WINDOW ? at - READ_PLAN_WINDOW : 0;
+         i < plan->count && i < at + READ_PLAN_WINDOW; i++) {
+        const struct log_file_read_step *copy = &plan->steps[i];
+        if (copy->is_read && steps_read_same_log_file(copy, corrupt) &&
+            (copy->unit.is_sealed ||
+             (!corrupt->unit.is_sealed && copy->unit.size >= corrupt->unit.size))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+const struct logstore_file_info *read_plan_find_lost_file(const struct read_plan *plan)
+{
+    for (size_t i = 0; i < plan->count; i++) {
+        if (plan->steps[i].is_corrupt && !has_intact_copy(plan, i)) {
+            return &plan->steps[i].unit;
+        }
+    }
+    return NULL;
 }
 
 void read_plan_done(struct read_plan *plan)

@@ -34,7 +34,8 @@ struct log_file_read_step {
     uint8_t holder;
     /* true if the holder is the unit's origin node and still has all its own log lines */
     bool is_origin;
-    bool is_read; /* true if the unit was read without errors */
+    bool is_read;    /* true if the unit was read without errors */
+    bool is_corrupt; /* set by the caller if the file is corrupt, unreadable or missing */
 };
 
 /* The ordered list of file reads (steps) of a search. A zeroed struct is an empty plan. */
@@ -74,6 +75,8 @@ read_plan_build_merge_input(const struct read_plan *plan, const struct log_file_
 /* Marks a step as done. If the read was not successful (`succeeded` is false), the other copies of
  * the unit become due. */
 void read_plan_finish_step(struct read_plan *plan, struct log_file_read_step *step, bool succeeded);
+/* Returns a corrupt file that no copy that was read replaces, or NULL. */
+const struct logstore_file_info *read_plan_find_lost_file(const struct read_plan *plan);
 void read_plan_done(struct read_plan *plan);
 
 #endif

@@ -15,7 +15,7 @@
 #include "controller/controller.h"
 #include "jobs/jobs.h"
 #include "search/search_members.h"
-#include "search/search_wire.h"
+#include "search/search_series.h"
 
 enum search_outcome {
     SEARCH_WHOLE,
@@ -37,6 +37,7 @@ struct search_service {
     struct search_incoming_calls replies;
     struct list queued;
     struct list running; /* searches that have left the queue; each stays here until it is freed */
+    struct series_searches series;
     bool is_closing;
     struct metric_counter outcomes[SEARCH_OUTCOMES];
     struct metric_hist took;
@@ -79,7 +80,9 @@ struct search_coordinator_state {
     bool is_urgent;
     clk_ns began;
     clk_ns time;
-    uint8_t *texts; /* storage for the texts of `request` */
+    enum search_listing listing;
+    struct bytes label;
+    uint8_t *texts; /* storage for `label` and the texts of `request` */
     /* The following fields belong to the edge thread that requested the search. */
     struct search *search; /* NULL if the caller has cancelled the search */
     bool is_delivered;
@@ -90,7 +93,9 @@ struct search_coordinator_state {
     uint8_t *deletions;              /* storage for the deletions of `request` */
     struct list link;
     enum search_stage stage;
-    clk_ns runs_since; /* when the search left the queue */
+    struct series_run *series; /* NULL unless the search takes the path in search_series.h */
+    bool must_be_complete;     /* known once the query is parsed */
+    clk_ns runs_since;         /* when the search left the queue */
     struct loop_timer timer;
     struct queried_members members;
     struct list requests;
@@ -121,6 +126,8 @@ struct search_coordinator_state {
 /* Starts the periodic timer, which keeps running as long as any calls or replies are in
  * progress. */
 void searches_start_ticking(struct search_service *searches);
+/* Ends the service if it is closing and nothing is in progress, which frees `searches`. */
+void searches_finish_close_if_idle(struct search_service *searches);
 /* Hands a finished search to the edge thread that requested it. */
 void searches_deliver_result(struct search_coordinator_state *run);
 
@@ -135,6 +142,10 @@ void search_run_begin(struct search_coordinator_state *run);
 /* Makes a search fail with `err` and the message `why`. Does nothing if the search is over or has
  * already failed. */
 void search_run_fail(struct search_coordinator_state *run, enum err err, const char *why);
+/* Sets `run->members`. */
+void search_run_select_members(struct search_coordinator_state *run);
+/* Marks a search as over, and delivers its result or error. */
+void search_run_end(struct search_coordinator_state *run);
 /* Resumes the searches that were waiting for memory. Call when a search has released memory. */
 void searches_resume_waiting(struct search_service *searches);
 /* Frees a search that is over. */
@@ -145,5 +156,8 @@ void search_run_free(struct search_coordinator_state *run);
 /* Adds warnings to the search result about unresponsive nodes, corrupt files and limits that were
  * reached. */
 void search_run_add_warnings(struct search_coordinator_state *run);
+/* Does the same for a search that has taken the path in search_series.h. */
+void search_run_add_series_warnings(struct search_coordinator_state *run,
+                                    const struct series_query_result *found);
 
 #endif

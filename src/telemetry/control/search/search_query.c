@@ -3,12 +3,26 @@
 
 #include "local_time/local_time.h"
 
+#include <sys/resource.h>
+#include <unistd.h>
+
 enum {
     SEARCH_REQUEST_IS_EXTENDED = 0x80,
     TREE_CHUNK_BYTES = 4096,
-    TREE_BYTES_MAX = 4 * 1024 * 1024,
-    EVALUATION_BYTES_MAX = 48 * 1024 * 1024
+    TREE_BYTES_MAX = 16 * QL_TEXT_MAX,
+    MEMORY_MIB_MIN = 256,
+    MEMORY_MIB_MAX = 4096
 };
+
+size_t search_memory_max(void)
+{
+    const long pages = sysconf(_SC_PHYS_PAGES);
+    struct rlimit space = {.rlim_cur = RLIM_INFINITY};
+    (void)getrlimit(RLIMIT_AS, &space);
+    const uint64_t physical = pages > 0 ? (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
+    const uint64_t mib = min_u64(physical, space.rlim_cur) >> 20;
+    return (size_t)min_u64(max_u64(mib / 4, MEMORY_MIB_MIN), MEMORY_MIB_MAX) << 20;
+}
 
 void search_request_write(const struct search_request *request, struct writer *to)
 {
@@ -116,7 +130,7 @@ static enum err prepare_query_text(struct prepared_query *query,
                                   &query->arena, &tree, note));
     if (tree.expr != NULL) {
         query->kind = QUERY_SERIES;
-        return metric_eval_new(tree.expr, request->grid, EVALUATION_BYTES_MAX, query->seed,
+        return metric_eval_new(tree.expr, request->grid, search_memory_max() / 2, query->seed,
                                &query->evaluation, note);
     }
     if (request->limit == 0 || request->limit > SEARCH_LIMIT_MAX) {

@@ -12,7 +12,7 @@
 #include "search/search.h"
 
 enum {
-    SEARCH_REQUEST_TEXTS_BYTES_MAX = 2 * QL_TEXT_MAX,
+    SEARCH_REQUEST_TEXTS_BYTES_MAX = QL_TEXT_MAX,
     SEARCH_REQUEST_OVERLAPS_BYTES_MAX = 128 * 1024,
     SEARCH_REQUEST_BYTES_MAX = SEARCH_REQUEST_TEXTS_BYTES_MAX + SEARCH_REQUEST_OVERLAPS_BYTES_MAX +
                                DELETION_LIST_BYTES_MAX + 1024
@@ -90,6 +90,9 @@ struct prepared_query {
     struct metric_evaluation *evaluation; /* set only for QUERY_SERIES */
 };
 
+/* Returns the memory that the metric queries and listings of this node may use together: a quarter
+ * of the machine's, from 256 MiB to 4 GiB. One query may use half of it. */
+size_t search_memory_max(void);
 /* Parses a search request. The caller owns the resulting query, which borrows only the overlaps
  * from `request`. Returns ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`. */
 ERR_CHECKED enum err prepared_query_new(const struct search_request *request, struct hash_seed seed,

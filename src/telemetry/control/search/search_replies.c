@@ -10,8 +10,8 @@
 enum {
     /* Requests beyond the next two limits get no response, and the requesting node reports that
      * this node did not respond. */
-    REPLIES_MAX = 1024,
-    REPLIES_REQUEST_BYTES_MAX = 8 * 1024 * 1024,
+    REPLIES_MAX = 4096,
+    REPLIES_REQUEST_BYTES_MAX = 128 * 1024 * 1024,
     REPLIES_READY_BYTES_MAX = 8 * 1024 * 1024,
     REPLY_PIECE_BYTES = 256 * 1024
 };

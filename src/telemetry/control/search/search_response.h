@@ -18,7 +18,9 @@
 
 enum {
     UNIT_RESPONSE_HEAD_BYTES = 26,
-    UNIT_RESPONSE_BYTES_MAX = 16 * 1024 * 1024
+    /* A response with log lines is truncated earlier, and is then still useful. */
+    UNIT_RESPONSE_LINES_BYTES_MAX = 16 * 1024 * 1024,
+    UNIT_RESPONSE_BYTES_MAX = 256 * 1024 * 1024
 };
 
 /* Outcome of reading one log file for a search. These values are sent between nodes. */

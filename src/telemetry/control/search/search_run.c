@@ -5,7 +5,11 @@
 #include "level/level.h"
 #include "node/node_ext.h"
 #include "search/search_priv.h"
+#include "text/text.h"
 
+/* The time limit for log lines and templates, whose result is then partial. Together with
+ * RUN_GRACE, it equals Grafana's timeout of 30 s. */
+#define RUN_PARTIAL_AFTER CLK_S(27)
 /* Extra time for computing the result when reading has used up the search's time limit. */
 #define RUN_GRACE CLK_S(3)
 /* how long a log query waits for this node to catch up with the leader */
@@ -20,7 +24,8 @@ enum {
     MEMBER_REQUESTS_MAX = REPLIES_AT_ONCE + 1,
     /* Thresholds for the memory of merged results. A search below RUN_SMALL_BYTES counts as small.
      * When all searches together exceed RUNS_PRESSURE_BYTES, large searches take turns.
-     * RUNS_BYTES_MAX is the limit for all searches together. */
+     * RUNS_BYTES_MAX is the limit for all searches together. Searches that must be complete are
+     * counted separately, and have search_memory_max() for their limit. */
     RUN_SMALL_BYTES = 2 * 1024 * 1024,
     RUNS_PRESSURE_BYTES = 24 * 1024 * 1024,
     RUNS_BYTES_MAX = 64 * 1024 * 1024,
@@ -111,8 +116,61 @@ void search_run_fail(struct search_coordinator_state *run, enum err err, const c
 {
     if (run->stage != RUN_OVER) {
         record_search_failure(run, err, why);
-        advance_search(run);
+        (run->series != NULL ? series_run_abort : advance_search)(run);
     }
+}
+
+static void fail_by_timeout(struct search_coordinator_state *run)
+{
+    struct err_note why = {{0}};
+    (void)err_note_set(&why, ERR_TIMEOUT, SEARCH_TIMED_OUT " after %g s%s",
+                       (double)run->time / (double)CLK_S(1),
+                       run->stage == RUN_QUEUED
+                           ? " while waiting for other queries: try again later"
+                           : ": use a shorter time range, a longer step or a narrower selector");
+    record_search_failure(run, ERR_TIMEOUT, why.text);
+}
+
+/* Fails a search that must be complete if a limit or a fault has cost it some data. A second pass
+ * may end early, because the first has a complete result. */
+static void fail_if_incomplete(struct search_coordinator_state *run)
+{
+    if (!run->must_be_complete || run->first.merger != NULL) {
+        return;
+    }
+    if (run->cut.by == ERR_TIMEOUT) {
+        fail_by_timeout(run);
+    } else if (run->cut.by == ERR_FULL || (!run->has_job && run->result.is_partial)) {
+        record_search_failure(run, ERR_TOO_LARGE,
+                              "the query needs too much memory: use a shorter time range or a "
+                              "longer step, select fewer streams, or aggregate with sum by (...)");
+    }
+    for (uint8_t i = 0; i < run->members.count; i++) {
+        if (run->members.holders[i].failure == ERR_MISMATCH) {
+            record_search_failure(run, ERR_MISMATCH,
+                                  "a node sent an invalid response: see flotilla status");
+        }
+    }
+}
+
+static void fail_if_file_is_lost(struct search_coordinator_state *run)
+{
+    const struct logstore_file_info *lost =
+        run->must_be_complete ? read_plan_find_lost_file(&run->plan) : NULL;
+    if (lost == NULL) {
+        return;
+    }
+    struct err_note why = {{0}};
+    char from[25];
+    char to[25];
+    text_utc((uint64_t)lost->oldest / CLK_MS(1), from);
+    text_utc((uint64_t)lost->newest / CLK_MS(1), to);
+    (void)err_note_set(&why, ERR_CORRUPT,
+                       "a file with entries from %s to %s is corrupt or unreadable, and no "
+                       "reachable node has an intact replica: see flotilla status, or query "
+                       "another time range",
+                       from, to);
+    record_search_failure(run, ERR_CORRUPT, why.text);
 }
 
 static void on_grace_period_expired(struct loop_timer *timer)
@@ -127,6 +185,11 @@ static void on_search_deadline(struct loop_timer *timer)
 {
     struct search_coordinator_state *run =
         CONTAINER_OF(timer, struct search_coordinator_state, timer);
+    if (run->must_be_complete && run->first.merger == NULL) {
+        fail_by_timeout(run);
+        search_run_fail(run, run->err, "");
+        return;
+    }
     if (run->stage == RUN_QUEUED) {
         search_run_fail(run, ERR_FULL,
                         "the query timed out waiting for other queries: try again later");
@@ -146,18 +209,26 @@ static void on_search_deadline(struct loop_timer *timer)
 
 /* ---- memory ---------------------------------------------------------------------------------- */
 
+static size_t memory_limit(bool must_be_complete)
+{
+    return must_be_complete ? search_memory_max() : RUNS_BYTES_MAX;
+}
+
 /* Returns whether this search may request more files. When all searches together use a lot of
- * memory, only the small searches and the oldest large search may. */
+ * memory, only the small and urgent searches and the oldest large search may. */
 static bool memory_allows_more_file_reads(const struct search_coordinator_state *run)
 {
     const struct search_coordinator_state *oldest = NULL;
     size_t bytes = 0;
     LIST_FOREACH_ENTRY (const struct search_coordinator_state, other, &run->searches->running,
                         link) {
-        bytes += other->memory;
-        oldest = oldest == NULL && other->memory >= RUN_SMALL_BYTES ? other : oldest;
+        if (other->must_be_complete == run->must_be_complete) {
+            bytes += other->memory;
+            oldest = oldest == NULL && other->memory >= RUN_SMALL_BYTES ? other : oldest;
+        }
     }
-    return run->memory < RUN_SMALL_BYTES || bytes <= RUNS_PRESSURE_BYTES || run == oldest;
+    return run->memory < RUN_SMALL_BYTES || run->is_urgent || run == oldest ||
+           bytes <= (run->must_be_complete ? search_memory_max() / 4 : RUNS_PRESSURE_BYTES);
 }
 
 /* Long-running searches do not count toward RUNS_SHORT_MAX as long as total memory use is low, so
@@ -171,7 +242,7 @@ bool searches_have_capacity(const struct search_service *searches)
     LIST_FOREACH_ENTRY (const struct search_coordinator_state, run, &searches->running, link) {
         count++;
         long_ones += now >= run->runs_since + RUN_LONG;
-        bytes += run->memory;
+        bytes += run->must_be_complete ? 0 : run->memory;
     }
     return count < RUNS_MAX &&
            count - (bytes <= RUNS_PRESSURE_BYTES ? long_ones : 0) < RUNS_SHORT_MAX;
@@ -186,19 +257,20 @@ void searches_resume_waiting(struct search_service *searches)
     }
 }
 
-/* Enforces RUNS_BYTES_MAX, which responses that were already in flight can exceed: ends the largest
- * search early with a partial result. */
-static void enforce_memory_limit(struct search_service *searches)
+/* Enforces the limit on memory, which responses that were already in flight can exceed: ends the
+ * largest search early. */
+static void enforce_memory_limit(struct search_service *searches, bool must_be_complete)
 {
     struct search_coordinator_state *largest = NULL;
     size_t bytes = 0;
     LIST_FOREACH_ENTRY (struct search_coordinator_state, run, &searches->running, link) {
-        if (run->stage == RUN_READING && run->cut.by == ERR_OK) {
+        if (run->stage == RUN_READING && run->cut.by == ERR_OK &&
+            run->must_be_complete == must_be_complete) {
             bytes += run->memory;
             largest = largest == NULL || run->memory > largest->memory ? run : largest;
         }
     }
-    if (bytes > RUNS_BYTES_MAX) {
+    if (largest != NULL && bytes > memory_limit(must_be_complete)) {
         largest->cut.by = ERR_FULL;
         advance_search(largest);
     }
@@ -232,6 +304,7 @@ static void on_response_merged(struct search_coordinator_state *run, enum err er
     struct member_request *request = run->being_merged;
     run->being_merged = NULL;
     run->members.holders[request->holder].has_damage |= err == ERR_CORRUPT;
+    request->step->is_corrupt = err == ERR_CORRUPT;
     run->response_bytes += request->call.response.len;
     const bool is_too_much =
         run->first.merger != NULL &&
@@ -253,6 +326,28 @@ static void on_response_merged(struct search_coordinator_state *run, enum err er
     }
 }
 
+void search_run_select_members(struct search_coordinator_state *run)
+{
+    const struct controller *controller = &run->searches->controller;
+    struct node_status *status = mem_alloc(sizeof(*status));
+    node_status_get(controller->edge, status);
+    struct node_soft_status ap_status;
+    node_soft_status_get(controller->edge, &ap_status);
+    search_select_members(status, &ap_status, node_level(controller->node), &run->members);
+    mem_free(status);
+}
+
+static void on_query_parsed(struct search_coordinator_state *run)
+{
+    const struct prepared_query *query = merger_query(run->merger);
+    const clk_ns partial_at = run->runs_since + RUN_PARTIAL_AFTER;
+    run->stage = RUN_LISTING;
+    run->must_be_complete = query->kind != QUERY_LINES && !query->of_templates;
+    if (!run->must_be_complete && run->cut.by == ERR_OK && partial_at < run->began + run->time) {
+        loop_timer_set(run->searches->controller.loop, &run->timer, partial_at, on_search_deadline);
+    }
+}
+
 static void request_log_file_lists(struct search_coordinator_state *run)
 {
     struct search_service *searches = run->searches;
@@ -260,12 +355,7 @@ static void request_log_file_lists(struct search_coordinator_state *run)
     if (time_range_is_empty(run->request.times)) {
         return;
     }
-    struct node_status *status = mem_alloc(sizeof(*status));
-    node_status_get(searches->controller.edge, status);
-    struct node_soft_status ap_status;
-    node_soft_status_get(searches->controller.edge, &ap_status);
-    search_select_members(status, &ap_status, node_level(searches->controller.node), &run->members);
-    mem_free(status);
+    search_run_select_members(run);
     for (uint8_t i = 0; i < run->members.count; i++) {
         struct member_request *request = member_request_new(run, i, NULL);
         /* A peer's lanes connect shortly after the peer itself, so give up only if the peer is not
@@ -290,7 +380,8 @@ static struct bytes overlap_ranges_for_log_file(const struct search_coordinator_
  * result of the first pass is used, with a warning. */
 static void start_dedup_pass_or_pick_result(struct search_coordinator_state *run)
 {
-    const bool is_whole = run->cut.by == ERR_OK && !run->result.is_partial;
+    const bool is_whole = run->cut.by == ERR_OK && !run->result.is_partial &&
+                          read_plan_find_lost_file(&run->plan) == NULL;
     if (run->first.merger != NULL) {
         if (!is_whole) {
             run->result = run->first.result;
@@ -329,7 +420,7 @@ static void on_search_stage_job_done(struct job *job)
     if (run->stage == RUN_READING) {
         on_response_merged(run, run->job_err);
     } else if (run->stage == RUN_PARSING && run->err == ERR_OK) {
-        run->stage = RUN_LISTING;
+        on_query_parsed(run);
         request_log_file_lists(run);
     } else if (run->stage == RUN_SORTING) {
         run->stage = RUN_READING;
@@ -337,7 +428,7 @@ static void on_search_stage_job_done(struct job *job)
         start_dedup_pass_or_pick_result(run);
     }
     advance_search(run);
-    enforce_memory_limit(searches);
+    enforce_memory_limit(searches, run->must_be_complete);
     searches_resume_waiting(searches);
 }
 
@@ -436,13 +527,26 @@ static void schedule_next_step(struct search_coordinator_state *run)
         start_search_stage_job(run, RUN_SORTING);
     } else if (run->stage < RUN_FINISHING &&
                (run->cut.by != ERR_OK || run->plan.first == run->plan.count)) {
-        start_search_stage_job(run, RUN_FINISHING);
+        if (run->first.merger == NULL) {
+            fail_if_file_is_lost(run);
+        }
+        if (run->err == ERR_OK) {
+            start_search_stage_job(run, RUN_FINISHING);
+        }
     }
+}
+
+void search_run_end(struct search_coordinator_state *run)
+{
+    run->stage = RUN_OVER;
+    loop_timer_cancel(run->searches->controller.loop, &run->timer);
+    searches_deliver_result(run);
 }
 
 static void advance_search(struct search_coordinator_state *run)
 {
     CHECK(run->stage != RUN_OVER);
+    fail_if_incomplete(run);
     if (run->err == ERR_OK) {
         schedule_next_step(run);
     }
@@ -455,9 +559,7 @@ static void advance_search(struct search_coordinator_state *run)
     if (run->err == ERR_OK) {
         search_run_add_warnings(run);
     }
-    run->stage = RUN_OVER;
-    loop_timer_cancel(run->searches->controller.loop, &run->timer);
-    searches_deliver_result(run);
+    search_run_end(run);
 }
 
 /* ---- lifecycle ------------------------------------------------------------------------------- */
@@ -528,6 +630,7 @@ void search_run_begin(struct search_coordinator_state *run)
 
 void search_run_free(struct search_coordinator_state *run)
 {
+    series_run_free(run->series);
     merger_free(run->merger);
     merger_free(run->first.merger);
     read_plan_done(&run->plan);

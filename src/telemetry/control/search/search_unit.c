@@ -129,6 +129,9 @@ static enum err run_query_on_log_file(struct single_file_query_state *search,
     struct prepared_query *query = NULL;
     TRY(prepared_query_new(request, search->source->seed, &query, &search->note));
     search->query = query;
+    if (query->kind == QUERY_LINES || query->of_templates) {
+        search->to->max = min_u64(search->to->max, UNIT_RESPONSE_LINES_BYTES_MAX);
+    }
     enum err err = deletion_filter_new(request->deletions, query->times.from, query->times.to,
                                        search->source->progress, &search->deletions, &search->note);
     if (err == ERR_OK) {

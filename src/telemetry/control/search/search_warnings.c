@@ -33,13 +33,14 @@ static void warn_if_member_data_is_missing(struct search_coordinator_state *run,
 {
     if (holder->failure != ERR_OK) {
         (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
-                       "node %s %s: replicas on other nodes were read, but log entries stored only "
-                       "on that node are missing; see flotilla status",
+                       "node %s %s: replicas on other nodes were read, but %s stored only on that "
+                       "node are missing; see flotilla status",
                        search_get_node_name(run->searches->controller.edge, holder->node).text,
                        holder->failure == ERR_CLOSED    ? "is not connected"
                        : holder->failure == ERR_TIMEOUT ? "is not responding"
-                                                        : "sent an invalid response");
-    } else if (holder->has_damage) {
+                                                        : "sent an invalid response",
+                       run->request.dialect == QL_DIALECT_PROMQL ? "samples" : "log entries");
+    } else if (holder->has_damage && !run->must_be_complete) {
         (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
                        "node %s has a corrupt or unreadable log file: replicas on other nodes were "
                        "read, but log entries may be missing; see flotilla status",
@@ -164,4 +165,25 @@ void search_run_add_warnings(struct search_coordinator_state *run)
                        "fewer streams, or aggregate with sum by (...)",
                        merger_query(run->merger)->backward ? "newest" : "oldest");
     }
+}
+
+void search_run_add_series_warnings(struct search_coordinator_state *run,
+                                    const struct series_query_result *found)
+{
+    for (uint8_t i = 0; i < run->members.count; i++) {
+        run->members.holders[i].failure = found->failures[i];
+    }
+    warn_about_members_and_quorum(run);
+    if (found->evicted_until == 0) {
+        return;
+    }
+    const raft_node_id node = run->members.holders[found->evicting_member].node;
+    const bool was_partial = run->result.is_partial;
+    char until[25];
+    text_utc((uint64_t)found->evicted_until / CLK_MS(1), until);
+    (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
+                   "samples up to %s were evicted from node %s, whose metric storage is full: "
+                   "send fewer series, or raise --logs-disk",
+                   until, search_get_node_name(run->searches->controller.edge, node).text);
+    run->result.is_partial = was_partial;
 }

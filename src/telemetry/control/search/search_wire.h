@@ -27,6 +27,8 @@
 enum {
     WIRE_HEAD_BYTES = 9,
     WIRE_FIRST_PIECE_BYTES = 64 * 1024,
+    WIRE_SILENT_TICKS_MAX = 5,
+    WIRE_LONG_MESSAGE_BYTES = 16 * 1024,
     REPLIES_AT_ONCE = 2 /* equals the number of worker threads for JOB_SEARCH */
 };
 
@@ -36,7 +38,14 @@ enum search_message_kind {
     WIRE_PIECE,
     WIRE_MORE,
     WIRE_HEARTBEAT,
-    WIRE_CANCEL
+    WIRE_CANCEL,
+    /* From feature version 4; see search_series.h. */
+    WIRE_SESSION_OPEN,
+    WIRE_SESSION_REQUEST,
+    WIRE_SESSION_LONG_REQUEST,
+    WIRE_SESSION_RESPONSE,
+    WIRE_SESSION_HEARTBEAT,
+    WIRE_SESSION_CLOSE
 };
 
 struct search_peer_message {
@@ -61,6 +70,11 @@ static inline enum err search_send_bodyless_message(struct lanes *lanes, raft_no
     put_u64(head + 1, tag);
     return search_send_message(lanes, to, bytes_of(head, sizeof(head)));
 }
+
+/* Sends a message that consists of the header and a copy of `body`. */
+ERR_CHECKED enum err search_send_with_body(struct lanes *lanes, raft_node_id to,
+                                           enum search_message_kind kind, uint64_t tag,
+                                           struct bytes body);
 
 /* ---- calls ----------------------------------------------------------------------------------- */
 

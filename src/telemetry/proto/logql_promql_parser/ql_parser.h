@@ -13,8 +13,9 @@
 #include "mem/mem.h"
 
 enum {
-    QL_TEXT_MAX = 64 * 1024, /* maximum query length in bytes */
-    QL_DEPTH_MAX = 64,       /* maximum depth of any syntax tree */
+    /* Limit (bytes): A LogQL or PromQL query. Below feature version 4, the limit is 64 KiB. */
+    QL_TEXT_MAX = 1024 * 1024,
+    QL_DEPTH_MAX = 64, /* maximum depth of any syntax tree */
     LOGQL_STAGES_MAX = 64,
     QL_LIST_MAX = 256 /* maximum matchers, names or assignments in one list */
 };

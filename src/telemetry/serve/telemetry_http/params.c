@@ -4,6 +4,7 @@
 
 #include <stdarg.h>
 #include <stdio.h>
+#include <stdlib.h>
 
 #define TIME_MAX (INT64_C(1) << 62) /* in ns since 1970; falls in the year 2116 */
 #define SPAN_MAX (INT64_C(1) << 61)
@@ -17,6 +18,7 @@ enum {
     YEAR_DIGITS_MIN = 4,
     FIRST_YEAR = 1970,
     LAST_YEAR = 2116, /* of TIME_MAX */
+    CODE_POINT_MAX = 0x10ffff,
     DEFAULT_STEPS = 250,
     VALUE_SHOWN_MAX = 60
 };
@@ -222,11 +224,52 @@ int64_t telemetry_param_step(struct telemetry_param_parser *params,
     return step;
 }
 
+/* Consumes the escape after an underscore: another underscore, or a code point and an
+ * underscore. */
+static enum err unescape_letter(struct bytes *rest, struct buf *to)
+{
+    const size_t digits = bytes_find(*rest, '_');
+    char hex[sizeof("10ffff")];
+    char *end = NULL;
+    TRY(bytes_to_cstr(bytes_of(rest->data, digits), hex, sizeof(hex)));
+    const unsigned long letter = strtoul(hex, &end, 16);
+    if (digits == rest->len || *end != 0 || letter > CODE_POINT_MAX) {
+        return ERR_BAD_INPUT;
+    }
+    *rest = bytes_from(*rest, digits + 1);
+    return text_append_utf8(digits == 0 ? '_' : (uint32_t)letter, to);
+}
+
+/* Decodes the form in which Prometheus clients put a name such as service.name into a path:
+ * U__service_2e_name. Returns any other name as it is. */
+static struct bytes unescape_label_name(struct bytes name, struct arena *arena)
+{
+    const struct bytes prefix = BYTES_LITERAL("U__");
+    if (!bytes_has_prefix(name, prefix)) {
+        return name;
+    }
+    struct buf plain;
+    buf_init(&plain, name.len);
+    enum err err = ERR_OK;
+    for (struct bytes rest = bytes_from(name, prefix.len); err == ERR_OK && rest.len > 0;) {
+        const struct bytes first = bytes_of(rest.data, 1);
+        rest = bytes_from(rest, 1);
+        err = first.data[0] == '_' ? unescape_letter(&rest, &plain) : buf_append(&plain, first);
+    }
+    const uint8_t *copy =
+        err == ERR_OK && plain.len > 0 ? arena_dup(arena, buf_bytes(&plain)) : NULL;
+    name = copy != NULL ? bytes_of(copy, plain.len) : name;
+    buf_done(&plain);
+    return name;
+}
+
 struct bytes telemetry_label_name_in_path(const struct web_ask *request)
 {
     const struct bytes name = bytes_of(request->rest.data, bytes_find(request->rest, '/'));
     if (name.len > 0 && bytes_eq_str(bytes_from(request->rest, name.len), "/values")) {
-        return name;
+        return telemetry_frontend_of(request)->api == TELEMETRY_API_PROMETHEUS
+                   ? unescape_label_name(name, request->http->arena)
+                   : name;
     }
     web_refuse_path(request->frontend, request->http);
     return BYTES_LITERAL("");

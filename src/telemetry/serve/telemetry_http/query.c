@@ -17,7 +17,10 @@
     "or a lower line_limit"
 
 enum {
-    DEFAULT_LIMIT = 100
+    DEFAULT_LIMIT = 100,
+    QUERY_RESPONSE_MAX = 1024 * 1024 * 1024,
+    /* A larger response counts as this much against the budget, which admits three of them. */
+    RESPONSE_CHARGE_MAX = 128 * 1024 * 1024
 };
 
 /* State of one query request. Allocated by web_op_new. */
@@ -202,11 +205,28 @@ static void reject_query(struct query_request *query, enum err err, const char *
     telemetry_reject_query(query->op.frontend, query->op.request, err, why);
 }
 
+/* Rejects a valid request whose query could not be completed. Prometheus has its own statuses for
+ * that, but counts too many steps as a mistake in the request. */
+static void reject_failed_query(struct query_request *query, enum err err, const char *why)
+{
+    const struct metric_eval_step_times *grid = &query->search.grid;
+    const bool has_too_many_steps =
+        grid->step > 0 && (grid->end - grid->start) / grid->step > METRIC_EVAL_STEPS_MAX;
+    if (query->frontend->api == TELEMETRY_API_PROMETHEUS &&
+        (err == ERR_TIMEOUT || (err == ERR_TOO_LARGE && !has_too_many_steps))) {
+        buf_done(&query->text);
+        web_refuse_status(query->op.frontend, query->op.request, err == ERR_TIMEOUT ? 503 : 422,
+                          err_name(err), "%s", why);
+    } else {
+        reject_query(query, err, why);
+    }
+}
+
 static void on_response_sent(struct http_loan *loan)
 {
     struct response_body_being_sent *answer =
         CONTAINER_OF(loan, struct response_body_being_sent, loan);
-    telemetry_budget_release(answer->budget, answer->text.len);
+    telemetry_budget_release(answer->budget, min_u64(answer->text.len, RESPONSE_CHARGE_MAX));
     buf_done(&answer->text);
     mem_free(answer);
 }
@@ -219,7 +239,8 @@ void telemetry_respond_json(struct telemetry_frontend *frontend, struct http_req
                                      .content_type = BYTES_LITERAL("application/json"),
                                      .fields = &partial,
                                      .field_count = is_partial};
-    if (!telemetry_budget_reserve(frontend->responses, 0, text->len)) {
+    if (!telemetry_budget_reserve(frontend->responses, 0,
+                                  min_u64(text->len, RESPONSE_CHARGE_MAX))) {
         buf_done(text);
         telemetry_reject_query(&frontend->frontend, request, ERR_FULL,
                                "too many responses are waiting for slow clients: try again");
@@ -241,8 +262,9 @@ static void on_response_json_built(struct job *job)
     search_cancel(&query->search);
     web_op_end(&query->op);
     if (query->err != ERR_OK) {
-        reject_query(query, ERR_TOO_LARGE,
-                     "the response would exceed 64 MiB: request fewer entries, series or steps");
+        reject_failed_query(
+            query, ERR_TOO_LARGE,
+            "the response would exceed 1 GiB: request fewer entries, series or steps");
         return;
     }
     telemetry_respond_json(query->frontend, query->op.request, &query->text, is_partial);
@@ -254,7 +276,7 @@ static void on_search_done(struct search *search, enum err err, const struct sea
     struct query_request *query = CONTAINER_OF(search, struct query_request, search);
     if (err != ERR_OK) {
         web_op_end(&query->op);
-        reject_query(query, err, why);
+        reject_failed_query(query, err, why);
         return;
     }
     query->result = result;
@@ -301,7 +323,7 @@ static struct query_request *query_request_new(const struct web_ask *request, en
                         .done = on_search_done};
     query->op.cancel = cancel_query;
     query->op.for_client_only = true;
-    buf_init(&query->text, TELEMETRY_RESPONSE_MAX);
+    buf_init(&query->text, QUERY_RESPONSE_MAX);
     return query;
 }
 
@@ -431,6 +453,9 @@ static void start_stream_search(const struct web_ask *request, enum search_kind 
     query->limit = of_samples && !bytes_eq_str(telemetry_param(&params, "limit"), "0")
                        ? telemetry_param_bounded_uint(&params, "limit", UINT32_MAX, UINT32_MAX)
                        : UINT32_MAX;
+    search->limit = query->limit < UINT32_MAX ? query->limit : 0;
+    search->listing = write == write_query_labels ? SEARCH_LIST_LABELS : SEARCH_LIST_SERIES;
+    search->label = name;
     query_start(query, &params);
 }
 

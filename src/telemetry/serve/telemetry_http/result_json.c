@@ -165,9 +165,14 @@ static void write_series_point(struct json_out *out, const struct metric_eval_re
                                struct metric_eval_point point)
 {
     const struct bytes histogram = metric_eval_result_histogram(result, point.value);
+    char digits[REAL_TEXT_MAX];
     int64_t ms = point.time / (TELEMETRY_SECOND / 1000);
     json_out_array(out);
-    json_out_double(out, (double)ms / 1000);
+    if (ms % 1000 == 0) {
+        json_out_i64(out, ms / 1000);
+    } else {
+        json_out_raw(out, real_format((double)ms / 1000, digits));
+    }
     if (result->is_string) {
         json_out_bytes(out, result->string);
     } else if (histogram.len > 0) {
@@ -284,6 +289,14 @@ static size_t sort_unique_strings(struct buf *strings)
 bool telemetry_list_label_names_or_values(struct json_out *out, const struct search_result *result,
                                           struct bytes name, size_t limit)
 {
+    if (result->has_labels) {
+        json_out_array(out);
+        for (size_t i = 0; i < result->tally_count && i < limit; i++) {
+            json_out_bytes(out, result->tallies[i].key);
+        }
+        json_out_array_end(out);
+        return result->tally_count > limit;
+    }
     struct buf strings;
     size_t settled = 0;
     buf_init(&strings, STRINGS_BYTES_MAX);

@@ -16,6 +16,7 @@ enum {
     NODES = 3,
     TRIES = 600,
     DASHBOARD = 30,
+    FLOOD = 2100,
     BULK_UNITS = 10,
     BULK_LINES = 12,
     BULK_LINE_BYTES = 100000,
@@ -551,13 +552,28 @@ static void a_silent_member_is_named_and_a_slow_one_is_waited_for(void **state)
     }
 }
 
+/* On a busy machine the member may count as silent instead, which gives a partial result. */
+static void count_fails_with(enum err err, clk_ns time)
+{
+    struct test_search search = {.search = {.time = time},
+                                 .question = model_search_request(&model, MODEL_COUNTS)};
+    for (int i = 0; i < TRIES && search.err != err; i++) {
+        run_search(&search);
+        assert_true(search.err != ERR_OK || strstr(search.warnings, "not responding") != NULL);
+    }
+    assert_int_equal(search.err, err);
+    mem_free(search.shown);
+}
+
 static void a_member_that_fails_midway_is_named(void **state)
 {
     (void)state;
     player.play = PLAY_NONSENSE;
-    shows_the_model(0, MODEL_COUNTS, 1, "node carol sent an invalid response");
+    shows_the_model(0, MODEL_LINES, 1, "node carol sent an invalid response");
+    count_fails_with(ERR_MISMATCH, 0);
     player.play = PLAY_DAMAGE;
     shows_the_model(0, MODEL_LINES, 1, "node carol has a corrupt or unreadable log file");
+    count_fails_with(ERR_CORRUPT, 0);
 }
 
 static void a_search_that_reaches_its_time_says_so(void **state)
@@ -570,6 +586,7 @@ static void a_search_that_reaches_its_time_says_so(void **state)
     }
     assert_true(search.line_count > 0 && search.is_partial);
     assert_non_null(strstr(search.warnings, "reached its time limit"));
+    count_fails_with(ERR_TIMEOUT, CLK_MS(200));
     mem_free(search.shown);
 }
 
@@ -580,13 +597,14 @@ static void do_flood_and_cancel(void *self)
     do {
         all[count] = make_test_search(0, "{app=\"a\"}", 1);
         do_start(&all[count]);
-    } while (all[count].err == ERR_OK && ++count < 200);
+    } while (all[count].err == ERR_OK && ++count < FLOOD);
     all[0].line_count = count;
     for (size_t i = 0; i < count; i++) {
         search_cancel(&all[i].search);
     }
 }
 
+/* Tests the limit SEARCHES_MAX. */
 static void a_cancel_reaches_the_members_and_too_many_searches_are_refused(void **state)
 {
     (void)state;
@@ -603,9 +621,9 @@ static void a_cancel_reaches_the_members_and_too_many_searches_are_refused(void 
     assert_true(player.cancels > 0 || search.shown != NULL);
     (void)is_done();
     mem_free(search.shown);
-    struct test_search *all = mem_alloc_array(200, sizeof(*all));
+    struct test_search *all = mem_alloc_array(FLOOD, sizeof(*all));
     test_on_edge(cluster.nodes[0], do_flood_and_cancel, all);
-    assert_in_range(all[0].line_count, 100, 128);
+    assert_in_range(all[0].line_count, 2000, 2048);
     mem_free(all);
     stop_searches(0); /* waits for all of them */
     start_searches(0);
@@ -617,7 +635,7 @@ static void send_malformed_requests(void *self)
     for (int i = 0; i < 300; i++) {
         uint8_t message[128];
         for (size_t j = 0; j < sizeof(message); j++) {
-            message[j] = (uint8_t)rnd_below(rnd, j == 0 ? 8 : j < WIRE_HEAD_BYTES + 50 ? 2 : 256);
+            message[j] = (uint8_t)rnd_below(rnd, j == 0 ? 14 : j < WIRE_HEAD_BYTES + 50 ? 2 : 256);
         }
         (void)search_send_message(fake_peer_lanes(), 1,
                                   bytes_of(message, rnd_below(rnd, sizeof(message))));
@@ -629,7 +647,7 @@ static void requests_that_make_no_sense_do_no_harm(void **state)
     (void)state;
     player.play = PLAY_DAMAGE;
     on_controller_thread(2, send_malformed_requests, &model.rnd);
-    shows_the_model(0, MODEL_COUNTS, 1, "carol");
+    shows_the_model(0, MODEL_LINES, 1, "carol");
 }
 
 static void wait_for_copies(uint32_t node)

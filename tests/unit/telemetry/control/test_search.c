@@ -518,7 +518,7 @@ static void truncated_lines_leave_no_gap_and_the_result_is_partial(void **state)
 
 #define BY_NUMBER "count_over_time({app=\"a\"} | pattern \"<n> <_>\" [100s])"
 
-static void too_many_series_are_an_error_and_too_many_cells_a_partial_result(void **state)
+static void many_series_are_returned_and_a_truncated_response_is_noticed(void **state)
 {
     struct world *w = *state;
     (void)add_bulk_unit(w, 1, 1, 500, 8);
@@ -526,8 +526,8 @@ static void too_many_series_are_an_error_and_too_many_cells_a_partial_result(voi
     assert_int_equal(w->result.series.count, 500);
     assert_false(w->result.is_partial);
     (void)add_bulk_unit(w, 2, 2, 5000, 8); /* more than are open at once */
-    assert_int_equal(search_with(w, make_search_request(BY_NUMBER, 0), 1), ERR_TOO_LARGE);
-    assert_non_null(strstr(w->note.text, "5000 series"));
+    assert_int_equal(search_with(w, make_search_request(BY_NUMBER, 0), 1), ERR_OK);
+    assert_int_equal(w->result.series.count, 5000);
     w->answer_max = 5000;
     assert_int_equal(search_with(w, make_search_request(BY_NUMBER, 0), 1), ERR_OK);
     assert_true(w->result.is_partial);
@@ -625,7 +625,7 @@ static void batches_are_remembered_as_long_as_they_can_come_again(void **state)
         err = add_seen_batch(&seen, i, 0);
     }
     assert_int_equal(err, ERR_FULL);
-    assert_true(seen.count > 700000 && seen_batches_memory(&seen) == (size_t)16 * 1024 * 1024);
+    assert_true(seen.count > 2800000 && seen_batches_memory(&seen) == (size_t)64 * 1024 * 1024);
     seen_batches_done(&seen);
 }
 
@@ -698,7 +698,7 @@ int main(void)
         CASE(a_damaged_unit_adds_only_what_no_sound_one_has),
         CASE(a_batch_is_not_taken_from_a_damaged_answer_that_comes_first),
         CASE(truncated_lines_leave_no_gap_and_the_result_is_partial),
-        CASE(too_many_series_are_an_error_and_too_many_cells_a_partial_result),
+        CASE(many_series_are_returned_and_a_truncated_response_is_noticed),
         CASE(a_line_with_an_error_fails_a_metric_query_with_advice),
         CASE(a_wrong_query_is_refused_also_where_there_are_no_lines),
         CASE(streams_and_templates_count_a_unit_once),
