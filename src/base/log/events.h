@@ -139,7 +139,7 @@
     X(LOG_LOGS_CROWDED, "logs_crowded", INFO,                                                      \
       "Log storage reached its disk limit. Files are deleted before their retention ends.")        \
     X(LOG_LOGS_EVICTED, "logs_evicted", WARN,                                                      \
-      "The named sender uses the most log storage on this node, so its oldest logs, metrics or "   \
+      "The named sender uses the most log storage on this node, so its oldest logs or "            \
       "traces are being deleted early. Reduce its volume, or raise --logs-disk.")                  \
     X(LOG_METRICS_EVICTED, "metrics_evicted", WARN,                                                \
       "Metric storage reached its disk limit, so samples up to the given time were deleted "       \

@@ -182,7 +182,7 @@ def deleted_entries_leave_every_disk() -> None:
     equal(texts("login", node=2), kept)
     wait_processed()
     check("logged in" in patterns() and "teacake" not in patterns(), patterns())
-    for path in (path for node in NODES for path in (node.directory / "logs").iterdir()):
+    for path in (path for node in NODES for path in (node.directory / "logs").rglob("*") if path.is_file()):
         with contextlib.suppress(FileNotFoundError):
             check(b"teacake" not in path.read_bytes(), f"{path} has the entry")
     remove_requests()

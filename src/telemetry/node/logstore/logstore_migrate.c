@@ -4,7 +4,7 @@
  *   SAMPLES_PRESENT --the metric store makes a block--> SAMPLES_COPIED --rewrite--> SAMPLES_NONE
  *
  * A crash repeats a step, and duplicate samples are harmless. The empty file "migrated" says that
- * no part has samples that remain to be copied. Without it, a start must assume that all have. */
+ * no part has samples. Without it, a start must assume that all parts have some. */
 #include "logstore/logstore_priv.h"
 #include "part/part_purge.h"
 
@@ -38,7 +38,8 @@ bool migration_marker_exists(struct disk *disk)
 
 enum err migration_create_marker(struct log_file_task *task)
 {
-    return err_ignore(disk_create(task->disk, MARKER_FILE, &task->file, &task->note), ERR_EXISTS);
+    TRY(err_ignore(disk_create(task->disk, MARKER_FILE, &task->file, &task->note), ERR_EXISTS));
+    return disk_sync_dir(task->disk, &task->note);
 }
 
 enum err migration_remove_marker(struct log_file_task *task)
@@ -164,6 +165,7 @@ void migration_finish_strip(struct logstore *store, const struct log_file_task *
 bool migration_wants_marker(const struct logstore *store)
 {
     const struct migration_state *state = &store->migration;
-    return state->is_on && !state->is_marked && state->counts[SAMPLES_PRESENT] == 0 &&
+    return state->is_on && !state->is_marked &&
+           state->counts[SAMPLES_PRESENT] + state->counts[SAMPLES_COPIED] == 0 &&
            store->disk != NULL && store->now >= state->mark_at;
 }

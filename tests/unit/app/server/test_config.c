@@ -458,6 +458,29 @@ static void what_logs_keep_is_said_with_units(void **state)
     assert_int_equal(check(), ERR_BAD_INPUT);
 }
 
+static uint64_t metric_retention_days(const char *file)
+{
+    assert_int_equal(read_file(file), ERR_OK);
+    assert_int_equal(check(), ERR_OK);
+    return plan.logs.store.metric_retention_ms / 86400000;
+}
+
+static void metrics_follow_only_an_explicit_retention_of_logs(void **state)
+{
+    (void)state;
+    assert_int_equal(metric_retention_days("data: d\n"), 397);
+    assert_int_equal(plan.logs.store.retention_ms / 86400000, 30);
+    assert_int_equal(metric_retention_days("data: d\nlogs-retention: 30d\n"), 30);
+    assert_int_equal(metric_retention_days("data: d\nlogs-retention: 7d\nmetrics-retention: 90d\n"),
+                     90);
+    config.logs.disk = config.logs.metrics_disk = 100;
+    assert_int_equal(check(), ERR_BAD_INPUT);
+    config.logs.metrics_disk = 99;
+    assert_int_equal(check(), ERR_OK);
+    config.logs.metrics_retention = 13; /* months were meant */
+    assert_int_equal(check(), ERR_BAD_INPUT);
+}
+
 static void what_a_node_offers_to_services_is_checked(void **state)
 {
     (void)state;
@@ -673,6 +696,7 @@ int main(void)
         CONFIG_TEST(default_trace_ports_yield_and_follow_the_loki_port),
         CONFIG_TEST(a_secret_opens_the_ports_with_tls_at_which_tokens_count),
         CONFIG_TEST(what_logs_keep_is_said_with_units),
+        CONFIG_TEST(metrics_follow_only_an_explicit_retention_of_logs),
         CONFIG_TEST(what_a_node_offers_to_services_is_checked),
         CONFIG_TEST(a_node_finds_its_id_in_the_list_of_peers),
         CONFIG_TEST(a_node_listens_where_the_list_of_peers_has_it),
