@@ -128,6 +128,16 @@ def editing_a_rule_keeps_what_the_dialog_does_not_show(world: World, tab: Tab) -
     world.shell(disable)
 
 
+def an_email_receiver_keeps_its_credentials_when_its_matchers_change(world: World, tab: Tab) -> None:
+    tab.open("/ui/alerts?tab=receivers")
+    command = submit(tab, "Add an email receiver", {"Name": "al-mail", "URL": unused_url(world, "").replace("http", "smtp"), "SMTP user name": "me",
+                                                    "SMTP password": "hidden", "Sender address": "a@shop.test", "Recipients": "b@shop.test"})
+    check("hidden" not in command and "--to" in command, command)
+    submit(tab, "Update receiver al-mail", {"Matchers": '{team="nobody"}', "Repeat interval": "1h"})
+    tab.see_row("receivers", "al-mail", "Email", '{team="nobody"}', "1h")
+    world.must("DELETE", "/v1/flotilla/alerts/receivers/al-mail")
+
+
 def a_reader_sees_no_credential_and_cannot_change_anything(world: World, tab: Tab) -> None:
     tab.use_token(world.token('logs = "read"'))
     tab.open("/ui/alerts")
@@ -141,5 +151,6 @@ def a_reader_sees_no_credential_and_cannot_change_anything(world: World, tab: Ta
     tab.see("Permission denied", within="dialog")
 
 
-CASES = [an_alert_goes_from_a_new_rule_to_a_new_receiver_and_is_silenced, editing_a_rule_keeps_what_the_dialog_does_not_show]
+CASES = [an_alert_goes_from_a_new_rule_to_a_new_receiver_and_is_silenced, editing_a_rule_keeps_what_the_dialog_does_not_show,
+         an_email_receiver_keeps_its_credentials_when_its_matchers_change]
 WITH_TOKENS = [a_reader_sees_no_credential_and_cannot_change_anything]
