@@ -8,7 +8,7 @@ import { empty, show } from '../lib/parts.js';
 import { plot, SERIES_MAX } from '../lib/plot.js';
 import { table } from '../lib/table.js';
 import { isPanel } from './dashboards_store.js';
-import { nameOf, seriesOf, stepsOf, valueOf, warnings } from './logs_numbers.js';
+import { namedPoints, nameOf, seriesOf, stepsOf, valueOf, warnings } from './logs_numbers.js';
 
 const ROOTS = { promql: '/prometheus/api/v1', logql: LOKI };
 const REFRESH_MS = 15_000;
@@ -45,7 +45,7 @@ export async function evaluate({ query, language, kind, span }, { signal } = {})
     throw new Refusal(400, 'bad_input', t`A panel needs a query that returns one number per series, such as sum(count_over_time(QUERY [5m])).`);
   }
   if (kind === 'chart') return { warnings: answer.warnings, steps, series: seriesOf(answer.data, shortName) };
-  const rows = (resultType === 'scalar' ? [{ metric: {}, value: result }] : result).map(({ metric, value }) => ({ name: shortName(metric), value: valueOf(value[1]) }));
+  const rows = namedPoints(resultType === 'scalar' ? [{ metric: {}, value: result }] : result, shortName).map(({ name, values }) => ({ name, value: valueOf(values[0][1]) }));
   return { warnings: answer.warnings, rows: rows.sort((a, b) => b.value - a.value) };
 }
 

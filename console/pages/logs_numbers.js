@@ -29,13 +29,21 @@ export function nameOf({ __name__: name = '', ...labels }) {
   return name && !pairs ? name : `${name}{${pairs}}`;
 }
 
+/* Returns the series of a result as names and points. A native histogram is shown by its count, and its name says so. */
+export function namedPoints(result, nameOfMetric) {
+  return result.flatMap(({ metric, value, values = value && [value], histogram, histograms = histogram && [histogram] }) => [
+    { name: nameOfMetric(metric), values },
+    { name: `histogram_count(${nameOfMetric(metric)})`, values: histograms?.map(([seconds, observed]) => [seconds, observed.count]) },
+  ]).filter(({ values }) => values);
+}
+
 /* The highest first. */
-export function seriesOf({ result }, name = nameOf) {
-  return result.map(({ metric, values }) => {
+export function seriesOf({ result }, nameOfMetric = nameOf) {
+  return namedPoints(result, nameOfMetric).map(({ name, values }) => {
     const points = values.map(([seconds, value]) => [Math.round(seconds * 1000), valueOf(value)]);
     const numbers = points.map(([, value]) => value).filter(value => !Number.isNaN(value));
     const [least, most] = numbers.length > 0 ? [Math.min(...numbers), Math.max(...numbers)] : [NaN, NaN];
-    return { name: name(metric), points, last: points.at(-1)[1], least, most, mean: numbers.reduce((a, b) => a + b, 0) / numbers.length };
+    return { name, points, last: points.at(-1)[1], least, most, mean: numbers.reduce((a, b) => a + b, 0) / numbers.length };
   }).sort((a, b) => (b.most || 0) - (a.most || 0));
 }
 

@@ -431,7 +431,8 @@ static int run_metric_query(struct logs_command *logs, struct bytes query)
         code = send_logs_query(logs, path, query, more, &response);
     }
     const json_t *data = json_object_get(response, "data");
-    if (code == CLIENT_OK && options->common.json) {
+    if (code == CLIENT_OK &&
+        (options->common.json || strcmp(client_text(data, "resultType"), "string") == 0)) {
         code = client_print_json(&logs->work.client, data);
     } else if (code == CLIENT_OK && json_array_size(result_of_response(response)) == 0) {
         code = client_fail(&logs->work.client, CLIENT_OK,

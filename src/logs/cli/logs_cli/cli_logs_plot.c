@@ -73,8 +73,14 @@ int cli_logs_print_table(const struct cli_work *work, const json_t *result)
     grid_init(&grid, 2, HEADINGS);
     for (size_t i = 0; i < (is_scalar ? 1 : json_array_size(result)); i++) {
         const json_t *series = json_array_get(result, i);
-        grid_cell(&grid, "%.15g",
-                  value_of_point(is_scalar ? result : json_object_get(series, "value")));
+        const json_t *histogram = json_array_get(json_object_get(series, "histogram"), 1);
+        if (histogram != NULL) {
+            grid_cell(&grid, "count %.15g, sum %.15g", strtod(client_text(histogram, "count"), NULL),
+                      strtod(client_text(histogram, "sum"), NULL));
+        } else {
+            grid_cell(&grid, "%.15g",
+                      value_of_point(is_scalar ? result : json_object_get(series, "value")));
+        }
         add_series_labels_cell(&grid, series);
     }
     return cli_print_grid(work, &grid);
@@ -197,6 +203,13 @@ static int print_plot_legend(const struct cli_work *work, const struct plot_seri
 int cli_logs_print_plot(const struct cli_work *work, const json_t *result, int64_t start,
                         int64_t end)
 {
+    JSON_IN_FOREACH (series, result) {
+        if (json_object_get(series, "histograms") != NULL) {
+            return client_fail(&work->client, CLIENT_FAILED,
+                               "native histograms cannot be plotted: apply histogram_quantile or "
+                               "histogram_count, or use --instant or --json");
+        }
+    }
     size_t count = json_array_size(result);
     size_t plotted = count < PLOTTED_MAX ? count : PLOTTED_MAX;
     struct plot_series *all = sort_series_by_max(result);
