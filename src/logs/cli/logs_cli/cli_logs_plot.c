@@ -75,7 +75,8 @@ int cli_logs_print_table(const struct cli_work *work, const json_t *result)
         const json_t *series = json_array_get(result, i);
         const json_t *histogram = json_array_get(json_object_get(series, "histogram"), 1);
         if (histogram != NULL) {
-            grid_cell(&grid, "count %.15g, sum %.15g", strtod(client_text(histogram, "count"), NULL),
+            grid_cell(&grid, "count %.15g, sum %.15g",
+                      strtod(client_text(histogram, "count"), NULL),
                       strtod(client_text(histogram, "sum"), NULL));
         } else {
             grid_cell(&grid, "%.15g",

@@ -192,9 +192,11 @@ static void apply_to_whole_vector(struct metric_evaluation *evaluation,
     struct instant_vector vector = metric_eval_vector_on_stack(evaluation, base);
     (void)metric_eval_remove_histograms(&vector);
     if (call == QL_CALL_SCALAR) {
+        /* A stored NaN could turn into a marker or a handle if it is negated. */
+        const bool is_number = vector.count == 1 && !isnan(vector.at->value);
         evaluation->top = base;
         metric_eval_push_vector_item(evaluation, &evaluation->no_labels,
-                                     vector.count == 1 ? vector.at->value : (double)NAN);
+                                     is_number ? vector.at->value : (double)NAN);
     } else {
         if (evaluation->whole_grid.start < evaluation->whole_grid.end &&
             evaluation->root->dialect == QL_DIALECT_PROMQL) {

@@ -17,7 +17,7 @@ static bool is_zero(double value)
 static bool are_bounds_ascending(const double *bounds, size_t count)
 {
     for (size_t i = 0; i < count; i++) {
-        if (!(bounds[i] < INFINITY) || (i > 0 && bounds[i] <= bounds[i - 1])) {
+        if (!(bounds[i] < HUGE_VAL) || (i > 0 && bounds[i] <= bounds[i - 1])) {
             return false;
         }
     }

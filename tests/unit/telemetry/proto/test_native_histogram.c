@@ -116,7 +116,7 @@ static void an_inconsistent_histogram_is_rejected(void **state)
     const struct native_histogram invalid[] = {
         {.schema = -5},
         {.schema = 53},
-        {.count = NAN},
+        {.count = (double)NAN},
         {.zero_threshold = -1},
         {.positive = {buckets, 2}},
         {.negative = {buckets + 2, 1}},
