@@ -75,8 +75,10 @@ class Instance:
         """Returns the next `count` values of the first series, then of the second, and so on."""
         values = array.array("d")
         for number, kind in enumerate(self.kinds):
-            at = rng.randrange(POOL_VALUES - count)
-            drawn = kind.pool[at:at + count]
+            # With a fixed stride, sequences would repeat, and a general compressor would find them.
+            stride = rng.randrange(1, POOL_VALUES // 2 // SCRAPES_PER_CHUNK)
+            at = rng.randrange(POOL_VALUES - count * stride)
+            drawn = kind.pool[at:at + count * stride:stride]
             if kind.is_counter:
                 drawn[0] += self.totals[number]
                 drawn = list(itertools.accumulate(drawn))
