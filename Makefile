@@ -21,7 +21,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
 	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static check-package check-restore check-spring check-compose check-patroni check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -87,6 +87,7 @@ Compatibility with third-party software:
   witness-logcli        Query a node with Loki's logcli
   witness-login         Compare consul login with Consul's, and import Consul's auth methods
   witness-logql         Run the query test scripts of CHECKOUTS=../loki
+  witness-otel          Export metrics from several workers with the OpenTelemetry SDKs for Python and Node.js
   witness-promql        Run the query test scripts of Prometheus (PROMETHEUS="3.14.0 3.16.0")
   witness-moving        Follow docs/migration with Consul, ZooKeeper, nats-server, nginx, Caddy and Traefik
   witness-nats          Run programs that use the NATS Go client, also during failovers
@@ -348,6 +349,10 @@ witness-logql: $(MESON_BUILD)
 witness-promql: $(MESON_BUILD)
 	ninja -C build tests/witness/logql_engine
 	python3 tests/witness/promql_witness.py build/tests/witness/logql_engine $(or $(PROMETHEUS),3.14.0 3.16.0)
+
+witness-otel: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 tests/witness/otel_witness.py build/flotilla build/otel
 
 bench-zookeeper: $(MESON_BUILD)
 	tools/bootstrap --bench

@@ -10,6 +10,7 @@ modules = [
   'lib/histogram_math',
   'lib/logql_pipeline',
   'lib/logql_promql_eval',
+  'lib/source_merge',
   'io/local_time',
   'io/part',
   'io/segment',

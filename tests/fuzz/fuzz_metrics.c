@@ -1,6 +1,7 @@
 /* Fuzz target of the decoders of pushed metrics; the first byte selects the decoder and the form of
  * the samples. An accepted request is a batch of valid series whose values can all be read. */
 #include "logql_promql_parser/ql_parser.h"
+#include "native_histogram/native_histogram.h"
 #include "otlp/otlp.h"
 #include "remote_write/remote_write.h"
 
@@ -12,6 +13,19 @@ enum {
     BYTES_MAX = 1 << 20
 };
 
+static bool is_readable_sample(struct bytes text)
+{
+    double value = 0;
+    struct native_histogram histogram;
+    struct buf storage;
+    buf_init(&storage, NATIVE_HISTOGRAM_STORAGE_MAX);
+    const bool is_readable = sample_is_native_histogram(text)
+                                 ? native_histogram_decode(text, &storage, &histogram) == ERR_OK
+                                 : ql_read_sample_value(text, &value);
+    buf_done(&storage);
+    return is_readable;
+}
+
 static void check_samples(const struct batch_writer *writer)
 {
     struct bytes batch = buf_bytes(writer->to);
@@ -22,10 +36,10 @@ static void check_samples(const struct batch_writer *writer)
         for (struct label label; labels_next(&labels, &label); label_count++) {
             CHECK(label_name_is_valid(label.name));
         }
-        CHECK(label_count <= BATCH_LABELS_MAX + 1);
+        CHECK(label_count <=
+              (writer->has_large_series ? BATCH_SERIES_LABELS_MAX : BATCH_LABELS_MAX) + 1);
         for (struct log_entry line; batch_next_line(&lines, &line); count++) {
-            double value = 0;
-            CHECK(ql_read_sample_value(line.text, &value) && line.metadata.len == 0);
+            CHECK(is_readable_sample(line.text) && line.metadata.len == 0);
         }
         CHECK(lines.len == 0);
     }
@@ -43,7 +57,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err_note note = {""};
     buf_init(&batch, BYTES_MAX);
     batch_writer_init(&writer, &batch);
-    writer.has_binary_samples = data[0] % 2 == 0;
+    writer.has_large_series = writer.has_binary_samples = data[0] % 2 == 0;
     const struct bytes body = bytes_of(data + 1, size - 1);
     const unsigned decoder = data[0] / 2 % 3;
     const struct otlp_format format = {OTLP_METRICS, decoder == 1 ? OTLP_PROTOBUF : OTLP_JSON};

@@ -53,6 +53,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err_note note = {""};
     buf_init(&batch, 1 << 20);
     batch_writer_init(&writer, &batch);
+    writer.has_span_resources = true;
     const enum err err = data[0] % 3 == 2 ? zipkin_read(body, NOW_NS, &writer, &note)
                                           : otlp_read(format, body, NOW_NS, &writer, &note);
     if (err == ERR_OK) {

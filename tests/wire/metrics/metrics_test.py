@@ -260,9 +260,9 @@ def the_node_sdk_exports_by_every_protocol() -> str | None:
                               ('shop_request_duration_seconds_sum{JOB,http_route="/pay"}', [4.875])]:
             equal((query, values(query.replace("JOB", f'job="{job}"'))), (query, wanted))
     output = run_sdk("protobuf", "http/protobuf", api, EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE="delta")
-    check("shop.orders is not cumulative" in output, output)
+    equal(output, "")
     becomes('shop_carts{job="protobuf"}', [-2, -2])  # Each process has its own series.
-    equal(values('shop_orders_total{job="protobuf"}'), [3])
+    equal(values('shop_orders_total{job="protobuf"}'), [3, 3])
     return None
 
 
@@ -301,21 +301,20 @@ def a_bad_series_costs_only_itself() -> None:
     cases = [(time_series({"job": "x"}, 1, now), "no metric name"),
              (time_series({**name, "": "x"}, 1, now), "is not a valid name"),
              (time_series([*name.items(), ("a", "1"), ("a", "2")], 1, now), "occurs twice"),
-             (time_series({**name, **{f"l{i}": "x" for i in range(31)}}, 1, now), "more than 30 labels"),
-             (time_series({**name, "a": "x" * 9000}, 1, now), "more than 8192 bytes"),
+             (time_series({**name, **{f"l{i}": "x" for i in range(257)}}, 1, now), "more than 256 labels"),
+             (time_series({**name, "a": "x" * 33000}, 1, now), "more than 32768 bytes"),
              (time_series(name, 1, 1 << 62), "timestamp too new"),
              (time_series(name, 1, now // 1000), "timestamp too old"),
              (time_series(name, 1, -1), "before 1970"),
              (field(1, b"\xff"), "not a valid protobuf"),
-             (field(1, field(1, field(1, b"__name__") + field(2, b"h")) + field(4, b"")), "native histograms")]
+             (field(1, field(1, field(1, b"__name__") + field(2, b"h")) + field(4, field(12, b"\x02"))), "native histogram is malformed")]
     for number, (bad, message) in enumerate(cases):
         answer = write(bad + time_series({**name, "case": str(number)}, number, now))
         check(answer.status == 400 and message in answer.text() and "1 of 2 samples" in answer.text(), f"{message}: {answer.status} {answer.text()}")
     becomes("mixed", list(range(len(cases))))
     equal(write(field(3, b"")).status, 204)  # only metadata
     equal(write(b"\xff").status, 400)
-    equal(write(field(5, b""), headers={"Content-Type": "application/x-protobuf;proto=io.prometheus.write.v2.Request"}).status, 415)
-    check("only remote write 1.0" in write(field(5, b"")).text(), "version 2 is accepted as an empty request")
+    equal(write(field(5, b""), headers={"Content-Type": "application/x-protobuf;proto=io.prometheus.write.v3.Request"}).status, 415)
 
 
 def the_earliest_and_latest_times_of_go_clients_cover_all_samples() -> None:

@@ -50,6 +50,36 @@ bool protobuf_find_field(struct bytes message, uint64_t tag, struct protobuf_fie
     return reader_ok(&from);
 }
 
+struct protobuf_numbers protobuf_numbers_of(struct bytes message, uint64_t tag)
+{
+    return (struct protobuf_numbers){reader_of(message), reader_of(BYTES_LITERAL("")), tag};
+}
+
+bool protobuf_next_number(struct protobuf_numbers *numbers, uint64_t *ret_number)
+{
+    while (reader_ok(&numbers->packed) && reader_left(&numbers->packed) == 0) {
+        struct protobuf_field field;
+        if (!protobuf_next_field(&numbers->message, &field)) {
+            return false;
+        }
+        if (field.tag == numbers->tag) {
+            *ret_number = field.number;
+            return true;
+        }
+        if (field.tag == PROTOBUF_BYTES(numbers->tag / 8)) {
+            numbers->packed = reader_of(field.bytes);
+        }
+    }
+    *ret_number =
+        numbers->tag % 8 == 0 ? read_varint(&numbers->packed) : read_u64(&numbers->packed);
+    return reader_ok(&numbers->packed);
+}
+
+bool protobuf_numbers_ok(const struct protobuf_numbers *numbers)
+{
+    return reader_ok(&numbers->message) && reader_ok(&numbers->packed);
+}
+
 void protobuf_write_field(struct writer *to, struct protobuf_field field)
 {
     write_varint(to, field.tag);

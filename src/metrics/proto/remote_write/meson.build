@@ -1,1 +1,1 @@
-proto_sources += files('remote_write.c')
+proto_sources += files('remote_write.c', 'remote_write_histogram.c')

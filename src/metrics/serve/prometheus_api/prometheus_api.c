@@ -33,15 +33,17 @@ static enum err decode_remote_write(struct bytes body, bool is_json, int64_t now
     return remote_write_decode(body, to, note);
 }
 
-/* A sender of remote write 2.0 names its message in the Content-Type, and expects 415 from a
- * receiver that supports only version 1.0. */
+/* A sender names its message in the Content-Type, and expects 415 for an unknown one. */
 static void handle_remote_write(const struct web_ask *request)
 {
     const struct bytes type = http_request_header(request->http, BYTES_LITERAL("Content-Type"));
     const struct bytes newer = BYTES_LITERAL("io.prometheus.write.");
-    if (type.len > 0 && memmem(type.data, type.len, newer.data, newer.len) != NULL) {
+    const struct bytes second = BYTES_LITERAL("io.prometheus.write.v2.Request");
+    if (type.len > 0 && memmem(type.data, type.len, newer.data, newer.len) != NULL &&
+        memmem(type.data, type.len, second.data, second.len) == NULL) {
         web_refuse_status(request->frontend, request->http, 415, "unknown_encoding",
-                          REMOTE_WRITE_ONLY_VERSION_1);
+                          "only remote write 1.0 and 2.0 are supported: set protobuf_message to "
+                          "prometheus.WriteRequest");
     } else {
         telemetry_handle_push(request, decode_remote_write);
     }

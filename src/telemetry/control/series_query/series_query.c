@@ -107,6 +107,11 @@ static enum err read_response(struct series_query *query, size_t member, struct 
         get_u32(body.data) < query->plans[member].files.count) {
         return add_failed_copy(query, member, get_u32(body.data), note);
     }
+    if (status == STATUS_NEEDS_HISTORY && body.len == sizeof(uint64_t) &&
+        (get_u64(body.data) & ~query->request.history_leaves) != 0) {
+        query->request.history_leaves |= get_u64(body.data);
+        return ERR_INCOMPLETE;
+    }
     if (status == STATUS_BAD_QUERY || status == STATUS_TOO_LARGE) {
         return err_note_set(note, status == STATUS_BAD_QUERY ? ERR_BAD_INPUT : ERR_TOO_LARGE,
                             "%.*s", BYTES_PRINT(body));
@@ -255,8 +260,7 @@ static enum err evaluate_shared_series(struct series_query *query, size_t leaf,
     if (err == ERR_OK && streams > 0) {
         inputs[streams] = &source->cursor;
         struct series_cursor *merged = series_merge_new(inputs, streams + (has_own ? 1 : 0));
-        err = metric_eval_read_series(source->evaluation, leaf, merged, query->progress, note);
-        err = series_source_classify(source, err, note);
+        err = series_source_read_leaf(source, leaf, merged, note);
         series_merge_free(merged);
     }
     for (size_t i = 0; i < streams; i++) {
@@ -359,6 +363,7 @@ enum err series_query_run(struct series_query *query, struct series_query_links 
     query->progress = progress;
     query->member_err = ERR_OK;
     enum err err = run_attempt(query, &result, note);
+    query->request.history_leaves |= query->source.request.history_leaves;
     if (query->member_err != ERR_OK) {
         err = query->member_err;
         *note = query->member_note;

@@ -48,6 +48,9 @@ struct series_query_request {
     struct metric_eval_step_times grid; /* a listing covers start <= time < end */
     int64_t oldest;                     /* earlier samples are ignored */
     uint32_t limit; /* a listing may end after `limit` + 1 entries; 0 for no limit */
+    /* Bit (leaf % 64) is set for each leaf that also reads all earlier samples, because an attempt
+     * has found that it needs the totals of deltas (source_merge.h). */
+    uint64_t history_leaves;
     struct hash_seed seed;
     struct bytes label;
     struct bytes texts[SERIES_QUERY_TEXTS_MAX]; /* the query, or the selectors */
@@ -108,9 +111,10 @@ void series_query_free(struct series_query *query);
 ERR_CHECKED enum err series_query_prepare(struct series_query *query, int64_t *ret_span,
                                           struct err_note *note);
 /* Makes one attempt at a prepared query, in sessions that the caller ends afterwards. Returns:
- *   ERR_INCOMPLETE if a member or a file has failed. Prepare and run the query again.
- *   ERR_FULL if other queries use the memory that this one needs. The same applies, but later.
- *   ERR_CORRUPT if a file has no readable copy, ERR_MISMATCH if a member has sent an invalid
+ *   ERR_INCOMPLETE if a member or a file has failed, or a leaf needs history. Prepare and run the
+ *   query again. ERR_FULL if other queries use the memory that this one needs. The same applies,
+ *   but later. ERR_CORRUPT if a file has no readable copy, ERR_MISMATCH if a member has sent an
+ *   invalid
  *     response, ERR_BAD_INPUT or ERR_TOO_LARGE; each with the reason in `note`.
  *   ERR_CANCELED. */
 ERR_CHECKED enum err series_query_run(struct series_query *query, struct series_query_links *links,

@@ -182,6 +182,11 @@ const struct metric_file *series_session_respond(struct series_session *session,
         write_u32(&out, (uint32_t)source->failed_file);
         return source->is_file_corrupt ? &session->files->list[source->failed_file] : NULL;
     }
+    if (err == ERR_INCOMPLETE) {
+        write_u8(&out, STATUS_NEEDS_HISTORY);
+        write_u64(&out, session->source.request.history_leaves);
+        return NULL;
+    }
     write_u8(&out, err == ERR_BAD_INPUT   ? STATUS_BAD_QUERY
                    : err == ERR_TOO_LARGE ? STATUS_TOO_LARGE
                    : err == ERR_FULL      ? STATUS_BUSY

@@ -7,10 +7,11 @@
  *   second request = query | chosen files, a bitmap blob | step
  *   later request  = step
  *   step           = HASHES | PARTIAL shared hashes, a bitmap | SAMPLES leaf u32 | TEXTS | NEXT
- *   response       = MORE piece | LAST piece | FILE_FAILED index u32 | another status, reason
+ *   response       = MORE piece | LAST piece | FILE_FAILED index u32 | NEEDS_HISTORY leaves u64 |
+ *                    another status, reason
  *
- *   query = kind u8 | start, end, step, oldest i64 | limit u32 | seed 16 | label blob | count u8 |
- *           { text blob } */
+ *   query = kind u8 | start, end, step, oldest i64 | limit u32 | history leaves u64 | seed 16 |
+ *           label blob | count u8 | { text blob } */
 #ifndef SERIES_QUERY_SERIES_QUERY_PRIV_H
 #define SERIES_QUERY_SERIES_QUERY_PRIV_H
 
@@ -36,6 +37,7 @@ enum series_status {
     STATUS_BAD_QUERY,
     STATUS_TOO_LARGE,
     STATUS_BUSY,
+    STATUS_NEEDS_HISTORY,
     STATUS_MALFORMED
 };
 
@@ -103,6 +105,10 @@ struct series_source {
     bool wants_shared;
 };
 
+/* Adds the series of `cursor` to a leaf. Returns ERR_INCOMPLETE, and extends
+ * `source->request.history_leaves`, if the query must start again. */
+ERR_CHECKED enum err series_source_read_leaf(struct series_source *source, size_t leaf,
+                                             struct series_cursor *cursor, struct err_note *note);
 /* Parses the request. The source must be freed after an error too. */
 ERR_CHECKED enum err series_source_init(struct series_source *source,
                                         const struct series_query_request *request,

@@ -15,6 +15,7 @@ void series_request_write(const struct series_query_request *request, struct wri
     write_u64(to, (uint64_t)request->grid.step);
     write_u64(to, (uint64_t)request->oldest);
     write_u32(to, request->limit);
+    write_u64(to, request->history_leaves);
     write_u64(to, request->seed.k0);
     write_u64(to, request->seed.k1);
     write_blob(to, request->label);
@@ -33,6 +34,7 @@ bool series_request_read(struct reader *from, struct series_query_request *ret_r
     request.grid.step = (int64_t)read_u64(from);
     request.oldest = (int64_t)read_u64(from);
     request.limit = read_u32(from);
+    request.history_leaves = read_u64(from);
     request.seed.k0 = read_u64(from);
     request.seed.k1 = read_u64(from);
     request.label = read_blob(from, QL_TEXT_MAX);

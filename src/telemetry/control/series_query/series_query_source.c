@@ -14,6 +14,16 @@ enum {
 
 /* ---- parsing --------------------------------------------------------------------------------- */
 
+static uint64_t history_bit(size_t leaf)
+{
+    return UINT64_C(1) << (leaf % 64);
+}
+
+static bool reads_history(const struct series_source *source, size_t leaf)
+{
+    return (source->request.history_leaves & history_bit(leaf)) != 0;
+}
+
 static struct series_selection selection_of(const struct series_source *source, size_t selector)
 {
     struct series_selection selection = {.from = source->from,
@@ -27,7 +37,8 @@ static struct series_selection selection_of(const struct series_source *source, 
     const struct metric_eval_range_selector *leaf =
         metric_eval_get_leaf(source->evaluation, selector);
     selection.matchers = leaf->log->matchers;
-    selection.from = leaf->from > source->from ? leaf->from : source->from;
+    selection.from =
+        leaf->from > source->from && !reads_history(source, selector) ? leaf->from : source->from;
     selection.to = leaf->to;
     return selection;
 }
@@ -59,6 +70,7 @@ static enum err parse_query(struct series_source *source,
     while ((leaf = metric_eval_get_leaf(source->evaluation, source->selector_count)) != NULL) {
         TRY(validate_selector(leaf->log, note));
         source->from = leaf->from < source->from ? leaf->from : source->from;
+        source->from = reads_history(source, source->selector_count) ? 0 : source->from;
         source->to = leaf->to > source->to ? leaf->to : source->to;
         source->selector_count++;
     }
@@ -332,6 +344,19 @@ enum err series_source_collect_hashes(struct series_source *source, struct err_n
     return ERR_OK;
 }
 
+enum err series_source_read_leaf(struct series_source *source, size_t leaf,
+                                 struct series_cursor *cursor, struct err_note *note)
+{
+    struct source_merge_plan plan = metric_eval_plan_source_merge(source->evaluation, leaf);
+    plan.has_history = reads_history(source, leaf);
+    struct source_merge *merge = source_merge_new(cursor, &plan);
+    const enum err err = metric_eval_read_series(
+        source->evaluation, leaf, source_merge_cursor(merge), source->progress, note);
+    source->request.history_leaves |= source_merge_needs_history(merge) ? history_bit(leaf) : 0;
+    source_merge_free(merge);
+    return series_source_classify(source, err, note);
+}
+
 enum err series_source_evaluate(struct series_source *source, const uint8_t *shared,
                                 struct err_note *note)
 {
@@ -348,10 +373,7 @@ enum err series_source_evaluate(struct series_source *source, const uint8_t *sha
     source->wants_shared = false;
     for (size_t leaf = 0; leaf < source->selector_count && !are_all_shared; leaf++) {
         TRY(open_cursor(source, leaf, false, note));
-        TRY(series_source_classify(source,
-                                   metric_eval_read_series(source->evaluation, leaf,
-                                                           &source->cursor, source->progress, note),
-                                   note));
+        TRY(series_source_read_leaf(source, leaf, &source->cursor, note));
     }
     return ERR_OK;
 }

@@ -27,6 +27,7 @@
 #include "logql_pipeline/logql_pipeline.h"
 #include "map/map.h"
 #include "progress/progress.h"
+#include "source_merge/source_merge.h"
 #include "text/real.h"
 
 enum {
@@ -175,6 +176,9 @@ ERR_CHECKED enum err metric_eval_add_slice_to_leaf(struct metric_evaluation *eva
  * which saves most of the work if the step is longer than the range. */
 bool metric_eval_leaf_needs_times(const struct metric_eval_range_selector *leaf, int64_t from,
                                   int64_t to);
+/* Returns what a leaf needs of series that several processes write. `has_history` is not set. */
+struct source_merge_plan metric_eval_plan_source_merge(const struct metric_evaluation *evaluation,
+                                                       size_t leaf);
 /* Adds all series of `cursor` to a leaf of a PromQL query. The cursor must have only series that
  * match the leaf's selector; samples outside the leaf's time range are ignored. This function may
  * be called several times for a leaf, but all samples of one series must be in one call on one

@@ -227,6 +227,22 @@ static enum err read_all_series(struct metric_evaluation *evaluation, struct ser
     return ERR_OK;
 }
 
+struct source_merge_plan metric_eval_plan_source_merge(const struct metric_evaluation *evaluation,
+                                                       size_t leaf)
+{
+    const struct series_table *table = evaluation->leaves[leaf];
+    const enum ql_range_function function = table->expr->window;
+    return (struct source_merge_plan){.from = table->leaf.from,
+                                      .to = table->leaf.to,
+                                      .needs_growth = table->expr->extension == QL_EXTENSION_NONE &&
+                                                      (function == QL_RANGE_RATE ||
+                                                       function == QL_RANGE_INCREASE ||
+                                                       function == QL_RANGE_IRATE),
+                                      .range = table->leaf.range,
+                                      .step = table->leaf.step,
+                                      .steps = table->leaf.steps};
+}
+
 enum err metric_eval_read_series(struct metric_evaluation *evaluation, size_t leaf,
                                  struct series_cursor *cursor, struct progress *progress,
                                  struct err_note *note)

@@ -51,9 +51,10 @@ struct log_entry {
  * many entries is rejected without being read. */
 struct batch_writer {
     struct buf *to;
-    enum err err;     /* ERR_TOO_LARGE once the buffer is full; later calls then do nothing */
-    uint32_t lines;   /* number of accepted lines */
-    uint32_t refused; /* number of rejected lines */
+    enum err err;        /* ERR_TOO_LARGE once the buffer is full; later calls then do nothing */
+    uint32_t lines;      /* number of accepted lines */
+    uint32_t histograms; /* number of accepted native histograms, if the decoder counts them */
+    uint32_t refused;    /* number of rejected lines */
     /* Reason why the first rejected line was rejected. If no line was rejected, this may hold
      * advice for the sender. */
     struct err_note why;
@@ -63,7 +64,7 @@ struct batch_writer {
     /* true if the cluster's feature level allows any UTF-8 name for the labels of a series */
     bool has_utf8_names;
     /* True if the samples go to the metric store. Otherwise a series has the lower limits of a
-     * stream, because a part cannot hold more. */
+     * stream, and neither native histograms nor sources (sample_source.h). */
     bool has_large_series;
     /* true if the cluster's feature level allows the resources of spans (span.h) */
     bool has_span_resources;

@@ -26,6 +26,7 @@ enum otlp_field_type {
     AS_METRIC,
     AS_NUMBER_POINT,
     AS_HISTOGRAM_POINT,
+    AS_EXPONENTIAL_POINT,
     AS_SUMMARY_POINT,
     /* the last type whose messages are skipped one by one; see translate_or_mark_malformed */
     AS_RECORD,
@@ -34,6 +35,8 @@ enum otlp_field_type {
     AS_STATUS,
     AS_NUMBERS,
     AS_HISTOGRAM,
+    AS_EXPONENTIAL,
+    AS_BUCKETS,
     AS_SUMMARY,
     AS_QUANTILE,
     AS_PAIR,
@@ -45,6 +48,7 @@ enum otlp_field_type {
     AS_BOOL,
     AS_COUNT,
     AS_INT,
+    AS_ZIGZAG,
     AS_DOUBLE
 };
 
@@ -109,23 +113,39 @@ static const struct otlp_json_field OTLP_MEMBERS[AS_TEXT][OTLP_MEMBERS_MAX + 1] 
     [AS_METRICS_REQUEST] = {{"resourceMetrics", OTLP_REQUEST_RESOURCES, AS_RESOURCE_METRICS, true}},
     [AS_RESOURCE_METRICS] = {{"resource", OTLP_GROUP_HEAD, AS_RESOURCE, false},
                              {"scopeMetrics", OTLP_GROUP_ITEMS, AS_SCOPE_METRICS, true}},
-    [AS_SCOPE_METRICS] = {{"metrics", OTLP_GROUP_ITEMS, AS_METRIC, true}},
+    [AS_SCOPE_METRICS] = {{"scope", OTLP_GROUP_HEAD, AS_SCOPE, false},
+                          {"metrics", OTLP_GROUP_ITEMS, AS_METRIC, true}},
     [AS_METRIC] = {{"name", OTLP_METRIC_NAME, AS_TEXT, false},
                    {"unit", OTLP_METRIC_UNIT, AS_TEXT, false},
                    {"gauge", OTLP_METRIC_GAUGE, AS_NUMBERS, false},
                    {"sum", OTLP_METRIC_SUM, AS_NUMBERS, false},
                    {"histogram", OTLP_METRIC_HISTOGRAM, AS_HISTOGRAM, false},
-                   /* The points of an exponential histogram are only counted. */
-                   {"exponentialHistogram", OTLP_METRIC_EXPONENTIAL, AS_NUMBERS, false},
+                   {"exponentialHistogram", OTLP_METRIC_EXPONENTIAL, AS_EXPONENTIAL, false},
                    {"summary", OTLP_METRIC_SUMMARY, AS_SUMMARY, false}},
     [AS_NUMBERS] = {{"dataPoints", OTLP_DATA_POINTS, AS_NUMBER_POINT, true},
                     {"aggregationTemporality", OTLP_DATA_TEMPORALITY, AS_COUNT, false},
                     {"isMonotonic", OTLP_DATA_IS_MONOTONIC, AS_BOOL, false}},
     [AS_HISTOGRAM] = {{"dataPoints", OTLP_DATA_POINTS, AS_HISTOGRAM_POINT, true},
                       {"aggregationTemporality", OTLP_DATA_TEMPORALITY, AS_COUNT, false}},
+    [AS_EXPONENTIAL] = {{"dataPoints", OTLP_DATA_POINTS, AS_EXPONENTIAL_POINT, true},
+                        {"aggregationTemporality", OTLP_DATA_TEMPORALITY, AS_COUNT, false}},
+    [AS_EXPONENTIAL_POINT] = {{"attributes", OTLP_EXPONENTIAL_ATTRIBUTES, AS_PAIR, true},
+                              {"startTimeUnixNano", OTLP_POINT_START, AS_COUNT, false},
+                              {"timeUnixNano", OTLP_POINT_TIME, AS_COUNT, false},
+                              {"count", OTLP_POINT_COUNT, AS_COUNT, false},
+                              {"sum", OTLP_POINT_SUM, AS_DOUBLE, false},
+                              {"scale", OTLP_EXPONENTIAL_SCALE, AS_ZIGZAG, false},
+                              {"zeroCount", OTLP_EXPONENTIAL_ZERO_COUNT, AS_COUNT, false},
+                              {"zeroThreshold", OTLP_EXPONENTIAL_ZERO_THRESHOLD, AS_DOUBLE, false},
+                              {"positive", OTLP_EXPONENTIAL_POSITIVE, AS_BUCKETS, false},
+                              {"negative", OTLP_EXPONENTIAL_NEGATIVE, AS_BUCKETS, false},
+                              {"flags", OTLP_HISTOGRAM_FLAGS, AS_COUNT, false}},
+    [AS_BUCKETS] = {{"offset", OTLP_BUCKETS_OFFSET, AS_ZIGZAG, false},
+                    {"bucketCounts", OTLP_BUCKETS_COUNTS, AS_COUNT, true}},
     [AS_SUMMARY] = {{"dataPoints", OTLP_DATA_POINTS, AS_SUMMARY_POINT, true}},
     [AS_NUMBER_POINT] = {{"attributes", OTLP_POINT_ATTRIBUTES, AS_PAIR, true},
                          {"timeUnixNano", OTLP_POINT_TIME, AS_COUNT, false},
+                         {"startTimeUnixNano", OTLP_POINT_START, AS_COUNT, false},
                          {"asDouble", OTLP_NUMBER_DOUBLE, AS_DOUBLE, false},
                          {"asInt", OTLP_NUMBER_INT, AS_INT, false},
                          {"flags", OTLP_POINT_FLAGS, AS_COUNT, false}},
@@ -133,6 +153,7 @@ static const struct otlp_json_field OTLP_MEMBERS[AS_TEXT][OTLP_MEMBERS_MAX + 1] 
                             {"timeUnixNano", OTLP_POINT_TIME, AS_COUNT, false},
                             {"count", OTLP_POINT_COUNT, AS_COUNT, false},
                             {"sum", OTLP_POINT_SUM, AS_DOUBLE, false},
+                            {"startTimeUnixNano", OTLP_POINT_START, AS_COUNT, false},
                             {"bucketCounts", OTLP_HISTOGRAM_COUNTS, AS_COUNT, true},
                             {"explicitBounds", OTLP_HISTOGRAM_BOUNDS, AS_DOUBLE, true},
                             {"flags", OTLP_HISTOGRAM_FLAGS, AS_COUNT, false}},
@@ -140,6 +161,7 @@ static const struct otlp_json_field OTLP_MEMBERS[AS_TEXT][OTLP_MEMBERS_MAX + 1] 
                           {"timeUnixNano", OTLP_POINT_TIME, AS_COUNT, false},
                           {"count", OTLP_POINT_COUNT, AS_COUNT, false},
                           {"sum", OTLP_POINT_SUM, AS_DOUBLE, false},
+                          {"startTimeUnixNano", OTLP_POINT_START, AS_COUNT, false},
                           {"quantileValues", OTLP_SUMMARY_QUANTILES, AS_QUANTILE, true},
                           {"flags", OTLP_POINT_FLAGS, AS_COUNT, false}},
     [AS_QUANTILE] = {{"quantile", OTLP_QUANTILE_RANK, AS_DOUBLE, false},
@@ -250,6 +272,9 @@ static bool translate_scalar(struct writer *out, const struct otlp_json_field *m
         is_good = text_parse_u64(text, &field.number) == ERR_OK;
     } else if (member->type == AS_INT) {
         is_good = read_otlp_int(text, &field);
+    } else if (member->type == AS_ZIGZAG) {
+        is_good = read_otlp_int(text, &field) && field.tag == member->tag;
+        field.number = (field.number << 1) ^ (0 - (field.number >> 63));
     } else if (member->type == AS_DOUBLE) {
         is_good = read_otlp_double(text, &field);
     }

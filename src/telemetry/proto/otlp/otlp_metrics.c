@@ -3,9 +3,12 @@
  *
  * The labels of every series count against the batch size limit whether or not they are written, so
  * a small request cannot cause work proportional to labels times buckets. */
+#include "crc/crc32c.h"
 #include "lines/sample.h"
+#include "lines/sample_source.h"
 #include "list/list.h"
 #include "mem/mem.h"
+#include "native_histogram/native_histogram.h"
 #include "otlp/otlp_metrics_priv.h"
 #include "text/real.h"
 #include "text/text.h"
@@ -16,9 +19,15 @@ enum {
     NAME_BYTES_MAX = 512,
     BOUNDS_MAX = 255,
     /* the name, the attributes, one label too many so that the writer rejects it, and `le` */
-    POINT_LABELS_MAX = BATCH_LABELS_MAX + 3,
+    POINT_LABELS_MAX = BATCH_SERIES_LABELS_MAX + 3,
+    TEMPORALITY_DELTA = 1,
     TEMPORALITY_CUMULATIVE = 2,
-    FLAG_NO_VALUE = 1
+    FLAG_NO_VALUE = 1,
+    /* A source's start is stored with each of its points in this time. The usual export interval
+     * is one minute. */
+    START_MARKED_MS = 6 * 60 * 1000,
+    GAUGE_NAME_SLOTS = 2048,
+    GAUGE_NAME_PROBES = 16
 };
 
 #define LABEL_JOB      BYTES_LITERAL("job")
@@ -31,6 +40,14 @@ struct bucket_bound_text {
     char text[REAL_TEXT_MAX];
 };
 
+/* Says which scopes of the current resource have a gauge with some name. */
+struct gauge_name_slot {
+    const uint8_t *resource; /* the slot is free if this is not the current resource */
+    struct bytes name;
+    uint32_t scope_number;
+    bool has_several_scopes;
+};
+
 struct otlp_metrics_decoder {
     struct otlp_request_walker walk;
     int64_t now_ns;
@@ -40,13 +57,23 @@ struct otlp_metrics_decoder {
     struct bytes job;
     struct bytes instance;
     int64_t newest; /* time of the resource's newest point; -1 if it has none */
+    const uint8_t *resource;
+    uint32_t process_hash; /* of the resource attributes that tell processes apart */
+    uint32_t scope_hash;   /* of the process and the scope */
+    struct bytes scope_name;
+    struct gauge_name_slot *gauge_names; /* NULL until a resource has a gauge */
     struct bytes metric_name;
     uint64_t data_tag;
+    enum sample_source_kind source_kind;
+    bool needs_scope_label;
     uint8_t name[NAME_BYTES_MAX + sizeof("_bucket")];
     size_t name_len;
 
     /* The current data point. */
     int64_t time;
+    uint32_t source;
+    int64_t start;        /* the time of the source's start marker, or 0 for none */
+    struct buf histogram; /* the text of a native histogram; empty for other points */
     bool is_stale;
     bool is_rejected;
     struct label labels[POINT_LABELS_MAX]; /* the first is reserved for the name */
@@ -120,6 +147,9 @@ static void add_label(struct otlp_metrics_decoder *request, struct label label)
 static void reset_point_labels(struct otlp_metrics_decoder *request)
 {
     request->is_stale = request->is_rejected = false;
+    request->source = 0;
+    request->start = 0;
+    buf_clear(&request->histogram);
     request->label_count = 1;
     add_label(request, (struct label){LABEL_JOB, request->job});
     add_label(request, (struct label){LABEL_INSTANCE, request->instance});
@@ -237,9 +267,16 @@ static void write_sample(struct otlp_metrics_decoder *request, const char *suffi
     }
     const uint32_t refused = to->refused;
     batch_begin_series(to, labels, count);
-    batch_add_sample(to, request->time,
-                     request->is_stale ? sample_from_bits(SAMPLE_STALE_BITS) : value);
+    const int64_t time = request->time - request->source;
+    if (request->histogram.len > 0) {
+        batch_add_line(to, time, buf_bytes(&request->histogram), NULL, 0);
+    } else {
+        batch_add_sample(to, time, request->is_stale ? sample_from_bits(SAMPLE_STALE_BITS) : value);
+    }
     request->is_rejected = to->refused > refused;
+    if (!request->is_rejected && request->start > 0) {
+        batch_add_sample(to, request->start - request->source, sample_from_bits(SAMPLE_START_BITS));
+    }
     if (!request->is_rejected && request->time > request->newest) {
         request->newest = request->time;
     }
@@ -262,19 +299,14 @@ static void write_number_point(struct otlp_metrics_decoder *request, struct byte
 static size_t read_repeated_fixed64(struct otlp_metrics_decoder *request, struct bytes message,
                                     uint64_t tag, uint64_t *items, size_t max)
 {
-    struct otlp_decode_state *state = &request->walk.state;
-    struct reader from = reader_of(message);
+    struct protobuf_numbers numbers = protobuf_numbers_of(message, tag);
     size_t count = 0;
-    for (struct protobuf_field field; otlp_next_field(state, &from, &field);) {
-        if (field.tag == tag && count++ < max) {
-            items[count - 1] = field.number;
-        } else if (field.tag == PROTOBUF_BYTES(tag / 8)) {
-            state->is_malformed |= field.bytes.len % 8 != 0;
-            for (size_t at = 0; at + 8 <= field.bytes.len && count++ < max; at += 8) {
-                items[count - 1] = get_u64(field.bytes.data + at);
-            }
+    for (uint64_t number; protobuf_next_number(&numbers, &number); count++) {
+        if (count < max) {
+            items[count] = number;
         }
     }
+    request->walk.state.is_malformed |= !protobuf_numbers_ok(&numbers);
     return count;
 }
 
@@ -310,8 +342,27 @@ static void write_histogram(struct otlp_metrics_decoder *request, struct bytes p
     }
 }
 
+static void write_exponential_histogram(struct otlp_metrics_decoder *request, struct bytes point)
+{
+    struct err_note why;
+    if (request->is_stale ||
+        otlp_encode_exponential_histogram(&request->walk.state, point, &request->histogram, &why) ==
+            ERR_OK) {
+        write_sample(request, "", NULL, 0);
+    } else {
+        struct err_note reason;
+        (void)err_note_set(&reason, ERR_BAD_INPUT, "is invalid: %s", why.text);
+        reject_point(request, reason.text);
+    }
+}
+
 static void write_summary(struct otlp_metrics_decoder *request, struct bytes point)
 {
+    const uint32_t source = request->source;
+    const int64_t start = request->start;
+    /* The quantiles of several processes cannot be added up. */
+    request->source = 0;
+    request->start = 0;
     struct reader from = reader_of(point);
     struct protobuf_field field;
     for (size_t i = 0; !request->is_rejected && request->walk.to->err == ERR_OK &&
@@ -325,33 +376,69 @@ static void write_summary(struct otlp_metrics_decoder *request, struct bytes poi
             write_sample(request, "", &quantile, sample_from_bits(value));
         }
     }
+    request->source = source;
+    request->start = start;
     write_sample(request, "_count", NULL,
                  (double)find_field(request, point, OTLP_POINT_COUNT).number);
     write_sample(request, "_sum", NULL,
                  sample_from_bits(find_field(request, point, OTLP_POINT_SUM).number));
 }
 
+/* Sets the time and the source of the current point. The start time tells apart processes whose
+ * resources are equal. A total without a start time, or one that starts at its own time, has an
+ * unknown start ("Resets and Gaps" in OpenTelemetry's metrics data model) and gets no source. */
+static void set_point_time_and_source(struct otlp_metrics_decoder *request, struct bytes point,
+                                      uint64_t start, uint64_t time)
+{
+    const enum sample_source_kind kind = request->source_kind;
+    time = time != 0 ? time : (uint64_t)request->now_ns;
+    const int64_t start_ms = (int64_t)(start / 1000000);
+    const int64_t time_ms = (int64_t)(time / 1000000);
+    if (kind == SOURCE_COUNTER_DELTA || kind == SOURCE_LEVEL_DELTA) {
+        request->source =
+            sample_source_from_hash(kind, crc32c(request->scope_hash, point.data, point.len));
+    } else if (kind != SOURCE_NONE && start > 0 && start < time) {
+        uint8_t bytes[sizeof(start)];
+        put_u64(bytes, start);
+        request->source =
+            sample_source_from_hash(kind, crc32c(request->scope_hash, bytes, sizeof(bytes)));
+        request->start =
+            time_ms - start_ms <= START_MARKED_MS ? sample_time_from_ms(start_ms - 1) : 0;
+    }
+    request->time = sample_time_from_ms(time_ms);
+}
+
 static void read_point(struct otlp_request_walker *walk, struct bytes point)
 {
     struct otlp_metrics_decoder *request = metrics_decoder_of(walk);
     const bool is_histogram = request->data_tag == OTLP_METRIC_HISTOGRAM;
+    const bool is_exponential = request->data_tag == OTLP_METRIC_EXPONENTIAL;
+    const uint64_t flags_tag =
+        is_histogram || is_exponential ? OTLP_HISTOGRAM_FLAGS : OTLP_POINT_FLAGS;
+    const uint64_t attributes_tag = is_histogram     ? OTLP_HISTOGRAM_ATTRIBUTES
+                                    : is_exponential ? OTLP_EXPONENTIAL_ATTRIBUTES
+                                                     : OTLP_POINT_ATTRIBUTES;
+    uint64_t start = 0;
     uint64_t time = 0;
     reset_point_labels(request);
+    if (request->needs_scope_label) {
+        add_label(request, (struct label){BYTES_LITERAL("otel_scope_name"), request->scope_name});
+    }
     const size_t first = request->label_count;
     struct reader from = reader_of(point);
     for (struct protobuf_field field; otlp_next_field(&walk->state, &from, &field);) {
         if (field.tag == OTLP_POINT_TIME) {
             time = field.number;
-        } else if (field.tag == (is_histogram ? OTLP_HISTOGRAM_FLAGS : OTLP_POINT_FLAGS)) {
+        } else if (field.tag == OTLP_POINT_START) {
+            start = field.number;
+        } else if (field.tag == flags_tag) {
             request->is_stale = (field.number & FLAG_NO_VALUE) != 0;
-        } else if (field.tag ==
-                   (is_histogram ? OTLP_HISTOGRAM_ATTRIBUTES : OTLP_POINT_ATTRIBUTES)) {
+        } else if (field.tag == attributes_tag) {
             add_point_attribute(request, first, field.bytes);
         }
     }
     merge_duplicate_labels(request, first);
-    time = time != 0 ? time : (uint64_t)request->now_ns;
-    request->time = sample_time_from_ms((int64_t)(time / 1000000));
+    set_point_time_and_source(request, point, start, time);
     if (walk->state.is_malformed) {
         return;
     }
@@ -359,6 +446,8 @@ static void read_point(struct otlp_request_walker *walk, struct bytes point)
         reject_point(request, "has attributes that are too long");
     } else if (is_histogram) {
         write_histogram(request, point);
+    } else if (is_exponential) {
+        write_exponential_histogram(request, point);
     } else if (request->data_tag == OTLP_METRIC_SUMMARY) {
         write_summary(request, point);
     } else {
@@ -368,29 +457,103 @@ static void read_point(struct otlp_request_walker *walk, struct bytes point)
 
 /* ---- metrics and resources ------------------------------------------------------------------- */
 
-/* Makes the name of the current metric. Returns why the metric is not supported, or NULL. */
-static const char *translate_name_if_supported(struct otlp_metrics_decoder *request,
-                                               struct bytes data, struct bytes unit)
+/* True for the metrics that OpenTelemetry's conventions define for a machine or a container. All
+ * processes there report the same total, which has not started with the process. */
+static bool is_metric_of_environment(struct bytes name)
+{
+    return bytes_has_prefix(name, BYTES_LITERAL("system.")) ||
+           bytes_has_prefix(name, BYTES_LITERAL("container.")) ||
+           bytes_has_prefix(name, BYTES_LITERAL("k8s."));
+}
+
+static enum sample_source_kind source_kind_of_metric(const struct otlp_metrics_decoder *request,
+                                                     bool is_delta, bool is_level)
+{
+    if (is_delta) {
+        return is_level ? SOURCE_LEVEL_DELTA : SOURCE_COUNTER_DELTA;
+    }
+    if (!request->walk.to->has_large_series || request->data_tag == OTLP_METRIC_GAUGE ||
+        is_metric_of_environment(request->metric_name)) {
+        return SOURCE_NONE;
+    }
+    return is_level ? SOURCE_LEVEL : SOURCE_COUNTER;
+}
+
+/* Sets the name and the kind of source of the current metric. Returns why the metric is not
+ * supported, or NULL. */
+static const char *begin_metric_if_supported(struct otlp_metrics_decoder *request,
+                                             struct bytes data, struct bytes unit)
 {
     const uint64_t tag = request->data_tag;
-    if (tag == OTLP_METRIC_EXPONENTIAL) {
-        return "is an exponential histogram: use the explicit bucket aggregation";
+    const uint64_t temporality = tag == OTLP_METRIC_GAUGE || tag == OTLP_METRIC_SUMMARY
+                                     ? TEMPORALITY_CUMULATIVE
+                                     : find_field(request, data, OTLP_DATA_TEMPORALITY).number;
+    const bool is_delta = temporality == TEMPORALITY_DELTA;
+    if (!is_delta && temporality != TEMPORALITY_CUMULATIVE) {
+        return "has no aggregation temporality: set it to cumulative or delta";
     }
-    if ((tag == OTLP_METRIC_SUM || tag == OTLP_METRIC_HISTOGRAM) &&
-        find_field(request, data, OTLP_DATA_TEMPORALITY).number != TEMPORALITY_CUMULATIVE) {
-        return "is not cumulative: set "
-               "OTEL_EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE=cumulative";
+    if ((is_delta || tag == OTLP_METRIC_EXPONENTIAL) && !request->walk.to->has_large_series) {
+        return is_delta ? "is not cumulative, which needs the cluster's feature version 4: upgrade "
+                          "all nodes"
+                        : "is an exponential histogram, which needs the cluster's feature version "
+                          "4: upgrade all nodes";
     }
     enum otlp_metric_kind kind = tag == OTLP_METRIC_GAUGE ? OTLP_GAUGE : OTLP_OTHER_KIND;
     if (tag == OTLP_METRIC_SUM && find_field(request, data, OTLP_DATA_IS_MONOTONIC).number != 0) {
         kind = OTLP_COUNTER;
     }
+    request->source_kind =
+        source_kind_of_metric(request, is_delta, tag == OTLP_METRIC_SUM && kind != OTLP_COUNTER);
     struct buf name = {request->name, 0, NAME_BYTES_MAX, NAME_BYTES_MAX};
     if (!otlp_translate_metric_name(request->metric_name, unit, kind, &name)) {
         return "needs a name with 1 to 512 letters, digits and separators, including its unit";
     }
     request->name_len = name.len;
     return NULL;
+}
+
+/* Returns the slot that has this name or is free, or NULL if the table is crowded there. */
+static struct gauge_name_slot *find_gauge_name(const struct otlp_metrics_decoder *request,
+                                               struct bytes name)
+{
+    const uint32_t hash = crc32c(0, name.data, name.len);
+    for (uint32_t i = 0; request->gauge_names != NULL && i < GAUGE_NAME_PROBES; i++) {
+        struct gauge_name_slot *slot = &request->gauge_names[(hash + i) % GAUGE_NAME_SLOTS];
+        if (slot->resource != request->resource || bytes_eq(slot->name, name)) {
+            return slot;
+        }
+    }
+    return NULL;
+}
+
+/* Finds the gauges that several scopes of a resource have. Gauges cannot be added up like counters,
+ * so these get a label that names the scope. */
+static void find_gauges_of_several_scopes(struct otlp_metrics_decoder *request, struct bytes group)
+{
+    uint32_t scope_number = 0;
+    struct reader scopes = reader_of(group);
+    for (struct protobuf_field scope; protobuf_next_field(&scopes, &scope); scope_number++) {
+        struct reader metrics = reader_of(scope.bytes);
+        for (struct protobuf_field metric, gauge, name;
+             scope.tag == OTLP_GROUP_ITEMS && protobuf_next_field(&metrics, &metric);) {
+            if (metric.tag != OTLP_GROUP_ITEMS ||
+                !protobuf_find_field(metric.bytes, OTLP_METRIC_GAUGE, &gauge) || gauge.tag == 0 ||
+                !protobuf_find_field(metric.bytes, OTLP_METRIC_NAME, &name)) {
+                continue;
+            }
+            if (request->gauge_names == NULL) {
+                request->gauge_names =
+                    mem_alloc_array(GAUGE_NAME_SLOTS, sizeof(*request->gauge_names));
+            }
+            struct gauge_name_slot *slot = find_gauge_name(request, name.bytes);
+            if (slot != NULL && slot->resource != request->resource) {
+                *slot =
+                    (struct gauge_name_slot){request->resource, name.bytes, scope_number, false};
+            } else if (slot != NULL) {
+                slot->has_several_scopes |= slot->scope_number != scope_number;
+            }
+        }
+    }
 }
 
 static void read_metric(struct otlp_request_walker *walk, struct bytes metric)
@@ -412,7 +575,11 @@ static void read_metric(struct otlp_request_walker *walk, struct bytes metric)
         }
     }
     request->data_tag = data.tag;
-    const char *unsupported = translate_name_if_supported(request, data.bytes, unit);
+    const struct gauge_name_slot *slot =
+        data.tag == OTLP_METRIC_GAUGE ? find_gauge_name(request, request->metric_name) : NULL;
+    request->needs_scope_label =
+        slot != NULL && slot->resource == request->resource && slot->has_several_scopes;
+    const char *unsupported = begin_metric_if_supported(request, data.bytes, unit);
     if (unsupported == NULL) {
         otlp_walk_items(walk, data.bytes, OTLP_DATA_POINTS, read_point);
         return;
@@ -427,6 +594,13 @@ static void read_metric(struct otlp_request_walker *walk, struct bytes metric)
 
 static void read_scope_metrics(struct otlp_request_walker *walk, struct bytes group)
 {
+    struct otlp_metrics_decoder *request = metrics_decoder_of(walk);
+    const struct bytes scope = otlp_find_bytes(&walk->state, group, OTLP_GROUP_HEAD);
+    const struct bytes version = otlp_find_bytes(&walk->state, scope, OTLP_SCOPE_VERSION);
+    const struct bytes name = request->scope_name =
+        otlp_find_bytes(&walk->state, scope, OTLP_SCOPE_NAME);
+    request->scope_hash =
+        crc32c(crc32c(request->process_hash, name.data, name.len), version.data, version.len);
     otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_metric);
 }
 
@@ -437,14 +611,18 @@ enum identity_attribute {
     SERVICE_INSTANCE,
     HOST_NAME,
     PROCESS_ID,
+    HOST_ID,
+    CONTAINER_ID,
+    POD_NAME,
     IDENTITIES
 };
 
 static enum identity_attribute classify_identity_attribute(struct otlp_decode_state *state,
                                                            struct bytes pair)
 {
-    static const char *const KEYS[IDENTITIES] = {"service.namespace", "service.name",
-                                                 "service.instance.id", "host.name", "process.pid"};
+    static const char *const KEYS[IDENTITIES] = {
+        "service.namespace", "service.name", "service.instance.id", "host.name",
+        "process.pid",       "host.id",      "container.id",        "k8s.pod.name"};
     const struct bytes key = otlp_find_bytes(state, pair, OTLP_PAIR_KEY);
     enum identity_attribute found = SERVICE_NAMESPACE;
     while (found < IDENTITIES && !bytes_eq_str(key, KEYS[found])) {
@@ -467,6 +645,10 @@ static void derive_job_and_instance(struct otlp_metrics_decoder *request, struct
             const struct bytes value = otlp_find_bytes(state, pair.bytes, OTLP_PAIR_VALUE);
             values[identity] = otlp_value_to_text(state, otlp_read_any_value(state, value));
         }
+    }
+    request->process_hash = 0;
+    for (size_t i = HOST_NAME; i < IDENTITIES; i++) {
+        request->process_hash = crc32c(request->process_hash + 1, values[i].data, values[i].len);
     }
     request->job = join_texts(state, values[SERVICE_NAMESPACE], '/', values[SERVICE_NAME]);
     request->instance = values[SERVICE_INSTANCE].len > 0
@@ -520,6 +702,10 @@ static void read_resource_metrics(struct otlp_request_walker *walk, struct bytes
     const struct bytes resource = otlp_find_bytes(&walk->state, group, OTLP_GROUP_HEAD);
     derive_job_and_instance(request, resource);
     request->newest = -1;
+    request->resource = group.data;
+    if (walk->to->has_large_series) {
+        find_gauges_of_several_scopes(request, group);
+    }
     otlp_walk_items(walk, group, OTLP_GROUP_ITEMS, read_scope_metrics);
     if (request->newest >= 0) {
         write_target_info(request, resource);
@@ -532,7 +718,10 @@ enum err otlp_read_metrics(struct bytes body, int64_t now_ns, const struct err_n
     struct otlp_metrics_decoder *request = mem_alloc(sizeof(*request));
     request->walk = (struct otlp_request_walker){.why_malformed = why_malformed, .to = to};
     request->now_ns = now_ns;
+    buf_init(&request->histogram, NATIVE_HISTOGRAM_BYTES_MAX);
     const enum err err = otlp_walk_request(&request->walk, body, read_resource_metrics, note);
+    buf_done(&request->histogram);
+    mem_free(request->gauge_names);
     mem_free(request);
     return err;
 }

@@ -16,6 +16,7 @@ enum otlp_metric_protobuf_tag {
     OTLP_DATA_POINTS = PROTOBUF_BYTES(1),
     OTLP_DATA_TEMPORALITY = PROTOBUF_VARINT(2),
     OTLP_DATA_IS_MONOTONIC = PROTOBUF_VARINT(3),
+    OTLP_POINT_START = PROTOBUF_FIXED64(2),
     OTLP_POINT_TIME = PROTOBUF_FIXED64(3),
     OTLP_POINT_ATTRIBUTES = PROTOBUF_BYTES(7), /* this and the flags: not in a histogram */
     OTLP_POINT_FLAGS = PROTOBUF_VARINT(8),
@@ -27,6 +28,14 @@ enum otlp_metric_protobuf_tag {
     OTLP_HISTOGRAM_BOUNDS = PROTOBUF_FIXED64(7),
     OTLP_HISTOGRAM_ATTRIBUTES = PROTOBUF_BYTES(9),
     OTLP_HISTOGRAM_FLAGS = PROTOBUF_VARINT(10),
+    OTLP_EXPONENTIAL_ATTRIBUTES = PROTOBUF_BYTES(1), /* its flags are those of a histogram */
+    OTLP_EXPONENTIAL_SCALE = PROTOBUF_VARINT(6),
+    OTLP_EXPONENTIAL_ZERO_COUNT = PROTOBUF_FIXED64(7),
+    OTLP_EXPONENTIAL_POSITIVE = PROTOBUF_BYTES(8),
+    OTLP_EXPONENTIAL_NEGATIVE = PROTOBUF_BYTES(9),
+    OTLP_EXPONENTIAL_ZERO_THRESHOLD = PROTOBUF_FIXED64(14),
+    OTLP_BUCKETS_OFFSET = PROTOBUF_VARINT(1),
+    OTLP_BUCKETS_COUNTS = PROTOBUF_VARINT(2),
     OTLP_SUMMARY_QUANTILES = PROTOBUF_BYTES(6),
     OTLP_QUANTILE_RANK = PROTOBUF_FIXED64(1),
     OTLP_QUANTILE_VALUE = PROTOBUF_FIXED64(2)
@@ -43,5 +52,11 @@ enum otlp_metric_kind {
  * no letters or digits, or if the result does not fit. */
 bool otlp_translate_metric_name(struct bytes name, struct bytes unit, enum otlp_metric_kind kind,
                                 struct buf *to);
+/* Appends the text of the native histogram that an ExponentialHistogramDataPoint describes. `to`
+ * must have space for NATIVE_HISTOGRAM_BYTES_MAX bytes. Returns ERR_BAD_INPUT or ERR_TOO_LARGE, and
+ * sets `note`, if the point is no valid histogram. */
+ERR_CHECKED enum err otlp_encode_exponential_histogram(struct otlp_decode_state *state,
+                                                       struct bytes point, struct buf *to,
+                                                       struct err_note *note);
 
 #endif

@@ -17,6 +17,8 @@
 #include "text/text.h"
 #include "token_cache/token_cache_sender.h"
 
+#include <stdio.h>
+
 /* Time limit for receiving the whole body. Without it, a few slow clients could hold the entire
  * memory budget. */
 #define PUSH_BODY_TIME        CLK_S(60)
@@ -26,6 +28,7 @@
 
 enum {
     PUSH_BYTES_MAX = BATCH_BYTES_MAX,
+    SENDER_TEXT_MAX = 256,
     PUSH_BYTES_OWN = 16 * 1024 /* fixed overhead charged per push, in addition to its body */
 };
 
@@ -60,6 +63,7 @@ struct push_request {
     bool is_packed;
     enum compression_format packing;
     int64_t now;
+    uint32_t histograms; /* native histograms among the decoded samples */
     struct job job;
     struct ingest_push ingest;
     enum err err;
@@ -87,13 +91,19 @@ static struct bytes query_value(const struct http_request *request, const char *
                : BYTES_LITERAL("");
 }
 
-/* Returns the name under which a push is charged. Deployed services share one address and have no
- * token, so their sender keys tell them apart. */
-static struct bytes sender_name_for_quota(const struct web *web, struct http_request *request)
+/* Returns the deployed service that has sent a push, or an empty text. Deployed services share one
+ * address and have no token, so their sender keys tell them apart. */
+static struct bytes deployed_sender(const struct web *web, const struct http_request *request)
 {
     struct bytes key = query_value(request, TOKEN_CACHE_SENDER);
     key = key.len > 0 ? key : http_request_header(request, BYTES_LITERAL(TOKEN_CACHE_SENDER));
-    const struct bytes service = token_cache_service_of_telemetry_key(web->node, key);
+    return token_cache_service_of_telemetry_key(web->node, key);
+}
+
+/* Returns the name under which a push is charged. */
+static struct bytes sender_name_for_quota(const struct web *web, struct http_request *request)
+{
+    const struct bytes service = deployed_sender(web, request);
     return service.len > 0 ? service : web_registrar(request).principal;
 }
 
@@ -128,7 +138,18 @@ static void report_dropped_data(const struct telemetry_frontend *frontend,
                                 struct http_request *request, struct dropped_data_report report)
 {
     report.signal = signal_of_push(frontend, request->path);
-    report.sender = sender_name_for_quota(frontend->frontend.web, request);
+    char ip[NET_IP_TEXT_MAX];
+    const struct net_addr peer = http_request_peer(request);
+    const struct bytes address = bytes_of_str(net_ip_format(&peer, ip));
+    const struct bytes service = deployed_sender(frontend->frontend.web, request);
+    const struct bytes principal = service.len > 0 ? service : web_call(request).principal;
+    char sender[SENDER_TEXT_MAX];
+    (void)snprintf(sender, sizeof(sender), "%.*s (%s %.*s)", BYTES_PRINT(address),
+                   service.len > 0 ? "service" : "token", BYTES_PRINT(principal));
+    report.sender = bytes_eq_str(principal, "anonymous") ? address : bytes_of_str(sender);
+    if (report.service.len == 0) {
+        report.service = service.len > 0 ? service : address;
+    }
     ingest_report_dropped(frontend->cfg->ingest, &report);
 }
 
@@ -197,6 +218,21 @@ static void respond_to_otlp_push(struct push_request *push)
     http_respond(request, &answer);
 }
 
+/* Remote write 2.0 confirms what was stored in headers. Senders of version 1.0 ignore them. */
+static void respond_to_remote_write(struct push_request *push)
+{
+    char digits[2][TEXT_U64_MAX];
+    const struct http_field fields[] = {
+        {BYTES_LITERAL("X-Prometheus-Remote-Write-Samples-Written"),
+         text_u64(push->ingest.writer.lines - push->histograms, digits[0])},
+        {BYTES_LITERAL("X-Prometheus-Remote-Write-Histograms-Written"),
+         text_u64(push->histograms, digits[1])},
+        {BYTES_LITERAL("X-Prometheus-Remote-Write-Exemplars-Written"), BYTES_LITERAL("0")}};
+    http_respond(push->op.request, &(const struct http_answer){.status = 204,
+                                                               .fields = fields,
+                                                               .field_count = COUNT_OF(fields)});
+}
+
 static void on_push_stored(struct ingest_push *ingest, enum err err)
 {
     struct push_request *push = CONTAINER_OF(ingest, struct push_request, ingest);
@@ -231,6 +267,8 @@ static void on_push_stored(struct ingest_push *ingest, enum err err)
     } else if (writer->why.text[0] != '\0') {
         web_refuse_status(push->op.frontend, push->op.request, 400, "label_refused",
                           "all entries were stored, but %s", writer->why.text);
+    } else if (push->frontend->api == TELEMETRY_API_PROMETHEUS) {
+        respond_to_remote_write(push);
     } else {
         http_respond(push->op.request,
                      &(const struct http_answer){.status = is_zipkin ? 202 : 204});
@@ -302,6 +340,7 @@ static void run_decode_job(struct job *job)
         err = span_set_origin(push->ingest.writer.to, batch_start, &push->origin);
     }
     push->err = err;
+    push->histograms = push->ingest.writer.histograms;
     if (push->err == ERR_OK) {
         ingest_finish_and_apply_limits(&push->ingest);
     }

@@ -696,7 +696,7 @@ static void only_an_invalid_data_point_is_rejected(void **state)
         {IN(9, CUMULATIVE, IN(1, TIMES(3, FIXED(6, 1)), TIMES(2, FIXED(7, 0)))), "ascending"},
         {IN(9, CUMULATIVE, IN(1, TIMES(301, FIXED(6, 1)), TIMES(300, FIXED(7, 0)))), "at most 255"},
         {IN(9, CUMULATIVE, IN(1, PAIR(9, "le", TEXT(1, "1")))), "occurs twice"},
-        {IN(5, IN(1, FIXED(6, 1), TIMES(40, PAIR(7, "a", TEXT(1, "1"))))), "more than 30 labels"},
+        {IN(5, IN(1, FIXED(6, 1), TIMES(300, PAIR(7, "a", TEXT(1, "1"))))), "more than 30 labels"},
     };
 
     for (size_t i = 0; i < COUNT_OF(rows); i++) {

@@ -1,0 +1,1 @@
+lib_sources += files('source_merge.c', 'source_merge_growth.c', 'source_merge_values.c')
