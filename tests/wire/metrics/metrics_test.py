@@ -74,11 +74,11 @@ def time_series(labels: Labels | list[tuple[str, str]], value: float, time_ms: i
     return field(1, b"".join(field(1, field(1, name.encode()) + field(2, text.encode())) for name, text in pairs) + field(2, sample) + more)
 
 
-def write(request: bytes, at: int = 0, headers: Labels | None = None, source: str | None = None) -> rig.Answer:
+def write(request: bytes, at: int = 0, headers: Labels | None = None) -> rig.Answer:
     """Sends a WriteRequest as one snappy literal, and again after a 5xx, as Prometheus does."""
     body = varint(len(request)) + b"\xfc" + struct.pack("<I", len(request) - 1) + request
     return rig.until_accepted("the write", lambda: rig.ask(CLUSTER.nodes[at].http, "POST", WRITE, body, {**PROTOBUF, **(headers or {})},
-                                                           timeout_s=LIMIT_S, source=source), rig.server_error)
+                                                           timeout_s=LIMIT_S), rig.server_error)
 
 
 def otlp_gauge(name: str, *points: dict[str, object]) -> bytes:
@@ -87,11 +87,11 @@ def otlp_gauge(name: str, *points: dict[str, object]) -> bytes:
     return json.dumps({"resourceMetrics": [{"resource": resource, "scopeMetrics": [{"metrics": [metric]}]}]}).encode()
 
 
-def export(body: bytes, at: int = 0, headers: Labels | None = None, source: str | None = None) -> rig.Answer:
+def export(body: bytes, at: int = 0, headers: Labels | None = None) -> rig.Answer:
     """Sends an OTLP request as JSON, and again after a 5xx."""
     fields = {"Content-Type": "application/json", **(headers or {})}
     return rig.until_accepted("the export", lambda: rig.ask(CLUSTER.nodes[at].http, "POST", "/otlp/v1/metrics", body, fields,
-                                                            timeout_s=LIMIT_S, source=source), rig.server_error)
+                                                            timeout_s=LIMIT_S), rig.server_error)
 
 
 class Target(http.server.ThreadingHTTPServer):
@@ -343,23 +343,13 @@ def lists_of_labels_and_series_honour_the_limit_parameter() -> None:
         equal([listed(path, limit) for limit in (0, 1, 2)], [(2, None), (1, ["results truncated due to limit"]), (2, None)])
 
 
-def series_beyond_the_limit_are_rejected_and_other_senders_go_on() -> None:
+def one_job_can_push_hundreds_of_thousands_of_series() -> None:
     now = now_ms()
     head, tail = time_series({"__name__": "flood", "job": "flood", "user": "######"}, 1, now).split(b"######")
 
-    def send(first: int, count: int, source: str = "127.0.0.2") -> rig.Answer:
-        return write(b"".join(b"%s%06d%s" % (head, user, tail) for user in range(first, first + count)), source=source)
-
-    for first in range(0, 250000, 25000):
-        equal(send(first, 25000).status, 204)
-    answer = send(249999, 1001)
-    check(answer.status == 400 and "limit of 250000 active series for this job" in answer.text(), answer.text())
-    partial = export(otlp_gauge("flood", {"asInt": 1}), source="127.0.0.2").json()["partialSuccess"]
-    check(partial["rejectedDataPoints"] == "1" and "limit of 250000 active series" in partial["errorMessage"], partial)
-    equal(send(5, 1).status, 204)
-    equal(send(300000, 1, "127.0.0.1").status, 204)
-    equal(write(time_series({"__name__": "calm", "job": "calm"}, 1, now), source="127.0.0.2").status, 204)
-    equal([dict(labels)["user"] for labels in series(CLUSTER.nodes[1].http, 'flood{user=~"249999|250999|300000|"}')], ["249999", "300000"])
+    for first in range(0, 275000, 25000):
+        equal(write(b"".join(b"%s%06d%s" % (head, user, tail) for user in range(first, first + 25000))).status, 204)
+    becomes("count(flood)", [275000])
 
 
 def pushing_needs_the_intake_permission() -> None:
@@ -389,7 +379,7 @@ CASES = [scrapes_give_the_same_series_as_in_prometheus,
          a_bad_series_costs_only_itself,
          the_earliest_and_latest_times_of_go_clients_cover_all_samples,
          lists_of_labels_and_series_honour_the_limit_parameter,
-         series_beyond_the_limit_are_rejected_and_other_senders_go_on,
+         one_job_can_push_hundreds_of_thousands_of_series,
          pushing_needs_the_intake_permission]
 
 if __name__ == "__main__":

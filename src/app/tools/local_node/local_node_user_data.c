@@ -14,6 +14,7 @@
 #include "machine/machine.h"
 #include "member/member.h"
 #include "part/part.h"
+#include "series_block/series_reader.h"
 #include "session/session.h"
 #include "setting/setting.h"
 #include "tree/tree.h"
@@ -172,29 +173,59 @@ static const char *user_data_in_member_wal(struct disk *disk)
     return scan_wal_for_user_data(disk, true);
 }
 
-/* ---- log lines ------------------------------------------------------------------------------- */
+/* ---- log lines and metrics ------------------------------------------------------------------- */
 
 struct log_store_user_data_scan {
     struct part_scan scan;
     struct disk *disk;
-    struct part_reader *reader;
+    struct part_reader *reader; /* NULL for the metric store */
     const char *use;
 };
+
+static bool is_own_series(struct bytes labels)
+{
+    return bytes_eq_str(labels_get(labels, BYTES_LITERAL("job")), "flotilla");
+}
 
 static bool check_log_stream_for_user_data(struct part_scan *scan,
                                            const struct part_stream_stats *stream)
 {
     struct bytes service = labels_get(stream->labels, LABEL_SERVICE);
     bool is_sample = labels_get(stream->labels, LABEL_METRIC).len > 0;
-    bool is_own = is_sample
-                      ? bytes_eq_str(labels_get(stream->labels, BYTES_LITERAL("job")), "flotilla")
-                      : bytes_eq_str(service, "flotilla") ||
-                            bytes_eq_str(service, "flotilla-gateway") ||
-                            bytes_eq_str(service, "flotilla-scrape");
+    bool is_own = is_sample ? is_own_series(stream->labels)
+                            : bytes_eq_str(service, "flotilla") ||
+                                  bytes_eq_str(service, "flotilla-gateway") ||
+                                  bytes_eq_str(service, "flotilla-scrape");
     if (!is_own) {
         CONTAINER_OF(scan, struct log_store_user_data_scan, scan)->use = "log entries";
     }
     return false;
+}
+
+static enum err check_metric_file_for_user_data(struct log_store_user_data_scan *lines,
+                                                const struct part_or_segment_file *file,
+                                                struct err_note *note)
+{
+    const struct series_selection all = {.to = INT64_MAX, .is_labels_only = true};
+    const struct series_file source = {
+        file->file, file->is_sealed ? SERIES_FILE_BLOCK : SERIES_FILE_SEGMENT, file->size};
+    struct series_reader *reader = NULL;
+    struct series_cursor *cursor = NULL;
+    struct bytes labels = {0};
+    TRY(series_reader_new(&all, &reader, note));
+    enum err err = series_reader_add(reader, &source, note);
+    if (err == ERR_OK) {
+        err = series_reader_start(reader, &cursor, note);
+    }
+    for (bool is_own = true; err == ERR_OK && is_own; is_own = is_own_series(labels)) {
+        err = cursor->next_series(cursor, &labels);
+        if (err != ERR_OK) {
+            labels.len = 0;
+        }
+    }
+    lines->use = labels.len > 0 ? "metrics" : NULL;
+    series_reader_free(reader);
+    return err;
 }
 
 static void check_log_file_for_user_data(void *context, const char *name)
@@ -208,7 +239,8 @@ static void check_log_file_for_user_data(void *context, const char *name)
     }
     if (disk_open(lines->disk, name, &file.file, &note) != ERR_OK ||
         disk_size(file.file, &file.size, &note) != ERR_OK ||
-        part_scan(lines->reader, &file, &lines->scan, &note) != ERR_OK) {
+        (lines->reader != NULL ? part_scan(lines->reader, &file, &lines->scan, &note)
+                               : check_metric_file_for_user_data(lines, &file, &note)) != ERR_OK) {
         lines->use = merge_user_data_findings(lines->use, UNREADABLE);
     }
     disk_close(file.file);
@@ -224,6 +256,14 @@ static const char *user_data_in_log_store(struct disk *disk)
     enum err err = disk_list(disk, check_log_file_for_user_data, &lines, &note);
     part_reader_free(lines.reader);
     return merge_user_data_findings(lines.use, err == ERR_OK ? NULL : UNREADABLE);
+}
+
+static const char *user_data_in_metric_store(struct disk *disk)
+{
+    struct log_store_user_data_scan samples = {.disk = disk};
+    struct err_note note = {{0}};
+    enum err err = disk_list(disk, check_log_file_for_user_data, &samples, &note);
+    return merge_user_data_findings(samples.use, err == ERR_OK ? NULL : UNREADABLE);
 }
 
 /* ---- the complete check ---------------------------------------------------------------------- */
@@ -254,6 +294,11 @@ static const char *user_data_in_data_dir(const char *data, const char *(*of_log)
     if (user_data == NULL || strcmp(user_data, UNREADABLE) == 0) {
         user_data =
             merge_user_data_findings(user_data, find_user_data_at(path, user_data_in_log_store));
+    }
+    (void)snprintf(path, sizeof(path), "%s/logs/metrics", data);
+    if (user_data == NULL || strcmp(user_data, UNREADABLE) == 0) {
+        user_data =
+            merge_user_data_findings(user_data, find_user_data_at(path, user_data_in_metric_store));
     }
     return user_data;
 }

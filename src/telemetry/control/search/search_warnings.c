@@ -183,7 +183,7 @@ void search_run_add_series_warnings(struct search_coordinator_state *run,
     text_utc((uint64_t)found->evicted_until / CLK_MS(1), until);
     (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
                    "samples up to %s were evicted from node %s, whose metric storage is full: "
-                   "send fewer series, or raise --logs-disk",
+                   "send fewer series, or raise --metrics-disk or --logs-disk",
                    until, search_get_node_name(run->searches->controller.edge, node).text);
     run->result.is_partial = was_partial;
 }
