@@ -21,7 +21,7 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
+.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-metrics bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale witness sim sim-sanitized sim-mutants explore \
 	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static check-package check-restore check-spring check-compose check-patroni check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
@@ -94,6 +94,7 @@ Compatibility with third-party software:
   witness-natscli       Run the nats command, and exchange backups with nats-server 2.15
   witness-oauth2-proxy  Log in with a browser, using the oauth2-proxy recipe of the authentication guide
   witness-oidc          Verify tokens of oidc-provider during an outage and a key rotation
+  witness-rules         Import RULES=../awesome-prometheus-alerts/dist/rules, and raise 30,000 alerts
   witness-spellings     Check path spellings of protected routes against Express, Django and Spring MVC
 
 Benchmarks:
@@ -258,6 +259,10 @@ witness-dns: $(MESON_BUILD) $(CONSUL)
 	ninja -C build flotilla
 	mkdir -p build/resolved && cd build/resolved && apt-get download systemd-resolved libsystemd-shared && for one in *.deb; do dpkg -x $$one .; done
 	CONSUL=$(CONSUL) RESOLVED=build/resolved python3 tests/witness/dns_witness.py build/flotilla
+
+witness-rules: $(MESON_BUILD)
+	ninja -C build flotilla
+	python3 tests/witness/rules_witness.py build/flotilla $(or $(RULES),../awesome-prometheus-alerts/dist/rules)
 
 witness-agent: $(MESON_BUILD) $(CONSUL)
 	ninja -C build flotilla

@@ -1,28 +1,33 @@
 /* Alerts: the firing and pending alerts, the rules, silences, the history and receivers. */
 import { actionButton } from '../lib/action.js';
 import { h, styles } from '../lib/dom.js';
-import { clock } from '../lib/format.js';
+import { clock, count } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
 import { ago, badge, card, empty, heading, href, link, notice, show } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { addSilence, endSilence, FORMATS, removeReceiver, sendTest, setReceiver } from './alerts_actions.js';
 import historyView from './alerts_history.js';
 import { problemOf, rulesTable, stateBadge } from './alerts_rules.js';
-import { labelTags, pairsOf, summaryOf, valueOf, watchAlerts } from './alerts_source.js';
+import { alertCountOf, labelTags, pairsOf, summaryOf, valueOf, watchAlerts } from './alerts_source.js';
 
 await styles('pages/logs.css');
 
 const TABS = { '': t`Active alerts`, rules: t`Rules::alerting`, silences: t`Silences`, history: t`History`, receivers: t`Receivers` };
+const PROBLEMS_SHOWN = 10;
 
 const ruleLink = (text, rule) => link(text, 'alerts', '', { tab: 'rules', q: rule.name });
 
 function alertsTable(page, { rules, receivers }) {
   const rows = rules.flatMap(rule => rule.alerts.map(alert => ({ ...alert, rule })));
+  const troubled = rules.filter(rule => rule.problem);
   const hasDestination = receivers.length > 0 || rules.some(rule => rule.webhook_host);
   const silence = ({ rule, labels }) => addSilence(t`Silence ${rule.alertname}`, { alertname: rule.alertname, ...labels });
   return [
     !hasDestination && notice('idle', t`Nobody is notified of alerts yet.`, ' ', link(t`Add a receiver`, 'alerts', '', { tab: 'receivers' })),
-    rules.filter(rule => rule.problem).map(rule => notice('warn', ruleLink(rule.name, rule), ': ', problemOf(rule))),
+    troubled.slice(0, PROBLEMS_SHOWN).map(rule => notice('warn', ruleLink(rule.name, rule), ': ', problemOf(rule))),
+    troubled.length > PROBLEMS_SHOWN && notice('warn', t`and ${count(troubled.length - PROBLEMS_SHOWN)} more`),
+    rules.filter(rule => alertCountOf(rule) > rule.alerts.length).map(rule => notice('idle', ruleLink(rule.name, rule), ': ',
+      t`The table shows ${count(rule.alerts.length)} of ${count(alertCountOf(rule))} alerts. To list all of them, run flotilla alerts ls.`)),
     table(page, {
       label: 'alerts', rows, order: 'state', filter: row => [row.rule.name, row.rule.alertname, row.state, summaryOf(row), ...pairsOf(row.labels)].join(' '),
       empty: empty(t`No alert is firing or pending.`),

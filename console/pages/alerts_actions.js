@@ -25,7 +25,8 @@ const receiverField = (receivers, value = '') => ({
 export function setRule({ rules, receivers }, rule) {
   const nameOf = values => rule?.name ?? values.name;
   const annotationsOf = ({ summary }) => Object.fromEntries(Object.entries({ ...rule?.annotations, summary }).filter(([, text]) => text));
-  const optionsOf = values => given({ ...values, alertname: rule?.alertname !== rule?.name && rule.alertname }, 'for', 'every', 'receiver', 'alertname');
+  const optionsOf = values => given({ ...values, alertname: rule?.alertname !== rule?.name && rule.alertname }, 'for', 'every', 'receiver', 'alertname', 'language');
+  const kept = given(rule ?? {}, 'record', 'group', 'file', 'position', 'limit', 'keep_firing_for', 'query_offset').filter(([, value]) => value !== '0s');
   const webhookOf = values => (rule?.webhook_host && !values.receiver ? ['--webhook', 'URL'] : []);
   const receiver = receiverField(receivers, rule?.receiver);
   if (rule?.webhook_host) receiver.options[''] = t`Webhook at ${rule.webhook_host}`;
@@ -35,6 +36,7 @@ export function setRule({ rules, receivers }, rule) {
       ...(rule ? [] : [{ name: 'name', label: t`Name`, required: true }]),
       { name: 'query', label: t`Query`, type: 'textarea', rows: 3, required: true, value: rule?.query, placeholder: 'up == 0',
         help: t`A LogQL or PromQL query. Each series that it returns raises an alert.` },
+      { name: 'language', label: t`Query language`, value: rule?.language ?? '', options: { '': t`Detect from the query`, promql: 'PromQL', logql: 'LogQL' } },
       { name: 'for', label: t`Pending period`, value: rule?.for, placeholder: '0s', help: t`How long the query must return a series before the alert fires, for example 2m.` },
       { name: 'every', label: t`Evaluation interval`, value: rule?.every, placeholder: '15s' },
       { name: 'summary', label: t`Summary::alert`, type: 'textarea', rows: 2, value: rule?.annotations.summary, placeholder: '{{ $labels.instance }} is down' },
@@ -42,10 +44,12 @@ export function setRule({ rules, receivers }, rule) {
     ],
     danger: ({ name }) => rules.some(one => one.name === name) && t`Rule ${name} already exists and will be replaced.`,
     command: values => words(['rules', 'set', ...flagsOf(optionsOf(values)), ...webhookOf(values),
+      ...flagsOf(kept.filter(([name]) => ['record', 'group', 'keep_firing_for'].includes(name)).map(([name, value]) => [name.replaceAll('_', '-'), value])),
       ...flagsOf(pairsOf(rule?.labels).map(pair => ['label', pair])),
       ...flagsOf(pairsOf(annotationsOf(values)).map(pair => ['annotation', pair]))], nameOf(values), values.query),
     run: values => put(path`/v1/flotilla/rules/${nameOf(values)}`, {
-      query: values.query, ...Object.fromEntries(optionsOf(values)), labels: rule?.labels ?? {}, annotations: annotationsOf(values), keep_webhook: Boolean(rule),
+      query: values.query, ...Object.fromEntries([...kept, ...optionsOf(values)]), labels: rule?.labels ?? {},
+      annotations: annotationsOf(values), keep_webhook: Boolean(rule),
     }),
   };
 }

@@ -6,7 +6,7 @@ import { t } from '../lib/i18n.js';
 import { ago, badge, link, tags } from '../lib/parts.js';
 import { table } from '../lib/table.js';
 import { disableRule, enableRule, removeRule, sendTest, setRule } from './alerts_actions.js';
-import { valueOf } from './alerts_source.js';
+import { alertCountOf, valueOf } from './alerts_source.js';
 import { nameOf } from './logs_numbers.js';
 
 /* The tone and the label of each state, the worst state first. */
@@ -25,7 +25,9 @@ function findings(rule) {
   const { alerts, state } = rule;
   return [
     alerts.slice(0, ALERTS_SHOWN).map(alert => h('div', h('span.series', `${nameOf(alert.labels)} = ${valueOf(alert)}`), ' ', h('span.muted', ago(alert.since)))),
-    alerts.length > ALERTS_SHOWN && h('.muted', t`and ${count(alerts.length - ALERTS_SHOWN)} more`),
+    alertCountOf(rule) > ALERTS_SHOWN && h('.muted', t`and ${count(alertCountOf(rule) - ALERTS_SHOWN)} more`),
+    rule.record && h('.muted', t`Records ${rule.record}`),
+    rule.late && h('p.marked.warn', t`The rule is evaluated late.`),
     rule.problem && h('p.marked.warn', problemOf(rule)),
     state === 'unknown' && h('span.muted', t`Not evaluated yet.`),
     state === 'inactive' && h('span.muted', t`Needs a receiver.`),

@@ -2,7 +2,8 @@
 import { get } from '../lib/api.js';
 import { tags } from '../lib/parts.js';
 
-const ALERTS = '/v1/flotilla/alerts?stale';
+/* The rest of a rule's alerts is only counted. */
+const ALERTS = '/v1/flotilla/alerts?stale&limit_alerts=500';
 
 /* Only the node that sends the notifications knows whether they are delivered. If that node cannot be read, this node's view is shown. */
 export function watchAlerts(page, isShown) {
@@ -16,13 +17,15 @@ export function watchAlerts(page, isShown) {
 
 /* The definitions come from this node, which has the user's latest change even if the sender has not applied it yet. */
 function withStates(own, remote) {
+  const byName = new Map(remote.map(rule => [rule.name, rule]));
   const stateOf = rule => {
-    const { state, alerts, delivery, problem } = remote.find(one => one.name === rule.name) ?? rule;
-    return { ...rule, state, alerts, delivery, problem };
+    const { state, health, late, alerts, alert_count, delivery, problem } = byName.get(rule.name) ?? rule;
+    return { ...rule, state, health, late, alerts, alert_count, delivery, problem };
   };
   return { ...own, rules: own.rules.map(stateOf) };
 }
 
+export const alertCountOf = rule => rule.alert_count ?? rule.alerts.length;
 export const pairsOf = (labels = {}) => Object.entries(labels).map(([name, value]) => `${name}=${value}`);
 /* Shortens a long fraction. The API sends a value as text, which can also be NaN or +Inf. */
 export const valueOf = ({ value }) => value.replace(/(\.0*\d{4})\d+$/, '$1');

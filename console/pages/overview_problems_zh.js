@@ -65,5 +65,7 @@ export default {
   backup_overdue: ['异地备份已逾期 {late_ms}', '计划时间之后还没有成功的备份（上次成功：{succeeded}）。'],
   notification_undelivered: ['{subject} 的通知未送达'],
   rule_failing: ['告警规则 {subject} 无法评估'],
+  rule_data_missing: ['规则正在使用不完整的数据评估', '受影响的规则：{rules}。序列缺失期间，其告警不会恢复。原因：{detail}'],
+  rules_late: ['{subject} 的规则评估延迟', '延迟超过评估间隔的规则：{rules}。最慢的规则是 {slowest}，耗时 {duration_ms}。'],
   alert_firing: ['告警规则 {subject} 正在触发', '未静默的告警：{alerts}。'],
 };

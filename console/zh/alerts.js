@@ -15,6 +15,12 @@ export default {
   'Since': '开始时间',
   'Event': '事件',
 
+  'Query language': '查询语言',
+  'Detect from the query': '根据查询自动识别',
+  'Records {0}': '记录为 {0}',
+  'The rule is evaluated late.': '该规则的评估有延迟。',
+  'The table shows {0} of {1} alerts. To list all of them, run flotilla alerts ls.': '表格显示了 {1} 条告警中的 {0} 条。运行 flotilla alerts ls 可列出全部告警。',
+
   'firing': '告警中',
   'pending::alert': '等待中',
   'failing::rule': '执行失败',

@@ -4,6 +4,7 @@ modules = [
   'lib/notify_schedule',
   'lib/rule_file',
   'control/notification',
+  'control/rule_recorder',
   'control/alert_rules',
   'serve/alerts_api',
   'cli/alerts_cli',

@@ -23,10 +23,10 @@ static void check_rule(struct rule_file_reader *reader, struct rule_file_locatio
 }
 
 static void check_problem(struct rule_file_reader *reader, struct rule_file_location place,
-                          bool is_skipped, const char *why)
+                          enum rule_file_outcome outcome, const char *why)
 {
     (void)reader;
-    (void)is_skipped;
+    (void)outcome;
     CHECK(place.line > 0 && why[0] != '\0');
 }
 
@@ -36,14 +36,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct err_note note = {""};
     const enum err err = rule_file_read(&reader, bytes_of(data, size), &note);
     CHECK(err == ERR_OK || note.text[0] != '\0');
-    rule_file_reader_done(&reader);
 
     double value = 0;
     bytes_copy(&value, bytes_of(data, min_u64(size, sizeof(value))));
     struct buf text;
     buf_init(&text, TEMPLATE_MAX);
-    alert_template_expand(bytes_of(data, min_u64(size, TEMPLATE_MAX)), BYTES_LITERAL("\3job\4shop"),
-                          value, &text);
+    struct alert_template *compiled =
+        alert_template_new(bytes_of(data, min_u64(size, TEMPLATE_MAX)));
+    alert_template_expand(compiled, BYTES_LITERAL("\3job\4shop"), value, &text);
+    alert_template_free(compiled);
     buf_done(&text);
     return 0;
 }

@@ -264,14 +264,14 @@ def an_import_skips_only_the_bad_rules_and_names_them() -> None:
     command("receivers", "set", "team", url("/team"))
     metrics['imported_depth{queue="orders"}'] = 2048
     report, _ = json.JSONDecoder().raw_decode(command("rules", "import", str(RULE_FILE), "--receiver", "team", "--json", status=1))
-    expected = [(15, "ignored", "annotation peers"), (10, "ignored", "keep_firing_for"), (7, "imported", "shop-queue-too-deep"),
-                (16, "skipped", "recording"), (18, "skipped", "query"), (20, "skipped", '"for"'), (23, "imported", "shop-queue-too-deep-2")]
+    expected = [(15, "ignored", "annotation peers"), (7, "imported", "shop-queue-too-deep"), (16, "imported", "shop-job-up-sum"),
+                (18, "skipped", "query"), (20, "skipped", '"for"'), (23, "imported", "shop-queue-too-deep-2")]
     check(len(report) == len(expected) and all((row["line"], row["result"]) == one[:2] and one[2] in row["detail"] for row, one in zip(report, expected)),
           f"{report}")
     alert = until("the imported rule fires", lambda: notified("/team", "firing", alertname="QueueTooDeep", severity="critical", team="sales"))[0]
     check(alert["annotations"]["summary"] == "orders has 2.048k messages", f"{alert}")
     check(until("the LogQL rule is stored", lambda: rule("shop-queue-too-deep-2"))["for"] == "24h0m0s", "its pending period")
-    for name in ("shop-queue-too-deep", "shop-queue-too-deep-2"):
+    for name in ("shop-queue-too-deep", "shop-queue-too-deep-2", "shop-job-up-sum"):
         command("rules", "rm", name)
 
 
@@ -287,16 +287,28 @@ def imports_of_long_or_chinese_names_do_not_replace_each_other() -> None:
         command("rules", "rm", name)
 
 
-def a_builtin_rule_reports_a_failing_rule_and_can_be_disabled_or_replaced() -> None:
-    name = "flotilla-rule-failing"
+def a_failing_rule_notifies_its_receiver_and_keeps_its_alerts() -> None:
+    metrics['joined{queue="a"}'] = 1
+    set_rule("ambiguous", "joined * on (job) joined", "--receiver", "team", "--label", "team=shop")
+    until("the rule fires", lambda: notified("/team", "firing", alertname="ambiguous"))
+    metrics['joined{queue="b"}'] = 1
+    alert = until("the failure is sent", lambda: notified("/team", "firing", alertname="flotilla-rule-failing", name="ambiguous", team="shop"))[0]
+    failing = rule("ambiguous")
+    check(alert["annotations"]["description"] == failing["problem"] and (failing["health"], failing["state"]) == ("failing", "firing"), f"{alert} {failing}")
+    command("rules", "rm", "ambiguous")
+    until("the failure is resolved", lambda: notified("/team", "resolved", alertname="flotilla-rule-failing"))
+
+
+def a_builtin_rule_can_be_disabled_or_replaced() -> None:
+    name = "flotilla-breaker-forced"
     command("receivers", "set", "default", url("/default"))
     command("rules", "test", "flotilla-disk-space")
     check(notified("/default", "firing", alertname="flotilla-test"), "a built-in rule cannot be tested")
     until("the receiver activates the rule", lambda: rule(name)["state"] not in ("inactive", "unknown"))
     command("rules", "enable", name, "--every", "300ms")
-    set_rule("ambiguous", 'depth * on (job) depth')
-    alert = until("the rule fires", lambda: notified("/default", "firing", alertname=name, name="ambiguous", severity="warning"))[0]
-    check(alert["annotations"]["description"] == rule("ambiguous")["problem"] and "flotilla rules ls" in alert["annotations"]["next_step"], f"{alert}")
+    put("/v1/flotilla/breakers", {"service": "pay", "order": "open"})
+    alert = until("the rule fires", lambda: notified("/default", "firing", alertname=name, service="pay"))[0]
+    check(alert["annotations"]["description"] and alert["annotations"]["next_step"], f"{alert}")
     check("flotilla-" not in command("rules", "ls") and "flotilla-crash-loop" in command("rules", "ls", "--all"), "the lists of rules")
     command("rules", "disable", name)
     until("disabling resolves the alert", lambda: notified("/default", "resolved", alertname=name))
@@ -304,8 +316,8 @@ def a_builtin_rule_reports_a_failing_rule_and_can_be_disabled_or_replaced() -> N
     check("no built-in rule" in command("rules", "disable", "deep", status=1), "a stored rule was disabled")
     set_rule(name, "vector(7)")
     until("a stored rule replaces it", lambda: any(one["annotations"]["value"] == "7" for one in notified("/default", "firing", alertname=name)))
-    for stored in (name, "ambiguous"):
-        command("rules", "rm", stored)
+    command("rules", "rm", name)
+    put("/v1/flotilla/breakers", {"service": "pay", "order": "auto"})
 
 
 def is_recorded(queue: str) -> bool:
@@ -340,7 +352,6 @@ def a_resolution_is_delivered_after_all_nodes_were_killed() -> None:
         node.start(scrape_every="300ms")
     until("the resolution arrives", lambda: notified("/hidden", "resolved", queue="g"))
     shared["cluster"].wait_settled()
-    until("the record is removed", lambda: not is_recorded("g"))
 
 
 def changes_need_operator_write_and_logs_read() -> None:
@@ -374,7 +385,8 @@ CASES = [a_cluster_without_receivers_evaluates_no_builtin_rule, a_webhook_gets_a
          each_chat_service_gets_its_format_and_its_rejections_are_noticed,
          a_silence_suppresses_matching_alerts_until_it_ends, a_silence_matches_an_alert_about_spans,
          templates_that_cannot_be_expanded_are_rejected, an_import_skips_only_the_bad_rules_and_names_them,
-         imports_of_long_or_chinese_names_do_not_replace_each_other, a_builtin_rule_reports_a_failing_rule_and_can_be_disabled_or_replaced,
+         imports_of_long_or_chinese_names_do_not_replace_each_other, a_failing_rule_notifies_its_receiver_and_keeps_its_alerts,
+         a_builtin_rule_can_be_disabled_or_replaced,
          another_node_delivers_what_the_sender_could_not,
          a_resolution_is_delivered_after_all_nodes_were_killed, changes_need_operator_write_and_logs_read]
 

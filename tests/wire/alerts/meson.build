@@ -6,4 +6,5 @@ rows = {
   'wire_delivery': {},
   'wire_heartbeat': {},
   'wire_receiver_encryption': {},
+  'wire_rules': {'timeout': 600},
 }

@@ -19,10 +19,22 @@ static const struct flag FLAGS_RULE[] = {
      AT(annotations)},
     {"alertname", FLAG_TEXT, "TEXT", "Value of the label alertname (default: the rule's name)",
      AT(alertname)},
+    {"language", FLAG_TEXT, "promql|logql", "Language of the query (default: detected; logql if both fit)",
+     AT(language)},
+    {"keep-firing-for", FLAG_TEXT, "TIME", "How long an alert keeps firing after its series is gone",
+     AT(keep_firing_for)},
+    {"record", FLAG_TEXT, "METRIC", "Store the result as this metric instead of raising alerts",
+     AT(record)},
+    {"group", FLAG_TEXT, "TEXT", "Group whose rules are evaluated in the order of their names", AT(group)},
     CLI_FLAGS_COMMON};
 static const struct flag FLAGS_RULES_LS[] = {
     {"all", FLAG_SWITCH, NULL, "Include the built-in rules", AT(all)}, CLI_FLAGS_COMMON};
-static const struct flag FLAGS_RULES_IMPORT[] = {FLAG_RECEIVER, CLI_FLAGS_COMMON};
+static const struct flag FLAGS_RULES_IMPORT[] = {
+    FLAG_RECEIVER,
+    {"language", FLAG_TEXT, "promql|logql", "Language of all queries (default: detected; promql if both fit)",
+     AT(language)},
+    {"prune", FLAG_SWITCH, NULL, "Remove the rules that their files no longer have", AT(prune)},
+    CLI_FLAGS_COMMON};
 static const struct flag FLAGS_RULES_ENABLE[] = {
     {"for", FLAG_TEXT, "TIME", "How long a series must match before the alert fires", AT(since)},
     {"every", FLAG_TEXT, "TIME", "Evaluation interval", AT(every)},
@@ -56,7 +68,7 @@ static const struct cli_command COMMANDS[] = {
      "Shows the contacted node's view. The three reachable nodes with the lowest IDs evaluate rules.\n",
      "  flotilla rules ls\n",
      FLAGS_OF(FLAGS_RULES_LS), CLI_ACTION(cli_rules_ls, 0, 0)},
-    {"rules set", "NAME QUERY", "Create or update an alerting rule",
+    {"rules set", "NAME QUERY", "Create or update an alerting or recording rule",
      "The rule fires when QUERY (LogQL or PromQL) returns a result. Alerts appear in flotilla status\n"
      "and are sent to the rule's receiver or webhook. See docs/guides/alerts.md.\n",
      "  flotilla rules set down 'up == 0' --for 1m --webhook https://chat.example/hooks/abc\n"
@@ -66,7 +78,8 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla rules rm down\n",
      FLAGS_OF(FLAGS_RULE_RM), CLI_ACTION(cli_rules_rm, 1, 1)},
     {"rules import", "FILE...", "Import Prometheus or Loki rule files",
-     "Creates or replaces one rule for each alerting rule, named after its group and its alert.\n"
+     "Creates or updates a rule for each alerting or recording rule, named after its group and its\n"
+     "alert or metric. A directory stands for all *.yml, *.yaml and *.rules files below it.\n"
      "Lists everything that was skipped or ignored. Exit code 1 means that something was skipped.\n",
      "  flotilla rules import alerts.yml --receiver team\n",
      FLAGS_OF(FLAGS_RULES_IMPORT), CLI_ACTION(cli_rules_import, 1, FLAGS_ANY_COUNT)},
@@ -127,11 +140,11 @@ static const struct cli_command COMMANDS[] = {
 static const struct cli_topic TOPIC_LOGS = {"logs", CLI_ROWS(COMMANDS)};
 
 static const struct cli_names NAMES[] = {
-    {"NAME", "rules", "flotilla rules ls", "/v1/flotilla/rules", "rules", .field = "name"},
-    {"BUILTIN", "rules", "flotilla rules ls --all", "/v1/flotilla/alerts", "rules", .field = "name"},
-    {"RULE", "alerts", "flotilla rules ls --all", "/v1/flotilla/alerts", "rules", .field = "name"},
-    {"RECEIVER", "receivers", "flotilla receivers ls", "/v1/flotilla/alerts", "receivers", .field = "name"},
-    {"SILENCE", "silences", "flotilla silences ls", "/v1/flotilla/alerts", "silences", .field = "id"},
+    {"NAME", "rules", "flotilla rules ls", "/v1/flotilla/rules?limit_alerts=0", "rules", .field = "name"},
+    {"BUILTIN", "rules", "flotilla rules ls --all", "/v1/flotilla/alerts?limit_alerts=0", "rules", .field = "name"},
+    {"RULE", "alerts", "flotilla rules ls --all", "/v1/flotilla/alerts?limit_alerts=0", "rules", .field = "name"},
+    {"RECEIVER", "receivers", "flotilla receivers ls", "/v1/flotilla/alerts?limit_alerts=0", "receivers", .field = "name"},
+    {"SILENCE", "silences", "flotilla silences ls", "/v1/flotilla/alerts?limit_alerts=0", "silences", .field = "id"},
 };
 
 static const struct error_help REASONS[] = {

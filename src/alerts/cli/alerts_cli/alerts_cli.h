@@ -18,6 +18,10 @@ struct alerts_cli_options {
     const char *webhook;
     const char *receiver;
     const char *alertname;
+    const char *language;
+    const char *keep_firing_for;
+    const char *record;
+    const char *group;
     const char *format;
     const char *signing_secret;
     const char *routing_key;
@@ -31,6 +35,7 @@ struct alerts_cli_options {
     struct flag_texts labels;
     struct flag_texts annotations;
     bool all;
+    bool prune;
 };
 
 static inline struct alerts_cli_options *alerts_cli_options_of(const struct cli_work *work)
@@ -54,6 +59,25 @@ int cli_receivers_test(const struct cli_work *work);
 int cli_silences_ls(const struct cli_work *work);
 int cli_silences_add(const struct cli_work *work);
 int cli_silences_rm(const struct cli_work *work);
+
+/* Reads all pages of the rules at `target`, which ends with a query. The caller owns `*ret_json`.
+ * With `is_quiet`, a failure is not printed. */
+int cli_alerts_read_pages(const struct cli_work *work, const char *target, bool is_quiet,
+                          json_t **ret_json);
+
+/* Chooses the names of imported rules, so that a rule replaces its earlier version and no other. */
+struct cli_rule_names {
+    json_t *by_title;    /* arrays of the stored rules that no imported rule has replaced yet */
+    json_t *taken;       /* an object with a key for each name in use */
+    const json_t *files; /* an object with a key for each file of this import */
+};
+
+void cli_rule_names_init(struct cli_rule_names *names, const json_t *stored, const json_t *files);
+void cli_rule_names_free(struct cli_rule_names *names);
+/* Writes the name for the rule with this request body. `base` is the name that its file
+ * suggests. */
+void cli_rule_names_choose(struct cli_rule_names *names, const char *base, const json_t *rule,
+                           char *dest, size_t size);
 
 /* A field of a request's JSON body. */
 struct cli_alerts_json_body_field {

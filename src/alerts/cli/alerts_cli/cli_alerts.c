@@ -42,7 +42,7 @@ int cli_alerts_send_json(const struct cli_work *work, enum http1_method method, 
             code = cli_usage(work->call, "%s, such as 30s or 5m",
                              strcmp(field->key, "repeat") == 0
                                  ? "--repeat must be a duration"
-                                 : "--for and --every must be durations");
+                                 : "--for, --every and --keep-firing-for must be durations");
         }
     }
     json_out_object_end(&out);
@@ -123,26 +123,93 @@ static void add_missing_builtin_rules(const json_t *local, json_t *remote)
     }
 }
 
+/* A page may begin with more alerts of the last rule of the previous page. */
+static void append_rules_page(json_t *rules, const json_t *more)
+{
+    for (size_t i = 0; i < json_array_size(more); i++) {
+        json_t *rule = json_array_get(more, i);
+        const json_t *last = json_array_get(rules, json_array_size(rules) - 1);
+        if (strcmp(client_text(last, "name"), client_text(rule, "name")) == 0) {
+            (void)json_array_extend(json_object_get(last, "alerts"),
+                                    json_object_get(rule, "alerts"));
+        } else {
+            (void)json_array_append(rules, rule);
+        }
+    }
+}
+
+static int read_rules_page(const struct cli_work *work, const char *target, bool is_quiet,
+                           json_t **ret_page)
+{
+    if (!is_quiet) {
+        return client_json(&work->client, bytes_of_str(target), ret_page);
+    }
+    struct http_reply reply = {0};
+    struct err_note note;
+    const bool is_read = client_try(&work->client, HTTP1_METHOD_GET, bytes_of_str(target),
+                                    bytes_of(NULL, 0), &reply, &note) == ERR_OK &&
+                         reply.status == 200 &&
+                         client_parse(buf_bytes(&reply.body), ret_page) == ERR_OK;
+    http_reply_done(&reply);
+    return is_read ? CLIENT_OK : CLIENT_FAILED;
+}
+
+int cli_alerts_read_pages(const struct cli_work *work, const char *target, bool is_quiet,
+                          json_t **ret_json)
+{
+    char paged[CLIENT_TARGET_MAX];
+    json_t *all = NULL;
+    (void)snprintf(paged, sizeof(paged), "%s&page=", target);
+    CLIENT_TRY(read_rules_page(work, paged, is_quiet, &all));
+    while (client_text(all, "next_page")[0] != '\0') {
+        json_t *page = NULL;
+        (void)snprintf(paged, sizeof(paged), "%s&page=%s", target, client_text(all, "next_page"));
+        const int code = read_rules_page(work, paged, is_quiet, &page);
+        if (code != CLIENT_OK) {
+            json_decref(all);
+            return code;
+        }
+        append_rules_page(json_object_get(all, "rules"), json_object_get(page, "rules"));
+        (void)json_object_set_new(all, "next_page", json_string(client_text(page, "next_page")));
+        json_decref(page);
+    }
+    *ret_json = all;
+    return CLIENT_OK;
+}
+
+static bool has_unevaluated_rule(const json_t *listing)
+{
+    JSON_IN_FOREACH (rule, json_object_get(listing, "rules")) {
+        if (strcmp(client_text(rule, "state"), "unknown") == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Reads the alerts from the node that sends the notifications, or else from the contacted node. */
 static int fetch_alerts(const struct cli_work *work, json_t **ret_alerts)
 {
-    char target[CLIENT_TARGET_MAX];
-    struct http_reply reply = {0};
-    struct err_note note;
-    json_t *remote = NULL;
-    CLIENT_TRY(client_json(&work->client, BYTES_LITERAL(ALERTS_PATH "?stale"), ret_alerts));
-    const unsigned long long sender = client_number(*ret_alerts, "sender");
+    char target[sizeof(ALERTS_PATH) + 64];
+    json_t *local = NULL;
+    CLIENT_TRY(cli_alerts_read_pages(work, ALERTS_PATH "?stale&limit_alerts=1000", false, &local));
+    const unsigned long long sender = client_number(local, "sender");
     (void)snprintf(target, sizeof(target), "/v1/flotilla/nodes/%llu" ALERTS_PATH "?stale", sender);
-    if (sender != 0 &&
-        client_try(&work->client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0), &reply,
-                   &note) == ERR_OK &&
-        reply.status == 200 && client_parse(buf_bytes(&reply.body), &remote) == ERR_OK) {
-        add_missing_builtin_rules(*ret_alerts, remote);
-        json_decref(*ret_alerts);
-        *ret_alerts = remote;
+    int code = CLIENT_OK;
+    if (sender != 0 && cli_alerts_read_pages(work, target, true, ret_alerts) == CLIENT_OK) {
+        add_missing_builtin_rules(local, *ret_alerts);
+    } else {
+        code = cli_alerts_read_pages(work, ALERTS_PATH "?stale", false, ret_alerts);
+        if (code == CLIENT_OK && sender != 0 && has_unevaluated_rule(local)) {
+            (void)client_fail(
+                &work->client, CLIENT_OK,
+                "the list may be incomplete: node %llu evaluates the rules, but could "
+                "not be read through this node",
+                sender);
+        }
     }
-    http_reply_done(&reply);
-    return CLIENT_OK;
+    json_decref(local);
+    return code;
 }
 
 static void alert_state_cell(struct grid *grid, const json_t *row, const char *key)
@@ -241,7 +308,7 @@ static int print_receivers(const struct cli_work *work, const json_t *rows)
 
 int cli_receivers_ls(const struct cli_work *work)
 {
-    return cli_show(work, ALERTS_PATH "?stale", "receivers", print_receivers);
+    return cli_show(work, ALERTS_PATH "?stale&limit_alerts=0", "receivers", print_receivers);
 }
 
 /* Reads an argument with cli_read_value. `*ret_text` is trimmed and borrowed from `scratch`. */
@@ -374,7 +441,7 @@ static int print_silences(const struct cli_work *work, const json_t *rows)
 
 int cli_silences_ls(const struct cli_work *work)
 {
-    return cli_show(work, ALERTS_PATH "?stale", "silences", print_silences);
+    return cli_show(work, ALERTS_PATH "?stale&limit_alerts=0", "silences", print_silences);
 }
 
 int cli_silences_add(const struct cli_work *work)

@@ -1,11 +1,13 @@
 /* Implements `flotilla rules`, which manages alerting rules. A rule is a log or metric query that
  * fires when it returns a result. */
 #include "alerts_cli/alerts_cli.h"
-#include "json_in/json_in.h"
 #include "text/text.h"
 #include "json/json_out.h"
 
+#include <stdio.h>
+
 enum {
+    ALERTS_SHOWN = 20,          /* of each rule, below the table of rules */
     RULE_BODY_MAX = 1024 * 1024 /* generous, because the server enforces the real limits */
 };
 
@@ -48,9 +50,21 @@ static enum err sanitize_and_end_line(struct buf *to, size_t at, enum err err)
 static enum err append_rule_details(const json_t *rule, struct buf *to)
 {
     const char *name = client_text(rule, "name");
-    JSON_IN_FOREACH (alert, json_object_get(rule, "alerts")) {
+    const json_t *alerts = json_object_get(rule, "alerts");
+    const size_t shown = min_u64(json_array_size(alerts), ALERTS_SHOWN);
+    for (size_t i = 0; i < shown; i++) {
         const size_t at = to->len;
-        TRY(sanitize_and_end_line(to, at, append_alert_details(name, alert, to)));
+        TRY(sanitize_and_end_line(to, at,
+                                  append_alert_details(name, json_array_get(alerts, i), to)));
+    }
+    const unsigned long long count =
+        max_u64(client_number(rule, "alert_count"), json_array_size(alerts));
+    if (count > shown) {
+        TRY(buf_printf(to, "%s has %llu more alerts: see flotilla alerts ls\n", name,
+                       count - shown));
+    }
+    if (json_is_true(json_object_get(rule, "late"))) {
+        TRY(buf_printf(to, "%s is evaluated late\n", name));
     }
     if (client_text(rule, "problem")[0] == '\0') {
         return ERR_OK;
@@ -61,12 +75,11 @@ static enum err append_rule_details(const json_t *rule, struct buf *to)
 
 static int print_rules(const struct cli_work *work, const json_t *rules)
 {
-    static const struct cli_column COLUMNS[] = {{"RULE", "name", cli_text_cell},
-                                                {"STATE", "state", cli_text_cell},
-                                                {"FOR", "for", cli_text_cell},
-                                                {"RECEIVER", "receiver", cli_text_cell},
-                                                {"WEBHOOK", "webhook_host", cli_text_cell},
-                                                {"QUERY", "query", cli_text_cell}};
+    static const struct cli_column COLUMNS[] = {
+        {"RULE", "name", cli_text_cell},          {"STATE", "state", cli_text_cell},
+        {"HEALTH", "health", cli_field_cell},     {"FOR", "for", cli_text_cell},
+        {"RECEIVER", "receiver", cli_text_cell},  {"WEBHOOK", "webhook_host", cli_text_cell},
+        {"LANGUAGE", "language", cli_field_cell}, {"QUERY", "query", cli_text_cell}};
     struct buf details;
     enum err err = ERR_OK;
     buf_init(&details, 64 * RULE_BODY_MAX);
@@ -83,10 +96,20 @@ static int print_rules(const struct cli_work *work, const json_t *rules)
 
 int cli_rules_ls(const struct cli_work *work)
 {
-    return cli_show(work,
-                    alerts_cli_options_of(work)->all ? "/v1/flotilla/alerts?stale"
-                                                     : "/v1/flotilla/rules?stale",
-                    "rules", print_rules);
+    char target[64];
+    json_t *all = NULL;
+    const int len = snprintf(target, sizeof(target), "/v1/flotilla/%s?stale",
+                             alerts_cli_options_of(work)->all ? "alerts" : "rules");
+    if (!work->options.json) {
+        (void)snprintf(target + len, sizeof(target) - (size_t)len, "&limit_alerts=%d",
+                       ALERTS_SHOWN);
+    }
+    CLIENT_TRY(cli_alerts_read_pages(work, target, false, &all));
+    const json_t *rules = json_object_get(all, "rules");
+    const int code =
+        work->options.json ? client_print_json(&work->client, rules) : print_rules(work, rules);
+    json_decref(all);
+    return code;
 }
 
 /* Converts NAME=VALUE arguments to a JSON object in `scratch`. `*ret_json` is borrowed from
@@ -116,15 +139,20 @@ static int name_value_args_to_json(const struct cli_work *work, const struct fla
 int cli_rules_set(const struct cli_work *work)
 {
     const struct alerts_cli_options *options = alerts_cli_options_of(work);
-    struct cli_alerts_json_body_field fields[] = {{"labels", NULL, CLI_ALERT_JSON},
-                                                  {"annotations", NULL, CLI_ALERT_JSON},
-                                                  {"query", work->words.at[1], CLI_ALERT_TEXT},
-                                                  {"webhook", options->webhook, CLI_ALERT_TEXT},
-                                                  {"receiver", options->receiver, CLI_ALERT_TEXT},
-                                                  {"alertname", options->alertname, CLI_ALERT_TEXT},
-                                                  {"for", options->since, CLI_ALERT_DURATION},
-                                                  {"every", options->every, CLI_ALERT_DURATION},
-                                                  {0}};
+    struct cli_alerts_json_body_field fields[] = {
+        {"labels", NULL, CLI_ALERT_JSON},
+        {"annotations", NULL, CLI_ALERT_JSON},
+        {"query", work->words.at[1], CLI_ALERT_TEXT},
+        {"webhook", options->webhook, CLI_ALERT_TEXT},
+        {"receiver", options->receiver, CLI_ALERT_TEXT},
+        {"alertname", options->alertname, CLI_ALERT_TEXT},
+        {"language", options->language, CLI_ALERT_TEXT},
+        {"record", options->record, CLI_ALERT_TEXT},
+        {"group", options->group, CLI_ALERT_TEXT},
+        {"keep_firing_for", options->keep_firing_for, CLI_ALERT_DURATION},
+        {"for", options->since, CLI_ALERT_DURATION},
+        {"every", options->every, CLI_ALERT_DURATION},
+        {0}};
     struct buf labels;
     struct buf annotations;
     buf_init(&labels, RULE_BODY_MAX / 4);

@@ -3,6 +3,10 @@
 #include "alert_rules/alert_rules_priv.h"
 #include "clk/clk_now.h"
 
+enum {
+    HISTORY_PUSH_BYTES = 1024 * 1024 /* a push ends after this many bytes */
+};
+
 static void write_history_entry(const struct rule_runtime *runtime, const char *event,
                                 const struct alert *alert, const char *detail, struct json_out *out)
 {
@@ -25,26 +29,73 @@ static void write_history_entry(const struct rule_runtime *runtime, const char *
     json_out_object_end(out);
 }
 
-void alert_history_add(const struct rule_runtime *runtime, const char *event,
-                       const struct alert *alert, const char *detail)
+static bool begin_history_push(const struct rule_runtime *runtime, struct ingest_push *push)
 {
     const struct controller *controller = &runtime->rules->controller;
     const struct ingest_sender sender = {.name = BYTES_LITERAL("system:alerts"), .is_own = true};
     struct label labels[] = {
         {LABEL_SERVICE, BYTES_LITERAL("flotilla-alerts")},
         {BYTES_LITERAL("node"), bytes_of_str(node_config(controller->node)->name)}};
-    struct ingest_push push = {0};
+    *push = (struct ingest_push){0};
+    if (ingest_begin(runtime->rules->ingest, controller->edge, &sender, push) != ERR_OK) {
+        return false;
+    }
+    batch_begin_stream(&push->writer, labels, COUNT_OF(labels));
+    return true;
+}
+
+static void add_history_line(const struct rule_runtime *runtime, const char *event,
+                             const struct alert *alert, const char *detail,
+                             struct ingest_push *push)
+{
     struct json_out out;
     struct buf line;
     buf_init(&line, BATCH_TEXT_MAX);
     json_out_init(&out, &line, false);
     write_history_entry(runtime, event, alert, detail, &out);
-    if (out.err == ERR_OK &&
-        ingest_begin(runtime->rules->ingest, controller->edge, &sender, &push) == ERR_OK) {
-        batch_begin_stream(&push.writer, labels, COUNT_OF(labels));
-        batch_add_line(&push.writer, (int64_t)CLK_MS(clk_wall_ms()), buf_bytes(&line), NULL, 0);
-        ingest_commit(&push);
-        ingest_cancel(&push); /* cancels only the callback */
+    if (out.err == ERR_OK) {
+        batch_add_line(&push->writer, (int64_t)CLK_MS(clk_wall_ms()), buf_bytes(&line), NULL, 0);
     }
     buf_done(&line);
+}
+
+static void end_history_push(struct ingest_push *push)
+{
+    ingest_commit(push);
+    ingest_cancel(push); /* cancels only the callback */
+}
+
+void alert_history_add(const struct rule_runtime *runtime, const char *event, const char *detail)
+{
+    struct ingest_push push;
+    if (begin_history_push(runtime, &push)) {
+        add_history_line(runtime, event, NULL, detail, &push);
+        end_history_push(&push);
+    }
+}
+
+void alert_history_add_changes(struct rule_runtime *runtime)
+{
+    const bool is_sender = rule_runtime_is_sender(runtime);
+    struct ingest_push push;
+    bool is_open = false;
+    for (size_t i = 0; i < runtime->alerts.count; i++) {
+        struct alert *alert = &runtime->alerts.at[i];
+        if (is_sender && alert->state != alert->reported) {
+            if (!is_open && !begin_history_push(runtime, &push)) {
+                return;
+            }
+            add_history_line(runtime, ALERT_STATES[alert->state], alert, NULL, &push);
+            is_open = push.writer.to->len < HISTORY_PUSH_BYTES;
+            if (!is_open) {
+                end_history_push(&push);
+            }
+        }
+        if (is_sender || alert->state != ALERT_RESOLVED) {
+            alert->reported = alert->state;
+        }
+    }
+    if (is_open) {
+        end_history_push(&push);
+    }
 }

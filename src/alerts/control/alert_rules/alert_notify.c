@@ -36,49 +36,6 @@ struct delivery_pass {
     clk_ms wake_ms; /* when the next pass is needed even without an evaluation; 0 for never */
 };
 
-static enum err load_replicated_alert_state(void *context, struct table_txn *txn)
-{
-    struct rule_runtime *runtime = context;
-    struct bytes record = {NULL, 0};
-    TRY(err_ignore(
-        alert_store_get(txn, ALERT_ITEM_RECORD, bytes_of_str(runtime->rule.name), &record),
-        ERR_NOT_FOUND));
-    const uint64_t hash = hash_bytes((struct hash_seed){0}, record) | 1;
-    if (hash != runtime->record_hash && !runtime->is_removed) {
-        mutex_lock(&runtime->rules->lock);
-        alerts_merge_saved_state(&runtime->alerts, record, &runtime->rule,
-                                 runtime->has_read_record ? runtime->rules->self : 0);
-        mutex_unlock(&runtime->rules->lock);
-    }
-    runtime->record_hash = hash;
-    runtime->has_read_record = true;
-    return ERR_OK;
-}
-
-void rule_runtime_load_saved_alerts(struct rule_runtime *runtime)
-{
-    /* After a failure, the next evaluation reads the record. */
-    (void)err_ignore(
-        node_peek(runtime->rules->controller.edge, 0, load_replicated_alert_state, runtime),
-        ERR_OK);
-}
-
-/* Has the sender add the alerts' changes to the history. Another node leaves the resolution of a
- * recorded alert unreported, in case it becomes the sender. */
-static void add_changes_to_history(struct rule_runtime *runtime)
-{
-    const bool is_sender = rule_runtime_is_sender(runtime);
-    for (size_t i = 0; i < runtime->alerts.count; i++) {
-        struct alert *alert = &runtime->alerts.at[i];
-        if (is_sender && alert->state != alert->reported) {
-            alert_history_add(runtime, ALERT_STATES[alert->state], alert, NULL);
-        }
-        if (is_sender || alert->state != ALERT_RESOLVED) {
-            alert->reported = alert->state;
-        }
-    }
-}
-
 /* ---- routes ---------------------------------------------------------------------------------- */
 
 /* Returns the bit of the route to a receiver, which is "" for the rule's webhook. Creates the route
@@ -459,7 +416,7 @@ static enum err run_delivery_pass(void *context, struct table_txn *txn)
     const struct rule *rule = &runtime->rule;
     struct receiver receiver;
     pass->txn = txn;
-    TRY(load_replicated_alert_state(runtime, txn));
+    TRY(rule_runtime_read_saved(runtime, txn));
     const enum err found = receiver_of_rule(txn, rule, &receiver);
     TRY(err_ignore(found, ERR_NOT_FOUND));
     pass->has_own_receiver = found == ERR_OK && rule->receiver.len + rule->webhook.len > 0;
@@ -467,7 +424,7 @@ static enum err run_delivery_pass(void *context, struct table_txn *txn)
     const enum err err = silences_apply(txn, &runtime->alerts, pass->now_ms);
     mutex_unlock(&runtime->rules->lock);
     TRY(err);
-    add_changes_to_history(runtime);
+    alert_history_add_changes(runtime);
     runtime->must_save = true;
     if (runtime->alerts.count > 0) {
         TRY(route_alerts(pass));
@@ -487,8 +444,7 @@ static enum err run_delivery_pass(void *context, struct table_txn *txn)
     alert_rules_unlock_and_publish(runtime->rules);
     if (pass->abandoned > 0 && rule_runtime_is_sender(runtime)) {
         runtime->delivery.receiver = "";
-        alert_history_add(runtime, "abandoned", NULL,
-                          "a resolved alert was undelivered for three days");
+        alert_history_add(runtime, "abandoned", "a resolved alert was undelivered for three days");
     }
     return pass->has_silenced
                ? alert_store_for_each(txn, ALERT_ITEM_SILENCE, request_pass_at_end_of_silence, pass)

@@ -1,4 +1,5 @@
-/* A controller that periodically evaluates the alerting rules and notifies their receivers.
+/* A controller that periodically evaluates the rules, notifies the receivers of alerting
+ * rules, and stores the results of recording rules.
  *
  * Among the nodes that can reach each other, the ALERT_RULES_EVALUATORS nodes with the lowest ids
  * evaluate the rules, so that pending alerts survive the failure of a node. The first of these
@@ -10,8 +11,9 @@
  *   1. A firing alert is reported, and the request is retried until the receiver accepts it. An
  *      alert that resolves before that is reported only as resolved.
  *   2. The resolution of a reported alert is reported too, even by another sender or after a
- *      restart, provided that a quorum has stored the alert's record (alerts.h).
- *   3. A failed evaluation changes no alert, and the rule's status shows the reason. */
+ *      restart, provided that a quorum has stored the alert's state (alert_journal.h).
+ *   3. A failed evaluation changes no alert, and a partial result resolves no alert for lack of
+ *      data. Both are shown in the rule's status, listed as a problem, and sent to the receiver. */
 #ifndef ALERT_RULES_ALERT_RULES_H
 #define ALERT_RULES_ALERT_RULES_H
 
@@ -40,12 +42,40 @@ void alert_rules_stop(struct alert_rules_controller *rules, void (*on_stopped)(v
 
 /* The following functions may be called on any thread. */
 
-/* Writes the status of a rule into an open JSON object: "state" (ok, pending, firing, failing,
- * disabled, inactive, or unknown if this node has not evaluated the rule), "alerts", "delivery",
- * and any error as "problem". `filter` may be NULL. */
-void alert_rules_write_rule_state(struct alert_rules_controller *rules, const struct rule *rule,
-                                  const struct alert_description_filter *filter,
-                                  struct json_out *out);
+/* The state of a rule on this node. */
+struct rule_status {
+    const struct rule *rule;
+    const struct alert_set *alerts;
+    /* ok, pending, firing, failing, disabled, inactive, or unknown if this node has not evaluated
+     * the rule */
+    const char *state;
+    const char *health; /* ok, partial, failing or unknown */
+    const char *error;  /* of the last evaluation, or "" */
+    bool is_late;
+    clk_ms evaluated_ms; /* wall time; 0 before the first evaluation */
+    clk_ns duration;
+};
+
+/* The next five functions need this lock, and their results are valid until it is released. Hold it
+ * only briefly. */
+void alert_rules_lock(struct alert_rules_controller *rules);
+void alert_rules_unlock(struct alert_rules_controller *rules);
+/* Returns the status of a stored or built-in rule. */
+struct rule_status alert_rules_status_of(struct alert_rules_controller *rules,
+                                         const struct rule *rule);
+/* Writes "delivery", and any error of delivery or evaluation as "problem", into an open JSON
+ * object. */
+void alert_rules_write_delivery(struct alert_rules_controller *rules, const struct rule *rule,
+                                struct json_out *out);
+/* Finds the first active rule whose rank is at least `*rank`, and updates `*rank`. The ranks order
+ * the rules by file, group and position. Returns false if there is none. */
+bool alert_rules_status_from(struct alert_rules_controller *rules, size_t *rank,
+                             struct rule_status *ret_status);
+/* Finds the current rank of a rule. Returns false if the rule is not active. */
+bool alert_rules_rank_of(struct alert_rules_controller *rules, const char *name, size_t *ret_rank);
+/* True if this node is one of those that evaluate the rules, or does not know yet. */
+bool alert_rules_is_evaluator(const struct alert_rules_controller *rules);
+
 /* Writes a JSON array of {"name", "firing", "failing", "builtin"} for the rules that are firing on
  * this node, and for the stored rules that are failing. The output contains no data from log
  * lines. */

@@ -173,7 +173,7 @@ static void add_route_history(const struct alert_route *route, const char *event
                               const char *detail)
 {
     route->runtime->delivery.receiver = alert_route_receiver_name(route);
-    alert_history_add(route->runtime, event, NULL, detail);
+    alert_history_add(route->runtime, event, detail);
     route->runtime->delivery.receiver = "";
 }
 

@@ -10,6 +10,7 @@ static const struct {
     [ALERT_ITEM_RECEIVER] = {ALERT_STORE_PREFIX "dest.", "receiver"},
     [ALERT_ITEM_SILENCE] = {ALERT_STORE_PREFIX "mute.", "silence"},
     [ALERT_ITEM_RECORD] = {ALERT_STORE_PREFIX "open.", "rule"},
+    [ALERT_ITEM_JOURNAL] = {ALERT_STORE_PREFIX "alog.", "rule"},
 };
 
 enum err alert_store_check_name(enum alert_store_item_kind item, struct bytes name,
@@ -107,6 +108,31 @@ enum err alert_store_for_each(struct table_txn *txn, enum alert_store_item_kind 
     const struct bytes prefix = bytes_of_str(ITEMS[item].prefix);
     struct alert_item_visitor visitor = {txn, prefix.len, visit, context};
     return table_each(txn, TABLE_SETTINGS, prefix, visit_item_row, &visitor);
+}
+
+enum err alert_store_for_range(struct table_txn *txn, enum alert_store_item_kind item,
+                               const char *prefix, const char *from, alert_store_visit_fn *visit,
+                               void *context)
+{
+    uint8_t scratch[2][SETTING_NAME_MAX];
+    struct bytes common = bytes_of_str(ITEMS[item].prefix);
+    struct alert_item_visitor visitor = {txn, common.len, visit, context};
+    if (prefix[0] != '\0') {
+        TRY(make_item_setting_name(item, bytes_of_str(prefix), scratch[0], &common, NULL));
+    }
+    struct bytes first = common;
+    if (from[0] != '\0') {
+        TRY(make_item_setting_name(item, bytes_of_str(from), scratch[1], &first, NULL));
+    }
+    struct table_scan scan;
+    enum err visited = ERR_OK;
+    enum err err = table_scan_from(&scan, txn, TABLE_SETTINGS, common, first);
+    while (err == ERR_OK && visited == ERR_OK) {
+        visited = visit_item_row(&visitor, scan.key, scan.value);
+        err = table_scan_next(&scan);
+    }
+    table_scan_end(&scan);
+    return visited != ERR_OK ? visited : err_ignore(err, ERR_NOT_FOUND);
 }
 
 bool alert_store_is_item_setting(enum alert_store_item_kind item, struct bytes setting)

@@ -15,7 +15,8 @@ enum alert_store_item_kind {
     ALERT_ITEM_BUILTIN,  /* builtin_rules.h */
     ALERT_ITEM_RECEIVER, /* receiver.h */
     ALERT_ITEM_SILENCE,  /* silence.h */
-    ALERT_ITEM_RECORD    /* alerts.h */
+    ALERT_ITEM_RECORD,   /* alert_journal.h, below feature level 4 */
+    ALERT_ITEM_JOURNAL   /* alert_journal.h */
 };
 
 enum {
@@ -29,7 +30,7 @@ enum {
 ERR_CHECKED enum err alert_store_check_name(enum alert_store_item_kind item, struct bytes name,
                                             struct err_note *note);
 /* These two write the bodies of SETTING_CMD_PUT and SETTING_CMD_REMOVE. A value that begins with
- * ALERT_STORE_VERSION needs feature level 3. */
+ * ALERT_STORE_VERSION or more needs feature level 3. */
 ERR_CHECKED enum err alert_store_put_encode(enum alert_store_item_kind item, struct bytes name,
                                             struct bytes value, struct buf *to,
                                             struct err_note *note);
@@ -49,6 +50,11 @@ typedef enum err alert_store_visit_fn(void *context, const char *name, struct by
 /* Calls `visit` for each item of a kind, in order of name. */
 ERR_CHECKED enum err alert_store_for_each(struct table_txn *txn, enum alert_store_item_kind item,
                                           alert_store_visit_fn *visit, void *context);
+/* Likewise, for the items whose names begin with `prefix` and are not before `from`. Both are valid
+ * names, or "". */
+ERR_CHECKED enum err alert_store_for_range(struct table_txn *txn, enum alert_store_item_kind item,
+                                           const char *prefix, const char *from,
+                                           alert_store_visit_fn *visit, void *context);
 /* True if `setting` is the name of a setting that stores an item of this kind. */
 bool alert_store_is_item_setting(enum alert_store_item_kind item, struct bytes setting);
 

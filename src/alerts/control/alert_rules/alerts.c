@@ -1,260 +1,509 @@
-/* Implements the state machine of one rule's alerts, their record and their JSON output. See
- * alerts.h. */
+/* Implements the state machine of one rule's alerts. See alerts.h. */
 #include "alert_rules/alerts.h"
 
 #include "alert_template/alert_template.h"
 #include "clk/clk_now.h"
 #include "text/text.h"
 
+#include <stdlib.h>
+
+/* the series of the alert with `is_about_rule`; no query returns a label with this name */
+#define RULE_ERROR_SERIES BYTES_LITERAL("\16__rule error__\0011")
+
 enum {
-    ALERT_SERIES_MAX = 2048, /* maximum bytes of a series' labels kept per alert */
-    ALERT_SERIES_LABELS_MAX = 64,
-    ALERT_EXPANDED_MAX = 4096, /* maximum bytes of all expanded labels, and of all annotations */
-    ALERT_PAIRS_BYTES_MAX = 16 * 1024
+    ALERT_EXPANDED_MAX = 1024 * 1024, /* maximum bytes of all expanded labels, or annotations */
+    ALERT_PAIRS_BYTES_MAX = 4 * ALERT_EXPANDED_MAX,
+    REFRESHED_MAX = 4096 /* unchanged alerts whose templates one evaluation expands */
 };
 
 const char *const ALERT_STATES[] = {
     [ALERT_PENDING] = "pending", [ALERT_FIRING] = "firing", [ALERT_RESOLVED] = "resolved"};
 
-static void remove_alert(struct alert_set *alerts, size_t number)
+/* ---- the set --------------------------------------------------------------------------------- */
+
+static void free_alert(struct alert *alert)
 {
-    struct alert *alert = &alerts->at[number];
     buf_done(&alert->series);
     buf_done(&alert->labels);
     buf_done(&alert->annotations);
-    alerts->count--;
-    memmove(alert, alert + 1, (alerts->count - number) * sizeof(*alert));
 }
 
 void alert_set_free(struct alert_set *alerts)
 {
-    while (alerts->count > 0) {
-        remove_alert(alerts, alerts->count - 1);
+    for (size_t i = 0; i < alerts->count; i++) {
+        free_alert(&alerts->at[i]);
     }
     mem_free(alerts->at);
-    *alerts = (struct alert_set){0};
+    mem_free(alerts->slots);
+    *alerts = (struct alert_set){.serials = alerts->serials};
 }
 
-/* ---- labels and annotations ------------------------------------------------------------------ */
-
-/* Replaces `to` with the label set that has `first`, the expanded `templates`, and `rest`. If a
- * name occurs several times, the earliest of these wins. */
-static void expand_label_templates(const struct alert *alert, struct label first,
-                                   struct bytes templates, struct bytes rest, struct buf *to)
+uint64_t alert_id_of(struct bytes series)
 {
-    struct label list[1 + RULE_PAIRS_MAX + ALERT_SERIES_LABELS_MAX] = {first};
-    size_t count = first.name.len > 0 ? 1 : 0;
-    struct buf texts;
-    buf_init(&texts, ALERT_EXPANDED_MAX);
-    CHECK_OK(buf_reserve(&texts, ALERT_EXPANDED_MAX)); /* so that the texts do not move */
-    for (; count <= RULE_PAIRS_MAX && labels_next(&templates, &list[count]); count++) {
-        const size_t at = texts.len;
-        alert_template_expand(list[count].value, buf_bytes(&alert->series), alert->value, &texts);
-        list[count].value = bytes_from(buf_bytes(&texts), at);
-    }
-    while (count < COUNT_OF(list) && labels_next(&rest, &list[count])) {
-        count++;
-    }
-    buf_clear(to);
-    CHECK_OK(labels_encode(list, count, to));
-    buf_done(&texts);
+    return hash_bytes((struct hash_seed){0}, series);
 }
 
-static void expand_alert_templates(struct alert *alert, const struct rule *rule)
+static void index_alert(struct alert_set *alerts, size_t position)
 {
-    if (alert->state != ALERT_FIRING && alert->notified != ALERT_FIRING) {
-        expand_label_templates(alert, (struct label){ALERT_NAME_LABEL, rule_alertname(rule)},
-                               rule->labels, buf_bytes(&alert->series), &alert->labels);
+    const size_t mask = 2 * alerts->capacity - 1;
+    size_t slot = alerts->at[position].id & mask;
+    while (alerts->slots[slot] != 0) {
+        slot = (slot + 1) & mask;
     }
-    if (rule->source != RULE_SOURCE_PROBLEMS) {
-        expand_label_templates(alert, (struct label){0}, rule->annotations, bytes_of(NULL, 0),
-                               &alert->annotations);
-    }
+    alerts->slots[slot] = (uint32_t)position + 1;
 }
 
-/* ---- applying evaluation results ------------------------------------------------------------- */
-
-/* Returns the alert for a series. If there is none, creates it if `creates` is true and there are
- * fewer than ALERTS_MAX alerts, and otherwise returns NULL. */
-static struct alert *find_or_add_alert(struct alert_set *alerts, struct bytes series, bool creates)
+/* Gives the set the smallest capacity that is a power of two and above its count. */
+static void resize_and_index(struct alert_set *alerts)
 {
-    struct bytes kept = bytes_of(series.data, 0);
-    struct label label;
-    for (struct bytes rest = series;
-         labels_next(&rest, &label) && series.len - rest.len <= ALERT_SERIES_MAX;) {
-        kept.len = series.len - rest.len;
+    alerts->capacity = 2;
+    while (alerts->capacity <= alerts->count) {
+        alerts->capacity *= 2;
     }
+    alerts->at = mem_resize(alerts->at, alerts->capacity * sizeof(*alerts->at));
+    mem_free(alerts->slots);
+    alerts->slots = mem_alloc_array(2 * alerts->capacity, sizeof(*alerts->slots));
     for (size_t i = 0; i < alerts->count; i++) {
-        if (bytes_eq(buf_bytes(&alerts->at[i].series), kept)) {
-            return &alerts->at[i];
-        }
+        index_alert(alerts, i);
     }
-    if (!creates || alerts->count == ALERTS_MAX) {
+}
+
+/* `series` is NULL to compare only the ID. */
+static struct alert *find_alert(const struct alert_set *alerts, uint64_t id,
+                                const struct bytes *series)
+{
+    if (alerts->count == 0) {
         return NULL;
     }
-    alerts->at = mem_resize(alerts->at, (alerts->count + 1) * sizeof(*alerts->at));
-    struct alert *alert = &alerts->at[alerts->count++];
-    *alert = (struct alert){0};
-    buf_init(&alert->series, ALERT_SERIES_MAX);
+    const size_t mask = 2 * alerts->capacity - 1;
+    for (size_t slot = id & mask; alerts->slots[slot] != 0; slot = (slot + 1) & mask) {
+        struct alert *alert = &alerts->at[alerts->slots[slot] - 1];
+        if (alert->id == id && (series == NULL || bytes_eq(buf_bytes(&alert->series), *series))) {
+            return alert;
+        }
+    }
+    return NULL;
+}
+
+struct alert *alerts_find(const struct alert_set *alerts, struct bytes series)
+{
+    return find_alert(alerts, alert_id_of(series), &series);
+}
+
+struct alert *alerts_find_id(const struct alert_set *alerts, uint64_t id)
+{
+    return find_alert(alerts, id, NULL);
+}
+
+/* Replaces the contents of `to` with a copy of `text`, without spare capacity. */
+static void set_exact_copy(struct buf *to, struct bytes text)
+{
+    buf_done(to);
+    buf_init(to, max_u64(text.len, 1));
+    CHECK_OK(buf_append(to, text));
+    to->max = max_u64(text.len, ALERT_PAIRS_BYTES_MAX);
+}
+
+static struct alert *find_or_add_alert(struct alert_set *alerts, struct bytes series)
+{
+    const uint64_t id = alert_id_of(series);
+    struct alert *alert = find_alert(alerts, id, &series);
+    if (alert != NULL) {
+        return alert;
+    }
+    if (alerts->count == alerts->capacity) {
+        resize_and_index(alerts);
+    }
+    alert = &alerts->at[alerts->count];
+    *alert = (struct alert){.id = id,
+                            .serial = ++alerts->serials,
+                            .is_about_rule = bytes_eq(series, RULE_ERROR_SERIES)};
+    set_exact_copy(&alert->series, series);
     buf_init(&alert->labels, ALERT_PAIRS_BYTES_MAX);
     buf_init(&alert->annotations, ALERT_PAIRS_BYTES_MAX);
-    CHECK_OK(buf_append(&alert->series, kept));
+    index_alert(alerts, alerts->count++);
     return alert;
 }
 
-struct alert *alerts_find(struct alert_set *alerts, struct bytes series)
+void alerts_remove_if(struct alert_set *alerts, bool (*is_removed)(void *context, struct alert *),
+                      void *context)
 {
-    return find_or_add_alert(alerts, series, false);
+    size_t kept = 0;
+    for (size_t i = 0; i < alerts->count; i++) {
+        if (is_removed(context, &alerts->at[i])) {
+            free_alert(&alerts->at[i]);
+        } else if (kept++ != i) {
+            alerts->at[kept - 1] = alerts->at[i];
+        }
+    }
+    if (kept != alerts->count) {
+        alerts->count = kept;
+        resize_and_index(alerts);
+    }
 }
 
-bool alerts_apply_evaluation(struct alert_set *alerts, const struct metric_eval_result *found,
-                             const struct rule *rule, clk_ms now_ms)
+size_t alerts_position_after(const struct alert_set *alerts, uint64_t serial)
 {
-    bool has_changed = false;
-    bool is_found[ALERTS_MAX] = {false};
-    alerts->overflow = 0;
-    for (size_t i = 0; i < found->count; i++) {
-        struct alert *alert = find_or_add_alert(alerts, found->series[i].labels, true);
-        if (alert == NULL || is_found[alert - alerts->at]) {
-            alerts->overflow += alert == NULL ? 1 : 0;
-            continue;
-        }
-        is_found[alert - alerts->at] = true;
-        alert->value = found->series[i].points[0].value;
-        alert->found_ms = alert->found_ms != 0 ? alert->found_ms : now_ms;
-        expand_alert_templates(alert, rule);
-        if (alert->state != ALERT_FIRING && now_ms >= alert->found_ms + rule->for_ms) {
-            alert->state = ALERT_FIRING;
-            alert->since_ms = alert->found_ms;
-            has_changed = true;
+    size_t low = 0;
+    size_t high = alerts->count;
+    while (low < high) {
+        const size_t middle = low + (high - low) / 2;
+        if (alerts->at[middle].serial <= serial) {
+            low = middle + 1;
+        } else {
+            high = middle;
         }
     }
-    for (size_t i = alerts->count; i-- > 0;) {
-        struct alert *alert = &alerts->at[i];
-        alert->found_ms = is_found[i] ? alert->found_ms : 0;
-        if (!is_found[i] && alert->state == ALERT_FIRING) {
-            alert->state = ALERT_RESOLVED;
-            alert->until_ms = now_ms;
-            has_changed = true;
-        } else if (!is_found[i] && alert->state == ALERT_PENDING) {
-            remove_alert(alerts, i);
-        }
-    }
-    return has_changed;
+    return low;
 }
 
 size_t alerts_count_firing(const struct alert_set *alerts)
 {
     size_t count = 0;
     for (size_t i = 0; i < alerts->count; i++) {
-        count += alerts->at[i].state == ALERT_FIRING ? 1 : 0;
+        count += alerts->at[i].state == ALERT_FIRING && !alerts->at[i].is_about_rule ? 1 : 0;
     }
     return count;
 }
 
-/* ---- notifications --------------------------------------------------------------------------- */
+/* ---- labels and annotations ------------------------------------------------------------------ */
 
-static bool alert_is_in_notification(const struct alert *alert)
+/* The compiled labels or annotations of a rule. */
+struct template_set {
+    struct bytes names[RULE_PAIRS_MAX];
+    struct alert_template *templates[RULE_PAIRS_MAX];
+    size_t count;
+};
+
+/* Expands the templates of one rule for many alerts. Set `rule`, and zero the other fields. */
+struct alert_expander {
+    const struct rule *rule;
+    bool is_compiled;
+    struct template_set labels;
+    struct template_set annotations;
+    struct buf texts;
+    struct buf encoded;
+};
+
+static void compile_template_set(struct bytes pairs, struct template_set *to)
 {
-    if (alert->state == ALERT_RESOLVED) {
-        return alert->notified == ALERT_FIRING ||
-               (alert->notified == ALERT_PENDING && !alert->is_silenced);
+    struct label pair;
+    for (; to->count < RULE_PAIRS_MAX && labels_next(&pairs, &pair); to->count++) {
+        to->names[to->count] = pair.name;
+        to->templates[to->count] = alert_template_new(pair.value);
     }
-    return alert->state == ALERT_FIRING && !alert->is_silenced;
 }
 
-void alerts_remove_if(struct alert_set *alerts, bool (*is_removed)(void *context, struct alert *),
-                      void *context)
+static void free_expander(struct alert_expander *expander)
 {
-    for (size_t i = alerts->count; i-- > 0;) {
-        if (is_removed(context, &alerts->at[i])) {
-            remove_alert(alerts, i);
+    for (size_t i = 0; i < expander->labels.count; i++) {
+        alert_template_free(expander->labels.templates[i]);
+    }
+    for (size_t i = 0; i < expander->annotations.count; i++) {
+        alert_template_free(expander->annotations.templates[i]);
+    }
+    buf_done(&expander->texts);
+    buf_done(&expander->encoded);
+}
+
+/* Replaces `to` with the label set that has `first`, the expanded `templates`, and `rest`. If a
+ * name occurs several times, the earliest of these wins. Returns whether `to` has changed. */
+static bool expand_template_set(struct alert_expander *expander, const struct alert *alert,
+                                struct label first, const struct template_set *templates,
+                                struct bytes rest, struct buf *to)
+{
+    struct label label;
+    size_t ends[RULE_PAIRS_MAX + 1] = {0};
+    size_t count = 1 + templates->count;
+    for (struct bytes counted = rest; labels_next(&counted, &label);) {
+        count++;
+    }
+    buf_clear(&expander->texts);
+    for (size_t i = 0; i < templates->count; i++) {
+        alert_template_expand(templates->templates[i], buf_bytes(&alert->series), alert->value,
+                              &expander->texts);
+        ends[i + 1] = expander->texts.len;
+    }
+    struct label *list = mem_alloc_array(count, sizeof(*list));
+    list[0] = first;
+    for (size_t i = 0; i < templates->count; i++) {
+        list[1 + i] = (struct label){
+            templates->names[i], bytes_from(bytes_of(expander->texts.data, ends[i + 1]), ends[i])};
+    }
+    for (size_t i = 1 + templates->count; labels_next(&rest, &label); i++) {
+        list[i] = label;
+    }
+    buf_clear(&expander->encoded);
+    CHECK_OK(labels_encode(list, count, &expander->encoded));
+    mem_free(list);
+    const bool has_changed = !bytes_eq(buf_bytes(to), buf_bytes(&expander->encoded));
+    if (has_changed) {
+        set_exact_copy(to, buf_bytes(&expander->encoded));
+    }
+    return has_changed;
+}
+
+static bool has_fixed_labels(const struct alert *alert)
+{
+    return alert->state == ALERT_FIRING || alert->notified == ALERT_FIRING;
+}
+
+static void expand_alert_templates(struct alert_expander *expander, struct alert *alert)
+{
+    const struct rule *rule = expander->rule;
+    if (!expander->is_compiled) {
+        expander->is_compiled = true;
+        compile_template_set(rule->labels, &expander->labels);
+        compile_template_set(rule->annotations, &expander->annotations);
+        buf_init(&expander->texts, ALERT_EXPANDED_MAX);
+        buf_init(&expander->encoded, alert->series.len + ALERT_PAIRS_BYTES_MAX);
+    }
+    if (!has_fixed_labels(alert) &&
+        expand_template_set(expander, alert, (struct label){ALERT_NAME_LABEL, rule_alertname(rule)},
+                            &expander->labels, buf_bytes(&alert->series), &alert->labels)) {
+        alert->silences_hash = 0;
+    }
+    if (rule->source != RULE_SOURCE_PROBLEMS) {
+        (void)expand_template_set(expander, alert, (struct label){0}, &expander->annotations,
+                                  bytes_of(NULL, 0), &alert->annotations);
+    }
+}
+
+/* The alert has the constant labels of its rule, so that it is routed like the rule's alerts. */
+static void describe_rule_error(struct alert *alert, const struct rule *rule, const char *error)
+{
+    struct label list[3 + RULE_PAIRS_MAX] = {
+        {ALERT_NAME_LABEL, BYTES_LITERAL("flotilla-rule-failing")},
+        {BYTES_LITERAL("name"), bytes_of_str(rule->name)},
+        {BYTES_LITERAL("severity"), BYTES_LITERAL("warning")}};
+    size_t count = 3;
+    for (struct bytes rest = rule->labels;
+         count < COUNT_OF(list) && labels_next(&rest, &list[count]);) {
+        count += bytes_find(list[count].value, '{') == list[count].value.len ? 1 : 0;
+    }
+    if (!has_fixed_labels(alert)) {
+        buf_clear(&alert->labels);
+        CHECK_OK(labels_encode(list, count, &alert->labels));
+        alert->silences_hash = 0;
+    }
+    struct err_note summary;
+    (void)err_note_set(&summary, ERR_OK, "Rule %s cannot be evaluated", rule->name);
+    struct label annotations[] = {
+        {BYTES_LITERAL("summary"), bytes_of_str(summary.text)},
+        {BYTES_LITERAL("description"), bytes_of_str(error)},
+        {BYTES_LITERAL("next_step"), BYTES_LITERAL("Run \"flotilla rules ls\".")}};
+    buf_clear(&alert->annotations);
+    CHECK_OK(labels_encode(annotations, COUNT_OF(annotations), &alert->annotations));
+}
+
+static int compare_hashes(const void *one, const void *other)
+{
+    const uint64_t *hashes[] = {one, other};
+    return (*hashes[0] > *hashes[1]) - (*hashes[0] < *hashes[1]);
+}
+
+/* True if a label of the alert's series has another value among the alert's labels. */
+static bool overrides_series_label(const struct alert *alert)
+{
+    struct bytes labels = buf_bytes(&alert->labels);
+    struct label own;
+    struct label label = {0};
+    for (struct bytes series = buf_bytes(&alert->series); labels_next(&series, &own);) {
+        bool has_more = true;
+        while (has_more && !bytes_eq(label.name, own.name)) {
+            has_more = labels_next(&labels, &label);
+        }
+        if (!bytes_eq(label.value, own.value)) {
+            return true;
         }
     }
+    return false;
 }
 
-/* ---- the replicated record ------------------------------------------------------------------- */
-
-void alerts_encode_saved_state(const struct alert_set *alerts, uint32_t sender, struct buf *to)
+bool alerts_have_equal_labels(const struct alert_set *alerts)
 {
-    struct writer writer = writer_of(to);
-    write_u8(&writer, ALERT_STORE_VERSION);
-    write_u32(&writer, sender);
-    for (size_t i = 0; i < alerts->count && writer.err == ERR_OK; i++) {
-        const struct alert *alert = &alerts->at[i];
-        const size_t before = to->len;
-        if (alert->state == ALERT_FIRING || alert_is_in_notification(alert)) {
-            uint64_t bits = 0;
-            memcpy(&bits, &alert->value, sizeof(bits));
-            write_blob(&writer, buf_bytes(&alert->series));
-            write_varint(&writer, alert->since_ms);
-            write_u64(&writer, bits);
-            write_u8(&writer, alert->notified == ALERT_FIRING);
+    bool overrides = false;
+    for (size_t i = 0; i < alerts->count && !overrides; i++) {
+        overrides = alert_is_listed(&alerts->at[i]) && overrides_series_label(&alerts->at[i]);
+    }
+    if (!overrides) {
+        return false;
+    }
+    uint64_t *hashes = mem_alloc_array(alerts->count, sizeof(*hashes));
+    size_t count = 0;
+    for (size_t i = 0; i < alerts->count; i++) {
+        if (alert_is_listed(&alerts->at[i])) {
+            hashes[count++] = alert_id_of(buf_bytes(&alerts->at[i].labels));
         }
-        to->len = writer.err == ERR_OK ? to->len : before;
     }
+    qsort(hashes, count, sizeof(*hashes), compare_hashes);
+    bool has_equal = false;
+    for (size_t i = 1; i < count; i++) {
+        has_equal = has_equal || hashes[i - 1] == hashes[i];
+    }
+    mem_free(hashes);
+    return has_equal;
 }
 
-bool alerts_saved_states_differ(struct bytes one, struct bytes other)
+/* ---- applying evaluation results ------------------------------------------------------------- */
+
+enum err alerts_check_count(const struct rule *rule, size_t count, struct err_note *note)
 {
-    struct reader readers[] = {reader_of(one), reader_of(other)};
-    bool is_same = one.len == other.len;
-    (void)read_raw(&readers[0], ALERTS_RECORD_HEAD);
-    (void)read_raw(&readers[1], ALERTS_RECORD_HEAD);
-    while (is_same && reader_left(&readers[0]) > 0) {
-        is_same = bytes_eq(read_blob(&readers[0], one.len), read_blob(&readers[1], one.len)) &&
-                  read_varint(&readers[0]) == read_varint(&readers[1]);
-        (void)read_u64(&readers[0]);
-        (void)read_u64(&readers[1]);
-        is_same = is_same && read_u8(&readers[0]) == read_u8(&readers[1]);
-    }
-    return !is_same;
+    const size_t limit = rule->limit > 0 ? min_u64(rule->limit, ALERTS_MAX) : ALERTS_MAX;
+    return count <= limit ? ERR_OK
+                          : err_note_set(note, ERR_TOO_LARGE,
+                                         "the query returns %zu series, but the limit is %zu: "
+                                         "aggregate or filter them",
+                                         count, limit);
 }
 
-static void restore_saved_alert(struct alert *alert, const struct rule *rule, clk_ms since_ms,
-                                uint64_t value_bits, bool is_notified)
+static bool must_start_firing(const struct alert *alert, uint64_t for_ms, clk_ms now_ms)
+{
+    return alert->state != ALERT_FIRING && now_ms >= alert->found_ms + for_ms;
+}
+
+static void start_firing(struct alert *alert)
+{
+    alert->state = ALERT_FIRING;
+    alert->since_ms = alert->found_ms;
+}
+
+/* Returns whether the alert has stopped firing. */
+static bool end_alert(struct alert *alert, clk_ms now_ms)
+{
+    alert->found_ms = alert->missing_ms = 0;
+    if (alert->state != ALERT_FIRING) {
+        return false;
+    }
+    alert->state = ALERT_RESOLVED;
+    alert->until_ms = now_ms;
+    return true;
+}
+
+static bool has_ended_while_pending(void *context, struct alert *alert)
+{
+    (void)context;
+    return alert->state == ALERT_PENDING && alert->found_ms == 0;
+}
+
+/* Returns whether the alert has stopped firing. */
+static bool apply_missing_series(struct alert *alert, const struct alert_evaluation *evaluation)
+{
+    if (alert->found_ms == 0 ||
+        (evaluation->is_held != NULL && evaluation->is_held(evaluation->context, alert))) {
+        return false;
+    }
+    if (alert->state == ALERT_FIRING && evaluation->rule->keep_firing_ms > 0) {
+        alert->missing_ms = alert->missing_ms != 0 ? alert->missing_ms : evaluation->now_ms;
+        if (evaluation->now_ms < alert->missing_ms + evaluation->rule->keep_firing_ms) {
+            return false;
+        }
+    }
+    return end_alert(alert, evaluation->now_ms);
+}
+
+bool alerts_apply_evaluation(struct alert_set *alerts, const struct alert_evaluation *evaluation)
+{
+    const struct metric_eval_result *found = evaluation->found;
+    const uint64_t refresh_period = 1 + found->count / REFRESHED_MAX;
+    struct alert_expander expander = {.rule = evaluation->rule};
+    bool has_changed = false;
+    alerts->evaluations++;
+    for (size_t i = 0; i < found->count; i++) {
+        struct alert *alert = find_or_add_alert(alerts, found->series[i].labels);
+        const bool is_new = alert->found_ms == 0;
+        if (is_new && alert->state == ALERT_PENDING && evaluation->found_since != NULL) {
+            alert->found_ms = evaluation->found_since(evaluation->context, alert->id);
+        }
+        alert->found_ms = alert->found_ms != 0 ? alert->found_ms : evaluation->now_ms;
+        alert->is_found = true;
+        alert->missing_ms = 0;
+        alert->value = found->series[i].points[0].value;
+        const bool starts = must_start_firing(alert, evaluation->rule->for_ms, evaluation->now_ms);
+        if (is_new || starts || (alert->serial + alerts->evaluations) % refresh_period == 0) {
+            expand_alert_templates(&expander, alert);
+        }
+        if (starts) {
+            start_firing(alert);
+            has_changed = true;
+        }
+    }
+    free_expander(&expander);
+    for (size_t i = 0; i < alerts->count; i++) {
+        struct alert *alert = &alerts->at[i];
+        if (!alert->is_found && !alert->is_about_rule) {
+            has_changed = apply_missing_series(alert, evaluation) || has_changed;
+        }
+        alert->is_found = false;
+    }
+    alerts_remove_if(alerts, has_ended_while_pending, NULL);
+    return has_changed;
+}
+
+void alerts_apply_rule_error(struct alert_set *alerts, const struct rule *rule, const char *error,
+                             uint64_t for_ms, clk_ms now_ms)
+{
+    if (error[0] != '\0') {
+        struct alert *alert = find_or_add_alert(alerts, RULE_ERROR_SERIES);
+        alert->found_ms = alert->found_ms != 0 ? alert->found_ms : now_ms;
+        alert->value = 1;
+        describe_rule_error(alert, rule, error);
+        if (must_start_firing(alert, for_ms, now_ms)) {
+            start_firing(alert);
+        }
+        return;
+    }
+    struct alert *alert = alerts_find(alerts, RULE_ERROR_SERIES);
+    if (alert != NULL && !end_alert(alert, now_ms)) {
+        alerts_remove_if(alerts, has_ended_while_pending, NULL);
+    }
+}
+
+/* ---- continuing from the replicated state ---------------------------------------------------- */
+
+static void adopt_firing_alert(struct alert_expander *expander, struct alert *alert,
+                               const struct saved_alert *saved)
 {
     if (alert->state == ALERT_PENDING) {
-        memcpy(&alert->value, &value_bits, sizeof(value_bits));
-        expand_alert_templates(alert, rule);
+        alert->value = saved->has_series ? saved->value : alert->value;
+        if (alert->is_about_rule) {
+            describe_rule_error(alert, expander->rule, "");
+        } else {
+            expand_alert_templates(expander, alert);
+        }
         alert->state = alert->reported = ALERT_FIRING;
     }
-    alert->since_ms = since_ms;
-    alert->found_ms = alert->state == ALERT_FIRING ? since_ms : alert->found_ms;
-    if (is_notified && alert->notified == ALERT_PENDING) {
+    alert->since_ms = saved->since_ms;
+    if (alert->state == ALERT_FIRING) {
+        alert->found_ms = saved->since_ms;
+        alert->missing_ms = saved->missing_ms;
+    }
+    if (saved->is_notified && alert->notified == ALERT_PENDING) {
         alert->notified = ALERT_FIRING;
     }
 }
 
-void alerts_merge_saved_state(struct alert_set *alerts, struct bytes record,
-                              const struct rule *rule, uint32_t self)
+void alerts_adopt(struct alert_set *alerts, const struct saved_alert *saved, size_t count,
+                  const struct rule *rule)
 {
-    bool is_present[ALERTS_MAX] = {false};
-    struct reader from = reader_of(record);
-    const bool is_known = read_u8(&from) == ALERT_STORE_VERSION;
-    const bool adopts = read_u32(&from) != self;
-    while (is_known && reader_left(&from) > 0) {
-        const struct bytes series = read_blob(&from, ALERT_SERIES_MAX);
-        const clk_ms since_ms = read_varint(&from);
-        const uint64_t value_bits = read_u64(&from);
-        const bool is_notified = read_u8(&from) != 0;
-        struct alert *alert = reader_ok(&from) ? find_or_add_alert(alerts, series, adopts) : NULL;
-        if (alert != NULL && adopts) {
-            restore_saved_alert(alert, rule, since_ms, value_bits, is_notified);
-        }
-        if (alert != NULL) {
-            is_present[alert - alerts->at] = true;
+    struct alert_expander expander = {.rule = rule};
+    for (size_t i = 0; i < count; i++) {
+        struct alert *alert = saved[i].is_firing && saved[i].has_series
+                                  ? find_or_add_alert(alerts, saved[i].series)
+                                  : alerts_find_id(alerts, saved[i].id);
+        if (alert != NULL && saved[i].is_firing) {
+            adopt_firing_alert(&expander, alert, &saved[i]);
+        } else if (alert != NULL && alert->state == ALERT_PENDING) {
+            alert->found_ms = saved[i].since_ms;
         }
     }
-    for (size_t i = 0; i < alerts->count; i++) {
-        struct alert *alert = &alerts->at[i];
-        if (alert->is_recorded && !is_present[i] && (adopts || !is_known)) {
-            /* The sender has delivered the resolution. */
-            alert->notified = alert->state == ALERT_RESOLVED ? ALERT_RESOLVED : ALERT_PENDING;
-            alert->reported = alert->state;
-        }
-        alert->is_recorded = is_present[i];
-    }
+    free_expander(&expander);
+}
+
+void alert_note_delivered_elsewhere(struct alert *alert)
+{
+    alert->notified = alert->state == ALERT_RESOLVED ? ALERT_RESOLVED : ALERT_PENDING;
+    alert->reported = alert->state;
 }
 
 /* ---- JSON ------------------------------------------------------------------------------------ */
@@ -275,33 +524,4 @@ void alerts_write_label_set(struct json_out *out, struct bytes pairs, struct byt
             json_out_bytes(out, label.value);
         }
     }
-}
-
-void alerts_write_json(const struct alert_set *alerts,
-                       const struct alert_description_filter *filter, struct json_out *out)
-{
-    char number[METRIC_EVAL_NUMBER_MAX];
-    json_out_array(out);
-    for (size_t i = 0; i < alerts->count; i++) {
-        const struct alert *alert = &alerts->at[i];
-        if (alert->found_ms == 0) {
-            continue;
-        }
-        json_out_object(out);
-        json_out_field_str(out, "state", alert->state == ALERT_FIRING ? "firing" : "pending");
-        json_out_field_object(out, "labels");
-        alerts_write_label_set(out, buf_bytes(&alert->labels), ALERT_NAME_LABEL);
-        json_out_object_end(out);
-        json_out_field_object(out, "annotations");
-        const bool is_hidden =
-            filter != NULL && !filter->may_read(filter->context, buf_bytes(&alert->labels));
-        alerts_write_label_set(out, buf_bytes(&alert->annotations),
-                               is_hidden ? BYTES_LITERAL("description") : bytes_of(NULL, 0));
-        json_out_object_end(out);
-        json_out_field_bytes(out, "value", metric_eval_format_number(alert->value, number));
-        alerts_write_time(out, "since", alert->found_ms);
-        json_out_field_bool(out, "silenced", alert->is_silenced);
-        json_out_object_end(out);
-    }
-    json_out_array_end(out);
 }

@@ -119,7 +119,9 @@ static bool builtin_rule_at_index(size_t position, struct builtin_rule *ret_rule
         ret_rule->defaults.every_ms = RELEASED_EVERY_MS;
         ret_rule->severity = override->severity;
     }
-    return code != PROBLEM_ALERT_FIRING; /* the stored rule sends its own notifications */
+    /* A stored rule sends its own notifications for these. */
+    return code != PROBLEM_ALERT_FIRING && code != PROBLEM_RULE_FAILING &&
+           code != PROBLEM_RULE_DATA_MISSING;
 }
 
 static enum err read_builtin_options(struct table_txn *txn, const struct builtin_rule *builtin,

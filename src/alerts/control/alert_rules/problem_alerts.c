@@ -184,9 +184,13 @@ bool problem_alerts_apply(struct problem_alert_inhibitions *state,
     for (size_t i = 0; i < count; i++) {
         series[i] = (struct metric_eval_series){buf_bytes(&found[i].labels), &found[i].point, 1};
     }
+    const struct metric_eval_result result = {.series = series, .count = count};
     const bool has_changed = alerts_apply_evaluation(
-        alerts, &(struct metric_eval_result){.series = series, .count = count}, evaluation->rule,
-        evaluation->now_ms);
+        alerts, &(struct alert_evaluation){.found = &result,
+                                           .rule = evaluation->rule,
+                                           .now_ms = evaluation->now_ms,
+                                           .found_since = evaluation->found_since,
+                                           .context = evaluation->context});
     for (size_t i = 0; i < count; i++) {
         struct alert *alert = alerts_find(alerts, series[i].labels);
         if (alert != NULL) {

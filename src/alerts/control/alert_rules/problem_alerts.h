@@ -30,6 +30,7 @@ struct problem_rule_inputs {
     void *context;
     clk_ms now_ms;
     uint64_t running_ms; /* for how long this node has been evaluating rules */
+    clk_ms (*found_since)(void *context, uint64_t id); /* as in struct alert_evaluation */
 };
 
 void problem_inhibitions_free(struct problem_alert_inhibitions *state);

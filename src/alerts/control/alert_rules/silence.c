@@ -6,7 +6,8 @@
 #define SILENCE_TIME_MAX_MS (UINT64_C(366) * 86400000)
 
 enum {
-    SILENCE_TEXT_MAX = 2500, /* maximum bytes of the matchers, and of the comment */
+    SILENCE_TEXT_MAX = 2500,              /* maximum bytes of the matchers, and of the comment */
+    SILENCE_LABELS_MAX = 8 * 1024 * 1024, /* more than the labels of any alert */
     SILENCE_TREE_MAX = 256 * 1024
 };
 
@@ -106,12 +107,41 @@ static void write_matchable_labels(struct bytes labels, const struct ql_log_quer
     }
 }
 
+enum err silence_selector_matches(struct bytes selector, struct bytes labels, bool *ret_matches,
+                                  struct err_note *note)
+{
+    struct silence_matcher matcher;
+    struct buf matchable;
+    buf_init(&matchable, SILENCE_LABELS_MAX);
+    enum err err = compile_silence_matcher(selector, &matcher, note);
+    if (err == ERR_OK) {
+        struct writer to = writer_of(&matchable);
+        write_matchable_labels(labels, &matcher.selector, &to);
+        err =
+            logql_pipeline_match_stream(matcher.pipeline, buf_bytes(&matchable), ret_matches, note);
+    }
+    free_silence_matcher(&matcher);
+    buf_done(&matchable);
+    return err;
+}
+
 struct silence_match_state {
     struct alert_set *alerts;
     clk_ms now_ms;
-    bool is_silenced[ALERTS_MAX];
+    uint64_t hash; /* of the active silences; odd */
     struct buf labels;
 };
+
+static enum err hash_silence(void *context, const char *id, struct bytes value)
+{
+    (void)id;
+    struct silence_match_state *state = context;
+    struct silence silence;
+    if (silence_decode(value, state->now_ms, &silence)) {
+        state->hash = hash_bytes((struct hash_seed){state->hash, 0}, silence.matchers) | 1;
+    }
+    return ERR_OK;
+}
 
 static enum err apply_silence(void *context, const char *id, struct bytes value)
 {
@@ -125,12 +155,16 @@ static enum err apply_silence(void *context, const char *id, struct bytes value)
     }
     const bool is_open = compile_silence_matcher(silence.matchers, &matcher, &note) == ERR_OK;
     for (size_t i = 0; is_open && i < state->alerts->count; i++) {
+        struct alert *alert = &state->alerts->at[i];
+        if (alert->silences_hash == state->hash || alert->is_silenced) {
+            continue;
+        }
         struct writer labels = writer_of_cleared_buf(&state->labels);
         bool matches = false;
-        write_matchable_labels(buf_bytes(&state->alerts->at[i].labels), &matcher.selector, &labels);
+        write_matchable_labels(buf_bytes(&alert->labels), &matcher.selector, &labels);
         const enum err err = logql_pipeline_match_stream(
             matcher.pipeline, buf_bytes(&state->labels), &matches, &note);
-        state->is_silenced[i] = state->is_silenced[i] || (err == ERR_OK && matches);
+        alert->is_silenced = err == ERR_OK && matches;
     }
     free_silence_matcher(&matcher);
     return ERR_OK;
@@ -141,11 +175,23 @@ enum err silences_apply(struct table_txn *txn, struct alert_set *alerts, clk_ms 
     if (alerts->count == 0) {
         return ERR_OK;
     }
-    struct silence_match_state state = {.alerts = alerts, .now_ms = now_ms};
-    buf_init(&state.labels, SETTING_LARGE_MAX);
+    struct silence_match_state state = {.alerts = alerts, .now_ms = now_ms, .hash = 1};
+    TRY(alert_store_for_each(txn, ALERT_ITEM_SILENCE, hash_silence, &state));
+    bool has_outdated = false;
+    for (size_t i = 0; i < alerts->count; i++) {
+        if (alerts->at[i].silences_hash != state.hash) {
+            alerts->at[i].is_silenced = false;
+            alerts->at[i].silences_hash = 0;
+            has_outdated = true;
+        }
+    }
+    if (!has_outdated) {
+        return ERR_OK;
+    }
+    buf_init(&state.labels, SILENCE_LABELS_MAX);
     const enum err err = alert_store_for_each(txn, ALERT_ITEM_SILENCE, apply_silence, &state);
     for (size_t i = 0; err == ERR_OK && i < alerts->count; i++) {
-        alerts->at[i].is_silenced = state.is_silenced[i];
+        alerts->at[i].silences_hash = state.hash;
     }
     buf_done(&state.labels);
     return err;

@@ -27,6 +27,10 @@ ERR_CHECKED enum err silence_put_encode(struct bytes id, const struct silence *s
 /* Decodes a stored value, from which the silence borrows. Returns false if this version cannot, or
  * if the silence has ended at `now_ms`. */
 bool silence_decode(struct bytes value, clk_ms now_ms, struct silence *ret_silence);
+/* Matches a label set against a selector like those of silences. Returns ERR_BAD_INPUT, with the
+ * reason in `note`, if the selector is invalid. */
+ERR_CHECKED enum err silence_selector_matches(struct bytes selector, struct bytes labels,
+                                              bool *ret_matches, struct err_note *note);
 /* Sets `is_silenced` of each alert according to the stored silences. */
 ERR_CHECKED enum err silences_apply(struct table_txn *txn, struct alert_set *alerts, clk_ms now_ms);
 

@@ -12,8 +12,7 @@
 #define ALL_LABELS "__labels__"
 
 enum {
-    TRANSLATION_MAX = 256 * 1024,
-    TEMPLATE_LABELS_MAX = 128
+    TRANSLATION_MAX = 1024 * 1024
 };
 
 /* A name that ends with a dot is a prefix, which a label name follows. */
@@ -102,27 +101,33 @@ static bool translate_template(struct bytes text, struct writer *to)
 }
 
 /* Appends `labels` plus ALL_LABELS, whose value is the label set as Go prints a map. */
-static enum err append_labels_and_go_map_label(struct bytes labels, struct buf *to)
+static enum err append_labels_and_go_map_label(struct bytes labels, struct buf *scratch,
+                                               struct buf *to)
 {
-    struct label list[TEMPLATE_LABELS_MAX + 1];
-    size_t count = 0;
-    struct buf text;
-    buf_init(&text, TRANSLATION_MAX);
-    enum err err = buf_printf(&text, "map[");
-    while (err == ERR_OK && count < TEMPLATE_LABELS_MAX && labels_next(&labels, &list[count])) {
-        err = buf_printf(&text, "%s%.*s:%.*s", count > 0 ? " " : "", BYTES_PRINT(list[count].name),
-                         BYTES_PRINT(list[count].value));
-        count++;
+    struct writer text = writer_of_cleared_buf(scratch);
+    struct label label;
+    size_t position = 0; /* of ALL_LABELS in the sorted set */
+    write_raw(&text, BYTES_LITERAL("map["));
+    for (struct bytes rest = labels; labels_next(&rest, &label);) {
+        write_raw(&text, label.name);
+        write_u8(&text, ':');
+        write_raw(&text, label.value);
+        write_raw(&text, bytes_of(" ", rest.len > 0 ? 1 : 0));
+        if (bytes_cmp(label.name, BYTES_LITERAL(ALL_LABELS)) < 0) {
+            position = labels.len - rest.len;
+        }
     }
-    if (err == ERR_OK) {
-        err = buf_printf(&text, "]");
-    }
-    list[count++] = (struct label){BYTES_LITERAL(ALL_LABELS), buf_bytes(&text)};
-    if (err == ERR_OK) {
-        err = labels_encode(list, count, to);
-    }
-    buf_done(&text);
-    return err;
+    write_u8(&text, ']');
+    TRY(text.err);
+    struct writer set = writer_of_cleared_buf(to);
+    write_raw(&set, bytes_of(labels.data, position));
+    write_blob(&set, BYTES_LITERAL(ALL_LABELS));
+    write_blob(&set, buf_bytes(scratch));
+    struct bytes rest = bytes_from(labels, position);
+    const bool is_shadowed =
+        labels_next(&rest, &label) && bytes_eq(label.name, BYTES_LITERAL(ALL_LABELS));
+    write_raw(&set, is_shadowed ? rest : bytes_from(labels, position));
+    return set.err;
 }
 
 /* A pipeline that consists of one template, and the query that the pipeline borrows. */
@@ -182,25 +187,49 @@ static void append_truncated(struct bytes text, struct buf *to)
     CHECK_OK(buf_append(to, text_truncate(text, to->max - to->len)));
 }
 
-void alert_template_expand(struct bytes text, struct bytes labels, double value, struct buf *to)
+struct alert_template {
+    struct bytes source;
+    bool is_runnable;
+    struct compiled_template compiled;
+    struct buf scratch;
+    struct buf stream;
+};
+
+struct alert_template *alert_template_new(struct bytes text)
 {
-    if (!has_template_action(text)) {
-        append_truncated(text, to);
+    struct err_note note = {""};
+    struct alert_template *compiled = mem_alloc(sizeof(*compiled));
+    compiled->source = text;
+    compiled->is_runnable =
+        has_template_action(text) && compile_template(text, &compiled->compiled, &note) == ERR_OK;
+    buf_init(&compiled->scratch, TRANSLATION_MAX);
+    buf_init(&compiled->stream, TRANSLATION_MAX);
+    return compiled;
+}
+
+void alert_template_free(struct alert_template *compiled)
+{
+    release_template(&compiled->compiled);
+    buf_done(&compiled->scratch);
+    buf_done(&compiled->stream);
+    mem_free(compiled);
+}
+
+void alert_template_expand(struct alert_template *compiled, struct bytes labels, double value,
+                           struct buf *to)
+{
+    if (!compiled->is_runnable) {
+        append_truncated(compiled->source, to);
         return;
     }
     char number[METRIC_EVAL_NUMBER_MAX];
     const struct log_entry line = {.text = metric_eval_format_number(value, number)};
     struct err_note note = {""};
     struct logql_pipeline_result out = {0};
-    struct compiled_template compiled;
-    struct buf stream;
-    buf_init(&stream, TRANSLATION_MAX);
     const bool has_run =
-        compile_template(text, &compiled, &note) == ERR_OK &&
-        append_labels_and_go_map_label(labels, &stream) == ERR_OK &&
-        logql_pipeline_run(compiled.pipeline, buf_bytes(&stream), &line, &out, &note) == ERR_OK &&
+        append_labels_and_go_map_label(labels, &compiled->scratch, &compiled->stream) == ERR_OK &&
+        logql_pipeline_run(compiled->compiled.pipeline, buf_bytes(&compiled->stream), &line, &out,
+                           &note) == ERR_OK &&
         out.passes && !out.has_error;
-    append_truncated(has_run ? out.text : text, to);
-    release_template(&compiled);
-    buf_done(&stream);
+    append_truncated(has_run ? out.text : compiled->source, to);
 }

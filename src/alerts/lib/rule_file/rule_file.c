@@ -3,17 +3,18 @@
 
 #include "alert_template/alert_template.h"
 #include "doc/doc.h"
+#include "logql_promql_parser/ql_parser.h"
 #include "map/map.h"
 #include "text/text.h"
 #include "json/json_out.h"
 
 #include <ctype.h>
-#include <stdio.h>
 
 enum {
     RULE_FILE_TREE_MAX = 16 * RULE_FILE_BYTES_MAX,
     RULE_FILE_BODY_MAX = 256 * 1024,
-    NAME_NUMBER_MAX = 5, /* bytes of the suffix that makes a name unique, such as "-2" */
+    QUERY_TREE_MAX = 4 * 1024 * 1024,
+    GROUP_NAME_KEPT = 18, /* bytes of the group's name in a rule's name */
     NAME_HASH_LEN = 8,
     KEY_SHOWN_MAX = 60
 };
@@ -24,6 +25,8 @@ struct rule_conversion {
     const struct doc *group;
     const struct doc *rule;
     struct rule_file_location location;
+    uint32_t position;                /* in the file */
+    enum rule_file_language fallback; /* for a query that is valid in both languages, or none */
 };
 
 static struct bytes text_of_key(const struct doc *map, const char *key)
@@ -51,8 +54,8 @@ static void report_ignored_keys(struct rule_file_reader *reader, const struct do
             (void)err_note_set(&why, ERR_OK, "the key \"%.*s\" is %s",
                                BYTES_PRINT(text_truncate(value->name->text, KEY_SHOWN_MAX)),
                                *name == NULL ? "not supported" : "repeated");
-            reader->problem(reader, (struct rule_file_location){value->name->line, title}, false,
-                            why.text);
+            reader->problem(reader, (struct rule_file_location){value->name->line, title},
+                            RULE_FILE_IGNORED, why.text);
         }
     }
 }
@@ -88,7 +91,7 @@ static bool is_ascii(struct bytes text)
  * long or not ASCII, a hash keeps the rule from replacing one that another import has created. */
 static void append_rule_slug(struct bytes group, struct bytes alert, struct buf *slug)
 {
-    const struct bytes kept = text_truncate(group, RULE_FILE_NAME_MAX / 3);
+    const struct bytes kept = text_truncate(group, GROUP_NAME_KEPT);
     struct writer to = writer_of(slug);
     append_kebab_case(kept, &to);
     append_kebab_case(alert, &to);
@@ -103,35 +106,91 @@ static void append_rule_slug(struct bytes group, struct bytes alert, struct buf 
     append_kebab_case(bytes_of(hex, NAME_HASH_LEN), &to);
 }
 
-static bool is_name_taken(const struct rule_file_reader *reader, const char *name)
+static void make_rule_name(const struct rule_conversion *source, char dest[RULE_FILE_NAME_MAX + 1])
 {
-    for (size_t i = 0; i < reader->name_count; i++) {
-        if (strcmp(reader->names[i], name) == 0) {
-            return true;
-        }
-    }
-    return false;
+    struct buf slug;
+    buf_init(&slug, RULE_FILE_NAME_MAX);
+    append_rule_slug(text_of_key(source->group, "name"), source->location.title, &slug);
+    CHECK_OK(bytes_to_cstr(slug.len > 0 ? buf_bytes(&slug) : BYTES_LITERAL("rule"), dest,
+                           RULE_FILE_NAME_MAX + 1));
+    buf_done(&slug);
 }
 
-/* Chooses and reserves the name of a rule. */
-static const char *reserve_rule_name(const struct rule_conversion *source)
+/* ---- languages ------------------------------------------------------------------------------- */
+
+static bool is_metric_query(struct bytes text, enum ql_dialect dialect)
+{
+    struct arena arena;
+    struct ql_query query;
+    struct err_note note = {""};
+    arena_init(&arena, 4096, QUERY_TREE_MAX);
+    const bool is_valid =
+        ql_parse(text, dialect, &arena, &query, &note) == ERR_OK && query.expr != NULL;
+    arena_done(&arena);
+    return is_valid;
+}
+
+/* Returns the only language in which the rule's query is valid, or RULE_FILE_DETECT. */
+static enum rule_file_language only_language_of(const struct doc *rule, bool *ret_is_valid)
+{
+    const bool is_promql = is_metric_query(text_of_key(rule, "expr"), QL_DIALECT_PROMQL);
+    const bool is_logql = is_metric_query(text_of_key(rule, "expr"), QL_DIALECT_LOGQL);
+    *ret_is_valid = is_promql || is_logql;
+    return is_promql == is_logql ? RULE_FILE_DETECT
+           : is_promql           ? RULE_FILE_PROMQL
+                                 : RULE_FILE_LOGQL;
+}
+
+static const struct doc *first_rule_of(const struct doc *group)
+{
+    const struct doc *rules = group->kind == DOC_MAP ? doc_find(group, "rules") : NULL;
+    return rules != NULL && rules->kind == DOC_LIST ? rules->first : NULL;
+}
+
+/* Returns the language of all those queries of a file that have only one, or RULE_FILE_DETECT. */
+static enum rule_file_language common_language_of(const struct doc *groups)
+{
+    enum rule_file_language common = RULE_FILE_DETECT;
+    for (const struct doc *group = groups->first; group != NULL; group = group->next) {
+        for (const struct doc *rule = first_rule_of(group); rule != NULL; rule = rule->next) {
+            bool is_valid = false;
+            const enum rule_file_language own = only_language_of(rule, &is_valid);
+            if (own != RULE_FILE_DETECT && common != RULE_FILE_DETECT && own != common) {
+                return RULE_FILE_DETECT;
+            }
+            common = own != RULE_FILE_DETECT ? own : common;
+        }
+    }
+    return common;
+}
+
+static enum err write_rule_language(const struct rule_conversion *source, struct json_out *out,
+                                    struct err_note *note)
 {
     struct rule_file_reader *reader = source->reader;
-    if (reader->names == NULL) {
-        reader->names = mem_alloc_array(RULE_FILE_RULES_MAX, sizeof(*reader->names));
+    bool is_valid = false;
+    const enum rule_file_language only = only_language_of(source->rule, &is_valid);
+    const enum rule_file_language known = reader->language != RULE_FILE_DETECT ? reader->language
+                                          : only != RULE_FILE_DETECT           ? only
+                                                                               : source->fallback;
+    const bool is_logql = known == RULE_FILE_LOGQL;
+    if (reader->is_for_third_level) { /* The node tries LogQL first. */
+        const bool is_read_as_logql = only != RULE_FILE_PROMQL;
+        return !is_valid || is_logql == is_read_as_logql
+                   ? ERR_OK
+                   : err_note_set(note, ERR_UNSUPPORTED,
+                                  "below feature version 4, the query would be read as %s: upgrade "
+                                  "all nodes, or check --language",
+                                  is_read_as_logql ? "LogQL" : "PromQL");
     }
-    char *name = reader->names[reader->name_count];
-    struct buf slug;
-    buf_init(&slug, RULE_FILE_NAME_MAX - NAME_NUMBER_MAX);
-    append_rule_slug(text_of_key(source->group, "name"), source->location.title, &slug);
-    const struct bytes base = slug.len > 0 ? buf_bytes(&slug) : BYTES_LITERAL("rule");
-    (void)snprintf(name, sizeof(*reader->names), "%.*s", BYTES_PRINT(base));
-    for (unsigned number = 2; is_name_taken(reader, name); number++) {
-        (void)snprintf(name, sizeof(*reader->names), "%.*s-%u", BYTES_PRINT(base), number);
+    if (known == RULE_FILE_DETECT && is_valid) {
+        reader->problem(reader, source->location, RULE_FILE_ASSUMED,
+                        "the query is read as PromQL: for a Loki rule, use --language logql");
     }
-    reader->name_count++;
-    buf_done(&slug);
-    return name;
+    if (known != RULE_FILE_DETECT || is_valid) {
+        json_out_field_str(out, "language", is_logql ? "logql" : "promql");
+    }
+    return ERR_OK;
 }
 
 /* ---- rules ----------------------------------------------------------------------------------- */
@@ -174,7 +233,7 @@ static enum err write_label_mapping(const struct rule_conversion *source, const 
                                 BYTES_PRINT(text_truncate(pair->name->text, KEY_SHOWN_MAX)));
             source->reader->problem(source->reader,
                                     (struct rule_file_location){pair->line, source->location.title},
-                                    false, why.text);
+                                    RULE_FILE_IGNORED, why.text);
         } else if (is_valid) {
             json_out_key_bytes(out, pair->name->text);
             json_out_bytes(out, pair->text);
@@ -185,15 +244,38 @@ static enum err write_label_mapping(const struct rule_conversion *source, const 
                                    BYTES_PRINT(map->name->text));
 }
 
+/* Writes the fields that need feature level 4. */
+static enum err write_group_and_options(const struct rule_conversion *source, struct json_out *out,
+                                        struct err_note *note)
+{
+    const struct bytes limit = text_of_key(source->group, "limit");
+    uint64_t number = 0;
+    if (limit.len > 0 && (text_parse_u64(limit, &number) != ERR_OK || number > INT32_MAX)) {
+        return err_note_set(note, ERR_BAD_INPUT, "\"limit\" must be a whole number");
+    }
+    json_out_field_u64(out, "limit", number);
+    json_out_field_bytes(out, "file", source->reader->file);
+    json_out_field_bytes(out, "group", text_of_key(source->group, "name"));
+    json_out_field_u64(out, "position", source->position);
+    TRY(write_rule_duration(doc_find(source->group, "query_offset"), "query_offset", out, note));
+    return write_rule_duration(doc_find(source->rule, "keep_firing_for"), "keep_firing_for", out,
+                               note);
+}
+
 static enum err write_rule_body(const struct rule_conversion *source, struct json_out *out,
                                 struct err_note *note)
 {
     json_out_object(out);
-    json_out_field_bytes(out, "alertname", source->location.title);
+    json_out_field_bytes(out, text_of_key(source->rule, "record").len > 0 ? "record" : "alertname",
+                         source->location.title);
     json_out_field_bytes(out, "query", text_of_key(source->rule, "expr"));
     json_out_field_bytes(out, "receiver", source->reader->receiver);
     TRY(write_rule_duration(doc_find(source->rule, "for"), "for", out, note));
     TRY(write_rule_duration(doc_find(source->group, "interval"), "every", out, note));
+    if (!source->reader->is_for_third_level) {
+        TRY(write_group_and_options(source, out, note));
+    }
+    TRY(write_rule_language(source, out, note));
     /* The last of two equal keys counts, so the rule's labels override the group's. */
     json_out_field_object(out, "labels");
     TRY(write_label_mapping(source, doc_find(source->group, "labels"), false, out, note));
@@ -206,50 +288,60 @@ static enum err write_rule_body(const struct rule_conversion *source, struct jso
     return out->err == ERR_OK ? ERR_OK : err_note_set(note, ERR_TOO_LARGE, "the rule is too large");
 }
 
-static void convert_rule(struct rule_file_reader *reader, const struct doc *group,
-                         const struct doc *rule)
+static void convert_rule(struct rule_conversion *source)
 {
-    static const char *const KEYS[] = {"alert", "expr", "for", "labels", "annotations", NULL};
-    const struct bytes record = text_of_key(rule, "record");
-    const struct rule_conversion source = {
-        reader, group, rule, {rule->line, record.len > 0 ? record : text_of_key(rule, "alert")}};
-    const char *why = record.len > 0 ? "recording rules are not supported"
-                      : source.location.title.len == 0 || text_of_key(rule, "expr").len == 0
-                          ? "a rule needs the keys \"alert\" and \"expr\""
-                      : reader->name_count == RULE_FILE_RULES_MAX ? "there are too many rules"
-                                                                  : NULL;
+    /* The first key needs feature level 4. */
+    static const char *const KEYS[] = {"keep_firing_for", "record",      "alert", "expr", "for",
+                                       "labels",          "annotations", NULL};
+    struct rule_file_reader *reader = source->reader;
+    const struct bytes record = text_of_key(source->rule, "record");
+    const struct bytes alert = text_of_key(source->rule, "alert");
+    source->location =
+        (struct rule_file_location){source->rule->line, record.len > 0 ? record : alert};
+    const char *why =
+        (record.len > 0) == (alert.len > 0) || text_of_key(source->rule, "expr").len == 0
+            ? "a rule needs the key \"expr\", and either \"alert\" or \"record\""
+        : record.len > 0 && reader->is_for_third_level ? "recording rules require feature version 4"
+                                                       : NULL;
     if (why != NULL) {
-        reader->problem(reader, source.location, true, why);
+        reader->problem(reader, source->location, RULE_FILE_SKIPPED, why);
         return;
     }
-    /* The name is reserved first, so that correcting a rule does not rename the later ones. */
-    const char *name = reserve_rule_name(&source);
+    char name[RULE_FILE_NAME_MAX + 1];
     struct err_note note = {""};
     struct json_out out;
     struct buf body;
     buf_init(&body, RULE_FILE_BODY_MAX);
     json_out_init(&out, &body, false);
-    if (write_rule_body(&source, &out, &note) == ERR_OK) {
-        report_ignored_keys(reader, rule, source.location.title, KEYS);
-        reader->rule(reader, source.location, name, buf_bytes(&body));
+    if (write_rule_body(source, &out, &note) == ERR_OK) {
+        report_ignored_keys(reader, source->rule, source->location.title,
+                            KEYS + (reader->is_for_third_level ? 1 : 0));
+        make_rule_name(source, name);
+        reader->rule(reader, source->location, name, buf_bytes(&body));
     } else {
-        reader->problem(reader, source.location, true, note.text);
+        reader->problem(reader, source->location, RULE_FILE_SKIPPED, note.text);
     }
     buf_done(&body);
 }
 
-static void convert_rule_group(struct rule_file_reader *reader, const struct doc *group)
+static void convert_rule_group(struct rule_conversion *source)
 {
-    static const char *const KEYS[] = {"name", "interval", "labels", "rules", NULL};
+    /* The first two keys need feature level 4. */
+    static const char *const KEYS[] = {"limit",  "query_offset", "name", "interval",
+                                       "labels", "rules",        NULL};
+    struct rule_file_reader *reader = source->reader;
+    const struct doc *group = source->group;
     const struct rule_file_location location = {group->line, text_of_key(group, "name")};
     const struct doc *rules = group->kind == DOC_MAP ? doc_find(group, "rules") : NULL;
     if (rules == NULL || (rules->kind != DOC_LIST && !is_unset(rules))) {
-        reader->problem(reader, location, true, "a group needs the key \"rules\" with a list");
+        reader->problem(reader, location, RULE_FILE_SKIPPED,
+                        "a group needs the key \"rules\" with a list");
         return;
     }
-    report_ignored_keys(reader, group, location.title, KEYS);
-    for (const struct doc *rule = rules->first; rule != NULL; rule = rule->next) {
-        convert_rule(reader, group, rule);
+    report_ignored_keys(reader, group, location.title, KEYS + (reader->is_for_third_level ? 2 : 0));
+    for (source->rule = rules->first; source->rule != NULL; source->rule = source->rule->next) {
+        convert_rule(source);
+        source->position++;
     }
 }
 
@@ -267,8 +359,9 @@ static enum err convert_rule_groups(struct rule_file_reader *reader, const struc
                             "not a rule file: expected the key \"groups\" with a list");
     }
     report_ignored_keys(reader, root, BYTES_LITERAL(""), KEYS);
-    for (const struct doc *group = groups->first; group != NULL; group = group->next) {
-        convert_rule_group(reader, group);
+    struct rule_conversion source = {.reader = reader, .fallback = common_language_of(groups)};
+    for (source.group = groups->first; source.group != NULL; source.group = source.group->next) {
+        convert_rule_group(&source);
     }
     return ERR_OK;
 }
@@ -284,11 +377,4 @@ enum err rule_file_read(struct rule_file_reader *reader, struct bytes file, stru
     }
     arena_done(&arena);
     return err;
-}
-
-void rule_file_reader_done(struct rule_file_reader *reader)
-{
-    mem_free(reader->names);
-    reader->names = NULL;
-    reader->name_count = 0;
 }

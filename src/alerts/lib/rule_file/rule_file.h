@@ -1,4 +1,4 @@
-/* Reads the rule files of Prometheus and Loki, and converts each alerting rule to the JSON body of
+/* Reads the rule files of Prometheus and Loki, and converts each rule to the JSON body of
  * PUT /v1/flotilla/rules/NAME. Also reads a Kubernetes PrometheusRule.
  *
  * Everything that is not converted is reported. An invalid rule does not affect the other rules.
@@ -9,9 +9,9 @@
 #include "bytes/bytes.h"
 
 enum {
-    RULE_FILE_BYTES_MAX = 4 * 1024 * 1024,
-    RULE_FILE_NAME_MAX = 54,   /* maximum length of a rule's name */
-    RULE_FILE_RULES_MAX = 2000 /* maximum number of rules that one reader converts */
+    /* Limit (bytes): A rule file. */
+    RULE_FILE_BYTES_MAX = 32 * 1024 * 1024,
+    RULE_FILE_NAME_MAX = 49 /* leaves space for a suffix such as "-2" in a rule's name */
 };
 
 /* A group or a rule in a file. `title` is its name there, which is untrusted and may be empty. */
@@ -20,25 +20,40 @@ struct rule_file_location {
     struct bytes title;
 };
 
-/* Set the first three fields and zero the others. The callbacks' arguments are borrowed. */
+enum rule_file_language {
+    /* Each query has the only language in which it is valid. A query that is valid in both is LogQL
+     * if the file has queries that are only LogQL and none that are only PromQL, and else
+     * PromQL. */
+    RULE_FILE_DETECT,
+    RULE_FILE_PROMQL,
+    RULE_FILE_LOGQL
+};
+
+/* What happens to a group or a rule with a problem. */
+enum rule_file_outcome {
+    RULE_FILE_SKIPPED,
+    RULE_FILE_IGNORED, /* a part of it is not converted */
+    RULE_FILE_ASSUMED  /* the language of its query is a guess */
+};
+
+/* The callbacks' arguments are borrowed. */
 struct rule_file_reader {
     struct bytes receiver; /* the receiver of all rules; may be empty */
-    /* Called for each converted rule. `name` is made from the names of the group and the alert, and
-     * is unique among the files of this reader. */
+    struct bytes file;     /* identifies the file among all that are imported; may be empty */
+    enum rule_file_language language;
+    /* The cluster is below feature level 4, so the bodies have only the fields that it accepts. */
+    bool is_for_third_level;
+    /* Called for each converted rule. `name` is made from the names of the group and the rule, and
+     * need not be unique. */
     void (*rule)(struct rule_file_reader *reader, struct rule_file_location location,
                  const char *name, struct bytes body);
-    /* Called when a group or rule is skipped (`is_skipped`), or a part of it is ignored. */
     void (*problem)(struct rule_file_reader *reader, struct rule_file_location location,
-                    bool is_skipped, const char *why);
-    /* The remaining fields are private. */
-    char (*names)[RULE_FILE_NAME_MAX + 1];
-    size_t name_count;
+                    enum rule_file_outcome outcome, const char *why);
 };
 
 /* Reads one file. Returns ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`, if the file as
  * a whole is not a rule file; no callback was called then. */
 ERR_CHECKED enum err rule_file_read(struct rule_file_reader *reader, struct bytes file,
                                     struct err_note *note);
-void rule_file_reader_done(struct rule_file_reader *reader);
 
 #endif

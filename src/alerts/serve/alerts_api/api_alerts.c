@@ -75,14 +75,15 @@ static enum err render_alerts(struct api_read *read, struct json_out *out,
                               const struct node_snapshot *snapshot, uint64_t index)
 {
     (void)index;
-    json_out_object(out);
-    json_out_field_u64(out, "sender", alert_rules_sender_node(api_context(&read->ask)));
-    enum err err = alerts_api_write_rules(&read->ask, snapshot->txn, true, out);
-    json_out_field_array(out, "receivers");
-    if (err == ERR_OK) {
-        struct receiver_json_context listing = {api_context(&read->ask), out};
-        err = alert_store_for_each(snapshot->txn, ALERT_ITEM_RECEIVER, write_receiver, &listing);
+    if (!read->begun) {
+        json_out_object(out);
+        json_out_field_u64(out, "sender", alert_rules_sender_node(api_context(&read->ask)));
     }
+    TRY(alerts_api_write_rules(read, snapshot->txn, out));
+    json_out_field_array(out, "receivers");
+    struct receiver_json_context listing = {api_context(&read->ask), out};
+    enum err err =
+        alert_store_for_each(snapshot->txn, ALERT_ITEM_RECEIVER, write_receiver, &listing);
     json_out_array_end(out);
     json_out_field_array(out, "silences");
     if (err == ERR_OK) {
@@ -95,7 +96,7 @@ static enum err render_alerts(struct api_read *read, struct json_out *out,
 
 void alerts_api_list_alerts(const struct web_ask *request)
 {
-    api_read_render(request, render_alerts);
+    alerts_api_read_rules(request, true, render_alerts);
 }
 
 /* Sets the destination from the request, or keeps the stored one if the request has none. The

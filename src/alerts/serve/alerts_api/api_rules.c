@@ -1,8 +1,6 @@
-/* Implements the API endpoints for alerting rules on logs and metrics.
+/* Implements the API endpoints that change alerting and recording rules.
  *
- *   GET    rules                the stored rules, each with its state as this node sees it
- *   PUT    rules/NAME           {"query", "for", "every", "webhook", "keep_webhook", "receiver",
- *                                "alertname", "labels", "annotations"}
+ *   PUT    rules/NAME           the fields of a rule, as listed in encode_put_rule_command
  *   DELETE rules/NAME
  *   PUT    alerts/builtin/NAME  {"enabled", "for", "every", "receiver"}; absent fields are kept */
 #include "alert_rules/alert_rules.h"
@@ -12,91 +10,6 @@
 #include "alerts_api/alerts_api.h"
 #include "clk/clk_now.h"
 #include "text/text.h"
-#include "text/url.h"
-
-struct rule_json_context {
-    const struct web_ask *request;
-    struct json_out *out;
-};
-
-static bool may_read_dead_letter(const void *request, struct bytes labels)
-{
-    return web_may_read_dead_letters(request, labels_get(labels, BYTES_LITERAL("stream")));
-}
-
-/* The description of an alert about dead letters quotes the headers of a message. */
-static void write_rule_state(const struct rule_json_context *listing, const struct rule *rule)
-{
-    const struct alert_description_filter filter = {may_read_dead_letter, listing->request};
-    const struct builtin_rule_compat_override *override = NULL;
-    const bool is_filtered = rule->is_builtin && builtin_rule_covers_problem_code(
-                                                     rule->name, PROBLEM_DEAD_LETTERS, &override);
-    alert_rules_write_rule_state(api_context(listing->request), rule, is_filtered ? &filter : NULL,
-                                 listing->out);
-}
-
-static void write_duration_field(struct json_out *out, const char *key, uint64_t ms)
-{
-    char text[TEXT_DURATION_MAX];
-    text_duration(ms, text);
-    json_out_field_str(out, key, text);
-}
-
-static enum err write_rule(void *context, const struct rule *rule)
-{
-    const struct rule_json_context *listing = context;
-    struct text_url url = {0};
-    json_out_object(listing->out);
-    json_out_field_str(listing->out, "name", rule->name);
-    json_out_field_bytes(listing->out, "query", rule->query);
-    write_duration_field(listing->out, "for", rule->for_ms);
-    write_duration_field(listing->out, "every", rule->every_ms);
-    /* Show only the webhook's host, because its path is a secret. */
-    json_out_field_bytes(listing->out, "webhook_host",
-                         text_url_split(rule->webhook, &url) ? url.authority : BYTES_LITERAL(""));
-    json_out_field_bytes(listing->out, "receiver", rule->receiver);
-    json_out_field_bytes(listing->out, "alertname", rule_alertname(rule));
-    json_out_field_object(listing->out, "labels");
-    alerts_write_label_set(listing->out, rule->labels, bytes_of(NULL, 0));
-    json_out_object_end(listing->out);
-    json_out_field_object(listing->out, "annotations");
-    alerts_write_label_set(listing->out, rule->annotations, bytes_of(NULL, 0));
-    json_out_object_end(listing->out);
-    json_out_field_bool(listing->out, "builtin", rule->is_builtin);
-    write_rule_state(listing, rule);
-    json_out_object_end(listing->out);
-    return listing->out->err;
-}
-
-enum err alerts_api_write_rules(const struct web_ask *request, struct table_txn *txn,
-                                bool has_builtin, struct json_out *out)
-{
-    struct rule_json_context listing = {request, out};
-    json_out_field_array(out, "rules");
-    enum err err = rule_for_each(txn, write_rule, &listing);
-    if (err == ERR_OK && has_builtin) {
-        err = builtin_rules_for_each(txn, write_rule, &listing);
-    }
-    json_out_array_end(out);
-    return err;
-}
-
-static enum err render_rules(struct api_read *read, struct json_out *out,
-                             const struct node_snapshot *snapshot, uint64_t index)
-{
-    (void)index;
-    json_out_object(out);
-    const enum err err = alerts_api_write_rules(&read->ask, snapshot->txn, false, out);
-    json_out_object_end(out);
-    return err;
-}
-
-void alerts_api_list_rules(const struct web_ask *request)
-{
-    api_read_render(request, render_rules);
-}
-
-/* ---- changes --------------------------------------------------------------------------------- */
 
 struct alert_item_limit_check {
     enum alert_store_item_kind item;
@@ -124,7 +37,9 @@ enum err alerts_api_check_item_limit(const struct alert_put_request *put, struct
     }
     return err_note_set(
         put->note, ERR_TOO_LARGE, "the limit of %zu %s", max,
-        item == ALERT_ITEM_RULE
+        item == ALERT_ITEM_RULE && max < ALERT_RULES_MAX
+            ? "alerting rules is reached: feature version 4 allows more, see flotilla members level"
+        : item == ALERT_ITEM_RULE
             ? "alerting rules is reached: one rule with `sum by (...)` can cover many services"
         : item == ALERT_ITEM_SILENCE ? "silences is reached: remove one first"
                                      : "receivers is reached: remove one first");
@@ -232,14 +147,29 @@ static enum err check_receiver_exists(struct table_txn *txn, struct bytes name,
                               BYTES_PRINT(text_truncate(name, ALERT_NAME_MAX)));
 }
 
-/* Sets the rule's webhook to the stored one, which clients cannot read. */
-static enum err keep_rule_webhook(struct table_txn *txn, struct bytes name, struct rule *rule)
+/* Completes a rule from the stored one: with its webhook, which clients cannot read, and with its
+ * language if the query is valid in both. */
+static enum err complete_rule(const struct alert_put_request *put, struct table_txn *txn,
+                              bool keeps_webhook, struct bytes language, struct rule *rule)
 {
     struct bytes value = {NULL, 0};
     struct rule stored;
-    TRY(err_ignore(alert_store_get(txn, ALERT_ITEM_RULE, name, &value), ERR_NOT_FOUND));
-    if (rule_decode("", value, &stored)) {
+    TRY(err_ignore(alert_store_get(txn, ALERT_ITEM_RULE, put->request->rest, &value),
+                   ERR_NOT_FOUND));
+    const bool exists = rule_decode("", value, &stored);
+    if (exists && keeps_webhook && rule->webhook.len + rule->receiver.len == 0) {
         rule->webhook = stored.webhook;
+    }
+    rule->query = text_trim(rule->query);
+    rule->alertname.len = bytes_eq(rule->alertname, put->request->rest) ? 0 : rule->alertname.len;
+    if (language.len == 0) {
+        rule->language = rule_choose_language(rule->query, exists ? &stored : NULL);
+    } else if (bytes_eq_nocase(language, BYTES_LITERAL("promql"))) {
+        rule->language = RULE_LANGUAGE_PROMQL;
+    } else if (bytes_eq_nocase(language, BYTES_LITERAL("logql"))) {
+        rule->language = RULE_LANGUAGE_LOGQL;
+    } else {
+        return err_note_set(put->note, ERR_BAD_INPUT, "\"language\" must be promql or logql");
     }
     return ERR_OK;
 }
@@ -251,6 +181,8 @@ static enum err encode_put_rule_command(void *context, struct table_txn *txn)
     json_t *given_labels = NULL;
     json_t *given_annotations = NULL;
     bool keeps_webhook = false;
+    struct bytes language = {NULL, 0};
+    const uint32_t level = node_level(put->request->frontend->web->node);
     const struct web_field fields[] = {{"query", WEB_STRING, &rule.query},
                                        {"for", WEB_DURATION, &rule.for_ms},
                                        {"every", WEB_DURATION, &rule.every_ms},
@@ -258,15 +190,19 @@ static enum err encode_put_rule_command(void *context, struct table_txn *txn)
                                        {"keepwebhook", WEB_BOOL, &keeps_webhook},
                                        {"receiver", WEB_STRING, &rule.receiver},
                                        {"alertname", WEB_STRING, &rule.alertname},
+                                       {"language", WEB_STRING, &language},
+                                       {"keepfiringfor", WEB_DURATION, &rule.keep_firing_ms},
+                                       {"queryoffset", WEB_DURATION, &rule.offset_ms},
+                                       {"limit", WEB_COUNT, &rule.limit},
+                                       {"record", WEB_STRING, &rule.record},
+                                       {"group", WEB_STRING, &rule.group},
+                                       {"file", WEB_STRING, &rule.file},
+                                       {"position", WEB_COUNT, &rule.position},
                                        {"labels", WEB_OBJECT, &given_labels},
                                        {"annotations", WEB_OBJECT, &given_annotations}};
     TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
     TRY(check_receiver_exists(txn, rule.receiver, put->note));
-    if (keeps_webhook && rule.webhook.len + rule.receiver.len == 0) {
-        TRY(keep_rule_webhook(txn, put->request->rest, &rule));
-    }
-    rule.query = text_trim(rule.query);
-    rule.alertname.len = bytes_eq(rule.alertname, put->request->rest) ? 0 : rule.alertname.len;
+    TRY(complete_rule(put, txn, keeps_webhook, language, &rule));
     struct buf labels;
     struct buf annotations;
     buf_init(&labels, RULE_PAIRS_BYTES_MAX);
@@ -278,12 +214,12 @@ static enum err encode_put_rule_command(void *context, struct table_txn *txn)
     rule.labels = buf_bytes(&labels);
     rule.annotations = buf_bytes(&annotations);
     if (err == ERR_OK) {
-        err = rule_put_encode(put->request->rest, &rule, put->command, put->note);
+        err = rule_put_encode(put->request->rest, &rule, level, put->command, put->note);
     }
     buf_done(&labels);
     buf_done(&annotations);
     TRY(err);
-    return alerts_api_check_item_limit(put, txn, ALERT_ITEM_RULE, ALERT_RULES_MAX);
+    return alerts_api_check_item_limit(put, txn, ALERT_ITEM_RULE, rule_count_max(level));
 }
 
 void alerts_api_change_rule(const struct web_ask *request)

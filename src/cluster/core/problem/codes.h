@@ -301,6 +301,17 @@
       "Alerting rule {subject} cannot be evaluated",                                               \
       "{detail}",                                                                                  \
       "Run \"flotilla rules ls\", and correct the rule's query.")                                  \
+    X(PROBLEM_RULE_DATA_MISSING, "rule_data_missing", CLUSTER, WARNING, 30,                        \
+      IS_LOCAL | AFTER_QUORUM | AFTER_NODE,                                                        \
+      "Rules are evaluated with partial data",                                                     \
+      "Affected rules: {rules}. Their alerts do not resolve while their series are missing. The "  \
+      "cause: {detail}.",                                                                          \
+      "Start the missing node, or remove it with \"flotilla members remove\".")                    \
+    X(PROBLEM_RULES_LATE, "rules_late", NODE, WARNING, 30, IS_LOCAL,                               \
+      "{subject} evaluates rules late",                                                            \
+      "Rules that are late by more than their interval: {rules}. The slowest rule is {slowest}, "  \
+      "which takes {duration_ms}.",                                                                \
+      "Give the slow rules a longer interval or a shorter range, or give the node more CPU time.") \
     X(PROBLEM_ALERT_FIRING, "alert_firing", ALERTING, WARNING, 0, IS_LOCAL,                        \
       "Alerting rule {subject} is firing",                                                         \
       "Firing alerts that are not silenced: {alerts}.",                                            \

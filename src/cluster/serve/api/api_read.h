@@ -24,6 +24,7 @@ struct api_read {
     uint64_t index;
     struct bytes service; /* the service that a catalog read is about; empty for all services */
     bool begun;           /* for use by `render`, to record that it has been called before */
+    void *cursor;         /* for use by `render`; allocate it in the request's arena */
     api_render_fn *render;
 };
 

@@ -220,7 +220,7 @@ static enum err start_loki(void *state, struct err_note *note)
                                      .searches = self->searches,
                                      .tails = self->tails};
     memcpy(cfg.receivers, self->plan->receivers, sizeof(cfg.receivers));
-    TRY(loki_start(self->cluster->node, &cfg, &self->loki, note));
+    TRY(loki_start(self->cluster->node, &cfg, self->alert_rules, &self->loki, note));
     listeners_log("loki", &cfg.addr);
     listeners_log("loki-tls", &cfg.secure);
     for (size_t i = 0; i < LOKI_RECEIVERS; i++) {

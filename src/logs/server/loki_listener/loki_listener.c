@@ -2,6 +2,7 @@
  * budgets. See loki_listener.h. */
 #include "loki_listener/loki_listener.h"
 
+#include "alerts_api/alerts_api.h"
 #include "loki_api/loki_api.h"
 #include "mutex/mutex.h"
 #include "otlp_api/otlp_api.h"
@@ -25,6 +26,7 @@ struct loki_thread_web_server {
     struct loki_listener *loki;
     struct node_edge *edge;
     struct telemetry_frontend frontends[TELEMETRY_APIS];
+    struct prometheus_rules_api rules_api;
 };
 
 /* The memory behind struct push_resources, for all edge threads. */
@@ -37,11 +39,13 @@ struct shared_push_resources {
 /* The ports of the frontend, and the memory budgets that all edge threads share. */
 struct loki_listener {
     struct telemetry_http_cfg cfg;
+    struct alert_rules_controller *rules;
     struct shared_push_resources log_pushes;
     struct shared_push_resources metric_pushes;
     struct telemetry_memory_budget responses;
     /* the frontends mounted on the node's HTTP port, per edge thread */
     struct telemetry_frontend http_port_frontends[NODE_EDGES_MAX][TELEMETRY_APIS];
+    struct prometheus_rules_api http_port_rules_apis[NODE_EDGES_MAX];
     struct loki_thread_web_server *ports[PORT_EDGES_MAX + 1]; /* the last is for the receivers */
     uint32_t port_count;
 
@@ -98,6 +102,8 @@ static void mount_apis(struct loki_listener *loki, struct web *web,
 void loki_mount(struct loki_listener *loki, struct web *web)
 {
     mount_apis(loki, web, loki->http_port_frontends[node_edge_number(web->edge)]);
+    prometheus_rules_api_mount(&loki->http_port_rules_apis[node_edge_number(web->edge)], web,
+                               &PROMETHEUS_API, loki->rules, false);
 }
 
 static void signal_waiting_thread(void *self)
@@ -150,6 +156,7 @@ static void open_loki_port(void *self)
     web_mount(&port->web, BYTES_LITERAL("/"), &port->frontends[TELEMETRY_API_LOKI].frontend);
     web_mount(&port->web, BYTES_LITERAL("/api/v1/"),
               &port->frontends[TELEMETRY_API_PROMETHEUS].frontend);
+    prometheus_rules_api_mount(&port->rules_api, &port->web, &PROMETHEUS_API, loki->rules, true);
     if (cfg->addr.len > 0) {
         loki->err = http_server_listen(&port->web.server, &cfg->addr, NULL, true, &loki->note);
     }
@@ -183,11 +190,13 @@ static bool has_otlp_zipkin_ports(const struct telemetry_http_cfg *cfg)
 }
 
 enum err loki_start(struct node *node, const struct telemetry_http_cfg *cfg,
-                    struct loki_listener **ret_loki, struct err_note *note)
+                    struct alert_rules_controller *rules, struct loki_listener **ret_loki,
+                    struct err_note *note)
 {
     struct loki_listener *loki = mem_alloc(sizeof(*loki));
     CHECK(sem_init(&loki->step_done, 0, 0) == 0);
     loki->cfg = *cfg;
+    loki->rules = rules;
     loki->log_pushes.bodies.max = loki->metric_pushes.bodies.max = BODIES_BYTES_MAX;
     loki->responses.max = RESPONSES_BYTES_MAX;
     for (size_t i = 0; i < NODE_EDGES_MAX; i++) {

@@ -21,11 +21,13 @@
 
 #include "telemetry_http/telemetry_http.h"
 
+struct alert_rules_controller;
 struct loki_listener;
 
 /* Starts the frontend, and blocks until it is listening. Returns ERR_IN_USE or a similar error,
  * with the reason in `note`. */
 ERR_CHECKED enum err loki_start(struct node *node, const struct telemetry_http_cfg *cfg,
+                                struct alert_rules_controller *rules,
                                 struct loki_listener **ret_loki, struct err_note *note);
 /* Serves /loki/, /otlp/, /zipkin/ and /prometheus/ on the node's HTTP port. Call on the edge thread
  * that runs `web`. */

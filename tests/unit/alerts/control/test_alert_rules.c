@@ -106,7 +106,9 @@ static bool apply_found_series(struct alert_set *alerts, const char *letters, cl
         memcpy(labels[i], (uint8_t[]){1, 's', 1, (uint8_t)letters[i]}, 4);
         series[i] = (struct metric_eval_series){bytes_of(labels[i], 4), &point, 1};
     }
-    return alerts_apply_evaluation(alerts, &found, &RULE, NOON + after_ms);
+    return alerts_apply_evaluation(
+        alerts,
+        &(struct alert_evaluation){.found = &found, .rule = &RULE, .now_ms = NOON + after_ms});
 }
 
 static void an_alert_fires_after_its_series_has_matched_long_enough(void **state)
@@ -122,51 +124,6 @@ static void an_alert_fires_after_its_series_has_matched_long_enough(void **state
     assert_int_equal(alerts.count, 1);
     assert_int_equal(alerts.at[0].state, ALERT_RESOLVED);
     alert_set_free(&alerts);
-}
-
-static void series_beyond_the_limit_are_counted(void **state)
-{
-    (void)state;
-    struct alert_set alerts = {0};
-    char letters[ALERTS_MAX + 4] = "";
-    for (size_t i = 0; i < ALERTS_MAX + 3; i++) {
-        letters[i] = (char)('0' + i);
-    }
-    (void)apply_found_series(&alerts, letters, 0);
-    assert_int_equal(alerts.count, ALERTS_MAX);
-    assert_int_equal(alerts.overflow, 3);
-    alert_set_free(&alerts);
-}
-
-/* Has node 2 read the record that node 1 writes for its alerts. */
-static void replicate_record(const struct alert_set *sender, struct alert_set *standby)
-{
-    struct buf record;
-    buf_init(&record, SETTING_LARGE_MAX);
-    alerts_encode_saved_state(sender, 1, &record);
-    alerts_merge_saved_state(standby, buf_bytes(&record), &RULE, 2);
-    buf_done(&record);
-}
-
-static void a_standby_keeps_a_resolution_until_the_sender_has_delivered_it(void **state)
-{
-    (void)state;
-    struct alert_set sender = {0};
-    struct alert_set standby = {0};
-    (void)apply_found_series(&sender, "ab", 0);
-    (void)apply_found_series(&sender, "ab", FOR_MS);
-    sender.at[0].notified = sender.at[1].notified = ALERT_FIRING;
-    replicate_record(&sender, &standby);
-    assert_int_equal(alerts_count_firing(&standby), 2);
-
-    (void)apply_found_series(&standby, "", FOR_MS + 1);
-    (void)apply_found_series(&sender, "b", FOR_MS + 1);
-    sender.at[0].notified = ALERT_RESOLVED;
-    replicate_record(&sender, &standby);
-    assert_int_equal(standby.at[0].notified, ALERT_RESOLVED);
-    assert_int_equal(standby.at[1].notified, ALERT_FIRING);
-    alert_set_free(&sender);
-    alert_set_free(&standby);
 }
 
 static void templates_expand_as_in_prometheus(void **state)
@@ -193,8 +150,10 @@ static void templates_expand_as_in_prometheus(void **state)
     for (size_t i = 0; i < COUNT_OF(CASES); i++) {
         struct buf text;
         buf_init(&text, 256);
-        alert_template_expand(bytes_of_str(CASES[i].text),
-                              BYTES_LITERAL("\10__name__\2up\3job\4shop"), CASES[i].value, &text);
+        struct alert_template *compiled = alert_template_new(bytes_of_str(CASES[i].text));
+        alert_template_expand(compiled, BYTES_LITERAL("\10__name__\2up\3job\4shop"), CASES[i].value,
+                              &text);
+        alert_template_free(compiled);
         assert_int_equal(buf_append(&text, bytes_of("", 1)), ERR_OK);
         assert_string_equal((const char *)text.data, CASES[i].expanded);
         buf_done(&text);
@@ -208,8 +167,6 @@ int main(void)
         cmocka_unit_test(the_table_of_values_is_bounded),
         cmocka_unit_test(a_service_with_many_label_names_does_not_block_others),
         cmocka_unit_test(an_alert_fires_after_its_series_has_matched_long_enough),
-        cmocka_unit_test(series_beyond_the_limit_are_counted),
-        cmocka_unit_test(a_standby_keeps_a_resolution_until_the_sender_has_delivered_it),
         cmocka_unit_test(templates_expand_as_in_prometheus),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
