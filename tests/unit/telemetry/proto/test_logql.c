@@ -309,7 +309,7 @@ static void what_is_repeated_has_a_limit(void **state)
     (void)state;
     for (size_t i = 0; i < COUNT(rows); i++) {
         struct buf text;
-        buf_init(&text, 1 << 20);
+        buf_init(&text, 2 * (size_t)QL_TEXT_MAX);
         struct writer to = writer_of(&text);
         write_raw(&to, bytes_of_str(rows[i].head));
         for (size_t n = 0; n < rows[i].times; n++) {
