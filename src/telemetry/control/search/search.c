@@ -23,7 +23,7 @@ static void searches_start_queued(struct search_service *searches)
     LIST_FOREACH_SAFE (link, after, &searches->queued) {
         struct search_coordinator_state *run =
             CONTAINER_OF(link, struct search_coordinator_state, link);
-        if (run->stage == RUN_QUEUED && (run->is_urgent || searches_have_capacity(searches))) {
+        if (run->stage == RUN_QUEUED && (run->is_urgent || search_run_may_begin(run))) {
             list_move_to_tail(&searches->running, link);
             search_run_begin(run);
         }

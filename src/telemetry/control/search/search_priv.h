@@ -17,6 +17,9 @@
 #include "search/search_members.h"
 #include "search/search_series.h"
 
+/* Queries over a longer time range than this cannot take all of a node's capacity. */
+#define SEARCH_LONG_SPAN ((int64_t)CLK_S(25 * 3600))
+
 enum search_outcome {
     SEARCH_WHOLE,
     SEARCH_PARTIAL,
@@ -135,8 +138,8 @@ void searches_deliver_result(struct search_coordinator_state *run);
 
 /* Takes over a new search on the controller thread and starts its deadline timer. */
 void search_run_arm_deadline(struct search_coordinator_state *run);
-/* Returns whether another search may start. The result can change merely because time passes. */
-bool searches_have_capacity(const struct search_service *searches);
+/* Returns whether a queued search may start. The result can change merely because time passes. */
+bool search_run_may_begin(const struct search_coordinator_state *queued);
 /* Starts executing a search that leaves the queue. */
 void search_run_begin(struct search_coordinator_state *run);
 /* Makes a search fail with `err` and the message `why`. Does nothing if the search is over or has

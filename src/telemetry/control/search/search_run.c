@@ -19,6 +19,7 @@
 enum {
     RUNS_SHORT_MAX = 8,
     RUNS_MAX = 16,
+    RUNS_LONG_SPAN_MAX = 6,
     RUN_REQUESTS_MAX = 18,
     /* one more than a member has workers, so that its workers do not wait for the network */
     MEMBER_REQUESTS_MAX = REPLIES_AT_ONCE + 1,
@@ -231,20 +232,30 @@ static bool memory_allows_more_file_reads(const struct search_coordinator_state 
            bytes <= (run->must_be_complete ? search_memory_max() / 4 : RUNS_PRESSURE_BYTES);
 }
 
+static bool has_long_span(const struct search_coordinator_state *run)
+{
+    const struct metric_eval_step_times *grid = &run->request.grid;
+    return grid->step > 0 && grid->start >= 0 && grid->end > grid->start &&
+           grid->end - grid->start > SEARCH_LONG_SPAN;
+}
+
 /* Long-running searches do not count toward RUNS_SHORT_MAX as long as total memory use is low, so
  * that they do not block new searches. */
-bool searches_have_capacity(const struct search_service *searches)
+bool search_run_may_begin(const struct search_coordinator_state *queued)
 {
+    const struct search_service *searches = queued->searches;
+    size_t long_spans = 0;
     const clk_ns now = loop_now(searches->controller.loop);
     size_t count = 0;
     size_t long_ones = 0;
     size_t bytes = 0;
     LIST_FOREACH_ENTRY (const struct search_coordinator_state, run, &searches->running, link) {
         count++;
+        long_spans += has_long_span(run) ? 1 : 0;
         long_ones += now >= run->runs_since + RUN_LONG;
         bytes += run->must_be_complete ? 0 : run->memory;
     }
-    return count < RUNS_MAX &&
+    return count < RUNS_MAX && (long_spans < RUNS_LONG_SPAN_MAX || !has_long_span(queued)) &&
            count - (bytes <= RUNS_PRESSURE_BYTES ? long_ones : 0) < RUNS_SHORT_MAX;
 }
 

@@ -7,8 +7,6 @@
 
 #include <assert.h>
 
-/* A query is long if it reads more than a day, or has had to give up its memory. */
-#define LONG_SPAN CLK_S(25 * 3600)
 /* After this time, a short query no longer keeps other short queries from starting. */
 #define SLOW_AFTER   CLK_S(1)
 #define MEMORY_PAUSE CLK_S(1)
@@ -44,7 +42,7 @@ struct series_run {
     struct series_query_links links;
     struct search_coordinator_state *run;
     struct series_query *query;
-    bool is_long;
+    bool is_long; /* it reads more than SEARCH_LONG_SPAN, or has had to give up its memory */
     clk_ns not_before;
     uint64_t tag; /* of the sessions of the current attempt; 0 between attempts */
     /* While the job is running, the worker thread owns the following fields. */
@@ -261,7 +259,7 @@ static void coordinate_on_worker(struct job *job)
     int64_t span = 0;
     run->job_err = series_query_prepare(self->query, &span, &run->job_note);
     self->must_queue_as_long =
-        run->job_err == ERR_OK && span > (int64_t)LONG_SPAN && !self->is_long && !run->is_urgent;
+        run->job_err == ERR_OK && span > SEARCH_LONG_SPAN && !self->is_long && !run->is_urgent;
     if (run->job_err != ERR_OK || self->must_queue_as_long) {
         return;
     }

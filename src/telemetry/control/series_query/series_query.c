@@ -163,8 +163,16 @@ static enum err receive_responses(struct series_query *query, uint64_t pending, 
 static enum err list_files(struct series_query *query, struct err_note *note)
 {
     uint8_t range[2 * sizeof(uint64_t)];
-    put_u64(range, (uint64_t)query->source.from);
-    put_u64(range + sizeof(uint64_t), (uint64_t)query->source.to);
+    int64_t from = query->source.from;
+    int64_t to = query->source.to;
+    /* A corrupt file is listed with a wider time range than its intact copies. */
+    for (size_t i = 0; i < query->failed_count; i++) {
+        const struct logstore_file_info *unit = &query->failed[i].file.unit;
+        from = unit->oldest < from ? unit->oldest : from;
+        to = unit->newest > to ? unit->newest : to;
+    }
+    put_u64(range, (uint64_t)from);
+    put_u64(range + sizeof(uint64_t), (uint64_t)to);
     for (size_t i = 0; i < query->links->member_count; i++) {
         if (query->failures[i] == ERR_OK) {
             query->links->send(query->links, i, bytes_of(range, sizeof(range)));
@@ -343,8 +351,9 @@ static enum err run_attempt(struct series_query *query, struct series_query_resu
     }
     for (size_t i = 0; i < count; i++) {
         result->failures[i] = query->failures[i];
-        if (query->plans[i].files.evicted_until > result->evicted_until) {
-            result->evicted_until = query->plans[i].files.evicted_until;
+        const int64_t evicted_until = query->plans[i].files.evicted_until;
+        if (evicted_until >= source->from && evicted_until > result->evicted_until) {
+            result->evicted_until = evicted_until;
             result->evicting_member = i;
         }
     }

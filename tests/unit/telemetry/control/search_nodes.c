@@ -493,12 +493,14 @@ static void end_hogs(void)
 }
 
 /* These searches cannot end, for the workers are taken; one that reads nothing can. */
-static void search_behind_long_ones(size_t count, bool is_urgent)
+static void search_behind_long_ones(size_t count, bool is_urgent, int64_t days)
 {
     struct test_search *all = mem_alloc_array(count, sizeof(*all));
     on_controller_thread(0, do_hog, node_duties(cluster.nodes[0]));
     for (size_t i = 0; i < count; i++) {
         all[i].question = model_search_request(&model, MODEL_COUNTS);
+        all[i].question.grid.start -= days * 86400 * SECOND;
+        all[i].question.grid.step += days * 86400 * SECOND;
         test_on_edge(cluster.nodes[0], do_start, &all[i]);
     }
     struct test_search brief = make_test_search(0, "vector(1)", 0);
@@ -518,8 +520,9 @@ static void search_behind_long_ones(size_t count, bool is_urgent)
 static void long_searches_let_a_short_one_pass(void **state)
 {
     (void)state;
-    search_behind_long_ones(8, false);
-    search_behind_long_ones(40, true);
+    search_behind_long_ones(8, false, 0);
+    search_behind_long_ones(40, true, 0);
+    search_behind_long_ones(40, false, 30);
 }
 
 /* Node 2's workers are taken until a later search, which does not need them, has given up on the

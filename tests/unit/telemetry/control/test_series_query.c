@@ -31,6 +31,7 @@ struct member {
     struct metric_file list[FILES];
     unsigned unreadable; /* a bit for each file */
     unsigned opened;
+    bool ends_at_t0; /* its copies are listed only for a time range that begins by T0 */
     struct series_session *session;
     struct progress progress;
     struct buf request;
@@ -125,6 +126,12 @@ static enum err receive_response(struct series_query_links *links, size_t number
     }
     buf_recycle(&member->response, 0);
     if (member->session == NULL) {
+        int64_t from = 0;
+        int64_t to = 0;
+        assert_true(series_session_read_range(buf_bytes(&member->request), &from, &to));
+        if (member->ends_at_t0) {
+            member->files.count = from <= T0 ? FILES : OWN_FILES;
+        }
         member->session = series_session_new(&member->files, &member->node, &member->response);
     } else {
         (void)series_session_respond(member->session, buf_bytes(&member->request),
@@ -348,6 +355,14 @@ static void an_unreadable_file_is_replaced_or_fails_the_query(void **state)
     }
 }
 
+static void a_copy_outside_the_time_range_replaces_a_corrupt_file(void **state)
+{
+    struct world *w = *state;
+    w->members[0].unreadable = 1;
+    w->members[1].ends_at_t0 = true;
+    assert_complete(w, 0, request_for(SERIES_QUERY_PROMQL, "sum(count_over_time(m[30s]))"));
+}
+
 static void start_series_everywhere(struct world *w)
 {
     for (size_t member = 0; member < CLUSTER; member++) {
@@ -459,6 +474,7 @@ int main(void)
         WITH_WORLD(copies_replace_a_member_that_is_lost_at_any_moment),
         WITH_WORLD(copies_replace_the_files_of_a_member_that_is_not_whole),
         WITH_WORLD(an_unreadable_file_is_replaced_or_fails_the_query),
+        WITH_WORLD(a_copy_outside_the_time_range_replaces_a_corrupt_file),
         WITH_WORLD(a_series_that_starts_during_a_query_counts_at_most_once),
         WITH_WORLD(a_lack_of_memory_is_an_error),
         cmocka_unit_test(a_stream_keeps_every_bit_of_its_samples),
