@@ -31,7 +31,7 @@ from rig import Cluster, ask, check, free_ports, run_cases, wait_until  # noqa: 
 
 LIMIT_S = 90
 PASSWORD, ROUTING_KEY = "pw7Zk2VxW9pLm4", "R0UT1NGKEY3Jd8NcY5uGf1"
-LARGE_GROUP = 60
+LARGE_GROUP = 1200
 shared: dict[str, Any] = {}
 metrics: dict[str, int] = {}
 attempts: list[tuple[str, float]] = []
@@ -40,7 +40,7 @@ rejections: dict[str, list[tuple[int, dict[str, str]]]] = {}  # the next respons
 
 
 class Mock(http.server.BaseHTTPRequestHandler):
-    """An instance that exposes `metrics`, and the receivers. The path /small accepts at most 40 alerts in a request."""
+    """An instance that exposes `metrics`, and the receivers. The path /small accepts at most 300 alerts in a request."""
 
     def respond(self, status: int, text: str, headers: dict[str, str]) -> None:
         self.send_response(status)
@@ -56,7 +56,7 @@ class Mock(http.server.BaseHTTPRequestHandler):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         attempts.append((self.path, time.monotonic()))
         status, headers = rejections[self.path].pop(0) if rejections.get(self.path) else (200, {})
-        status = 413 if self.path == "/small" and len(body["alerts"]) > 40 else status
+        status = 413 if self.path == "/small" and len(body["alerts"]) > 300 else status
         if status == 200:
             accepted.append((self.path, body))
         self.respond(status, "x" * 100_000 if self.path == "/large" else '{"errcode": 0}', headers)

@@ -304,7 +304,9 @@ static int selection_pass_of(const struct alert_route *route, const struct alert
     }
     if ((notify_receipts_changed(receipts) & route->bit) != 0) {
         const bool is_for_people = RECEIVER_SERVICES[route->channel->format].is_for_people;
-        return receipts->is_resolved && is_for_people ? 2 : 1;
+        /* A resolution that closes an open incident is as urgent as a new alert. */
+        const bool closes_incident = !is_for_people && (receipts->firing & route->bit) != 0;
+        return receipts->is_resolved && !closes_incident ? 2 : 1;
     }
     return (receipts->repeated & route->bit) != 0 ? 3 : 4;
 }
