@@ -48,7 +48,7 @@ def run_service(language: str, temporality: str, histogram: str) -> None:
                          "EXPORTER_OTLP_PROTOCOL": "http/json" if port == ports[0] else "http/protobuf",
                          "EXPORTER_OTLP_METRICS_TEMPORALITY_PREFERENCE": temporality, "EXPORTER_OTLP_METRICS_DEFAULT_HISTOGRAM_AGGREGATION": histogram}
             command = (["node", FOLDER / "otel_workers.js", str(port)] if language == "node" else
-                       [FOLDER / "venv/bin/gunicorn", "--preload", "--workers=3", f"--bind=127.0.0.1:{port}", "--log-level=error", "--chdir", HERE, "otel_app"])
+                       [FOLDER / "venv/bin/gunicorn", "--workers=3", f"--bind=127.0.0.1:{port}", "--log-level=error", "--chdir", HERE, "otel_app"])
             environment = {"PATH": os.environ["PATH"], "HOME": str(FOLDER), "PYTHONDONTWRITEBYTECODE": "1", **{f"OTEL_{name}": text for name, text in variables.items()}}
             process = stack.enter_context(subprocess.Popen(command, env=environment, preexec_fn=rig.die_with_parent))
             stack.callback(process.terminate)
@@ -58,7 +58,7 @@ def run_service(language: str, temporality: str, histogram: str) -> None:
         expect(f"sum(orders_total{labels})", REQUESTS, REQUESTS)
         expect(f"count(orders_total{labels})", 1, 1)
         expect(f"sum(increase(orders_total{labels}[5m]))", REQUESTS, REQUESTS * 1.2)
-        expect(f"histogram_quantile(0.5, rate(duration{labels}[5m]) or rate(duration_bucket{labels}[5m]))", 6.9, 7.1 if language == "python" and histogram == EXPONENTIAL else 7.5)
+        expect(f"histogram_quantile(0.5, rate(duration{labels}[5m]) or rate(duration_bucket{labels}[5m]))", 6.9, 7.1 if histogram == EXPONENTIAL else 7.5)
         expect(f"sum(histogram_count(duration{labels}) or duration_count{labels})", REQUESTS, REQUESTS)
 
 

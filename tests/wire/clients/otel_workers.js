@@ -7,9 +7,12 @@ const http = require('node:http');
 if (cluster.isPrimary) {
   [1, 2, 3].forEach(() => cluster.fork());
 } else {
-  const { NodeSDK } = require('@opentelemetry/sdk-node');
+  const { NodeSDK, metrics: { AggregationType } } = require('@opentelemetry/sdk-node');
   const { metrics } = require('@opentelemetry/api');
-  new NodeSDK({}).start();
+  // This SDK does not read the variable itself.
+  const isExponential = process.env.OTEL_EXPORTER_OTLP_METRICS_DEFAULT_HISTOGRAM_AGGREGATION.includes('exponential');
+  const views = isExponential ? [{ instrumentName: 'duration', aggregation: { type: AggregationType.EXPONENTIAL_HISTOGRAM } }] : [];
+  new NodeSDK({ views }).start();
   const meter = metrics.getMeter('shop');
   const orders = meter.createCounter('orders');
   const duration = meter.createHistogram('duration');

@@ -194,10 +194,14 @@ void ingest_label_limiter_admit(struct ingest_label_limiter *values, uint64_t se
             ret_split->kept[ret_split->kept_count++] = label;
             continue;
         }
-        if (ret_split->refused_count == 0 && usage != NULL &&
-            (of_service == ERR_REFUSED || err == ERR_REFUSED)) {
+        /* The message names a label that the sender knows, if there is one. */
+        const bool is_described =
+            ret_split->refused_count == 0 ||
+            bytes_has_prefix(ret_split->refused[ret_split->refused_count - 1].name,
+                             BYTES_LITERAL("__"));
+        if (is_described && usage != NULL && (of_service == ERR_REFUSED || err == ERR_REFUSED)) {
             describe_sender_limit(values, usage, service, &ret_split->why);
-        } else if (ret_split->refused_count == 0) {
+        } else if (is_described) {
             describe_label_limit(err, label.name, service, &ret_split->why);
         }
         ret_split->refused[ret_split->refused_count++] = label;
