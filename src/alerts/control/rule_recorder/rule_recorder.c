@@ -186,7 +186,8 @@ static void on_samples_pushed(struct ingest_push *push, enum err err)
 static void push_samples(struct loop_timer *timer)
 {
     struct rule_recorder *recorder = CONTAINER_OF(timer, struct rule_recorder, timer);
-    const struct ingest_sender sender = {.name = BYTES_LITERAL("system:rules"), .may_resend = true};
+    const struct ingest_sender sender = {
+        .name = BYTES_LITERAL("system:rules"), .may_resend = true, .sends_metrics = true};
     recorder->push = (struct ingest_push){.done = on_samples_pushed};
     const enum err err = ingest_begin(recorder->ingest, recorder->edge, &sender, &recorder->push);
     if (err != ERR_OK && recorder->waits++ < BACKPRESSURE_WAITS_MAX) {

@@ -7,8 +7,9 @@
 #include "mem/mem.h"
 
 enum {
+    EVICTION_PROBLEM_LASTS_MS = 60 * 1000,
     /* A full store evicts a block only now and then, so the problem must outlast the pauses. */
-    EVICTION_PROBLEM_LASTS_MS = 24 * 3600 * 1000
+    EVICTION_PROBLEM_LASTS_IF_FULL_MS = 24 * 3600 * 1000
 };
 
 bool metric_store_is_active(const struct logstore_controller *logs)
@@ -115,8 +116,10 @@ void metric_store_add_problems(const struct logstore_controller *logs, struct pr
 {
     const struct logstore_evictions *list = logstore_evictions(logs->metric_store.store);
     const struct logstore_sender_eviction *eviction = &list->senders[0];
+    const bool is_full = logstore_used_bytes(logs->metric_store.store) >= logs->metric_limit / 2;
+    const clk_ms lasts_ms = is_full ? EVICTION_PROBLEM_LASTS_IF_FULL_MS : EVICTION_PROBLEM_LASTS_MS;
     if (list->count == 0 || eviction->until < metric_store_oldest_retained(logs) ||
-        clk_cluster_ms() >= eviction->at_ms + EVICTION_PROBLEM_LASTS_MS) {
+        clk_cluster_ms() >= eviction->at_ms + lasts_ms) {
         return;
     }
     const clk_ms until_ms = min_u64((uint64_t)eviction->until / CLK_MS(1), eviction->at_ms);
