@@ -419,6 +419,10 @@ static void no_step_ends_before_its_query_has_been_answered(void **state)
     (void)begin_canary_step();
     report_responses(CANDIDATE, 100, 0);
     assert_int_equal(pass_seconds(3), ROLLOUT_NO_DATA);
+    complete_next_search("\"4\"", NULL);
+    for (int i = 0; i < 20 && the.search_count == 0; i++) {
+        assert_int_equal(pass_seconds(1), ROLLOUT_NO_DATA);
+    }
     complete_next_search("\"4\"", &(struct search_result){0});
     assert_int_equal(pass_seconds(1), ROLLOUT_PASS);
 }
