@@ -108,6 +108,8 @@ def deltas_count_once_in_any_order_on_any_node_and_after_a_restart() -> None:
         becomes(query, wanted)
     rows = read("query_range", query="increase(parcels_total[100s])", start=NOW - 300, end=NOW, step=100)["result"]
     equal([round(float(value), 6) for _, value in rows[0]["values"]], [1, 2, 3])
+    rows = read("query_range", query="parcels_total", start=NOW - 7000, end=NOW + 1000, step=4000)["result"]
+    equal([value for _, value in rows[0]["values"]], ["10", "10", "16"])
 
 
 def exponential_histograms_become_native_histograms() -> None:

@@ -4,6 +4,7 @@
 #include "bytes/word.h"
 #include "lines/labels.h"
 #include "lines/sample.h"
+#include "lines/sample_source.h"
 #include "list/list.h"
 #include "mem/mem.h"
 
@@ -54,7 +55,9 @@ static bool has_sample(struct series_stream_writer *stream)
 {
     for (; stream->sent < stream->run.count; stream->sent++) {
         const int64_t time = stream->run.times[stream->sent];
-        if (stream->leaf == NULL || metric_eval_leaf_needs_times(stream->leaf, time, time)) {
+        /* A sample with a source can affect later windows too. */
+        if (stream->leaf == NULL || sample_source_of_time(time) != 0 ||
+            metric_eval_leaf_needs_times(stream->leaf, time, time)) {
             return true;
         }
     }

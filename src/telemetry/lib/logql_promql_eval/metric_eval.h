@@ -173,7 +173,8 @@ ERR_CHECKED enum err metric_eval_add_slice_to_leaf(struct metric_evaluation *eva
                                                    size_t leaf, struct bytes series, int64_t slice,
                                                    const struct time_slice_aggregate *cell);
 /* True if a sample with a time in [from, to] can affect the leaf. A reader may skip other samples,
- * which saves most of the work if the step is longer than the range. */
+ * which saves most of the work if the step is longer than the range, unless they have a source
+ * (sample_source.h). */
 bool metric_eval_leaf_needs_times(const struct metric_eval_range_selector *leaf, int64_t from,
                                   int64_t to);
 /* Returns what a leaf needs of series that several processes write. `has_history` is not set. */
