@@ -81,7 +81,7 @@ def a_rule_has_tens_of_thousands_of_alerts() -> None:
 def slow_rules_are_a_problem() -> None:
     with Cluster(PROGRAM, 1) as cluster:
         (node,) = cluster.nodes
-        for number in range(40):
+        for number in range(16):
             command(node, "rules", "set", f"slow-{number}", "max_over_time(sum(vector(time()) % 7)[20d:1s]) > 9", "--every", "100ms")
         until("the problem is listed", lambda: "rules_late" in ask(node.http, "GET", "/v1/flotilla/problems").text())
 

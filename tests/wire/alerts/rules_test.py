@@ -23,7 +23,7 @@ RECORDING = """groups:
       - {record: "z:clock", expr: vector(time())}
       - {record: "a:lag", expr: time() - z:clock}
       - {record: "queue:deep", expr: depth > 5}
-      - {alert: Slow, expr: depth > 5, for: 7d, keep_firing_for: 5m, annotations: {summary: "{{ $labels.queue }}"}}
+      - {alert: Slow, expr: depth > 5, for: 1w, keep_firing_for: 5m, annotations: {summary: "{{ $labels.queue }}"}}
 """
 shared: dict[str, Any] = {}
 nodes: list[Any] = []

@@ -105,7 +105,7 @@ def nodes_and_instances_are_scraped_and_who_fails_says_why():
 def a_rule_that_cannot_work_is_refused():
     for args, part in [(("Bad", "up == 0"), "a rule name"), (("r", '{a="b"}'), "a rule needs a metric query"), (("r", "sum(up"), "as PromQL"),
                        (("r", "up", "--webhook", "ftp://x"), "must be an http or https URL"), (("r", "up", "--every", "1ms"), "100ms"),
-                       (("r", "up" + " + up" * 900), "4000 bytes")]:
+                       (("r", "up" + " + up" * 3300), "16000 bytes")]:
         check(part in command("rules", "set", *args, status=1), f"{args} is not refused with {part}")
 
 

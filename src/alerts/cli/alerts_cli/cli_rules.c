@@ -1,5 +1,6 @@
 /* Implements `flotilla rules`, which manages alerting rules. A rule is a log or metric query that
  * fires when it returns a result. */
+#include "alert_rules/rule.h"
 #include "alerts_cli/alerts_cli.h"
 #include "text/text.h"
 #include "json/json_out.h"
@@ -136,6 +137,14 @@ static int name_value_args_to_json(const struct cli_work *work, const struct fla
     return CLIENT_OK;
 }
 
+static bool is_valid_in_both_languages(const char *query)
+{
+    const struct bytes text = text_trim(bytes_of_str(query));
+    return rule_choose_language(text, NULL) !=
+               rule_choose_language(text, &(struct rule){.language = RULE_LANGUAGE_PROMQL}) &&
+           rule_choose_language(text, NULL) == RULE_LANGUAGE_LOGQL;
+}
+
 int cli_rules_set(const struct cli_work *work)
 {
     const struct alerts_cli_options *options = alerts_cli_options_of(work);
@@ -164,6 +173,12 @@ int cli_rules_set(const struct cli_work *work)
     if (code == CLIENT_OK) {
         code = cli_alerts_send_json(work, HTTP1_METHOD_PUT, CLI_RULE_TARGET, work->words.at[0],
                                     fields);
+    }
+    if (code == CLIENT_OK && options->language == NULL &&
+        is_valid_in_both_languages(work->words.at[1])) {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "the query is valid in both languages, and a new rule is read as LogQL: "
+                          "for metrics, add --language promql");
     }
     buf_done(&labels);
     buf_done(&annotations);

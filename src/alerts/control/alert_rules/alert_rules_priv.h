@@ -168,6 +168,8 @@ void alert_rules_order(struct alert_rules_controller *rules);
 /* Cancels the rule's evaluation, and schedules one at once. */
 void rule_runtime_restart(struct rule_runtime *runtime);
 void rule_runtime_unschedule(struct rule_runtime *runtime);
+/* True if the last evaluation was late, or the next one is overdue. `now_ms` is wall time. */
+bool rule_runtime_is_late(const struct rule_runtime *runtime, clk_ms now_ms);
 /* Lets another rule run its query. */
 void rule_runtime_end_queries(struct rule_runtime *runtime);
 /* Ends an evaluation, and schedules the next. */

@@ -195,12 +195,13 @@ static void add_problems_of_all_rules(struct alert_rules_controller *rules,
 {
     const struct rule_runtime *slowest = NULL;
     const struct rule_runtime *partial = NULL;
+    const clk_ms now_ms = clk_wall_ms();
     size_t late_count = 0;
     size_t partial_count = 0;
     LIST_FOREACH_ENTRY (const struct rule_runtime, runtime, &rules->runtimes, link) {
         slowest = slowest == NULL || runtime->duration > slowest->duration ? runtime : slowest;
         partial = runtime->is_partial ? runtime : partial;
-        late_count += runtime->is_late ? 1 : 0;
+        late_count += rule_runtime_is_late(runtime, now_ms) ? 1 : 0;
         partial_count += runtime->is_partial ? 1 : 0;
     }
     if (late_count > 0) {

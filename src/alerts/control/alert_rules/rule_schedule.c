@@ -91,13 +91,25 @@ static uint64_t catch_up_span_ms(const struct rule *rule)
     return min_u64(CATCH_UP_MS, CATCH_UP_SLOTS_MAX * rule->every_ms) + rule->every_ms;
 }
 
+static bool is_overdue(const struct rule_runtime *runtime, clk_ms now_ms)
+{
+    const struct rule_run *run = &runtime->run;
+    return runtime->rule.source == RULE_SOURCE_QUERY && run->slot_ms > run->catch_up_ms &&
+           now_ms > run->slot_ms + max_u64(runtime->rule.every_ms, LATE_MIN_MS);
+}
+
+bool rule_runtime_is_late(const struct rule_runtime *runtime, clk_ms now_ms)
+{
+    return runtime->is_late || (list_linked(&runtime->run.queued) && is_overdue(runtime, now_ms));
+}
+
 /* Chooses the slot of an evaluation that begins now, and notes whether it is late. */
 static void choose_slot(struct rule_runtime *runtime, clk_ms now_ms)
 {
     struct rule_run *run = &runtime->run;
     const struct rule *rule = &runtime->rule;
     const uint64_t delay_ms = now_ms - min_u64(now_ms, run->slot_ms);
-    const bool is_catching_up = run->slot_ms <= run->catch_up_ms;
+    const bool is_late = !runtime->is_removed && is_overdue(runtime, now_ms);
     /* Only a recording rule makes up for missed slots. */
     if (!is_recording_rule(runtime) && (run->is_first || rule->source != RULE_SOURCE_QUERY)) {
         run->slot_ms = now_ms;
@@ -106,8 +118,7 @@ static void choose_slot(struct rule_runtime *runtime, clk_ms now_ms)
         run->slot_ms = slot_at(runtime, now_ms);
     }
     mutex_lock(&runtime->rules->lock);
-    runtime->is_late = !run->is_first && !is_catching_up && rule->source == RULE_SOURCE_QUERY &&
-                       delay_ms > max_u64(rule->every_ms, LATE_MIN_MS);
+    runtime->is_late = is_late;
     mutex_unlock(&runtime->rules->lock);
     run->is_first = false;
 }

@@ -195,6 +195,32 @@ static enum err write_rule_language(const struct rule_conversion *source, struct
 
 /* ---- rules ----------------------------------------------------------------------------------- */
 
+/* Removes a number with this unit from the front of `*text`, and returns it. Returns 0 if there is
+ * none. */
+static uint64_t take_count_of_unit(struct bytes *text, uint8_t unit)
+{
+    const size_t len = text->len > 0 ? bytes_find(*text, unit) : 0;
+    uint64_t count = 0;
+    if (len == text->len || text_parse_u64(bytes_of(text->data, len), &count) != ERR_OK ||
+        count > UINT16_MAX) {
+        return 0;
+    }
+    *text = bytes_from(*text, len + 1);
+    return count;
+}
+
+/* A duration in a rule file can begin with years and weeks. */
+static enum err read_rule_duration(struct bytes text, uint64_t *ret_ms)
+{
+    uint64_t days = 365 * take_count_of_unit(&text, 'y');
+    days += 7 * take_count_of_unit(&text, 'w');
+    uint64_t rest_ms = 0;
+    if (text.len > 0) {
+        TRY(text_read_time_ms(text, &rest_ms));
+    }
+    return __builtin_add_overflow(days * 86400000, rest_ms, ret_ms) ? ERR_TOO_LARGE : ERR_OK;
+}
+
 /* Writes the duration `value`, if it is set, as the JSON field `field`. */
 static enum err write_rule_duration(const struct doc *value, const char *field,
                                     struct json_out *out, struct err_note *note)
@@ -204,7 +230,7 @@ static enum err write_rule_duration(const struct doc *value, const char *field,
     if (is_unset(value)) {
         return ERR_OK;
     }
-    if (value->kind != DOC_TEXT || text_read_time_ms(value->text, &ms) != ERR_OK) {
+    if (value->kind != DOC_TEXT || read_rule_duration(value->text, &ms) != ERR_OK) {
         return err_note_set(note, ERR_BAD_INPUT, "\"%.*s\" must be a duration such as 5m",
                             BYTES_PRINT(value->name->text));
     }
