@@ -108,6 +108,10 @@ def a_recording_rule_sees_the_result_of_an_earlier_one_and_ends_its_series() -> 
     until("a series ends", lambda: len(instant("queue:deep")) == 1 and len(instant('ALERTS{alertname="Slow"}')) == 1)
     (lag,) = until("the second rule has run", lambda: instant("max_over_time(a:lag[1h])"))
     check(lag["value"][1] == "0", f"{lag}")
+    command("rules", "set", "brief", "vector(1)", "--record", "brief", "--every", "1m")
+    until("the series is recorded", lambda: instant("brief"))
+    command("rules", "rm", "brief")
+    until("the series of the removed rule ends", lambda: not instant("brief"))
 
 
 def every_node_lists_rules_and_alerts_as_prometheus_does() -> None:
@@ -126,6 +130,7 @@ def every_node_lists_rules_and_alerts_as_prometheus_does() -> None:
                     "activeAt": alert["activeAt"], "value": "9e+00"}, f"{alert}")
     shared["since"] = alert["activeAt"]
     until("the other nodes have that time", lambda: all([one["since"] for one in rules(node)["shop-slow"]["alerts"]] == [shared["since"]] for node in nodes[:3]))
+    until("the removed rule is gone", lambda: "brief" not in names())
     check(names(("type", "record")) == ["z:clock", "a:lag", "queue:deep"], "the type")
     check(names(("type", "alert"), ("match[]", '{team="shop"}')) == names(("file[]", group["file"]), ("rule_name[]", "Slow")) == ["Slow"], "the filters")
     page = prometheus(nodes[3], "rules", ("group_limit", 1))

@@ -115,7 +115,8 @@ void rule_recorder_skip(struct rule_recorder *recorder)
 
 /* ---- pushes ---------------------------------------------------------------------------------- */
 
-static void write_sample(struct rule_recorder *recorder, struct bytes labels, struct bytes text)
+static void write_sample(struct rule_recorder *recorder, struct bytes labels, int64_t time,
+                         struct bytes text)
 {
     struct label label;
     size_t count = 0;
@@ -127,7 +128,7 @@ static void write_sample(struct rule_recorder *recorder, struct bytes labels, st
         list[i] = label;
     }
     batch_begin_series(&recorder->push.writer, list, count);
-    batch_add_line(&recorder->push.writer, recorder->time, text, NULL, 0);
+    batch_add_line(&recorder->push.writer, time, text, NULL, 0);
     mem_free(list);
 }
 
@@ -150,9 +151,9 @@ static void fill_push(struct rule_recorder *recorder)
         const struct bytes text = read_blob(&from, unsent->len);
         *unsent = read_raw(&from, reader_left(&from));
         if (is_sample) {
-            write_sample(recorder, labels, text);
+            write_sample(recorder, labels, recorder->time, text);
         } else if (!is_in_round(&recorder->current, labels)) {
-            write_sample(recorder, labels,
+            write_sample(recorder, labels, recorder->marker_time,
                          sample_encode(sample_from_bits(SAMPLE_STALE_BITS), marker));
         }
     }
@@ -207,6 +208,8 @@ bool rule_recorder_store(struct rule_recorder *recorder, int64_t time)
     if (recorder->current.count + recorder->previous.count == 0) {
         return false;
     }
+    /* A changed or removed rule repeats its last timestamp, where a sample would beat a marker. */
+    recorder->marker_time = time + (time == recorder->time ? (int64_t)CLK_MS(1) : 0);
     recorder->time = time;
     recorder->unsent_samples = buf_bytes(&recorder->current.samples);
     recorder->unsent_markers = buf_bytes(&recorder->previous.samples);

@@ -28,6 +28,7 @@ struct rule_recorder {
     struct recorded_round previous;
     struct recorded_round current;
     int64_t time;
+    int64_t marker_time;
     struct bytes unsent_samples;
     struct bytes unsent_markers; /* the part of `previous` that remains to be compared */
     struct ingest_push push;
