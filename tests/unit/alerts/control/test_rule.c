@@ -39,10 +39,13 @@ static void a_stored_rule_keeps_its_language(void **state)
 static void a_rule_that_an_older_node_would_misread_needs_level_four(void **state)
 {
     (void)state;
-    const struct bytes query = BYTES_LITERAL("up == 0");
+    const struct bytes query = BYTES_LITERAL("abs(sin{a=\"pi(\", b=\"c\"}) == 0");
     const struct rule rules[] = {
         {.every_ms = 1000, .query = EITHER, .language = RULE_LANGUAGE_PROMQL},
         {.every_ms = 1000, .query = query, .record = BYTES_LITERAL("job:up")},
+        {.every_ms = 1000, .query = BYTES_LITERAL("day_of_year () > 1")},
+        {.every_ms = 1000, .query = BYTES_LITERAL("up atan2 up")},
+        {.every_ms = 1000, .query = BYTES_LITERAL("up{a=\"b\", \"c.d\"=\"e\"}")},
         {.every_ms = 1000, .query = query, .for_ms = 86400001},
         {.every_ms = 1000, .query = query, .keep_firing_ms = 1},
         {.every_ms = 1000, .query = query, .offset_ms = 1},
