@@ -167,6 +167,9 @@ def the_page_ends_with_a_site_that_another_machine_reaches():
 
 def a_used_node_is_kept_and_a_join_that_was_cut_short_goes_on():
     last = world[3]
+    gauge = '{"resourceMetrics": [{"scopeMetrics": [{"metrics": [{"name": "mine", "gauge": {"dataPoints": [{"asInt": 1}]}}]}]}]}'
+    last.sh(f"curl -fsS -H 'Content-Type: application/json' -d '{gauge}' http://127.0.0.1:3100/otlp/v1/metrics")
+    last.refuses(JOIN, "has metrics")
     last.sh("""curl -fsS -H 'Content-Type: application/json' -d "{\\"streams\\": [{\\"stream\\": {\\"app\\": \\"a\\"},"""
             """ \\"values\\": [[\\"$(date +%s%N)\\", \\"mine\\"]]}]}" http://127.0.0.1:3100/loki/api/v1/push""")
     last.refuses(JOIN, "has log entries")

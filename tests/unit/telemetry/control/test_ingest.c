@@ -47,6 +47,7 @@ struct flood {
     struct ingest_push pushes[64];
     size_t count; /* that were let in */
     enum err of_another;
+    enum err of_its_metrics;
 };
 
 /* In one go on the edge, where the answers come: all of it stays under way. */
@@ -63,6 +64,12 @@ static void do_flood(void *self)
         ingest_commit(push);
     }
     flood->count = (size_t)(push - flood->pushes);
+    const struct ingest_sender same = {.name = BYTES_LITERAL("flood"), .sends_metrics = true};
+    flood->of_its_metrics =
+        ingest_begin(parts.ingest, node_edge_at(cluster.nodes[0], 0), &same, push);
+    if (flood->of_its_metrics == ERR_OK) {
+        ingest_cancel(push);
+    }
     flood->of_another = begin(push, "another");
     if (flood->of_another == ERR_OK) {
         ingest_cancel(push);
@@ -77,6 +84,7 @@ static void a_sender_at_its_quota_waits_and_another_continues(void **state)
         test_on_edge(cluster.nodes[0], do_flood, &flood);
         assert_in_range(flood.count, 11, 22); /* half of all, with the slack of their buffers */
         assert_int_equal(flood.of_another, ERR_OK);
+        assert_int_equal(flood.of_its_metrics, ERR_OK);
         for (size_t i = 0; i < flood.count; i++) {
             wait_done();
         }
