@@ -196,17 +196,23 @@ static void plan_output(struct series_table *table, const struct ql_expr *aggreg
     table->aggregate = aggregate;
 }
 
-/* Makes stages of the expressions from `node` towards the root, as long as that is possible. */
-static void plan_stages(struct metric_evaluation *evaluation, struct series_table *table,
-                        struct plan_node *node)
+/* Lets the table keep only the steps at which any series has a value. */
+static void plan_presence(struct series_table *table)
 {
     static const struct ql_grouping one_group = {0};
     static const struct ql_expr any_series = {
         .kind = QL_AGGREGATE, .aggregation = QL_AGGREGATE_GROUP, .grouping = &one_group};
+    table->output = TABLE_GROUPS;
+    table->aggregate = &any_series;
+}
+
+/* Makes stages of the expressions from `node` towards the root, as long as that is possible. */
+static void plan_stages(struct metric_evaluation *evaluation, struct series_table *table,
+                        struct plan_node *node)
+{
     const bool may_collide = may_have_several_names(table->expr);
     if (table->expr->window == QL_RANGE_ABSENT) {
-        table->output = TABLE_GROUPS;
-        table->aggregate = &any_series;
+        plan_presence(table);
         return;
     }
     if (may_collide && drops_metric_name(table->expr)) {
@@ -229,8 +235,13 @@ static void plan_stages(struct metric_evaluation *evaluation, struct series_tabl
         table->drops_name |= drops_name;
     }
     /* If the leaf has a grouping, each group is usually one series already. */
-    if (node != NULL && node->stage.expr->kind == QL_AGGREGATE && table->leaf.grouping == NULL) {
+    if (node == NULL || table->leaf.grouping != NULL) {
+        return;
+    }
+    if (node->stage.expr->kind == QL_AGGREGATE) {
         plan_output(table, node->stage.expr);
+    } else if (node->stage.expr->kind == QL_CALL && node->stage.expr->call == QL_CALL_ABSENT) {
+        plan_presence(table);
     }
 }
 

@@ -582,6 +582,7 @@ static void large_inputs_give_complete_results_in_little_memory(void **state)
         {"avg(max_over_time(rate(m[5m])[30d:1m]))", 4, 60 * SECOND, {31 * DAY, 31 * DAY, 1}, 1, 1, 1},
         {"count(m)", 1000000, SECOND, {0, 0, 1}, 1, 1, 1e6},
         {"sum by (g) (abs(m) + 1)", 100000, SECOND, {0, 0, 1}, 1, 10, 1e4},
+        {"1 - (absent(m) or vector(0))", 50000, SECOND, {0, 0, 1}, 1, 1, 1},
         {"count_values('v', m)", 50000, SECOND, {0, 0, 1}, 1, 1, 5e4},
         {"topk(3, m)", 50000, SECOND, {0, 0, 1}, 1, 3, 0},
         {"quantile(0.9, m)", 50000, SECOND, {0, 0, 1}, 9, 1, 0},
