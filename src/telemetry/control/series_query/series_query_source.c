@@ -151,8 +151,12 @@ void series_source_done(struct series_source *source)
 enum err series_source_charge(struct series_source *source)
 {
     struct series_query_node *node = source->node;
-    const size_t bytes = source->evaluation != NULL ? metric_eval_memory(source->evaluation)
-                                                    : series_texts_memory(&source->texts);
+    size_t bytes = source->evaluation != NULL ? metric_eval_memory(source->evaluation)
+                                              : series_texts_memory(&source->texts);
+    if (source->reader != NULL) {
+        /* With a charge above its own limit, the query would give way even to small queries. */
+        bytes = min_u64(bytes + series_reader_memory(source->reader), node->memory_max / 2);
+    }
     if (bytes <= source->charged) {
         return ERR_OK;
     }
@@ -206,9 +210,16 @@ static enum err add_file_to_reader(struct series_source *source, size_t index,
         return fail_file(source, index, err == ERR_NOT_FOUND);
     }
     err = series_reader_add(source->reader, opened, note);
-    return err == ERR_CORRUPT || err == ERR_IO || err == ERR_MISMATCH
-               ? fail_file(source, index, err != ERR_MISMATCH)
-               : err;
+    if (opened->kind == SERIES_FILE_PART) {
+        /* A node may have more parts than descriptors, and the samples of a part do not change. */
+        disk_close(opened->file);
+        opened->file = NULL;
+    }
+    if (err == ERR_CORRUPT || err == ERR_IO || err == ERR_MISMATCH) {
+        return fail_file(source, index, err != ERR_MISMATCH);
+    }
+    TRY(err);
+    return series_source_charge(source);
 }
 
 static enum err open_reader(struct series_source *source, size_t selector, bool is_labels_only,

@@ -9,6 +9,7 @@
 #include "series_block/series_block_priv.h"
 
 enum {
+    CURSOR_BYTES = 100 * 1024, /* the typical buffers of one block's cursor */
     TABLE_FULL_BYTES = 24 * 1024 * 1024,
     /* Limit (bytes): The compressed samples that one selector reads on one node from files that
      * were written before feature version 4, until these samples have moved to the metric store. */
@@ -17,6 +18,7 @@ enum {
 
 struct series_reader {
     struct block_set blocks;
+    size_t block_files;
     /* The fields below serve parts. The first two are created when they are needed. */
     struct part_reader *part_reader;
     struct series_table *table;
@@ -80,10 +82,12 @@ static enum err flush_table(struct series_reader *reader, struct err_note *note)
     block_set_add_memory(&reader->blocks, block);
     memory_block_unref(block);
     if (reader->part_sample_bytes > SERIES_PART_SAMPLES_BYTES_MAX) {
-        return err_note_set(note, ERR_TOO_LARGE,
-                            "the query reads more than %d MiB of samples that are not yet in the "
-                            "metric store: select fewer series or a shorter time range",
-                            SERIES_PART_SAMPLES_BYTES_MAX / 1024 / 1024);
+        return err_note_set(
+            note, ERR_TOO_LARGE,
+            "the query reads more than %d MiB of samples that have not moved to the "
+            "metric store yet: try again later, or select fewer series or a "
+            "shorter time range",
+            SERIES_PART_SAMPLES_BYTES_MAX / 1024 / 1024);
     }
     return ERR_OK;
 }
@@ -183,6 +187,7 @@ enum err series_reader_add(struct series_reader *reader, const struct series_fil
     }
     struct series_block_summary summary;
     TRY(block_set_add_file(&reader->blocks, file->file, &summary, note));
+    reader->block_files++;
     return report_lost_samples(file->file, summary.damaged_bytes, note);
 }
 
@@ -199,6 +204,11 @@ enum err series_reader_start(struct series_reader *reader, struct series_cursor 
     TRY(finish_adding(reader, note));
     *ret_cursor = block_set_merge(&reader->blocks);
     return ERR_OK;
+}
+
+size_t series_reader_memory(const struct series_reader *reader)
+{
+    return reader->block_files * CURSOR_BYTES + reader->part_sample_bytes;
 }
 
 struct disk_file *series_reader_failed_file(const struct series_reader *reader)

@@ -35,7 +35,7 @@ enum series_file_kind {
 struct series_file {
     struct disk_file *file;
     enum series_file_kind kind;
-    uint64_t size; /* for a segment: the number of bytes to read */
+    uint64_t size; /* for a segment: the bytes to read, even if the cache has more */
 };
 
 /* All pointers are borrowed until the reader is freed. */
@@ -69,6 +69,8 @@ ERR_CHECKED enum err series_reader_add(struct series_reader *reader, const struc
  * This function and the cursor return the same errors as series_reader_add. */
 ERR_CHECKED enum err series_reader_start(struct series_reader *reader,
                                          struct series_cursor **ret_cursor, struct err_note *note);
+/* Returns roughly how many bytes the reader needs for its blocks and parts. */
+size_t series_reader_memory(const struct series_reader *reader);
 /* Returns the file that the cursor has failed to read, or NULL. */
 struct disk_file *series_reader_failed_file(const struct series_reader *reader);
 

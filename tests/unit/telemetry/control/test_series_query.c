@@ -3,6 +3,7 @@
  * once. */
 #include "lines/sample.h"
 #include "mem_disk.h"
+#include "part/part.h"
 #include "rnd/rnd.h"
 #include "segment/segment.h"
 #include "series_query/series_query.h"
@@ -44,7 +45,9 @@ struct world {
     struct rnd rnd;
     struct member members[MEMBERS];
     struct buf segments[MEMBERS][OWN_FILES];
-    size_t first; /* the member that coordinates */
+    size_t first;   /* the member that coordinates */
+    bool has_parts; /* the files are parts instead of segments */
+    unsigned parts_opened;
     unsigned responses;
     unsigned fault_at; /* the number of the response before which `fault` is called */
     void (*fault)(struct world *w);
@@ -79,6 +82,18 @@ static void add_sample(struct world *w, size_t member, unsigned series, int64_t 
     buf_done(&record);
 }
 
+static void replace_with_part(struct world *w, struct series_file *file)
+{
+    char name[16];
+    struct disk_file *part = NULL;
+    struct part_summary summary;
+    (void)snprintf(name, sizeof(name), "part%u", w->parts_opened++);
+    assert_int_equal(disk_create(mem_disk_base(w->disk), name, &part, NULL), ERR_OK);
+    assert_int_equal(part_seal(file->file, file->size, part, NULL, &summary, NULL), ERR_OK);
+    disk_close(file->file);
+    *file = (struct series_file){.file = part, .kind = SERIES_FILE_PART};
+}
+
 /* Like a segment that is sealed after it was listed, the file has all that was added so far. */
 static enum err open_file(void *self, const struct metric_file *file, struct series_file *ret_file,
                           struct err_note *note)
@@ -97,7 +112,11 @@ static enum err open_file(void *self, const struct metric_file *file, struct ser
     const struct bytes content = buf_bytes(&w->segments[file->unit.origin][file->unit.number]);
     mem_disk_put(w->disk, name, content);
     *ret_file = (struct series_file){.kind = SERIES_FILE_SEGMENT, .size = content.len};
-    return disk_open(mem_disk_base(w->disk), name, &ret_file->file, note);
+    TRY(disk_open(mem_disk_base(w->disk), name, &ret_file->file, note));
+    if (w->has_parts) {
+        replace_with_part(w, ret_file);
+    }
+    return ERR_OK;
 }
 
 static struct member *member_at(struct world *w, size_t number)
@@ -382,6 +401,16 @@ static void a_series_that_starts_during_a_query_counts_at_most_once(void **state
     }
 }
 
+static void a_part_is_open_only_while_a_selector_reads_it(void **state)
+{
+    struct world *w = *state;
+    const struct series_query_request request = TOTAL;
+    w->has_parts = true;
+    assert_int_equal(run(w, CLUSTER, &request), ERR_OK);
+    assert_int_equal(w->parts_opened, 2 * OWN_FILES);
+    assert_complete(w, 0, request);
+}
+
 static void a_lack_of_memory_is_an_error(void **state)
 {
     struct world *w = *state;
@@ -476,6 +505,7 @@ int main(void)
         WITH_WORLD(an_unreadable_file_is_replaced_or_fails_the_query),
         WITH_WORLD(a_copy_outside_the_time_range_replaces_a_corrupt_file),
         WITH_WORLD(a_series_that_starts_during_a_query_counts_at_most_once),
+        WITH_WORLD(a_part_is_open_only_while_a_selector_reads_it),
         WITH_WORLD(a_lack_of_memory_is_an_error),
         cmocka_unit_test(a_stream_keeps_every_bit_of_its_samples),
     };
