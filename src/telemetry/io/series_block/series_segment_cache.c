@@ -2,7 +2,10 @@
  *
  * The records that a segment has gained since the last query become another block. Small blocks are
  * merged, so that an index has few of them. Blocks are immutable and counted by reference, so a
- * query reads them without a lock, also after the cache has dropped them. */
+ * query reads them without a lock, also after the cache has dropped them.
+ *
+ * A query must get the same series each time it reads a segment, or two nodes could both count a
+ * series that has just started. It therefore does not use blocks with records beyond its size. */
 #include "mutex/mutex.h"
 #include "series_block/series_block_priv.h"
 
@@ -17,6 +20,7 @@ struct segment_index {
     struct segment_position position;
     size_t count;
     struct memory_block *blocks[INDEX_BLOCKS_MAX];
+    uint64_t ends[INDEX_BLOCKS_MAX]; /* the offset in the segment after each block's records */
 };
 
 struct cache_entry {
@@ -42,12 +46,18 @@ static void truncate_index(struct segment_index *index, size_t count)
     }
 }
 
-static struct segment_index copy_index(const struct segment_index *index)
+/* Copies the part of an index that lies within the first `size` bytes of the segment. */
+static struct segment_index copy_index(const struct segment_index *index, uint64_t size)
 {
-    for (size_t i = 0; i < index->count; i++) {
-        (void)memory_block_ref(index->blocks[i]);
+    struct segment_index copy = *index;
+    while (copy.position.offset > size) {
+        copy.count -= copy.count > 0 && copy.ends[copy.count - 1] > size ? 1 : 0;
+        copy.position.offset = copy.count > 0 ? copy.ends[copy.count - 1] : 0;
     }
-    return *index;
+    for (size_t i = 0; i < copy.count; i++) {
+        (void)memory_block_ref(copy.blocks[i]);
+    }
+    return copy;
 }
 
 /* Merges the newest blocks. An older block takes part unless it is larger than those after it, so
@@ -69,6 +79,7 @@ static enum err merge_newest_blocks(struct segment_index *index, struct progress
     const enum err err = memory_block_new(block_set_merge(&set), progress, &merged, note);
     block_set_done(&set);
     TRY(err);
+    index->ends[first] = index->ends[index->count - 1];
     truncate_index(index, first);
     index->blocks[index->count++] = merged;
     return ERR_OK;
@@ -86,6 +97,7 @@ static enum err extend_index(struct segment_index *index, const struct series_fi
     if (err == ERR_OK && series_table_bytes(table) > 0) {
         err = memory_block_new(series_table_sort(table), progress, &index->blocks[index->count],
                                note);
+        index->ends[index->count] = index->position.offset;
         index->count += err == ERR_OK ? 1 : 0;
     }
     series_table_free(table);
@@ -144,16 +156,16 @@ static size_t find_entry(const struct segment_cache *cache, const struct disk_fi
     return at;
 }
 
-/* Returns a copy of the file's index, or an empty index. */
+/* Returns a copy of the segment's index up to its size, or an empty index. */
 static struct segment_index get_cached_index(struct segment_cache *cache,
-                                             const struct disk_file *file)
+                                             const struct series_file *segment)
 {
     struct segment_index index = {0};
     mutex_lock(&cache->entries_lock);
-    const size_t at = find_entry(cache, file);
+    const size_t at = find_entry(cache, segment->file);
     if (at < cache->count) {
         cache->entries[at].is_used = true;
-        index = copy_index(&cache->entries[at].index);
+        index = copy_index(&cache->entries[at].index, segment->size);
     }
     mutex_unlock(&cache->entries_lock);
     return index;
@@ -171,15 +183,21 @@ static size_t cached_bytes(const struct segment_cache *cache)
     return bytes;
 }
 
+/* Does nothing if the cache has an index that covers as much of the file. */
 static void put_cached_index(struct segment_cache *cache, const struct disk_file *file,
                              const struct segment_index *index)
 {
     mutex_lock(&cache->entries_lock);
     const size_t at = find_entry(cache, file);
+    if (at < cache->count && cache->entries[at].index.position.offset >= index->position.offset) {
+        mutex_unlock(&cache->entries_lock);
+        return;
+    }
     if (at < cache->count || cache->count == CACHE_ENTRIES_MAX) {
         remove_entry(cache, at < cache->count ? at : 0);
     }
-    cache->entries[cache->count++] = (struct cache_entry){*file, true, copy_index(index)};
+    cache->entries[cache->count++] =
+        (struct cache_entry){*file, true, copy_index(index, UINT64_MAX)};
     while (cached_bytes(cache) > CACHE_BYTES_MAX) {
         remove_entry(cache, 0);
     }
@@ -193,13 +211,13 @@ static enum err index_segment_with_cache(const struct series_selection *selectio
                                          struct segment_index *index, struct err_note *note)
 {
     struct segment_cache *cache = selection->cache;
-    *index = get_cached_index(cache, segment->file);
-    if (index->position.offset >= segment->size) {
+    *index = get_cached_index(cache, segment);
+    if (index->position.offset == segment->size) {
         return ERR_OK;
     }
     truncate_index(index, 0);
     mutex_lock(&cache->extension_lock);
-    *index = get_cached_index(cache, segment->file);
+    *index = get_cached_index(cache, segment);
     enum err err = ERR_OK;
     if (index->position.offset < segment->size) {
         err = extend_index(index, segment, selection->progress, note);

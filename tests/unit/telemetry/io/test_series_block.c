@@ -654,7 +654,7 @@ struct growing_segment {
     struct series_file file; /* with records of equal size, each with another series */
 };
 
-/* Reads ever more of the segment, and finds at least the series of the requested records. */
+/* Reads ever more of the segment, and finds exactly the series of the requested records. */
 static void *query_growing_segment(void *context)
 {
     const struct growing_segment *segment = context;
@@ -667,9 +667,10 @@ static void *query_growing_segment(void *context)
         CHECK_OK(series_reader_add(reader, &file, NULL));
         CHECK_OK(series_reader_start(reader, &cursor, NULL));
         (void)segment_cache_expire(segment->selection.cache);
-        for (uint64_t i = 0; i < records; i++) {
+        for (uint64_t i = 0; i <= records; i++) {
             struct bytes labels = {0};
-            CHECK(cursor->next_series(cursor, &labels) == ERR_OK && labels.len > 0);
+            CHECK_OK(cursor->next_series(cursor, &labels));
+            CHECK((labels.len > 0) == (i < records));
         }
         series_reader_free(reader);
     }
@@ -692,6 +693,9 @@ static void threads_share_the_segment_cache(void **state)
     for (size_t i = 0; i < COUNT_OF(threads); i++) {
         assert_int_equal(pthread_join(threads[i], NULL), 0);
     }
+    /* In the second pass, the cache is certain to have more records than the reader wants. */
+    (void)query_growing_segment(&segment);
+    (void)query_growing_segment(&segment);
     segment_cache_free(segment.selection.cache);
 }
 
@@ -746,6 +750,7 @@ static void too_many_samples_in_parts_are_an_error(void **state)
     for (unsigned mib = 2 * 24; mib < 256 + 24; mib += 24) {
         assert_int_equal(series_reader_add(reader, &f->files[0], NULL),
                          mib < 256 ? ERR_OK : ERR_TOO_LARGE);
+        assert_in_range(series_reader_memory(reader) >> 20, mib - 1, mib + 2);
     }
     series_reader_free(reader);
 }
