@@ -24,7 +24,8 @@ enum {
     ENTRY_IS_FIRING = 1,
     ENTRY_IS_NOTIFIED = 2,
     ENTRY_HAS_SERIES = 4,
-    ENTRY_IS_REMOVED = 8
+    ENTRY_IS_REMOVED = 8,
+    ENTRY_IS_PARTLY_NOTIFIED = 16
 };
 
 struct journal_entry {
@@ -156,6 +157,7 @@ static void read_entries(struct alert_journal *journal, struct bytes entries, ui
         const uint8_t flags = read_u8(&from);
         saved.is_firing = (flags & (ENTRY_IS_FIRING | ENTRY_IS_REMOVED)) == ENTRY_IS_FIRING;
         saved.is_notified = (flags & ENTRY_IS_NOTIFIED) != 0;
+        saved.is_partly_notified = (flags & ENTRY_IS_PARTLY_NOTIFIED) != 0;
         saved.has_series = (flags & ENTRY_HAS_SERIES) != 0;
         saved.since_ms = read_varint(&from);
         saved.missing_ms = read_varint(&from);
@@ -296,8 +298,11 @@ void alert_journal_drop_unclaimed(struct alert_journal *journal)
 static bool saved_form_of(const struct alert *alert, const struct alert_journal_writer *writer,
                           struct saved_alert *ret_saved)
 {
+    const bool is_partly_notified =
+        alert->notified == ALERT_PENDING &&
+        (alert->is_partly_notified || alert->delivery.receipts.firing != 0);
     const bool is_undelivered = alert->state == ALERT_RESOLVED &&
-                                (alert->notified == ALERT_FIRING ||
+                                (alert->notified == ALERT_FIRING || is_partly_notified ||
                                  (alert->notified == ALERT_PENDING && !alert->is_silenced));
     const bool is_firing =
         alert->state == ALERT_FIRING || (writer->saves_resolved && is_undelivered);
@@ -306,6 +311,7 @@ static bool saved_form_of(const struct alert *alert, const struct alert_journal_
         *ret_saved = (struct saved_alert){.id = alert->id,
                                           .is_firing = true,
                                           .is_notified = alert->notified == ALERT_FIRING,
+                                          .is_partly_notified = is_partly_notified,
                                           .since_ms = alert->since_ms,
                                           .missing_ms = alert->missing_ms,
                                           .value = alert->value,
@@ -331,6 +337,7 @@ static bool write_entry(const struct saved_alert *saved, bool is_removed, struct
     write_u64(&to, saved->id);
     write_u8(&to, (uint8_t)((saved->is_firing ? ENTRY_IS_FIRING : 0) |
                             (saved->is_notified ? ENTRY_IS_NOTIFIED : 0) |
+                            (saved->is_partly_notified ? ENTRY_IS_PARTLY_NOTIFIED : 0) |
                             (saved->has_series ? ENTRY_HAS_SERIES : 0) |
                             (is_removed ? ENTRY_IS_REMOVED : 0)));
     write_varint(&to, saved->since_ms);
@@ -360,6 +367,7 @@ static bool write_alert_if_changed(const struct alert_journal *journal,
                        (is_missing || entry->series_len == 0);
     const bool has_changed = is_missing || saved.has_series ||
                              !is_same_state(&saved, &entry->saved) ||
+                             saved.is_partly_notified != entry->saved.is_partly_notified ||
                              saved.missing_ms != entry->saved.missing_ms;
     return !has_changed || write_entry(&saved, false, entries);
 }

@@ -253,7 +253,8 @@ static bool update_receipts(struct delivery_pass *pass, struct alert *alert)
 {
     struct notify_receipts *receipts = &alert->delivery.receipts;
     const bool is_resolved = alert->state == ALERT_RESOLVED;
-    notify_receipts_update(receipts, is_resolved, alert->is_silenced);
+    notify_receipts_update(receipts, is_resolved,
+                           alert->is_silenced && !(is_resolved && alert->is_partly_notified));
     if (alert->notified != alert->delivery.notified) {
         /* The replicated state has changed it. */
         notify_receipts_adopt(receipts, SUMMARY_OF_STATE[alert->notified]);
@@ -290,7 +291,7 @@ static bool update_alert_and_check_if_finished(void *context, struct alert *aler
     }
     alert->state = alert->notified = alert->reported = ALERT_PENDING;
     alert->delivery = (struct alert_delivery){0};
-    alert->is_recorded = false;
+    alert->is_recorded = alert->is_partly_notified = false;
     return alert->found_ms == 0;
 }
 

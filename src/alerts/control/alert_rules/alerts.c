@@ -478,6 +478,7 @@ static void adopt_firing_alert(struct alert_expander *expander, struct alert *al
         alert->found_ms = saved->since_ms;
         alert->missing_ms = saved->missing_ms;
     }
+    alert->is_partly_notified = saved->is_partly_notified;
     if (saved->is_notified && alert->notified == ALERT_PENDING) {
         alert->notified = ALERT_FIRING;
     }
@@ -503,6 +504,7 @@ void alerts_adopt(struct alert_set *alerts, const struct saved_alert *saved, siz
 void alert_note_delivered_elsewhere(struct alert *alert)
 {
     alert->notified = alert->state == ALERT_RESOLVED ? ALERT_RESOLVED : ALERT_PENDING;
+    alert->is_partly_notified = false;
     alert->reported = alert->state;
 }
 

@@ -35,7 +35,7 @@ enum alert_state {
 
 extern const char *const ALERT_STATES[];
 
-/* What the receivers know about an alert. Only delivery uses these fields, and they are not
+/* What the receivers know about an alert. Only delivery writes these fields, and they are not
  * replicated. Initialize by zeroing. */
 struct alert_delivery {
     struct notify_receipts receipts;
@@ -70,6 +70,9 @@ struct alert {
     /* The remaining fields belong to delivery. */
     /* last state that all receivers have accepted; ALERT_PENDING if none */
     enum alert_state notified;
+    /* Another node or an earlier process has notified some of the receivers, and this node does not
+     * know which. All of them then get the resolution, even during a silence. */
+    bool is_partly_notified;
     struct alert_delivery delivery;
     enum alert_state reported; /* last state that the alert history has */
 };
@@ -140,6 +143,7 @@ struct saved_alert {
     uint64_t id;
     bool is_firing;
     bool is_notified;
+    bool is_partly_notified; /* some receivers have accepted the alert, but not all */
     clk_ms since_ms;
     clk_ms missing_ms;
     double value;

@@ -165,6 +165,28 @@ static void long_labels_keep_alerts_apart_on_every_node(void **state)
     free_node(&standby);
 }
 
+static void a_silenced_resolution_stays_saved_if_one_receiver_knows_the_alert(void **state)
+{
+    (void)state;
+    struct test_node nodes[] = {node_with_id(1), node_with_id(2), node_with_id(3)};
+    find_series(&nodes[0], 0, 2, 1, 0);
+    find_series(&nodes[0], 0, 2, 1, FOR_MS);
+    save_alerts(&nodes[0]);
+    nodes[0].alerts.at[0].delivery.receipts = (struct notify_receipts){.routed = 3, .firing = 1};
+    save_alerts(&nodes[0]);
+    read_rows(&nodes[1]);
+    assert_int_equal(nodes[1].alerts.count, 2);
+    nodes[1].alerts.at[0].is_silenced = nodes[1].alerts.at[1].is_silenced = true;
+    find_series(&nodes[1], 0, 0, 1, FOR_MS + 1);
+    save_alerts(&nodes[1]);
+    read_rows(&nodes[2]);
+    assert_int_equal(nodes[2].alerts.count, 1);
+    assert_true(nodes[2].alerts.at[0].is_partly_notified);
+    for (size_t i = 0; i < COUNT_OF(nodes); i++) {
+        free_node(&nodes[i]);
+    }
+}
+
 static void the_bytes_written_follow_the_changes(void **state)
 {
     (void)state;
@@ -318,6 +340,8 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(long_labels_keep_alerts_apart_on_every_node, clear_rows),
+        cmocka_unit_test_teardown(a_silenced_resolution_stays_saved_if_one_receiver_knows_the_alert,
+                                  clear_rows),
         cmocka_unit_test_teardown(the_bytes_written_follow_the_changes, clear_rows),
         cmocka_unit_test_teardown(a_restarted_node_continues_the_pending_time_once, clear_rows),
         cmocka_unit_test_teardown(the_journal_stays_small_and_ends_with_the_alerts, clear_rows),
