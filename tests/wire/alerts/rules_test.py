@@ -108,8 +108,11 @@ def a_recording_rule_sees_the_result_of_an_earlier_one_and_ends_its_series() -> 
     until("a series ends", lambda: len(instant("queue:deep")) == 1 and len(instant('ALERTS{alertname="Slow"}')) == 1)
     (lag,) = until("the second rule has run", lambda: instant("max_over_time(a:lag[1h])"))
     check(lag["value"][1] == "0", f"{lag}")
-    command("rules", "set", "brief", "vector(1)", "--record", "brief", "--every", "1m")
-    until("the series is recorded", lambda: instant("brief"))
+    command("rules", "set", "brief", "vector(1)", "--record", "former", "--every", "1m")
+    until("the series is recorded", lambda: instant("former"))
+    changed = {"query": "vector(1)", "record": "brief", "every": "1m", "query_offset": "2m"}
+    check(ask(nodes[3].http, "PUT", "/v1/flotilla/rules/brief", json.dumps(changed)).status == 200, "the change is rejected")
+    until("a definition for an earlier time ends the series", lambda: instant("brief") and not instant("former"))
     command("rules", "rm", "brief")
     until("the series of the removed rule ends", lambda: not instant("brief"))
 

@@ -299,7 +299,7 @@ void rule_runtime_on_recorded(struct rule_recorder *recorder, const char *error)
     if (runtime->run.is_awaiting_store) {
         runtime->run.is_awaiting_store = false;
         rule_runtime_schedule_next(runtime);
-    } else if (runtime->is_removed) {
+    } else if (runtime->is_removed || recorder->has_new_rule) {
         rule_runtime_restart(runtime);
     }
 }

@@ -245,7 +245,7 @@ void rule_runtime_restart(struct rule_runtime *runtime)
     struct alert_rules_controller *rules = runtime->rules;
     struct rule_run *run = &runtime->run;
     rule_runtime_unschedule(runtime);
-    run->is_first = true;
+    run->is_first = run->recorder.has_new_rule = true;
     run->is_awaiting_store = false;
     run->slot_ms = 0;
     loop_timer_set(rules->controller.loop, &run->timer,

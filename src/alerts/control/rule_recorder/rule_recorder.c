@@ -208,8 +208,12 @@ bool rule_recorder_store(struct rule_recorder *recorder, int64_t time)
     if (recorder->current.count + recorder->previous.count == 0) {
         return false;
     }
-    /* A changed or removed rule repeats its last timestamp, where a sample would beat a marker. */
-    recorder->marker_time = time + (time == recorder->time ? (int64_t)CLK_MS(1) : 0);
+    /* A changed or removed rule may repeat its last timestamp or use an earlier one, but a marker
+     * ends a series only if it follows the last sample. */
+    recorder->marker_time = recorder->has_new_rule && time <= recorder->time
+                                ? recorder->time + (int64_t)CLK_MS(1)
+                                : time;
+    recorder->has_new_rule = false;
     recorder->time = time;
     recorder->unsent_samples = buf_bytes(&recorder->current.samples);
     recorder->unsent_markers = buf_bytes(&recorder->previous.samples);

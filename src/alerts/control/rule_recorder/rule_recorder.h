@@ -24,6 +24,8 @@ struct rule_recorder {
      * samples were lost. */
     void (*done)(struct rule_recorder *recorder, const char *error);
     bool is_storing; /* read-only */
+    /* Set this when the rule is changed or removed. The next stored round clears it. */
+    bool has_new_rule;
     /* The remaining fields are private. */
     struct recorded_round previous;
     struct recorded_round current;
