@@ -24,4 +24,9 @@ struct machine_resources {
  * values are 0. */
 void process_machine_resources(const char *directory, struct machine_resources *ret_machine);
 
+/* Returns the lowest memory limit of a cgroup and its ancestors in bytes, or UINT64_MAX if there is
+ * none. `cgroups` is the path of a file like /proc/self/cgroup, and `mount` is a directory like
+ * /sys/fs/cgroup. */
+uint64_t process_cgroup_memory_limit(const char *cgroups, const char *mount);
+
 #endif

@@ -5,6 +5,7 @@
 #include "process/machine.h"
 #include "text/text.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -131,4 +132,53 @@ void process_machine_resources(const char *directory, struct machine_resources *
         ret_machine->inodes = disk.f_files;
         ret_machine->inodes_free = disk.f_ffree;
     }
+}
+
+/* Returns the lowest number in the file `name` of a cgroup and its ancestors. Missing directories
+ * are skipped, because a container may have its own cgroup mounted as the root. */
+static uint64_t lowest_cgroup_limit(const char *mount, const char *hierarchy, struct bytes cgroup,
+                                    const char *name)
+{
+    uint64_t lowest = UINT64_MAX;
+    struct buf text;
+    buf_init(&text, PROC_BYTES_MAX);
+    for (size_t len = 0; len <= cgroup.len; len++) {
+        if (len < cgroup.len && cgroup.data[len] != '/') {
+            continue;
+        }
+        char path[PATH_MAX];
+        uint64_t limit = 0;
+        (void)snprintf(path, sizeof(path), "%s%s%.*s/%s", mount, hierarchy, (int)len,
+                       (const char *)cgroup.data, name);
+        buf_clear(&text);
+        if (file_read(path, &text, NULL) == ERR_OK &&
+            text_parse_u64(text_trim(buf_bytes(&text)), &limit) == ERR_OK) {
+            lowest = min_u64(lowest, limit);
+        }
+    }
+    buf_done(&text);
+    return lowest;
+}
+
+uint64_t process_cgroup_memory_limit(const char *cgroups, const char *mount)
+{
+    uint64_t lowest = UINT64_MAX;
+    struct buf text;
+    buf_init(&text, PROC_BYTES_MAX);
+    struct bytes rest =
+        file_read(cgroups, &text, NULL) == ERR_OK ? buf_bytes(&text) : BYTES_LITERAL("");
+    while (rest.len > 0) {
+        struct bytes line = bytes_of(rest.data, bytes_find(rest, '\n'));
+        rest = bytes_from(rest, min_u64(line.len + 1, rest.len));
+        line = bytes_from(line, bytes_find(line, ':'));
+        const struct bytes cgroup = bytes_from(line, bytes_find(line, '/'));
+        if (bytes_has_prefix(line, BYTES_LITERAL("::"))) {
+            lowest = min_u64(lowest, lowest_cgroup_limit(mount, "", cgroup, "memory.max"));
+        } else if (bytes_has_prefix(line, BYTES_LITERAL(":memory:"))) {
+            lowest = min_u64(
+                lowest, lowest_cgroup_limit(mount, "/memory", cgroup, "memory.limit_in_bytes"));
+        }
+    }
+    buf_done(&text);
+    return lowest;
 }

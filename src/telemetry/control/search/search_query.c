@@ -2,7 +2,9 @@
 #include "search/search_query.h"
 
 #include "local_time/local_time.h"
+#include "process/machine.h"
 
+#include <stdatomic.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -10,18 +12,28 @@ enum {
     SEARCH_REQUEST_IS_EXTENDED = 0x80,
     TREE_CHUNK_BYTES = 4096,
     TREE_BYTES_MAX = 16 * QL_TEXT_MAX,
-    MEMORY_MIB_MIN = 256,
+    MEMORY_MIB_MIN = 64,
     MEMORY_MIB_MAX = 4096
 };
 
-size_t search_memory_max(void)
+static size_t measure_query_memory(void)
 {
     const long pages = sysconf(_SC_PHYS_PAGES);
     struct rlimit space = {.rlim_cur = RLIM_INFINITY};
     (void)getrlimit(RLIMIT_AS, &space);
     const uint64_t physical = pages > 0 ? (uint64_t)pages * (uint64_t)sysconf(_SC_PAGESIZE) : 0;
-    const uint64_t mib = min_u64(physical, space.rlim_cur) >> 20;
+    const uint64_t cgroup = process_cgroup_memory_limit("/proc/self/cgroup", "/sys/fs/cgroup");
+    const uint64_t mib = min_u64(min_u64(physical, cgroup), space.rlim_cur) >> 20;
     return (size_t)min_u64(max_u64(mib / 4, MEMORY_MIB_MIN), MEMORY_MIB_MAX) << 20;
+}
+
+size_t search_memory_max(void)
+{
+    static _Atomic size_t bytes;
+    if (atomic_load(&bytes) == 0) {
+        atomic_store(&bytes, measure_query_memory());
+    }
+    return atomic_load(&bytes);
 }
 
 void search_request_write(const struct search_request *request, struct writer *to)

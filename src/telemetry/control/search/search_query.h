@@ -91,7 +91,8 @@ struct prepared_query {
 };
 
 /* Returns the memory that the metric queries and listings of this node may use together: a quarter
- * of the machine's, from 256 MiB to 4 GiB. One query may use half of it. */
+ * of what the machine, the cgroup and the address space allow at the first call, from 64 MiB to
+ * 4 GiB. One query may use half of it. */
 size_t search_memory_max(void);
 /* Parses a search request. The caller owns the resulting query, which borrows only the overlaps
  * from `request`. Returns ERR_BAD_INPUT or ERR_TOO_LARGE, with the reason in `note`. */

@@ -111,12 +111,13 @@ void series_query_free(struct series_query *query);
 ERR_CHECKED enum err series_query_prepare(struct series_query *query, int64_t *ret_span,
                                           struct err_note *note);
 /* Makes one attempt at a prepared query, in sessions that the caller ends afterwards. Returns:
- *   ERR_INCOMPLETE if a member or a file has failed, or a leaf needs history. Prepare and run the
- *   query again. ERR_FULL if other queries use the memory that this one needs. The same applies,
- *   but later. ERR_CORRUPT if a file has no readable copy, ERR_MISMATCH if a member has sent an
- *   invalid
- *     response, ERR_BAD_INPUT or ERR_TOO_LARGE; each with the reason in `note`.
- *   ERR_CANCELED. */
+ *
+ *   ERR_INCOMPLETE  a member or a file has failed, or a leaf needs history: prepare and run again
+ *   ERR_FULL        other queries use the memory that this one needs: prepare and run again later
+ *   ERR_CORRUPT     a file has no readable copy
+ *   ERR_MISMATCH    a member has sent an invalid response
+ *
+ * It also returns ERR_BAD_INPUT, ERR_TOO_LARGE and ERR_CANCELED. `note` has the reason. */
 ERR_CHECKED enum err series_query_run(struct series_query *query, struct series_query_links *links,
                                       struct progress *progress,
                                       struct series_query_result *ret_result,

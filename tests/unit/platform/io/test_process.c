@@ -2,11 +2,13 @@
 #include "process/process.h"
 
 #include "loop_test.h"
+#include "process/machine.h"
 
 #include <fcntl.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -291,12 +293,45 @@ static void lock_ends_with_its_process(void **state)
     process_lock_release(&lock);
 }
 
+static void put_text(const char *name, const char *text)
+{
+    FILE *file = fopen(in_dir(name), "we");
+    assert_non_null(file);
+    assert_true(fputs(text, file) >= 0);
+    assert_int_equal(fclose(file), 0);
+}
+
+static void memory_limit_is_the_lowest_of_the_cgroup_and_its_ancestors(void **state)
+{
+    (void)state;
+    assert_true(process_cgroup_memory_limit(in_dir("cgroup"), dir) == UINT64_MAX);
+    assert_int_equal(mkdir(in_dir("memory"), 0700), 0);
+    put_text("memory.max", "max\n");
+    put_text("memory/memory.max", "700\n");
+    put_text("memory/memory.limit_in_bytes", "500\n");
+    put_text("cgroup", "0::/\n");
+    assert_true(process_cgroup_memory_limit(in_dir("cgroup"), dir) == UINT64_MAX);
+    put_text("cgroup", "0::/memory/server\n");
+    assert_int_equal(process_cgroup_memory_limit(in_dir("cgroup"), dir), 700);
+    put_text("cgroup", "5:pids:/\n4:memory:/docker/1\n0::/\n");
+    assert_int_equal(process_cgroup_memory_limit(in_dir("cgroup"), dir), 500);
+}
+
 static int remove_files(void **state)
 {
     (void)state;
-    static const char *const names[] = {"out", "clean", "lock", "lock2", "parent"};
+    static const char *const names[] = {"out",
+                                        "clean",
+                                        "lock",
+                                        "lock2",
+                                        "parent",
+                                        "cgroup",
+                                        "memory.max",
+                                        "memory/memory.max",
+                                        "memory/memory.limit_in_bytes",
+                                        "memory"};
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
-        (void)unlink(in_dir(names[i]));
+        (void)remove(in_dir(names[i]));
     }
     return rmdir(dir);
 }
@@ -319,6 +354,7 @@ int main(void)
         cmocka_unit_test(random_bytes_differ),
         cmocka_unit_test(lock_has_one_holder_who_is_named),
         cmocka_unit_test(lock_ends_with_its_process),
+        cmocka_unit_test(memory_limit_is_the_lowest_of_the_cgroup_and_its_ancestors),
     };
     return cmocka_run_group_tests(tests, NULL, remove_files);
 }
