@@ -196,7 +196,14 @@ void source_merge_make_growth(struct source_merge *merge)
         }
     }
     qsort(sweep.spans, sweep.span_count, sizeof(*sweep.spans), compare_span_starts);
-    clear_total(&sweep);
-    emit_window_bounds(&sweep);
+    /* Without two totals of one source, the growth is unknown and not 0. */
+    if (sweep.span_count > 0) {
+        clear_total(&sweep);
+        /* After samples that have passed through, the total begins with a counter reset. */
+        if (merge->passed_until >= 0) {
+            source_merge_emit_total(merge, merge->passed_until + 1);
+        }
+        emit_window_bounds(&sweep);
+    }
     mem_free(sweep.spans);
 }

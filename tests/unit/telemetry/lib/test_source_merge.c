@@ -129,6 +129,26 @@ static void a_total_that_outlives_its_process_does_not_count_from_zero(void **st
     EXPECT_MERGED(VALUES, upgraded, "100:5000 110:5001 ");
 }
 
+static void one_total_of_each_source_has_no_growth(void **state)
+{
+    (void)state;
+    const struct input_sample input[] = {{100, WORKER_A, 900}, {110, WORKER_B, 40}};
+    EXPECT_MERGED(GROWTH, input, "");
+}
+
+static void growth_after_samples_without_a_source_begins_with_a_reset(void **state)
+{
+    (void)state;
+    const struct input_sample input[] = {{10, 0, 1},
+                                         {20, 0, 2},
+                                         {30, 0, 3},
+                                         {35, WORKER_A, START},
+                                         {36, WORKER_B, START},
+                                         {40, WORKER_A, 5},
+                                         {41, WORKER_B, 7}};
+    EXPECT_MERGED(GROWTH, input, "10:1 20:2 30:3 30:0 600:12 ");
+}
+
 static void only_the_value_of_increments_needs_their_history(void **state)
 {
     (void)state;
@@ -188,6 +208,8 @@ int main(void)
         cmocka_unit_test(a_restarted_process_replaces_one_predecessor_and_counts_from_zero),
         cmocka_unit_test(processes_that_report_once_add_up),
         cmocka_unit_test(a_total_that_outlives_its_process_does_not_count_from_zero),
+        cmocka_unit_test(one_total_of_each_source_has_no_growth),
+        cmocka_unit_test(growth_after_samples_without_a_source_begins_with_a_reset),
         cmocka_unit_test(only_the_value_of_increments_needs_their_history),
         cmocka_unit_test(too_many_samples_are_an_error),
     };
