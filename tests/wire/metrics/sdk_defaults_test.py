@@ -53,9 +53,13 @@ def send(at: int, *metrics: Json) -> None:
 
 
 def read(path: str, **params: object) -> Any:
-    answer = rig.ask(CLUSTER.nodes[2].http, "GET", f"/prometheus/api/v1/{path}?{urllib.parse.urlencode(params)}")
-    check(answer.status == 200, answer.text())
-    return answer.json()["data"]
+    """Returns the data of the first response without warnings. On a busy machine any node can be silent for a while."""
+    def attempt() -> list[Any]:
+        answer = rig.ask(CLUSTER.nodes[2].http, "GET", f"/prometheus/api/v1/{path}?{urllib.parse.urlencode(params)}")
+        check(answer.status == 200, answer.text())
+        return [] if "warnings" in answer.json() else [answer.json()["data"]]
+
+    return wait_until("a response without warnings", attempt)[0]
 
 
 def becomes(query: str, *wanted: float, at: int = 0) -> None:
@@ -153,6 +157,9 @@ def dropped_data_is_a_problem_that_names_the_sender_and_the_reason() -> None:
     export(0, {"metrics": [metric("late", "gauge", 0, point(0, 10**6, asInt=1))]}, service="clock")
     for number in range(70):
         export(1, {"metrics": [metric("vague", "sum", 0, point(0, 0, asInt=1))]}, service=f"many-{number}")
+    for service, start in (("forked", NOW - 900), ("timeless", 0)):
+        points = [point(0, step - 20, startTimeUnixNano=start * 10**9, asInt=step + 900 * (step % 2)) for step in range(10)]
+        export(2, {"metrics": [metric("shared", "sum", CUMULATIVE, *points)]}, service=service)
     saved = CLUSTER.root / "token"
     subprocess.run([PROGRAM, "access", "init", "--save", saved, f"--addr=127.0.0.1:{CLUSTER.nodes[0].http}"], check=True, capture_output=True)
     wait_until("a push is denied", lambda: post("/zipkin/api/v2/spans", b"[]", 0, {}).status == 403)
@@ -160,8 +167,10 @@ def dropped_data_is_a_problem_that_names_the_sender_and_the_reason() -> None:
         connection.sendall(b"<13>denied\n")
     for parts in [("Some metrics of clock", "Last sender: 127.0.0.1.", "too new"), ("many-0", "the metric vague has no aggregation temporality"),
                   ("Some metrics of other services", "Dropped entries: 6."), ("Some traces of 127.0.0.1", "logs_intake"),
+                  ("Some metrics of forked", "shared_total keeps falling"), ("Some metrics of timeless", "service.instance.id"),
                   ("Some logs of syslog", "127.0.0.1 is not allowed")]:
         wait_until(f"the problem {parts}", lambda parts=parts: is_listed(*parts), 60)
+    check(not is_listed("Some metrics of shop"), "workers with different start times are reported")
 
 
 CASES = [workers_with_one_resource_add_up_in_one_series,

@@ -3,6 +3,7 @@
 #include "ingest/ingest.h"
 
 #include "clk/clk_now.h"
+#include "ingest/ingest_conflicts.h"
 #include "ingest/ingest_dedup.h"
 #include "ingest/ingest_label_limit.h"
 #include "ingest/ingest_series.h"
@@ -82,6 +83,7 @@ struct ingest {
     /* Growing the table of series takes milliseconds, so it has a lock that only decoders take. */
     pthread_mutex_t series_lock;
     struct ingest_series_limiter series;
+    struct ingest_conflict_detector conflicts;
 
     pthread_mutex_t lock; /* guards all fields below */
     struct ingest_label_limiter values;
@@ -131,6 +133,7 @@ enum err ingest_start(struct node *node, struct logstore_controller *logs,
     ingest->series = (struct ingest_series_limiter){.seed = ingest->seed,
                                                     .of_job_max = INGEST_SERIES_OF_JOB_MAX,
                                                     .total_max = INGEST_SERIES_MAX};
+    ingest_conflicts_init(&ingest->conflicts, ingest->seed);
     CHECK(pthread_mutex_init(&ingest->series_lock, NULL) == 0);
     CHECK(pthread_mutex_init(&ingest->lock, NULL) == 0);
 
@@ -156,6 +159,7 @@ static void finish_shutdown(struct ingest *ingest)
     map_done(&ingest->metric_pool.shares);
     ingest_label_limiter_done(&ingest->values);
     ingest_series_done(&ingest->series);
+    ingest_conflicts_done(&ingest->conflicts);
     (void)pthread_mutex_destroy(&ingest->series_lock);
     (void)pthread_mutex_destroy(&ingest->lock);
     mem_free(ingest);
@@ -644,6 +648,14 @@ void ingest_finish_and_apply_limits(struct ingest_push *push)
         }
     }
     run->is_checked = true;
+}
+
+void ingest_find_conflicts(const struct ingest_push *push, struct ingest_conflicts *ret_found)
+{
+    const struct bytes record = buf_bytes(&push->run->record);
+    ingest_conflicts_find(&push->run->ingest->conflicts,
+                          bytes_from(record, min_u64(record.len, SEGMENT_HEAD_BYTES)),
+                          (clk_ms)clk_uptime_us() / 1000, ret_found);
 }
 
 void ingest_commit(struct ingest_push *push)

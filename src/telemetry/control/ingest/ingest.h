@@ -20,6 +20,7 @@
 #include "logstore_controller/logstore_controller.h"
 
 struct ingest;
+struct ingest_conflicts;
 struct inflight_push;
 
 enum {
@@ -70,6 +71,9 @@ ERR_CHECKED enum err ingest_begin(struct ingest *ingest, struct node_edge *edge,
  * after the protocol decoder has finished without a writer error, and on the decoder's thread,
  * because this function reads the whole batch. */
 void ingest_finish_and_apply_limits(struct ingest_push *push);
+/* Finds the counters that several processes overwrite (ingest_conflicts.h). Call after the function
+ * above, on the same thread. */
+void ingest_find_conflicts(const struct ingest_push *push, struct ingest_conflicts *ret_found);
 /* Submits the batch for storage, after validating it if ingest_finish_and_apply_limits has not been
  * called. Call on the edge thread. `push->done` is called later. */
 void ingest_commit(struct ingest_push *push);

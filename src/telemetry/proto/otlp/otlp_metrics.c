@@ -385,8 +385,8 @@ static void write_summary(struct otlp_metrics_decoder *request, struct bytes poi
 }
 
 /* Sets the time and the source of the current point. The start time tells apart processes whose
- * resources are equal. A total without a start time, or one that starts at its own time, has an
- * unknown start ("Resets and Gaps" in OpenTelemetry's metrics data model) and gets no source. */
+ * resources are equal. A total that starts at its own time has an unknown start ("Resets and Gaps"
+ * in OpenTelemetry's metrics data model) and gets no source. */
 static void set_point_time_and_source(struct otlp_metrics_decoder *request, struct bytes point,
                                       uint64_t start, uint64_t time)
 {
@@ -397,13 +397,14 @@ static void set_point_time_and_source(struct otlp_metrics_decoder *request, stru
     if (kind == SOURCE_COUNTER_DELTA || kind == SOURCE_LEVEL_DELTA) {
         request->source =
             sample_source_from_hash(kind, crc32c(request->scope_hash, point.data, point.len));
-    } else if (kind != SOURCE_NONE && start > 0 && start < time) {
+    } else if (kind != SOURCE_NONE && start < time) {
         uint8_t bytes[sizeof(start)];
         put_u64(bytes, start);
         request->source =
             sample_source_from_hash(kind, crc32c(request->scope_hash, bytes, sizeof(bytes)));
-        request->start =
-            time_ms - start_ms <= START_MARKED_MS ? sample_time_from_ms(start_ms - 1) : 0;
+        request->start = start > 0 && time_ms - start_ms <= START_MARKED_MS
+                             ? sample_time_from_ms(start_ms - 1)
+                             : 0;
     }
     request->time = sample_time_from_ms(time_ms);
 }

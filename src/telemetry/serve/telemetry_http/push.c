@@ -7,6 +7,7 @@
 #include "decompress/decompress.h"
 #include "grpc/grpc_message.h"
 #include "ingest/ingest.h"
+#include "ingest/ingest_conflicts.h"
 #include "jobs/jobs.h"
 #include "level/level.h"
 #include "loop/inflow.h"
@@ -64,6 +65,7 @@ struct push_request {
     enum compression_format packing;
     int64_t now;
     uint32_t histograms; /* native histograms among the decoded samples */
+    struct ingest_conflicts conflicts;
     struct job job;
     struct ingest_push ingest;
     enum err err;
@@ -249,6 +251,13 @@ static void on_push_stored(struct ingest_push *ingest, enum err err)
                                          .entries = writer->refused,
                                          .reason = writer->why.text});
     }
+    if (push->conflicts.count > 0) {
+        report_dropped_data(
+            push->frontend, push->op.request,
+            (struct dropped_data_report){.service = bytes_of_str(push->conflicts.service),
+                                         .entries = push->conflicts.count,
+                                         .reason = push->conflicts.why.text});
+    }
     const bool is_zipkin = push->frontend->api == TELEMETRY_API_ZIPKIN;
     const char *items = push->frontend->api == TELEMETRY_API_PROMETHEUS ? "samples"
                         : is_zipkin                                     ? "spans"
@@ -343,6 +352,9 @@ static void run_decode_job(struct job *job)
     push->histograms = push->ingest.writer.histograms;
     if (push->err == ERR_OK) {
         ingest_finish_and_apply_limits(&push->ingest);
+    }
+    if (push->err == ERR_OK && push->signal == OTLP_METRICS) {
+        ingest_find_conflicts(&push->ingest, &push->conflicts);
     }
 }
 
