@@ -2,6 +2,7 @@
 modules = [
   'proto/promtext',
   'proto/remote_write',
+  'lib/scrape_config',
   'control/scrape',
   'serve/prometheus_api',
 ]

@@ -109,7 +109,9 @@ static enum err read_syslog(struct bytes stream, struct batch_writer *to, struct
 static enum err read_samples(struct bytes text, struct batch_writer *to, struct err_note *note)
 {
     const struct label job = {BYTES_LITERAL("job"), BYTES_LITERAL("shop")};
-    enum err err = promtext_read(text, &(struct promtext_target){&job, 1, NOW_NS}, to, note);
+    const struct promtext_target target = {.labels = BYTES_LITERAL("\3job\4shop"), .time = NOW_NS};
+    struct promtext_page page = promtext_page_of(text);
+    enum err err = promtext_read(&page, &target, BATCH_BYTES_MAX, to, note);
     struct bytes batch = buf_bytes(to->to);
     for (struct bytes labels, lines; batch_next_stream(&batch, &labels, &lines);) {
         CHECK(bytes_eq(labels_get(labels, job.name), job.value));

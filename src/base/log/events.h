@@ -417,6 +417,8 @@
       "A request with a traceparent header wrote a service, a check, a route or a setting.")       \
     X(LOG_SCRAPE_INCOMPLETE, "scrape_incomplete", WARN,                                            \
       "Not all instances that expose metrics were found for this scrape round.")                   \
+    X(LOG_SCRAPE_CONFIG_UNUSED, "scrape_config_unused", WARN,                                      \
+      "The scrape configuration has top-level or global keys that Flotilla does not use.")         \
     X(LOG_RULE_FIRING, "rule_firing", WARN,                                                        \
       "An alerting rule is firing: its query has returned the given number of series for the "     \
       "rule's duration.")                                                                          \

@@ -4,5 +4,6 @@ rows = {
   'wire_metrics': {'args': [flotilla_exe, wire_build / 'metrics'], 'timeout': 600},
   'wire_metrics_query': {'tags': ['released']},
   'wire_sdk_defaults': {},
+  'wire_scrape': {'timeout': 600},
   'wire_metrics_export': {'tags': ['smoke']},
 }

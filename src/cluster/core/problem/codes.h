@@ -130,6 +130,10 @@
       "Metrics have filled their {limit_bytes} of disk space, and are kept for only {kept_ms}.",   \
       "Raise \"metrics-disk\" or \"logs-disk\", store fewer series, or lower "                     \
       "\"metrics-retention\".")                                                                    \
+    X(PROBLEM_SCRAPE_CONFIG_INVALID, "scrape_config_invalid", NODE, WARNING, 0, IS_LOCAL,          \
+      "The scrape configuration of {subject} has an error",                                        \
+      "{file}: {detail}",                                                                          \
+      "Correct the file. The node reads it again within one scrape interval.")                     \
     /* data groups and queues */                                                                   \
     X(PROBLEM_GROUPS_LOST, "groups_lost", CLUSTER, CRITICAL, 0, IS_PUBLIC | IS_GROUP,              \
       "Data groups are lost",                                                                      \

@@ -7,6 +7,7 @@
 #include "journal/journal.h"
 #include "loki_listener/loki_listener.h"
 #include "scrape/scrape.h"
+#include "scrape_config/scrape_config.h"
 #include "search/search.h"
 #include "syslog/syslog.h"
 #include "tails/tails.h"
@@ -25,8 +26,6 @@ enum {
     RETENTION_MAX_DAYS = 3650,
     LOGS_RETENTION_DAYS = 30,
     METRICS_RETENTION_DAYS = 397, /* any 13 months */
-    SCRAPE_MIN_MS = 100,
-    SCRAPE_MAX_MS = 240000, /* PromQL looks back for five minutes */
     DISK_MIN_MIB = 64,
     METRICS_DISK_MIN_MIB = 8,
     DISK_MAX_MIB = 1 << 30
@@ -108,7 +107,11 @@ static enum err validate_logs_limits(const struct logs_settings *given,
                               "scraping; a bare number is ms",
                               SCRAPE_MIN_MS);
     }
+    if (given->scrape_config != NULL && given->scrape_every == 0) {
+        return PLANNER_REJECT(p, "--scrape-config: has no effect with --scrape-every 0");
+    }
     plan->scrape_every_ms = given->scrape_every;
+    plan->scrape_config = given->scrape_config;
     plan->store.metric_disk_bytes = given->metrics_disk << 20;
     plan->store.disk_bytes = given->disk << 20;
     return ERR_OK;
@@ -202,12 +205,15 @@ static enum err start_journal(void *state, struct err_note *note)
 static enum err start_scrape(void *state, struct err_note *note)
 {
     struct logs_server *self = state;
-    const clk_ns every = CLK_MS(self->plan->scrape_every_ms);
     (void)note;
     struct node *node = self->cluster->node;
-    struct tls_context *trust = self->cluster->certificates.outgoing[node_edge_count(node)];
-    return every > 0 ? scrape_start(node, self->ingest, self->searches, trust, every, &self->scrape)
-                     : ERR_OK;
+    const struct scrape_cfg cfg = {.ingest = self->ingest,
+                                   .searches = self->searches,
+                                   .trust =
+                                       self->cluster->certificates.outgoing[node_edge_count(node)],
+                                   .every_ms = self->plan->scrape_every_ms,
+                                   .config_path = self->plan->scrape_config};
+    return cfg.every_ms > 0 ? scrape_start(node, &cfg, &self->scrape) : ERR_OK;
 }
 
 static enum err start_loki(void *state, struct err_note *note)
@@ -274,6 +280,7 @@ static const struct flag FLAGS[] = {
     {"metrics-disk", FLAG_MIB, "MIB", "Part of --logs-disk that metrics may use, oldest deleted first; 0 for half (default 0)", AT(metrics_disk)},
     {"logs-requests", FLAG_TEXT, "on|off", "Store the gateway's access log in the log store (default on)", AT(requests)},
     {"scrape-every", FLAG_MS, "TIME", "Interval for scraping and storing node and instance metrics; 0 to disable (default 15s)", AT(scrape_every)},
+    {"scrape-config", FLAG_TEXT, "FILE", "Prometheus configuration file with static targets and credentials for scraping (default: none)", AT(scrape_config)},
 };
 
 static const struct settings_section SECTIONS[] = {

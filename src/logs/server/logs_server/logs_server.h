@@ -21,6 +21,7 @@ struct logs_settings {
     uint64_t disk;                         /* MiB; 0 to use whatever the disk can spare */
     const char *requests;                  /* "on" or "off" */
     uint64_t scrape_every;                 /* scrape interval in ms; 0 disables scraping */
+    const char *scrape_config;             /* a path, or NULL */
 };
 
 /* The len of an address is 0 if its listener is disabled. */
@@ -33,9 +34,10 @@ struct logs_resolved_config {
     bool loki_unnamed; /* see struct listener */
     bool syslog_unnamed;
     bool receivers_unnamed[LOKI_RECEIVERS];
-    char syslog_timezone[64]; /* empty if unknown */
-    bool requests;            /* the access log goes to the log store */
-    uint64_t scrape_every_ms; /* 0 disables scraping */
+    char syslog_timezone[64];  /* empty if unknown */
+    bool requests;             /* the access log goes to the log store */
+    uint64_t scrape_every_ms;  /* 0 disables scraping */
+    const char *scrape_config; /* a path, or NULL */
     struct logstore_controller_cfg store;
 };
 

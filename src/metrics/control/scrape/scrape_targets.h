@@ -4,9 +4,6 @@
 
 #include "controller/controller.h"
 
-#define SCRAPE_LABEL_JOB      BYTES_LITERAL("job")
-#define SCRAPE_LABEL_INSTANCE BYTES_LITERAL("instance")
-
 struct scrape_target {
     struct bytes job;          /* name of the instance's service */
     struct bytes instance;     /* the instance's address, as HOST:PORT */

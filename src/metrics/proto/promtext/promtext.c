@@ -3,11 +3,12 @@
 
 #include "lines/sample.h"
 #include "logql_promql_parser/ql_parser.h"
+#include "mem/mem.h"
 #include "text/text.h"
 
 enum {
     /* allows one label too many, so that the batch writer rejects the sample */
-    SAMPLE_LABELS_MAX = BATCH_LABELS_MAX + 2,
+    SAMPLE_LABELS_MAX = BATCH_SERIES_LABELS_MAX + 2,
     SAMPLE_BEHIND_MS = 3600000,
     SAMPLE_AHEAD_MS = 600000
 };
@@ -16,10 +17,11 @@ enum {
 struct sample_parser {
     struct bytes rest;
     const struct promtext_target *target;
-    double time_unit_ms; /* the unit of timestamps */
-    struct label labels[SAMPLE_LABELS_MAX];
+    double time_unit_ms;                    /* the unit of timestamps */
+    struct label labels[SAMPLE_LABELS_MAX]; /* the metric name comes first */
     size_t count;
     struct buf storage; /* storage for renamed label names and unescaped values */
+    uint8_t scratch[BATCH_SERIES_LABELS_BYTES_MAX];
 };
 
 static bool is_space_or_tab(uint8_t byte)
@@ -52,13 +54,19 @@ static struct bytes consume_word(struct sample_parser *sample, uint8_t end)
     return word;
 }
 
-/* Reads and unescapes a quoted label value, starting after the opening quote. As in Prometheus, a
+/* Reads and unescapes a quoted name or value, starting after the opening quote. As in Prometheus, a
  * backslash that begins none of the three escapes is kept. */
-static bool parse_label_value(struct sample_parser *sample, struct bytes *ret_value)
+static bool parse_quoted_text(struct sample_parser *sample, struct bytes *ret_value)
 {
+    const struct bytes rest = sample->rest;
+    const struct bytes plain = bytes_of(rest.data, bytes_find(rest, '"'));
+    if (bytes_find(plain, '\\') == plain.len) {
+        sample->rest = bytes_from(rest, plain.len);
+        *ret_value = plain;
+        return consume_byte(sample, '"');
+    }
     struct writer to = writer_of(&sample->storage);
     const size_t at = sample->storage.len;
-    const struct bytes rest = sample->rest;
     size_t i = 0;
     for (; i < rest.len && rest.data[i] != '"'; i++) {
         const bool is_escape =
@@ -72,14 +80,14 @@ static bool parse_label_value(struct sample_parser *sample, struct bytes *ret_va
     return consume_byte(sample, '"') && to.err == ERR_OK;
 }
 
-static bool has_sample_label(const struct sample_parser *sample, struct bytes name)
+static struct label *find_sample_label(struct sample_parser *sample, struct bytes name)
 {
     for (size_t i = 0; i < sample->count; i++) {
         if (bytes_eq(sample->labels[i].name, name)) {
-            return true;
+            return &sample->labels[i];
         }
     }
-    return false;
+    return NULL;
 }
 
 /* Puts "exported_" before the name of `label` until no other label has that name. */
@@ -87,7 +95,8 @@ static bool add_exported_prefix(struct sample_parser *sample, struct label *labe
 {
     struct writer to = writer_of(&sample->storage);
     struct bytes name = label->name;
-    while (to.err == ERR_OK && has_sample_label(sample, name)) {
+    while (to.err == ERR_OK && (find_sample_label(sample, name) != NULL ||
+                                labels_get(sample->target->labels, name).len > 0)) {
         const size_t at = sample->storage.len;
         write_raw(&to, BYTES_LITERAL("exported_"));
         write_raw(&to, name);
@@ -97,18 +106,49 @@ static bool add_exported_prefix(struct sample_parser *sample, struct label *labe
     return to.err == ERR_OK;
 }
 
-/* Renames the sample's labels that collide with the labels of the target. */
-static bool rename_colliding_labels(struct sample_parser *sample)
+static void add_sample_label(struct sample_parser *sample, struct label label)
 {
-    const struct promtext_target *target = sample->target;
-    for (size_t i = 1 + target->label_count; i < sample->count; i++) {
-        for (size_t k = 0; k < target->label_count; k++) {
-            if (bytes_eq(sample->labels[i].name, target->labels[k].name) &&
-                !add_exported_prefix(sample, &sample->labels[i])) {
-                return false;
-            }
-        }
+    if (label.value.len > 0 && sample->count < SAMPLE_LABELS_MAX) {
+        sample->labels[sample->count++] = label;
     }
+}
+
+static bool add_target_labels(struct sample_parser *sample)
+{
+    struct bytes rest = sample->target->labels;
+    for (struct label label; labels_next(&rest, &label);) {
+        struct label *own = find_sample_label(sample, label.name);
+        if (own != NULL && sample->target->honors_labels) {
+            continue;
+        }
+        if (own != NULL && !add_exported_prefix(sample, own)) {
+            return false;
+        }
+        add_sample_label(sample, label);
+    }
+    return true;
+}
+
+/* Reads one label, or a quoted metric name. */
+static bool parse_sample_label(struct sample_parser *sample)
+{
+    struct label label = {0};
+    const bool is_quoted = consume_byte(sample, '"');
+    if (!is_quoted) {
+        label.name = consume_word(sample, '=');
+    }
+    if (is_quoted ? !parse_quoted_text(sample, &label.name) : !label_name_is_valid(label.name)) {
+        return false;
+    }
+    if (!consume_byte(sample, '=')) {
+        const bool is_metric_name = is_quoted && sample->labels[0].value.len == 0;
+        sample->labels[0].value = label.name;
+        return is_metric_name;
+    }
+    if (!consume_byte(sample, '"') || !parse_quoted_text(sample, &label.value)) {
+        return false;
+    }
+    add_sample_label(sample, label);
     return true;
 }
 
@@ -116,13 +156,8 @@ static bool rename_colliding_labels(struct sample_parser *sample)
 static bool parse_sample_labels(struct sample_parser *sample)
 {
     while (!consume_byte(sample, '}')) {
-        struct label label = {.name = consume_word(sample, '=')};
-        if (!label_name_is_valid(label.name) || !consume_byte(sample, '=') ||
-            !consume_byte(sample, '"') || !parse_label_value(sample, &label.value)) {
+        if (!parse_sample_label(sample)) {
             return false;
-        }
-        if (label.value.len > 0 && sample->count < SAMPLE_LABELS_MAX) {
-            sample->labels[sample->count++] = label;
         }
         if (!consume_byte(sample, ',')) {
             return consume_byte(sample, '}');
@@ -150,7 +185,7 @@ static enum err parse_sample_timestamp(struct sample_parser *sample, int64_t *re
 {
     const struct bytes word = consume_word(sample, '#');
     double time_ms = 0;
-    if (word.len == 0) {
+    if (word.len == 0 || sample->target->ignores_timestamps) {
         *ret_time = sample->target->time;
         return ERR_OK;
     }
@@ -167,28 +202,25 @@ static enum err parse_sample_timestamp(struct sample_parser *sample, int64_t *re
 }
 
 /* Writes the sample of one line. Returns the same errors as parse_sample_timestamp. */
-static enum err parse_sample_into_batch(struct bytes line, const struct promtext_target *target,
-                                        double time_unit_ms, struct batch_writer *to)
+static enum err parse_sample_into_batch(struct sample_parser *sample, struct bytes line,
+                                        struct batch_writer *to)
 {
-    uint8_t scratch[BATCH_LABELS_BYTES_MAX];
-    struct sample_parser sample = {.rest = line,
-                                   .target = target,
-                                   .time_unit_ms = time_unit_ms,
-                                   .storage = {scratch, 0, sizeof(scratch), sizeof(scratch)}};
-    const struct bytes name = consume_word(&sample, '{');
-    sample.labels[sample.count++] = (struct label){LABEL_METRIC, name};
-    for (size_t i = 0; i < target->label_count; i++) {
-        sample.labels[sample.count++] = target->labels[i];
-    }
+    sample->rest = line;
+    sample->storage =
+        (struct buf){sample->scratch, 0, sizeof(sample->scratch), sizeof(sample->scratch)};
+    const struct bytes name = consume_word(sample, '{');
+    sample->labels[0] = (struct label){LABEL_METRIC, name};
+    sample->count = 1;
     double value = 0;
     int64_t time = 0;
-    if (!is_metric_name(name) || (consume_byte(&sample, '{') && !parse_sample_labels(&sample)) ||
-        !rename_colliding_labels(&sample) ||
-        !ql_read_number(consume_word(&sample, ' '), QL_NUMBER, &value)) {
+    if ((name.len > 0 && !is_metric_name(name)) ||
+        (consume_byte(sample, '{') && !parse_sample_labels(sample)) ||
+        sample->labels[0].value.len == 0 || !add_target_labels(sample) ||
+        !ql_read_number(consume_word(sample, ' '), QL_NUMBER, &value)) {
         return ERR_BAD_INPUT;
     }
-    TRY(parse_sample_timestamp(&sample, &time));
-    batch_begin_series(to, sample.labels, sample.count);
+    TRY(parse_sample_timestamp(sample, &time));
+    batch_begin_series(to, sample->labels, sample->count);
     batch_add_sample(to, time, value);
     return ERR_OK;
 }
@@ -211,40 +243,44 @@ static void reject_sample(struct batch_writer *to, enum err err, size_t line_num
     batch_reject_lines(to, 1, &why);
 }
 
-enum err promtext_read(struct bytes text, const struct promtext_target *target,
-                       struct batch_writer *to, struct err_note *note)
+struct promtext_page promtext_page_of(struct bytes text)
 {
-    CHECK(target->label_count <= PROMTEXT_TARGET_LABELS_MAX);
     /* UTF-8 byte order mark, which .NET writers put first */
     const struct bytes mark = BYTES_LITERAL("\xef\xbb\xbf");
     text = bytes_from(text, bytes_has_prefix(text, mark) ? mark.len : 0);
-    const double time_unit_ms = detect_timestamp_unit_ms(text);
-    bool has_sample = false;
-    size_t samples = 0;
-    for (size_t number = 1; text.len > 0; number++) {
-        const size_t end = bytes_find(text, '\n');
-        const struct bytes line = text_trim(bytes_of(text.data, end));
-        text = bytes_from(text, end < text.len ? end + 1 : end);
+    return (struct promtext_page){.rest = text, .time_unit_ms = detect_timestamp_unit_ms(text)};
+}
+
+enum err promtext_read(struct promtext_page *page, const struct promtext_target *target,
+                       size_t batch_bytes, struct batch_writer *to, struct err_note *note)
+{
+    struct sample_parser *sample = mem_alloc(sizeof(*sample));
+    sample->target = target;
+    sample->time_unit_ms = page->time_unit_ms;
+    bool has_line = false;
+    while (page->rest.len > 0 && to->to->len < batch_bytes && to->err == ERR_OK) {
+        const size_t end = bytes_find(page->rest, '\n');
+        const struct bytes line = text_trim(bytes_of(page->rest.data, end));
+        page->rest = bytes_from(page->rest, end < page->rest.len ? end + 1 : end);
+        page->lines_read++;
         if (line.len == 0 || line.data[0] == '#') {
             continue;
         }
-        const enum err err = parse_sample_into_batch(line, target, time_unit_ms, to);
+        const enum err err = parse_sample_into_batch(sample, line, to);
         if (err != ERR_OK) {
-            reject_sample(to, err, number);
+            reject_sample(to, err, page->lines_read);
         }
-        has_sample |= err != ERR_BAD_INPUT;
-        if (samples++ == 0 && line.data[0] == '<') {
+        page->has_sample |= err != ERR_BAD_INPUT;
+        if (!has_line && !page->has_sample && line.data[0] == '<') {
             /* The text is HTML. Stop, because lines such as "margin: 0 auto" would parse as
              * samples. */
-            break;
+            page->rest.len = 0;
         }
-        if (samples > PROMTEXT_SAMPLES_MAX || to->err != ERR_OK) {
-            return err_note_set(note, ERR_TOO_LARGE, "the response exceeds %d samples or %d MiB",
-                                PROMTEXT_SAMPLES_MAX, BATCH_BYTES_MAX >> 20);
-        }
+        has_line = true;
     }
-    if (samples > 0 && !has_sample) {
+    mem_free(sample);
+    if (has_line && !page->has_sample) {
         return err_note_set(note, ERR_BAD_INPUT, "%s", to->why.text);
     }
-    return ERR_OK;
+    return to->err != ERR_OK ? batch_writer_error(to, note) : ERR_OK;
 }

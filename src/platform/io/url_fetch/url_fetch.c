@@ -115,7 +115,9 @@ struct url_fetcher *url_fetcher_new(struct loop *loop)
     struct url_fetcher *fetcher = mem_alloc(sizeof(*fetcher));
     fetcher->loop = loop;
     fetcher->limit = URL_FETCHES_MAX;
-    http_client_init(&fetcher->client, loop, &HTTP_CLIENT_LIMITS_DEFAULT);
+    struct http_client_limits limits = HTTP_CLIENT_LIMITS_DEFAULT;
+    limits.fetches_max = UINT32_MAX; /* The fetcher has its own limit. */
+    http_client_init(&fetcher->client, loop, &limits);
     return fetcher;
 }
 
@@ -192,6 +194,12 @@ void url_fetch_cancel(struct url_fetch *handle)
     }
 }
 
+static enum err on_http_body_piece(struct http_fetch *fetch, struct bytes piece)
+{
+    struct url_fetch *handle = CONTAINER_OF(fetch, struct fetch_operation, fetch)->handle;
+    return handle != NULL ? handle->take(handle, piece) : ERR_CANCELED;
+}
+
 static void on_http_response(struct http_fetch *fetch, enum err err)
 {
     struct fetch_operation *operation = CONTAINER_OF(fetch, struct fetch_operation, fetch);
@@ -254,6 +262,7 @@ static void start_http_request(struct fetch_operation *operation, size_t addr_co
         .server_name = bytes_of_str(operation->host),
         .authorities = request->authorities,
         .on_done = on_http_response,
+        .take = operation->handle->take != NULL ? on_http_body_piece : NULL,
     };
     if (request->custom != NULL) {
         operation->fetch.method = request->custom->method;
@@ -262,6 +271,9 @@ static void start_http_request(struct fetch_operation *operation, size_t addr_co
         operation->fetch.body = request->custom->body;
         operation->fetch.unverified = request->custom->unverified;
         operation->fetch.cut_body = request->custom->cut_body;
+        if (request->custom->server_name.len > 0) {
+            operation->fetch.server_name = request->custom->server_name;
+        }
     }
     http_fetch_start(&operation->fetcher->client, &operation->fetch);
 }

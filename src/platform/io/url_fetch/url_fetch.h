@@ -38,6 +38,7 @@ struct url_fetch_overrides {
     struct bytes body;
     bool unverified;
     bool cut_body;
+    struct bytes server_name; /* empty for the URL's host */
 };
 
 struct url_fetch_request {
@@ -69,6 +70,8 @@ struct url_fetch {
      * data from the request or the response body. */
     void (*done)(struct url_fetch *handle, enum err err, struct bytes answer,
                  struct err_note *note);
+    /* If not NULL, receives the body of a 2xx response in pieces, as in struct http_fetch. */
+    enum err (*take)(struct url_fetch *handle, struct bytes piece);
     /* the internal copy of the request; valid only inside done() with ERR_OK */
     const struct url_fetch_request *request;
     /* the response, whatever its status, or NULL if there was none; valid only inside done() */

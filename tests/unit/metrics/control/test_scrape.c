@@ -1,8 +1,10 @@
-/* Tests the decisions of the scraper: which redirects it follows, and which series get a marker. */
+/* Tests the decisions of the scraper: its redirects, its markers and its configuration. */
+#include "clk/clk.h"
 #include "lines/sample.h"
 #include "promtext/promtext.h"
 #include "scrape/scrape_redirect.h"
 #include "scrape/scrape_series.h"
+#include "scrape_config/scrape_config.h"
 #include "test.h"
 
 #include <stdio.h>
@@ -38,13 +40,8 @@ static void redirects_stay_on_the_host_and_keep_tls(void **state)
 
 /* ---- markers --------------------------------------------------------------------------------- */
 
-enum {
-    SELF = 1,
-    OTHER = 2,
-    NOBODY = 0
-};
-
-static struct scrape_series_tracker all = {.seed = {1, 2}};
+static atomic_size_t series_bytes;
+static struct scrape_series_set series;
 static char stored[256];
 
 static void describe_stored_samples(const struct buf *batch)
@@ -63,15 +60,13 @@ static void describe_stored_samples(const struct buf *batch)
     }
 }
 
-/* Runs a round with one target, or none if `scraper_node` is NOBODY. `page` is NULL if no scrape is
- * stored. Returns the names of the stored samples, with "-" before each marker. */
-static const char *run_round(raft_node_id scraper_node, const char *page)
+/* Returns the names of the stored samples, with "-" before each marker. */
+static const char *scrape_page(const char *text)
 {
-    const struct scrape_target target = {BYTES_LITERAL("j"), BYTES_LITERAL("i"),
-                                         .scraper_node = scraper_node};
-    const struct label labels[] = {{SCRAPE_LABEL_JOB, target.job},
-                                   {SCRAPE_LABEL_INSTANCE, target.instance}};
-    const int64_t time = all.round_time + (int64_t)CLK_S(15);
+    static int64_t time;
+    time += (int64_t)CLK_S(15);
+    const struct promtext_target target = {.labels = BYTES_LITERAL("\3job\1j"), .time = time};
+    struct promtext_page page = promtext_page_of(bytes_of_str(text));
     struct buf batches[2];
     struct batch_writer writers[2];
     for (size_t i = 0; i < 2; i++) {
@@ -79,99 +74,116 @@ static const char *run_round(raft_node_id scraper_node, const char *page)
         batch_writer_init(&writers[i], &batches[i]);
         writers[i].has_binary_samples = true;
     }
-    scrape_series_begin_round(&all, time);
-    if (scraper_node != NOBODY) {
-        scrape_series_register_target(&all, &target, SELF);
-    }
-    scrape_series_mark_unlisted_targets(&all,
-                                        &(struct controller_live_nodes){SELF, 2, {SELF, OTHER}});
-    if (page != NULL) {
-        assert_int_equal(promtext_read(bytes_of_str(page),
-                                       &(struct promtext_target){labels, 2, time}, &writers[0],
-                                       NULL),
-                         ERR_OK);
-        scrape_series_copy_new_samples(&all, &target, buf_bytes(&batches[0]), time, &writers[1]);
-    }
-    scrape_series_mark_stale(&all, &writers[1]);
+    assert_int_equal(promtext_read(&page, &target, BATCH_BYTES_MAX, &writers[0], NULL), ERR_OK);
+    scrape_series_begin_scrape(&series);
+    scrape_series_copy_new_samples(&series, buf_bytes(&batches[0]), time, &writers[1]);
+    assert_true(scrape_series_mark_missing(&series, time, BATCH_BYTES_MAX, &writers[1]));
     describe_stored_samples(&batches[1]);
     buf_done(&batches[0]);
     buf_done(&batches[1]);
     return stored;
 }
 
-/* Runs a lookup that finds the series "old", or that fails. Returns the number of selectors. */
-static size_t run_series_lookup(bool succeeds)
-{
-    uint8_t scratch[64];
-    struct buf key = {scratch, 0, sizeof(scratch), sizeof(scratch)};
-    struct label labels[] = {{LABEL_METRIC, BYTES_LITERAL("old")},
-                             {SCRAPE_LABEL_JOB, BYTES_LITERAL("j")},
-                             {SCRAPE_LABEL_INSTANCE, BYTES_LITERAL("i")}};
-    assert_int_equal(labels_encode(labels, COUNT_OF(labels), &key), ERR_OK);
-    struct bytes selectors[SEARCH_SELECTORS_MAX];
-    struct buf texts;
-    buf_init(&texts, 1024);
-    const size_t count = scrape_series_begin_stored_lookup(&all, &texts, selectors);
-    const struct search_stream_totals tally = {.key = buf_bytes(&key),
-                                               .newest = all.round_time - 1};
-    const struct search_result result = {.tallies = &tally, .tally_count = count};
-    scrape_series_end_stored_lookup(&all, succeeds ? &result : NULL);
-    buf_done(&texts);
-    return count;
-}
-
-static int reset_series_tracker(void **state)
-{
-    (void)state;
-    scrape_series_done(&all);
-    all = (struct scrape_series_tracker){.seed = {1, 2}};
-    return 0;
-}
-
 static void a_series_gets_one_stale_marker_when_it_ends(void **state)
 {
     (void)state;
-    assert_string_equal(run_round(SELF, "a 1\nb 1\na 2\ntimed 1 5"), "a b timed ");
-    assert_string_equal(run_round(SELF, "a 1\ntimed 1 5"), "a -b ");
-    assert_string_equal(run_round(SELF, NULL), "");
-    assert_string_equal(run_round(SELF, "a 1\ntimed 1 4\ntimed 1 6"), "a timed ");
-    assert_string_equal(run_round(NOBODY, NULL), "-a ");
-    assert_string_equal(run_round(NOBODY, NULL), "");
+    scrape_series_init(&series, (struct hash_seed){1, 2}, &series_bytes);
+    assert_string_equal(scrape_page("a 1\nb 1\na 2\ntimed 1 5"), "a b timed ");
+    assert_string_equal(scrape_page("a 1\ntimed 1 5"), "a -b ");
+    scrape_series_add_stored(&series, BYTES_LITERAL("\10__name__\3old\3job\1j"));
+    scrape_series_add_stored(&series, BYTES_LITERAL("\10__name__\1a\3job\1j"));
+    assert_string_equal(scrape_page("a 1\ntimed 1 4\ntimed 1 6"), "a timed -old ");
+    assert_string_equal(scrape_page(""), "-a ");
+    assert_string_equal(scrape_page(""), "");
+    assert_int_equal(atomic_load(&series_bytes), 0);
+    scrape_series_clear(&series);
 }
 
-static void a_target_that_moves_keeps_its_series(void **state)
+/* ---- the configuration ----------------------------------------------------------------------- */
+
+static enum err read_secret_file(struct scrape_config_reader *reader, struct bytes path,
+                                 struct buf *to, struct err_note *note)
 {
-    (void)state;
-    assert_string_equal(run_round(SELF, "a 1"), "a ");
-    assert_int_equal(run_series_lookup(true), 1);
-    assert_string_equal(run_round(SELF, "a 1"), "a -old ");
-    assert_int_equal(run_series_lookup(true), 0);
-    assert_string_equal(run_round(OTHER, NULL), "");
-    assert_string_equal(run_round(SELF, "b 1"), "b ");
-    assert_int_equal(run_series_lookup(true), 1);
+    (void)reader;
+    return bytes_eq_str(path, "secret") ? buf_append(to, BYTES_LITERAL("word\r\n"))
+                                        : err_note_set(note, ERR_NOT_FOUND, "no such file");
 }
 
-static void the_target_of_another_node_is_ended_after_a_lookup(void **state)
+/* Describes the only job of a file, or returns why it is left out. */
+static const char *read_job(const char *keys)
+{
+    static char text[8192];
+    struct arena arena;
+    arena_init(&arena, 4096, 1 << 20);
+    struct scrape_config_reader reader = {
+        .arena = &arena, .node_name = BYTES_LITERAL("n1"), .read_file = read_secret_file};
+    (void)snprintf(text, sizeof(text), "scrape_configs: [{job_name: j, %s}]", keys);
+    assert_int_equal(scrape_config_read(&reader, bytes_of_str(text), NULL), ERR_OK);
+    struct buf out = {(uint8_t *)text, 0, sizeof(text) - 1, sizeof(text) - 1};
+    const struct scrape_job *job = reader.jobs;
+    CHECK_OK(
+        buf_append(&out, job != NULL ? job->authorization : bytes_of_str(reader.skip_reason.text)));
+    if (job != NULL && job->targets != NULL) {
+        CHECK_OK(buf_append(&out, job->targets->url));
+        CHECK_OK(labels_print(job->targets->labels, &out));
+    }
+    text[out.len] = '\0';
+    arena_done(&arena);
+    return text;
+}
+
+static void jobs_are_read_as_prometheus_reads_them(void **state)
 {
     (void)state;
-    assert_string_equal(run_round(OTHER, NULL), "");
-    assert_int_equal(run_series_lookup(true), 0);
-    assert_string_equal(run_round(NOBODY, NULL), "");
-    assert_int_equal(run_series_lookup(false), 1);
-    assert_int_equal(run_series_lookup(true), 1);
-    assert_string_equal(run_round(NOBODY, NULL), "-old ");
-    assert_int_equal(all.bytes, 0);
+    static const char *const rows[][2] = {
+        {"static_configs: [{targets: ['db:9187'], labels: {env: prod}}]",
+         "http://db:9187/metrics{env=\"prod\", instance=\"db:9187\", job=\"j\"}"},
+        {"scheme: https, metrics_path: m, static_configs: [{targets: ['localhost:1']}]",
+         "https://localhost:1/m{instance=\"localhost:1\", job=\"j\", node=\"n1\"}"},
+        {"params: {m: [a, 'b&'], t: [x]}, static_configs: "
+         "[{targets: ['localhost:1'], labels: {__param_t: y, instance: y}}]",
+         "http://localhost:1/metrics?m=a&m=b%26&t=y{instance=\"y\", job=\"j\"}"},
+        {"basic_auth: {username: u, password_file: secret}", "Basic dTp3b3Jk"},
+        {"authorization: {type: Token, credentials: t}", "Token t"},
+        {"bearer_token_file: secret", "Bearer word"},
+        {"bearer_token_file: gone", "bearer_token_file cannot be read: no such file"},
+        {"bearer_token: \"a\\nb\"", "line break"},
+        {"bearer_token: t, basic_auth: {username: u}", "cannot be combined"},
+        {"relabel_configs: []", "job \"j\": line 1: relabel_configs is not supported"},
+        {"scrape_interval: 15", "scrape_interval must be from 100ms to 4m"},
+        {"static_configs: [{targets: ['http://a:1']}]", "must be HOST:PORT"},
+        {"static_configs: [{targets: a}]", "targets must be a list"},
+        {"tls_config: {cert_file: secret}", "needs both"},
+        {"metrics_path: /m", "needs static_configs"},
+    };
+    for (size_t i = 0; i < COUNT_OF(rows); i++) {
+        if (strstr(read_job(rows[i][0]), rows[i][1]) == NULL) {
+            fail_msg("%s gives %s", rows[i][0], read_job(rows[i][0]));
+        }
+    }
+}
+
+/* Tests the limit SCRAPE_CONFIG_LABELS_MAX. */
+static void a_target_has_labels_up_to_the_limit(void **state)
+{
+    (void)state;
+    for (int count = SCRAPE_CONFIG_LABELS_MAX; count <= SCRAPE_CONFIG_LABELS_MAX + 1; count++) {
+        char keys[2048] = "static_configs: [{targets: [a], labels: {";
+        for (int i = 0; i < count; i++) {
+            (void)snprintf(keys + strlen(keys), 32, "l%d: v%s", i, i + 1 < count ? ", " : "}}]");
+        }
+        assert_int_equal(strstr(read_job(keys), "more than 64") != NULL,
+                         count > SCRAPE_CONFIG_LABELS_MAX);
+    }
 }
 
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(redirects_stay_on_the_host_and_keep_tls),
-        cmocka_unit_test_teardown(a_series_gets_one_stale_marker_when_it_ends,
-                                  reset_series_tracker),
-        cmocka_unit_test_teardown(a_target_that_moves_keeps_its_series, reset_series_tracker),
-        cmocka_unit_test_teardown(the_target_of_another_node_is_ended_after_a_lookup,
-                                  reset_series_tracker),
+        cmocka_unit_test(a_series_gets_one_stale_marker_when_it_ends),
+        cmocka_unit_test(jobs_are_read_as_prometheus_reads_them),
+        cmocka_unit_test(a_target_has_labels_up_to_the_limit),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -161,11 +161,12 @@ static void a_full_buffer_and_a_cut_batch_are_noticed_at_every_byte(void **state
 
 static enum err read_exposition(struct bytes text, struct buf *batch, struct err_note *note)
 {
-    const struct label job[] = {LABEL("job", "shop")};
+    const struct promtext_target target = {.labels = BYTES_LITERAL("\3job\4shop"), .time = 9};
+    struct promtext_page page = promtext_page_of(text);
     struct batch_writer writer;
     buf_clear(batch);
     batch_writer_init(&writer, batch);
-    return promtext_read(text, &(struct promtext_target){job, 1, 9}, &writer, note);
+    return promtext_read(&page, &target, BATCH_BYTES_MAX, &writer, note);
 }
 
 static void an_exposition_becomes_samples_with_the_labels_of_its_target(void **state)
@@ -195,6 +196,7 @@ static void labels_and_timestamps_are_read_as_prometheus_reads_them(void **state
          "{__name__=\"a\", exported_exported_job=\"1\", exported_job=\"2\", job=\"shop\"} 9 1 {};"},
         {"a{p=\"C:\\temp\"} 1", "{__name__=\"a\", job=\"shop\", p=\"C:\\\\temp\"} 9 1 {};"},
         {"a 1 0.25 # {} 7 1\n# EOF\n", "{__name__=\"a\", job=\"shop\"} 250000000 1 {};"},
+        {"{\"a.b\", \"c\"=\"d\"} 1", "{__name__=\"a.b\", c=\"d\", job=\"shop\"} 9 1 {};"},
         {"a 1 600001\na 2 NaN\na{b=\"1\",b=\"2\"} 3", ""},
     };
     struct buf batch;

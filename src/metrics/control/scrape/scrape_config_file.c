@@ -1,0 +1,138 @@
+/* Reads the files of the scrape configuration, and opens the client certificates of its jobs. */
+#include "scrape/scrape_config_file.h"
+
+#include "file/file.h"
+#include "list/list.h"
+#include "map/map.h"
+#include "tls/tls.h"
+
+#include <limits.h>
+#include <stdio.h>
+
+enum {
+    ARENA_CHUNK_BYTES = 16 * 1024,
+    ARENA_BYTES_MAX = 16 * SCRAPE_CONFIG_BYTES_MAX
+};
+
+struct config_loader {
+    struct scrape_config_reader reader;
+    const char *path;
+    uint64_t fingerprint;
+};
+
+/* As in Prometheus, a relative path starts at the directory of the configuration file. */
+static void resolve_path(const struct config_loader *loader, struct bytes path, char dest[PATH_MAX])
+{
+    const char *slash = strrchr(loader->path, '/');
+    const bool is_relative = slash != NULL && !bytes_has_prefix(path, BYTES_LITERAL("/"));
+    (void)snprintf(dest, PATH_MAX, "%.*s%.*s", is_relative ? (int)(slash - loader->path) + 1 : 0,
+                   loader->path, BYTES_PRINT(path));
+}
+
+static enum err read_and_fingerprint(struct config_loader *loader, const char *path, struct buf *to,
+                                     struct err_note *note)
+{
+    const enum err err = file_read_text(path, to, note);
+    loader->fingerprint =
+        hash_bytes((struct hash_seed){loader->fingerprint, (uint64_t)err}, buf_bytes(to));
+    return err == ERR_FULL ? err_note_set(note, ERR_TOO_LARGE, "the file is larger than %d MiB",
+                                          SCRAPE_CONFIG_BYTES_MAX >> 20)
+                           : err;
+}
+
+static enum err read_named_file(struct scrape_config_reader *reader, struct bytes path,
+                                struct buf *to, struct err_note *note)
+{
+    struct config_loader *loader = CONTAINER_OF(reader, struct config_loader, reader);
+    char resolved[PATH_MAX];
+    resolve_path(loader, path, resolved);
+    return read_and_fingerprint(loader, resolved, to, note);
+}
+
+/* Leaves out the jobs whose certificates are unusable. */
+static void open_client_certificates(struct config_loader *loader)
+{
+    struct scrape_config_reader *reader = &loader->reader;
+    for (struct scrape_job **link = &reader->jobs; *link != NULL;) {
+        struct scrape_job *job = *link;
+        char certificate[PATH_MAX];
+        char key[PATH_MAX];
+        struct err_note note = {""};
+        resolve_path(loader, job->certificate_path, certificate);
+        resolve_path(loader, job->key_path, key);
+        const struct tls_trust files = {.certificate = certificate, .key = key};
+        if (job->key_path.len == 0 || tls_context_trust(&files, &job->tls, &note) == ERR_OK) {
+            link = &job->next;
+            continue;
+        }
+        *link = job->next;
+        if (reader->skipped++ == 0) {
+            (void)err_note_set(&reader->skip_reason, ERR_BAD_INPUT, "job \"%.*s\": %s",
+                               BYTES_PRINT(job->name), note.text);
+        }
+    }
+}
+
+enum err scrape_config_file_load(const char *path, const char *node_name, uint64_t known,
+                                 struct scrape_config_file **ret_config, struct err_note *note)
+{
+    struct scrape_config_file *config = mem_alloc(sizeof(*config));
+    config->references = 1;
+    arena_init(&config->arena, ARENA_CHUNK_BYTES, ARENA_BYTES_MAX);
+    struct config_loader loader = {.reader = {.arena = &config->arena,
+                                              .node_name = bytes_of_str(node_name),
+                                              .read_file = read_named_file},
+                                   .path = path};
+    struct buf text;
+    buf_init(&text, SCRAPE_CONFIG_BYTES_MAX);
+    enum err err = read_and_fingerprint(&loader, path, &text, note);
+    if (err == ERR_OK) {
+        err = scrape_config_read(&loader.reader, buf_bytes(&text), note);
+    }
+    buf_done(&text);
+    if (err != ERR_OK || loader.fingerprint == known) {
+        scrape_config_file_unref(config);
+        *ret_config = NULL;
+        return err;
+    }
+    open_client_certificates(&loader);
+    config->fingerprint = loader.fingerprint;
+    config->jobs = loader.reader.jobs;
+    config->unused_keys = loader.reader.unused_keys;
+    if (loader.reader.skipped > 0) {
+        (void)err_note_set(&config->fault, ERR_BAD_INPUT, "%s (jobs that are not scraped: %u)",
+                           loader.reader.skip_reason.text, loader.reader.skipped);
+    }
+    *ret_config = config;
+    return ERR_OK;
+}
+
+struct scrape_config_file *scrape_config_file_ref(struct scrape_config_file *config)
+{
+    if (config != NULL) {
+        config->references++;
+    }
+    return config;
+}
+
+void scrape_config_file_unref(struct scrape_config_file *config)
+{
+    if (config == NULL || --config->references > 0) {
+        return;
+    }
+    for (const struct scrape_job *job = config->jobs; job != NULL; job = job->next) {
+        tls_context_free(job->tls);
+    }
+    arena_done(&config->arena);
+    mem_free(config);
+}
+
+const struct scrape_job *scrape_config_file_job_of_service(const struct scrape_config_file *config,
+                                                           struct bytes service)
+{
+    const struct scrape_job *job = config != NULL ? config->jobs : NULL;
+    while (job != NULL && (job->has_static_configs || !bytes_eq(job->name, service))) {
+        job = job->next;
+    }
+    return job;
+}

@@ -1,0 +1,29 @@
+/* Loads the scrape configuration from its file, together with the files that it names. */
+#ifndef SCRAPE_SCRAPE_CONFIG_FILE_H
+#define SCRAPE_SCRAPE_CONFIG_FILE_H
+
+#include "scrape_config/scrape_config.h"
+
+/* One version of the configuration. It never changes, and only one thread may count references. */
+struct scrape_config_file {
+    uint32_t references;
+    uint64_t fingerprint; /* of the contents of all files */
+    struct arena arena;
+    struct scrape_job *jobs;
+    struct err_note fault; /* why jobs are left out; empty if none is */
+    struct err_note unused_keys;
+};
+
+/* Reads the files; blocks. `*ret_config` has one reference, or is NULL if the contents still have
+ * the fingerprint `known`. Sets `note` if the file is unreadable or invalid as a whole. */
+ERR_CHECKED enum err scrape_config_file_load(const char *path, const char *node_name,
+                                             uint64_t known, struct scrape_config_file **ret_config,
+                                             struct err_note *note);
+/* Both functions accept NULL. */
+struct scrape_config_file *scrape_config_file_ref(struct scrape_config_file *config);
+void scrape_config_file_unref(struct scrape_config_file *config);
+/* Returns the job that has the settings for the instances of `service`, or NULL. */
+const struct scrape_job *scrape_config_file_job_of_service(const struct scrape_config_file *config,
+                                                           struct bytes service);
+
+#endif

@@ -1,0 +1,71 @@
+/* Reads the scrape jobs of a Prometheus configuration file (ADR 0144).
+ *
+ * A job that has an unknown or invalid key is left out and reported, because scraping it without
+ * that key could store other series than its author expects. The other jobs are kept.
+ *
+ * Source: "Configuration" in the documentation of Prometheus, <scrape_config>. */
+#ifndef SCRAPE_CONFIG_SCRAPE_CONFIG_H
+#define SCRAPE_CONFIG_SCRAPE_CONFIG_H
+
+#include "lines/labels.h"
+#include "mem/mem.h"
+
+#define SCRAPE_LABEL_JOB      BYTES_LITERAL("job")
+#define SCRAPE_LABEL_INSTANCE BYTES_LITERAL("instance")
+
+enum {
+    /* Limit (bytes): The file that `scrape-config` names, and each file that it refers to. */
+    SCRAPE_CONFIG_BYTES_MAX = 16 * 1024 * 1024,
+    /* Limit (count): The labels that the scrape configuration gives to one target. */
+    SCRAPE_CONFIG_LABELS_MAX = 64,
+    SCRAPE_MIN_MS = 100,
+    SCRAPE_MAX_MS = 240000 /* PromQL looks back for five minutes */
+};
+
+struct tls_context;
+
+struct scrape_static_target {
+    struct scrape_static_target *next;
+    struct bytes labels; /* a label set with `job` and `instance` */
+    struct bytes url;
+};
+
+/* A job without static targets has the settings for the instances of the service with its name. */
+struct scrape_job {
+    struct scrape_job *next;
+    struct bytes name;
+    uint64_t every_ms;   /* 0 if not set */
+    uint64_t timeout_ms; /* 0 if not set */
+    bool honors_labels;
+    bool ignores_timestamps;
+    bool ignores_redirects;
+    struct bytes authorization; /* the value of the header; empty for none */
+    struct bytes authorities;   /* PEM; empty for the node's default CAs */
+    struct bytes server_name;   /* the name in the certificate; empty for the target's host */
+    bool is_unverified;
+    struct bytes certificate_path; /* both empty without a client certificate */
+    struct bytes key_path;
+    struct tls_context *tls; /* for the caller's use */
+    bool has_static_configs;
+    struct scrape_static_target *targets;
+};
+
+struct scrape_config_reader {
+    struct arena *arena; /* receives the jobs */
+    /* The value of the label `node`, which tells apart the loopback targets of different nodes. */
+    struct bytes node_name;
+    /* Appends the contents of a file that the configuration names. */
+    enum err (*read_file)(struct scrape_config_reader *reader, struct bytes path, struct buf *to,
+                          struct err_note *note);
+    /* The results. */
+    struct scrape_job *jobs;
+    uint32_t skipped;            /* jobs that were left out */
+    struct err_note skip_reason; /* of the first of them; never contains a credential */
+    struct err_note unused_keys; /* names the top-level keys that do not configure scraping */
+};
+
+/* Returns ERR_BAD_INPUT or ERR_TOO_LARGE, and sets `note`, if the whole file is unusable. */
+ERR_CHECKED enum err scrape_config_read(struct scrape_config_reader *reader, struct bytes file,
+                                        struct err_note *note);
+
+#endif

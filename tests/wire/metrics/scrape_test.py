@@ -1,0 +1,166 @@
+#!/usr/bin/env python3
+"""Static targets, TLS, credentials, hanging targets and large pages, on three nodes: scrape_test.py FLOTILLA [CASE...]."""
+
+import base64
+import contextlib
+import http.server
+import json
+import pathlib
+import socket
+import ssl
+import sys
+import threading
+import urllib.parse
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import limits  # noqa: E402
+import rig  # noqa: E402
+from certificates import certificate  # noqa: E402
+from rig import wait_until  # noqa: E402
+
+EVERY_MS = 500
+LIMIT_S = 120
+ALL = (1, 2, 3)
+
+
+class Exporter(http.server.ThreadingHTTPServer):
+    """Serves `page` to requests that have the header `authorization`."""
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        server: "Exporter"
+
+        def do_GET(self) -> None:
+            is_allowed = self.headers.get("Authorization") == self.server.authorization
+            page = self.server.page if is_allowed else b""
+            if self.server.serves_once:
+                self.server.page = b""
+            self.server.requests += 1
+            self.send_response(200 if is_allowed else 401)
+            self.send_header("Content-Length", str(len(page)))
+            self.end_headers()
+            self.wfile.write(page)
+
+        def log_message(self, *_: object) -> None:
+            pass
+
+    def __init__(self, page: bytes, authorization: str | None = None, tls: ssl.SSLContext | None = None, serves_once: bool = False) -> None:
+        super().__init__(("127.0.0.1", 0), Exporter.Handler)
+        self.page, self.authorization, self.serves_once, self.requests = page, authorization, serves_once, 0
+        self.at = f"127.0.0.1:{self.server_port}"
+        if tls is not None:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def handle_error(self, *_: object) -> None:
+        pass
+
+
+def write_config(text: str, nodes: tuple[int, ...]) -> None:
+    for number in nodes:
+        draft = CLUSTER.root / "draft"
+        draft.write_text(text)
+        draft.replace(CLUSTER.root / f"scrape-{number}.yml")
+
+
+def configure(*jobs: dict[str, Any], nodes: tuple[int, ...] = (1,)) -> None:
+    write_config(json.dumps({"scrape_configs": jobs}), nodes)
+
+
+def static(name: str, *targets: str, **keys: Any) -> dict[str, Any]:
+    return {"job_name": name, "static_configs": [{"targets": targets, "labels": keys.pop("labels", {})}], **keys}
+
+
+def result(query: str) -> list[Any]:
+    target = "/prometheus/api/v1/query?" + urllib.parse.urlencode({"query": query})
+    return rig.until_accepted(query, lambda: rig.ask(CLUSTER.nodes[1].http, "GET", target), rig.server_error).json()["data"]["result"]
+
+
+def becomes(query: str, wanted: list[float]) -> None:
+    wait_until(f"{query} is {wanted}", lambda: sorted(float(row["value"][1]) for row in result(query)) == wanted, LIMIT_S, 0.1)
+
+
+def problems() -> str:
+    return rig.ask(CLUSTER.nodes[0].http, "GET", "/v1/flotilla/problems").text()
+
+
+def all_nodes_scrape_a_secured_target_at_the_same_times() -> None:
+    authority = certificate(CLUSTER.root, "authority")
+    own = certificate(CLUSTER.root, "exporter", authority, "DNS:db.example")
+    certificate(CLUSTER.root, "client", authority)
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=authority["pem"])
+    context.load_cert_chain(own["pem"], own["key"])
+    context.verify_mode = ssl.CERT_REQUIRED
+    exporter = Exporter(b'rows{env="own"} 7\n', "Basic " + base64.b64encode(b"user:new").decode(), context)
+    (CLUSTER.root / "password").write_text("old\n")
+    tls = {"ca_file": "authority.pem", "cert_file": "client.pem", "key_file": "client.key", "server_name": "db.example"}
+    keys = {"scheme": "https", "basic_auth": {"username": "user", "password_file": "password"}, "scrape_interval": "2s"}
+    configure(static("db", exporter.at, tls_config=tls, labels={"instance": "db", "env": "prod"}, **keys),
+              static("untrusted", exporter.at, tls_config={**tls, "server_name": "other.example"}, **keys), nodes=ALL)
+    becomes('up{job="db"}', [0])
+    (CLUSTER.root / "password").write_text("new\r\n")
+    becomes('rows{instance="db", env="prod", exported_env="own"}', [7])
+    becomes('up{job="untrusted", node=~"n1|n2"}', [0, 0])
+
+    def has_regular_samples() -> bool:
+        times = [round(time * 1000) for time, _ in result("rows[1m]")[0]["values"]][-3:]
+        return [later - time for time, later in zip(times, times[1:])] == [2000, 2000]
+
+    wait_until("all nodes store the same timestamps", has_regular_samples, LIMIT_S, 0.1)
+    configure(nodes=ALL)
+    becomes("rows", [])
+
+
+def a_job_gives_credentials_to_the_instances_of_its_service() -> None:
+    exporter = Exporter(b'orders{job="batch"} 3\n', "Bearer token")
+    configure({"job_name": "shop", "bearer_token": "token", "honor_labels": True}, nodes=ALL)
+    service = {"Name": "shop", "Address": "127.0.0.1", "Port": exporter.server_port, "Tags": ["metrics"]}
+    rig.until_accepted("a registration", lambda: rig.ask(CLUSTER.nodes[0].http, "PUT", "/v1/agent/service/register", json.dumps(service)), rig.server_error)
+    becomes('orders{job="batch"}', [3])
+
+
+def hanging_targets_do_not_delay_a_healthy_one() -> None:
+    exporter = Exporter(b"alive 1\n")
+    with contextlib.ExitStack() as stack:
+        hanging = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(100)]
+        configure(static("hanging", *(f"127.0.0.1:{one.getsockname()[1]}" for one in hanging), scrape_timeout="4m"), static("healthy", exporter.at))
+        wait_until("the healthy target is scraped repeatedly", lambda: exporter.requests >= 4, LIMIT_S)
+    becomes('count(up{job="hanging"} == 0)', [100])
+
+
+def pages_are_stored_up_to_their_limit() -> None:
+    size = limits.value("SCRAPE_PAGE_BYTES_MAX")
+    samples = b"".join(b'large{id="%d",text="%s"} 1\n' % (number, b"x" * 200) for number in range(30_000))
+    full = samples.ljust(size, b"#")
+    configure(static("full", Exporter(full, serves_once=True).at, scrape_timeout="2m"),
+              static("over", Exporter(full + b"#", serves_once=True).at, scrape_timeout="2m"))
+    becomes("sum(count_over_time(large[5m]))", [30_000])
+    becomes("count(large)", [])
+    becomes('min_over_time(up{job="full"}[5m])', [1])
+    becomes('min_over_time(up{job="over"}[5m])', [0])
+
+
+def an_error_in_the_file_is_a_problem_and_other_jobs_continue() -> None:
+    exporter = Exporter(b"kept 1\n")
+    configure(static("relabeled", exporter.at, relabel_configs=[]), static("plain", exporter.at))
+    wait_until("the job is reported", lambda: "relabel_configs is not supported" in problems(), LIMIT_S, 0.1)
+    becomes("count by (job) (kept)", [1])
+    size = limits.value("SCRAPE_CONFIG_BYTES_MAX")
+    write_config("scrape_configs: []\n".ljust(size + 1, "#"), (1,))
+    wait_until("the file is reported", lambda: "larger than 16 MiB" in problems(), LIMIT_S, 0.1)
+    before = exporter.requests
+    wait_until("the previous jobs continue", lambda: exporter.requests > before, LIMIT_S)
+    write_config("scrape_configs: []\n".ljust(size, "#"), (1,))
+    wait_until("the problem ends", lambda: "scrape_config_invalid" not in problems(), LIMIT_S, 0.1)
+
+
+CASES = [all_nodes_scrape_a_secured_target_at_the_same_times, a_job_gives_credentials_to_the_instances_of_its_service,
+         hanging_targets_do_not_delay_a_healthy_one, pages_are_stored_up_to_their_limit, an_error_in_the_file_is_a_problem_and_other_jobs_continue]
+
+if __name__ == "__main__":
+    with rig.Cluster(pathlib.Path(sys.argv[1]).resolve(), start=False) as CLUSTER:
+        configure(nodes=ALL)
+        for node in CLUSTER.nodes:
+            node.start(scrape_every=EVERY_MS, scrape_config=CLUSTER.root / f"scrape-{node.number}.yml")
+        CLUSTER.wait_settled()
+        sys.exit(rig.run_cases([case for case in CASES if len(sys.argv) < 3 or case.__name__ in sys.argv[2:]]))
