@@ -2,6 +2,7 @@
 modules = [
   'proto/zipkin',
   'lib/trace',
+  'control/call_counter',
   'serve/traces_api',
   'serve/zipkin_api',
   'cli/traces_cli',

@@ -121,6 +121,25 @@ def spans_keep_their_resource_also_beyond_the_limit_on_label_values() -> None:
     check(f'resource k8s.pod.name="pod-5001" note="{"x" * 1024}" truncated="true"' in shown, shown)
 
 
+def the_map_counts_calls_beyond_the_spans_that_it_can_read() -> None:
+    start_us = START_US - 40 * 3600 * 10**6
+
+    def send(at: int, service: str, kind: str, traces: range, **ids: str) -> None:
+        spans = [{"traceId": f"{10**6 + trace:032x}", "kind": kind, "timestamp": start_us + 1000 * trace, "duration": 1000,
+                  "localEndpoint": {"serviceName": service}, **ids} for trace in traces]
+        zipkin_sample.send(world.nodes[at].http, spans)
+
+    for client, server, traces in (("billing", "ledger", range(1)), ("busy", "stock", range(1, 6001))):
+        send(0, server, "SERVER", traces, id="b" * 16, parentId="a" * 16)
+        send(1, client, "CLIENT", traces, id="a" * 16)
+    send(2, "stock", "SERVER", range(1, 99), id="b" * 16, parentId="a" * 16)
+
+    def calls() -> dict[tuple[str, str], int]:
+        return {pair: edge["requests"] for pair, edge in edges(since="2m", until=start_us // 10**6 + 60).items()}
+
+    wait_until("every call counts once", lambda: calls() == {("billing", "ledger"): 1, ("busy", "stock"): 6000}, 90, 0.5)
+
+
 def bad_requests_are_rejected_with_a_reason() -> None:
     for target, status, reason in [("/xyz", 400, "not a trace ID"), ("/123", 404, "not found"), ("?limit=201", 400, "1 to 200"),
                                    ("?min_duration=soon", 400, "not a duration"), ("?tag=x", 400, "NAME=VALUE"), ("?since=0", 400, "empty")]:
@@ -214,6 +233,7 @@ if __name__ == "__main__":
                           the_commands_take_ages_and_timestamps, a_search_matches_the_tags_of_a_process_and_shortens_long_names,
                           spans_keep_their_resource_also_beyond_the_limit_on_label_values,
                           bad_requests_are_rejected_with_a_reason, the_requests_of_grafanas_jaeger_source_work,
-                          a_program_without_an_sdk_has_traces_and_edges, reading_needs_permission_to_read_logs,
+                          a_program_without_an_sdk_has_traces_and_edges, the_map_counts_calls_beyond_the_spans_that_it_can_read,
+                          reading_needs_permission_to_read_logs,
                           a_trace_is_whole_after_a_node_that_received_spans_is_killed])
     sys.exit(code)

@@ -219,7 +219,7 @@ static void open_tails_controller(struct controller *controller)
     tails->version = 1 + rnd_u64(loop_rnd(controller->loop)) / 2;
     tails->serial = rnd_u64(loop_rnd(controller->loop));
     tails_peers_open(tails);
-    ingest_set_observer(tails->ingest, on_batch_ingested, tails);
+    ingest_set_observer(tails->ingest, INGEST_FOR_TAILS, on_batch_ingested, tails);
 }
 
 static void close_tails_controller(struct controller *controller)
@@ -227,7 +227,7 @@ static void close_tails_controller(struct controller *controller)
     struct live_tail_service *tails =
         CONTAINER_OF(controller, struct live_tail_service, controller);
     tails->is_closing = true;
-    ingest_set_observer(tails->ingest, NULL, NULL);
+    ingest_set_observer(tails->ingest, INGEST_FOR_TAILS, NULL, NULL);
     tails_peers_close(tails);
     if (tails->filter != NULL) {
         progress_cancel(&tails->filter->job.progress);

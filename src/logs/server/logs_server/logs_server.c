@@ -3,6 +3,7 @@
 
 #include "alert_rules/alert_rules.h"
 #include "alerts_api/alerts_api.h"
+#include "call_counter/call_counter.h"
 #include "ingest/ingest.h"
 #include "journal/journal.h"
 #include "loki_listener/loki_listener.h"
@@ -167,6 +168,7 @@ COMPONENT_START_STOP(logs_server, logstore_controller, &self->plan->store,
 COMPONENT_START_STOP(logs_server, ingest, self->logstore_controller, &self->ingest)
 COMPONENT_START_STOP(logs_server, searches, self->logstore_controller, &self->searches)
 COMPONENT_START_STOP(logs_server, tails, self->ingest, self->searches, &self->tails)
+COMPONENT_START_STOP(logs_server, call_counter, self->ingest, &self->call_counter)
 COMPONENT_STOP(logs_server, alert_rules)
 COMPONENT_STOP(logs_server, journal)
 COMPONENT_STOP(logs_server, scrape)
@@ -302,6 +304,7 @@ static const struct server_component COMPONENTS[] = {
     {200, "intake", COMPONENT_BASE, start_ingest, .stop = stop_ingest},
     {210, "searches", COMPONENT_BASE, start_searches, .stop = stop_searches},
     {220, "tails", COMPONENT_BASE, start_tails, .stop = stop_tails},
+    {225, "calls", COMPONENT_BASE, start_call_counter, .stop = stop_call_counter},
     {230, "journal", COMPONENT_BASE, start_journal, .stop = stop_journal},
     {240, "rules", COMPONENT_BASE, start_alert_rules, .stop = stop_alert_rules},
     {330, "syslog", COMPONENT_FRONTEND, start_syslog, stop_syslog, .release = release_syslog},

@@ -53,7 +53,8 @@ struct logs_server {
     struct live_tail_service *tails;
     struct alert_rules_controller *alert_rules;
     struct loki_listener *loki;
-    struct syslog *syslog;            /* NULL if disabled */
+    struct syslog *syslog; /* NULL if disabled */
+    struct call_counter *call_counter;
     struct scrape_controller *scrape; /* NULL if disabled */
 };
 

@@ -34,6 +34,7 @@ static const struct lanes_message_kind_limits ROWS[LANES_KINDS] = {
     [LANES_BACKLOG] = {"backlog", 2,  1024,            256 * 1024},
     [LANES_TUNNEL] = {"tunnel", 3,    512 * 1024,      4 * 1024 * 1024},
     [LANES_MISSED_LOOKUP] = {"missed_lookup", 4, 4096, 64 * 1024},
+    [LANES_SPAN_SUMMARIES] = {"span_summaries", 4, 64 * 1024, 4 * 1024 * 1024},
     [LANES_METRICS] = {"metrics", 4,  1024 * 1024 + 256, 8 * 1024 * 1024},
 };
 

@@ -70,6 +70,7 @@ enum lanes_message_kind {
     LANES_TUNNEL,
     LANES_MISSED_LOOKUP, /* only sent within a node */
     LANES_METRICS,
+    LANES_SPAN_SUMMARIES,
     LANES_KINDS
 };
 

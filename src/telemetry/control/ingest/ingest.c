@@ -76,9 +76,11 @@ struct ingest {
     struct dropped_data *dropped;
     struct hash_seed seed;
 
-    /* The callback set by ingest_set_observer; called on the controller thread. */
-    void (*observer)(void *self, struct bytes record);
-    void *observer_self;
+    /* The callbacks set by ingest_set_observer; called on the controller thread. */
+    struct {
+        void (*taken)(void *self, struct bytes record);
+        void *self;
+    } observers[INGEST_OBSERVERS];
 
     /* Growing the table of series takes milliseconds, so it has a lock that only decoders take. */
     pthread_mutex_t series_lock;
@@ -183,11 +185,11 @@ void ingest_report_dropped(struct ingest *ingest, const struct dropped_data_repo
     dropped_data_record(ingest->dropped, report);
 }
 
-void ingest_set_observer(struct ingest *ingest, void (*taken)(void *self, struct bytes record),
-                         void *self)
+void ingest_set_observer(struct ingest *ingest, enum ingest_observer which,
+                         void (*taken)(void *self, struct bytes record), void *self)
 {
-    ingest->observer = taken;
-    ingest->observer_self = self;
+    ingest->observers[which].taken = taken;
+    ingest->observers[which].self = self;
 }
 
 /* ---- handing a push to the controller thread and back ---------------------------------------- */
@@ -247,8 +249,10 @@ static void on_lines_stored(struct logstore_put_request *put, enum err err)
 {
     struct inflight_push *run = CONTAINER_OF(put, struct inflight_push, put);
     const struct ingest *ingest = run->ingest;
-    if (err == ERR_OK && ingest->observer != NULL) {
-        ingest->observer(ingest->observer_self, put->record);
+    for (size_t i = 0; i < INGEST_OBSERVERS; i++) {
+        if (err == ERR_OK && ingest->observers[i].taken != NULL) {
+            ingest->observers[i].taken(ingest->observers[i].self, put->record);
+        }
     }
     count_completed_put(run, err);
 }

@@ -84,10 +84,16 @@ void ingest_cancel(struct ingest_push *push);
 /* Lists data that is lost for good as a problem. May be called on any thread. */
 void ingest_report_dropped(struct ingest *ingest, const struct dropped_data_report *report);
 
-/* Sets the callback that is called on the controller thread for each batch that this node has
+enum ingest_observer {
+    INGEST_FOR_TAILS,
+    INGEST_FOR_CALL_COUNTER,
+    INGEST_OBSERVERS
+};
+
+/* Sets a callback that is called on the controller thread for each batch that this node has
  * ingested and durably stored. NULL removes the callback. `record` has the format of segment.h and
  * is borrowed. */
-void ingest_set_observer(struct ingest *ingest, void (*taken)(void *self, struct bytes record),
-                         void *self);
+void ingest_set_observer(struct ingest *ingest, enum ingest_observer which,
+                         void (*taken)(void *self, struct bytes record), void *self);
 
 #endif

@@ -60,10 +60,9 @@ const char *trace_access_log_field(struct bytes attribute)
     return NULL;
 }
 
-struct bytes trace_json_member(const struct trace_lookup *lookup, struct bytes object,
-                               const char *key)
+static struct bytes find_json_member(struct bytes object, const char *key, uint8_t *scan_buffer)
 {
-    struct json_scan scan = json_scan_of(object, lookup->scan_buffer);
+    struct json_scan scan = json_scan_of(object, scan_buffer);
     struct bytes name;
     json_scan_object(&scan);
     while (json_scan_key(&scan, &name)) {
@@ -71,6 +70,25 @@ struct bytes trace_json_member(const struct trace_lookup *lookup, struct bytes o
         const struct bytes value = json_scan_skip(&scan);
         if (is_wanted) {
             return value;
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+struct bytes trace_json_member(const struct trace_lookup *lookup, struct bytes object,
+                               const char *key)
+{
+    return find_json_member(object, key, lookup->scan_buffer);
+}
+
+struct bytes trace_uninstrumented_server(struct bytes span_text, uint8_t *scan_buffer)
+{
+    static const char *const KEYS[] = {"peer.service", "db.system.name", "db.system"};
+    const struct bytes attributes = find_json_member(span_text, "attributes", scan_buffer);
+    for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
+        const struct bytes json = find_json_member(attributes, KEYS[i], scan_buffer);
+        if (json.len > 2 && json.data[0] == '"' && bytes_find(json, '\\') == json.len) {
+            return bytes_of(json.data + 1, json.len - 2);
         }
     }
     return BYTES_LITERAL("");

@@ -9,7 +9,7 @@ enum {
     ARENA_BYTES_MAX = 16 * 1024 * 1024,
     ARRAY_BYTES_MAX = 8 * 1024 * 1024,
     QUERY_BYTES_MAX = 32 * 1024,
-    STEPS_MAX = 5
+    STEPS_MAX = 6
 };
 
 #define TRUNCATED_SPANS "the result is truncated: only the first 10000 spans or 16 MiB are shown"
@@ -58,6 +58,7 @@ static const struct trace_lookup_step STEPS[TRACE_REQUEST_KINDS][STEPS_MAX] = {
         {trace_query_failed_calls, trace_set_failed_calls, LIMIT_UNREACHABLE},
         {trace_query_p50_latency, trace_set_p50_latency, LIMIT_UNREACHABLE},
         {trace_query_p95_latency, trace_set_p95_latency, LIMIT_UNREACHABLE},
+        {trace_query_counted_calls, trace_add_counted_calls, LIMIT_UNREACHABLE},
         {trace_query_recent_spans, trace_add_stored_span, LIMIT_SAMPLES}},
     [TRACE_SERVICES] = {
         {trace_query_span_streams, add_service_name, LIMIT_UNREACHABLE},
@@ -100,6 +101,7 @@ struct trace_lookup *trace_lookup_new(const struct trace_request *request)
     buf_init(&lookup->logs, ARRAY_BYTES_MAX);
     buf_init(&lookup->names, ARRAY_BYTES_MAX);
     buf_init(&lookup->edges, ARRAY_BYTES_MAX);
+    buf_init(&lookup->calls, ARRAY_BYTES_MAX);
     buf_init(&lookup->traces, ARRAY_BYTES_MAX);
     return lookup;
 }
@@ -108,7 +110,7 @@ void trace_lookup_free(struct trace_lookup *lookup)
 {
     struct buf *const buffers[] = {&lookup->query_text, &lookup->chosen, &lookup->scratch,
                                    &lookup->spans,      &lookup->logs,   &lookup->names,
-                                   &lookup->edges,      &lookup->traces};
+                                   &lookup->edges,      &lookup->calls,  &lookup->traces};
     for (size_t i = 0; i < COUNT_OF(buffers); i++) {
         buf_done(buffers[i]);
     }

@@ -86,6 +86,7 @@ struct trace_lookup {
     struct buf logs;   /* struct trace_log_entry */
     struct buf names;  /* struct bytes */
     struct buf edges;  /* struct service_map_edge */
+    struct buf calls;  /* struct traced_calls, from the counts of trace_calls.h */
     struct buf traces; /* struct trace, newest first; see trace_build_span_trees */
     struct trace_span **order;
 
@@ -130,6 +131,7 @@ bool trace_query_newest_traces_access_log(struct trace_lookup *lookup);
 bool trace_query_span_streams(struct trace_lookup *lookup);
 bool trace_query_access_log_streams(struct trace_lookup *lookup);
 bool trace_query_recent_spans(struct trace_lookup *lookup);
+bool trace_query_counted_calls(struct trace_lookup *lookup);
 bool trace_query_call_counts(struct trace_lookup *lookup);
 bool trace_query_failed_calls(struct trace_lookup *lookup);
 bool trace_query_p50_latency(struct trace_lookup *lookup);
@@ -149,6 +151,9 @@ const char *trace_access_log_field(struct bytes attribute);
 /* Returns the source text of the member `key` of a JSON object; empty if there is none. */
 struct bytes trace_json_member(const struct trace_lookup *lookup, struct bytes object,
                                const char *key);
+/* Returns the database or other uninstrumented server that a client span names, borrowed from the
+ * span's text and therefore without escapes. `scan_buffer` has BATCH_TEXT_MAX bytes. */
+struct bytes trace_uninstrumented_server(struct bytes span_text, uint8_t *scan_buffer);
 /* Like trace_json_member, but decodes a string. The result is valid until the next scan. */
 struct bytes trace_json_string(const struct trace_lookup *lookup, struct bytes object,
                                const char *key);
@@ -171,7 +176,8 @@ void trace_add_call_count(struct trace_lookup *lookup, const struct trace_result
 void trace_set_failed_calls(struct trace_lookup *lookup, const struct trace_result_row *row);
 void trace_set_p50_latency(struct trace_lookup *lookup, const struct trace_result_row *row);
 void trace_set_p95_latency(struct trace_lookup *lookup, const struct trace_result_row *row);
-/* Adds the edges that only the arranged spans show, and sorts all edges by client and server. */
+void trace_add_counted_calls(struct trace_lookup *lookup, const struct trace_result_row *row);
+/* Adds the edges that only traces show, and sorts all edges by client and server. */
 void trace_add_span_edges_to_map(struct trace_lookup *lookup);
 void trace_write_service_map(struct trace_lookup *lookup, struct json_out *out);
 

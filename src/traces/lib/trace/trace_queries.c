@@ -1,4 +1,5 @@
 /* Writes the LogQL and PromQL queries of a lookup. Every text from a request is quoted. */
+#include "trace/trace_calls.h"
 #include "trace/trace_priv.h"
 
 #include <inttypes.h>
@@ -419,6 +420,16 @@ bool trace_query_recent_spans(struct trace_lookup *lookup)
     append_query(lookup, SPANS);
     limit_to_newest_matches(lookup);
     return true;
+}
+
+bool trace_query_counted_calls(struct trace_lookup *lookup)
+{
+    const int64_t ms = (lookup->request.end - lookup->request.start) / MILLISECOND;
+    append_query(lookup,
+                 "sum without (node) (sum_over_time(" TRACE_CALLS_METRIC "[%" PRId64 "ms])) > 0",
+                 ms);
+    lookup->query.kind = TRACE_QUERY_SAMPLES;
+    return ms > 0;
 }
 
 /* Adds the growth of the counter CALLS`suffix` in the time range. increase() cannot see the counts

@@ -1,7 +1,10 @@
-/* Builds the service map from the gateway's counters and from a sample of recent spans.
+/* Builds the service map from the gateway's counters and from traces.
  *
  * The gateway counts every call, so its figures are used for each pair of services that it knows.
- * Spans add the calls that bypass the gateway. */
+ * Traces add the calls that bypass the gateway: from the spans themselves if the time range has few
+ * enough, and otherwise from the calls that were counted on arrival. */
+#include "text/text.h"
+#include "trace/trace_calls.h"
 #include "trace/trace_priv.h"
 
 #include <math.h>
@@ -10,10 +13,10 @@ enum {
     EDGES_MAX = 2048
 };
 
-/* One call that the spans show. */
-struct traced_call {
+/* Calls of one edge that have the same duration. `edge` has their number and their failures. */
+struct traced_calls {
     struct service_map_edge edge;
-    const struct trace_span *span;
+    double duration_us;
 };
 
 static struct service_map_edge *find_edge(struct trace_lookup *lookup, struct bytes client,
@@ -99,20 +102,25 @@ void trace_set_p95_latency(struct trace_lookup *lookup, const struct trace_resul
 
 /* ---- spans ----------------------------------------------------------------------------------- */
 
-/* Returns the database or other uninstrumented server that a client span names, borrowed from the
- * span's text and therefore without escapes. */
-static struct bytes uninstrumented_server_of_span(const struct trace_lookup *lookup,
-                                                  const struct trace_span *span)
+void trace_add_counted_calls(struct trace_lookup *lookup, const struct trace_result_row *row)
 {
-    static const char *const KEYS[] = {"peer.service", "db.system.name", "db.system"};
-    const struct bytes attributes = trace_json_member(lookup, span->text, "attributes");
-    for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
-        const struct bytes json = trace_json_member(lookup, attributes, KEYS[i]);
-        if (json.len > 2 && json.data[0] == '"' && bytes_find(json, '\\') == json.len) {
-            return bytes_of(json.data + 1, json.len - 2);
-        }
+    struct traced_calls calls = {.edge = edge_from_labels(row)};
+    uint64_t bucket = 0;
+    calls.edge.of_gateway = false;
+    calls.edge.is_inferred = labels_get(row->labels, BYTES_LITERAL("inferred")).len > 0;
+    calls.edge.requests = sanitize_metric_value(row, 1);
+    calls.edge.errors =
+        labels_get(row->labels, BYTES_LITERAL("failed")).len > 0 ? calls.edge.requests : 0;
+    if (text_parse_u64(labels_get(row->labels, BYTES_LITERAL("bucket")), &bucket) != ERR_OK ||
+        (calls.edge.is_inferred && lookup->request.as_jaeger)) {
+        return;
     }
-    return BYTES_LITERAL("");
+    calls.duration_us = fmin(exp2(((double)bucket + 0.5) / TRACE_CALLS_BUCKETS_PER_DOUBLING), 1e15);
+    if (!trace_arena_copy(lookup, &calls.edge.client) ||
+        !trace_arena_copy(lookup, &calls.edge.server) ||
+        !trace_array_append(lookup, &lookup->calls, &calls, sizeof(calls))) {
+        trace_lookup_warn(lookup, "the map has too many edges: select a shorter time range");
+    }
 }
 
 static void collect_calls(struct trace_lookup *lookup, struct buf *calls)
@@ -120,7 +128,8 @@ static void collect_calls(struct trace_lookup *lookup, struct buf *calls)
     const struct trace_span *spans = TRACE_ITEMS(lookup->spans, struct trace_span);
     for (size_t i = 0; i < TRACE_COUNT(lookup->spans, struct trace_span); i++) {
         const struct trace_span *span = &spans[i];
-        struct traced_call call = {.span = span};
+        struct traced_calls call = {.edge = {.requests = 1, .errors = span->is_error},
+                                    .duration_us = (double)span->duration_us};
         if (span->parent != NULL && !bytes_eq(span->parent->service, span->service)) {
             call.edge.client = span->parent->service;
             call.edge.server = span->service;
@@ -129,7 +138,7 @@ static void collect_calls(struct trace_lookup *lookup, struct buf *calls)
         if (span->first_child == NULL && bytes_eq_str(span->kind, "client") &&
             !lookup->request.as_jaeger) {
             call.edge.client = span->service;
-            call.edge.server = uninstrumented_server_of_span(lookup, span);
+            call.edge.server = trace_uninstrumented_server(span->text, lookup->scan_buffer);
             call.edge.is_inferred = true;
             (void)(call.edge.server.len > 0 &&
                    trace_array_append(lookup, calls, &call, sizeof(call)));
@@ -147,46 +156,66 @@ static int compare_edges(const void *left, const void *right)
 
 static int compare_calls(const void *left, const void *right)
 {
-    const struct traced_call *a = left;
-    const struct traced_call *b = right;
+    const struct traced_calls *a = left;
+    const struct traced_calls *b = right;
     const int order = compare_edges(&a->edge, &b->edge);
     return order != 0 ? order
-                      : (a->span->duration_us > b->span->duration_us) -
-                            (a->span->duration_us < b->span->duration_us);
+                      : (a->duration_us > b->duration_us) - (a->duration_us < b->duration_us);
 }
 
 /* `calls` belong to one edge and are sorted by duration. */
-static struct service_map_edge summarize_calls(const struct traced_call *calls, size_t count)
+static struct service_map_edge summarize_calls(const struct traced_calls *calls, size_t count)
 {
-    const struct trace_span *median = calls[(count - 1) / 2].span;
-    const struct trace_span *slow = calls[(count * 95 - 1) / 100].span;
     struct service_map_edge edge = calls[0].edge;
-    edge.requests = (double)count;
-    edge.p50_us = (double)median->duration_us;
-    edge.p95_us = (double)slow->duration_us;
-    for (size_t i = 0; i < count; i++) {
-        edge.errors += calls[i].span->is_error;
+    for (size_t i = 1; i < count; i++) {
+        edge.requests += calls[i].edge.requests;
+        edge.errors += calls[i].edge.errors;
+        edge.is_inferred &= calls[i].edge.is_inferred;
+    }
+    double faster = 0;
+    for (size_t i = 0; i < count; faster += calls[i++].edge.requests) {
+        edge.p50_us = 100 * faster < 50 * edge.requests ? calls[i].duration_us : edge.p50_us;
+        edge.p95_us = 100 * faster < 95 * edge.requests ? calls[i].duration_us : edge.p95_us;
     }
     return edge;
+}
+
+/* Of two figures from traces for one edge, the larger is the more complete. */
+static void add_edges_of_calls(struct trace_lookup *lookup, struct buf *array)
+{
+    trace_array_sort(array, sizeof(struct traced_calls), compare_calls);
+    const struct traced_calls *calls = TRACE_ITEMS(*array, struct traced_calls);
+    const size_t count = TRACE_COUNT(*array, struct traced_calls);
+    for (size_t first = 0, end = 0; first < count; first = end) {
+        end = first + 1;
+        while (end < count && compare_edges(&calls[first].edge, &calls[end].edge) == 0) {
+            end++;
+        }
+        const struct service_map_edge edge = summarize_calls(&calls[first], end - first);
+        struct service_map_edge *known = find_edge(lookup, edge.client, edge.server);
+        if (edge.client.len == 0) {
+            trace_lookup_warn(lookup, "the map may lack calls, because a node was too busy to "
+                                      "count all spans of this time range");
+        } else if (known == NULL) {
+            add_edge(lookup, edge);
+        } else if (!known->of_gateway && known->requests < edge.requests) {
+            *known = edge;
+        }
+    }
 }
 
 void trace_add_span_edges_to_map(struct trace_lookup *lookup)
 {
     struct buf array;
-    buf_init(&array, sizeof(struct traced_call) * 2 * TRACE_SPANS_MAX);
+    buf_init(&array, sizeof(struct traced_calls) * 2 * TRACE_SPANS_MAX);
     collect_calls(lookup, &array);
-    trace_array_sort(&array, sizeof(struct traced_call), compare_calls);
-    const struct traced_call *calls = TRACE_ITEMS(array, struct traced_call);
-    const size_t count = TRACE_COUNT(array, struct traced_call);
-    for (size_t first = 0, end = 0; first < count; first = end) {
-        const struct service_map_edge *edge = &calls[first].edge;
-        end = first + 1;
-        while (end < count && compare_edges(edge, &calls[end].edge) == 0) {
-            end++;
-        }
-        if (find_edge(lookup, edge->client, edge->server) == NULL) {
-            add_edge(lookup, summarize_calls(&calls[first], end - first));
-        }
+    add_edges_of_calls(lookup, &array);
+    if (lookup->is_sample) {
+        add_edges_of_calls(lookup, &lookup->calls);
+    }
+    if (lookup->is_sample && lookup->calls.len == 0 && array.len > 0) {
+        trace_lookup_warn(lookup, "the map shows only the calls of the newest 10000 spans, because "
+                                  "no calls were counted in this time range");
     }
     buf_done(&array);
     trace_array_sort(&lookup->edges, sizeof(struct service_map_edge), compare_edges);
@@ -197,7 +226,7 @@ void trace_add_span_edges_to_map(struct trace_lookup *lookup)
 /* Returns the length of the time range that the spans cover, which is shorter for a sample. */
 static double seconds_covered_by_spans(const struct trace_lookup *lookup, double range_s)
 {
-    if (!lookup->is_sample || lookup->traces.len == 0) {
+    if (!lookup->is_sample || lookup->calls.len > 0 || lookup->traces.len == 0) {
         return range_s;
     }
     const size_t oldest = TRACE_COUNT(lookup->traces, struct trace) - 1;

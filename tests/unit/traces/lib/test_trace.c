@@ -317,6 +317,7 @@ static void a_search_quotes_its_conditions_and_reads_the_newest_traces(void **st
     expect_query(rig, "service_name=\"a\\\"} or `\"} | status=\"error\" | duration_us >= 5 |= ");
     SPAN("a", "old", 1, 0, 0, 10, .trace = OLD);
     SPAN("a", "pay", 2, 1, 20, 10);
+    expect_query(rig, "__resource_keys__");
     expect_query(rig, "|= \"\\\"path\\\":\\\"/\\\\\\\\\\\"\"");
     expect_query(rig, "(?:" ID ")");
     expect_query(rig, "=~`" ID "`");
@@ -387,6 +388,7 @@ static void the_map_prefers_the_gateway_and_gains_edges_from_spans(void **state)
     feed_sample(rig, "web", "cart", __builtin_nan(""));
     expect_query(rig, "histogram_quantile(0.95");
     feed_sample(rig, "web", "cart", 0.25);
+    expect_query(rig, "flotilla_traced_calls[100000ms]");
     expect_query(rig, "__span__");
     SPAN("web", "", 1, 0, 0, 100);
     SPAN("cart", "", 2, 1, 0, 90);
