@@ -37,6 +37,7 @@ metrics: dict[str, int] = {}
 attempts: list[tuple[str, float]] = []
 accepted: list[tuple[str, Any]] = []
 rejections: dict[str, list[tuple[int, dict[str, str]]]] = {}  # the next responses of a path
+unavailable: set[str] = set()  # paths that reject PagerDuty's trigger events
 
 
 class Mock(http.server.BaseHTTPRequestHandler):
@@ -56,6 +57,7 @@ class Mock(http.server.BaseHTTPRequestHandler):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         attempts.append((self.path, time.monotonic()))
         status, headers = rejections[self.path].pop(0) if rejections.get(self.path) else (200, {})
+        status = 503 if self.path in unavailable and body["event_action"] == "trigger" else status
         status = 413 if self.path == "/small" and len(body["alerts"]) > 300 else status
         if status == 200:
             accepted.append((self.path, body))
@@ -210,6 +212,32 @@ def retry_after_delays_all_rules_of_the_destination() -> None:
     check(second - first > 1.9, f"the second request came after {second - first} s")
 
 
+def a_long_pause_is_a_problem_of_every_waiting_rule() -> None:
+    rejections["/paused"] = [(429, {"Retry-After": "3600"})]
+    set_rule("paused", webhook=url("/paused"))
+    until("the rejection is processed", lambda: rule("paused")["delivery"]["failures"])
+    set_rule("also-paused", webhook=url("/paused"))
+    until("the delay is reported", lambda: "requested a pause" in rule("also-paused")["problem"])
+
+
+def an_alert_that_resolves_during_an_outage_opens_an_incident() -> None:
+    def actions(name: str) -> list[str]:
+        return [event["event_action"] for event in bodies("/outage") if f"/{name}/" in event["dedup_key"]]
+
+    unavailable.add("/outage")
+    command("receivers", "set", "outage", url("/outage"), "--routing-key", ROUTING_KEY)
+    metrics["spike"] = 1
+    set_rule("brief", "spike > 0", receiver="outage")
+    set_rule("mistaken", receiver="outage")
+    until("both alerts fire", lambda: rule("brief")["state"] == rule("mistaken")["state"] == "firing")
+    metrics["spike"] = 0
+    set_rule("mistaken", "vector(1) > 1", receiver="outage")
+    until("both alerts resolve", lambda: rule("brief")["state"] == "ok" and actions("mistaken") == ["resolve"])
+    unavailable.clear()
+    until("the resolution arrives", lambda: "resolve" in actions("brief"))
+    check(actions("brief")[0] == "trigger", f"{bodies('/outage')}")
+
+
 def a_machine_gets_every_alert_of_a_large_group_and_people_get_a_summary() -> None:
     metrics.update({f'down{{host="h{number}"}}': 1 for number in range(LARGE_GROUP)})
     set_rule("stored", f"count(down) == {LARGE_GROUP}", **{"for": "1h"})
@@ -275,6 +303,8 @@ def main() -> int:
         return run_cases([email_errors_are_reported, webhooks_trust_the_private_ca_and_the_system_cas_and_no_other,
                           email_is_sent_with_starttls_and_with_implicit_tls, a_chat_gets_merged_messages_and_a_hanging_receiver_delays_nobody,
                           retry_after_delays_all_rules_of_the_destination, a_machine_gets_every_alert_of_a_large_group_and_people_get_a_summary,
+                          a_long_pause_is_a_problem_of_every_waiting_rule,
+                          an_alert_that_resolves_during_an_outage_opens_an_incident,
                           alerts_are_routed_by_label_and_fall_back_to_the_default_receiver, an_alert_is_repeated_and_follows_a_silence_without_an_evaluation,
                           no_credential_is_shown_or_stored])
 

@@ -10,12 +10,6 @@
 #include "notification/notification.h"
 #include "notification/receiver_matcher.h"
 
-enum {
-    /* How long the resolution of an alert is kept for a receiver that has never accepted the alert.
-     * This bounds the memory that a lost receiver costs. */
-    UNKNOWN_RESOLUTION_MS = 3 * 86400000
-};
-
 /* One pass over a rule's alerts. The masks are of the routes' bits. */
 struct delivery_pass {
     struct rule_runtime *runtime;
@@ -23,6 +17,7 @@ struct delivery_pass {
     clk_ms now_ms;
     struct receiver_routing routing;
     uint64_t sending;   /* this node is the sender */
+    uint64_t orphaned;  /* the receiver fails, and the rule is removed */
     uint64_t repeating; /* the time of a repetition has come */
     uint64_t used;      /* some alert needs the route */
     uint64_t known;     /* the receiver knows some alert as firing */
@@ -161,6 +156,7 @@ static enum err update_routes(struct delivery_pass *pass)
         TRY(err);
         update_route(route, &receiver);
         pass->sending |= route->is_sender ? route->bit : 0;
+        pass->orphaned |= pass->runtime->is_removed && route->failures > 0 ? route->bit : 0;
         if (route->repeat_at_ms != 0 && route->repeat_at_ms <= pass->now_ms &&
             route->repeat_ms > 0) {
             pass->repeating |= route->bit;
@@ -259,11 +255,8 @@ static bool update_receipts(struct delivery_pass *pass, struct alert *alert)
         /* The replicated state has changed it. */
         notify_receipts_adopt(receipts, SUMMARY_OF_STATE[alert->notified]);
     }
-    const uint64_t unknown = notify_receipts_listed(receipts) & ~receipts->firing;
-    if (is_resolved && unknown != 0 && pass->now_ms >= alert->until_ms + UNKNOWN_RESOLUTION_MS) {
-        receipts->resolved |= unknown;
-        pass->abandoned++;
-    }
+    const uint64_t age_ms = pass->now_ms - min_u64(alert->until_ms, pass->now_ms);
+    pass->abandoned += notify_receipts_abandon(receipts, age_ms, pass->orphaned) ? 1 : 0;
     receipts->repeated = (receipts->repeated | pass->repeating) & receipts->firing & pass->sending;
     alert->notified = alert->delivery.notified =
         STATE_OF_SUMMARY[notify_receipts_summary(receipts)];
@@ -370,10 +363,11 @@ static void update_status(const struct delivery_pass *pass)
         CHECK_OK(buf_printf(&delivery->receivers, "%s%s", route->receiver,
                             route->receiver[0] != '\0' ? "," : ""));
         delivery->is_sending = delivery->is_sending || route->request != NULL;
-        if (route->problem.text[0] != '\0' && route->failures >= delivery->failures) {
+        const char *problem = alert_route_problem(route);
+        if (problem[0] != '\0' && route->failures >= delivery->failures) {
             delivery->failures = route->failures;
             delivery->retry_ms = route->retry_ms;
-            delivery->problem = route->problem;
+            (void)err_note_set(&delivery->problem, ERR_OK, "%s", problem);
         }
     }
     delivery->has_routing_problem = missing.len > 0 || delivery->has_too_many_routes;
@@ -400,9 +394,10 @@ void rule_runtime_add_delivery_problems(const struct rule_runtime *runtime,
         problem_add(found, &problem);
     }
     for (const struct alert_route *route = delivery->routes; route != NULL; route = route->next) {
-        if (route->problem.text[0] != '\0') {
-            const struct problem problem = delivery_problem(
-                rule, bytes_of_str(route->receiver), route->problem.text, route->is_unreachable);
+        const char *detail = alert_route_problem(route);
+        if (detail[0] != '\0') {
+            const struct problem problem = delivery_problem(rule, bytes_of_str(route->receiver),
+                                                            detail, route->is_unreachable);
             problem_add(found, &problem);
         }
     }
@@ -445,7 +440,7 @@ static enum err run_delivery_pass(void *context, struct table_txn *txn)
     alert_rules_unlock_and_publish(runtime->rules);
     if (pass->abandoned > 0 && rule_runtime_is_sender(runtime)) {
         runtime->delivery.receiver = "";
-        alert_history_add(runtime, "abandoned", "a resolved alert was undelivered for three days");
+        alert_history_add(runtime, "abandoned", "a receiver has not accepted a resolution");
     }
     return pass->has_silenced
                ? alert_store_for_each(txn, ALERT_ITEM_SILENCE, request_pass_at_end_of_silence, pass)

@@ -73,6 +73,9 @@ static void set_rule_definition(struct rule_runtime *runtime, const struct rule 
     struct alert_rules_controller *rules = runtime->rules;
     runtime->run.has_new_query =
         runtime->stored.len > 0 && !bytes_eq(runtime->rule.query, rule->query);
+    if (runtime->run.has_new_query) {
+        runtime->query_replaced_ms = clk_cluster_ms();
+    }
     /* Versions 1 and 3 come from a time when pending alerts were not replicated. */
     runtime->run.needs_history = !rules->has_loaded && rule->language == RULE_LANGUAGE_DETECTED &&
                                  rule->for_ms > 0 && rule->source == RULE_SOURCE_QUERY;

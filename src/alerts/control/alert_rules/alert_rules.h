@@ -9,7 +9,8 @@
  *
  * Guarantees:
  *   1. A firing alert is reported, and the request is retried until the receiver accepts it. An
- *      alert that resolves before that is reported only as resolved.
+ *      alert that resolves before that is still reported: to people as resolved, and to a machine
+ *      as firing and then as resolved.
  *   2. The resolution of a reported alert is reported too, even by another sender or after a
  *      restart, provided that a quorum has stored the alert's state (alert_journal.h).
  *   3. A failed evaluation changes no alert, and a partial result resolves no alert for lack of

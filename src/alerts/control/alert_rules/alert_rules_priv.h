@@ -83,11 +83,12 @@ struct rule_runtime {
     bool is_removed; /* the rule is gone, but the resolutions of its alerts are not delivered yet */
     bool needs_fourth_level; /* a built-in rule that binaries below LEVEL_FOURTH do not have */
     bool is_evaluated;
-    bool has_failed;     /* true if the last evaluation failed */
-    bool is_partial;     /* the last evaluation lacked the data of a node */
-    bool is_late;        /* the last evaluation began more than an interval after its time */
-    clk_ms evaluated_ms; /* wall time of the last evaluation */
-    clk_ns duration;     /* of the last evaluation */
+    bool has_failed;          /* true if the last evaluation failed */
+    bool is_partial;          /* the last evaluation lacked the data of a node */
+    bool is_late;             /* the last evaluation began more than an interval after its time */
+    clk_ms evaluated_ms;      /* wall time of the last evaluation */
+    clk_ns duration;          /* of the last evaluation */
+    clk_ms query_replaced_ms; /* cluster time of the last change of the query, or 0 */
     struct rule_run run;
     struct alert_set alerts;
     struct problem_alert_inhibitions problem_alerts; /* only for RULE_SOURCE_PROBLEMS */

@@ -15,6 +15,7 @@ enum {
     ALERT_OVERHEAD_BYTES = 350, /* the JSON around an alert's labels and annotations */
     GATHER_MS = 500,            /* a message for people waits this long for other rules */
     RATE_LIMITED_MS = 60000,    /* the pause after a service's error code for too many messages */
+    BACKLOG_MS = 120000,        /* a longer delay of a change is a problem */
     DEFERRALS_MAX = 5           /* attempts until an email is sent without a deferred recipient */
 };
 
@@ -28,6 +29,7 @@ struct alert_channel {
     struct list requests;
     uint32_t request_count;
     uint32_t alerts_max; /* lowered when a request is too large */
+    bool has_failed;     /* the last request */
     struct notify_pace pace;
     struct loop_timer timer;
     uint64_t timer_ms;
@@ -132,6 +134,26 @@ void alert_route_detach(struct alert_route *route)
     }
     route->channel = NULL;
     route->request = NULL;
+    route->changed_ms = 0;
+}
+
+const char *alert_route_problem(const struct alert_route *route)
+{
+    const struct alert_channel *channel = route->channel;
+    if (route->problem.text[0] != '\0' || route->changed_ms == 0) {
+        return route->problem.text;
+    }
+    const uint64_t now_ms = channel_now_ms(channel);
+    if (max_u64(now_ms, channel->pace.held_ms) < route->changed_ms + BACKLOG_MS) {
+        return "";
+    }
+    if (channel->pace.held_ms > now_ms) {
+        return "the receiver has requested a pause that delays notifications by over 2 minutes";
+    }
+    /* The route whose request has failed reports the cause. */
+    return channel->has_failed ? ""
+                               : "notifications are delayed by over 2 minutes because there are "
+                                 "too many: silence the alerts, or aggregate them in the query";
 }
 
 void alert_route_clear_failure(struct alert_route *route)
@@ -148,6 +170,9 @@ void alert_route_clear_failure(struct alert_route *route)
 void alert_route_set_due(struct alert_route *route, bool is_due, bool has_changes)
 {
     struct alert_channel *channel = route->channel;
+    if (!has_changes || route->changed_ms == 0) {
+        route->changed_ms = has_changes ? channel_now_ms(channel) : 0;
+    }
     if (route->request != NULL) {
         return;
     }
@@ -213,6 +238,7 @@ static void record_success(struct alert_route *route, bool is_complete, const ch
         add_route_history(route, "delivered", "");
     }
     finish_receipts(route, true);
+    route->changed_ms = is_complete ? 0 : route->changed_ms;
     alert_route_clear_failure(route);
     if (warning[0] != '\0') {
         set_route_problem(route, warning);
@@ -230,6 +256,7 @@ static void finish_request(struct alert_request *request, enum err err, const ch
                            bool is_unreachable)
 {
     struct alert_channel *channel = request->channel;
+    channel->has_failed = err != ERR_OK;
     if (err == ERR_TOO_LARGE && request->alert_count > 1) {
         channel->alerts_max = (uint32_t)min_u64(channel->alerts_max, request->alert_count / 2);
     }
@@ -295,6 +322,17 @@ struct alert_selection {
     struct buf heartbeat_labels;
 };
 
+/* A machine ignores the resolution of an unknown alert, so it gets the alert as firing first. The
+ * alerts of a removed or replaced query are excepted, so that correcting a rule stops its pages. */
+static bool is_sent_as_resolved(const struct alert_route *route, const struct alert *alert)
+{
+    const struct notify_receipts *receipts = &alert->delivery.receipts;
+    return receipts->is_resolved &&
+           ((receipts->firing & route->bit) != 0 || alert->is_partly_notified ||
+            RECEIVER_SERVICES[route->channel->format].is_for_people || route->runtime->is_removed ||
+            alert->since_ms < route->runtime->query_replaced_ms);
+}
+
 /* Returns the pass of select_alerts that takes the alert, or 0 for none. */
 static int selection_pass_of(const struct alert_route *route, const struct alert *alert)
 {
@@ -337,9 +375,9 @@ static void select_alerts(const struct alert_route *route, struct alert_selectio
     const size_t max = route->channel->alerts_max;
     const int64_t offset_ms = clk_cluster_offset_ms();
     for (size_t i = 0; i < alerts->count; i++) {
-        const struct notify_receipts *receipts = &alerts->at[i].delivery.receipts;
-        if ((notify_receipts_listed(receipts) & route->bit) != 0) {
-            (*(receipts->is_resolved ? &group->resolved : &group->firing))++;
+        const struct alert *alert = &alerts->at[i];
+        if ((notify_receipts_listed(&alert->delivery.receipts) & route->bit) != 0) {
+            (*(is_sent_as_resolved(route, alert) ? &group->resolved : &group->firing))++;
         }
     }
     const int passes = is_for_people || group->firing + group->resolved <= max ? 4 : 3;
@@ -362,7 +400,7 @@ static void select_alerts(const struct alert_route *route, struct alert_selectio
                                             .value = alert->value,
                                             .since_ms = clk_shift(alert->since_ms, offset_ms),
                                             .until_ms = clk_shift(alert->until_ms, offset_ms),
-                                            .is_resolved = alert->delivery.receipts.is_resolved};
+                                            .is_resolved = is_sent_as_resolved(route, alert)};
         }
     }
 }
@@ -406,9 +444,10 @@ static void add_route_to_request(struct alert_request *request, struct alert_rou
     const bool is_for_people = RECEIVER_SERVICES[route->channel->format].is_for_people;
     const size_t count = is_for_people ? alerts->count : group->count;
     for (size_t i = 0; i < count && !route->runtime->delivery.is_heartbeat_due; i++) {
-        struct notify_receipts *receipts =
-            &alerts->at[is_for_people ? i : selection->positions[i]].delivery.receipts;
-        notify_receipts_send(receipts, notify_receipts_listed(receipts) & route->bit);
+        struct alert *alert = &alerts->at[is_for_people ? i : selection->positions[i]];
+        struct notify_receipts *receipts = &alert->delivery.receipts;
+        notify_receipts_send(receipts, notify_receipts_listed(receipts) & route->bit,
+                             is_sent_as_resolved(route, alert));
     }
     list_remove(&route->link);
     route->request = request;

@@ -30,9 +30,10 @@ struct alert_route {
     bool is_unreachable;           /* the last request got no response */
     uint32_t failures;             /* consecutive failed requests */
     uint64_t ready_ms;             /* the earliest time of the next request, on the loop's clock */
-    clk_ms retry_ms;               /* cluster time of the next attempt; 0 without failures */
-    size_t cursor;                 /* the position of the first alert to consider */
-    struct err_note problem;       /* what went wrong with the last request, or "" */
+    uint64_t changed_ms;     /* since when changes have been waiting, on the loop's clock; or 0 */
+    clk_ms retry_ms;         /* cluster time of the next attempt; 0 without failures */
+    size_t cursor;           /* the position of the first alert to consider */
+    struct err_note problem; /* what went wrong with the last request, or "" */
 };
 
 static inline const char *alert_route_receiver_name(const struct alert_route *route)
@@ -51,6 +52,8 @@ void alert_route_attach(struct alert_route *route, enum receiver_format format);
 void alert_route_detach(struct alert_route *route);
 /* States whether an attached route has anything to send, and whether that includes a change. */
 void alert_route_set_due(struct alert_route *route, bool is_due, bool has_changes);
+/* Returns why the route's notifications fail or are delayed, or "". */
+const char *alert_route_problem(const struct alert_route *route);
 /* Ends the route's backoff, and clears its problem. */
 void alert_route_clear_failure(struct alert_route *route);
 

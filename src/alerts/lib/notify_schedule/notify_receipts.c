@@ -25,9 +25,9 @@ uint64_t notify_receipts_due(const struct notify_receipts *receipts)
            (notify_receipts_listed(receipts) & receipts->repeated);
 }
 
-void notify_receipts_send(struct notify_receipts *receipts, uint64_t receiver)
+void notify_receipts_send(struct notify_receipts *receipts, uint64_t receiver, bool as_resolved)
 {
-    *(receipts->is_resolved ? &receipts->sent_resolved : &receipts->sent_firing) |= receiver;
+    *(as_resolved ? &receipts->sent_resolved : &receipts->sent_firing) |= receiver;
 }
 
 void notify_receipts_finish(struct notify_receipts *receipts, uint64_t receiver, bool is_accepted)
@@ -41,6 +41,17 @@ void notify_receipts_finish(struct notify_receipts *receipts, uint64_t receiver,
     receipts->sent_resolved &= ~receiver;
 }
 
+bool notify_receipts_abandon(struct notify_receipts *receipts, uint64_t age_ms, uint64_t orphaned)
+{
+    const uint64_t expired = age_ms >= NOTIFY_RESOLUTION_MAX_MS ? UINT64_MAX
+                             : age_ms >= NOTIFY_ORPHANED_MAX_MS ? orphaned
+                                                                : 0;
+    const uint64_t lost = receipts->is_resolved ? notify_receipts_listed(receipts) & expired : 0;
+    receipts->firing &= ~lost;
+    receipts->resolved |= lost;
+    return lost != 0;
+}
+
 void notify_receipts_forget(struct notify_receipts *receipts, uint64_t receivers)
 {
     notify_receipts_finish(receipts, receivers, false);
@@ -52,9 +63,9 @@ void notify_receipts_forget(struct notify_receipts *receipts, uint64_t receivers
 enum notify_summary notify_receipts_summary(const struct notify_receipts *receipts)
 {
     if (receipts->is_resolved) {
-        return receipts->firing != 0                   ? NOTIFY_SUMMARY_FIRING
-               : notify_receipts_listed(receipts) == 0 ? NOTIFY_SUMMARY_RESOLVED
-                                                       : NOTIFY_SUMMARY_UNKNOWN;
+        return notify_receipts_listed(receipts) == 0          ? NOTIFY_SUMMARY_RESOLVED
+               : (receipts->firing | receipts->resolved) != 0 ? NOTIFY_SUMMARY_FIRING
+                                                              : NOTIFY_SUMMARY_UNKNOWN;
     }
     return receipts->firing != 0 && (receipts->routed & ~receipts->firing) == 0
                ? NOTIFY_SUMMARY_FIRING

@@ -8,6 +8,11 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+enum {
+    NOTIFY_RESOLUTION_MAX_MS = 3 * 86400000, /* bounds the memory that a lost receiver costs */
+    NOTIFY_ORPHANED_MAX_MS = 3600000
+};
+
 /* Initialize by zeroing. The caller sets `routed` and `repeated`, and may read all fields. */
 struct notify_receipts {
     uint64_t routed;        /* the receivers that the alert goes to */
@@ -31,16 +36,22 @@ uint64_t notify_receipts_changed(const struct notify_receipts *receipts);
  * suppresses stays due until the silence ends. */
 uint64_t notify_receipts_due(const struct notify_receipts *receipts);
 /* Call notify_receipts_send when a request lists the alert, and notify_receipts_finish when that
- * request has ended. */
-void notify_receipts_send(struct notify_receipts *receipts, uint64_t receiver);
+ * request has ended. If a resolved alert is sent as firing, its resolution is due next. */
+void notify_receipts_send(struct notify_receipts *receipts, uint64_t receiver, bool as_resolved);
 void notify_receipts_finish(struct notify_receipts *receipts, uint64_t receiver, bool is_accepted);
+/* Abandons a resolution that is `age_ms` old: after NOTIFY_RESOLUTION_MAX_MS, or after
+ * NOTIFY_ORPHANED_MAX_MS for the receivers in `orphaned`, which fail and whose rule is removed.
+ * Returns whether any receiver has lost the resolution. */
+bool notify_receipts_abandon(struct notify_receipts *receipts, uint64_t age_ms, uint64_t orphaned);
 /* Forgets what these receivers know, because they are removed or have another destination. */
 void notify_receipts_forget(struct notify_receipts *receipts, uint64_t receivers);
 
 /* What all receivers together know. Only this is replicated. */
 enum notify_summary {
     NOTIFY_SUMMARY_UNKNOWN, /* some receiver has yet to accept the alert */
-    NOTIFY_SUMMARY_FIRING,  /* of a resolved alert: some receiver still knows it as firing */
+    /* Of a resolved alert: some receiver has accepted it, so the next sender must not send it as
+     * firing again, and some receiver lacks the resolution. */
+    NOTIFY_SUMMARY_FIRING,
     NOTIFY_SUMMARY_RESOLVED
 };
 

@@ -11,7 +11,7 @@ enum {
 
 static void deliver(struct notify_receipts *receipts, uint64_t receivers)
 {
-    notify_receipts_send(receipts, receivers);
+    notify_receipts_send(receipts, receivers, receipts->is_resolved);
     notify_receipts_finish(receipts, receivers, true);
 }
 
@@ -19,7 +19,7 @@ static void each_receiver_is_due_until_it_accepts(void **state)
 {
     (void)state;
     struct notify_receipts receipts = {.routed = BOTH};
-    notify_receipts_send(&receipts, BOTH);
+    notify_receipts_send(&receipts, BOTH, false);
     notify_receipts_finish(&receipts, CHAT, true);
     notify_receipts_finish(&receipts, PAGER, false);
     assert_int_equal(notify_receipts_due(&receipts), PAGER);
@@ -38,12 +38,12 @@ static void a_change_during_a_request_is_sent_next(void **state)
 {
     (void)state;
     struct notify_receipts receipts = {.routed = CHAT};
-    notify_receipts_send(&receipts, CHAT);
+    notify_receipts_send(&receipts, CHAT, false);
     notify_receipts_update(&receipts, true, true);
     assert_false(notify_receipts_are_finished(&receipts, CHAT, false));
     notify_receipts_finish(&receipts, CHAT, true);
     assert_int_equal(notify_receipts_changed(&receipts), CHAT);
-    notify_receipts_send(&receipts, CHAT);
+    notify_receipts_send(&receipts, CHAT, true);
     notify_receipts_update(&receipts, false, false);
     notify_receipts_finish(&receipts, CHAT, true);
     assert_int_equal(notify_receipts_changed(&receipts), CHAT);
@@ -61,6 +61,30 @@ static void a_resolution_reaches_the_receivers_that_know_the_alert(void **state)
     assert_int_equal(notify_receipts_due(&receipts), BOTH);
     notify_receipts_forget(&receipts, PAGER);
     assert_int_equal(notify_receipts_due(&receipts), CHAT);
+}
+
+static void a_resolution_is_abandoned_earlier_if_its_rule_is_removed(void **state)
+{
+    (void)state;
+    struct notify_receipts receipts = {.routed = BOTH};
+    deliver(&receipts, PAGER);
+    assert_false(notify_receipts_abandon(&receipts, UINT64_MAX, BOTH));
+    notify_receipts_update(&receipts, true, false);
+    assert_false(notify_receipts_abandon(&receipts, NOTIFY_ORPHANED_MAX_MS - 1, BOTH));
+    assert_false(notify_receipts_abandon(&receipts, NOTIFY_RESOLUTION_MAX_MS - 1, 0));
+    assert_true(notify_receipts_abandon(&receipts, NOTIFY_ORPHANED_MAX_MS, PAGER));
+    assert_int_equal(notify_receipts_due(&receipts), CHAT);
+    assert_true(notify_receipts_abandon(&receipts, NOTIFY_RESOLUTION_MAX_MS, 0));
+    assert_true(notify_receipts_are_finished(&receipts, BOTH, true));
+}
+
+static void the_next_sender_does_not_reopen_an_alert_that_a_receiver_has_closed(void **state)
+{
+    (void)state;
+    struct notify_receipts receipts = {.routed = BOTH, .is_resolved = true};
+    assert_int_equal(notify_receipts_summary(&receipts), NOTIFY_SUMMARY_UNKNOWN);
+    deliver(&receipts, PAGER);
+    assert_int_equal(notify_receipts_summary(&receipts), NOTIFY_SUMMARY_FIRING);
 }
 
 static void a_repetition_waits_for_the_end_of_a_silence(void **state)
@@ -165,6 +189,8 @@ int main(void)
         cmocka_unit_test(each_receiver_is_due_until_it_accepts),
         cmocka_unit_test(a_change_during_a_request_is_sent_next),
         cmocka_unit_test(a_resolution_reaches_the_receivers_that_know_the_alert),
+        cmocka_unit_test(a_resolution_is_abandoned_earlier_if_its_rule_is_removed),
+        cmocka_unit_test(the_next_sender_does_not_reopen_an_alert_that_a_receiver_has_closed),
         cmocka_unit_test(a_repetition_waits_for_the_end_of_a_silence),
         cmocka_unit_test(a_standby_keeps_a_resolution_until_the_sender_has_delivered_it),
         cmocka_unit_test(a_former_sender_resolves_only_the_alerts_it_has_notified),
