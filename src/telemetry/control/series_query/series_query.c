@@ -48,8 +48,8 @@ static enum err report_unreadable(const struct metric_file *file, struct err_not
     text_utc((uint64_t)file->unit.newest / CLK_MS(1), to);
     return err_note_set(note, ERR_CORRUPT,
                         "a file with samples from %s to %s is corrupt or unreadable, and no "
-                        "reachable node has an intact replica: see flotilla status, or query "
-                        "another time range",
+                        "reachable node has an intact replica: query another time range, or see "
+                        "\"Corrupt log and metric files\" in docs/guides/recovery.md",
                         from, to);
 }
 

@@ -283,18 +283,20 @@ void logstore_on_peer_message(struct logstore *store, raft_node_id from, struct 
 
 /* Returns the description of a unit for readers. The time range of a corrupt unit is widened: the
  * lost lines may have other timestamps than the remaining lines, and a search for those times must
- * also notice the corruption. */
+ * also notice the corruption. A block whose header was read while it was intact keeps its range. */
 static struct logstore_file_info log_file_info_for_readers(const struct logstore *store,
                                                            const struct stored_log_file *unit)
 {
     const struct log_file_replica local_copy = unit->placement.local;
     const int64_t ended = (int64_t)(CLK_MS(unit->placement.key.number >> LOGSTORE_TIME_SHIFT) +
                                     store->cfg.segment_age);
+    const bool is_known = store->cfg.holds_metrics && local_copy.is_sealed && unit->oldest > 0;
+    const bool is_widened = local_copy.is_damaged && !is_known;
     return (struct logstore_file_info){
         .origin = unit->placement.key.origin,
         .number = unit->placement.key.number,
-        .oldest = local_copy.is_damaged ? 0 : unit->oldest,
-        .newest = local_copy.is_damaged && ended > local_copy.newest ? ended : local_copy.newest,
+        .oldest = is_widened ? 0 : unit->oldest,
+        .newest = is_widened && ended > local_copy.newest ? ended : local_copy.newest,
         .is_sealed = local_copy.is_sealed,
         .size = local_copy.is_sealed ? unit->bytes : local_copy.covers};
 }

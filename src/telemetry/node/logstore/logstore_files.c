@@ -71,7 +71,7 @@ static enum err read_block_summary(struct disk_file *file, struct part_summary *
     struct series_block_summary block;
     TRY(series_block_read_summary(file, &block, note));
     *ret_summary = (struct part_summary){.segment_bytes = block.segment_bytes,
-                                         .oldest = block.oldest,
+                                         .oldest = block.damaged_bytes > 0 ? 0 : block.oldest,
                                          .newest = block.newest,
                                          .damaged_bytes = block.damaged_bytes};
     return ERR_OK;
@@ -467,11 +467,13 @@ static enum err process_part(struct log_file_task *task,
 
 static enum err remove_all_forms_of_log_file(struct log_file_task *task)
 {
-    if (task->evictions != NULL) {
-        evictions_save(task->disk, task->evictions);
-    }
+    const bool is_saved = task->evictions == NULL || evictions_save(task->disk, task->evictions);
     for (int which = 0; which < FILES_OF_UNIT; which++) {
         TRY(remove_log_file(task->disk, task->key, (enum log_file_kind)which, &task->note));
+    }
+    /* A full disk has space for the list only once the deletion is durable. */
+    if (!is_saved && disk_sync_dir(task->disk, &task->note) == ERR_OK) {
+        (void)evictions_save(task->disk, task->evictions);
     }
     return ERR_OK;
 }

@@ -133,7 +133,7 @@ struct part_disk_usage_by_sender {
  * originated on this node and now exists only on other nodes. */
 struct stored_log_file {
     struct log_file_replica_set placement;
-    int64_t oldest;
+    int64_t oldest;         /* for a block: 0 if corruption has made its time range unknown */
     uint64_t bytes;         /* size of the segment or part file */
     uint64_t draft_bytes;   /* bytes written so far of a part that is being received */
     struct disk_file *file; /* the file that is being written, if any */
@@ -535,7 +535,8 @@ struct sender_part_disk_usage *sender_usage_find(struct part_disk_usage_by_sende
 struct logstore_sender_eviction *evictions_find(struct logstore_evictions *list, uint32_t id);
 /* Reads the stored list of evictions. A missing or corrupt file yields an empty list. */
 void evictions_load(struct disk *disk, struct logstore_evictions *ret_list);
-void evictions_save(struct disk *disk, const struct logstore_evictions *list);
+/* Returns false on failure. Eviction must work on a full disk, so it continues in that case. */
+bool evictions_save(struct disk *disk, const struct logstore_evictions *list);
 /* Sets `task->shares` from the task's part. Returns the errors of part_scan. */
 ERR_CHECKED enum err senders_measure_usage_in_part(struct log_file_task *task,
                                                    struct disk_file *part);

@@ -153,8 +153,7 @@ void evictions_load(struct disk *disk, struct logstore_evictions *ret_list)
     buf_done(&file);
 }
 
-/* Errors are ignored: eviction must work on a full disk, and the list stays in memory. */
-void evictions_save(struct disk *disk, const struct logstore_evictions *list)
+bool evictions_save(struct disk *disk, const struct logstore_evictions *list)
 {
     struct buf file;
     struct err_note ignored;
@@ -165,12 +164,13 @@ void evictions_save(struct disk *disk, const struct logstore_evictions *list)
         write_u64(&to, list->senders[i].at_ms);
         write_blob(&to, bytes_of(list->senders[i].labels, list->senders[i].labels_len));
     }
+    enum err err = ERR_OK;
     if (file.len > 0) {
         write_u32(&to, crc32c(0, file.data, file.len));
-        const enum err err = disk_replace(disk, EVICTIONS_FILE, buf_bytes(&file), &ignored);
-        (void)err;
+        err = disk_replace(disk, EVICTIONS_FILE, buf_bytes(&file), &ignored);
     }
     buf_done(&file);
+    return err == ERR_OK;
 }
 
 /* ---- evicting -------------------------------------------------------------------------------- */
@@ -212,7 +212,7 @@ enum err senders_evict_from_part(struct log_file_task *task, struct disk_file *p
                                         .choice = {stream_survives_eviction},
                                         .task = task};
     TRY(files_scan_part(task, part, &self.scan));
-    evictions_save(task->disk, task->evictions);
+    (void)evictions_save(task->disk, task->evictions);
     if (!self.has_others) {
         return ERR_OK;
     }

@@ -124,9 +124,10 @@ void log_file_set_summary(struct logstore *store, struct stored_log_file *unit,
     store->segment_bytes += bytes_of_segment(unit);
     store->unsealed += waits_for_seal(store, unit);
     if (info.copy.is_damaged && !was.is_damaged) {
-        log_event(LOG_LOGS_DAMAGED, "unit=%016llx-%016llx",
+        log_event(LOG_LOGS_DAMAGED, "unit=%016llx-%016llx directory=%s",
                   (unsigned long long)unit->placement.key.number,
-                  (unsigned long long)unit->placement.key.origin);
+                  (unsigned long long)unit->placement.key.origin,
+                  store->cfg.holds_metrics ? "logs/metrics" : "logs");
     }
     /* A segment's growth is not reported here: the peers are notified when writing to the segment
      * ends. */

@@ -358,6 +358,25 @@ static void sources_that_a_crash_leaves_are_dropped_without_another_merge(void *
     assert_int_equal(stored_puts(), 12);
 }
 
+static void a_missing_block_is_listed_only_for_its_own_times(void **state)
+{
+    (void)state;
+    size_t count = 0;
+    put_many(&rig.metrics, 2);
+    struct logstore_file_info *units =
+        logstore_list_files_in_range(rig.metrics.store, 0, INT64_MAX, &count);
+    const struct logstore_file_info intact = units[0];
+    mem_free(units);
+    assert_true(mem_disk_forget(rig.metrics.disk, mem_disk_name(rig.metrics.disk, 0)));
+    assert_true(logstore_report_corrupt(rig.metrics.store, &intact));
+    settle();
+    assert_int_equal(logstore_status(rig.metrics.store).damaged, 1);
+    units = logstore_list_files_in_range(rig.metrics.store, 0, INT64_MAX, &count);
+    assert_int_equal(units[0].oldest, intact.oldest);
+    assert_int_equal(units[0].newest, intact.newest);
+    mem_free(units);
+}
+
 /* ---- eviction and retention ------------------------------------------------------------------ */
 
 static void the_oldest_samples_are_evicted_and_remembered(void **state)
@@ -373,6 +392,17 @@ static void the_oldest_samples_are_evicted_and_remembered(void **state)
     assert_true(logstore_used_bytes(rig.metrics.store) <= 16000);
     restart();
     assert_int_equal(logstore_evictions(rig.metrics.store)->senders[0].until, until);
+}
+
+static void an_eviction_from_a_full_disk_is_remembered(void **state)
+{
+    (void)state;
+    put_many(&rig.metrics, 2);
+    mem_disk_space(rig.metrics.disk, mem_disk_used(rig.metrics.disk));
+    logstore_set_disk_limit(rig.metrics.store, 0);
+    settle();
+    restart();
+    assert_int_equal(logstore_evictions(rig.metrics.store)->senders[0].until, rig.last_time);
 }
 
 static void a_burst_of_unsealed_samples_evicts_nothing(void **state)
@@ -499,7 +529,9 @@ int main(void)
         CASE(a_merge_waits_for_disk_space_and_claims_it),
         CASE(a_running_query_keeps_the_sources_of_a_merge),
         CASE(sources_that_a_crash_leaves_are_dropped_without_another_merge),
+        CASE(a_missing_block_is_listed_only_for_its_own_times),
         CASE(the_oldest_samples_are_evicted_and_remembered),
+        CASE(an_eviction_from_a_full_disk_is_remembered),
         CASE(a_burst_of_unsealed_samples_evicts_nothing),
         CASE(samples_expire_only_by_a_confirmed_clock),
         CASE(a_crash_at_any_step_of_the_migration_loses_nothing),
