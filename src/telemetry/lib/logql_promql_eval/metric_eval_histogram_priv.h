@@ -4,8 +4,8 @@
  * whose payload is an index into a store of encoded histograms. Operations that only move or count
  * values therefore need not know about histograms, and arithmetic on a handle gives a plain NaN.
  *
- * No arithmetic produces a signaling NaN. If a sender stores one that looks like a handle, the
- * index is still checked. */
+ * No arithmetic produces a signaling NaN, and a NaN that a cursor returns is replaced with a plain
+ * one. The index of a handle is still checked. */
 #ifndef LOGQL_PROMQL_EVAL_METRIC_EVAL_HISTOGRAM_PRIV_H
 #define LOGQL_PROMQL_EVAL_METRIC_EVAL_HISTOGRAM_PRIV_H
 

@@ -167,24 +167,31 @@ void metric_eval_add_samples(struct metric_evaluation *evaluation, struct series
     while (run.count > from && run.times[run.count - 1] > table->leaf.to) {
         run.count--;
     }
+    static const double plain_nan = (double)NAN;
     /* Only a selector without a range sees staleness markers. */
     const bool keeps_markers = table->leaf.goal == LOGQL_PIPELINE_LATEST;
     while (from < run.count) {
-        size_t to = keeps_markers ? run.count : from;
-        while (to < run.count && !sample_is_staleness_marker(run.values[to])) {
+        size_t to = from;
+        while (to < run.count && !isnan(run.values[to])) {
             to++;
         }
-        const struct sample_run part = {.times = run.times + from,
-                                        .values = run.values + from,
-                                        .histograms =
-                                            run.histograms != NULL ? run.histograms + from : NULL,
-                                        .count = to - from};
+        struct sample_run part = {.times = run.times + from,
+                                  .values = run.values + from,
+                                  .histograms =
+                                      run.histograms != NULL ? run.histograms + from : NULL,
+                                  .count = (size_t)max_u64(to - from, 1)};
+        from += part.count;
+        if (sample_is_staleness_marker(*part.values)) {
+            part.count = keeps_markers ? 1 : 0;
+        } else if (isnan(*part.values)) {
+            /* The bits of a stored NaN could be those of a handle. */
+            part.values = &plain_nan;
+        }
         if (table->keeps_samples) {
             keep_samples(evaluation, table, labels, part);
         } else {
             metric_eval_range_add(evaluation, part);
         }
-        from = to + 1;
     }
 }
 

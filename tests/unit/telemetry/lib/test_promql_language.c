@@ -82,6 +82,7 @@ static int add_samples(void **state)
         add_histogram("coarsens", "", 10 * i, i < 4 ? 1 : 0, i < 4 ? n : 2 * n, n);
     }
     add_float("odd", "", 60, -sample_from_bits(SAMPLE_STALE_BITS));
+    add_float("like_handle", "", 60, sample_from_bits(UINT64_C(0x7ff5a5a500000000)));
     add_float("app.load", "x", 60, 7);
     add_histogram("custom", "", 60, NATIVE_HISTOGRAM_SCHEMA_CUSTOM, 4, 0);
     add_float("mixed", "", 30, 5);
@@ -137,6 +138,8 @@ static void functions_and_literals_have_their_values(void **state)
         {"days_in_month(vector(951696000))", "[60,'29']"},
         {"year(vector(-1)) * 100 + day_of_month(vector(-1))", "[60,'196931']"},
         {"1 + -scalar(odd)", "[60,'NaN']"},
+        {"sum(like_handle)", "[60,'NaN']"},
+        {"custom * 0 unless custom or like_handle", "[60,'NaN']"},
         {"0x10 + 010 + 1_000", "[60,'1024']"},
         {"(\"text\")", "'resultType':'string','result':[60,'text']"},
         {"1 + \"text\"", "found a string"},
