@@ -4,9 +4,9 @@
 #include "alert_template/alert_template.h"
 #include "level/level.h"
 #include "lines/labels.h"
+#include "logql_promql_parser/ql_expr.h"
 #include "url_fetch/url_fetch.h"
 
-#include <ctype.h>
 #include <stdio.h>
 
 #define RULE_TIME_MAX_MS      UINT64_C(86400000)
@@ -39,6 +39,9 @@ static enum err check_rule_query(struct bytes text, enum ql_dialect dialect, str
         err = err_note_set(note, ERR_BAD_INPUT,
                            "the query returns log entries, but a rule needs a metric query such as "
                            "sum(count_over_time(QUERY [5m])) > 10");
+    } else if (err == ERR_OK && query.expr->is_string) {
+        err = err_note_set(note, ERR_BAD_INPUT,
+                           "the query is a string: remove the quotation marks around it");
     }
     arena_done(&arena);
     return err;
@@ -197,51 +200,16 @@ static bool pairs_fit_third_version(struct bytes pairs)
     return count <= RULE_THIRD_PAIRS_MAX && pairs.len <= RULE_THIRD_TEXT_MAX;
 }
 
-static bool is_fourth_level_function(struct bytes name)
+static bool has_newer_promql(struct bytes text)
 {
-    /* clang-format off */
-    static const char *const NAMES[] = {
-        "acos", "acosh", "asin", "asinh", "atan", "atanh", "cos", "cosh", "day_of_year",
-        "days_in_month", "deg", "histogram_avg", "histogram_count", "histogram_fraction",
-        "histogram_stddev", "histogram_stdvar", "histogram_sum", "pi", "rad", "sin", "sinh", "tan",
-        "tanh"};
-    /* clang-format on */
-    bool is_new = false;
-    for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
-        is_new = is_new || bytes_eq_str(name, NAMES[i]);
-    }
-    return is_new;
-}
-
-/* True if a PromQL query has a function, an operator or a quoted name that nodes below feature
- * level 4 cannot parse. */
-static bool has_fourth_level_promql(struct bytes query)
-{
-    struct bytes name = {NULL, 0}; /* the last one */
-    uint8_t previous = 0;          /* the last byte outside strings that is not a space */
-    uint8_t quote = 0;
-    bool is_in_braces = false;
-    for (size_t i = 0; i < query.len; i++) {
-        const uint8_t byte = query.data[i];
-        if (quote != 0) {
-            i += byte == '\\' && quote != '`' ? 1 : 0;
-            quote = byte == quote ? 0 : quote;
-        } else if (isalnum(byte) || byte == '_' || byte == ':') {
-            const bool continues = name.len > 0 && name.data + name.len == query.data + i;
-            name = continues ? bytes_of(name.data, name.len + 1) : bytes_of(query.data + i, 1);
-            previous = byte;
-        } else {
-            quote = byte == '"' || byte == '\'' || byte == '`' ? byte : 0;
-            if ((quote != 0 && is_in_braces && (previous == '{' || previous == ',')) ||
-                (byte == '(' && isalnum(previous) && is_fourth_level_function(name)) ||
-                (!is_in_braces && bytes_eq_str(name, "atan2"))) {
-                return true;
-            }
-            is_in_braces = byte == '{' || (is_in_braces && byte != '}');
-            previous = isspace(byte) ? previous : byte;
-        }
-    }
-    return false;
+    struct arena arena;
+    struct ql_query query;
+    struct err_note note = {""};
+    arena_init(&arena, 4096, RULE_TREE_MAX);
+    const bool is_newer = ql_parse(text, QL_DIALECT_PROMQL, &arena, &query, &note) == ERR_OK &&
+                          query.has_newer_syntax;
+    arena_done(&arena);
+    return is_newer;
 }
 
 /* Returns what keeps a valid rule from having version 1 or 3, or NULL. */
@@ -253,8 +221,8 @@ static const char *fourth_version_feature(const struct rule *rule)
         detected != rule_dialect(rule)) {
         return "a PromQL query that older nodes would read as LogQL";
     }
-    if (detected == QL_DIALECT_PROMQL && has_fourth_level_promql(rule->query)) {
-        return "a query with newer PromQL functions or quoted names";
+    if (detected == QL_DIALECT_PROMQL && has_newer_promql(rule->query)) {
+        return "a query with newer PromQL functions or syntax";
     }
     if (rule->query.len > RULE_THIRD_TEXT_MAX || !pairs_fit_third_version(rule->labels) ||
         !pairs_fit_third_version(rule->annotations)) {

@@ -405,9 +405,6 @@ bool rule_runtime_evaluate_locally(struct rule_runtime *runtime)
 static enum err check_rule_result(const struct rule *rule, const struct search_result *result,
                                   struct err_note *note)
 {
-    if (result->series.is_string) {
-        return err_note_set(note, ERR_BAD_INPUT, "the query returns a string instead of series");
-    }
     if (result->series.is_scalar && rule->record.len == 0) {
         return err_note_set(note, ERR_BAD_INPUT,
                             "the query returns a scalar, but a rule needs a query that returns "

@@ -450,7 +450,7 @@ static int run_metric_query(struct logs_command *logs, struct bytes query)
 static enum err validate_and_classify_query(struct bytes text, enum ql_dialect dialect,
                                             bool *ret_has_lines, struct err_note *note)
 {
-    struct ql_query query = {NULL, NULL};
+    struct ql_query query = {0};
     struct arena tree;
     arena_init(&tree, TREE_CHUNK_BYTES, TREE_BYTES_MAX);
     enum err err = ql_parse(text, dialect, &tree, &query, note);

@@ -277,7 +277,7 @@ static void start_field_detection(const struct web_ask *request, struct bytes na
                                                  DETECTED_LIMIT_MAX);
     summary.limit =
         telemetry_param_bounded_uint(&params, "limit", summary.limit, DETECTED_LIMIT_MAX);
-    struct ql_query parsed = {NULL, NULL};
+    struct ql_query parsed = {0};
     if (summary.text.len == 0) {
         telemetry_params_fail(&params, "the parameter \"query\" is missing");
     }

@@ -108,8 +108,9 @@ static bool read_prefixed_integer(struct bytes text, double *ret_number)
     return true;
 }
 
-bool ql_read_promql_number(struct bytes text, double *ret_number)
+bool ql_read_promql_number(struct ql_parser *p, double *ret_number)
 {
+    struct bytes text = p->token;
     uint8_t digits[REAL_TEXT_MAX];
     if (bytes_find(text, '_') < text.len && text.len <= sizeof(digits)) {
         size_t count = 0;
@@ -121,7 +122,12 @@ bool ql_read_promql_number(struct bytes text, double *ret_number)
         }
         text = bytes_of(digits, count);
     }
-    return read_prefixed_integer(text, ret_number) || read_plain_number(text, ret_number);
+    if (!read_prefixed_integer(text, ret_number) && !read_plain_number(text, ret_number)) {
+        return false;
+    }
+    double decimal = 0;
+    p->has_newer_syntax |= !read_plain_number(p->token, &decimal) || decimal > *ret_number;
+    return true;
 }
 
 /* Removes a time unit from the front of `*text` and returns its length in ns, or 0 if there is no

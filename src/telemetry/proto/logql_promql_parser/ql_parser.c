@@ -16,7 +16,9 @@ enum {
     MUST_UNWRAP = 8 | MAY_UNWRAP,
     MAY_GROUP = 16, /* a LogQL range function that accepts by/without */
     OF_VALUES = MUST_UNWRAP | MAY_GROUP,
-    MAKES_SCALAR = 32
+    MAKES_SCALAR = 32,
+    IS_NEWER = 64, /* unknown below feature level 4 */
+    IN_NEWER_PROMQL = IN_PROMQL | IS_NEWER
 };
 
 /* The query functions. `arguments` has one character per argument: v = vector, r = range, s =
@@ -75,21 +77,21 @@ static const struct query_function {
     {"log2", "v", IN_PROMQL, QL_CALL, QL_CALL_LOG2},
     {"log10", "v", IN_PROMQL, QL_CALL, QL_CALL_LOG10},
     {"sgn", "v", IN_PROMQL, QL_CALL, QL_CALL_SGN},
-    {"sin", "v", IN_PROMQL, QL_CALL, QL_CALL_SIN},
-    {"cos", "v", IN_PROMQL, QL_CALL, QL_CALL_COS},
-    {"tan", "v", IN_PROMQL, QL_CALL, QL_CALL_TAN},
-    {"asin", "v", IN_PROMQL, QL_CALL, QL_CALL_ASIN},
-    {"acos", "v", IN_PROMQL, QL_CALL, QL_CALL_ACOS},
-    {"atan", "v", IN_PROMQL, QL_CALL, QL_CALL_ATAN},
-    {"sinh", "v", IN_PROMQL, QL_CALL, QL_CALL_SINH},
-    {"cosh", "v", IN_PROMQL, QL_CALL, QL_CALL_COSH},
-    {"tanh", "v", IN_PROMQL, QL_CALL, QL_CALL_TANH},
-    {"asinh", "v", IN_PROMQL, QL_CALL, QL_CALL_ASINH},
-    {"acosh", "v", IN_PROMQL, QL_CALL, QL_CALL_ACOSH},
-    {"atanh", "v", IN_PROMQL, QL_CALL, QL_CALL_ATANH},
-    {"deg", "v", IN_PROMQL, QL_CALL, QL_CALL_DEG},
-    {"rad", "v", IN_PROMQL, QL_CALL, QL_CALL_RAD},
-    {"pi", "", IN_PROMQL | MAKES_SCALAR, QL_CALL, QL_CALL_PI},
+    {"sin", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_SIN},
+    {"cos", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_COS},
+    {"tan", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_TAN},
+    {"asin", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_ASIN},
+    {"acos", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_ACOS},
+    {"atan", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_ATAN},
+    {"sinh", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_SINH},
+    {"cosh", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_COSH},
+    {"tanh", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_TANH},
+    {"asinh", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_ASINH},
+    {"acosh", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_ACOSH},
+    {"atanh", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_ATANH},
+    {"deg", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_DEG},
+    {"rad", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_RAD},
+    {"pi", "", IN_NEWER_PROMQL | MAKES_SCALAR, QL_CALL, QL_CALL_PI},
     {"clamp", "vss", IN_PROMQL, QL_CALL, QL_CALL_CLAMP},
     {"clamp_min", "vs", IN_PROMQL, QL_CALL, QL_CALL_CLAMP_MIN},
     {"clamp_max", "vs", IN_PROMQL, QL_CALL, QL_CALL_CLAMP_MAX},
@@ -99,12 +101,12 @@ static const struct query_function {
     {"scalar", "v", IN_PROMQL | MAKES_SCALAR, QL_CALL, QL_CALL_SCALAR},
     {"absent", "v", IN_PROMQL, QL_CALL, QL_CALL_ABSENT},
     {"histogram_quantile", "sv", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_QUANTILE},
-    {"histogram_fraction", "ssv", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_FRACTION},
-    {"histogram_count", "v", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_COUNT},
-    {"histogram_sum", "v", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_SUM},
-    {"histogram_avg", "v", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_AVG},
-    {"histogram_stddev", "v", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_STDDEV},
-    {"histogram_stdvar", "v", IN_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_STDVAR},
+    {"histogram_fraction", "ssv", IN_NEWER_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_FRACTION},
+    {"histogram_count", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_COUNT},
+    {"histogram_sum", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_SUM},
+    {"histogram_avg", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_AVG},
+    {"histogram_stddev", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_STDDEV},
+    {"histogram_stdvar", "v", IN_NEWER_PROMQL, QL_CALL, QL_CALL_HISTOGRAM_STDVAR},
     {"label_replace", "vtttt", IN_BOTH, QL_CALL, QL_CALL_LABEL_REPLACE},
     {"label_join", "vtt*", IN_PROMQL, QL_CALL, QL_CALL_LABEL_JOIN},
     {"sort", "v", IN_BOTH, QL_CALL, QL_CALL_SORT},
@@ -113,8 +115,8 @@ static const struct query_function {
     {"hour", "w", IN_PROMQL, QL_CALL, QL_CALL_HOUR},
     {"day_of_week", "w", IN_PROMQL, QL_CALL, QL_CALL_DAY_OF_WEEK},
     {"day_of_month", "w", IN_PROMQL, QL_CALL, QL_CALL_DAY_OF_MONTH},
-    {"day_of_year", "w", IN_PROMQL, QL_CALL, QL_CALL_DAY_OF_YEAR},
-    {"days_in_month", "w", IN_PROMQL, QL_CALL, QL_CALL_DAYS_IN_MONTH},
+    {"day_of_year", "w", IN_NEWER_PROMQL, QL_CALL, QL_CALL_DAY_OF_YEAR},
+    {"days_in_month", "w", IN_NEWER_PROMQL, QL_CALL, QL_CALL_DAYS_IN_MONTH},
     {"month", "w", IN_PROMQL, QL_CALL, QL_CALL_MONTH},
     {"year", "w", IN_PROMQL, QL_CALL, QL_CALL_YEAR},
 };
@@ -364,6 +366,7 @@ static const struct ql_expr *parse_typed_argument(struct ql_parser *p, struct ql
 static struct bytes parse_string_argument(struct ql_parser *p)
 {
     size_t open = p->dialect == QL_DIALECT_PROMQL ? skip_open_parentheses(p) : 0;
+    p->has_newer_syntax |= open > 0;
     const struct bytes text = ql_parse_string(p);
     for (; open > 0; open--) {
         ql_expect(p, ")");
@@ -428,6 +431,7 @@ static struct ql_expr *parse_function_or_aggregation(struct ql_parser *p)
     ql_next_token(p);
     struct ql_expr *expr = ql_new_expr(p, function->kind, function->op);
     expr->is_scalar = (function->flags & MAKES_SCALAR) != 0;
+    p->has_newer_syntax |= (function->flags & IS_NEWER) != 0;
     bool is_aggregation = function->kind == QL_AGGREGATE;
     if (is_aggregation) {
         expr->grouping = token_starts_grouping(p) ? parse_grouping(p) : &by_no_label;
@@ -477,7 +481,7 @@ struct ql_expr *ql_parse_number_literal(struct ql_parser *p)
     }
     if (is_promql && ql_read_duration(p->token, true, &ns)) {
         number = ql_ns_to_seconds(ns);
-    } else if (is_promql ? !ql_read_promql_number(p->token, &number)
+    } else if (is_promql ? !ql_read_promql_number(p, &number)
                          : !ql_read_number(p->token, QL_NUMBER, &number)) {
         ql_fail_expected(p, "a decimal number");
     }
@@ -525,7 +529,7 @@ static struct ql_expr *parse_query_operand(struct ql_parser *p)
         ql_expect(p, ")");
     } else if (p->dialect == QL_DIALECT_PROMQL && p->kind == QL_TOKEN_STRING) {
         expr = ql_new_expr(p, QL_LITERAL, 0);
-        expr->is_scalar = expr->is_string = true;
+        expr->is_scalar = expr->is_string = p->has_newer_syntax = true;
         expr->string = ql_parse_string(p);
     } else if (is_name && token_starts_call(p)) {
         expr = parse_function_or_aggregation(p);
@@ -618,6 +622,7 @@ static struct ql_expr *parse_binary_expr(struct ql_parser *p, unsigned precedenc
         size_t at = p->at;
         ql_next_token(p);
         struct ql_expr *expr = ql_new_expr(p, QL_BINARY, op);
+        p->has_newer_syntax |= expr->binary == QL_BINARY_ATAN2 || ql_is_trim_operator(expr->binary);
         expr->input = ql_adopt_operand(p, expr, left, left_at);
         parse_vector_matching(p, expr);
         size_t right_at = p->at;
@@ -674,6 +679,7 @@ enum err ql_parse_with_time_source(const struct ql_clock_and_zone_provider *host
         ql_fail_expected(&p, query.log != NULL ? "a stage like |= \"text\" or | json, or the end"
                                                : "an operator, or the end");
     }
+    query.has_newer_syntax = p.has_newer_syntax;
     if (p.err == ERR_OK) {
         *ret_query = query;
     }

@@ -148,6 +148,8 @@ struct ql_expr;
 struct ql_query {
     const struct ql_log_query *log;
     const struct ql_expr *expr;
+    /* Nodes below feature level 4 would reject the query, or read a number in it differently. */
+    bool has_newer_syntax;
 };
 
 /* Parses a query. The tree is allocated in `arena` and does not reference `text`. Returns

@@ -28,6 +28,7 @@ struct ql_parser {
     struct bytes token; /* current token, as written in the query */
     size_t at;          /* offset of the current token in `text` */
     unsigned nesting;
+    bool has_newer_syntax; /* see struct ql_query */
 
     /* Dummy nodes that QL_NEW_NODE returns after a failure, instead of NULL. */
     struct {
@@ -76,9 +77,9 @@ struct bytes ql_parse_string(struct ql_parser *p);
 /* Parses a duration in the QL_DURATION syntax into nanoseconds. `has_days` also allows days,
  * weeks and years, which are valid in query text. */
 bool ql_read_duration(struct bytes text, bool has_days, int64_t *ret_ns);
-/* Parses a PromQL number without a sign. It may also be hexadecimal or octal, and may have
- * underscores between its digits. */
-bool ql_read_promql_number(struct bytes text, double *ret_number);
+/* Reads the current token as a PromQL number without a sign. It may also be hexadecimal or octal,
+ * and may have underscores between its digits. */
+bool ql_read_promql_number(struct ql_parser *p, double *ret_number);
 
 /* ---- ql_parser.c ----------------------------------------------------------------------------- */
 

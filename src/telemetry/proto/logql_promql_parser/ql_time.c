@@ -10,7 +10,7 @@ static int64_t parse_duration(struct ql_parser *p)
     int64_t ns = 0;
     double seconds = 0;
     if (p->dialect == QL_DIALECT_PROMQL && p->kind == QL_TOKEN_NUMBER &&
-        ql_read_promql_number(p->token, &seconds) && seconds < 9e9) {
+        ql_read_promql_number(p, &seconds) && seconds < 9e9) {
         ns = (int64_t)(seconds * 1e3 + 0.5) * 1000000;
     } else if (!ql_read_duration(p->token, true, &ns)) {
         ql_fail_expected(p, "a duration like 5m");
@@ -77,6 +77,7 @@ static bool is_duration_operator(unsigned op)
 /* Parses a duration whose binary operators all have a precedence of at least `precedence`. */
 static const struct ql_expr *parse_duration_expr(struct ql_parser *p, unsigned precedence)
 {
+    p->has_newer_syntax = true;
     const unsigned power = ql_right_operand_precedence(QL_BINARY_POWER);
     const size_t at = p->at;
     const struct ql_expr *left =
@@ -169,6 +170,7 @@ static void parse_offset(struct ql_parser *p, struct ql_expr *expr)
 
 static void parse_extension(struct ql_parser *p, struct ql_expr *expr)
 {
+    p->has_newer_syntax = true;
     if (expr->input != NULL) {
         QL_FAIL(p, ERR_BAD_INPUT, p->at,
                 "anchored and smoothed apply to selectors, not subqueries");

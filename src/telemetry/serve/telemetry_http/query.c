@@ -347,7 +347,7 @@ static void query_start(struct query_request *query, struct telemetry_param_pars
 static bool validate_query_and_detect_log_query(struct query_request *query,
                                                 struct telemetry_param_parser *params)
 {
-    struct ql_query parsed = {NULL, NULL};
+    struct ql_query parsed = {0};
     query->texts[0] = telemetry_param(params, "query");
     query->search.text_count = 1;
     if (query->texts[0].len == 0) {

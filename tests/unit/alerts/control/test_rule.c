@@ -39,13 +39,17 @@ static void a_stored_rule_keeps_its_language(void **state)
 static void a_rule_that_an_older_node_would_misread_needs_level_four(void **state)
 {
     (void)state;
-    const struct bytes query = BYTES_LITERAL("abs(sin{a=\"pi(\", b=\"c\"}) == 0");
+    const struct bytes query = BYTES_LITERAL("abs(sin{a=\"pi(\", \"b.c\"=\"d\"} offset -5m) == 07");
     const struct rule rules[] = {
         {.every_ms = 1000, .query = EITHER, .language = RULE_LANGUAGE_PROMQL},
         {.every_ms = 1000, .query = query, .record = BYTES_LITERAL("job:up")},
         {.every_ms = 1000, .query = BYTES_LITERAL("day_of_year () > 1")},
         {.every_ms = 1000, .query = BYTES_LITERAL("up atan2 up")},
-        {.every_ms = 1000, .query = BYTES_LITERAL("up{a=\"b\", \"c.d\"=\"e\"}")},
+        {.every_ms = 1000, .query = BYTES_LITERAL("up </ 1")},
+        {.every_ms = 1000, .query = BYTES_LITERAL("up > 010")},
+        {.every_ms = 1000, .query = BYTES_LITERAL("up > 1_000")},
+        {.every_ms = 1000, .query = BYTES_LITERAL("rate(up[5m * 2])")},
+        {.every_ms = 1000, .query = BYTES_LITERAL("rate(up[5m] anchored)")},
         {.every_ms = 1000, .query = query, .for_ms = 86400001},
         {.every_ms = 1000, .query = query, .keep_firing_ms = 1},
         {.every_ms = 1000, .query = query, .offset_ms = 1},
@@ -59,6 +63,13 @@ static void a_rule_that_an_older_node_would_misread_needs_level_four(void **stat
         put_rule(&(struct rule){.every_ms = 1000, .query = query, .language = RULE_LANGUAGE_PROMQL},
                  LEVEL_THIRD),
         ERR_OK);
+}
+
+static void a_query_in_quotation_marks_is_rejected(void **state)
+{
+    (void)state;
+    const struct rule rule = {.every_ms = 1000, .query = BYTES_LITERAL("\"up == 0\"")};
+    assert_int_equal(put_rule(&rule, LEVEL_FOURTH), ERR_BAD_INPUT);
 }
 
 /* Tests the limit RULE_QUERY_MAX. */
@@ -98,6 +109,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(a_stored_rule_keeps_its_language),
         cmocka_unit_test(a_rule_that_an_older_node_would_misread_needs_level_four),
+        cmocka_unit_test(a_query_in_quotation_marks_is_rejected),
         cmocka_unit_test(the_size_of_a_query_is_limited),
         cmocka_unit_test(a_result_beyond_a_limit_is_an_error),
         cmocka_unit_test(the_number_of_rules_is_limited),
