@@ -44,9 +44,9 @@ export async function evaluate({ query, language, kind, span }, { signal } = {})
   if (resultType !== (kind === 'chart' ? 'matrix' : 'vector') && resultType !== 'scalar') {
     throw new Refusal(400, 'bad_input', t`A panel needs a query that returns one number per series, such as sum(count_over_time(QUERY [5m])).`);
   }
-  if (kind === 'chart') return { warnings: answer.warnings, steps, series: seriesOf(answer.data, shortName) };
+  if (kind === 'chart') return { warnings: answer.warnings, infos: answer.infos, steps, series: seriesOf(answer.data, shortName) };
   const rows = namedPoints(resultType === 'scalar' ? [{ metric: {}, value: result }] : result, shortName).map(({ name, values }) => ({ name, value: valueOf(values[0][1]) }));
-  return { warnings: answer.warnings, rows: rows.sort((a, b) => b.value - a.value) };
+  return { warnings: answer.warnings, infos: answer.infos, rows: rows.sort((a, b) => b.value - a.value) };
 }
 
 /* Returns the view of the panel at one position. panelOf() and spanOf() return what to show now. */

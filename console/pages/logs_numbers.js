@@ -57,7 +57,10 @@ function renewer(after) {
   };
 }
 
-export const warnings = ({ warnings: list }) => list?.length > 0 && notice('warn', h('strong', t`Results may be incomplete`), list.map(note => h('p', note)));
+export function warnings(answer) {
+  const list = [...answer.warnings ?? [], ...answer.infos ?? []];
+  return list.length > 0 && notice('warn', h('strong', t`Results may be incomplete`), list.map(note => h('p', note)));
+}
 
 export function numbersView(page, isLive) {
   const draw = plot();

@@ -18,6 +18,7 @@ from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import rig  # noqa: E402
+import rules_rig  # noqa: E402
 from assertions import equal  # noqa: E402
 from protobuf_fields import field, varint  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -147,6 +148,18 @@ def remote_write_stores_native_histograms_in_both_versions() -> None:
         becomes(query, wanted)
     equal(write(symbols + field(5, field(1, b"\x01\x04") + field(2, sample)), "io.prometheus.write.v2.Request").status, 400)
     equal(write(field(1, name + field(4, histogram + field(12, b"\x02"))), "prometheus.WriteRequest").status, 400)
+
+    ignored = subprocess.run([PROGRAM, "logs", "query", "--promql", "--instant", f"written_1 @ {NOW} > 1", "--addr", f"127.0.0.1:{CLUSTER.nodes[0].http}"],
+                             capture_output=True, text=True, check=False)
+    check("a result was omitted" in ignored.stderr, ignored.stderr)
+
+    # A recording rule copies one sample many times, but not its hint of a counter reset.
+    name = field(1, field(1, b"__name__") + field(2, b"restarted"))
+    equal(write(field(1, name + field(4, histogram + b"\x70\x01")), "prometheus.WriteRequest").status, 204)
+    rules_rig.command(PROGRAM, CLUSTER.nodes[0], "rules", "set", "copy", f"restarted @ {NOW}", "--record", "copied", "--every", "200ms")
+    wait_until("two recorded samples", lambda: read("query", query="count_over_time(copied[1h]) > 1")["result"], 90, 0.1)
+    rules_rig.command(PROGRAM, CLUSTER.nodes[0], "rules", "rm", "copy")
+    becomes("resets(copied[2h])", 0, at=3600)
 
 
 def dropped_data_is_a_problem_that_names_the_sender_and_the_reason() -> None:

@@ -4,6 +4,7 @@
 #include "lines/sample.h"
 #include "map/map.h"
 #include "mem/mem.h"
+#include "native_histogram/native_histogram.h"
 
 #include <stdlib.h>
 
@@ -74,6 +75,9 @@ void rule_recorder_add(struct rule_recorder *recorder, struct bytes first, struc
     write_blob(&to, buf_bytes(&labels));
     write_blob(&to, text);
     if (to.err == ERR_OK) {
+        /* A selector returns one sample in several rounds, but its reset happened only once. */
+        native_histogram_forget_reset(round->samples.data + round->samples.len - text.len,
+                                      text.len);
         if ((round->count & (round->count + 1)) == 0) {
             round->hashes =
                 mem_resize(round->hashes, (2 * round->count + 1) * sizeof(*round->hashes));

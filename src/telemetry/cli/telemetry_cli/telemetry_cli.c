@@ -61,9 +61,8 @@ bool cli_logs_should_use_colour(void)
            (terminal == NULL || strcmp(terminal, "dumb") != 0);
 }
 
-void cli_logs_print_warnings(const struct cli_work *work, const json_t *answer)
+static void print_warning_list(const struct cli_work *work, const json_t *warnings)
 {
-    const json_t *warnings = json_object_get(answer, "warnings");
     for (size_t i = 0; i < json_array_size(warnings); i++) {
         struct bytes text = json_in_text(json_array_get(warnings, i));
         char *shown = mem_dup_bytes(text);
@@ -71,6 +70,12 @@ void cli_logs_print_warnings(const struct cli_work *work, const json_t *answer)
         (void)client_fail(&work->client, CLIENT_OK, "warning: %s", shown);
         mem_free(shown);
     }
+}
+
+void cli_logs_print_warnings(const struct cli_work *work, const json_t *answer)
+{
+    print_warning_list(work, json_object_get(answer, "warnings"));
+    print_warning_list(work, json_object_get(answer, "infos"));
 }
 
 static int compare_cli_lines(const void *left, const void *right)

@@ -71,6 +71,15 @@ static inline bool sample_is_native_histogram(struct bytes text)
     return text.len > 0 && text.data[0] == 1;
 }
 
+/* If `text` is a histogram with the hint RESET_YES, changes that hint to RESET_UNKNOWN. */
+static inline void native_histogram_forget_reset(uint8_t *text, size_t size)
+{
+    if (size > 2 && sample_is_native_histogram(bytes_of(text, size)) &&
+        text[2] == (uint8_t)NATIVE_HISTOGRAM_RESET_YES) {
+        text[2] = (uint8_t)NATIVE_HISTOGRAM_RESET_UNKNOWN;
+    }
+}
+
 /* Checks a histogram that a sender has supplied. Returns ERR_BAD_INPUT for an unknown schema,
  * unordered buckets or bounds, or a negative or NaN count, and ERR_TOO_LARGE for too many buckets.
  * `note` receives a message for the sender. */
