@@ -1,9 +1,11 @@
 /* Fuzz target of reading traces. The first byte selects the goal and the format. Each further line
  * is a stored row, in which "|" separates the text from the values of a span's metadata. Every
- * query must parse, and the reading must end with a response or a known error. */
+ * query must parse, and the reading must end with a response or a known error. The same bytes
+ * are also read as the summaries of spans that another node sends. */
 #include "logql_promql_parser/ql_parser.h"
 #include "mem/mem.h"
 #include "trace/trace.h"
+#include "trace/trace_calls.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -50,11 +52,26 @@ static void check_query_parses(const struct trace_log_store_query *query)
     arena_done(&arena);
 }
 
+static void count_calls(struct bytes summaries)
+{
+    struct trace_call_table *table = trace_call_table_new((struct hash_seed){1, 2});
+    struct buf batch;
+    struct batch_writer writer;
+    buf_init(&batch, BATCH_BYTES_MAX);
+    batch_writer_init(&writer, &batch);
+    trace_call_table_add(table, summaries, 0);
+    trace_call_table_write(table, BYTES_LITERAL("n1"), &writer);
+    CHECK_OK(writer.err);
+    buf_done(&batch);
+    trace_call_table_free(table);
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     if (size == 0) {
         return 0;
     }
+    count_calls(bytes_of(data, size));
     struct bytes rows = bytes_of(data + 1, size - 1);
     struct bytes conditions = next_input_field(&rows, '\n');
     struct trace_request request = {

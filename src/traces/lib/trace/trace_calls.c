@@ -17,7 +17,6 @@ enum {
     FLAG_SERVER = 1,
     FLAG_FAILED = 2,
     SERVICE_NAME_MAX = 256, /* longer names are cut */
-    COUNTS_MAX = 200000,
     WRITTEN_BYTES_MAX = BATCH_BYTES_MAX / 2
 };
 
@@ -114,8 +113,9 @@ void trace_calls_summarize(struct trace_call_table *table, struct bytes service,
 
 /* ---- counts ---------------------------------------------------------------------------------- */
 
-static void add_count(struct trace_call_table *table, const struct remembered_span *span,
-                      const char *client, bool is_inferred, int64_t calls)
+/* Returns false if the count is new and the table already has `counts_max` counts. */
+static bool try_add_count(struct trace_call_table *table, const struct remembered_span *span,
+                          const char *client, bool is_inferred, int64_t calls, size_t counts_max)
 {
     const char *server = is_inferred ? span->uninstrumented_server : span->service;
     const uint64_t rest[] = {(uint64_t)(span->start / COUNT_PERIOD),
@@ -127,6 +127,9 @@ static void add_count(struct trace_call_table *table, const struct remembered_sp
     const uint64_t hash = hash_bytes(table->seed, bytes_of(rest, sizeof(rest)));
     struct map_node *node = map_find_by_hash_only(&table->counts, hash);
     struct call_count *count = node != NULL ? CONTAINER_OF(node, struct call_count, node) : NULL;
+    if (count == NULL && table->counts.count >= counts_max) {
+        return false;
+    }
     if (count == NULL) {
         count = mem_alloc(sizeof(*count));
         *count = (struct call_count){.is_inferred = is_inferred,
@@ -140,13 +143,22 @@ static void add_count(struct trace_call_table *table, const struct remembered_sp
     }
     count->count += calls;
     count->newest = span->start > count->newest ? span->start : count->newest;
+    return true;
 }
 
 void trace_call_table_add_lost(struct trace_call_table *table, uint64_t spans, int64_t time)
 {
     char none[] = "";
-    add_count(table, &(struct remembered_span){.service = none, .start = time}, none, false,
-              (int64_t)spans);
+    (void)try_add_count(table, &(struct remembered_span){.service = none, .start = time}, none,
+                        false, (int64_t)spans, 2 * (size_t)TRACE_CALLS_COUNTS_MAX);
+}
+
+static void add_count(struct trace_call_table *table, const struct remembered_span *span,
+                      const char *client, bool is_inferred, int64_t calls)
+{
+    if (!try_add_count(table, span, client, is_inferred, calls, TRACE_CALLS_COUNTS_MAX)) {
+        trace_call_table_add_lost(table, 1, span->start);
+    }
 }
 
 static void free_count(struct trace_call_table *table, struct call_count *count)
@@ -341,9 +353,6 @@ void trace_call_table_add(struct trace_call_table *table, struct bytes summaries
                 trace_call_table_add_lost(table, 1, start);
             }
             forget_entry(table, oldest);
-        }
-        while (table->counts.count > COUNTS_MAX) { /* The store is not accepting samples. */
-            free_count(table, CONTAINER_OF(table->unwritten.next, struct call_count, link));
         }
     }
 }

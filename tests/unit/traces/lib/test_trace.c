@@ -402,6 +402,30 @@ static void the_map_prefers_the_gateway_and_gains_edges_from_spans(void **state)
                 "web cart gateway 200 50 0 250000;");
 }
 
+static void a_busy_map_uses_counted_calls_and_warns_of_lost_spans(void **state)
+{
+    struct trace_rig *rig = *state;
+    begin_lookup(rig, (struct trace_request){.kind = TRACE_MAP});
+    for (int i = 0; i < 4; i++) {
+        expect_query(rig, "traces_service_graph");
+        feed_sample(rig, "user", "web", 1);
+    }
+    expect_query(rig, "flotilla_traced_calls");
+    struct label counted[] = {label_of("client", "web"), label_of("server", "cart"),
+                              label_of("bucket", "9")};
+    feed_row(rig, (struct trace_result_row){.value = 7}, counted, COUNT_OF(counted), NULL, 0);
+    struct label lost = label_of("bucket", "0");
+    feed_row(rig, (struct trace_result_row){.value = 2}, &lost, 1, NULL, 0);
+    expect_query(rig, "__span__");
+    for (unsigned i = 1; i <= rig->query.limit; i++) {
+        SPAN("web", "", i, 0, i, 1);
+    }
+    assert_int_equal(finish_lookup(rig), ERR_OK);
+    assert_rows(rig, json_member(rig, "edges"), "client server requests", "user web 1;web cart 7;");
+    const char *warning = json_string_value(json_array_get(json_member(rig, "warnings"), 0));
+    assert_true(warning != NULL && strstr(warning, "too busy") != NULL);
+}
+
 int main(void)
 {
 #define WITH_RIG(test) cmocka_unit_test_setup_teardown(test, set_up_rig, tear_down_rig)
@@ -419,6 +443,7 @@ int main(void)
         WITH_RIG(conditions_that_are_too_long_are_rejected),
         WITH_RIG(jaeger_gets_typed_tags_and_the_root_first),
         WITH_RIG(the_map_prefers_the_gateway_and_gains_edges_from_spans),
+        WITH_RIG(a_busy_map_uses_counted_calls_and_warns_of_lost_spans),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -127,11 +127,31 @@ static void spans_that_are_forgotten_early_are_counted(void **state)
     buf_done(&samples);
 }
 
+static void calls_beyond_the_unwritten_counts_are_counted_as_lost(void **state)
+{
+    (void)state;
+    struct trace_call_table *table = trace_call_table_new((struct hash_seed){1, 2});
+    buf_init(&samples, 4 * BATCH_BYTES_MAX);
+    add_span(table, (struct test_span){"web", "root", "", "", ""}, 0);
+    for (unsigned i = 0; i < TRACE_CALLS_COUNTS_MAX + 3; i++) {
+        char id[16];
+        (void)snprintf(id, sizeof(id), "%u", i);
+        add_span(table, (struct test_span){id, id, "root", "", ""}, 0);
+    }
+    while (trace_call_table_expire(table, TRACE_CALLS_PAIRING_TIME)) {
+        write_samples(table);
+    }
+    assert_int_equal(count_calls(&(struct expected_edge){"", "", false, 0}), 3);
+    trace_call_table_free(table);
+    buf_done(&samples);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(calls_count_once_in_every_order_of_arrival),
         cmocka_unit_test(spans_that_are_forgotten_early_are_counted),
+        cmocka_unit_test(calls_beyond_the_unwritten_counts_are_counted_as_lost),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
