@@ -14,6 +14,7 @@ fuzz_targets = [
   ['spans', 'traces', [io_dep], 'spans'],
   ['alert_journal', 'alerts', [serve_dep], 'alert_journal'],
   ['rule_file', 'alerts', [io_dep], 'rule_file'],
+  ['scrape_config', 'metrics', [io_dep], 'scrape_config'],
   ['grpc_server', 'platform', [io_dep], 'grpc_server'],
   ['proxy', 'platform', [io_dep], 'proxy'],
   ['command', 'raft', [core_dep], 'command'],
@@ -70,7 +71,7 @@ if import('fs').is_file(llhttp_sources / 'llhttp.c')
 endif
 
 # How long new inputs are tried, where that is not 3 s.
-fuzz_seconds = {'native_histogram': 1, 'request_pack': 1, 'dns_override': 1, 'addr_template': 1, 'agent_store': 1, 'rule_file': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'series_block': 1, 'jetstream': 2, 'nats_archive': 1, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
+fuzz_seconds = {'native_histogram': 1, 'request_pack': 1, 'dns_override': 1, 'addr_template': 1, 'agent_store': 1, 'rule_file': 1, 'scrape_config': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'series_block': 1, 'jetstream': 2, 'nats_archive': 1, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 fuzz_seconds += {'partial_result': 1, 'series_query': 1}
 fuzz_seconds += {'smtp': 1}
 fuzz_seconds += {'alert_journal': 1}

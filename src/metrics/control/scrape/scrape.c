@@ -189,6 +189,14 @@ static void list_target(struct scrape_controller *scrape, struct bytes labels, s
     struct tracked_target *target = find_target(scrape, labels);
     target = target != NULL ? target : add_target(scrape, labels);
     if (target->listed == scrape->listing) {
+        if (job->has_static_configs && !bytes_eq_str(url, target->url) &&
+            scrape->config_error.text[0] == '\0') {
+            (void)err_note_set(&scrape->config_error, ERR_EXISTS,
+                               "job \"%.*s\": only one URL of the instance %.*s is scraped, "
+                               "because their labels are equal: give each URL its own labels",
+                               BYTES_PRINT(job->name),
+                               BYTES_PRINT(labels_get(labels, SCRAPE_LABEL_INSTANCE)));
+        }
         return;
     }
     target->listed = scrape->listing;
@@ -278,16 +286,17 @@ static void update_targets_after_listing(struct scrape_controller *scrape, bool 
 /* An invalid file leaves the previous configuration in use. */
 static void adopt_loaded_config(struct scrape_controller *scrape)
 {
-    scrape->config_error = scrape->load_error;
-    if (scrape->loaded == NULL) {
-        return;
+    if (scrape->loaded != NULL) {
+        scrape_config_file_unref(scrape->config);
+        scrape->config = scrape->loaded;
+        scrape->loaded = NULL;
+        if (scrape->config->unused_keys.text[0] != '\0') {
+            log_event(LOG_SCRAPE_CONFIG_UNUSED, "keys=%s", scrape->config->unused_keys.text);
+        }
     }
-    scrape_config_file_unref(scrape->config);
-    scrape->config = scrape->loaded;
-    scrape->loaded = NULL;
-    if (scrape->config->unused_keys.text[0] != '\0') {
-        log_event(LOG_SCRAPE_CONFIG_UNUSED, "keys=%s", scrape->config->unused_keys.text);
-    }
+    scrape->config_error = scrape->load_error.text[0] == '\0' && scrape->config != NULL
+                               ? scrape->config->fault
+                               : scrape->load_error;
 }
 
 static void begin_listing(struct loop_timer *timer)
@@ -352,9 +361,7 @@ static enum err collect_config_problem(struct problem_source *source, struct pro
 {
     const struct scrape_controller *scrape =
         CONTAINER_OF(source, struct scrape_controller, problems);
-    const char *detail = scrape->config_error.text[0] == '\0' && scrape->config != NULL
-                             ? scrape->config->fault.text
-                             : scrape->config_error.text;
+    const char *detail = scrape->config_error.text;
     if (detail[0] != '\0') {
         problem_add(found,
                     &(struct problem){.code = PROBLEM_SCRAPE_CONFIG_INVALID,

@@ -1,4 +1,4 @@
-/* Reads the files of the scrape configuration, and opens the client certificates of its jobs. */
+/* Reads the files of the scrape configuration, and opens the TLS files of its jobs. */
 #include "scrape/scrape_config_file.h"
 
 #include "file/file.h"
@@ -49,19 +49,26 @@ static enum err read_named_file(struct scrape_config_reader *reader, struct byte
     return read_and_fingerprint(loader, resolved, to, note);
 }
 
-/* Leaves out the jobs whose certificates are unusable. */
-static void open_client_certificates(struct config_loader *loader)
+/* Parses each job's CAs once, because a system's bundle takes 0.1 s. Leaves out the jobs whose
+ * files are unusable. */
+static void open_tls_files(struct config_loader *loader)
 {
     struct scrape_config_reader *reader = &loader->reader;
+    char *paths = mem_alloc_array(3, PATH_MAX);
     for (struct scrape_job **link = &reader->jobs; *link != NULL;) {
         struct scrape_job *job = *link;
-        char certificate[PATH_MAX];
-        char key[PATH_MAX];
+        char *authorities = paths;
+        char *certificate = authorities + PATH_MAX;
+        char *key = certificate + PATH_MAX;
         struct err_note note = {""};
+        resolve_path(loader, job->ca_path, authorities);
         resolve_path(loader, job->certificate_path, certificate);
         resolve_path(loader, job->key_path, key);
-        const struct tls_trust files = {.certificate = certificate, .key = key};
-        if (job->key_path.len == 0 || tls_context_trust(&files, &job->tls, &note) == ERR_OK) {
+        const struct tls_trust files = {.authorities = job->ca_path.len > 0 ? authorities : NULL,
+                                        .certificate = job->key_path.len > 0 ? certificate : NULL,
+                                        .key = key};
+        if (job->ca_path.len + job->key_path.len == 0 ||
+            tls_context_trust(&files, &job->tls, &note) == ERR_OK) {
             link = &job->next;
             continue;
         }
@@ -71,6 +78,7 @@ static void open_client_certificates(struct config_loader *loader)
                                BYTES_PRINT(job->name), note.text);
         }
     }
+    mem_free(paths);
 }
 
 enum err scrape_config_file_load(const char *path, const char *node_name, uint64_t known,
@@ -95,7 +103,7 @@ enum err scrape_config_file_load(const char *path, const char *node_name, uint64
         *ret_config = NULL;
         return err;
     }
-    open_client_certificates(&loader);
+    open_tls_files(&loader);
     config->fingerprint = loader.fingerprint;
     config->jobs = loader.reader.jobs;
     config->unused_keys = loader.reader.unused_keys;

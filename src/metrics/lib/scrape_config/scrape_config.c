@@ -147,11 +147,22 @@ static struct bytes find_text_or_file(struct job_parser *parser, const struct do
 
 /* ---- credentials and TLS --------------------------------------------------------------------- */
 
+/* The message omits an unknown key, which can be a part of a mistyped credential. */
+static void reject_unknown_credential_keys(struct job_parser *parser, const struct doc *map,
+                                           const char *const *known)
+{
+    for (const struct doc *value = first_child(map); value != NULL; value = value->next) {
+        if (!is_known_key(value, known)) {
+            reject(parser, map, "has an unsupported key: check its spelling, and quote the values");
+        }
+    }
+}
+
 static void write_basic_login(struct job_parser *parser, const struct doc *basic, struct writer *to)
 {
     static const char *const KEYS[] = {"username", "username_file", "password", "password_file",
                                        NULL};
-    reject_unknown_keys(parser, basic, KEYS);
+    reject_unknown_credential_keys(parser, basic, KEYS);
     struct buf login;
     buf_init(&login, CREDENTIAL_BYTES_MAX);
     struct writer plain = writer_of(&login);
@@ -173,7 +184,7 @@ static void read_authorization(struct job_parser *parser)
     if ((basic != NULL) + (header != NULL) + (token.len > 0) > 1) {
         reject(parser, at, "cannot be combined with other credentials");
     }
-    reject_unknown_keys(parser, header, KEYS);
+    reject_unknown_credential_keys(parser, header, KEYS);
     token = header != NULL ? find_text_or_file(parser, header, "credentials") : token;
     const struct bytes type = find_text(parser, header, "type");
     struct buf value;
@@ -203,7 +214,9 @@ static void read_tls(struct job_parser *parser)
     const struct doc *tls = find_value(parser, parser->map, "tls_config", DOC_MAP);
     struct scrape_job *job = &parser->job;
     reject_unknown_keys(parser, tls, KEYS);
-    job->authorities = find_text_or_file(parser, tls, "ca");
+    const struct bytes authorities = find_text_or_file(parser, tls, "ca");
+    job->ca_path = find_text(parser, tls, "ca_file");
+    job->authorities = job->ca_path.len == 0 ? authorities : BYTES_LITERAL("");
     job->server_name = find_text(parser, tls, "server_name");
     job->is_unverified = find_flag(parser, tls, "insecure_skip_verify", false);
     job->certificate_path = find_text(parser, tls, "cert_file");
@@ -247,12 +260,13 @@ static void write_url_params(struct job_parser *parser, const struct doc *labels
 static struct bytes build_target_url(struct job_parser *parser, const struct doc *target,
                                      const struct doc *labels)
 {
-    struct bytes scheme = find_text(parser, labels, "__scheme__");
+    const struct doc *given = find_value(parser, labels, "__scheme__", DOC_TEXT);
+    given = given != NULL ? given : find_value(parser, parser->map, "scheme", DOC_TEXT);
+    const struct bytes scheme = given != NULL ? given->text : BYTES_LITERAL("http");
     struct bytes path = find_text(parser, labels, "__metrics_path__");
-    scheme = scheme.len > 0 ? scheme : find_text(parser, parser->map, "scheme");
     path = path.len > 0 ? path : find_text(parser, parser->map, "metrics_path");
-    if (scheme.len > 0 && !bytes_eq_str(scheme, "http") && !bytes_eq_str(scheme, "https")) {
-        reject(parser, target, "has a scheme that is neither http nor https");
+    if (given != NULL && !bytes_eq_str(scheme, "http") && !bytes_eq_str(scheme, "https")) {
+        reject(parser, given, "must be http or https, in lower case");
     }
     if (target->text.len == 0 || bytes_find(target->text, '/') < target->text.len ||
         bytes_find(target->text, '@') < target->text.len) {
@@ -261,7 +275,7 @@ static struct bytes build_target_url(struct job_parser *parser, const struct doc
     struct buf url;
     buf_init(&url, TARGET_TEXT_MAX);
     struct writer to = writer_of(&url);
-    write_raw(&to, scheme.len > 0 ? scheme : BYTES_LITERAL("http"));
+    write_raw(&to, scheme);
     write_raw(&to, BYTES_LITERAL("://"));
     write_raw(&to, target->text);
     write_raw(&to, bytes_of_str(path.len == 0 ? "/metrics" : path.data[0] != '/' ? "/" : ""));

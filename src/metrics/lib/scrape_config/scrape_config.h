@@ -40,9 +40,10 @@ struct scrape_job {
     bool ignores_timestamps;
     bool ignores_redirects;
     struct bytes authorization; /* the value of the header; empty for none */
-    struct bytes authorities;   /* PEM; empty for the node's default CAs */
+    struct bytes authorities;   /* PEM; empty for the default CAs or those in `ca_path` */
     struct bytes server_name;   /* the name in the certificate; empty for the target's host */
     bool is_unverified;
+    struct bytes ca_path;
     struct bytes certificate_path; /* both empty without a client certificate */
     struct bytes key_path;
     struct tls_context *tls; /* for the caller's use */

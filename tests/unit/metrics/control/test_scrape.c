@@ -149,6 +149,8 @@ static void jobs_are_read_as_prometheus_reads_them(void **state)
         {"bearer_token_file: gone", "bearer_token_file cannot be read: no such file"},
         {"bearer_token: \"a\\nb\"", "line break"},
         {"bearer_token: t, basic_auth: {username: u}", "cannot be combined"},
+        {"basic_auth: {username: u, password: pass,word}", "basic_auth has an unsupported key"},
+        {"scheme: HTTPS, static_configs: [{targets: [a]}]", "scheme must be http or https"},
         {"relabel_configs: []", "job \"j\": line 1: relabel_configs is not supported"},
         {"scrape_interval: 15", "scrape_interval must be from 100ms to 4m"},
         {"static_configs: [{targets: ['http://a:1']}]", "must be HOST:PORT"},
