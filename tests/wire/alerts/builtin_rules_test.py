@@ -11,6 +11,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.parse
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
@@ -76,6 +77,14 @@ def failing_requests_fire_the_error_rate_rule() -> None:
     check_released(wait_until("half of the requests fail", fires, LIMIT_S, 0.05)[0], 0.2, 1, service="pay", severity="critical")
 
 
+def the_released_rules_list_queries_that_run() -> None:
+    node = shared["fleet"].nodes[0]
+    rules = {rule["name"]: rule["query"] for rule in ask(node.http, "GET", "/v1/flotilla/alerts").json()["rules"]}
+    for name in ("certificate-expiry", "clock-skew", "consumer-lag", "crash-loop", "disk-space", "error-rate"):
+        answer = ask(node.http, "GET", "/prometheus/api/v1/query?" + urllib.parse.urlencode({"query": rules[f"flotilla-{name}"]}))
+        check(answer.status != 400, f"{name}: {answer.text()}")
+
+
 def a_crashing_service_fires_the_crash_loop_rule() -> None:
     # The service works at first, because a release that never works is failed instead of restarted.
     fleet = shared["fleet"]
@@ -135,7 +144,7 @@ def main() -> int:
             webhook.rejecting.add("/deaf")
             put("alerts/receivers/deaf", {"url": webhook.url("/deaf")})
             put("rules/always", {"query": "vector(1)", "receiver": "deaf"})
-            return run_cases([a_certificate_has_its_remaining_seconds, failing_requests_fire_the_error_rate_rule,
+            return run_cases([the_released_rules_list_queries_that_run, a_certificate_has_its_remaining_seconds, failing_requests_fire_the_error_rate_rule,
                               a_crashing_service_fires_the_crash_loop_rule, a_wrong_clock_has_its_difference_in_seconds,
                               undelivered_notifications_are_reported_to_another_receiver, the_sender_reports_its_own_full_disk,
                               the_last_node_reports_the_lost_quorum_with_a_full_disk])

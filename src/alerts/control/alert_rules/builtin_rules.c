@@ -7,6 +7,8 @@
 #include <stdio.h>
 
 #define MINUTES(count) ((count)*UINT64_C(60000))
+#define REQUESTS       "flotilla_gateway_service_requests_total"
+#define ERRORS         "sum by (service) (rate(" REQUESTS "{class=\"5xx\"}[2m]))"
 
 enum {
     PROBLEM_EVERY_MS = 10000,
@@ -16,17 +18,23 @@ enum {
     CAUSE_WAIT_MS = 30000,
     RELEASED_EVERY_MS = 30000,
     HEARTBEAT_EVERY_MS = 60000,
-    BUILTIN_QUERY_MAX = 256
+    BUILTIN_QUERY_MAX = 384
 };
 
 /* clang-format off */
 static const struct builtin_rule_compat_override OVERRIDES[] = {
-    {PROBLEM_CERTIFICATE_EXPIRING, "flotilla-certificate-expiry", MINUTES(10), "warning", "left_ms", 1000},
-    {PROBLEM_CLOCK_SKEW, "flotilla-clock-skew", MINUTES(2), "warning", "skew_ms", 1000},
-    {PROBLEM_CONSUMER_LAG, "flotilla-consumer-lag", MINUTES(5), "warning", "lag_ms", 1000},
-    {PROBLEM_CRASH_LOOP, "flotilla-crash-loop", 0, "critical", "restarts", 1},
-    {PROBLEM_DISK_LOW, "flotilla-disk-space", MINUTES(2), "critical", "free_bytes", 1},
-    {PROBLEM_ERROR_RATE, "flotilla-error-rate", MINUTES(1), "critical", "percent", 100},
+    {PROBLEM_CERTIFICATE_EXPIRING, "flotilla-certificate-expiry", MINUTES(10), "warning", "left_ms", 1000,
+     "max by (name) (flotilla_gateway_certificate_expiry_seconds) - time() < 7 * 86400"},
+    {PROBLEM_CLOCK_SKEW, "flotilla-clock-skew", MINUTES(2), "warning", "skew_ms", 1000,
+     "max by (instance) (abs(flotilla_clock_skew_milliseconds)) / 1000 > 2"},
+    {PROBLEM_CONSUMER_LAG, "flotilla-consumer-lag", MINUTES(5), "warning", "lag_ms", 1000,
+     "max by (stream, consumer) (flotilla_queue_consumer_lag_seconds) > 300"},
+    {PROBLEM_CRASH_LOOP, "flotilla-crash-loop", 0, "critical", "restarts", 1,
+     "sum by (service) (increase(flotilla_instance_restarts_total[10m])) >= 3"},
+    {PROBLEM_DISK_LOW, "flotilla-disk-space", MINUTES(2), "critical", "free_bytes", 1,
+     "min by (instance) (flotilla_disk_free_bytes) < 2 * max by (instance) (flotilla_disk_reserve_bytes)"},
+    {PROBLEM_ERROR_RATE, "flotilla-error-rate", MINUTES(1), "critical", "percent", 100,
+     ERRORS " / sum by (service) (rate(" REQUESTS "[2m])) > 0.05 and " ERRORS " > 0.05"},
 };
 
 /* clang-format on */
@@ -118,6 +126,8 @@ static bool builtin_rule_at_index(size_t position, struct builtin_rule *ret_rule
         ret_rule->defaults.for_ms = override->for_ms;
         ret_rule->defaults.every_ms = RELEASED_EVERY_MS;
         ret_rule->severity = override->severity;
+        (void)snprintf(ret_rule->query, sizeof(ret_rule->query), "%s # approximates problem %s",
+                       override->query, PROBLEM_KINDS[code].name);
     }
     /* A stored rule sends its own notifications for these. */
     return code != PROBLEM_ALERT_FIRING && code != PROBLEM_RULE_FAILING &&

@@ -34,6 +34,7 @@ struct builtin_rule_compat_override {
     const char *severity;
     const char *value_param; /* an alert's value is this parameter divided by `value_divisor` */
     double value_divisor;
+    const char *query; /* PromQL that clients can run; it only approximates the problem */
 };
 
 /* True if the built-in rule `name` raises alerts for the problems with this code. In that case,
