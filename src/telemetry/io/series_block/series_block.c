@@ -9,7 +9,7 @@ enum err series_block_seal(struct disk_file *segment, const struct series_block_
     const struct series_file file = {segment, SERIES_FILE_SEGMENT, to->segment_bytes};
     struct segment_position position = {0};
     struct series_table *table = series_table_new();
-    enum err err = segment_collect_samples(&file, &position, table, to->progress, note);
+    enum err err = segment_collect_samples(&file, &position, table, SIZE_MAX, to->progress, note);
     if (err == ERR_OK) {
         struct series_block_target target = *to;
         target.damaged_bytes += position.damaged_bytes;

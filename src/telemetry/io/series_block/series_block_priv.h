@@ -160,6 +160,10 @@ struct label_matcher {
     bool accepts_empty;
     /* A prefix of every encoded label for which the result differs from `accepts_empty`. */
     struct buf prefix;
+    /* Those encoded labels in ascending order, if the regular expression lists them. */
+    struct bytes *keys;
+    size_t key_count;
+    struct buf key_bytes;
 };
 
 struct series_selector {
@@ -283,6 +287,8 @@ void series_table_begin_series(struct series_table *table, struct bytes labels);
 void series_table_add(struct series_table *table, int64_t time, struct bytes text);
 /* Returns the memory that the table uses, or 0 if it is empty. Must stay below 1 GiB. */
 size_t series_table_bytes(const struct series_table *table);
+/* Returns the part of that memory that the samples use. */
+size_t series_table_sample_bytes(const struct series_table *table);
 /* Sorts the table, which then takes no more samples, and returns its cursor. */
 struct series_cursor *series_table_sort(struct series_table *table);
 
@@ -295,11 +301,12 @@ struct segment_position {
 };
 
 /* Adds the samples of the records between `*position` and the segment's size to `table`, and
- * advances the position. Returns ERR_IO or ERR_CANCELED on failure. */
+ * advances the position. Stops earlier once the table's samples take `full_bytes`. Returns ERR_IO
+ * or ERR_CANCELED on failure. */
 ERR_CHECKED enum err segment_collect_samples(const struct series_file *segment,
                                              struct segment_position *position,
-                                             struct series_table *table, struct progress *progress,
-                                             struct err_note *note);
+                                             struct series_table *table, size_t full_bytes,
+                                             struct progress *progress, struct err_note *note);
 /* Adds a segment to `set` as blocks in memory, through the selection's cache if there is one.
  * Returns errors like series_reader_add. */
 ERR_CHECKED enum err block_set_add_segment(struct block_set *set, const struct series_file *segment,

@@ -13,9 +13,9 @@
 #include "bytes/word.h"
 
 enum {
-    SERIES_PAGE_FULL_BYTES = 32 * 1024,
+    SERIES_PAGE_FULL_BYTES = 12 * 1024,
     DATA_PAGE_FULL_BYTES = 16 * 1024,
-    SECTION_PAGES_MAX = 256
+    SECTION_PAGES_MAX = 1024
 };
 
 enum series_column {

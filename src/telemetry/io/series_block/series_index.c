@@ -12,7 +12,7 @@
 #include <stdlib.h>
 
 enum {
-    INDEX_PAGE_FULL_BYTES = 16 * 1024,
+    INDEX_PAGE_FULL_BYTES = 4 * 1024,
     KEYS_FULL_BYTES = 2 * 1024 * 1024,
     KEYS_FULL_COUNT = 128 * 1024,
     RANGES_FULL_COUNT = 512 * 1024
@@ -169,6 +169,7 @@ struct index_scan {
     struct block_input *input;
     uint32_t series_count;
     struct bytes prefix;
+    struct bytes least; /* smaller keys are skipped */
     struct reader list;
     struct reader page;
     /* The fields below describe the current key. */
@@ -183,6 +184,7 @@ static struct index_scan begin_index_scan(struct block_input *input,
     return (struct index_scan){.input = input,
                                .series_count = section->series_count,
                                .prefix = prefix,
+                               .least = prefix,
                                .list = reader_of(buf_bytes(&input->scratch->index_list))};
 }
 
@@ -196,7 +198,7 @@ static enum err read_next_index_page(struct index_scan *scan)
         if (!reader_ok(&scan->list)) {
             return block_input_corrupt_error(scan->input, "the index");
         }
-        if (bytes_cmp(last_key, scan->prefix) >= 0) {
+        if (bytes_cmp(last_key, scan->least) >= 0) {
             TRY(block_input_read_page(scan->input, ref, &scratch->index_page));
             scan->page = reader_of(buf_bytes(&scratch->index_page));
             buf_clear(&scratch->index_key);
@@ -222,7 +224,7 @@ static enum err next_index_key(struct index_scan *scan, bool *ret_found)
         if (!has_key || !reader_ok(&scan->page)) {
             return block_input_corrupt_error(scan->input, "the index");
         }
-    } while (bytes_cmp(buf_bytes(key), scan->prefix) < 0);
+    } while (bytes_cmp(buf_bytes(key), scan->least) < 0);
     struct bytes encoded = buf_bytes(key);
     scan->end = 0;
     *ret_found = bytes_has_prefix(encoded, scan->prefix);
@@ -267,12 +269,21 @@ static void set_range(uint64_t *bitmap, uint64_t first, uint64_t end)
 static enum err find_deciding_series(struct index_scan scan, const struct label_matcher *matcher,
                                      uint64_t *bitmap)
 {
-    for (;;) {
+    for (size_t next = 0;;) {
         bool is_found = false;
         bool matches = false;
+        if (next < matcher->key_count) {
+            scan.least = matcher->keys[next];
+        } else if (matcher->key_count > 0) {
+            scan.list = scan.page = (struct reader){0};
+        }
         TRY(next_index_key(&scan, &is_found));
         if (!is_found) {
             return ERR_OK;
+        }
+        const struct bytes key = buf_bytes(&scan.input->scratch->index_key);
+        while (next < matcher->key_count && bytes_cmp(matcher->keys[next], key) <= 0) {
+            next++;
         }
         TRY(label_matcher_test(matcher, scan.label.value, &matches, scan.input->note));
         for (uint64_t first = 0;

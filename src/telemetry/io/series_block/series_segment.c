@@ -71,9 +71,11 @@ static size_t collect_batch(struct bytes batch, struct series_table *table)
 }
 
 static enum err collect_records(struct segment_window *window, struct segment_position *position,
-                                struct series_table *table, struct progress *progress)
+                                struct series_table *table, size_t full_bytes,
+                                struct progress *progress)
 {
-    while (position->offset + SEGMENT_HEAD_BYTES <= window->file_bytes) {
+    while (position->offset + SEGMENT_HEAD_BYTES <= window->file_bytes &&
+           series_table_sample_bytes(table) < full_bytes) {
         struct bytes view = {0};
         struct segment_record record;
         TRY(view_segment(window, position->offset, SEGMENT_HEAD_BYTES, &view));
@@ -98,14 +100,15 @@ static enum err collect_records(struct segment_window *window, struct segment_po
 
 enum err segment_collect_samples(const struct series_file *segment,
                                  struct segment_position *position, struct series_table *table,
-                                 struct progress *progress, struct err_note *note)
+                                 size_t full_bytes, struct progress *progress,
+                                 struct err_note *note)
 {
     struct segment_window window = {.file = segment->file, .note = note};
     TRY(disk_size(segment->file, &window.file_bytes, note));
     window.file_bytes = min_u64(min_u64(window.file_bytes, SEGMENT_BYTES_MAX), segment->size);
     position->damaged_bytes += segment->size - window.file_bytes;
     buf_init(&window.content, SEGMENT_RECORD_MAX + READ_AHEAD_BYTES);
-    const enum err err = collect_records(&window, position, table, progress);
+    const enum err err = collect_records(&window, position, table, full_bytes, progress);
     buf_done(&window.content);
     return err;
 }

@@ -11,6 +11,8 @@
 
 enum {
     INDEX_BLOCKS_MAX = 8,
+    /* A whole segment of long series would take more than 40 MiB in one table. */
+    TABLE_SAMPLES_FULL_BYTES = 8 * 1024 * 1024,
     CACHE_ENTRIES_MAX = 128,
     CACHE_BYTES_MAX = 64 * 1024 * 1024
 };
@@ -85,15 +87,16 @@ static enum err merge_newest_blocks(struct segment_index *index, struct progress
     return ERR_OK;
 }
 
-/* After a failure, the index must be discarded. */
-static enum err extend_index(struct segment_index *index, const struct series_file *segment,
-                             struct progress *progress, struct err_note *note)
+static enum err add_index_block(struct segment_index *index, const struct series_file *segment,
+                                struct progress *progress, bool *ret_is_full, struct err_note *note)
 {
     if (index->count == INDEX_BLOCKS_MAX) {
         TRY(merge_newest_blocks(index, progress, note));
     }
     struct series_table *table = series_table_new();
-    enum err err = segment_collect_samples(segment, &index->position, table, progress, note);
+    enum err err = segment_collect_samples(segment, &index->position, table,
+                                           TABLE_SAMPLES_FULL_BYTES, progress, note);
+    *ret_is_full = series_table_sample_bytes(table) >= TABLE_SAMPLES_FULL_BYTES;
     if (err == ERR_OK && series_table_bytes(table) > 0) {
         err = memory_block_new(series_table_sort(table), progress, &index->blocks[index->count],
                                note);
@@ -102,6 +105,16 @@ static enum err extend_index(struct segment_index *index, const struct series_fi
     }
     series_table_free(table);
     return err;
+}
+
+/* After a failure, the index must be discarded. */
+static enum err extend_index(struct segment_index *index, const struct series_file *segment,
+                             struct progress *progress, struct err_note *note)
+{
+    for (bool is_full = true; is_full;) {
+        TRY(add_index_block(index, segment, progress, &is_full, note));
+    }
+    return ERR_OK;
 }
 
 /* ---- the cache ------------------------------------------------------------------------------- */

@@ -2,9 +2,44 @@
 #include "regex/regex_go.h"
 #include "series_block/series_block_priv.h"
 
+#include <stdlib.h>
+
+enum {
+    LISTED_NAME_BYTES_MAX = 64 /* each key repeats the name, so this bounds their memory */
+};
+
 static bool has_regex(const struct ql_matcher *matcher)
 {
     return matcher->op == QL_RE || matcher->op == QL_NRE;
+}
+
+static int compare_keys(const void *left, const void *right)
+{
+    return bytes_cmp(*(const struct bytes *)left, *(const struct bytes *)right);
+}
+
+static void list_deciding_keys(struct label_matcher *matcher)
+{
+    const struct bytes *values = NULL;
+    const size_t count = regex_go_exact_values(matcher->regex, &values);
+    if (count == 0 || values[0].len == 0 || matcher->name.len > LISTED_NAME_BYTES_MAX) {
+        return;
+    }
+    matcher->keys = mem_alloc_array(count, sizeof(*matcher->keys));
+    matcher->key_count = count;
+    buf_init(&matcher->key_bytes, SIZE_MAX / 4);
+    struct writer to = writer_of(&matcher->key_bytes);
+    for (size_t i = 0; i < count; i++) {
+        const size_t start = matcher->key_bytes.len;
+        write_blob(&to, matcher->name);
+        write_blob(&to, values[i]);
+        matcher->keys[i].len = matcher->key_bytes.len - start;
+    }
+    CHECK_OK(to.err);
+    for (size_t i = 0, at = 0; i < count; at += matcher->keys[i++].len) {
+        matcher->keys[i].data = matcher->key_bytes.data + at;
+    }
+    qsort(matcher->keys, count, sizeof(*matcher->keys), compare_keys);
 }
 
 static enum err compile_matcher(const struct ql_matcher *from, struct label_matcher *matcher,
@@ -18,6 +53,7 @@ static enum err compile_matcher(const struct ql_matcher *from, struct label_matc
     write_blob(&prefix, from->name);
     if (has_regex(from)) {
         TRY(regex_go_new(from->value, REGEX_GO_WHOLE, &matcher->regex, note));
+        list_deciding_keys(matcher);
     } else if (from->value.len > 0) {
         write_blob(&prefix, from->value);
     }
@@ -48,6 +84,8 @@ void series_selector_done(struct series_selector *selector)
     for (size_t i = 0; i < selector->count; i++) {
         regex_go_free(selector->matchers[i].regex);
         buf_done(&selector->matchers[i].prefix);
+        buf_done(&selector->matchers[i].key_bytes);
+        mem_free(selector->matchers[i].keys);
     }
     mem_free(selector->matchers);
 }

@@ -98,7 +98,12 @@ void series_table_add(struct series_table *table, int64_t time, struct bytes tex
 
 size_t series_table_bytes(const struct series_table *table)
 {
-    return table->labels.keys.len + table->samples.len + table->histograms.len;
+    return table->labels.keys.len + series_table_sample_bytes(table);
+}
+
+size_t series_table_sample_bytes(const struct series_table *table)
+{
+    return table->samples.len + table->histograms.len;
 }
 
 /* ---- sorting the series ---------------------------------------------------------------------- */

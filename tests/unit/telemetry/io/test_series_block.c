@@ -424,7 +424,8 @@ static void expect_random_selections(struct fixture *f)
                                             "{zone!~\"a.+\",id=~\".+\"}",
                                             "missing",
                                             "m1{other!=\"x\",id!=\"2\"}",
-                                            "m0{zone=~\"a|\",zone!=\"abc\"}"};
+                                            "m0{zone=~\"a|\",zone!=\"abc\"}",
+                                            "{id=~\"10|2|31|3|x\",zone!~\"abc|b|a\"}"};
     static const char *const names[] = {"", "id", "zone", "other"};
     expect_series(f, EVERYTHING, ERR_OK, false);
     for (size_t i = 0; i < COUNT_OF(selectors); i++) {
@@ -484,6 +485,13 @@ static void more_series_than_a_section_holds_are_found(void **state)
         .matchers = parse_matchers(f, "{id=\"23332\"}"), .to = INT64_MAX, .progress = &progress};
     expect_series(f, selection, ERR_OK, false);
     assert_in_range(progress.bytes, 1, 300 * 1024);
+    const uint64_t bytes_for_equality = progress.bytes;
+    progress = (struct progress){0};
+    selection.matchers = parse_matchers(f, "{id=~\"23332|23331\"}");
+    expect_series(f, selection, ERR_OK, false);
+    assert_in_range(progress.bytes, 1, bytes_for_equality);
+    selection.matchers = parse_matchers(f, "{id=~\"7|100|23332|9999|none\"}");
+    expect_series(f, selection, ERR_OK, false);
     selection.matchers = parse_matchers(f, "m2{zone!=\"a\"}");
     expect_series(f, selection, ERR_OK, false);
 }
@@ -645,6 +653,17 @@ static void a_cached_segment_is_read_once_while_it_grows(void **state)
     segment_cache_free(selection.cache);
 }
 
+static void a_segment_larger_than_one_table_is_read_whole(void **state)
+{
+    struct fixture *f = *state;
+    for (unsigned i = 0; i < 40; i++) {
+        add_histogram(f, labels_of(f, i % 3), T0 + i, BATCH_TEXT_MAX);
+        end_batch(f);
+    }
+    (void)end_file(f, SERIES_FILE_SEGMENT);
+    expect_series(f, EVERYTHING, ERR_OK, false);
+}
+
 enum {
     GROWING_RECORDS = 100
 };
@@ -770,6 +789,7 @@ int main(void)
         CASE(a_cursor_names_the_file_that_it_cannot_read),
         CASE(a_corrupt_record_is_reported_and_costs_only_itself),
         CASE(a_cached_segment_is_read_once_while_it_grows),
+        CASE(a_segment_larger_than_one_table_is_read_whole),
         CASE(threads_share_the_segment_cache),
         CASE(a_newer_format_is_not_reported_as_corrupt),
         CASE(a_cancel_a_full_disk_and_a_bad_regex_are_errors),
