@@ -303,7 +303,7 @@ def no_route_lets_anybody_in():
         root = begin(node)
         done(node, "PUT", "/v1/agent/service/register", {"Name": "web", "ID": "x", "Port": 80, "Check": {"CheckID": "x", "TTL": "1h"}}, root)
         done(node, "PUT", "/v1/kv/x", "secret-value", root)
-        known = [route for route in routes() if route[0] != "/v1/logs"]  # that is on Loki's port alone
+        known = [route for route in routes() if route[0] not in ("/v1/logs", "/api/v1/rules", "/api/v1/alerts")]  # those are on Loki's port alone
         check(len(known) > 60, f"the tables are read: {len(known)}")
         bodies = {"/v1/agent/service/register": '{"Name":"x"}', "/v1/agent/check/register": '{"Name":"x","TTL":"1h"}',
                   "/v1/catalog/register": '{"Node":"NODE","Service":{"Service":"web"}}', "/v1/agent/check/update/*": '{"Status":"passing"}',
