@@ -237,6 +237,8 @@ static inline void buf_clear(struct buf *b)
 
 /* Empties the buffer for reuse. Also frees its memory if the capacity exceeds `keep` bytes. */
 void buf_recycle(struct buf *b, size_t keep);
+/* Frees the memory of a buffer that is empty and has grown beyond a few kilobytes. */
+void buf_release_if_empty(struct buf *b);
 
 static inline struct bytes buf_bytes(const struct buf *b)
 {

@@ -9,7 +9,8 @@
 #include <stdio.h>
 
 enum {
-    BUF_CAP_FIRST = 64
+    BUF_CAP_FIRST = 64,
+    BUF_CAP_SMALL = 4096
 };
 
 void buf_init(struct buf *b, size_t max)
@@ -33,6 +34,13 @@ void buf_recycle(struct buf *b, size_t keep)
         buf_done(b);
     }
     buf_clear(b);
+}
+
+void buf_release_if_empty(struct buf *b)
+{
+    if (b->len == 0) {
+        buf_recycle(b, BUF_CAP_SMALL);
+    }
 }
 
 enum err buf_grow(struct buf *b, size_t extra)

@@ -284,6 +284,26 @@ static void consuming_moves_the_rest_down(void **state)
     buf_done(&b);
 }
 
+static void only_a_large_empty_buffer_is_released(void **state)
+{
+    (void)state;
+    struct buf b;
+    buf_init(&b, 1u << 20);
+    assert_int_equal(buf_append(&b, BYTES_LITERAL("x")), ERR_OK);
+    buf_clear(&b);
+    buf_release_if_empty(&b);
+    assert_non_null(b.data);
+    assert_int_equal(buf_reserve(&b, 100000), ERR_OK);
+    assert_int_equal(buf_append(&b, BYTES_LITERAL("x")), ERR_OK);
+    buf_release_if_empty(&b);
+    assert_true(bytes_eq_str(buf_bytes(&b), "x"));
+    buf_clear(&b);
+    buf_release_if_empty(&b);
+    assert_int_equal(b.cap, 0);
+    assert_int_equal(buf_append(&b, BYTES_LITERAL("y")), ERR_OK);
+    buf_done(&b);
+}
+
 static void a_writer_remembers_its_first_failure(void **state)
 {
     (void)state;
@@ -346,6 +366,7 @@ int main(void)
         cmocka_unit_test(printf_fills_a_buffer_to_its_last_byte),
         cmocka_unit_test(printf_appends_long_text),
         cmocka_unit_test(consuming_moves_the_rest_down),
+        cmocka_unit_test(only_a_large_empty_buffer_is_released),
         cmocka_unit_test(a_writer_remembers_its_first_failure),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -4,6 +4,7 @@
 #include "check/check.h"
 #include "mem/mem.h"
 
+#include <sys/resource.h>
 #include <time.h>
 
 #define LOOK_EVERY CLK_S(1)
@@ -13,7 +14,10 @@ enum {
     CALM_LOOKS = 2,
     /* The Raft entry cache is also freed after two idle seconds, possibly just after the heap was
      * trimmed. The heap is therefore trimmed on the next two checks as well. */
-    CALM_LOOKS_LAST = 4
+    CALM_LOOKS_LAST = 4,
+    /* Periodic work of an idle node uses free pages again. The heap is trimmed after this many
+     * further page faults. */
+    FAULTS_PER_TRIM = 64
 };
 
 static clk_ns cpu_time(void)
@@ -24,14 +28,23 @@ static clk_ns cpu_time(void)
     return CLK_S(ts.tv_sec) + (clk_ns)ts.tv_nsec;
 }
 
+static long page_faults(void)
+{
+    struct rusage usage = {0};
+    (void)getrusage(RUSAGE_SELF, &usage);
+    return usage.ru_minflt;
+}
+
 static void on_look(struct loop_timer *timer)
 {
     struct quiet *quiet = CONTAINER_OF(timer, struct quiet, timer);
     clk_ns now = cpu_time();
     quiet->calm_for = now - quiet->cpu > CALM ? 0 : quiet->calm_for + 1;
     quiet->cpu = now;
-    if (quiet->calm_for >= CALM_LOOKS && quiet->calm_for <= CALM_LOOKS_LAST) {
+    if (quiet->calm_for >= CALM_LOOKS &&
+        (quiet->calm_for <= CALM_LOOKS_LAST || page_faults() - quiet->faults >= FAULTS_PER_TRIM)) {
         mem_give_back();
+        quiet->faults = page_faults();
     }
     loop_timer_set(quiet->loop, timer, loop_now(quiet->loop) + LOOK_EVERY, on_look);
 }

@@ -13,6 +13,7 @@ struct quiet {
     struct loop *loop;
     struct loop_timer timer;
     clk_ns cpu;        /* CPU time of the process at the last check */
+    long faults;       /* page faults of the process at the last trim */
     uint32_t calm_for; /* consecutive checks that found the process idle */
 };
 

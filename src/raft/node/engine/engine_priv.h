@@ -251,6 +251,7 @@ struct engine {
     size_t scratch_size;
     struct engine_entry apply_batch[APPLY_BATCH_MAX];
     struct buf message; /* one message under construction */
+    clk_ns release_buffers_at;
     clk_ns bootstrap_at;
     /* Group 1 has a committed entry, so the first configuration no longer needs to be sent to
      * peers. */

@@ -19,6 +19,8 @@
 /* How long after its last proposal a peer gets its commit notices without delay. */
 #define PROPOSER_WAITS CLK_MS(100)
 
+#define RELEASE_BUFFERS_EVERY CLK_S(1)
+
 enum {
     FRAME_VERSION = 1,
     FRAME_HEADER_BYTES = 9,
@@ -129,6 +131,18 @@ static void open_gates(struct engine *engine, struct engine_peer *peer)
     }
 }
 
+/* Otherwise, an idle node would keep the buffers of its last burst of writes. */
+static void release_empty_buffers(struct engine *engine)
+{
+    engine->release_buffers_at = engine->now + RELEASE_BUFFERS_EVERY;
+    for (uint32_t i = 0; i < engine->peers_seen_count; i++) {
+        struct engine_peer *peer = &engine->peers[engine->peers_seen[i]];
+        buf_release_if_empty(&peer->frame);
+        buf_release_if_empty(&peer->gated);
+    }
+    buf_release_if_empty(&engine->message);
+}
+
 void engine_send_frames(struct engine *engine)
 {
     for (uint32_t i = 0; i < engine->peers_seen_count; i++) {
@@ -142,6 +156,9 @@ void engine_send_frames(struct engine *engine)
         }
     }
     buf_recycle(&engine->message, KEEP_BYTES);
+    if (engine->now >= engine->release_buffers_at) {
+        release_empty_buffers(engine);
+    }
 }
 
 /* ---- commit notices -------------------------------------------------------------------------- */
