@@ -15,6 +15,8 @@ from rig import check, run_cases, wait_until  # noqa: E402
 OWNER = pwd.getpwnam("daemon")
 PASSWORD = "correct-horse-battery"
 USES_SECRET = 'env: {DB: "secret:old/db"}\n'
+DISK_LIMIT = "limit: {disk: 64MiB}\n"
+UNMEASURED = "does not count its files in /tmp"
 
 
 def flotilla(node: FleetNode, *args: str, stdin: str = "") -> str:
@@ -97,7 +99,10 @@ def a_service_reads_nothing_of_the_node_or_of_another_service() -> str | None:
         output = flotilla(node, "job", "run", str(fleet.root / "spy/flotilla.yaml"))
         check("I am flotilla-spy:flotilla-spy with ***" in output and "open:" not in output, output)
 
-        trusted, _ = deploy(fleet, "trusted", f"user: {OWNER.pw_name}\n")
+        _, output = deploy(fleet, "limited", DISK_LIMIT)
+        check(UNMEASURED not in output, output)
+        trusted, output = deploy(fleet, "trusted", f"user: {OWNER.pw_name}\n{DISK_LIMIT}")
+        check(f"limit.disk of trusted {UNMEASURED}" in output, output)
         check(ids(trusted, "Uid") == {OWNER.pw_uid} and ids(trusted, "Gid") == {OWNER.pw_gid} and
               ids(trusted, "Groups") == set(os.getgrouplist(OWNER.pw_name, OWNER.pw_gid)), "it has other groups than its user")
     return None
@@ -108,6 +113,9 @@ def a_node_that_cannot_isolate_says_so() -> None:
         _, output = deploy(fleet, "plain")
         check("are not isolated" in output and "as root" in output, output)
         check('"services_not_isolated"' in doctor(fleet), "doctor does not warn")
+        check("limit.disk" not in output, output)
+        _, output = deploy(fleet, "limited", DISK_LIMIT)
+        check(f"limit.disk of limited {UNMEASURED}" in output, output)
 
 
 def services_of_the_released_version_keep_their_user_and_their_files() -> str | None:

@@ -26,7 +26,8 @@ static const char *isolation_problem_of(const json_t *node, const json_t *status
     return client_text(is_contacted ? status : node, "not_isolated");
 }
 
-void cli_deploy_warn_if_not_isolated(const struct client *client)
+/* Prints one warning per distinct reason. Returns true if there was one. */
+static bool warn_if_not_isolated(const struct client *client)
 {
     json_t *status = cli_fleet_try_get(client, "/v1/flotilla/status");
     json_t *answer = cli_fleet_try_get(client, "/v1/fleet/nodes?stale");
@@ -47,12 +48,44 @@ void cli_deploy_warn_if_not_isolated(const struct client *client)
                           json_object_iter_key(at));
     }
     const uint64_t known = client_number(json_object_get(status, "level"), "known");
-    if (known > 0 && known < LEVEL_THIRD) {
+    const bool has_old_nodes = known > 0 && known < LEVEL_THIRD;
+    const bool has_warned = has_old_nodes || json_object_size(reasons) > 0;
+    if (has_old_nodes) {
         warn_not_isolated(client, "nodes of an older version", "upgrade and restart these nodes");
     }
     json_decref(reasons);
     json_decref(answer);
     json_decref(status);
+    return has_warned;
+}
+
+/* The shim finds an instance's temporary files by their owner, so it needs a user that no other
+ * program has. */
+static void warn_of_unmeasured_files(const struct deploy_service_definition *s)
+{
+    (void)client_fail(&s->work.client, CLIENT_OK,
+                      "warning: limit.disk of %s does not count its files in /tmp and /var/tmp, "
+                      "because the service does not get its own user; keep large temporary files "
+                      "in $STATE_DIRECTORY",
+                      s->name);
+}
+
+void cli_deploy_warn_of_shared_users(const struct deploy_command *d)
+{
+    bool expects_isolation = false;
+    for (size_t i = 0; i < d->count; i++) {
+        const struct manifest *m = &d->services[i].manifest;
+        expects_isolation |=
+            d->services[i].is_chosen && m->user.len == 0 && !manifest_is_container(m);
+    }
+    const bool lacks_isolation = expects_isolation && warn_if_not_isolated(&d->work->client);
+    for (size_t i = 0; i < d->count; i++) {
+        const struct manifest *m = &d->services[i].manifest;
+        if (d->services[i].is_chosen && m->limit.disk > 0 && !manifest_is_container(m) &&
+            (m->user.len > 0 || lacks_isolation)) {
+            warn_of_unmeasured_files(&d->services[i]);
+        }
+    }
 }
 
 static void warn_of_route_conflict(const struct client *client, const char *id, const char *place,

@@ -292,13 +292,9 @@ static void print_service_urls(const struct deploy_command *d)
 
 static int deploy_loaded_file(struct deploy_command *d)
 {
-    bool expects_isolation = false;
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
             cli_deploy_warn_of_settings(d, &d->services[i]);
-            const struct manifest *m = &d->services[i].manifest;
-            expects_isolation =
-                expects_isolation || (m->user.len == 0 && !manifest_is_container(m));
         }
     }
     if (fleet_options(d->work)->check) {
@@ -306,9 +302,7 @@ static int deploy_loaded_file(struct deploy_command *d)
     } else {
         CLIENT_TRY(deploy_services(d));
     }
-    if (expects_isolation) {
-        cli_deploy_warn_if_not_isolated(&d->work->client);
-    }
+    cli_deploy_warn_of_shared_users(d);
     const struct fleet_cli_options *options = fleet_options(d->work);
     if (!options->check && !options->detach && !d->work->options.json) {
         print_service_urls(d);
