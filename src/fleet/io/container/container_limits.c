@@ -10,7 +10,8 @@
 enum {
     FILES_BY_DEFAULT = 65536,
     RUNTIME_MEMORY_BYTES = 48 * 1024 * 1024, /* enough for the runtime's process in the container */
-    EXEC_WAIT_MS = 10000
+    EXEC_WAIT_MS = 10000,
+    RUNTIME_FREE_WAIT_MS = 1000
 };
 
 /* ---- resource limits ------------------------------------------------------------------------- */
@@ -126,6 +127,19 @@ struct stat container_stat_executable(pid_t pid)
     return stat(path, &status) == 0 ? status : (struct stat){0};
 }
 
+/* During an exec, /proc shows the new program before the kernel has freed the old one's memory. A
+ * limit below the current use would be rejected (version 1) or kill the container (version 2). */
+static void wait_until_runtime_is_freed(const struct container *container)
+{
+    const uint64_t limit = container->limits->memory;
+    for (int waited_ms = 0;
+         limit > 0 && limit < RUNTIME_MEMORY_BYTES && waited_ms < RUNTIME_FREE_WAIT_MS &&
+         cgroup_memory_usage(container->cgroup) >= limit;
+         waited_ms++) {
+        (void)poll(NULL, 0, 1);
+    }
+}
+
 enum err container_apply_final_limits(const struct container *container, pid_t init,
                                       const struct stat *runtime, struct err_note *note)
 {
@@ -136,6 +150,7 @@ enum err container_apply_final_limits(const struct container *container, pid_t i
         }
         (void)poll(NULL, 0, 1);
     }
+    wait_until_runtime_is_freed(container);
     if (cgroup_apply_limits(container->cgroup, container->limits)) {
         return ERR_OK;
     }
