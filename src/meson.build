@@ -54,7 +54,7 @@ foreach layer, lower_layers : layers
     deps += get_variable(lower + '_dep')
   endforeach
   roots = get_variable(layer + '_roots')
-  defines = layer in ['cli', 'app'] ? ['-DFLOTILLA_VERSION="@0@"'.format(meson.project_version())] : []
+  defines = layer in ['control', 'cli', 'app'] ? ['-DFLOTILLA_VERSION="@0@"'.format(meson.project_version())] : []
   library = static_library(layer, get_variable(layer + '_sources'), c_args: roots + defines, dependencies: deps,
     implicit_include_directories: false)
   set_variable(layer + '_lib', library)

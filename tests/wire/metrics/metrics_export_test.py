@@ -91,6 +91,17 @@ def a_trace_is_found_in_the_events_and_requests_of_other_nodes():
                lambda: len({labels["node"] for labels, _ in lines(0, '{service_name="flotilla"} |= "node_start"')}) == 3)
 
 
+def a_node_reports_its_version_before_its_cluster_has_formed() -> None:
+    """Otherwise, the first scrape would store a second series with an empty version."""
+    version = subprocess.check_output([sys.argv[1], "version"], text=True).split()[1]
+    with Cluster(sys.argv[1], start=False) as cluster:
+        node = cluster.nodes[0]
+        node.start()
+        wait_until("the node responds", node.status)
+        page = ask(node.http, "GET", "/metrics").text()
+        check(f'flotilla_node_info{{name="n1",version="{version}"}} 1' in page, page[:500])
+
+
 def nodes_and_instances_are_scraped_and_who_fails_says_why():
     register(1, "page", Tags=["metrics"])
     register(1, "plain")
@@ -140,7 +151,8 @@ def scrapes_and_rules_go_on_without_the_node_that_did_them():
         check(node.stop() == 0, node.log()[-2000:])
 
 
-CASES = [a_trace_is_found_in_the_events_and_requests_of_other_nodes, nodes_and_instances_are_scraped_and_who_fails_says_why,
+CASES = [a_node_reports_its_version_before_its_cluster_has_formed,
+         a_trace_is_found_in_the_events_and_requests_of_other_nodes, nodes_and_instances_are_scraped_and_who_fails_says_why,
          a_rule_that_cannot_work_is_refused,
          a_rule_about_lines_fires_and_its_webhook_is_called_until_it_answers,
          scrapes_and_rules_go_on_without_the_node_that_did_them]

@@ -5,7 +5,6 @@
 #include "loop/inflow.h"
 #include "mem/mem.h"
 #include "member/member.h"
-#include "member/member_version.h"
 #include "metrics/metrics.h"
 #include "net/fd_share.h"
 #include "process/machine.h"
@@ -135,11 +134,8 @@ static void write_member_metrics(struct metrics_page *page, struct table_txn *tx
     const struct node_cfg *cfg = node_config(node_edge_node(page->edge));
     uint32_t counts[MEMBER_LEFT + 1] = {0};
     char labels[LABELS_MAX];
-    struct member self;
-    struct bytes version =
-        member_get(txn, cfg->id, &self) == ERR_OK ? self.version : (struct bytes){NULL, 0};
-    (void)snprintf(labels, sizeof(labels), "name=\"%s\",version=\"%.*s\"", cfg->name,
-                   BYTES_PRINT(member_version_number(version)));
+    (void)snprintf(labels, sizeof(labels), "name=\"%s\",version=\"%s\"", cfg->name,
+                   FLOTILLA_VERSION);
     write_metric_header(page, METRIC_NODE_INFO);
     write_metric_sample(page, METRIC_NODE_INFO, labels, 1);
     if (page->err == ERR_OK) {
