@@ -1,5 +1,6 @@
 # The gates over this tree, and their negative tests: a gate that nobody has seen refuse is not a gate.
-python = find_program('python3')
+# The system's Python is compiled with profile-guided optimization, unlike one from pyenv.
+python = find_program('/usr/bin/python3', 'python3')
 gates_test = files('test_gates.py')
 foreach gate : ['layers', 'subsystems', 'style', 'format', 'docs', 'pages', 'limits', 'terms', 'translations']
   test('gate_' + gate, python, args: [files('../../tools/check_' + gate + '.py')], suite: 'gate', timeout: 180)

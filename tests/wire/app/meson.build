@@ -14,7 +14,7 @@ rows = {
   'wire_install': {'tags': ['smoke'], 'depends': manuals},
   'wire_join': {'timeout': 400},
   'wire_manual': {'parts': 3, 'timeout': 1200, 'priority': 1},
-  'wire_offsite': {'timeout': 900},
+  'wire_offsite': {'timeout': 900, 'priority': 1},
   'wire_operator_commands': {},
   'wire_problems': {'timeout': 600},
   'wire_released': {'tags': ['released'], 'parts': 2, 'timeout': 1800, 'priority': 2},
