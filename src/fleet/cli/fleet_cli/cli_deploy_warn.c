@@ -64,9 +64,9 @@ static bool warn_if_not_isolated(const struct client *client)
 static void warn_of_unmeasured_files(const struct deploy_service_definition *s)
 {
     (void)client_fail(&s->work.client, CLIENT_OK,
-                      "warning: limit.disk of %s does not count its files in /tmp and /var/tmp, "
-                      "because the service does not get its own user; keep large temporary files "
-                      "in $STATE_DIRECTORY",
+                      "warning: limit.disk of %s does not count its files in /tmp and /var/tmp "
+                      "on nodes where the service does not get its own user; keep large "
+                      "temporary files in $STATE_DIRECTORY",
                       s->name);
 }
 

@@ -132,9 +132,16 @@ struct stat container_stat_executable(pid_t pid)
 static void wait_until_runtime_is_freed(const struct container *container)
 {
     const uint64_t limit = container->limits->memory;
+    if (limit == 0 || limit >= RUNTIME_MEMORY_BYTES) {
+        return;
+    }
+    /* The program already runs, so it must not be unlimited meanwhile. The caller applies the
+     * limits again, and reports a failure. */
+    struct cgroup_limits interim = *container->limits;
+    interim.memory = RUNTIME_MEMORY_BYTES;
+    (void)cgroup_apply_limits(container->cgroup, &interim);
     for (int waited_ms = 0;
-         limit > 0 && limit < RUNTIME_MEMORY_BYTES && waited_ms < RUNTIME_FREE_WAIT_MS &&
-         cgroup_memory_usage(container->cgroup) >= limit;
+         waited_ms < RUNTIME_FREE_WAIT_MS && cgroup_memory_usage(container->cgroup) >= limit;
          waited_ms++) {
         (void)poll(NULL, 0, 1);
     }
