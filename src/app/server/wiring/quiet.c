@@ -17,7 +17,10 @@ enum {
     CALM_LOOKS_LAST = 4,
     /* Periodic work of an idle node uses free pages again. The heap is trimmed after this many
      * further page faults. */
-    FAULTS_PER_TRIM = 64
+    FAULTS_PER_TRIM = 64,
+    /* A trim holds the heap's lock, so such a further trim waits for this many times the duration
+     * of the previous one. */
+    TRIM_PAUSE_FACTOR = 1000
 };
 
 static clk_ns cpu_time(void)
@@ -35,16 +38,25 @@ static long page_faults(void)
     return usage.ru_minflt;
 }
 
+static bool is_trim_due(const struct quiet *quiet)
+{
+    if (quiet->calm_for <= CALM_LOOKS_LAST) {
+        return quiet->calm_for >= CALM_LOOKS;
+    }
+    return loop_now(quiet->loop) >= quiet->trim_again_at &&
+           page_faults() - quiet->faults >= FAULTS_PER_TRIM;
+}
+
 static void on_look(struct loop_timer *timer)
 {
     struct quiet *quiet = CONTAINER_OF(timer, struct quiet, timer);
     clk_ns now = cpu_time();
     quiet->calm_for = now - quiet->cpu > CALM ? 0 : quiet->calm_for + 1;
     quiet->cpu = now;
-    if (quiet->calm_for >= CALM_LOOKS &&
-        (quiet->calm_for <= CALM_LOOKS_LAST || page_faults() - quiet->faults >= FAULTS_PER_TRIM)) {
+    if (is_trim_due(quiet)) {
         mem_give_back();
         quiet->faults = page_faults();
+        quiet->trim_again_at = loop_now(quiet->loop) + TRIM_PAUSE_FACTOR * (cpu_time() - now);
     }
     loop_timer_set(quiet->loop, timer, loop_now(quiet->loop) + LOOK_EVERY, on_look);
 }

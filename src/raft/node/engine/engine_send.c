@@ -131,7 +131,7 @@ static void open_gates(struct engine *engine, struct engine_peer *peer)
     }
 }
 
-/* Otherwise, an idle node would keep the buffers of its last burst of writes. */
+/* An idle node must not keep the buffers of its last burst of writes. */
 static void release_empty_buffers(struct engine *engine)
 {
     engine->release_buffers_at = engine->now + RELEASE_BUFFERS_EVERY;

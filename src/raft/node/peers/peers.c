@@ -40,7 +40,7 @@ static void look_after(struct peers_conn *conn, clk_ns now)
     if (now - conn->sent_at >= CLK_MS(PEERS_ALIVE_MS) / 4 * 3) {
         (void)peers_conn_queue(conn, PEERS_FRAME_ALIVE, (struct bytes){0});
     }
-    /* Otherwise, an idle node would keep the buffers of its last burst of writes. */
+    /* An idle node must not keep the buffers of its last burst of writes. */
     buf_release_if_empty(&conn->out[0]);
     buf_release_if_empty(&conn->out[1]);
     buf_release_if_empty(&conn->in);
