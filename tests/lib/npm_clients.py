@@ -1,5 +1,6 @@
 """Installs the Node.js clients of tests/wire/clients, and their packages from npm, into a build directory."""
 
+import fcntl
 import json
 import pathlib
 import shutil
@@ -45,10 +46,18 @@ def install(folder: pathlib.Path, program: str, only: str | None = None, lock: p
     # The same question as of condition no-npm in tools/run_tests.py.
     if not tried(["npm", "view", "consul", "version"], folder):
         return "npm does not reach its registry"
-    for name in (*FILES, program):
-        shutil.copy((lock if name in FILES[:2] else SOURCE) / name, folder / name)
-    if only:
-        keep_only(folder, only)
-    installed = tried(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"], folder)
-    assert installed, "npm ci failed three times"
+    # Parts of one test share a folder, and `npm ci` first deletes the packages that another part may be reading.
+    with open(folder / "installed", "a+") as record:
+        fcntl.flock(record, fcntl.LOCK_EX)
+        for name in (*FILES, program):
+            shutil.copy((lock if name in FILES[:2] else SOURCE) / name, folder / name)
+        if only:
+            keep_only(folder, only)
+        wanted = (folder / "package-lock.json").read_text()
+        record.seek(0)
+        if record.read() != wanted or not (folder / "node_modules").exists():
+            record.truncate(0)
+            installed = tried(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"], folder)
+            assert installed, "npm ci failed three times"
+            record.write(wanted)
     return ""
