@@ -18,7 +18,7 @@ FIRST, SECOND, THIRD = "c1cb34e", "8efb36d0", "472fc8fa"
 COMMITS = {FIRST: "c1cb34eeb6e638cebdadf30df90f0dd061658062", SECOND: "8efb36d0c620680ce0e75cc6aa56674ed372c4b2",
            THIRD: "472fc8fa7655bc832e7481134f8d956d50cc3c8d"}
 LEVELS = {FIRST: 1, SECOND: 2, THIRD: 3}
-NEWEST = 4  # the feature level of the program under test
+NEWEST = 5  # the feature level of the program under test
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 BUILDS = ROOT / "build" / "released"
 BUILD_LIMIT_S = 900

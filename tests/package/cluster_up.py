@@ -199,7 +199,7 @@ def an_upgrade_stops_at_the_first_problem_and_resumes():
     m[2].sh("sed -i /unknown-key/d /etc/flotilla/flotilla.yaml")
     output = laptop("flotilla cluster upgrade root@m1 root@m2 root@m3 --from new.deb")
     print("".join(f"# {line}\n" for line in output.splitlines()), end="")
-    has(output, "still at feature version 3 of 4", "members level --raise")
+    has(output, "still at feature version 3 of 5", "members level --raise")
 
 
 def a_cluster_that_was_made_by_hand_is_secured_from_one_of_its_machines():

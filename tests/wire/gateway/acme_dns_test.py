@@ -107,7 +107,7 @@ def new_site(**ca_settings):
         for node in cluster.nodes:
             site.start(node)
         cluster.wait_settled()
-        wait_until("the feature version has risen", lambda: all("level_raised level=4" in node.log() for node in cluster.nodes), 60)
+        wait_until("the feature version has risen", lambda: all(node.wait_status()["level"]["level"] >= 4 for node in cluster.nodes), 60)
         yield site
 
 
