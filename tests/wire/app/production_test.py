@@ -1,0 +1,61 @@
+#!/usr/bin/env python3
+"""The cluster that `flotilla cluster up` makes of empty machines with systemd, seen through the fixture of production.py.
+
+These machines have only public addresses. The cases are one story, in this order.
+
+production_test.py FLOTILLA [CASE...]: prints TAP. Needs root. Standard library only.
+"""
+
+import os
+import pathlib
+import socket
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+from assertions import equal, has  # noqa: E402
+from production import DOMAIN, Production, run_cases  # noqa: E402
+from rig import Failure, check, wait_until  # noqa: E402
+
+os.environ["FLOTILLA_TEST_NOTE"] = "100% passed on"
+site = Production(2, private_network=False)
+
+
+def a_service_is_public_only_through_the_gateway() -> None:
+    site.deploy("shop", route=f"{DOMAIN}/*")
+    for machine in site.machines:
+        wait_until(f"{machine} has a certificate", lambda: site.certificate_serial(DOMAIN, machine), 120, 0.2)
+        equal(site.visit(f"https://{DOMAIN}/", machine).status, 200)
+    service = site.machines[0].api("/v1/health/service/shop")[0]["Service"]
+    for machine in site.machines:
+        machine.run("curl", "--fail", "--max-time", 30, f"http://{service['Address']}:{service['Port']}/")
+    try:
+        socket.create_connection((service["Address"], service["Port"]), 0.3).close()
+    except TimeoutError:
+        return
+    raise Failure("the visitor has connected to the service's own port")
+
+
+def nodes_require_tokens_isolate_services_and_get_the_variables_of_the_test() -> None:
+    for machine in site.machines:
+        equal(machine.request("GET", "/v1/kv/key", headers={"X-Consul-Token": ""}).status, 403)
+        check(not machine.status().get("not_isolated"), f"{machine} does not isolate services")
+        has(machine.sh("cat /proc/$(cat /var/lib/flotilla/flotilla.pid)/environ"), "FLOTILLA_TEST_NOTE=100% passed on")
+        has(machine.run("ls", "/var/backups/flotilla"), ".snap")
+    check(site.webhook.accepted, "the alert receiver has no test notification")
+
+
+def an_added_machine_keeps_its_data_and_its_firewall_after_a_power_cut() -> None:
+    spare = site.add_machine()
+    has(site.cluster_up(*site.machines), "tolerates one node failure")
+    site.flotilla("kv", "put", "key", "value")
+    spare.power_off()
+    has(spare.log(), "flotilla.service")
+    spare.boot()
+    site.wait_healthy()
+    equal(spare.request("GET", "/v1/kv/key?raw").text(), "value")
+    has(spare.run("nft", "list", "ruleset"), site.machines[0].public)
+
+
+if __name__ == "__main__":
+    sys.exit(run_cases(site, [a_service_is_public_only_through_the_gateway, nodes_require_tokens_isolate_services_and_get_the_variables_of_the_test,
+                              an_added_machine_keeps_its_data_and_its_firewall_after_a_power_cut]))
