@@ -536,9 +536,7 @@ deb:
 
 static:
 	tools/bootstrap --static
-	test -f $(MESON_BUILD) || meson setup build
-	meson setup --reconfigure build -Dstatic=true >build/reconfigure.log
-	ninja -C build flotilla-static
+	tools/build --static
 	install -D build/flotilla-static build-static/flotilla
 
 # A build directory whose flotilla is the binary in the package of the last commit.

@@ -56,7 +56,7 @@ foreach layer, lower_layers : layers
   roots = get_variable(layer + '_roots')
   defines = layer in ['control', 'cli', 'app'] ? ['-DFLOTILLA_VERSION="@0@"'.format(meson.project_version())] : []
   library = static_library(layer, get_variable(layer + '_sources'), c_args: roots + defines, dependencies: deps,
-    implicit_include_directories: false)
+    implicit_include_directories: false, build_by_default: false)
   set_variable(layer + '_lib', library)
   set_variable(layer + '_dep', declare_dependency(link_with: library, compile_args: roots, dependencies: deps))
 endforeach
