@@ -4,6 +4,7 @@
 #include "members/members_priv.h"
 
 #include "clk/clk_now.h"
+#include "level/level_origin.h"
 #include "level/level_upgrade.h"
 
 #include <stdio.h>
@@ -16,6 +17,8 @@ struct feature_level_scan {
     struct level_raise_inputs view;
     /* lowest feature level of any binary that has run on a member's data directory */
     uint32_t lowest;
+    bool is_founding; /* the cluster is new, and was not created from another cluster's data */
+    uint32_t origin;  /* see level_read_origin */
     /* the node that supports the lowest feature level or has not reported one; 0 if none */
     raft_node_id behind;
     char name[MEMBER_NAME_MAX + 1]; /* name of the node `behind` */
@@ -30,14 +33,24 @@ static void on_level_raised(struct node_proposal *proposal, enum err err,
     CONTAINER_OF(proposal, struct members, raise)->raising = false;
 }
 
-static void propose_level_raise(struct members *members, const struct level_raise_inputs *view)
+/* Encodes the next command of a raise. A founding cluster records its origin first, because
+ * clients wait only for the raise. */
+static enum err encode_raise_step(const struct feature_level_scan *scan, struct buf *to)
+{
+    const uint32_t level = scan->view.known;
+    if (!scan->is_founding) {
+        return level_upgrade_encode(level, clk_meta_ms(), to);
+    }
+    return scan->origin == 0 ? level_origin_encode(level, to) : level_raise_encode(level, to);
+}
+
+static void propose_level_raise(struct members *members, const struct feature_level_scan *scan)
 {
     struct node_call call = members_call(members);
     struct buf body;
     buf_init(&body, MEMBERS_BODY_MAX);
     members->raise.done = on_level_raised;
-    const enum err err = view->is_new ? level_raise_encode(view->known, &body)
-                                      : level_upgrade_encode(view->known, clk_meta_ms(), &body);
+    const enum err err = encode_raise_step(scan, &body);
     members->raising = err == ERR_OK && node_propose(members->edge, &call, SETTING_CMD_PUT,
                                                      buf_bytes(&body), &members->raise) == ERR_OK;
     buf_done(&body);
@@ -78,6 +91,9 @@ static void on_level_snapshot(struct node_reading *reading, enum err err,
     if (err == ERR_OK) {
         err = level_raise_inputs_read(snapshot->txn, &scan->view);
     }
+    if (err == ERR_OK) {
+        err = level_read_origin(snapshot->txn, &scan->origin);
+    }
     scan->err = err;
     scan->view.known = LEVEL_NEWEST;
     scan->lowest = LEVEL_NEWEST;
@@ -91,6 +107,8 @@ static void on_level_snapshot(struct node_reading *reading, enum err err,
      * may have replaced nodes that ran an older version. */
     bool only_founders = meta->config.count == 1 || meta->config_index <= 1;
     scan->view.is_new = only_founders && scan->lowest >= scan->view.known;
+    /* A restore or a recovery appends a configuration to the log of the former cluster. */
+    scan->is_founding = scan->view.is_new && meta->config_index <= 1;
 }
 
 /* ---- reporting and raising the feature level ------------------------------------------------- */
@@ -154,6 +172,6 @@ void members_level_tick(struct members *members)
     scan.view.known_since = members->all_know.since;
     publish_why_level_raise_waits(members, &scan, now);
     if (!members->raising && node_is_leader(members->node) && level_raise_is_due(&scan.view, now)) {
-        propose_level_raise(members, &scan.view);
+        propose_level_raise(members, &scan);
     }
 }

@@ -1,1 +1,1 @@
-core_sources += files('level.c')
+core_sources += files('level.c', 'level_origin.c')
