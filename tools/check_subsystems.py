@@ -18,7 +18,7 @@ import re
 import sys
 from collections.abc import Iterator
 
-from check_lint import exempt_files
+from check_exempt import exempt_files
 from gatelib import Gate, c_files, includes
 
 MODULES_PER_FOLDER, FILES_PER_MODULE = 12, 30

@@ -12,7 +12,7 @@ import re
 import sys
 from collections.abc import Iterator
 
-from check_lint import exempt_files
+from check_exempt import exempt_files
 from gatelib import C_FOLDERS, TOKEN, Gate, c_files
 
 # Only terms that have no ordinary use in this field. docs/glossary.md has the whole vocabulary.

@@ -7,11 +7,15 @@ foreach gate : ['layers', 'subsystems', 'style', 'format', 'docs', 'pages', 'lim
   negative = gate == 'subsystems' ? files('test_subsystems.py') : [gates_test, gate]
   test('gate_' + gate + '_refuses', python, args: negative, suite: 'gate', protocol: 'tap', timeout: 180)
 endforeach
-test('gate_lint', python, args: [files('../../tools/check_lint.py'), '--passed', meson.current_build_dir() / 'lint'], suite: 'gate',
-  timeout: 1200, priority: 1)
+lint = [files('../../tools/check_lint.py'), '--cache', meson.current_build_dir() / 'lint']
+test('gate_lint', python, args: [lint, '--language=c'], suite: 'gate', timeout: 1500, priority: 1)
+test('gate_lint_scripts', python, args: [lint, '--language=python', '--language=shell'], suite: 'gate', timeout: 600)
 test('gate_lint_refuses', python, args: [gates_test, 'lint'], suite: 'gate', protocol: 'tap', timeout: 180)
-test('gate_lint_console', python, args: [files('test_console_lint.py'), meson.current_build_dir() / 'eslint'], suite: 'gate',
-  env: {'PYTHONDONTWRITEBYTECODE': '1'}, protocol: 'tap', timeout: 600)
+foreach name, arguments : {'file_types': [], 'javascript': [meson.current_build_dir() / 'lint']}
+  test('gate_lint_' + name, python, args: [files('test_lint.py'), arguments], suite: 'gate',
+    env: {'PYTHONDONTWRITEBYTECODE': '1'}, protocol: 'tap', timeout: 600)
+endforeach
+test('gate_exempt', python, args: [files('../../tools/check_exempt.py')], suite: 'gate', timeout: 180)
 test('gate_compat', python, args: [files('../../tools/check_compat.py'), flotilla_exe], suite: 'gate',
   env: {'PYTHONDONTWRITEBYTECODE': '1'}, timeout: 600)
 test('gate_compat_refuses', python, args: [files('test_compat.py'), flotilla_exe], suite: 'gate',

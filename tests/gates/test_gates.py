@@ -107,6 +107,8 @@ def compile_library(root, layer):
 
 def run_gate(gate, root):
     command = [sys.executable, TOOLS / f"check_{gate}.py", "--root", root]
+    if gate == "lint":
+        command += ["--language=c", "--language=python"]
     if gate == "purity":
         command += ["--base", compile_library(root, "base"), f"core={compile_library(root, 'core')}"]
     return subprocess.run(command, capture_output=True, text=True)

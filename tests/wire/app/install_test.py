@@ -66,12 +66,6 @@ def the_installed_program_runs_as_its_units_say():
             check(rig.ask(cluster.nodes[0].http, "GET", "/ui/").status == 200, "the console")
 
 
-def the_scripts_of_the_package_are_sound():
-    run("shellcheck", "--severity=warning", *SOURCE.glob("debian/flotilla.p*"), SOURCE / "install", SOURCE / "system" / "install.sh",
-        *(SOURCE / "tools" / name for name in ("bootstrap", "check-fresh", "deb", "debian-root")),
-        *(path for path in SOURCE.glob("tests/package/*") if path.is_file() and path.read_bytes().startswith(b"#!/bin/sh")))
-
-
 def a_purge_deletes_nothing_where_links_or_settings_lead_elsewhere():
     for data, link, stays in (("/var/lib/flotilla", None, False), ('"/var/lib/flotilla/" # here', None, False), ("/var/lib/flotilla2", None, True),
                               ("/var/lib/flotilla", "etc/flotilla", True), ("/var/lib/flotilla", "var/backups/flotilla", True)):
@@ -233,7 +227,6 @@ def a_nodes_key_also_backs_up_the_data_groups_of_other_nodes():
 
 CASES = [
     the_installed_program_runs_as_its_units_say,
-    the_scripts_of_the_package_are_sound,
     a_purge_deletes_nothing_where_links_or_settings_lead_elsewhere,
     a_purge_deletes_only_where_the_settings_surely_have_the_data,
     the_package_is_built_with_the_libraries_of_bootstrap,

@@ -1,11 +1,24 @@
-/* What the console's JavaScript must pass; tests/gates/test_console_lint.py runs it. */
+/* What all JavaScript must pass, and the console's stricter rules. tools/check_lint.py runs ESLint with this file. */
 import js from '@eslint/js';
 import globals from 'globals';
 import translations from './translations.mjs';
 
 const MARKUP = ['innerHTML', 'outerHTML', 'insertAdjacentHTML', 'setHTMLUnsafe'];
 
-export default [js.configs.recommended, {
+const CONSOLE = ['console/**', 'tests/lib/browser.js'];
+/* Other code that runs in a browser. The rest runs in Node.js. */
+const PAGES = ['examples/**/web/**', 'tests/lib/console_visitor.js'];
+/* ESLint ignores a script without an extension unless a pattern selects it. */
+const ANY_FILE = [() => true];
+
+export default [{ ...js.configs.recommended, files: ANY_FILE }, {
+  ignores: [...CONSOLE, ...PAGES],
+  languageOptions: { globals: globals.node },
+}, {
+  files: PAGES,
+  languageOptions: { globals: globals.browser },
+}, {
+  files: CONSOLE,
   languageOptions: { globals: globals.browser },
   plugins: { flotilla: { rules: { translations } } },
   rules: {
