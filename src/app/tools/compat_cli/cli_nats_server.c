@@ -2,6 +2,7 @@
  * the binary is invoked under the name nats-server. */
 #include "compat_cli/compat_cli.h"
 
+#include "file/file_replace.h"
 #include "nats_conf/nats_conf.h"
 #include "text/text.h"
 #include "wiring/server.h"
@@ -137,7 +138,7 @@ static void write_port_url(struct json_out *out, const char *key, const char *sc
 static void write_ports_file(struct nats_server_run_state *command)
 {
     const struct nats_cfg *nats = &command->plan.queue.nats;
-    char part[PATH_MAX + 8];
+    struct err_note note = {{0}};
     struct net_addr peer = {.len = 0};
     struct json_out out;
     struct buf text;
@@ -154,12 +155,9 @@ static void write_ports_file(struct nats_server_run_state *command)
     json_out_object_end(&out);
     (void)snprintf(command->ports_file, sizeof(command->ports_file), "%s/nats-server_%d.ports",
                    command->conf.ports_dir, (int)getpid());
-    (void)snprintf(part, sizeof(part), "%s.part", command->ports_file);
-    FILE *file = fopen(part, "we");
-    bool is_written = file != NULL && fwrite(text.data, 1, text.len, file) == text.len;
-    if (file == NULL || fclose(file) != 0 || !is_written ||
-        rename(part, command->ports_file) != 0) {
-        (void)fprintf(stderr, "%s: %s: %s\n", command->call->title, part, strerrordesc_np(errno));
+    const struct file_options options = {.durability = FILE_NOT_SYNCED, .mode = 0666};
+    if (file_replace(command->ports_file, buf_bytes(&text), options, &note) != ERR_OK) {
+        (void)fprintf(stderr, "%s: %s\n", command->call->title, note.text);
     }
     buf_done(&text);
 }

@@ -4,6 +4,7 @@
 #include "client/client.h"
 #include "disk/disk.h"
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "node/node_ext.h"
 #include "process/process.h"
 
@@ -189,38 +190,6 @@ enum err local_node_lock_for_changes(const struct local_node *node, struct err_n
     return ERR_OK;
 }
 
-static enum err write_new_file(const char *path, struct bytes text, const struct stat *like)
-{
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_NOFOLLOW | O_CLOEXEC, 0600);
-    if (fd < 0) {
-        return ERR_IO;
-    }
-    bool ok = (geteuid() != 0 || fchown(fd, like->st_uid, like->st_gid) == 0) &&
-              fchmod(fd, like->st_mode & 0777) == 0 && file_write_fd(fd, text) == ERR_OK &&
-              fsync(fd) == 0;
-    return close(fd) == 0 && ok ? ERR_OK : ERR_IO;
-}
-
-static enum err replace_file_atomically(const char *path, struct bytes text,
-                                        const struct stat *like, struct err_note *note)
-{
-    char other[PATH_MAX + 8];
-    (void)snprintf(other, sizeof(other), "%s.new", path);
-    (void)unlink(other); /* may be left over from an interrupted attempt */
-    if (write_new_file(other, text, like) != ERR_OK || rename(other, path) != 0) {
-        enum err err = note_errno(path, note);
-        (void)unlink(other);
-        return err;
-    }
-    directory_of(path, other);
-    int fd = open(other, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    enum err err = fd >= 0 && fsync(fd) == 0 ? ERR_OK : note_errno(other, note);
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    return err;
-}
-
 enum err local_node_secret_read(const struct local_node *node, struct secret_ring *ring,
                                 struct err_note *note)
 {
@@ -248,7 +217,9 @@ enum err local_node_secret_write(const struct local_node *node, const struct sec
         len += strlen(text + len);
         text[len++] = '\n';
     }
-    enum err err = replace_file_atomically(node->secret_path, bytes_of(text, len), &like, note);
+    enum err err =
+        file_replace(node->secret_path, bytes_of(text, len),
+                     (struct file_options){.durability = FILE_SYNCED, .like = &like}, note);
     explicit_bzero(text, sizeof(text));
     if (err == ERR_OK) {
         struct secret_ring again;
@@ -267,6 +238,8 @@ enum err local_node_settings_write(const struct local_node *node, struct bytes t
                                    struct err_note *note)
 {
     struct stat like;
-    return stat(node->path, &like) == 0 ? replace_file_atomically(node->path, text, &like, note)
-                                        : note_errno(node->path, note);
+    return stat(node->path, &like) == 0
+               ? file_replace(node->path, text,
+                              (struct file_options){.durability = FILE_SYNCED, .like = &like}, note)
+               : note_errno(node->path, note);
 }

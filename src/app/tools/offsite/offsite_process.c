@@ -3,6 +3,7 @@
 
 #include "cli_common/cli_progress.h"
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
 #include "process/process.h"
@@ -287,13 +288,8 @@ void offsite_remove_temp_dir(struct offsite_command_context *o)
 int offsite_create_private_file(const struct offsite_command_context *o, const char *path,
                                 struct bytes contents)
 {
-    const int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
-    const bool is_written = fd >= 0 && file_write_fd(fd, contents) == ERR_OK && fsync(fd) == 0;
-    const int cause = errno;
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    return is_written ? CLIENT_OK
-                      : client_fail(o->client, CLIENT_FAILED, "cannot create %s: %s", path,
-                                    strerrordesc_np(cause));
+    struct err_note note = {{0}};
+    return file_create(path, contents, FILE_PRIVATE_SYNCED, &note) == ERR_OK
+               ? CLIENT_OK
+               : client_fail(o->client, CLIENT_FAILED, "%s", note.text);
 }

@@ -8,6 +8,7 @@
 #include "offsite/offsite_priv.h"
 
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
 #include "local_node/local_node.h"
@@ -31,12 +32,11 @@ struct cluster_restore {
 
 static int save_journal(const struct cluster_restore *r)
 {
-    const char *temporary = offsite_sprintf(r->o, "%s.new", r->journal_path);
-    (void)unlink(temporary);
-    CLIENT_TRY(offsite_create_private_file(r->o, temporary, offsite_json_text(r->o, r->journal)));
-    return rename(temporary, r->journal_path) == 0
+    struct err_note note = {{0}};
+    const struct bytes text = offsite_json_text(r->o, r->journal);
+    return file_replace(r->journal_path, text, FILE_PRIVATE_SYNCED, &note) == ERR_OK
                ? CLIENT_OK
-               : cli_backup_unwritten(r->o->client, r->journal_path, strerrordesc_np(errno));
+               : client_fail(r->o->client, CLIENT_FAILED, "%s", note.text);
 }
 
 static bool is_step_done(const struct cluster_restore *r, const char *step)

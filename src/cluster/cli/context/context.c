@@ -2,6 +2,7 @@
 #include "context/context.h"
 
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "json_in/json_in.h"
 #include "mem/mem.h"
 #include "net/net.h"
@@ -270,10 +271,9 @@ static enum err context_path(const char *name, char path[PATH_MAX], struct err_n
     return config_path(file, path, note);
 }
 
-/* Replaces the file atomically, and creates its directories. mkstemp gives it the mode 600. */
+/* Replaces the file atomically, and creates its directories. */
 static enum err replace_file(char path[PATH_MAX], struct bytes content, struct err_note *note)
 {
-    char temporary[PATH_MAX + sizeof(".XXXXXX")];
     for (char *slash = strchr(path + 1, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
         *slash = '\0';
         const bool exists = mkdir(path, DIRECTORY_MODE) == 0 || errno == EEXIST;
@@ -282,20 +282,7 @@ static enum err replace_file(char path[PATH_MAX], struct bytes content, struct e
         }
         *slash = '/';
     }
-    (void)snprintf(temporary, sizeof(temporary), "%s.XXXXXX", path);
-    const int fd = mkstemp(temporary);
-    const bool is_saved = fd >= 0 && file_write_fd(fd, content) == ERR_OK && fsync(fd) == 0 &&
-                          rename(temporary, path) == 0;
-    const int cause = errno;
-    if (fd >= 0) {
-        (void)close(fd);
-    }
-    if (fd >= 0 && !is_saved) {
-        (void)unlink(temporary);
-    }
-    return is_saved
-               ? ERR_OK
-               : err_note_set(note, ERR_IO, "cannot write %s: %s", path, strerrordesc_np(cause));
+    return file_replace(path, content, FILE_PRIVATE_SYNCED, note);
 }
 
 enum err context_save_private_file(const char *file, struct bytes content, char ret_path[PATH_MAX],

@@ -3,6 +3,7 @@
 #include "agent/agent_store.h"
 
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "log/log.h"
 
 #include <limits.h>
@@ -171,7 +172,7 @@ static void store_write(struct job *job)
     char path[PATH_MAX];
     if (store->save_err == ERR_OK && store_path(agent, path)) {
         store->save_err =
-            agent_sync_replace_file_atomically(path, buf_bytes(&store->text), &store->save_note);
+            file_replace(path, buf_bytes(&store->text), FILE_PRIVATE_SYNCED, &store->save_note);
     }
 }
 

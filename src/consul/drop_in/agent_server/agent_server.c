@@ -13,6 +13,7 @@
 #include "agent_sync/dns_relay.h"
 #include "consul_common/consul_agents.h"
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "log/log.h"
 #include "member/member.h"
 #include "net/fd_share.h"
@@ -251,8 +252,8 @@ static enum err write_bootstrap_file(const struct consul_server_mode_state *self
                    self->conf->config.cluster.peer_listen);
     /* if this fails, writing the file reports the error */
     (void)mkdir(self->conf->config.cluster.data, 0700);
-    return agent_sync_replace_file_atomically(node_file_path(self, "founding", path),
-                                              bytes_of_str(text), note);
+    return file_replace(node_file_path(self, "founding", path), bytes_of_str(text),
+                        FILE_PRIVATE_SYNCED, note);
 }
 
 /* Reads the file "founding", and sets self->runs if the data directory already belongs to a
@@ -517,8 +518,8 @@ static enum err run_node(struct consul_server_mode_state *self, bool moved, int 
     enum err err = ERR_OK;
     if (self->conf->dns_token != NULL && config->discovery.dns.token_file == NULL) {
         config->discovery.dns.token_file = node_file_path(self, "dns-token", token_file);
-        err = agent_sync_replace_file_atomically(token_file, bytes_of_str(self->conf->dns_token),
-                                                 note);
+        err = file_replace(token_file, bytes_of_str(self->conf->dns_token), FILE_PRIVATE_SYNCED,
+                           note);
     }
     if (err == ERR_OK) {
         err = agent_conf_to_server_settings(self->conf, plan, note);

@@ -107,9 +107,4 @@ json_t *agent_sync_debug_config_json(const struct agent_conf *conf,
 void agent_sync_respond_error(struct http_request *request, uint16_t status, const char *reason,
                               const char *text);
 
-/* Replaces a small file atomically and durably, making it readable only by its owner. Errors are
- * derived from errno, with a note that names the file. */
-ERR_CHECKED enum err agent_sync_replace_file_atomically(const char *path, struct bytes text,
-                                                        struct err_note *note);
-
 #endif

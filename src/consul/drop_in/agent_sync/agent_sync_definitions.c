@@ -8,6 +8,7 @@
 #include "consul_common/consul_agents.h"
 #include "consul_common/consul_check_def.h"
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "json_in/json_in.h"
 #include "log/log.h"
 #include "text/text.h"
@@ -41,7 +42,7 @@ static void save_registered_definitions(const struct agent_sync_thread_state *sy
     buf_init(&text, REGISTERED_FILE_MAX);
     if (registered_definitions_file_path(syncer, path) &&
         json_in_write(syncer->registered, &text) == ERR_OK &&
-        agent_sync_replace_file_atomically(path, buf_bytes(&text), &note) != ERR_OK) {
+        file_replace(path, buf_bytes(&text), FILE_PRIVATE_SYNCED, &note) != ERR_OK) {
         log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
     }
     buf_done(&text);

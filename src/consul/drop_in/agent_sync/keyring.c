@@ -7,6 +7,7 @@
 
 #include "agent_sync/agent_sync.h"
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "http/http_server.h"
 #include "log/log.h"
 #include "text/text.h"
@@ -108,7 +109,7 @@ static enum err save_and_activate_keys(struct keyring *keyring, const struct ver
     if (keyring->path[0] != '\0') {
         /* if this fails, writing the file reports the error */
         (void)mkdir(keyring->conf->data_dir, 0700);
-        TRY(agent_sync_replace_file_atomically(keyring->path, bytes_of_str(text), note));
+        TRY(file_replace(keyring->path, bytes_of_str(text), FILE_PRIVATE_SYNCED, note));
     }
     keyring->ring = *ring;
     keyring->rotating_until = loop_clock() + KEYRING_CONTACT_PERIOD;

@@ -2,7 +2,6 @@ app_sources += files(
   'agent_sync.c',
   'agent_sync_no_cluster.c',
   'agent_sync_definitions.c',
-  'agent_sync_file.c',
   'agent_sync_settings.c',
   'discovery_timeout.c',
   'keyring.c',

@@ -4,6 +4,7 @@
 
 #include "agent_sync/agent_sync.h"
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "log/log.h"
 
 #include <limits.h>
@@ -29,7 +30,7 @@ void server_list_save(struct server_list *servers, const char *directory, struct
     }
     (void)mkdir(directory, 0700);
     (void)snprintf(path, sizeof(path), "%s/doors", directory);
-    if (agent_sync_replace_file_atomically(path, buf_bytes(&text), &note) != ERR_OK) {
+    if (file_replace(path, buf_bytes(&text), FILE_PRIVATE_SYNCED, &note) != ERR_OK) {
         log_event(LOG_FILES_REFUSED, "detail=%s", note.text);
     }
     buf_done(written);

@@ -4,6 +4,7 @@
 
 #include "compose/compose.h"
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "mem/mem.h"
 #include "text/text.h"
 
@@ -187,31 +188,20 @@ static int read_or_generate_compose_config(const struct cli_call *call, const st
     return CLIENT_OK;
 }
 
-/* Writes a temporary file and renames it, so that a failure leaves an existing file intact. */
 static int write_file(const struct client *client, const char *path, struct bytes text, mode_t mode,
                       bool force)
 {
-    char temporary[PATH_MAX];
-    (void)snprintf(temporary, sizeof(temporary), "%s.%d.tmp", path, (int)getpid());
-    const char *written = force ? temporary : path;
-    const int fd = open(written, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, mode);
-    int cause = fd < 0 || file_write_fd(fd, text) != ERR_OK ? errno : 0;
-    if (fd >= 0 && close(fd) != 0 && cause == 0) {
-        cause = errno;
-    }
-    if (cause == 0 && force && rename(temporary, path) != 0) {
-        cause = errno;
-    }
-    if (cause == 0) {
+    struct err_note note = {{0}};
+    const struct file_options options = {.durability = FILE_SYNCED, .mode = mode};
+    const enum err err =
+        force ? file_replace(path, text, options, &note) : file_create(path, text, options, &note);
+    if (err == ERR_OK) {
         return CLIENT_OK;
     }
-    if (fd >= 0) {
-        (void)unlink(written);
-    }
-    return client_next(
-        client_fail(client, CLIENT_FAILED, "cannot create %s: %s", path, strerrordesc_np(cause)),
-        cause == EEXIST ? "pass --force to replace it, or --dry-run to print the result"
-                        : "check that the directory is writable");
+    return client_next(client_fail(client, CLIENT_FAILED, "%s", note.text),
+                       err == ERR_EXISTS && !force
+                           ? "pass --force to replace it, or --dry-run to print the result"
+                           : "check that the directory is writable");
 }
 
 static int write_files(const struct client *client, const struct compose_result *result, bool force)

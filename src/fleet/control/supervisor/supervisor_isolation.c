@@ -8,12 +8,11 @@
  *
  * The file DATA/shared-user-releases holds the made_ms of each recorded release, as u64. */
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "log/log.h"
 #include "shim/spawner.h"
 #include "supervisor/supervisor_priv.h"
 
-#include <errno.h>
-#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -42,22 +41,17 @@ static enum err append_all_unisolated_releases(void *context, struct table_txn *
                           context);
 }
 
-/* Saves the list of releases that keep the node's user. Blocks for one fdatasync, which is
+/* Saves the list of releases that keep the node's user. Blocks for two syncs, which is
  * acceptable because the list rarely changes. */
 static void save_unisolated_releases(struct supervisor *s)
 {
-    char draft[PATH_MAX];
+    struct err_note note = {{0}};
     char path[PATH_MAX];
-    format_data_path(s, LIST_FILE ".new", draft);
     format_data_path(s, LIST_FILE, path);
-    int fd = open(draft, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    s->is_list_saved = fd >= 0 && file_write_fd(fd, buf_bytes(&s->shared_releases)) == ERR_OK &&
-                       fdatasync(fd) == 0 && rename(draft, path) == 0;
+    s->is_list_saved =
+        file_replace(path, buf_bytes(&s->shared_releases), FILE_PRIVATE_SYNCED, &note) == ERR_OK;
     if (!s->is_list_saved) {
-        log_event(LOG_FLEET_LIMITED, "detail=cannot write %s: %s", path, strerrordesc_np(errno));
-    }
-    if (fd >= 0) {
-        (void)close(fd);
+        log_event(LOG_FLEET_LIMITED, "detail=%s", note.text);
     }
 }
 

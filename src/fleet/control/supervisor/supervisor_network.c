@@ -3,12 +3,12 @@
 #include "supervisor/supervisor_network.h"
 
 #include "file/file.h"
+#include "file/file_replace.h"
 #include "image_config/image_config.h"
 #include "level/level.h"
 #include "manifest/manifest_network.h"
 #include "mem/mem.h"
 
-#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <unistd.h>
@@ -45,7 +45,6 @@ static void stable_ports_path(const struct supervisor *s, char dest[PATH_MAX])
 static enum err save_stable_ports(const struct supervisor *s, struct err_note *note)
 {
     char path[PATH_MAX];
-    char next[PATH_MAX + 8];
     struct buf file;
     stable_ports_path(s, path);
     if (s->network->stable_ports.len == 0) {
@@ -59,16 +58,11 @@ static enum err save_stable_ports(const struct supervisor *s, struct err_note *n
         write_blob(&w, bytes_of_str(stable_port_at(s, at)->name));
         write_u16(&w, stable_port_at(s, at)->port.number);
     }
-    (void)snprintf(next, sizeof(next), "%s.new", path);
-    const int fd = open(next, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-    const bool ok =
-        fd >= 0 && file_write_fd(fd, buf_bytes(&file)) == ERR_OK && rename(next, path) == 0;
-    if (fd >= 0) {
-        (void)close(fd);
-    }
+    const enum err err =
+        file_replace(path, buf_bytes(&file),
+                     (struct file_options){.durability = FILE_NOT_SYNCED, .mode = 0600}, note);
     buf_done(&file);
-    return ok ? ERR_OK
-              : err_note_set(note, ERR_IO, "cannot write %.200s: check the free space", path);
+    return err;
 }
 
 static enum err add_stable_port(struct supervisor *s, struct bytes name, struct allocated_port port)

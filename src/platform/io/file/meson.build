@@ -1,1 +1,1 @@
-io_sources += files('file.c', 'password_prompt.c')
+io_sources += files('file.c', 'file_replace.c', 'password_prompt.c')

@@ -1,6 +1,7 @@
 /* The secret's file: who may read it, what may be in it, how it is replaced. See secret.h. */
 #include "secret/secret.h"
 
+#include "file/file_replace.h"
 #include "text/text.h"
 
 #include <errno.h>
@@ -136,19 +137,6 @@ enum err secret_file_read(const char *path, struct secret_ring *ret_ring, struct
 
 /* ---- writing --------------------------------------------------------------------------------- */
 
-static enum err write_all(int fd, const char *text, size_t len)
-{
-    while (len > 0) {
-        ssize_t wrote = write(fd, text, len);
-        if (wrote < 0) {
-            return err_from_errno(errno);
-        }
-        text += wrote;
-        len -= (size_t)wrote;
-    }
-    return fsync(fd) == 0 ? ERR_OK : err_from_errno(errno);
-}
-
 /* The directory's entry is durable too. */
 static enum err sync_directory(const char *path)
 {
@@ -169,30 +157,22 @@ static enum err sync_directory(const char *path)
     return err;
 }
 
-static enum err write_new(const char *path, const struct secret_ring *ring, struct err_note *note)
+static enum err write_ring(const char *path, const struct secret_ring *ring, bool replaces,
+                           struct err_note *note)
 {
+    char text[SECRET_RING_MAX * SECRET_TEXT_MAX];
+    size_t len = 0;
     CHECK(ring->count >= 1 && ring->count <= SECRET_RING_MAX);
-    int fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
-    if (fd < 0) {
-        return fail(path, errno, note);
+    for (uint32_t i = 0; i < ring->count; i++) {
+        secret_format(&ring->at[i], text + len);
+        len += strlen(text + len);
+        text[len++] = '\n';
     }
-    enum err err = ERR_OK;
-    for (uint32_t i = 0; i < ring->count && err == ERR_OK; i++) {
-        char line[SECRET_TEXT_MAX + 1];
-        secret_format(&ring->at[i], line);
-        size_t len = strlen(line);
-        line[len] = '\n';
-        err = write_all(fd, line, len + 1);
-        explicit_bzero(line, sizeof(line));
-    }
-    if (close(fd) != 0 && err == ERR_OK) {
-        err = err_from_errno(errno);
-    }
-    if (err != ERR_OK) {
-        (void)unlink(path);
-        return err_note_set(note, err, "secret file %.120s: %s", path, err_system_text(err));
-    }
-    return ERR_OK;
+    const enum err err = replaces
+                             ? file_replace(path, bytes_of(text, len), FILE_PRIVATE_SYNCED, NULL)
+                             : file_create(path, bytes_of(text, len), FILE_PRIVATE_SYNCED, NULL);
+    explicit_bzero(text, sizeof(text));
+    return err == ERR_OK ? ERR_OK : fail(path, errno, note);
 }
 
 /* The directory that the file is to be in, when it is not there. Others have no business in it. */
@@ -208,7 +188,7 @@ static enum err make_directory(const char *path, struct err_note *note)
         return err_note_set(
             note, ERR_TOO_LARGE,
             "the path of the secret file is too long: use a path shorter than %zu bytes",
-            PATH_MAX - strlen(".new"));
+            sizeof(dir));
     }
     if (mkdir(dir, 0700) != 0) {
         return errno == EEXIST ? ERR_OK : fail(path, errno, note);
@@ -218,34 +198,12 @@ static enum err make_directory(const char *path, struct err_note *note)
 
 enum err secret_file_new(const char *path, const struct secret_ring *ring, struct err_note *note)
 {
-    enum err err = make_directory(path, note);
-    if (err == ERR_OK) {
-        err = write_new(path, ring, note);
-    }
-    return err == ERR_OK ? sync_directory(path) : err;
+    TRY(make_directory(path, note));
+    return write_ring(path, ring, false, note);
 }
 
 enum err secret_file_replace(const char *path, const struct secret_ring *ring,
                              struct err_note *note)
 {
-    char fresh[PATH_MAX];
-    if (snprintf(fresh, sizeof(fresh), "%s.new", path) >= (int)sizeof(fresh)) {
-        return err_note_set(
-            note, ERR_TOO_LARGE,
-            "the path of the secret file is too long: use a path shorter than %zu bytes",
-            PATH_MAX - strlen(".new"));
-    }
-    if (unlink(fresh) != 0 && errno != ENOENT) { /* of an attempt that was cut off */
-        return fail(fresh, errno, note);
-    }
-    enum err err = write_new(fresh, ring, note);
-    if (err != ERR_OK) {
-        return err;
-    }
-    if (rename(fresh, path) != 0) {
-        int cause = errno;
-        (void)unlink(fresh);
-        return fail(path, cause, note);
-    }
-    return sync_directory(path);
+    return write_ring(path, ring, true, note);
 }

@@ -24,10 +24,7 @@ static int set_up(void **state)
 static int tear_down(void **state)
 {
     (void)state;
-    char other[112];
-    (void)snprintf(other, sizeof(other), "%s.new", path);
     (void)unlink(path);
-    (void)unlink(other);
     return rmdir(dir);
 }
 

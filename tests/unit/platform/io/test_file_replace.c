@@ -1,0 +1,120 @@
+/* Tests the creation and the atomic replacement of small files. */
+#include "file/file_replace.h"
+
+#include "file/file.h"
+#include "test_dir.h"
+
+#include <errno.h>
+#include <glob.h>
+#include <unistd.h>
+
+#define OK(call) assert_int_equal((call), ERR_OK)
+#define OLD      BYTES_LITERAL("old")
+#define NEW      BYTES_LITERAL("new")
+
+static char root[256];
+static struct err_note note;
+/* One letter for each call of fsync: f for a file, d for a directory. */
+static char syncs[8];
+static bool fails_sync;
+
+int __wrap_fsync(int fd);
+
+int __wrap_fsync(int fd)
+{
+    struct stat status;
+    assert_int_equal(fstat(fd, &status), 0);
+    syncs[strlen(syncs)] = S_ISDIR(status.st_mode) ? 'd' : 'f';
+    errno = ENOSPC;
+    return fails_sync ? -1 : 0;
+}
+
+static int set_up(void **state)
+{
+    (void)state;
+    test_make_dir(root, sizeof(root));
+    (void)umask(022);
+    memset(syncs, 0, sizeof(syncs));
+    fails_sync = false;
+    assert_int_equal(chdir(root), 0);
+    OK(file_create("file", OLD, (struct file_options){FILE_NOT_SYNCED, 0666, NULL}, &note));
+    return 0;
+}
+
+/* Fails if a temporary file is left. */
+static int tear_down(void **state)
+{
+    (void)state;
+    (void)remove("other");
+    return unlink("file") | rmdir(root);
+}
+
+static void assert_file(const char *path, struct bytes contents, mode_t mode)
+{
+    struct buf found;
+    struct stat status;
+    buf_init(&found, 100);
+    OK(file_read(path, &found, &note));
+    assert_true(bytes_eq(buf_bytes(&found), contents));
+    buf_done(&found);
+    assert_int_equal(lstat(path, &status), 0);
+    assert_int_equal(status.st_mode, S_IFREG | mode);
+}
+
+static void durability_decides_whether_file_and_directory_are_synced(void **state)
+{
+    (void)state;
+    OK(file_replace("file", NEW, (struct file_options){FILE_NOT_SYNCED, 0666, NULL}, &note));
+    assert_file("file", NEW, 0644);
+    assert_string_equal(syncs, "");
+    OK(file_replace("file", OLD, FILE_PRIVATE_SYNCED, &note));
+    assert_file("file", OLD, 0600);
+    assert_string_equal(syncs, "fd");
+}
+
+static void a_failure_keeps_the_old_file_and_leaves_no_other(void **state)
+{
+    (void)state;
+    assert_int_equal(mkdir("other", 0700), 0);
+    assert_int_not_equal(file_replace("other", NEW, FILE_PRIVATE_SYNCED, &note), ERR_OK);
+    fails_sync = true;
+    assert_int_equal(file_replace("file", NEW, FILE_PRIVATE_SYNCED, &note), ERR_NO_SPACE);
+    assert_string_equal(note.text, "cannot write file: No space left on device");
+    assert_file("file", OLD, 0644);
+    glob_t found;
+    assert_int_equal(glob("*", 0, NULL, &found), 0);
+    assert_int_equal(found.gl_pathc, 2);
+    globfree(&found);
+}
+
+static void a_link_is_never_followed(void **state)
+{
+    (void)state;
+    assert_int_equal(symlink("file", "other"), 0);
+    assert_int_equal(file_create("other", NEW, FILE_PRIVATE_SYNCED, &note), ERR_EXISTS);
+    OK(file_replace("other", NEW, FILE_PRIVATE_SYNCED, &note));
+    assert_file("other", NEW, 0600);
+    assert_file("file", OLD, 0644);
+}
+
+static void owner_and_mode_can_be_copied(void **state)
+{
+    (void)state;
+    struct stat status = {.st_mode = S_ISUID | 0660, .st_uid = 1234};
+    OK(file_replace("file", NEW, (struct file_options){.like = &status}, &note));
+    assert_file("file", NEW, 0660);
+    assert_int_equal(stat("file", &status), 0);
+    assert_int_equal(status.st_uid, geteuid() == 0 ? 1234 : geteuid());
+}
+
+int main(void)
+{
+#define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
+    const struct CMUnitTest tests[] = {
+        TEST(durability_decides_whether_file_and_directory_are_synced),
+        TEST(a_failure_keeps_the_old_file_and_leaves_no_other),
+        TEST(a_link_is_never_followed),
+        TEST(owner_and_mode_can_be_copied),
+    };
+    return cmocka_run_group_tests(tests, NULL, NULL);
+}
