@@ -6,7 +6,7 @@
 #include "file/file_replace.h"
 #include "loop/loop.h"
 #include "mem/mem.h"
-#include "process/process.h"
+#include "process/program.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -15,8 +15,6 @@
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/prctl.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #define PROGRESS_EVERY CLK_S(5)
@@ -121,47 +119,32 @@ int offsite_api_get_json(struct offsite_command_context *o, const char *target, 
 
 /* ---- child processes ------------------------------------------------------------------------- */
 
-static void exec_child(const struct offsite_command_context *o,
-                       const struct offsite_child_process_spec *child)
-{
-    struct err_note note = {{0}};
-    const int null = open("/dev/null", O_RDWR | O_CLOEXEC);
-    (void)signal(SIGPIPE, SIG_DFL);
-    if (dup2(child->input != 0 ? child->input : null, STDIN_FILENO) >= 0 &&
-        dup2(child->output != 0 ? child->output : null, STDOUT_FILENO) >= 0 &&
-        (child->owner_of == NULL ||
-         process_become_owner(child->owner_of, PROCESS_KEEP_NOTHING, &note) == ERR_OK) &&
-        (child->cwd == NULL || chdir(child->cwd) == 0) && prctl(PR_SET_PDEATHSIG, SIGINT) == 0) {
-        const bool is_self = strcmp(child->argv[0], "flotilla") == 0;
-        (void)execvpe(is_self ? "/proc/self/exe" : child->argv[0],
-                      (char *const *)(uintptr_t)child->argv,
-                      child->envp != NULL ? (char *const *)(uintptr_t)child->envp : environ);
-    }
-    (void)client_fail(o->client, CLIENT_FAILED, "cannot run %s: %s%s", child->argv[0],
-                      note.text[0] != '\0' ? note.text : strerrordesc_np(errno),
-                      errno == ENOENT ? "; install the package with that name" : "");
-}
-
 pid_t offsite_spawn_child(const struct offsite_command_context *o,
                           const struct offsite_child_process_spec *child)
 {
-    (void)fflush(stdout);
-    const pid_t pid = fork();
-    if (pid == 0) {
-        exec_child(o, child);
-        _exit(EXIT_NOT_STARTED);
+    const struct program_options options = {
+        .argv = child->argv,
+        .path = strcmp(child->argv[0], "flotilla") == 0 ? "/proc/self/exe" : NULL,
+        .envp = child->envp,
+        .cwd = child->cwd,
+        .owner_of = child->owner_of,
+        .input = child->input != 0 ? child->input : PROGRAM_DEV_NULL,
+        .output = child->output != 0 ? child->output : PROGRAM_DEV_NULL,
+        .parent_death_signal = SIGINT,
+        .inherits_descriptors = true};
+    struct err_note note = {{0}};
+    pid_t pid = 0;
+    const enum err err = program_start(&options, &pid, &note);
+    if (err != ERR_OK) {
+        (void)client_fail(o->client, CLIENT_FAILED, "%s%s", note.text,
+                          err == ERR_NOT_FOUND ? "; install the package with that name" : "");
     }
-    if (pid < 0) {
-        (void)client_fail(o->client, CLIENT_FAILED, "cannot start %s: %s", child->argv[0],
-                          strerrordesc_np(errno));
-    }
-    return pid < 0 ? 0 : pid;
+    return pid;
 }
 
 int offsite_wait_for_child(pid_t pid)
 {
-    int status = 0;
-    return pid > 0 && waitpid(pid, &status, 0) == pid && status == 0 ? CLIENT_OK : CLIENT_FAILED;
+    return program_wait(pid) == 0 ? CLIENT_OK : CLIENT_FAILED;
 }
 
 int offsite_wait_with_progress(const struct offsite_command_context *o,

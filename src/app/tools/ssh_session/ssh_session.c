@@ -6,15 +6,14 @@
 #include "file/file.h"
 #include "file/password_prompt.h"
 #include "process/process.h"
+#include "process/program.h"
 #include "resolver/reach.h"
 #include "text/text.h"
 
 #include <errno.h>
 #include <fcntl.h>
-#include <signal.h>
 #include <stdio.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 /* sh, csh and fish read this alike, because it has no backslash, newline or exclamation mark. */
@@ -39,8 +38,7 @@ enum {
     READ_BYTES = 64 * 1024,
     RECEIVED_MAX = 1024 * 1024 * 1024,
     DESTINATION_MAX = 512,
-    PASSWORD_MAX = 4096,
-    EXIT_NOT_STARTED = 127
+    PASSWORD_MAX = 4096
 };
 
 /* What the first line of a session finds out. */
@@ -81,29 +79,29 @@ static void send_encoded(const struct ssh_session *session, const char *before, 
 
 static enum err spawn(struct ssh_session *session, const char *const *argv, struct err_note *note)
 {
-    int input[2];
-    int output[2];
+    int input[2] = {-1, -1};
+    int output[2] = {-1, -1};
+    enum err err = ERR_OK;
     if (pipe2(input, O_CLOEXEC) != 0 || pipe2(output, O_CLOEXEC) != 0) {
-        return err_note_set(note, ERR_IO, "cannot create a pipe: %s", strerrordesc_np(errno));
-    }
-    (void)fflush(stdout);
-    session->pid = fork();
-    if (session->pid == 0) {
-        (void)signal(SIGPIPE, SIG_DFL);
-        if (strcmp(argv[0], "ssh") != 0) {
-            (void)setsid(); /* like a remote shell, it has no terminal and gets no Ctrl-C */
-        }
-        if (dup2(input[0], STDIN_FILENO) >= 0 && dup2(output[1], STDOUT_FILENO) >= 0) {
-            (void)execvp(argv[0], (char *const *)(uintptr_t)argv);
-        }
-        (void)fprintf(stderr, "cannot run %s: %s\n", argv[0], strerrordesc_np(errno));
-        _exit(EXIT_NOT_STARTED);
+        err = err_note_set(note, ERR_IO, "cannot create a pipe: %s", strerrordesc_np(errno));
+    } else {
+        /* Like a remote shell, a local one has no terminal and gets no Ctrl-C. */
+        const struct program_options options = {.argv = argv,
+                                                .input = input[0],
+                                                .output = output[1],
+                                                .has_own_session = strcmp(argv[0], "ssh") != 0};
+        err = program_start(&options, &session->pid, note);
     }
     (void)close(input[0]);
     (void)close(output[1]);
+    if (err != ERR_OK) {
+        (void)close(input[1]);
+        (void)close(output[0]);
+        return err;
+    }
     session->to = input[1];
     session->from = output[0];
-    return session->pid > 0 ? ERR_OK : err_note_set(note, ERR_IO, "cannot start %s", argv[0]);
+    return ERR_OK;
 }
 
 static void end_process(struct ssh_session *session)
@@ -111,7 +109,7 @@ static void end_process(struct ssh_session *session)
     if (session->pid > 0) {
         (void)close(session->to);
         (void)close(session->from);
-        (void)waitpid(session->pid, NULL, 0);
+        (void)program_wait(session->pid);
     }
     session->pid = 0;
 }
@@ -144,7 +142,9 @@ static enum err spawn_ssh(struct ssh_session *session, const char *mode, struct 
     memcpy(argv + count, last, sizeof(last));
     const enum err err = spawn(session, argv, note);
     mem_free(argv);
-    return err;
+    return err == ERR_NOT_FOUND
+               ? err_note_set(note, err, "cannot run ssh: check that OpenSSH's client is installed")
+               : err;
 }
 
 /* Returns the value of `key` in the output of `ssh -G`, or empty bytes. */

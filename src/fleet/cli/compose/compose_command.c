@@ -6,17 +6,16 @@
 #include "file/file.h"
 #include "file/file_replace.h"
 #include "mem/mem.h"
+#include "process/program.h"
 #include "text/text.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <limits.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #define SERVICE_FILE "flotilla.yaml"
@@ -52,35 +51,13 @@ static void add_repeated_flag(struct command_line *line, const char *flag, const
 static bool run_and_capture_output(struct command_line line, const char *const *tail, bool is_quiet,
                                    struct buf *output)
 {
-    union {
-        const char **given;
-        char **spawned;
-    } argv = {line.at};
-
-    posix_spawn_file_actions_t actions;
-    int ends[2];
-    pid_t pid = 0;
-    int status = -1;
     do {
         line.at[line.count++] = *tail;
     } while (*tail++ != NULL);
-    if (pipe2(ends, O_CLOEXEC) != 0) {
-        return false;
-    }
-    bool ok = posix_spawn_file_actions_init(&actions) == 0;
-    if (ok) {
-        ok = posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO) == 0 &&
-             (!is_quiet || posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null",
-                                                            O_WRONLY, 0) == 0) &&
-             posix_spawnp(&pid, line.at[0], &actions, NULL, argv.spawned, environ) == 0;
-        (void)posix_spawn_file_actions_destroy(&actions);
-    }
-    (void)close(ends[1]);
-    const bool is_read = ok && file_read_fd(ends[0], output, NULL) == ERR_OK;
-    (void)close(ends[0]);
-    while (ok && waitpid(pid, &status, 0) < 0 && errno == EINTR) {
-    }
-    return is_read && status == 0;
+    const struct program_options compose = {.argv = line.at,
+                                            .errors = is_quiet ? PROGRAM_DEV_NULL : PROGRAM_INHERIT,
+                                            .inherits_descriptors = true};
+    return program_run(compose, NULL, output, NULL) == ERR_OK;
 }
 
 /* Compose omits the services of inactive profiles from its output, so they are named here. */

@@ -2,16 +2,12 @@
 #include "upload/upload_review.h"
 
 #include "artifact/artifact.h"
-#include "file/file.h"
+#include "process/program.h"
 #include "text/text.h"
 
-#include <fcntl.h>
 #include <fnmatch.h>
 #include <limits.h>
-#include <spawn.h>
 #include <stdio.h>
-#include <sys/wait.h>
-#include <unistd.h>
 
 enum {
     GIT_LISTING_MAX = 64 * 1024 * 1024,
@@ -98,32 +94,14 @@ void upload_review_flag_if_sensitive(struct upload_sensitive_file_scan *review, 
 /* Appends the zero-terminated paths that git ignores below `dir`. */
 static void list_git_ignored_paths(const char *dir, struct buf *to)
 {
-    union {
-        const char *given[13];
-        char *taken[13];
-    } argv = {{"git", "-C", dir, "-c", "core.fsmonitor=false", "ls-files", "-z", "--others",
-               "--ignored", "--exclude-standard", "--directory", NULL}};
-
-    posix_spawn_file_actions_t actions;
-    struct err_note note;
-    int ends[2];
-    pid_t git = 0;
-    if (pipe2(ends, O_CLOEXEC) != 0) {
-        return;
-    }
-    (void)posix_spawn_file_actions_init(&actions);
-    const bool runs =
-        posix_spawn_file_actions_adddup2(&actions, ends[1], STDOUT_FILENO) == 0 &&
-        posix_spawn_file_actions_addopen(&actions, STDERR_FILENO, "/dev/null", O_WRONLY, 0) == 0 &&
-        posix_spawnp(&git, "git", &actions, NULL, argv.taken, environ) == 0;
-    (void)posix_spawn_file_actions_destroy(&actions);
-    (void)close(ends[1]);
-    if (runs && file_read_fd(ends[0], to, &note) != ERR_OK) {
+    const char *const argv[] = {
+        "git",         "-C", dir,        "-c",        "core.fsmonitor=false",
+        "ls-files",    "-z", "--others", "--ignored", "--exclude-standard",
+        "--directory", NULL};
+    const struct program_options git = {
+        .argv = argv, .input = PROGRAM_DEV_NULL, .errors = PROGRAM_DEV_NULL};
+    if (program_run(git, NULL, to, NULL) != ERR_OK) {
         buf_clear(to);
-    }
-    (void)close(ends[0]);
-    if (runs) {
-        (void)waitpid(git, NULL, 0);
     }
 }
 
