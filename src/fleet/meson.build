@@ -22,7 +22,6 @@ modules = [
   'io/artifact',
   'io/cgroup',
   'io/container',
-  'io/file_tree',
   'io/layers',
   'io/network',
   'io/shared_growth',

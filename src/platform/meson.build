@@ -9,6 +9,7 @@ modules = [
   'core/suspicion',
   'io/conn',
   'io/file',
+  'io/file_tree',
   'io/http',
   'io/jobs',
   'io/loop',

@@ -2,8 +2,9 @@
  * backup_temp.h. */
 #include "backup_scheduler/backup_temp.h"
 
+#include "file_tree/file_tree.h"
+
 #include <fcntl.h>
-#include <ftw.h>
 #include <glob.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,12 +12,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#define PREFIX    "/flotilla-offsite-"
-#define DIR_FLAGS (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
-
-enum {
-    WALK_FDS = 16
-};
+#define PREFIX "/flotilla-offsite-"
 
 const char *backup_temp_parent(void)
 {
@@ -32,7 +28,7 @@ int backup_temp_create(char dest[BACKUP_TEMP_PATH_MAX])
         if (mkdtemp(dest) == NULL) {
             return -1;
         }
-        const int fd = open(dest, DIR_FLAGS);
+        const int fd = open(dest, FILE_TREE_DIR_FLAGS);
         (void)flock(fd, LOCK_SH);
         /* Another process may have taken the directory for a leftover before it was locked. */
         if (access(dest, F_OK) == 0) {
@@ -44,25 +40,16 @@ int backup_temp_create(char dest[BACKUP_TEMP_PATH_MAX])
     }
 }
 
-static int remove_entry(const char *path, const struct stat *status, int type, struct FTW *walk)
-{
-    (void)status;
-    (void)type;
-    (void)walk;
-    (void)remove(path);
-    return 0;
-}
-
 static void delete_if_left_over(const char *path)
 {
     struct stat status;
-    const int fd = open(path, DIR_FLAGS);
+    const int fd = open(path, FILE_TREE_DIR_FLAGS);
     if (fd < 0) {
         return;
     }
     if (fstat(fd, &status) == 0 && status.st_uid == geteuid() &&
         (status.st_mode & ALLPERMS) == S_IRWXU && flock(fd, LOCK_EX | LOCK_NB) == 0) {
-        (void)nftw(path, remove_entry, WALK_FDS, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+        (void)file_tree_remove(path, NULL);
     }
     (void)close(fd);
 }

@@ -1,11 +1,10 @@
-/* Stops the services of nodes that will not run again, and removes directories. */
+/* Stops the services of nodes that will not run again. */
 #include "cleanup/cleanup.h"
 
 #include "mem/mem.h"
 #include "shim/shim.h"
 #include "shim/spawner.h"
 
-#include <ftw.h>
 #include <limits.h>
 #include <poll.h>
 #include <signal.h>
@@ -172,17 +171,4 @@ void cleanup_stop_services(const char *title, const char *const *dirs, uint32_t 
     }
     mem_free(nodes);
     loop_free(loop);
-}
-
-static int remove_visited_path(const char *path, const struct stat *st, int type, struct FTW *ftw)
-{
-    (void)st;
-    (void)type;
-    (void)ftw;
-    return remove(path);
-}
-
-void cleanup_remove_directory(const char *path)
-{
-    (void)nftw(path, remove_visited_path, CLEANUP_DEPTH, FTW_DEPTH | FTW_PHYS);
 }

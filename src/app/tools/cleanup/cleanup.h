@@ -1,5 +1,4 @@
-/* Cleans up after nodes that will not run again, by stopping their services and removing their
- * directories.
+/* Cleans up after nodes that will not run again, by stopping their services.
  *
  * The functions block. Shims outlive their node and get no signal when it exits. The caller
  * therefore takes each node's place, stops its shims as the node would, and removes their
@@ -16,7 +15,5 @@ ERR_CHECKED enum err cleanup_lock_directory(struct process_lock *lock, const cha
 /* Stops the services of the nodes with the data directories `dirs`. If services may still be
  * running, prints a warning prefixed with `title` to standard error. */
 void cleanup_stop_services(const char *title, const char *const *dirs, uint32_t count);
-/* Removes a directory and its contents, on a best-effort basis. Symbolic links are not followed. */
-void cleanup_remove_directory(const char *path);
 
 #endif

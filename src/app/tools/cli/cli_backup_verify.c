@@ -7,6 +7,7 @@
 #include "archive_backup/archive_backup.h"
 #include "cli/cli_backup.h"
 #include "cli_common/cli_progress.h"
+#include "file_tree/file_tree.h"
 #include "group/group.h"
 #include "payloads/payloads_backup.h"
 #include "restore/restore_rows.h"
@@ -15,7 +16,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,8 +27,7 @@
 enum {
     META_GROUP = 1,
     COPY_BYTES = 8 * 1024 * 1024,
-    SCRATCH_PATH_MAX = 1024,
-    WALK_FDS = 4
+    SCRATCH_PATH_MAX = 1024
 };
 
 struct backup_verification {
@@ -75,22 +74,13 @@ static enum err open_temporary_store(struct backup_verification *self)
     return store_open(path, &cfg, &self->store, &is_trusted, &self->note);
 }
 
-static int remove_entry(const char *path, const struct stat *file, int kind, struct FTW *position)
-{
-    (void)file;
-    (void)kind;
-    (void)position;
-    (void)remove(path);
-    return 0;
-}
-
 static void remove_temporary_store(struct backup_verification *self)
 {
     struct err_note ignored = {{0}};
     (void)!store_close(self->store, false, &ignored);
     snapshot_dir_close(self->scratch_dir);
     if (self->scratch[0] != '\0') {
-        (void)nftw(self->scratch, remove_entry, WALK_FDS, FTW_DEPTH | FTW_PHYS);
+        (void)file_tree_remove(self->scratch, NULL);
     }
 }
 

@@ -6,37 +6,17 @@
 #include "agent_server/agent_server.h"
 #include "consul_common/consul_agents.h"
 #include "file/file.h"
+#include "file_tree/file_tree.h"
 #include "process/process.h"
 #include "text/text.h"
 #include "wiring/rlimits.h"
 #include "wiring/server.h"
 
 #include <errno.h>
-#include <ftw.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <unistd.h>
-
-enum {
-    WALK_FILES_MAX = 8
-};
-
-static int remove_visited_path(const char *path, const struct stat *about, int kind,
-                               struct FTW *walk)
-{
-    (void)about;
-    (void)kind;
-    (void)walk;
-    return remove(path);
-}
-
-void cli_temp_dir_remove(const char *path)
-{
-    if (path[0] != '\0') {
-        (void)nftw(path, remove_visited_path, WALK_FILES_MAX, FTW_DEPTH | FTW_PHYS);
-    }
-}
 
 enum err cli_temp_dir_create(char *path, struct err_note *note)
 {
@@ -139,7 +119,7 @@ int cli_consul_agent(const struct cli_call *call)
                : err != ERR_OK
                    ? cli_usage(call, "%s", note.text[0] == '\0' ? err_text(err) : note.text)
                    : run_server_or_agent(call, &conf, &plan, server);
-    cli_temp_dir_remove(scratch);
+    (void)file_tree_remove(scratch, NULL);
     agent_conf_free(&conf);
     mem_free(server);
     return code;

@@ -3,6 +3,7 @@
 #include "compat_cli/compat_cli.h"
 
 #include "file/file_replace.h"
+#include "file_tree/file_tree.h"
 #include "nats_conf/nats_conf.h"
 #include "text/text.h"
 #include "wiring/server.h"
@@ -301,7 +302,7 @@ int cli_nats_server(const struct cli_call *call)
     command->call = call;
     nats_conf_init(&command->conf);
     int code = execute_command_line(command);
-    cli_temp_dir_remove(command->scratch);
+    (void)file_tree_remove(command->scratch, NULL);
     nats_users_free(command->early);
     nats_conf_done(&command->conf);
     mem_free(command);

@@ -11,8 +11,6 @@ void cli_make_folders(const char *folder);
 /* Creates a temporary directory for a server whose data is not kept. `path` must hold PATH_MAX
  * bytes; it is set to "" on failure. */
 ERR_CHECKED enum err cli_temp_dir_create(char *path, struct err_note *note);
-/* Removes a temporary directory and all its contents. Does nothing if `path` is "". */
-void cli_temp_dir_remove(const char *path);
 /* These functions write and read a server's pid file. cli_pid_file_write and cli_pid_file_remove do
  * nothing if `path` is NULL. */
 ERR_CHECKED enum err cli_pid_file_write(const char *path, struct err_note *note);

@@ -7,11 +7,13 @@
  * after the cleanup. */
 #include "cleanup/cleanup.h"
 #include "dev/dev_priv.h"
+#include "file_tree/file_tree.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
+#include <stdio.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/wait.h>
@@ -28,8 +30,9 @@ static void stop_all_services(const struct dev *dev)
 
 static void remove_if_temporary(const struct dev *dev)
 {
-    if (dev->dir_is_temporary) {
-        cleanup_remove_directory(dev->dir);
+    struct err_note note = {{0}};
+    if (dev->dir_is_temporary && file_tree_remove(dev->dir, &note) != ERR_OK) {
+        (void)fprintf(stderr, "flotilla dev: %s\n", note.text);
     }
 }
 

@@ -6,6 +6,7 @@
 #include "local_node/local_node.h"
 
 #include "cleanup/cleanup.h"
+#include "file_tree/file_tree.h"
 #include "process/process.h"
 #include "text/text.h"
 
@@ -134,7 +135,7 @@ static enum err clear_locked_data_dir(const struct local_node *node, const struc
 {
     char unused[PATH_MAX];
     (void)snprintf(unused, sizeof(unused), "%s/" UNUSED, node->config.cluster.data);
-    cleanup_remove_directory(unused);
+    (void)file_tree_remove(unused, NULL);
     int dir = open(node->config.cluster.data, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     enum err err = dir >= 0 && move_node_files_aside(node, dir, ring, keep, ret_kept)
                        ? ERR_OK
@@ -143,7 +144,7 @@ static enum err clear_locked_data_dir(const struct local_node *node, const struc
     if (dir >= 0) {
         (void)close(dir);
     }
-    cleanup_remove_directory(unused);
+    (void)file_tree_remove(unused, NULL);
     return err;
 }
 

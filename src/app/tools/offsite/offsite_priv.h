@@ -20,6 +20,7 @@
 #include "backup_record/backup_record.h"
 #include "backup_scheduler/backup_temp.h"
 #include "cli_common/cli_common.h"
+#include "file_tree/file_tree.h"
 #include "text/text.h"
 
 #include <limits.h>
@@ -74,8 +75,7 @@ struct offsite_command_context {
     /* a private directory that is deleted when this process ends */
     char dir[BACKUP_TEMP_PATH_MAX];
     int dir_lock;
-    pid_t cleaner;
-    int cleaner_fd;
+    struct file_tree_cleaner cleaner;
 };
 
 /* ---- offsite_process.c ----------------------------------------------------------------------- */

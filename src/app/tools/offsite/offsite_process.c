@@ -23,8 +23,7 @@
 
 enum {
     COPY_BYTES = 256 * 1024,
-    PRINTED_MAX = 4096,
-    EXIT_NOT_STARTED = 127
+    PRINTED_MAX = 4096
 };
 
 json_t *offsite_keep_json_until_exit(struct offsite_command_context *o, json_t *json)
@@ -225,45 +224,27 @@ bool offsite_copy_fd_with_progress(struct offsite_command_context *o, const char
 
 /* ---- the private directory ------------------------------------------------------------------- */
 
-/* Runs in a session of its own, so that the directory is also deleted if the command is killed. */
-static void exec_temp_dir_remover(const char *dir, int input)
-{
-    if (setsid() >= 0 && dup2(input, STDIN_FILENO) >= 0) {
-        (void)execl("/bin/sh", "sh", "-c", "read end; exec /bin/rm -rf -- \"$0\"", dir, NULL);
-    }
-    _exit(EXIT_NOT_STARTED);
-}
-
 int offsite_make_temp_dir(struct offsite_command_context *o)
 {
     const char *parent = backup_temp_parent();
-    int ends[2];
     if (parent[0] != '/' || parent[strspn(parent, PATH_CHARS)] != 0) {
         return client_fail(o->client, CLIENT_FAILED,
                            "TMPDIR must be an absolute path of letters, digits and / . _ -");
     }
     backup_temp_delete_leftovers();
     o->dir_lock = backup_temp_create(o->dir);
-    if (o->dir_lock < 0 || pipe2(ends, O_CLOEXEC) != 0) {
+    if (o->dir_lock < 0 || !file_tree_cleaner_start(&o->cleaner, o->dir)) {
         return client_fail(o->client, CLIENT_FAILED,
                            "cannot create a temporary directory in %s (TMPDIR): %s", parent,
                            strerrordesc_np(errno));
     }
-    o->cleaner = fork();
-    if (o->cleaner == 0) {
-        exec_temp_dir_remover(o->dir, ends[0]);
-    }
-    (void)close(ends[0]);
-    o->cleaner_fd = ends[1];
-    return o->cleaner > 0 ? CLIENT_OK
-                          : client_fail(o->client, CLIENT_FAILED, "cannot start a process");
+    return CLIENT_OK;
 }
 
 void offsite_remove_temp_dir(struct offsite_command_context *o)
 {
-    if (o->cleaner > 0) {
-        (void)close(o->cleaner_fd);
-        (void)offsite_wait_for_child(o->cleaner);
+    if (o->cleaner.pid > 0) {
+        file_tree_cleaner_finish(&o->cleaner);
         (void)close(o->dir_lock);
     }
 }

@@ -7,6 +7,7 @@
 #define IMAGE_IMAGE_H
 
 #include "client/client.h"
+#include "file_tree/file_tree.h"
 #include "image_config/image_config.h"
 #include "image_config/image_source.h"
 
@@ -40,8 +41,7 @@ struct image {
     struct arena arena;
     bool has_layers; /* the cluster has all layers, so they were not downloaded */
     char dir[PATH_MAX];
-    pid_t cleaner; /* process that removes `dir` when `cleaner_fd` is closed */
-    int cleaner_fd;
+    struct file_tree_cleaner cleaner;
 };
 
 /* True if buildah, podman or docker is installed. */

@@ -11,38 +11,23 @@
 
 int image_make_temp_dir(struct image *image)
 {
-    const char *const cleaner[] = {"/bin/sh", "-c", "read end; exec /bin/rm -rf -- \"$0\"",
-                                   image->dir, NULL};
     /* Images are large, and /tmp is often kept in memory. */
     const char *parent = getenv("TMPDIR");
     parent = parent == NULL || parent[0] == '\0' ? "/var/tmp" : parent;
     char path[PATH_MAX];
-    int ends[2] = {-1, -1};
     (void)snprintf(path, sizeof(path), "%s/flotilla-image-XXXXXX", parent);
-    if (mkdtemp(path) != NULL && realpath(path, image->dir) != NULL &&
-        pipe2(ends, O_CLOEXEC) == 0) {
-        (void)!program_start(
-            &(struct program_options){.argv = cleaner, .input = ends[0], .has_own_session = true},
-            &image->cleaner, NULL);
-        image->cleaner_fd = ends[1];
+    if (mkdtemp(path) == NULL || realpath(path, image->dir) == NULL ||
+        !file_tree_cleaner_start(&image->cleaner, image->dir)) {
+        return client_fail(image->request.client, CLIENT_FAILED,
+                           "cannot create a temporary directory in %s (TMPDIR): %s", parent,
+                           strerrordesc_np(errno));
     }
-    const int code = image->cleaner > 0
-                         ? CLIENT_OK
-                         : client_fail(image->request.client, CLIENT_FAILED,
-                                       "cannot create a temporary directory in %s (TMPDIR): %s",
-                                       parent, strerrordesc_np(errno));
-    if (ends[0] >= 0) {
-        (void)close(ends[0]);
-    }
-    return code;
+    return CLIENT_OK;
 }
 
 void image_close(struct image *image)
 {
-    if (image->cleaner > 0) {
-        (void)close(image->cleaner_fd);
-        (void)program_wait(image->cleaner);
-    }
+    file_tree_cleaner_finish(&image->cleaner);
     arena_done(&image->arena);
 }
 

@@ -105,20 +105,6 @@ static int sync_tree_entry(const char *path, const struct stat *seen, int kind, 
     return kind == FTW_SL || sync_path(path, fsync) ? 0 : -1;
 }
 
-static int remove_tree_entry(const char *path, const struct stat *seen, int kind, struct FTW *at)
-{
-    (void)seen;
-    (void)kind;
-    (void)at;
-    (void)remove(path);
-    return 0;
-}
-
-static void remove_tree(const char *path)
-{
-    (void)nftw(path, remove_tree_entry, WALK_FDS, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
-}
-
 static enum err create_store_directory(struct artifact_store_op *task,
                                        enum artifact_storage_form form)
 {
@@ -324,7 +310,7 @@ static enum err unpack_or_repair(struct artifact_store_op *task, bool repairs)
     if (fd < 0) {
         return artifact_errno_error(path, &task->note);
     }
-    remove_tree(fresh->directory);
+    (void)file_tree_remove(fresh->directory, NULL);
     enum err err = unpack_and_sync(task, fd, fresh->directory);
     (void)close(fd);
     if (err == ERR_OK) {
@@ -336,7 +322,7 @@ static enum err unpack_or_repair(struct artifact_store_op *task, bool repairs)
         (void)rename(fresh->checksums, tree->checksums);
         err = rename_durably(task, fresh->directory, ARTIFACT_UNPACKED);
     }
-    remove_tree(fresh->directory);
+    (void)file_tree_remove(fresh->directory, NULL);
     (void)unlink(fresh->checksums);
     return err;
 }
@@ -370,12 +356,12 @@ void artifact_store_remove(const struct artifact_store_op *task, enum artifact_s
     }
     struct unpacked_artifact_paths paths;
     (void)unlink(format_unpacked_paths(task, false, &paths)->checksums);
-    remove_tree(format_temporary_path(task, scratch));
+    (void)file_tree_remove(format_temporary_path(task, scratch), NULL);
     /* Rename the directory before deleting it, so that a half-deleted tree never appears under the
      * final name. */
     if (rename(path, scratch) == 0 &&
         sync_path(format_store_directory(task->store, form, path), fsync)) {
-        remove_tree(scratch);
+        (void)file_tree_remove(scratch, NULL);
     }
 }
 
@@ -406,7 +392,7 @@ static enum err list_stored_artifacts(const struct artifact_store *store,
             found(self, &hash, *end == '\0' ? form : ARTIFACT_PARTIAL, (uint64_t)seen.st_size);
         } else if (strcmp(end, CHECKSUMS_SUFFIX) != 0) {
             (void)snprintf(path, sizeof(path), "%s/%s", home, entry->d_name);
-            remove_tree(path);
+            (void)file_tree_remove(path, NULL);
         }
     }
     (void)closedir(dir);

@@ -3,6 +3,7 @@
 
 #include "container/container_priv.h"
 #include "file/file.h"
+#include "file_tree/file_tree.h"
 #include "manifest/manifest_network.h"
 #include "network/veth.h"
 #include "process/descriptors.h"
@@ -105,19 +106,6 @@ enum place_container_support container_check_required_binaries(const char *runti
                                                            : PLACE_CONTAINERS_READY;
 }
 
-/* Runs rm, because a container can create a tree that is too deep for nftw. */
-void container_remove_tree(const char *path)
-{
-    const pid_t child = access(path, F_OK) == 0 ? fork() : -1;
-    if (child == 0) {
-        (void)execl("/bin/rm", "rm", "-rf", "--one-file-system", "--", path, (char *)NULL);
-        _exit(127);
-    }
-    if (child > 0) {
-        (void)waitpid(child, NULL, 0);
-    }
-}
-
 void container_format_storage_dir(const char *tag, char dest[PATH_MAX])
 {
     (void)snprintf(dest, PATH_MAX, CONTAINER_FILES "/%s", tag);
@@ -127,7 +115,7 @@ void container_remove_files(const char *tag)
 {
     char path[PATH_MAX];
     container_format_storage_dir(tag, path);
-    container_remove_tree(path);
+    (void)file_tree_remove(path, NULL);
 }
 
 /* ---- the description ------------------------------------------------------------------------- */

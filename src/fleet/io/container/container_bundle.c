@@ -7,6 +7,7 @@
 #include "container/container_priv.h"
 
 #include "file/file.h"
+#include "file_tree/file_tree.h"
 #include "network/veth.h"
 
 #include <errno.h>
@@ -281,7 +282,7 @@ static enum err recreate_and_mount_rootfs(struct container_oci_bundle *bundle,
         !make_directory(container->tag, 0700) || chdir(container->tag) != 0) {
         return explain_failed_write(note);
     }
-    container_remove_tree("run");
+    (void)file_tree_remove("run", NULL);
     if (!make_directory("state", 0700) || mkdir("run", 0700) != 0 || mkdir(upper, 0755) != 0 ||
         mkdir(work, 0700) != 0 || chdir("run") != 0 || mkdir(CONTAINER_ROOTFS, 0755) != 0) {
         return explain_failed_write(note);

@@ -63,8 +63,6 @@ bool container_find_program(const char *name, char dest[PATH_MAX]);
 int container_open_in_root(int root, const char *path, int flags);
 /* Returns the value of one of the container's environment variables, or NULL. */
 const char *container_getenv(const struct container *container, const char *name);
-/* Removes a directory tree. Only root may be able to change the directories above it. */
-void container_remove_tree(const char *path);
 /* Opens the container's layers. `home` is the shims' directory. */
 ERR_CHECKED enum err container_open_layers(const struct container *container, int home,
                                            struct image_layer_fds *ret_layers,

@@ -15,12 +15,10 @@
 #include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
-#include <spawn.h>
 #include <stdio.h>
 #include <sys/file.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 enum {
@@ -65,20 +63,8 @@ enum err layers_send_request(int socket, enum layers_action action, struct artif
 
 /* ---- as root, in the directory of all layers ------------------------------------------------- */
 
-/* Uses rm, because an archive can contain a tree that is too deep for nftw and fts. */
-static void remove_layer_tree(char *name)
-{
-    char program[] = "/bin/rm";
-    char flags[] = "-rf";
-    char bound[] = "--one-file-system";
-    char *argv[] = {program, flags, bound, name, NULL};
-    pid_t child = 0;
-    if (access(name, F_OK) == 0 && posix_spawn(&child, program, NULL, NULL, argv, environ) == 0) {
-        (void)waitpid(child, NULL, 0);
-    }
-}
-
-static enum err remove_layer(int store, const char *name, char *scratch, struct err_note *note)
+static enum err remove_layer(int store, const char *name, const char *scratch,
+                             struct err_note *note)
 {
     const int fd = open(name, LAYERS_DIR_FLAGS);
     if (fd < 0) {
@@ -87,7 +73,7 @@ static enum err remove_layer(int store, const char *name, char *scratch, struct 
     const bool is_gone =
         flock(fd, LOCK_EX | LOCK_NB) == 0 && rename(name, scratch) == 0 && fsync(store) == 0;
     const enum err err = is_gone ? ERR_OK : layers_errno_error(name, note);
-    remove_layer_tree(scratch);
+    (void)file_tree_remove(scratch, NULL);
     layers_close_fd(fd);
     return err;
 }
@@ -116,8 +102,8 @@ static enum err repair_layer(const char *name, const struct file_tree_with_check
 }
 
 /* Unpacks the layer. If it exists already, repairs it with the new copy. */
-static enum err unpack_or_repair_layer(int store, const char *name, char *scratch, const int *fds,
-                                       struct artifact_store_op *task)
+static enum err unpack_or_repair_layer(int store, const char *name, const char *scratch,
+                                       const int *fds, struct artifact_store_op *task)
 {
     TRY(artifact_store_check_hash(task, fds[LAYERS_FD_ARCHIVE]));
     const int dir = mkdir(scratch, 0700) == 0 ? open(scratch, LAYERS_DIR_FLAGS) : -1;
@@ -145,7 +131,7 @@ static enum err unpack_or_repair_layer(int store, const char *name, char *scratc
         err = layers_errno_error(name, &task->note);
     }
     layers_close_fd(dir);
-    remove_layer_tree(scratch);
+    (void)file_tree_remove(scratch, NULL);
     return err;
 }
 
@@ -178,7 +164,7 @@ static enum err run_layer_action(int store, uint8_t action, const int *fds,
         return layers_errno_error("cannot lock shims/" LAYERS_DIR, &task->note);
     }
     enable_cgroup_controllers_early();
-    remove_layer_tree(scratch);
+    (void)file_tree_remove(scratch, NULL);
     enum err err = ERR_OK;
     if (action == LAYERS_REMOVE) {
         err = remove_layer(store, name, scratch, &task->note);

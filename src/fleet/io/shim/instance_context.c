@@ -148,19 +148,11 @@ static void remove_secret_files(const char *tag)
     char path[PATH_MAX];
     struct stat status;
     (void)snprintf(path, sizeof(path), FILES_HOME "%s", tag);
-    int dir = open(path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    if (dir >= 0 && fstat(dir, &status) == 0 && status.st_uid == geteuid()) {
-        DIR *listing = fdopendir(dir);
-        for (const struct dirent *entry; listing != NULL && (entry = readdir(listing)) != NULL;) {
-            (void)unlinkat(dir, entry->d_name, 0);
-        }
-        if (listing != NULL) {
-            (void)closedir(listing);
-            dir = -1;
-        }
-        (void)rmdir(path);
+    /* Another user could have moved a directory here that it may write to. */
+    if (lstat(path, &status) == 0 && status.st_uid == geteuid() &&
+        (status.st_mode & (S_IWGRP | S_IWOTH)) == 0) {
+        (void)file_tree_remove(path, NULL);
     }
-    wire_close_fd(&dir);
 }
 
 static enum err write_secret_files(const struct instance_context *context, struct err_note *note)

@@ -9,7 +9,6 @@
 #include "process/descriptors.h"
 
 #include <fcntl.h>
-#include <ftw.h>
 #include <grp.h>
 #include <limits.h>
 #include <stdio.h>
@@ -18,10 +17,6 @@
 #include <unistd.h>
 
 const char *const RUNNER_TEMPORARY_DIRS[2] = {"/tmp", "/var/tmp"};
-
-enum {
-    WALK_FDS = 16
-};
 
 bool state_prepare_services_dir(void)
 {
@@ -41,28 +36,6 @@ static bool format_state_path(const char *tag, char dest[PATH_MAX])
            snprintf(dest, PATH_MAX, "%s/%s", home, tag) < PATH_MAX;
 }
 
-/* nftw callback that gives the owner full access to a directory, so that it can be emptied. Some
- * tools, such as Go, leave read-only directories behind. */
-static int make_directory_writable(const char *path, const struct stat *status, int kind,
-                                   struct FTW *walk)
-{
-    (void)walk;
-    if ((kind == FTW_D || kind == FTW_DNR) && (status->st_mode & S_IRWXU) != S_IRWXU) {
-        (void)chmod(path, S_IRWXU);
-    }
-    return 0;
-}
-
-static int remove_tree_entry(const char *path, const struct stat *status, int kind,
-                             struct FTW *walk)
-{
-    (void)status;
-    (void)kind;
-    (void)walk;
-    (void)remove(path);
-    return 0;
-}
-
 /* Removes a directory tree, using only the privileges of its owner. Skips a root-owned directory
  * that other users can write to, because another user could have moved it to this path. */
 static void remove_tree(const char *path)
@@ -78,8 +51,7 @@ static void remove_tree(const char *path)
         (void)descriptors_close_from(STDERR_FILENO + 1);
         if (user == geteuid() ||
             (setgroups(0, NULL) == 0 && setgid(status.st_gid) == 0 && setuid(user) == 0)) {
-            (void)nftw(path, make_directory_writable, WALK_FDS, FTW_PHYS | FTW_MOUNT);
-            (void)nftw(path, remove_tree_entry, WALK_FDS, FTW_PHYS | FTW_MOUNT | FTW_DEPTH);
+            (void)file_tree_remove(path, NULL);
         }
         _exit(0);
     }

@@ -1,6 +1,7 @@
 /* Locates, creates, removes, backs up and restores the directories of volumes. See volume.h. */
 #include "volume/volume.h"
 
+#include "file_tree/file_tree.h"
 #include "volume/volume_priv.h"
 
 #include <errno.h>
@@ -110,8 +111,7 @@ static enum err mark_complete(int dir, const char *path, struct err_note *note)
 static enum err remove_locked_volume(int dir, const char *path, struct err_note *note)
 {
     (void)unlinkat(dir, VOLUME_COMPLETE, 0);
-    TRY(volume_delete_contents(dir, note));
-    return rmdir(path) == 0 ? ERR_OK : volume_errno_error(note, "delete", path);
+    return file_tree_remove(path, note);
 }
 
 /* Creates the directory, with the contents of the archive `from` unless that is -1. */

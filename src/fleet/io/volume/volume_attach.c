@@ -172,7 +172,7 @@ static enum err seed_locked_volume(int parent, const char *mark, int dir, int im
     }
     const bool is_empty =
         volume_walk_tree(
-            dir, &(struct volume_tree_visitor){.enter = fail_if_directory_not_empty}) == ERR_OK;
+            dir, &(struct volume_tree_visitor){.visit = fail_if_directory_not_empty}) == ERR_OK;
     if (image_dir >= 0 && (is_empty || faccessat(parent, mark, F_OK, 0) == 0)) {
         if ((mknodat(parent, mark, S_IFREG | 0600, 0) != 0 && errno != EEXIST) ||
             fsync(parent) != 0) {

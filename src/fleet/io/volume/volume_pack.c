@@ -194,7 +194,7 @@ static enum err pack_all(struct volume_packer *p, int dir)
 enum err volume_pack(int dir, int to, struct err_note *note)
 {
     struct volume_packer *p = mem_alloc(sizeof(*p));
-    p->walk = (struct volume_tree_visitor){pack_entry, NULL, note};
+    p->walk = (struct volume_tree_visitor){pack_entry, note};
     p->to = to;
     enum err err = pack_all(p, dir);
     tdestroy(p->linked, mem_free);

@@ -36,16 +36,13 @@ struct volume_tree_entry {
 };
 
 struct volume_tree_visitor {
-    /* Either callback may be NULL. They run before and after the contents of a directory. */
-    enum err (*enter)(struct volume_tree_visitor *walk, const struct volume_tree_entry *entry);
-    enum err (*leave)(struct volume_tree_visitor *walk, const struct volume_tree_entry *entry);
+    /* A directory is visited before its contents. */
+    enum err (*visit)(struct volume_tree_visitor *visitor, const struct volume_tree_entry *entry);
     struct err_note *note;
 };
 
 /* Visits everything below `dir`. Skips entries that disappear meanwhile. */
-ERR_CHECKED enum err volume_walk_tree(int dir, struct volume_tree_visitor *walk);
-/* Deletes everything below `dir`. */
-ERR_CHECKED enum err volume_delete_contents(int dir, struct err_note *note);
+ERR_CHECKED enum err volume_walk_tree(int dir, struct volume_tree_visitor *visitor);
 /* Changes the owner of everything below `dir`, and then of `dir` itself. */
 ERR_CHECKED enum err volume_chown(int dir, uid_t uid, gid_t gid, struct err_note *note);
 

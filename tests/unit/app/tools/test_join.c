@@ -1,8 +1,8 @@
 /* What invite, join and doctor decide: the new text of the settings, who fits, and the findings. */
 #include "test.h"
 
-#include "cleanup/cleanup.h"
 #include "doctor/doctor.h"
+#include "file_tree/file_tree.h"
 #include "join/join.h"
 #include "local_node/local_node.h"
 #include "test_dir.h"
@@ -123,7 +123,7 @@ static void a_node_that_was_used_at_the_last_moment_is_kept_with_its_secret(void
     assert_int_equal(access(text, F_OK), 0);
     (void)snprintf(text, sizeof(text), "%s/secret", kept);
     assert_int_equal(secret_file_read(text, &ring, &note), ERR_OK);
-    cleanup_remove_directory(dir);
+    (void)file_tree_remove(dir, NULL);
 }
 
 /* ---- who fits -------------------------------------------------------------------------------- */

@@ -1,4 +1,4 @@
-/* Walks a directory tree in steps, and records, verifies and repairs the contents of a tree.
+/* Walks a directory tree in steps, removes a tree, and records, verifies and repairs its contents.
  *
  * All calls block. No call follows a symbolic link, so a tree may be untrusted and may change. */
 #ifndef FILE_TREE_FILE_TREE_H
@@ -15,16 +15,19 @@
 #define FILE_TREE_DIR_FLAGS (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
 
 enum {
-    FILE_TREE_DEPTH_MAX = 128 /* deeper directories are not entered */
+    FILE_TREE_DEPTH_MAX = 512 /* deeper directories are not entered */
 };
 
 /* Initialize with zeros. */
 struct file_tree_walk {
     DIR *open[FILE_TREE_DEPTH_MAX];
     size_t depth;
+    /* The errno value of the first entry or listing that could not be read, or 0. The walk skips
+     * it, so a caller that needs the whole tree must check this. A deleted entry is no error. */
+    int error;
 };
 
-/* Valid until the next call of file_tree_next. */
+/* Valid until the walk reads the next entry of the same directory, or leaves that directory. */
 struct file_tree_entry {
     int parent; /* descriptor of the directory that contains the entry */
     const char *name;
@@ -33,11 +36,29 @@ struct file_tree_entry {
 };
 
 /* Makes the entries of the directory `path` in `parent` the next entries of the walk. Returns false
- * if the directory cannot be opened or is too deep. */
+ * and sets errno if the directory cannot be opened, or is too deep (ENAMETOOLONG). */
 bool file_tree_enter(struct file_tree_walk *walk, int parent, const char *path);
 /* Returns false at the end of the walk, which then holds no descriptors. */
 bool file_tree_next(struct file_tree_walk *walk, struct file_tree_entry *ret_entry);
+/* Like file_tree_next, but also returns false after leaving the innermost directory at its end. */
+bool file_tree_next_sibling(struct file_tree_walk *walk, struct file_tree_entry *ret_entry);
 void file_tree_close(struct file_tree_walk *walk);
+
+/* Removes a file, or a directory of any depth with its contents, even if they are read-only. A
+ * missing `path` is no error. A mount point stays with its contents, also if it is `path` itself or
+ * a bind mount. After a failure the function removes the rest, and returns the first error. */
+enum err file_tree_remove(const char *path, struct err_note *note);
+
+/* A process that removes a temporary directory, even if this process is killed. */
+struct file_tree_cleaner {
+    pid_t pid; /* 0 if it does not run */
+    int fd;
+};
+
+/* Returns false and sets errno on failure, after removing the directory. */
+bool file_tree_cleaner_start(struct file_tree_cleaner *cleaner, const char *path);
+/* Waits until the directory has been removed. Does nothing if the cleaner does not run. */
+void file_tree_cleaner_finish(struct file_tree_cleaner *cleaner);
 
 /* A directory, and the file with the type, permissions and checksum of everything in it. Entries
  * that were added to the directory later are ignored: a service may write caches there. */

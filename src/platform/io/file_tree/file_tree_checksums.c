@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 enum {
+    RECORDED_DEPTH_MAX = 128, /* deeper entries have no checksums */
     AT_DEPTH = 1,
     AT_MODE = 2,
     AT_CRC = 6,
@@ -39,7 +40,7 @@ struct entry_checksum_record {
 
 /* The open directories on the path to the current record. */
 struct directory_stack {
-    int fds[FILE_TREE_DEPTH_MAX + 1];
+    int fds[RECORDED_DEPTH_MAX + 1];
     size_t count;
 };
 
@@ -215,10 +216,14 @@ static enum err write_entry_checksums(struct checksum_pass_state *pass,
             return err == ERR_CANCELED ? err : fail_with_errno(pass, entry.name);
         }
         write_checksum_record(pass->checksums, &record);
-        if (S_ISDIR(record.mode) && entry.depth + 1 < FILE_TREE_DEPTH_MAX &&
+        if (S_ISDIR(record.mode) && entry.depth + 1 < RECORDED_DEPTH_MAX &&
             !file_tree_enter(&pass->walk, entry.parent, entry.name)) {
             return fail_with_errno(pass, entry.name);
         }
+    }
+    if (pass->walk.error != 0) {
+        errno = pass->walk.error;
+        return fail_with_errno(pass, tree->directory);
     }
     write_checksum_record(pass->checksums, &(struct entry_checksum_record){0});
     return fflush(pass->checksums) == 0 && ferror(pass->checksums) == 0
@@ -299,7 +304,7 @@ static enum err verify_or_repair_entries(struct checksum_pass_state *pass,
         if (wanted.name[0] == '\0') {
             return ERR_OK;
         }
-        if (wanted.depth >= min_u64(pass->tree.count, FILE_TREE_DEPTH_MAX)) {
+        if (wanted.depth >= min_u64(pass->tree.count, RECORDED_DEPTH_MAX)) {
             break;
         }
         TRY(verify_or_repair_entry(pass, &wanted));

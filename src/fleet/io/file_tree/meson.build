@@ -1,1 +1,0 @@
-io_sources += files('file_tree.c', 'file_tree_checksums.c')
