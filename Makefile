@@ -7,6 +7,7 @@ CONSUL ?= build/consul/bin/consul
 PROGRAMS ?=
 CHECKOUTS ?=
 STEPS ?=
+TARGETS ?=
 KILLS ?= 20
 ROUNDS ?= 5
 TABLES ?= 1000000
@@ -23,7 +24,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
-	guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-package check-package-wire check-cluster-up check-tutorial check-restore check-spring check-frameworks check-compose check-patroni check-arm64 install clean format pages pictures bench-console gates check-fresh help
+	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-package check-package-wire check-cluster-up check-tutorial check-restore check-spring check-frameworks check-compose check-patroni check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -59,6 +60,7 @@ Simulation and long tests:
   sim-mutants           Check that the simulators find deliberately inserted bugs
   explore               Explore every order of Raft events, within bounds
   explore-mutants       Check that the exploration finds deliberately inserted bugs
+  fuzz                  Run every fuzz target for MINUTES=10, one per core; TARGETS="http1 wal" selects some
   guard-property        Check that protected routes require credentials, in TABLES=1000000 random route tables
   test-firewalls        Run containers beside iptables and nftables firewalls that start later
   test-shop             Run every failure scenario of examples/shop, including the slow ones
@@ -333,6 +335,12 @@ witness-dubbo: $(MESON_BUILD)
 	npm_config_nodedir=/usr npm install --no-audit --no-fund --prefix build/dubbo \
 	    apache-dubbo-registry@0.0.2 apache-dubbo-service@0.0.1 apache-dubbo-consumer@4.0.0
 	NODE_PATH=build/dubbo/node_modules python3 tests/witness/dubbo_witness.py build/flotilla
+
+fuzz:
+	tools/bootstrap --test
+	test -f build-fuzz/build.ninja || CC=clang meson setup build-fuzz -Dprofile=fuzz -Dtests=enabled
+	FLOTILLA_FUZZ_MINUTES=$(MINUTES) FLOTILLA_TEST_SEED=$${FLOTILLA_TEST_SEED:-$$(date +%s)} \
+		meson test -C build-fuzz --suite fuzz-smoke --timeout-multiplier 0 --print-errorlogs $(TARGETS:%=fuzz_%)
 
 guard-property: $(MESON_BUILD)
 	ninja -C build tests/unit/test_lib_guard_property

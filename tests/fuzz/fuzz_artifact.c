@@ -4,17 +4,15 @@
  * Input: a tar. Its headers get their sums and it is compressed, or no change would pass these
  * checks. Absolute names and targets, and those that climb far, are bent to the scratch folder
  * first: a fault that is found must not write elsewhere on the machine. */
-#include "archive/tar.h"
 #include "artifact/artifact.h"
-#include "file/file.h"
 #include "mem/mem.h"
+#include "tar_input.h"
 
 #include <fcntl.h>
 #include <ftw.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 #include <zstd.h>
@@ -24,8 +22,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 #define INSIDE "/1/2/out"
 
 enum {
-    SUM_AT = 148,
-    MAGIC_AT = 257,
     CLIMBS_MAX = 3 /* as INSIDE is deep */
 };
 
@@ -50,21 +46,11 @@ static int packed_file(const uint8_t *data, size_t size)
     uint8_t *tar = mem_alloc(size + (size_t)2 * TAR_BLOCK);
     memcpy(tar, data, size);
     sanitize_archive_paths(tar, size);
-    for (uint8_t *head = tar; head + TAR_BLOCK <= tar + size; head += TAR_BLOCK) {
-        unsigned sum = 0;
-        if (memcmp(head + MAGIC_AT, "ustar", 5) == 0) {
-            memset(head + SUM_AT, ' ', 8);
-            for (size_t i = 0; i < TAR_BLOCK; i++) {
-                sum += head[i];
-            }
-            (void)snprintf((char *)head + SUM_AT, 8, "%06o", sum & 0777777U);
-        }
-    }
+    tar_input_fix_checksums(tar, size);
     size += (size_t)2 * TAR_BLOCK;
     uint8_t *packed = mem_alloc(ZSTD_compressBound(size));
-    int fd = memfd_create("packed", 0);
     size = ZSTD_compress(packed, ZSTD_compressBound(size), tar, size, 1);
-    CHECK(file_write_fd(fd, bytes_of(packed, size)) == ERR_OK && lseek(fd, 0, SEEK_SET) == 0);
+    const int fd = tar_input_file(bytes_of(packed, size));
     mem_free(packed);
     mem_free(tar);
     return fd;

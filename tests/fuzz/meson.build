@@ -53,6 +53,8 @@ fuzz_targets = [
   ['ssh_session', 'app', [app_dep], 'ssh_session'],
   ['gitignore', 'fleet', [app_dep], 'gitignore'],
   ['artifact', 'fleet', [io_dep], 'artifact'],
+  ['volume_unpack', 'fleet', [io_dep], 'tar'],
+  ['layers_filter', 'fleet', [io_dep], 'tar'],
   ['consul_state', 'consul', [serve_dep], 'consul_state'],
   ['series_query', 'telemetry', [control_dep], 'series_query'],
   ['news', 'cluster', [control_dep], 'news'],
@@ -77,26 +79,20 @@ endif
 fuzz_seconds = {'native_histogram': 1, 'request_pack': 1, 'dns_override': 1, 'addr_template': 1, 'agent_store': 1, 'rule_file': 1, 'scrape_config': 1, 'trace': 1, 'spans': 2, 'grpc_server': 2, 'pipeline': 2, 'archive': 2, 'artifact': 1, 'blocks': 2, 'part': 2, 'series_block': 1, 'jetstream': 2, 'nats_archive': 1, 'natsmsg': 2, 'websocket': 1, 'static_site': 1, 'nats_conf': 2, 'logql': 1}
 fuzz_seconds += {'partial_result': 1, 'series_query': 1}
 fuzz_seconds += {'smtp': 1, 'gitignore': 1, 'context': 1, 'ssh_session': 1}
-fuzz_seconds += {'alert_journal': 1}
+fuzz_seconds += {'alert_journal': 1, 'volume_unpack': 2, 'layers_filter': 2}
 
+fuzz_runner = find_program('run')
 replay_lib = static_library('replay', 'replay.c', dependencies: base_dep, include_directories: test_lib_inc)
 foreach target : fuzz_targets
   name = target[0]
   seeds = meson.current_source_dir() / 'corpus' / target[3]
   if profile == 'fuzz'
-    # libFuzzer (clang): CC=clang meson setup build-fuzz -Dprofile=fuzz && ninja -C build-fuzz &&
-    #   build-fuzz/tests/fuzz/fuzz_http1 -dict=tests/fuzz/http1.dict FOLDER tests/fuzz/corpus/http1
-    # For long runs not the build-clang of ./test, which is not optimised.
-    # A finding exits with 1: libFuzzer's own 77 would count as skipped. The smoke test replays the seeds and adds some seconds of new inputs from a fixed seed. A scratch folder comes
-    # first: libFuzzer writes what it finds into its first corpus folder.
-    scratch = meson.current_build_dir() / 'found-' + name
-    run_command('mkdir', '-p', scratch, check: true)
+    # libFuzzer (clang). The smoke test runs the seeds and some seconds of new inputs; `make fuzz` runs for longer.
     fuzz_exe = executable('fuzz_' + name, 'fuzz_' + name + '.c', dependencies: target[2],
       include_directories: test_lib_inc, link_args: ['-fsanitize=fuzzer'])
-    test('fuzz_' + name, fuzz_exe, suite: ['fuzz-smoke', target[1]], timeout: 120,
-      args: ['-seed=1', '-error_exitcode=1', '-max_total_time=@0@'.format(fuzz_seconds.get(name, 3)),
-        '-rss_limit_mb=1024', '-print_final_stats=0',
-        '-dict=' + meson.current_source_dir() / target.get(4, target[3]) + '.dict', scratch, seeds])
+    test('fuzz_' + name, fuzz_runner, suite: ['fuzz-smoke', target[1]], timeout: 120,
+      args: [fuzz_exe, seeds, meson.current_source_dir() / target.get(4, target[3]) + '.dict',
+        fuzz_seconds.get(name, 3).to_string()], depends: fuzz_exe)
   else
     # In the other profiles the seeds and some changes of each are replayed, so that they stay true with every compiler.
     replay_exe = executable('replay_' + name, 'fuzz_' + name + '.c', link_with: replay_lib, dependencies: target[2],

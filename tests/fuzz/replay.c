@@ -1,5 +1,5 @@
-/* Runs a fuzz target without libFuzzer: every seed of a folder, and small changes of each from a
- * fixed seed.
+/* Runs a fuzz target without libFuzzer: every seed of a folder, and small changes of each that
+ * FLOTILLA_TEST_SEED chooses.
  *
  * Place: tests/fuzz; linked with one fuzz_NAME.c in the normal profiles, so that the seeds are
  * checked by every compiler and with every sanitizer. Usage: replay_NAME FOLDER. Exit status 0: all
@@ -72,7 +72,8 @@ static void run_seed(const char *path, const char *name)
     fprintf(stderr, "seed %s\n", name);
     run_exact((struct bytes){seed, len});
     struct rnd rnd;
-    rnd_init(&rnd, len);
+    const char *test_seed = getenv("FLOTILLA_TEST_SEED");
+    rnd_init(&rnd, len + (test_seed != NULL ? strtoull(test_seed, NULL, 10) : 0));
     for (int i = 0; i < CHANGES; ++i) {
         memcpy(changed, seed, len);
         run_exact((struct bytes){changed, change(&rnd, changed, len)});

@@ -8,6 +8,7 @@
  * root to the layer. So the kernel shifts the owners and refuses devices, and a bug in a parser
  * gives an archive no more than a container's IDs. */
 #include "file/file.h"
+#include "layers/layers_filter.h"
 #include "layers/layers_priv.h"
 #include "process/descriptors.h"
 #include "text/text.h"
@@ -64,7 +65,7 @@ struct layer_extraction {
 static _Noreturn void run_filter(void)
 {
     struct err_note note = {{0}};
-    const enum err err = layers_filter_archive(&note);
+    const enum err err = layers_filter_archive(STDIN_FILENO, STDOUT_FILENO, &note);
     if (note.text[0] != '\0') {
         (void)dprintf(STDERR_FILENO, "%s\n", note.text);
     }

@@ -6,6 +6,7 @@
  * capabilities. It is no security boundary: the user namespace is.
  *
  * Sources: POSIX.1-2001, pax; GNU tar's manual, "Sparse Formats"; capabilities(7). */
+#include "layers/layers_filter.h"
 #include "archive/tar.h"
 #include "file/file.h"
 #include "layers/layers_priv.h"
@@ -34,6 +35,8 @@ enum {
 
 struct layer_filter {
     struct err_note *note;
+    int from;
+    int to;
     /* what extension headers have set for the next member; empty or 0 if nothing */
     struct buf path;
     struct buf target;
@@ -52,10 +55,10 @@ static enum err reject_archive(struct layer_filter *f, const char *why)
 }
 
 /* Returns less than `len` at the end of the input. */
-static size_t read_input(uint8_t *dest, size_t len)
+static size_t read_input(const struct layer_filter *f, uint8_t *dest, size_t len)
 {
     size_t at = 0;
-    for (ssize_t got = 0; at < len && (got = read(STDIN_FILENO, dest + at, len - at)) > 0;) {
+    for (ssize_t got = 0; at < len && (got = read(f->from, dest + at, len - at)) > 0;) {
         at += (size_t)got;
     }
     return at;
@@ -65,15 +68,16 @@ static size_t read_input(uint8_t *dest, size_t len)
 static enum err read_chunk(struct layer_filter *f, size_t len)
 {
     memset(f->chunk + len, 0, tar_padding(len));
-    return read_input(f->chunk, len + tar_padding(len)) >= len ? ERR_OK
-                                                               : reject_archive(f, "is truncated");
+    return read_input(f, f->chunk, len + tar_padding(len)) >= len
+               ? ERR_OK
+               : reject_archive(f, "is truncated");
 }
 
-static enum err write_padded(struct bytes data)
+static enum err write_padded(const struct layer_filter *f, struct bytes data)
 {
     static const uint8_t ZEROS[TAR_BLOCK];
-    TRY(file_write_fd(STDOUT_FILENO, data));
-    return file_write_fd(STDOUT_FILENO, bytes_of(ZEROS, tar_padding(data.len)));
+    TRY(file_write_fd(f->to, data));
+    return file_write_fd(f->to, bytes_of(ZEROS, tar_padding(data.len)));
 }
 
 /* ---- extension headers ----------------------------------------------------------------------- */
@@ -158,15 +162,16 @@ static enum err read_extension(struct layer_filter *f, const struct tar_header *
                : set_name(head->type == TAR_LONG_NAME ? &f->path : &f->target, text);
 }
 
-static enum err write_extension(enum tar_type type, struct bytes content)
+static enum err write_extension(const struct layer_filter *f, enum tar_type type,
+                                struct bytes content)
 {
     uint8_t block[TAR_BLOCK];
     tar_header_encode(&(struct tar_header){.type = (uint8_t)type,
                                            .size = content.len,
                                            .name = BYTES_LITERAL("././@LongLink")},
                       block);
-    TRY(write_padded(bytes_of(block, sizeof(block))));
-    return write_padded(content);
+    TRY(write_padded(f, bytes_of(block, sizeof(block))));
+    return write_padded(f, content);
 }
 
 /* ---- members --------------------------------------------------------------------------------- */
@@ -212,11 +217,11 @@ static enum err write_sparse_header(struct layer_filter *f, uint8_t block[TAR_BL
         sum += block[i];
     }
     (void)snprintf((char *)block + CHECKSUM_AT, CHECKSUM_BYTES, "%06o", sum & 0777777);
-    TRY(write_padded(bytes_of(block, TAR_BLOCK)));
+    TRY(write_padded(f, bytes_of(block, TAR_BLOCK)));
     for (bool continues = block[HEADER_CONTINUES_AT] != 0; continues;
          continues = f->chunk[MAP_CONTINUES_AT] != 0) {
         TRY(read_chunk(f, TAR_BLOCK));
-        TRY(write_padded(bytes_of(f->chunk, TAR_BLOCK)));
+        TRY(write_padded(f, bytes_of(f->chunk, TAR_BLOCK)));
     }
     return ERR_OK;
 }
@@ -226,21 +231,21 @@ static enum err copy_member(struct layer_filter *f, struct tar_header *head)
     uint8_t block[TAR_BLOCK];
     TRY(complete_header(f, head));
     if (f->records.len > 0 && head->type != TAR_HARD_LINK) {
-        TRY(write_extension(TAR_PAX, buf_bytes(&f->records)));
+        TRY(write_extension(f, TAR_PAX, buf_bytes(&f->records)));
     }
     if (head->target.len >= TAR_NAME_BYTES) {
-        TRY(write_extension(TAR_LONG_TARGET, head->target));
+        TRY(write_extension(f, TAR_LONG_TARGET, head->target));
     }
     if (head->name.len >= TAR_NAME_BYTES) {
-        TRY(write_extension(TAR_LONG_NAME, head->name));
+        TRY(write_extension(f, TAR_LONG_NAME, head->name));
     }
     tar_header_encode(head, block);
     TRY(head->type == TYPE_SPARSE ? write_sparse_header(f, block)
-                                  : write_padded(bytes_of(block, sizeof(block))));
+                                  : write_padded(f, bytes_of(block, sizeof(block))));
     for (uint64_t left = head->size; left > 0;) {
         const size_t len = min_u64(left, sizeof(f->chunk));
         TRY(read_chunk(f, len));
-        TRY(file_write_fd(STDOUT_FILENO, bytes_of(f->chunk, len + tar_padding(len))));
+        TRY(file_write_fd(f->to, bytes_of(f->chunk, len + tar_padding(len))));
         left -= len;
     }
     return ERR_OK;
@@ -265,7 +270,7 @@ static enum err filter_entry(struct layer_filter *f, struct tar_header *head)
 
 static enum err filter_archive(struct layer_filter *f)
 {
-    for (size_t got = 0; (got = read_input(f->header, TAR_BLOCK)) > 0;) {
+    for (size_t got = 0; (got = read_input(f, f->header, TAR_BLOCK)) > 0;) {
         struct tar_header head;
         memset(f->header + got, 0, TAR_BLOCK - got);
         const enum err err = tar_header_decode(f->header, &head);
@@ -278,16 +283,18 @@ static enum err filter_archive(struct layer_filter *f)
         TRY(filter_entry(f, &head));
     }
     /* The decompressor verifies its checksum only at the end of its input. */
-    while (read_input(f->chunk, sizeof(f->chunk)) > 0) {
+    while (read_input(f, f->chunk, sizeof(f->chunk)) > 0) {
     }
     memset(f->chunk, 0, (size_t)2 * TAR_BLOCK);
-    return write_padded(bytes_of(f->chunk, (size_t)2 * TAR_BLOCK));
+    return write_padded(f, bytes_of(f->chunk, (size_t)2 * TAR_BLOCK));
 }
 
-enum err layers_filter_archive(struct err_note *note)
+enum err layers_filter_archive(int from, int to, struct err_note *note)
 {
     struct layer_filter *f = mem_alloc(sizeof(*f));
     f->note = note;
+    f->from = from;
+    f->to = to;
     buf_init(&f->path, CHUNK_BYTES);
     buf_init(&f->target, CHUNK_BYTES);
     buf_init(&f->records, CHUNK_BYTES);

@@ -32,9 +32,6 @@ void layers_close_fd(int fd);
 /* Opens the directory of all layers, and checks that only root can change it. */
 ERR_CHECKED enum err layers_open_store(int home, int *ret_store, struct err_note *note);
 
-/* Copies an uncompressed archive from standard input to standard output, in the form that
- * layers_extract needs. Returns ERR_BAD_INPUT with a note, or the error of a write. */
-ERR_CHECKED enum err layers_filter_archive(struct err_note *note);
 /* Extracts `archive` into LAYERS_FILES in `dir`, within the task's limits on disk space. Returns
  * ERR_CANCELED as soon as the socket `server` is closed. */
 ERR_CHECKED enum err layers_extract(int dir, int archive, int server,

@@ -3,6 +3,7 @@
 
 #include "file_tree/file_tree.h"
 #include "volume/volume_priv.h"
+#include "volume/volume_unpack.h"
 
 #include <errno.h>
 #include <inttypes.h>

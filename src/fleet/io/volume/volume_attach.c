@@ -3,6 +3,7 @@
 #include "volume/volume_priv.h"
 
 #include "mem/mem.h"
+#include "volume/volume_unpack.h"
 
 #include <errno.h>
 #include <stdio.h>

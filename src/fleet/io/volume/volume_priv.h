@@ -50,7 +50,5 @@ ERR_CHECKED enum err volume_chown(int dir, uid_t uid, gid_t gid, struct err_note
  * file `mark` exists in `parent` while the copy is incomplete. */
 ERR_CHECKED enum err volume_seed_directory(int parent, const char *mark, int dir, int image_dir,
                                            struct err_note *note);
-/* Unpacks into `dir`, replacing files of the same names, and reads `from` to its end. */
-ERR_CHECKED enum err volume_unpack(int dir, int from, struct err_note *note);
 
 #endif

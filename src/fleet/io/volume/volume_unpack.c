@@ -9,6 +9,7 @@
 #include "file/file.h"
 #include "mem/mem.h"
 #include "text/text.h"
+#include "volume/volume_unpack.h"
 
 #include <errno.h>
 #include <stdio.h>
