@@ -17,7 +17,7 @@ class Build:
     profile: str
     compiler: str = "gcc"
     options: tuple[str, ...] = ()  # for Meson, when the directory is new
-    threads_in: str | None = None  # if set, only the tests whose programs in that directory can create a thread run here
+    threads_in: str | None = None  # if set, only the unit tests whose programs in that directory can create a thread run here
 
     @property
     def label(self) -> str:
@@ -35,7 +35,7 @@ class Step:
     leaves_idle_time: bool = False  # the next build starts in the background
     without: str = ""  # pattern of the tests to leave out
     tag: str = ""  # if set, only the tests that are in this Meson suite too
-    without_tag: str = ""  # if set, not the tests that are in this Meson suite
+    without_tags: tuple[str, ...] = ()  # not the tests that are in one of these Meson suites
     env: tuple[tuple[str, str], ...] = ()  # further environment variables of the tests
 
 
@@ -49,7 +49,7 @@ class Plan:
 
     def includes(self, step: Step, name: str, suites: Sequence[str]) -> bool:
         """Returns whether the step runs the test that has this name and these Meson suites."""
-        return (step.suite in suites and (not step.tag or step.tag in suites) and step.without_tag not in suites
+        return (step.suite in suites and (not step.tag or step.tag in suites) and set(step.without_tags).isdisjoint(suites)
                 and not fnmatch.fnmatchcase(name, step.without)
                 and (not self.subsystems or any(subsystem in suites for subsystem in self.subsystems)))
 
@@ -69,6 +69,7 @@ SIM = Step(DEV, "sim", 90)
 EXPLORE = Step(RELEASE, "explore", 40)
 FIXED_SEEDS = dataclasses.replace(SIM, budget_s=45, without="*_random")
 SANITIZED_WIRE = Step(DEV, "wire", 800, per_core=4, leaves_idle_time=True)
+THREAD_CHECKED_WIRE = Step(TSAN, "wire", 1500, per_core=3, leaves_idle_time=True)
 INSTRUCTIONS = Step(RELEASE, "instructions", 60, leaves_idle_time=True)
 CHAOS = Step(RELEASE, "chaos", 200, leaves_idle_time=True)
 FUZZ_SMOKE = Step(FUZZ, "fuzz-smoke", 90)
@@ -99,7 +100,7 @@ ALL = Plan(budget_s=35 * 60, builds_everything=True, runs_every_test=True, steps
     INSTRUCTIONS,
     CHAOS,
     Step(TSAN, "unit", 240, per_core=3, leaves_idle_time=True),
-    Step(TSAN, "wire", 60),
+    THREAD_CHECKED_WIRE,
     FUZZ_SMOKE,
 ])
 QUICK = Plan(budget_s=DEFAULT.budget_s, steps=[GATE, UNIT])
@@ -109,11 +110,11 @@ LINTED_COMMIT = "0a2f4d861"  # CI's clang-tidy has accepted its files; move it f
 
 
 def ci_plan(seed: int) -> Plan:
-    """Runs every test once, within 50 minutes on two cores of 2 GHz. ThreadSanitizer is left out, because it only repeats tests.
+    """Runs every test once, within 50 minutes on two cores of 2 GHz. The seed chooses a share of the wire tests for each sanitizer.
 
     The suites that wait most come first, so that the sanitized build uses the time that they leave idle.
     """
-    share = f"share{seed % WIRE_SHARES}"
+    share, thread_share = (f"share{(seed + offset) % WIRE_SHARES}" for offset in (0, WIRE_SHARES // 2))
     return Plan(budget_s=50 * 60, builds_everything=True, runs_every_test=True, steps=[
         dataclasses.replace(GATE, leaves_idle_time=True, env=(("FLOTILLA_LINT_SINCE", LINTED_COMMIT),)),
         EXPLORE,
@@ -121,8 +122,9 @@ def ci_plan(seed: int) -> Plan:
         CHAOS,
         UNIT,
         SIM,
-        Step(RELEASE, "wire", 1100, per_core=4, leaves_idle_time=True, without_tag=share),
+        Step(RELEASE, "wire", 1100, per_core=4, leaves_idle_time=True, without_tags=(share, thread_share)),
         dataclasses.replace(SANITIZED_WIRE, budget_s=300, tag=share),
+        dataclasses.replace(THREAD_CHECKED_WIRE, budget_s=300, tag=thread_share),
         FUZZ_SMOKE,
     ])
 

@@ -153,7 +153,7 @@ def can_make_threads(program):
 def tests_of(plan, step):
     """The tests that this step runs, as rows_of()."""
     tests = [test for test in rows_of(step.build.folder, step.suite) if plan.includes(step, test["name"], suites_of(test))]
-    if step.build.threads_in is None:
+    if step.build.threads_in is None or step.suite != "unit":
         return tests
     there = configured_tests(step.build.threads_in, step.suite)
     return [test for test in tests if can_make_threads(there.get(test["name"], ""))
@@ -275,8 +275,8 @@ def selection(step: plans.Step, tests: list[str], by_name: bool) -> list[str]:
     Tests that are named start in that order, with all their parts at once. Tests that are selected by suite start by priority.
     """
     suite = step.tag or step.suite
-    selected = [test for test in rows_of(step.build.folder, suite) if step.without_tag not in suites_of(test)]
-    return ["--suite", suite, *(["--no-suite", step.without_tag] if step.without_tag else []),
+    selected = [test for test in rows_of(step.build.folder, suite) if set(step.without_tags).isdisjoint(suites_of(test))]
+    return ["--suite", suite, *(word for tag in step.without_tags for word in ("--no-suite", tag)),
             *(dict.fromkeys(tests) if by_name or len(tests) < len(selected) else [])]
 
 

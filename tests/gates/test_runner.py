@@ -210,7 +210,7 @@ def default_tier_compiles_only_the_release_build() -> None:
 def all_runs_every_test_and_the_wire_tests_with_sanitizers() -> None:
     ran = _tests_run("--all")
     assert {event.split("@")[0] for event in ran} == set(TESTS), ran
-    assert {"wire_kv@dev", "wire_queue@release", "core_kv@tsan"} <= set(ran) and "wire_kv@release" not in ran, ran
+    assert {"wire_kv@dev", "wire_kv@tsan", "wire_queue@release", "core_kv@tsan"} <= set(ran) and "wire_kv@release" not in ran, ran
 
 
 def ci_runs_every_test_once_with_every_seed() -> None:
@@ -222,12 +222,14 @@ def ci_runs_every_test_once_with_every_seed() -> None:
 def ci_sanitizes_the_share_of_the_wire_tests_that_the_seed_chooses() -> None:
     assert _tests_run("--ci", "--seed", "8", "wire") == ["wire_queue@release", "wire_clocks@release", "wire_kv@dev"]
     assert _tests_run("--ci", "--seed", "9", "wire") == ["wire_kv@release", "wire_queue@release", "wire_clocks@dev"]
+    assert _tests_run("--ci", "--seed", "12", "wire") == ["wire_queue@release", "wire_clocks@release", "wire_kv@tsan"]
     assert f"wire_shares = {plans.WIRE_SHARES}\n" in (plans.ROOT / "tests/wire/meson.build").read_text()
 
 
-def ci_compiles_in_the_background_and_builds_no_tsan() -> None:
-    builds = [event for event in _events("--ci", "--seed", "0") if "@" not in event]
-    assert builds == ["compile release", "begin dev", "finish dev", "compile released", "begin fuzz", "finish fuzz"], builds
+def ci_compiles_in_the_background() -> None:
+    builds = [event for event in _events("--ci", "--seed", "4") if "@" not in event]
+    assert builds == ["compile release", "begin dev", "finish dev", "compile released", "begin tsan", "finish tsan", "begin fuzz",
+                      "finish fuzz"], builds
 
 
 def ci_runs_the_tier_that_the_readme_names() -> None:
@@ -236,10 +238,11 @@ def ci_runs_the_tier_that_the_readme_names() -> None:
 
 
 def whole_shares_are_selected_by_suite_so_that_they_start_by_priority() -> None:
-    plain, sanitized = (step for step in plans.ci_plan(0).steps if step.suite == "wire")
+    plain, sanitized, _ = (step for step in plans.ci_plan(0).steps if step.suite == "wire")
+    rest = ["--suite", "wire", "--no-suite", "share0", "--no-suite", "share4"]
     with unittest.mock.patch.object(run_tests, "introspected", _introspected):
-        assert run_tests.selection(plain, ["wire_queue", "wire_clocks"], False) == ["--suite", "wire", "--no-suite", "share0"]
-        assert run_tests.selection(plain, ["wire_queue"], False) == ["--suite", "wire", "--no-suite", "share0", "wire_queue"]
+        assert run_tests.selection(plain, ["wire_queue", "wire_clocks"], False) == rest
+        assert run_tests.selection(plain, ["wire_queue"], False) == [*rest, "wire_queue"]
         assert run_tests.selection(sanitized, ["wire_kv"], False) == ["--suite", "share0"]
 
 

@@ -24,6 +24,11 @@ clk_ns loop_clock(void)
 
 static enum err open_backend(struct loop *loop, enum loop_backend wanted, struct err_note *note)
 {
+#if defined(__SANITIZE_THREAD__)
+    /* ThreadSanitizer does not see io_uring close a descriptor, and would report its reuse by
+     * another thread as a race. */
+    wanted = wanted == LOOP_BACKEND_AUTO ? LOOP_BACKEND_EPOLL : wanted;
+#endif
     if (wanted != LOOP_BACKEND_EPOLL) {
         loop->ops = &loop_uring_ops;
         enum err err = loop->ops->open(loop, note);
