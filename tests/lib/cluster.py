@@ -11,6 +11,7 @@ import tempfile
 import time
 import urllib.parse
 
+import crashes
 import rig
 
 PROGRAM = os.environ.get("FLOTILLA", "build/flotilla")
@@ -43,22 +44,19 @@ class Node:
 
     def start(self):
         peers = ",".join(f"{n.number}=127.0.0.1:{n.peer_port}" for n in self.cluster.nodes)
-        self.log = open(self.cluster.dir / f"{self.name}.out", "ab")
-        self.process = subprocess.Popen(
+        self.process = crashes.Server(
             [PROGRAM, "server", "--id", str(self.number), "--data", str(self.dir), "--peers", peers,
              "--http", f"127.0.0.1:{self.http_port}", "--peer-listen", f"127.0.0.1:{self.peer_port}",
              "--gateway", f"127.0.0.1:{self.gateway_port}", "--zookeeper", "off", "--eureka", "off", "--dns", "off", "--nats", "off",
              "--loki", "off", "--syslog", "off", "--edges", "2"],
-            stdin=subprocess.DEVNULL, stdout=self.log, stderr=subprocess.STDOUT, preexec_fn=rig.die_with_parent)
+            self.cluster.dir / f"{self.name}.out", preexec_fn=rig.die_with_parent)
 
     @property
     def alive(self):
         return self.process is not None and self.process.poll() is None
 
     def kill(self):
-        self.process.send_signal(signal.SIGKILL)
-        self.process.wait(DEADLINE_S)
-        self.log.close()
+        crashes.end(self.process, signal.SIGKILL, DEADLINE_S)
 
     def stop(self):
         if self.alive:
@@ -68,7 +66,6 @@ class Node:
             except subprocess.TimeoutExpired:
                 self.kill()
                 raise AssertionError(f"{self.name} did not stop on SIGTERM")
-            self.log.close()
             return self.process.returncode
         return None
 
@@ -116,11 +113,13 @@ class Cluster:
         for node in self.nodes:
             if node.alive:
                 node.kill()
+        found = crashes.findings()
         if kind is not None:
             for node in self.nodes:
                 output = (self.dir / f"{node.name}.out").read_text(errors="replace")
                 print("".join(f"# {node.name}: {line}\n" for line in output.splitlines()[-30:]), end="")
         shutil.rmtree(self.dir, ignore_errors=True)
+        rig.check(not found, found)
 
     def running(self):
         return [node for node in self.nodes if node.alive]

@@ -3,9 +3,9 @@
 import json
 import pathlib
 import signal
-import subprocess
 import tempfile
 
+import crashes
 import rig
 from child import bounded
 
@@ -24,10 +24,9 @@ class Process:
         (self.files / name).write_text(content if isinstance(content, str) else json.dumps(content))
 
     def start(self, *flags):
-        with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen(
-                [self.program, "consul", "agent", "-node", self.name, f"-config-dir={self.files}", "-data-dir", self.data, *self.flags, *flags],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=bounded(self.program))
+        self.process = crashes.Server(
+            [self.program, "consul", "agent", "-node", self.name, f"-config-dir={self.files}", "-data-dir", self.data, *self.flags, *flags],
+            self.log_path, preexec_fn=bounded(self.program))
         return self
 
     def start_and_join(self, *flags):
@@ -69,13 +68,11 @@ class Process:
         self.wait("it is settled", lambda: rig.is_settled(self.get("/v1/flotilla/status"), servers))
 
     def stop(self):
-        self.process.send_signal(signal.SIGTERM)
-        return self.process.wait(30)
+        return crashes.end(self.process, signal.SIGTERM, 30)
 
     def kill(self):
         if self.process is not None:
-            self.process.kill()
-            self.process.wait()
+            crashes.end(self.process, signal.SIGKILL)
 
 
 class Yard:

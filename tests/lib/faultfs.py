@@ -23,7 +23,7 @@ class Disk:
     def prefix(self):
         """The command in front of the node's. The sanitizers' library need not come first: this replaces none of it."""
         return ["env", f"LD_PRELOAD={self.library}", f"FAULTFS_DIR={self.directory}", f"FAULTFS_CONTROL={self.control}",
-                f"FAULTFS_UNDO={self.undo}", "ASAN_OPTIONS=verify_asan_link_order=0"]
+                f"FAULTFS_UNDO={self.undo}", f"ASAN_OPTIONS=verify_asan_link_order=0:{os.environ.get('ASAN_OPTIONS', '')}"]
 
     def heal(self):
         self.set()

@@ -114,11 +114,13 @@ class Fleet(rig.Cluster):
 
     def __exit__(self, *failure):
         directories = self.volume_directories()
-        super().__exit__(*failure)
-        self.janitor.communicate()
-        for directory in directories:
-            shutil.rmtree(directory, ignore_errors=True)
-        self.ports.claim.close()
+        try:
+            super().__exit__(*failure)
+        finally:
+            self.janitor.communicate()
+            for directory in directories:
+                shutil.rmtree(directory, ignore_errors=True)
+            self.ports.claim.close()
 
     def volume_directories(self):
         """The directories of its volumes that are outside the data directories, as far as a running node knows them."""

@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 
+import crashes
 import rig
 from rig import check, wait_until
 
@@ -56,14 +57,12 @@ class Machine:
         return [PROGRAM, "server", "--data", self.home / "data", "--secret-file", self.home.parent / "secret", *flags]
 
     def start(self, *flags):
-        with open(self.home / "log", "ab") as log:
-            self.server = subprocess.Popen(["nsenter", "-t", str(self.holder.pid), "-n", *map(str, self.command(*flags))],
-                                           stdin=subprocess.DEVNULL, stdout=log, stderr=log, preexec_fn=rig.die_with_parent)
+        self.server = crashes.Server(["nsenter", "-t", str(self.holder.pid), "-n", *map(str, self.command(*flags))], self.home / "log",
+                                     preexec_fn=rig.die_with_parent)
 
     def stop(self, how=signal.SIGTERM):
         if self.server is not None:
-            self.server.send_signal(how)
-            self.server.wait(30)
+            crashes.end(self.server, how, 30)
             self.server = None
 
     def spawn(self, *args, cwd=None):

@@ -35,6 +35,7 @@ import uuid
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+import crashes
 import rig
 from child import LIBC, die_with_parent, has_sanitizer
 from fleet_rig import AT_ONCE, SERVICE
@@ -55,6 +56,9 @@ TOOLS = ("/usr/lib/systemd/systemd", "/usr/sbin/sshd", "ssh", "nft", "pebble", "
 CLONE_NEWNET = 0x40000000
 COMMAND_LIMIT_S = 300
 
+# systemd restarts a server that has failed, which would hide the failure from the test.
+REPORT_FAILED_EXIT = ("""ExecStopPost=/bin/sh -c '[ "$$SERVICE_RESULT" != exit-code ] || """
+                      f"""echo "the server of %H exited with status $$EXIT_STATUS" >>"$${crashes.VARIABLE}"'\n""")
 # Holds the file system with the machines' disks. When the test ends in any way, it kills the machines and removes their traces.
 JANITOR = """set -e
 mount -t tmpfs -o mode=755 tmpfs "$1"
@@ -80,7 +84,7 @@ def missing_requirement() -> str | None:
 def passed_environment() -> dict[str, str]:
     """The test's variables that every process on the machines gets."""
     return {name: value for name, value in os.environ.items()
-            if name in ("ASAN_OPTIONS", "LSAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS")
+            if name in crashes.environment()
             or (name.startswith("FLOTILLA_") and name not in ("FLOTILLA_ADDR", "FLOTILLA_CONTEXT", "FLOTILLA_TOKEN"))}
 
 
@@ -354,7 +358,7 @@ class Production:
             "etc/systemd/system.conf": f"[Manager]\nDefaultEnvironment={variables.replace('%', '%%')}\n",
             "etc/systemd/system/multi-user.target.d/test.conf": "[Unit]\nWants=systemd-journald.service systemd-journald-dev-log.socket ssh.service\n",
             "etc/systemd/system/ssh.service": SSH_UNIT,
-            "etc/systemd/system/flotilla.service.d/test.conf": reports,
+            "etc/systemd/system/flotilla.service.d/test.conf": reports + REPORT_FAILED_EXIT,
             "etc/systemd/system/flotilla-backup.service.d/test.conf": reports + sanitizer,
             "root/.ssh/authorized_keys": (self._files / "operator-key.pub").read_text(),
             "var/lib/dpkg/status": package_database(),

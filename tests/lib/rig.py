@@ -13,6 +13,7 @@ import pathlib
 import random
 import re
 import shutil
+import signal
 import socket
 import subprocess
 import sys
@@ -20,6 +21,7 @@ import tempfile
 import time
 import weakref
 
+import crashes
 import stalls
 from child import LIBC, bounded, die_with_parent  # noqa: F401  partly for tests
 
@@ -270,9 +272,8 @@ class Node:
     def start(self, prefix=(), **changes):
         """Starts it and does not wait. prefix: a command in front, such as unshare."""
         check(not self.runs(), f"node {self.number} runs already")
-        with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen([*prefix, *self.arguments(**changes)], stdin=subprocess.DEVNULL,
-                                            stdout=log, stderr=log, preexec_fn=bounded(self.limited_as or self.program))
+        self.process = crashes.Server([*prefix, *self.arguments(**changes)], self.log_path,
+                                      preexec_fn=bounded(self.limited_as or self.program))
 
     def runs(self):
         return self.process is not None and self.process.poll() is None
@@ -282,15 +283,14 @@ class Node:
 
     def kill(self):
         """kill -9: no chance to tidy up."""
-        if self.runs():
-            self.process.kill()
         if self.process is not None:
-            self.process.wait()
+            crashes.end(self.process, signal.SIGKILL)
 
     def stop(self, limit_s=30):
         """SIGTERM; returns the exit status."""
-        if self.runs():
-            self.process.terminate()
+        if not self.runs():
+            return self.process.returncode
+        self.process.terminate()
         return self.wait_end(limit_s)
 
     def wait_end(self, limit_s=30):
@@ -413,6 +413,7 @@ class Cluster:
                     raise
                 report_retry("start", "a node logged that its port is in use")
                 for node in self.nodes:
+                    node.wait_end()
                     shutil.rmtree(node.directory, ignore_errors=True)
                     node.log_path.unlink(missing_ok=True)
                 self.lay_out()
@@ -470,11 +471,13 @@ class Cluster:
         failed = kind is not None and kind is not SystemExit
         statuses = [node.status() if failed and node.runs() else None for node in self.nodes]
         self.kill_all()
+        found = crashes.findings()
         if failed:
             for node, status in zip(self.nodes, statuses):
                 print(f"--- node {node.number}: {json.dumps(status)}\n{node.log()[-1500:]}", file=sys.stderr)
         if not self.is_kept:
             shutil.rmtree(self.root, ignore_errors=True)
+        check(not found, found)
 
 
 class Growing(Cluster):
@@ -524,12 +527,21 @@ def report_retry(name, why):
     print(f"# RETRY {name}: {why}", flush=True)
 
 
+def without_crashes(case):
+    """Runs the case. A crash replaces its result, and is never retried: it is the likely cause of any other failure."""
+    try:
+        return case()
+    finally:
+        found = crashes.findings()
+        check(not found, found)
+
+
 def attempt(case, name=None):
     """Runs the case, and again after each failure that is Disturbed: at most ATTEMPTS times."""
     for number in range(1, ATTEMPTS + 1):
         DISTURBANCES.begin(name or case.__name__)
         try:
-            return case()
+            return without_crashes(case)
         except Disturbed as failure:
             if number == ATTEMPTS:
                 raise

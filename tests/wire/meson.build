@@ -8,7 +8,8 @@
 #   depends    further targets that must be built
 #   tags       'smoke': the test is part of a plain ./test; 'released': it runs a released version (tests/lib/released.py);
 #              'unsanitized': some of its checks need a binary without sanitizers, so ./test --all runs it with both;
-#              'slow': with sanitizers it takes too long for ./test --ci, so only ./test --all runs it with them
+#              'slow': with sanitizers it takes too long for ./test --ci, so only ./test --all runs it with them;
+#              'every_share': ./test --ci runs it with each sanitizer
 #   protocol   'tap' (default) or 'exitcode'
 #   timeout    seconds (default 300)
 #   priority   long tests have a higher priority and start first, so that none runs alone at the end (default 0)
@@ -20,14 +21,7 @@ wire_env = {'FLOTILLA': flotilla_exe.full_path(), 'PYTHONDONTWRITEBYTECODE': '1'
 wire_program = './flotilla'
 wire_build = meson.current_build_dir()
 
-# Checks the threads of the whole program. ThreadSanitizer does not see io_uring close a descriptor, hence epoll.
-if profile == 'tsan'
-  test('wire_threads', python, args: [files('cluster/members_test.py'), flotilla_exe,
-    'a_worker_serves_and_never_votes'],
-    env: wire_env + {'FLOTILLA_TEST_LOOP': 'epoll'}, suite: ['wire', 'cluster'], protocol: 'tap', is_parallel: false,
-    timeout: 200)
-  subdir_done()
-endif
+planted_bugs = executable('planted_bugs', 'clients/planted_bugs.c', dependencies: io_dep, link_args: test_link_args)
 
 # Clients in C, if their libraries are installed.
 zookeeper_mt_dep = cc.find_library('zookeeper_mt', has_headers: 'zookeeper/zookeeper.h', required: false)
@@ -40,8 +34,8 @@ endif
 libnats_dep = dependency('libnats', required: false, include_type: 'system')
 nats_c = libnats_dep.found() ? executable('nats_c', 'clients/nats_c.c', dependencies: libnats_dep) : []
 
-# The tests are dealt out to the suites share0 to share7 in turn. ./test --ci runs one share with sanitizers, and all other
-# tests without. A test with the tag 'unsanitized' or 'slow' is in no share.
+# The tests are dealt out to the suites share0 to share7 in turn. ./test --ci runs one share with AddressSanitizer and
+# UBSan, one with ThreadSanitizer, and all other tests without sanitizers. A test with the tag 'unsanitized' or 'slow' is in no share.
 wire_shares = 8
 wire_count = 0
 foreach subsystem : subsystems
@@ -53,7 +47,9 @@ foreach subsystem : subsystems
     command = [files(subsystem / row.get('script', name.substring(5) + '_test.py')), row.get('args', wire_program)]
     parts = row.get('parts', 1)
     tags = row.get('tags', [])
-    tags += 'unsanitized' in tags or 'slow' in tags ? [] : ['share@0@'.format(wire_count % wire_shares)]
+    foreach share : range('unsanitized' in tags or 'slow' in tags ? 0 : wire_shares)
+      tags += 'every_share' in tags or share == wire_count % wire_shares ? [f'share@share@'] : []
+    endforeach
     wire_count += 1
     foreach part : range(parts)
       launcher = parts == 1 ? [] : [files('../lib/run_part.py'), (part + 1).to_string(), parts.to_string()]

@@ -10,10 +10,18 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+static const char *_Atomic last_failure = "";
+
+const char *check_last_failure(void)
+{
+    return last_failure;
+}
+
 void check_failed(const char *file, int line, const char *condition)
 {
-    char text[512];
+    char text[CHECK_TEXT_MAX];
     int length = snprintf(text, sizeof(text), "%s:%d: check failed: %s\n", file, line, condition);
+    last_failure = text;
     if (length >= (int)sizeof(text)) {
         length = (int)sizeof(text) - 1;
     }

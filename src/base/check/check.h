@@ -24,6 +24,13 @@
 /* Prints the failed condition and its location, then aborts. */
 _Noreturn void check_failed(const char *file, int line, const char *condition);
 
+enum {
+    CHECK_TEXT_MAX = 512
+};
+
+/* For a handler of SIGABRT: returns the line that check_failed has printed, or "". */
+const char *check_last_failure(void);
+
 /* Returns if errno_value is 0. Otherwise reports that `action` ("create a thread") failed, with the
  * cause and the limits of the process, and exits. */
 void check_resource(int errno_value, const char *action);

@@ -19,6 +19,7 @@ import sys
 import threading
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import crashes  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -40,7 +41,8 @@ class World:
         (self.home / "store").mkdir()
         (self.home / "shop.yaml").write_text("name: shop\nrun: sleep 60\n")
         self.env = {"PATH": f"{self.home}/bin:/usr/bin:/bin", "HOME": str(self.home), "TERM": "dumb", "LANG": "C.UTF-8",
-                    "FLOTILLA_ADDR": self.addr, "FLOTILLA_ZOOKEEPER": self.nobody, "ASAN_OPTIONS": "detect_leaks=0"}
+                    "FLOTILLA_ADDR": self.addr, "FLOTILLA_ZOOKEEPER": self.nobody,
+                    **crashes.environment(), "ASAN_OPTIONS": f"detect_leaks=0:{os.environ['ASAN_OPTIONS']}"}
         for number, name in enumerate(["orders", *(f"{n}{odd}" for n, odd in enumerate(ODD)), "9odd\x1b[2J"]):
             body = json.dumps({"ID": f"i{number}", "Name": name, "Port": self.node.http})
             answer = rig.ask(self.node.http, "PUT", "/v1/agent/service/register", body)

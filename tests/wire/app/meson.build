@@ -7,6 +7,7 @@ rows = {
   'wire_console': {'tags': ['slow'], 'parts': 5, 'depends': wall_clock_lib, 'timeout': 900, 'priority': 2},
   'wire_console_scale': {'timeout': 900, 'tags': ['unsanitized'], 'priority': 1},
   'wire_context': {},
+  'wire_crashes': {'args': [wire_program, planted_bugs], 'tags': ['smoke', 'every_share']},
   'wire_data_commands': {},
   'wire_dev': {'tags': ['smoke']},
   'wire_feed': {},

@@ -21,6 +21,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import crashes  # noqa: E402
 import certificates  # noqa: E402
 import fleet_rig  # noqa: E402
 import issuer  # noqa: E402
@@ -186,7 +187,7 @@ def one_wrong_clock_expires_nothing_and_is_reported() -> None:
         skew_ms = int(re.search(r"^flotilla_clock_skew_milliseconds (\S+)", metrics, re.M)[1])
         check(abs(skew_ms / 1000 - 40 * DAY) < 2, f"the metric is {skew_ms}")
         wait_until("the status names the clock", lambda: f"The clock of n{wrong.number} is 40 days ahead" in subprocess.run(
-            [PROGRAM, "status", "--addr", f"127.0.0.1:{right.http}"], env={"FLOTILLA_TOKEN": them.token}, capture_output=True, text=True,
+            [PROGRAM, "status", "--addr", f"127.0.0.1:{right.http}"], env={**crashes.environment(), "FLOTILLA_TOKEN": them.token}, capture_output=True, text=True,
             check=False).stdout)
         wait_until("the event is stored with the right date", lambda: lines(them, right, '{service_name="flotilla"} |= "clock_skewed"') == 3)
         them.clocks[wrong].set(0)

@@ -9,6 +9,7 @@ import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import crashes  # noqa: E402
 import jute  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
@@ -215,7 +216,7 @@ def the_first_request_after_a_start_is_recognized() -> None:
                                                           "run": shlex.join([sys.executable, "-c", request])}))
     for args in (["job", "run", site.fleet.root / "job.yaml"],
                  ["exec", "shop", "--", sys.executable, "-c", request.replace("job/", "shop/")]):
-        done = subprocess.run([PROGRAM, "--addr", f"127.0.0.1:{site.node.http}", *args], env={"FLOTILLA_TOKEN": site.root_token},
+        done = subprocess.run([PROGRAM, "--addr", f"127.0.0.1:{site.node.http}", *args], env={**crashes.environment(), "FLOTILLA_TOKEN": site.root_token},
                               stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120, check=False)
         check(done.returncode == 0, done.stdout + done.stderr)
     site.node.stop()

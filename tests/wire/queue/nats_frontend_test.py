@@ -15,6 +15,7 @@ import time
 
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT / "tests/lib"))
+import crashes  # noqa: E402
 import certificates  # noqa: E402
 import nats_rig  # noqa: E402
 import rig  # noqa: E402
@@ -234,7 +235,7 @@ def tls_begins_after_info_or_before_it():
         raw, info = greeted(it.port)
         check(info["tls_required"] and info["tls_verify"] and not echoes(raw, own), "no token names the certificate yet")
         subprocess.run([PROGRAM, "access", "token", "add", "--certificate", "worker", "--policy", "global-management"], check=True,
-                       env={"FLOTILLA_TOKEN": root, "FLOTILLA_ADDR": f"127.0.0.1:{it.node.http}"}, stdout=subprocess.DEVNULL)
+                       env={**crashes.environment(), "FLOTILLA_TOKEN": root, "FLOTILLA_ADDR": f"127.0.0.1:{it.node.http}"}, stdout=subprocess.DEVNULL)
         check(echoes(greeted(it.port)[0], own), "now one does")
 
 

@@ -5,12 +5,14 @@
 #include "cli/cli.h"
 #include "cluster_server/build_version.h"
 #include "main/commit.h"
+#include "process/crash.h"
 #include "shim/spawner.h"
 #include "static_server/static_server.h"
 #include "wiring/rlimits.h"
 
 int main(int argc, char **argv)
 {
+    crash_install_handlers();
     spawner_main(argc, argv);
     orphans_monitor_main(argc, argv);
     shutdown_main(argc, argv);

@@ -6,6 +6,7 @@
 #include "client/client_priv.h"
 #include "file/file.h"
 #include "json_in/json_in.h"
+#include "process/crash.h"
 #include "text/text.h"
 
 #include <pthread.h>
@@ -120,7 +121,7 @@ static bool start_thread(void)
     pthread_t thread;
     sigset_t all;
     sigset_t before;
-    (void)sigfillset(&all);
+    crash_fill_blockable_signals(&all);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
     const bool is_started = pthread_create(&thread, NULL, print_notes, NULL) == 0;
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);

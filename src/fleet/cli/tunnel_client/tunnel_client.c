@@ -5,6 +5,7 @@
  * which says that it had no effect. */
 #include "tunnel_client/tunnel_client.h"
 
+#include "process/crash.h"
 #include "text/text.h"
 #include "tunnel/tunnel.h"
 
@@ -269,7 +270,7 @@ static enum err start_thread(struct tunnel_client *tunnel, struct err_note *note
     tcp_open_unix(&tunnel->conn, tunnel->loop, pair[1]);
     http_client_init(&tunnel->http, tunnel->loop, &HTTP_CLIENT_LIMITS_DEFAULT);
     (void)signal(SIGPIPE, SIG_IGN);
-    (void)sigfillset(&all); /* signals go to the caller's thread */
+    crash_fill_blockable_signals(&all); /* signals go to the caller's thread */
     (void)pthread_sigmask(SIG_SETMASK, &all, &before);
     check_resource(pthread_create(&tunnel->thread, NULL, run_tunnel_thread, tunnel),
                    "create a thread");

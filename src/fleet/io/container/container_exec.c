@@ -5,6 +5,7 @@
  * or descriptors. Sources: setns(2), user_namespaces(7), capabilities(7). */
 #include "container/container_priv.h"
 
+#include "process/crash.h"
 #include "process/descriptors.h"
 
 #include <errno.h>
@@ -120,7 +121,7 @@ void container_exec(const struct container *container, int init, struct bytes us
 {
     sigset_t all;
     int status = 0;
-    (void)sigfillset(&all);
+    crash_fill_blockable_signals(&all);
     (void)sigprocmask(SIG_SETMASK, &all, NULL);
     exit_unless(prctl(PR_SET_DUMPABLE, 0) == 0 && setns(init, CLONE_NEWPID) == 0,
                 "enter the container");

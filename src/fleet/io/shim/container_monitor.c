@@ -8,6 +8,7 @@
 #include "shim/runner_priv.h"
 
 #include "manifest/manifest.h"
+#include "process/crash.h"
 #include "process/descriptors.h"
 
 #include <errno.h>
@@ -175,7 +176,7 @@ static _Noreturn void wait_for_container_or_lease_end(const struct container *co
                                                       pid_t init)
 {
     sigset_t all;
-    (void)sigfillset(&all);
+    crash_fill_blockable_signals(&all);
     struct pollfd polls[] = {{.fd = dup2(run->lease_timer, 0), .events = POLLIN},
                              {.events = POLLIN}};
     (void)descriptors_close_from(1);
@@ -226,7 +227,7 @@ static _Noreturn void run_container_monitor(const struct instance_context *conte
                                                 !is_direct, launch->lease_timer};
     sigset_t all;
     pid_t init = 0;
-    (void)sigfillset(&all);
+    crash_fill_blockable_signals(&all);
     (void)prctl(PR_SET_NAME, CONTAINER_MONITOR_NAME);
     launch_reset_signals_and_oom_score(context);
     if (sigprocmask(SIG_SETMASK, &all, NULL) != 0 || prctl(PR_SET_PDEATHSIG, SIGKILL) != 0 ||

@@ -7,6 +7,7 @@
 
 #include "file/file.h"
 #include "mem/mem.h"
+#include "process/crash.h"
 #include "process/descriptors.h"
 #include "shell_command/shell_command.h"
 #include "text/text.h"
@@ -141,13 +142,15 @@ static bool become_user(const struct instance_user *user)
 
 /* Restores the default action of all signals and unblocks them. Uses the raw system call because
  * posix_spawn leaves libc's two internal signals ignored, and sigaction does not change those
- * two. */
+ * two. The crash handlers stay until an exec. */
 static void reset_signals(void)
 {
     const uint64_t normal[8] = {0};
     sigset_t none;
     for (int signal = 1; signal < NSIG; signal++) {
-        (void)syscall(SYS_rt_sigaction, signal, normal, NULL, NSIG / 8);
+        if (!crash_is_signal(signal)) {
+            (void)syscall(SYS_rt_sigaction, signal, normal, NULL, NSIG / 8);
+        }
     }
     (void)sigemptyset(&none);
     (void)sigprocmask(SIG_SETMASK, &none, NULL);
@@ -216,6 +219,7 @@ static bool set_up_environment(const struct instance_context *context, bool is_m
     const char *const first[][2] = {{"PATH", path != NULL ? path : "/usr/local/bin:/usr/bin:/bin"},
                                     {"LANG", getenv("LANG")},
                                     {"TZ", getenv("TZ")},
+                                    {CRASH_FILE_VARIABLE, getenv(CRASH_FILE_VARIABLE)},
                                     {"HOME", user->home != NULL ? user->home : context->state},
                                     {"STATE_DIRECTORY", context->state},
                                     {"USER", user->name},
