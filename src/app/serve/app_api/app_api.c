@@ -31,6 +31,8 @@ static const struct web_route ROUTES[] = {
     {"/v1/flotilla/problems", WEB_GET, ACCESS_OPERATOR, WEB_LISTS, api_problems},
     {"/v1/flotilla/changes", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_get_change_history},
     {"/v1/flotilla/offsite", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_get_offsite_backup_status},
+    {"/v1/flotilla/client", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, api_get_static_client},
+    {"/v1/flotilla/client/*", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, api_get_static_client},
     {"/v1/flotilla/feed", WEB_GET, ACCESS_OPERATOR, WEB_LISTS, api_long_poll_changed_topics},
     {"/v1/flotilla/relay/nats", WEB_GET, ACCESS_SUBJECT, WEB_ASKS, api_relay_to_nats},
     {"/v1/flotilla/relay/zookeeper", WEB_GET, ACCESS_ZNODE, WEB_ASKS, api_relay_to_zookeeper},

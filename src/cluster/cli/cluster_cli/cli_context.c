@@ -317,14 +317,18 @@ static int print_exported(const struct cli_work *work, struct context context, c
     const char *id = client_text(token, "AccessorID");
     const char *expires = client_text(token, "ExpirationTime");
     struct buf line;
+    struct buf download;
     buf_init(&line, SIZE_MAX);
+    buf_init(&download, SIZE_MAX);
+    CHECK_OK(cli_context_write_download(&context, &download));
     context.token = client_text(token, "SecretID");
     int code = context_encode(&context, &line) == ERR_OK
                    ? CLIENT_OK
                    : client_fail(&work->client, CLIENT_FAILED, "the context is too large");
     if (code == CLIENT_OK && work->options.json) {
-        json_t *result = json_pack("{ss% ss ss?}", "context", (const char *)line.data, line.len,
-                                   "token_id", id, "expires", expires[0] != '\0' ? expires : NULL);
+        json_t *result = json_pack("{ss% ss ss? ss%}", "context", (const char *)line.data, line.len,
+                                   "token_id", id, "expires", expires[0] != '\0' ? expires : NULL,
+                                   "download", (const char *)download.data, download.len);
         code = client_print_json(&work->client, result);
         json_decref(result);
     } else if (code == CLIENT_OK) {
@@ -335,7 +339,16 @@ static int print_exported(const struct cli_work *work, struct context context, c
                       "FLOTILLA_CONTEXT.\nIts token %s%s. To revoke it: flotilla access token rm "
                       "%s\n",
                       expires[0] != '\0' ? "expires at " : "does not expire", expires, id);
+        (void)fprintf(
+            stderr,
+            "\nOn a Linux machine without Flotilla, the next line downloads the client as "
+            "./flotilla and verifies\nits checksum. That line is not a secret.\n%.*s\n",
+            BYTES_PRINT(buf_bytes(&download)));
     }
+    if (code == CLIENT_OK) {
+        cli_context_describe_clients(&work->client);
+    }
+    buf_done(&download);
     buf_done(&line);
     return code;
 }
@@ -437,7 +450,8 @@ static const struct cli_command COMMANDS[] = {
      "Prints one line with the current context's addresses and CA, and a new token. --access is:\n"
      "  read-only   View status, deployments, routes, logs, metrics, keys and znodes.\n"
      "  deploy      Deploy and control services, set their secrets, run exec, and read logs.\n"
-     "  admin       Do everything, including managing tokens and backups.\n",
+     "  admin       Do everything, including managing tokens and backups.\n"
+     "Standard error shows a second line, which downloads the client from the cluster with curl.\n",
      "  flotilla context export --access deploy --ttl 90d --note CI\n"
      "  flotilla context export --access read-only --note Ana > ana.context\n",
      FLAGS_OF(FLAGS_EXPORT), CLI_ACTION(export_context, 0, 0)},

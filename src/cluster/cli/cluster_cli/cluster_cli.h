@@ -90,6 +90,10 @@ int cli_access_role_put(const struct cli_work *work);
 int cli_access_role_rm(const struct cli_work *work);
 /* Appends the names of the saved contexts to `found`, for shell completion. */
 void cli_context_fetch_names(const struct cli_work *work, const char *server, json_t *found);
+/* Appends the shell command that downloads the static client from the context's nodes. */
+ERR_CHECKED enum err cli_context_write_download(const struct context *context, struct buf *to);
+/* Prints the checksums of a node's static clients to standard error, or why it has none. */
+void cli_context_describe_clients(const struct client *client);
 int cli_settings_ls(const struct cli_call *call);
 int cli_settings_set(const struct cli_call *call);
 int cli_settings_reset(const struct cli_call *call);
