@@ -90,9 +90,11 @@ function settings(page, data) {
 }
 
 function summary(source) {
-  const { leader, term, members, groups: { serving, count: all }, level, state } = source.data;
+  const { leader, term, members, groups, level, state } = source.data;
+  const { serving, count: all } = groups;
   const voters = members.filter(member => member.role === 'voter');
-  const spare = voters.filter(member => healthOf(member, source).tone === 'ok').length - (Math.floor(voters.length / 2) + 1);
+  const spareVoters = voters.filter(member => healthOf(member, source).tone === 'ok').length - (Math.floor(voters.length / 2) + 1);
+  const spare = groups.fewest_voters > 0 ? Math.min(spareVoters, groups.failure_tolerance ?? spareVoters) : spareVoters;
   const margin = spare < 0 ? { tone: 'bad', note: t`no quorum` } : { tone: spare > 0 ? 'ok' : 'warn', note: t`failure tolerance: ${spare}` };
   return h('.stats',
     stat(t`Leader`, leader?.name || t`none`, leader ? { note: t`term ${count(term)}` } : { tone: 'bad', note: t`writes are blocked` }),

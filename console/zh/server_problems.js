@@ -140,8 +140,8 @@ export const cause = {
 export const step = {
   'Start the unreachable nodes or repair the network. If they are lost for good, see docs/guides/recovery.md.':
     '启动不可达的节点或修复网络。如果节点已无法恢复，请参阅 docs/guides/recovery.md。',
-  'Run "flotilla doctor" on that machine. If it is lost for good, run "flotilla members remove {0:text}".':
-    '在该机器上运行“flotilla doctor”。如果机器已无法恢复，运行“flotilla members remove {0}”。',
+  'Run "flotilla doctor" on that machine. If it is lost for good, run "flotilla cluster replace {0:text} root@NEW" or "flotilla cluster remove {1:text}".':
+    '在该机器上运行“flotilla doctor”。如果机器已无法恢复，运行“flotilla cluster replace {0} root@NEW”或“flotilla cluster remove {1}”。',
   'Check whether the network of that machine drops large packets, as with a wrong MTU.': '检查该机器的网络是否丢弃大包，例如 MTU 配置有误。',
   'Check the server\'s log on that machine for restarts, and its network for packet loss.': '查看该机器上的服务器日志，确认是否发生过重启，并检查网络是否丢包。',
   'Give the server more CPU time, or set CPU limits on the services of that machine.': '为服务器分配更多 CPU，或为该机器上的服务设置 CPU 上限。',

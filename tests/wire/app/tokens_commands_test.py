@@ -31,7 +31,7 @@ ENVIRONMENT = {"PATH": os.environ["PATH"], "FLOTILLA_ADDR": f"127.0.0.1:{BASE + 
 TITLE = "\x1b]0;title\x07\x9b2J"  # a terminal would obey this
 
 # These start a server, use local files or local sockets, or prove the cluster secret.
-WITHOUT_TOKEN = {"cluster up", "cluster upgrade", "cluster inspect", "cluster configure",
+WITHOUT_TOKEN = {"cluster up", "cluster upgrade", "cluster replace", "cluster remove", "cluster inspect", "cluster configure",
                  "dev", "dev cut", "dev heal", "install", "server", "upgrade", "version", "init", "doctor", "invite", "join", "secret new",
                  "secret init", "secret rotate", "access init", "snapshot inspect", "recover", "wal dump", "consul agent", "consul validate",
                  "import compose", "consul version", "zookeeper", "nats-server", "help", "completion bash", "completion zsh", "completion fish",

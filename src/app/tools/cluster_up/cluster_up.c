@@ -1,14 +1,23 @@
-/* Defines the commands that set up and upgrade a cluster over ssh, with their flags and help. */
+/* Defines the commands that manage machines over ssh, with their flags and help. */
 #include "cluster_up/cluster_up.h"
 
 #include "cluster_up/up_priv.h"
 
 /* clang-format off */
 #define AT(field) offsetof(struct up_options, field)
-#define FLAGS_SHARED                                                                               \
-    {"from", FLAG_TEXTS, "PATH", "Package, static binary or directory of them; repeatable (default: those of this installation)", AT(from)}, \
+#define FLAGS_SSH                                                                                  \
     {"ssh-option", FLAG_TEXTS, "NAME=VALUE", "Option for ssh, such as IdentityFile=key; repeatable", AT(ssh_options)}, \
     {"timeout", FLAG_SECONDS, "DURATION", "How long to wait for a node to become healthy (default 2m)", AT(common.timeout_s)}
+#define FLAGS_SHARED                                                                               \
+    {"from", FLAG_TEXTS, "PATH", "Package, static binary or directory of them; repeatable (default: those of this installation)", AT(from)}, \
+    FLAGS_SSH
+#define FLAGS_NEW_MACHINE                                                                          \
+    {"network", FLAG_TEXT, "ADDR/BITS", "Network for traffic between the nodes (default: a private one that works, or else the public addresses)", AT(network)}, \
+    {"no-runtimes", FLAG_SWITCH, NULL, "Do not install Python's venv, Java and Node.js", AT(no_runtimes)}, \
+    {"no-firewall-check", FLAG_SWITCH, NULL, "Do not test connections, and use each machine's first private address", AT(no_firewall_check)}
+#define FLAGS_REMOVAL                                                                              \
+    {"name", FLAG_TEXT, "NAME", "Context of the cluster (default: the current one)", AT(name)}, \
+    {"abandon-data", FLAG_SWITCH, NULL, "Continue although the machine has the only copy of volumes or streams", AT(abandon_data)}
 
 static const struct flag FLAGS_UP[] = {
     {"alerts", FLAG_TEXT, "URL", "Webhook, chat or Alertmanager URL that receives alerts, or @FILE", AT(alerts)},
@@ -19,12 +28,12 @@ static const struct flag FLAGS_UP[] = {
     {"acme-directory", FLAG_TEXT, "URL", "ACME directory of that CA (default: Let's Encrypt)", AT(acme_directory)},
     {"acme-ca", FLAG_TEXT, "FILE", "CA certificates of a private ACME server", AT(acme_ca)},
     {"name", FLAG_TEXT, "NAME", "Name of the context (default: the first machine's host name)", AT(name)},
-    {"network", FLAG_TEXT, "ADDR/BITS", "Network for traffic between the nodes (default: a private one that works, or else the public addresses)", AT(network)},
-    {"no-runtimes", FLAG_SWITCH, NULL, "Do not install Python's venv, Java and Node.js", AT(no_runtimes)},
-    {"no-firewall-check", FLAG_SWITCH, NULL, "Do not test connections, and use each machine's first private address", AT(no_firewall_check)},
+    FLAGS_NEW_MACHINE,
     {"open-service-ports", FLAG_SWITCH, NULL, "Do not close the ports of deployed services to machines outside the cluster", AT(open_service_ports)},
     FLAGS_SHARED, CLI_FLAG_YES};
 static const struct flag FLAGS_UPGRADE[] = {FLAGS_SHARED};
+static const struct flag FLAGS_REPLACE[] = {FLAGS_REMOVAL, FLAGS_NEW_MACHINE, FLAGS_SHARED, CLI_FLAG_YES};
+static const struct flag FLAGS_REMOVE[] = {FLAGS_REMOVAL, FLAGS_SSH, CLI_FLAG_YES};
 static const struct flag FLAGS_NODE[] = {
     {"config", FLAG_TEXT, "FILE", "Server configuration file (default /etc/flotilla/flotilla.yaml)", offsetof(struct up_node_options, config)}};
 
@@ -35,7 +44,8 @@ static const struct cli_command COMMANDS[] = {
      "Flotilla, joins the nodes, turns on tokens, TLS, the public gateway, automatic certificates and\n"
      "backups, and saves a context. Automatic certificates accept the CA's terms of service.\n"
      "Run it again to resume, to add machines, or to get a context on another computer. Without MACHINE,\n"
-     "it uses the machines of the current context. It asks before it changes a cluster that is in use.\n",
+     "it uses the machines of the current context. It asks before it changes a cluster that is in use,\n"
+     "and before a flag replaces a setting that the cluster already has.\n",
      "  flotilla cluster up root@a root@b root@c --alerts https://hooks.slack.com/services/...\n"
      "  flotilla cluster up root@a root@b root@c root@d          add a machine\n",
      FLAGS_OF(FLAGS_UP), .run = up_run_up},
@@ -46,6 +56,21 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla cluster upgrade\n"
      "  flotilla cluster upgrade root@a root@b root@c --from flotilla_0.4.0_amd64.deb\n",
      FLAGS_OF(FLAGS_UPGRADE), .run = up_run_upgrade},
+    {"cluster replace", "OLD NEW", "Replace a running or dead machine over ssh",
+     "OLD is a machine of the current context, or the name of a node. NEW is a machine as for cluster up;\n"
+     "it can be OLD after a new installation. The command adds NEW with the cluster's version, moves the\n"
+     "volumes of a running OLD to it, and then removes OLD as cluster remove does. Run it again to resume.\n",
+     "  flotilla cluster replace root@c root@d\n"
+     "  flotilla cluster replace n3 root@d\n",
+     FLAGS_OF(FLAGS_REPLACE), .run = up_run_replace},
+    {"cluster remove", "MACHINE", "Remove a running or dead machine over ssh",
+     "MACHINE is a machine of the current context, or the name of a node. The command moves its instances,\n"
+     "vote and replicas to the other nodes, stops Flotilla on it, and updates the firewalls and your\n"
+     "contexts. It changes nothing if the cluster would lose its quorum or the only copy of a volume.\n"
+     "Asks for confirmation on a terminal. Run it again to resume.\n",
+     "  flotilla cluster remove root@d\n"
+     "  flotilla cluster remove n4 --yes\n",
+     FLAGS_OF(FLAGS_REMOVE), .run = up_run_remove},
     {"cluster inspect", "", "Print this machine's ports and cluster ID as JSON",
      "Run this command as root. flotilla cluster up runs it on each machine.\n",
      "  flotilla cluster inspect\n",

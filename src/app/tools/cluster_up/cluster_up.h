@@ -1,5 +1,5 @@
-/* The commands `flotilla cluster up` and `flotilla cluster upgrade`, which set up and upgrade
- * machines over ssh (ADR 0146). */
+/* The commands `flotilla cluster up`, `upgrade`, `replace` and `remove`, which manage machines
+ * over ssh (ADR 0146). */
 #ifndef CLUSTER_UP_CLUSTER_UP_H
 #define CLUSTER_UP_CLUSTER_UP_H
 

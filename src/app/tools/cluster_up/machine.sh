@@ -1,4 +1,4 @@
-# The steps of `flotilla cluster up` and `flotilla cluster upgrade` that run on a machine. The program embeds this file, and calls
+# The steps of `flotilla cluster up` and its related commands that run on a machine. The program embeds this file, and calls
 # one function at a time under `set -e` (ssh_session.h). Every function can be repeated. Secrets go only to shell functions and
 # builtins, never into the arguments of a program.
 # shellcheck shell=sh disable=SC2154  # the session sets $marker and $scratch, and node_api.sh sets $config
@@ -9,6 +9,8 @@ unset FLOTILLA_CONTEXT FLOTILLA_TOKEN
 umask 022
 cd / || exit
 firewall=/etc/flotilla/firewall.sh
+clients=/etc/flotilla/service-clients
+removed=/etc/flotilla/removed
 lock=/run/flotilla-setup.lock
 uploads=/var/lib/flotilla-setup
 recommends='@RECOMMENDS@'
@@ -26,7 +28,7 @@ cleanup() {
 take_lock() {
     if ! flock -n 9; then
         ! sed -n "s/^$1 [^ ]* //p" $lock | grep . || return 0
-        flock -w "$2" 9 || fail "another flotilla cluster up or upgrade is running on this machine: wait until it has finished"
+        flock -w "$2" 9 || fail "another flotilla cluster command is running on this machine: wait until it has finished"
     fi
     printf '%s\n' "$1 $marker $3" >$lock
 }
@@ -42,6 +44,13 @@ with_token() {
     token=$1
     shift
     FLOTILLA_ADDR=$(api_address) FLOTILLA_TOKEN=$token "$(program)" "$@"
+}
+
+# api_body TARGET TOKEN fails unless the response has the status 200.
+api_body() {
+    api_get "$1" "$2" >"$scratch/response"
+    head -n 1 "$scratch/response" | grep -q ' 200' || fail "$(sed '1,/^\r$/d' "$scratch/response")"
+    sed '1,/^\r$/d' "$scratch/response"
 }
 
 denies_anonymous() { api_get "/v1/kv/$marker?stale" | head -n 1 | grep -q ' 403'; }
@@ -61,6 +70,7 @@ facts() {
     echo "architecture $(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')"
     echo "synchronized $(timedatectl show -p NTPSynchronized --value 2>/dev/null)"
     ! has_firewall || echo "firewall yes"
+    [ ! -e $removed ] || echo "removed yes"
     if is_installed; then
         echo "installed yes"
     elif [ -e /var/lib/flotilla/identity ]; then
@@ -191,22 +201,32 @@ UNIT
     systemctl restart flotilla-firewall.service
 }
 
-# other_sources OWN HOST... prints the addresses other than OWN from which this machine connects to the hosts.
+# other_sources OWN HOST... prints the addresses other than OWN from which this machine connects to the hosts. Each has
+# a comment, by which forget_member finds it.
 other_sources() {
     own=$1
     shift
-    for host; do ip -o route get "$host" | sed -n 's/.* src \([^ ]*\).*/\1/p'; done | grep -vxF "$own" || true
+    for host; do ip -o route get "$host" | sed -n 's/.* src \([^ ]*\).*/\1/p'; done | grep -vxF "$own" | sed "s/\$/ # member $own/"
 }
 
-# close_service_ports FIRST-LAST CLIENTS. The clients are addresses, one per line.
+# close_service_ports FIRST-LAST CLIENTS. The clients are lines from other_sources.
 close_service_ports() {
     has nft || fail "nft is missing: install nftables, or close the ports $1 yourself and add --open-service-ports"
     install -d -m 700 /var/lib/flotilla-firewall
     echo "$1" >/var/lib/flotilla-firewall/range
-    for client in $2; do
-        grep -qsxF "$client" /etc/flotilla/service-clients || printf '\n%s\n' "$client" >>/etc/flotilla/service-clients
+    echo "$2" | while read -r client; do
+        [ -z "$client" ] || grep -qsxF -e "$client" -e "${client%% *}" $clients || printf '\n%s\n' "$client" >>$clients
     done
     write_firewall
+}
+
+# forget_member HOST closes the ports to a former member, and prints the other single addresses in the list, separated by commas.
+forget_member() {
+    if [ -e $clients ]; then
+        sed -i "/ # member $(echo "$1" | tr -cd '0-9A-Za-z:.-' | sed 's/\./\\./g')\$/d" $clients
+        ! has_firewall || grep -x '[0-9a-fA-F.:][0-9a-fA-F.:]*' $clients | paste -sd , | tr -d '\n'
+    fi
+    update_firewall >&2
 }
 
 open_service_ports() {
@@ -314,6 +334,30 @@ export_installed() {
 }
 
 # ---- the cluster
+
+# join_cluster MEMBER OWN_ADDRESS reads the cluster secret. A machine that was removed joins as a new node, and keeps its old files.
+join_cluster() {
+    set -- "$1" --secret-file - --peer-listen "$2"
+    [ ! -e $removed ] || set -- "$@" --move-aside
+    run_flotilla join "$@"
+    readmit
+}
+
+readmit() { rm -f $removed; }
+
+# Stops the node and its deployed services for good, and keeps their files.
+retire() {
+    echo "flotilla cluster remove has stopped this node. flotilla cluster up adds the machine again." >$removed
+    systemctl disable --quiet flotilla.service flotilla-backup.timer
+    systemctl stop flotilla.service flotilla-backup.timer flotilla-services.service
+}
+
+# move_volumes TOKEN VOLUMES NODE. The volumes are comma-separated.
+move_volumes() {
+    set -f
+    # shellcheck disable=SC2046  # names of volumes have no spaces
+    with_token "$1" volume move -- $(echo "$2" | tr , ' ') "$3"
+}
 
 # A token may deploy only after the cluster's owner has deployed something (web_owner.h). Arguments: TOKEN SECRET_FILE.
 deploy_first_service() {

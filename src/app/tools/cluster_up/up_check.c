@@ -116,6 +116,11 @@ static void check_membership(struct up *up)
                 "files",
                 client_text(machine->node, "data"), up->first->name);
         }
+        if (up->work.words.count == 0 && up_first(machine->facts, "removed")[0] != '\0') {
+            FAIL_CHECK(up, machine,
+                       "the machine was removed from its cluster: drop it from the context with "
+                       "flotilla cluster remove, or name the machines to add it again");
+        }
     }
 }
 
@@ -199,13 +204,45 @@ static int check_clocks(struct up *up)
 
 /* ---- firewalls ------------------------------------------------------------------------------- */
 
-/* Returns the addresses that the machine could have in the cluster, best first. */
+static bool is_outside_network(const struct up *up, const struct up_machine *machine)
+{
+    const char *present = client_text(machine->node, "peer_host");
+    JSON_IN_FOREACH (host, json_object_get(machine->facts, "address")) {
+        if (strcmp(json_string_value(host), present) == 0) {
+            return false;
+        }
+    }
+    return up->options.network != NULL;
+}
+
+/* Returns the addresses that the machine could have in the cluster, best first. A node keeps its
+ * address once it has other members. */
 static json_t *peer_candidates(struct up *up, const struct up_machine *machine)
 {
     const char *present = client_text(machine->node, "peer_host");
-    const bool is_fixed = present[0] != '\0' && (has_data(machine) || up->options.network == NULL);
-    return is_fixed ? up_own(up, json_pack("[s]", present))
-                    : json_object_get(machine->facts, "address");
+    const bool is_fixed =
+        has_data(machine) && json_array_size(json_object_get(machine->status, "members")) != 1;
+    json_t *hosts = up_own(up, json_array());
+    if (present[0] != '\0' && (is_fixed || !is_outside_network(up, machine))) {
+        (void)json_array_append_new(hosts, json_string(present));
+    }
+    JSON_IN_FOREACH (host, json_object_get(machine->facts, "address")) {
+        if (present[0] == '\0' || (!is_fixed && strcmp(json_string_value(host), present) != 0)) {
+            (void)json_array_append_new(hosts, json_string(json_string_value(host)));
+        }
+    }
+    return hosts;
+}
+
+/* Returns why the machine's address is not in --network, as sentences, or "". */
+static const char *network_mismatch(struct up *up, const struct up_machine *machine)
+{
+    return is_outside_network(up, machine) && up_has(machine->node, "peer_host", machine->peer_host)
+               ? up_format(up,
+                           "The node keeps its address %s, which is not in --network, because it "
+                           "has other members. To change it, see docs/guides/addresses.md. ",
+                           machine->peer_host)
+               : "";
 }
 
 /* What the machine's temporary listeners send, so that another host at the same private address is
@@ -316,9 +353,9 @@ static void check_cluster_ports(struct up *up, const json_t *probes, struct up_m
                                           port_of(up, target, "first_service_port"),
                                           port_of(up, target, "last_service_port"));
             FAIL_CHECK(
-                up, target, "%s cannot connect to %s. %s", blocked,
+                up, target, "%s cannot connect to %s. %s%s", blocked,
                 up_host_port(up, target->peer_host, client_number(target->node, CLUSTER_PORTS[i])),
-                firewall_advice(up, target, ports, sources));
+                network_mismatch(up, target), firewall_advice(up, target, ports, sources));
             return;
         }
     }
@@ -430,6 +467,8 @@ int up_check(struct up *up)
         if (machine->peer_host == NULL) {
             FAIL_CHECK(up, machine, "the machine has no address %s",
                        up->options.network != NULL ? "in --network" : "other than loopback");
+        } else if (network_mismatch(up, machine)[0] != '\0') {
+            up_print("  Warning: %s: %s", machine->name, network_mismatch(up, machine));
         }
     }
     CLIENT_TRY(check_clocks(up));

@@ -14,12 +14,18 @@
 
 #define LETS_ENCRYPT "https://acme-v02.api.letsencrypt.org/directory"
 
-static int query(struct up *up, const char *action, const char *const *args, json_t **ret_json)
+/* Returns whether a flag may replace a setting that the cluster has. The flag may be left over from
+ * the first run, and another command may have changed the setting since. */
+static bool may_replace(struct up *up, const char *flag, const char *present, const char *loss)
 {
-    CLIENT_TRY(up_do(up, up->first, action, args, UP_NO_INPUT));
-    *ret_json = up_parse(up, up->first->output);
-    return *ret_json != NULL ? CLIENT_OK
-                             : up_fail(up, up->first, "cannot %s: the output is not JSON", action);
+    if (!up->work.options.yes && !cli_needs_confirmation(&up->work)) {
+        up_print(
+            "Warning: %s was not applied, and the cluster keeps %s. Add --yes to replace that.",
+            flag, present);
+        return false;
+    }
+    up_print("Warning: %s replaces %s. %s", flag, present, loss);
+    return cli_confirm(&up->work, "Replace it?") == CLIENT_OK;
 }
 
 /* ---- certificates ---------------------------------------------------------------------------- */
@@ -32,10 +38,9 @@ static json_t *object_in(json_t *parent, const char *key)
     return json_object_get(parent, key);
 }
 
-static int apply_gateway(struct up *up, const json_t *gateway, const json_t *history)
+static int apply_gateway(struct up *up, const json_t *gateway, uint64_t present_version)
 {
-    const json_t *newest = json_array_get(history, json_array_size(history) - 1);
-    const char *version = up_format(up, "%" PRIu64, client_number(newest, "version"));
+    const char *version = up_format(up, "%" PRIu64, present_version);
     struct buf text;
     buf_init(&text, SIZE_MAX);
     CHECK_OK(json_in_write(gateway, &text));
@@ -47,49 +52,102 @@ static int apply_gateway(struct up *up, const json_t *gateway, const json_t *his
     return code;
 }
 
+/* Returns whether the flags may change the ACME settings `before` to `after`. */
+static bool may_change_acme(struct up *up, const json_t *before, const json_t *after)
+{
+    const char *email = client_text(before, "email");
+    const char *directory = client_text(before, "directory");
+    const char *ca = client_text(before, "ca_pem");
+    if (email[0] == '\0' && directory[0] == '\0') {
+        return true;
+    }
+    if (!up_has(after, "directory", directory) || (ca[0] != '\0' && !up_has(after, "ca_pem", ca))) {
+        return may_replace(
+            up, "--acme-directory or --acme-ca",
+            up_format(up, "the CA %s", directory[0] != '\0' ? directory : LETS_ENCRYPT),
+            "Clients must trust the new CA.");
+    }
+    return email[0] == '\0' || up_has(after, "email", email) ||
+           may_replace(up, "--email", up_format(up, "the contact address %s", email),
+                       "The CA no longer writes to that address.");
+}
+
 static int set_certificates(struct up *up)
 {
     json_t *history = NULL;
     json_t *gateway = NULL;
-    CLIENT_TRY(query(up, "read the gateway's history",
-                     UP_FLOTILLA(up, "gateway", "history", "--json"), &history));
-    CLIENT_TRY(query(up, "read the gateway's configuration", UP_FLOTILLA(up, "gateway", "--json"),
-                     &gateway));
+    CLIENT_TRY(up_query(up, "read the gateway's history",
+                        UP_FLOTILLA(up, "gateway", "history", "--json"), &history));
+    CLIENT_TRY(up_query(up, "read the gateway's configuration",
+                        UP_FLOTILLA(up, "gateway", "--json"), &gateway));
+    const uint64_t version =
+        client_number(json_array_get(history, json_array_size(history) - 1), "version");
     json_t *acme = object_in(object_in(gateway, "defaults"), "certificates");
     const json_t *before = up_own(up, json_deep_copy(acme));
     (void)json_object_update_new(acme, json_pack("{ss* ss* ss*}", "email", up->options.email,
                                                  "directory", up->options.acme_directory, "ca_pem",
                                                  up->acme_ca[0] != '\0' ? up->acme_ca : NULL));
     if (client_text(acme, "email")[0] == '\0' && client_text(acme, "directory")[0] == '\0') {
-        if (json_array_size(json_object_get(gateway, "routes")) > 0 && !up->is_confirmed) {
-            up_print("Automatic certificates stay off for the existing routes. Turn them on with "
-                     "--email.");
+        if ((version > 0 || json_array_size(json_object_get(gateway, "routes")) > 0) &&
+            !up->opens_gateway) {
+            up_print("Automatic certificates stay off, as in the gateway's configuration. Turn "
+                     "them on with --email.");
             return CLIENT_OK;
         }
         (void)json_object_set_new(acme, "directory", json_string(LETS_ENCRYPT));
     }
-    if (json_equal(acme, before)) {
+    if (json_equal(acme, before) || !may_change_acme(up, before, acme)) {
         return CLIENT_OK;
     }
     const char *directory = client_text(acme, "directory");
     up_print("Turning on automatic certificates from %s. This accepts its terms of service.",
              directory[0] == '\0' || strcmp(directory, LETS_ENCRYPT) == 0 ? "Let's Encrypt"
                                                                           : directory);
-    return apply_gateway(up, gateway, history);
+    return apply_gateway(up, gateway, version);
 }
 
 /* ---- alerts ---------------------------------------------------------------------------------- */
 
+/* A receiver's URL cannot be read, so the same host may mean the same URL. Setting a URL would drop
+ * the receiver's format and credentials. */
+static bool may_set_receiver(struct up *up, const json_t *receivers)
+{
+    const char *authority = strstr(up->alerts_url, "//") + 2;
+    const char *host = up_format(up, "%.*s", (int)strcspn(authority, "/?#\r\n"), authority);
+    host = strchr(host, '@') != NULL ? strrchr(host, '@') + 1 : host;
+    JSON_IN_FOREACH (receiver, receivers) {
+        if (!up_has(receiver, "name", "default")) {
+            continue;
+        }
+        const char *present =
+            up_format(up, "the alert receiver at %s (%s)", client_text(receiver, "host"),
+                      client_text(receiver, "format"));
+        if (up_has(receiver, "host", host)) {
+            up_print("Keeping %s. To change its URL, run flotilla receivers set default URL.",
+                     present);
+            return false;
+        }
+        return may_replace(up, "--alerts", present,
+                           up_is_true(receiver, "signed")
+                               ? "Alerts no longer go there, and are no longer signed."
+                               : "Alerts no longer go there.");
+    }
+    return true;
+}
+
 static int set_alerts(struct up *up)
 {
     json_t *receivers = NULL;
-    CLIENT_TRY(query(up, "list the alert receivers", UP_FLOTILLA(up, "receivers", "ls", "--json"),
-                     &receivers));
+    CLIENT_TRY(up_query(up, "list the alert receivers",
+                        UP_FLOTILLA(up, "receivers", "ls", "--json"), &receivers));
     const bool is_first = json_array_size(receivers) == 0;
     if (up->options.alerts == NULL) {
         if (is_first) {
             up_print("Warning: alerts go nowhere. Run the command again with --alerts URL.");
         }
+        return CLIENT_OK;
+    }
+    if (!may_set_receiver(up, receivers)) {
         return CLIENT_OK;
     }
     up_print("Setting the alert receiver%s",
@@ -140,8 +198,14 @@ static int set_offsite_backups(struct up *up, const json_t *status)
     up_print("  KEEP A COPY OF %s, such as in a password manager.\n"
              "  No backup can be restored without it.",
              saved);
+    /* A node of an earlier version would reset the options that the command lacks. */
     return up_do(up, up->first, "schedule the backups",
-                 UP_FLOTILLA(up, "offsite", "schedule", path), UP_NO_INPUT);
+                 UP_FLOTILLA(up, "offsite", "schedule", path,
+                             up_is_true(status, "scheduled") ? "--cron" : NULL,
+                             client_text(status, "schedule"), "--keep",
+                             up_format(up, "%" PRIu64, client_number(status, "keep")),
+                             up_is_true(status, "logs") ? "--logs" : NULL),
+                 UP_NO_INPUT);
 }
 
 static int set_backups(struct up *up)
@@ -152,16 +216,22 @@ static int set_backups(struct up *up)
         CLIENT_TRY(up_do(up, machine, "take a backup with flotilla-backup.service",
                          SSH_ARGS("take_first_backup"), UP_NO_INPUT));
     }
-    CLIENT_TRY(query(up, "read the backup schedule", UP_FLOTILLA(up, "offsite", "status", "--json"),
-                     &status));
+    CLIENT_TRY(up_query(up, "read the backup schedule",
+                        UP_FLOTILLA(up, "offsite", "status", "--json"), &status));
     if (up->options.backup == NULL && !up_is_true(status, "scheduled")) {
         up_print("Nightly backups stay on the machines, in /var/backups/flotilla. Add --backup for "
                  "off-site backups.");
     }
-    return up->options.backup == NULL ||
-                   strcmp(client_text(status, "repository"), up->options.backup) == 0
-               ? CLIENT_OK
-               : set_offsite_backups(up, status);
+    if (up->options.backup == NULL || up_has(status, "repository", up->options.backup)) {
+        return CLIENT_OK;
+    }
+    const char *present =
+        up_format(up, "the backup repository %s", client_text(status, "repository"));
+    return !up_is_true(status, "scheduled") ||
+                   may_replace(up, "--backup", present,
+                               "The new repository does not get the earlier backups.")
+               ? set_offsite_backups(up, status)
+               : CLIENT_OK;
 }
 
 int up_set_defaults(struct up *up)

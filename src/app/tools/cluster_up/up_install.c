@@ -138,18 +138,16 @@ int up_stage(struct up *up, struct up_machine *machine, bool may_copy)
                                       "directory, or name a file with --from");
 }
 
-int up_install(struct up *up)
+int up_install(struct up *up, struct up_machine *machines, size_t count)
 {
     int code = CLIENT_OK;
     up_print("Installing Flotilla and missing packages, which can take a few minutes");
-    UP_MACHINES_FOREACH(machine, up)
-    {
+    for (struct up_machine *machine = machines; machine < machines + count; machine++) {
         ssh_session_send(&machine->session,
                          SSH_ARGS("install_all", up->options.no_runtimes ? "" : RUNTIMES),
                          UP_NO_INPUT);
     }
-    UP_MACHINES_FOREACH(machine, up)
-    {
+    for (struct up_machine *machine = machines; machine < machines + count; machine++) {
         if (up_finish(up, machine, "install the packages") != CLIENT_OK) {
             code = CLIENT_FAILED;
             continue;

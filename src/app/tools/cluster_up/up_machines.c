@@ -96,6 +96,11 @@ bool up_is_true(const json_t *object, const char *key)
     return json_is_true(json_object_get(object, key));
 }
 
+bool up_has(const json_t *object, const char *key, const char *value)
+{
+    return strcmp(client_text(object, key), value) == 0;
+}
+
 /* The text may quote a machine's output, so control characters other than newlines are hidden. */
 static void print_lines(FILE *to, char *text)
 {
@@ -185,6 +190,14 @@ int up_do(struct up *up, struct up_machine *machine, const char *action, const c
     return up_finish(up, machine, action);
 }
 
+int up_query(struct up *up, const char *action, const char *const *args, json_t **ret_json)
+{
+    CLIENT_TRY(up_do(up, up->first, action, args, UP_NO_INPUT));
+    *ret_json = up_parse(up, up->first->output);
+    return *ret_json != NULL ? CLIENT_OK
+                             : up_fail(up, up->first, "cannot %s: the output is not JSON", action);
+}
+
 /* ---- the status of a node -------------------------------------------------------------------- */
 
 void up_read_status(struct up *up, struct up_machine *machine)
@@ -255,7 +268,7 @@ const char *up_unlisted_members(struct up *up, const json_t *status)
 
 /* ---- connecting ------------------------------------------------------------------------------ */
 
-static int add_machine(struct up *up, const char *name)
+int up_add_machine(struct up *up, const char *name)
 {
     if (up->count == RAFT_MEMBERS_MAX) {
         return cli_usage(up->work.call, "a cluster has at most %d machines", RAFT_MEMBERS_MAX);
@@ -271,7 +284,7 @@ static int add_machine(struct up *up, const char *name)
     return CLIENT_OK;
 }
 
-static int add_machines_of_context(struct up *up)
+int up_add_machines_of_context(struct up *up, const char *advice, struct context *ret_context)
 {
     char current[CONTEXT_NAME_MAX + 1] = CONTEXT_LOCAL;
     struct context context = {0};
@@ -280,24 +293,27 @@ static int add_machines_of_context(struct up *up)
     if (context_current(current, &note) != ERR_OK ||
         context_load(name, &context, &note) != ERR_OK || context.machines[0] == '\0') {
         context_done(&context);
-        return cli_usage(
-            up->work.call,
-            "name the machines, as in root@a root@b root@c: the context \"%s\" lists none", name);
+        return cli_usage(up->work.call, "%s: the context \"%s\" lists no machines", advice, name);
     }
-    struct bytes list = bytes_of_str(up_format(up, "%s", context.machines));
-    context_done(&context);
+    (void)up_own(up, context.storage);
+    struct bytes list = bytes_of_str(context.machines);
     for (struct bytes item; text_next_item(&list, &item);) {
-        CLIENT_TRY(add_machine(up, up_format(up, "%.*s", BYTES_PRINT(item))));
+        CLIENT_TRY(up_add_machine(up, up_format(up, "%.*s", BYTES_PRINT(item))));
     }
+    *ret_context = context;
     return CLIENT_OK;
 }
 
-static int connect_machine(struct up *up, struct up_machine *machine)
+int up_connect(struct up *up, struct up_machine *machine, bool is_required)
 {
     struct err_note note = {{0}};
     const char *network = up->options.network != NULL ? up->options.network : "";
     up_print("Connecting to %s", machine->name);
     if (ssh_session_open(&machine->session, CLUSTER_UP_SCRIPT, &note) != ERR_OK) {
+        if (!is_required) {
+            up_print("  Continuing without %s: %s", machine->name, note.text);
+            return CLIENT_OK;
+        }
         (void)up_fail(up, machine, "%s", note.text);
         return CLIENT_UNREACHABLE;
     }
@@ -318,13 +334,24 @@ static int connect_machine(struct up *up, struct up_machine *machine)
 
 static int connect_all(struct up *up)
 {
-    struct err_note note = {{0}};
+    struct context context = {0};
     for (size_t i = 0; i < up->work.words.count; i++) {
-        CLIENT_TRY(add_machine(up, up->work.words.at[i]));
+        CLIENT_TRY(up_add_machine(up, up->work.words.at[i]));
     }
     if (up->count == 0) {
-        CLIENT_TRY(add_machines_of_context(up));
+        CLIENT_TRY(up_add_machines_of_context(up, "name the machines, as in root@a root@b root@c",
+                                              &context));
     }
+    UP_MACHINES_FOREACH(machine, up)
+    {
+        CLIENT_TRY(up_connect(up, machine, true));
+    }
+    return CLIENT_OK;
+}
+
+static int prepare_this_machine(struct up *up)
+{
+    struct err_note note = {{0}};
     for (size_t i = 0; i < up->options.from.count; i++) {
         if (access(up->options.from.at[i], R_OK) != 0) {
             return cli_file_failed(up->work.call, up->options.from.at[i], strerrordesc_np(errno),
@@ -334,15 +361,12 @@ static int connect_all(struct up *up)
     if (ssh_session_open(&up->local.session, CLUSTER_UP_SCRIPT, &note) != ERR_OK) {
         return up_fail(up, &up->local, "%s", note.text);
     }
-    UP_MACHINES_FOREACH(machine, up)
-    {
-        CLIENT_TRY(connect_machine(up, machine));
-    }
     return CLIENT_OK;
 }
 
-int up_run_command(const struct cli_call *call, int (*prepare)(struct up *up),
-                   int (*body)(struct up *up))
+/* Runs the `steps` that are not NULL, until one fails. */
+static int run_steps(const struct cli_call *call, size_t min_args, size_t max_args,
+                     int (*const *steps)(struct up *up), size_t step_count)
 {
     struct up up = {.work = {.call = call, .client = {.command = call->title}},
                     .options = {.common = {.timeout_s = TIMEOUT_DEFAULT_S}},
@@ -350,7 +374,7 @@ int up_run_command(const struct cli_call *call, int (*prepare)(struct up *up),
                     .token = ""};
     uint64_t random = 0;
     int code = CLIENT_OK;
-    if (!cli_read(call, &up.options, 0, FLAGS_ANY_COUNT, &up.work.words, &code)) {
+    if (!cli_read(call, &up.options, min_args, max_args, &up.work.words, &code)) {
         return code;
     }
     up.work.options = up.options.common;
@@ -360,16 +384,28 @@ int up_run_command(const struct cli_call *call, int (*prepare)(struct up *up),
     up.machines = mem_alloc_array(RAFT_MEMBERS_MAX, sizeof(*up.machines));
     process_random(&random, sizeof(random));
     up.run_id = up_format(&up, "%016" PRIx64, random);
-    code = prepare != NULL ? prepare(&up) : CLIENT_OK;
-    code = code == CLIENT_OK ? connect_all(&up) : code;
-    code = code == CLIENT_OK ? body(&up) : code;
-    UP_MACHINES_FOREACH(machine, &up)
-    {
-        ssh_session_close(&machine->session);
+    for (size_t i = 0; i < step_count && code == CLIENT_OK; i++) {
+        code = steps[i] != NULL ? steps[i](&up) : CLIENT_OK;
+    }
+    for (size_t i = 0; i < up.count + up.aside_count; i++) {
+        ssh_session_close(&up.machines[i].session);
     }
     ssh_session_close(&up.local.session);
     mem_free(up.machines);
     json_decref(up.owned);
     arena_done(&up.arena);
     return code;
+}
+
+int up_run_command(const struct cli_call *call, int (*prepare)(struct up *up),
+                   int (*body)(struct up *up))
+{
+    int (*const steps[])(struct up *) = {prepare, prepare_this_machine, connect_all, body};
+    return run_steps(call, 0, FLAGS_ANY_COUNT, steps, COUNT_OF(steps));
+}
+
+int up_run_unconnected(const struct cli_call *call, size_t arg_count, int (*body)(struct up *up))
+{
+    int (*const steps[])(struct up *) = {prepare_this_machine, body};
+    return run_steps(call, arg_count, arg_count, steps, COUNT_OF(steps));
 }

@@ -1,4 +1,4 @@
-/* The state and steps of `flotilla cluster up` and `flotilla cluster upgrade`. Functions that
+/* The state and steps of `flotilla cluster up`, `upgrade`, `replace` and `remove`. Functions that
  * return an int return an exit code, and have already printed any error. Returned strings and JSON
  * values last until the command ends.
  *
@@ -10,6 +10,7 @@
 #define CLUSTER_UP_UP_PRIV_H
 
 #include "cli_common/cli_common.h"
+#include "context/context.h"
 #include "ssh_session/ssh_session.h"
 
 #define UP_NO_INPUT bytes_of(NULL, 0)
@@ -36,6 +37,7 @@ struct up_options {
     bool no_runtimes;
     bool no_firewall_check;
     bool open_service_ports;
+    bool abandon_data;
 };
 
 struct up_machine {
@@ -47,6 +49,8 @@ struct up_machine {
     json_t *status;        /* the node's last response to /v1/flotilla/status, or NULL */
     const char *peer_host; /* the address at which the other machines reach this one */
     const char *version;   /* of the staged package or binary */
+    const json_t *member;  /* its row of the member table, if up_find_removal has found one */
+    bool stays_private;    /* the operator has closed its public gateway */
 };
 
 struct up {
@@ -57,9 +61,11 @@ struct up {
     const char *run_id;
     struct up_machine *machines;
     size_t count;
+    size_t aside_count;       /* of further machines after those, which the steps leave out */
     struct up_machine local;  /* the user's machine, without root access */
     struct up_machine *first; /* a member of the existing cluster, or the founder of a new one */
     bool is_confirmed;        /* the user has accepted the changes to a cluster that is in use */
+    bool opens_gateway;       /* those changes include the public gateway and its certificates */
     size_t failed_checks;
     const char *token;
     const char *context_name;
@@ -75,6 +81,14 @@ struct up {
 /* Runs `body` with connections to the machines that the command line or the context names. */
 int up_run_command(const struct cli_call *call, int (*prepare)(struct up *up),
                    int (*body)(struct up *up));
+/* Runs `body` for a command with `arg_count` arguments, without connecting to other machines. */
+int up_run_unconnected(const struct cli_call *call, size_t arg_count, int (*body)(struct up *up));
+int up_add_machine(struct up *up, const char *name);
+/* Adds the machines of the context that --name selects, or of the current one. `advice` starts the
+ * error for a context without machines. */
+int up_add_machines_of_context(struct up *up, const char *advice, struct context *ret_context);
+/* Unless the machine is required, a failed login is only a warning, and leaves `facts` NULL. */
+int up_connect(struct up *up, struct up_machine *machine, bool is_required);
 const char *up_format(struct up *up, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Returns the comma-separated `list` with `item`, which is appended unless the list has it. */
 const char *up_list_add(struct up *up, const char *list, const char *item);
@@ -87,6 +101,8 @@ json_t *up_parse_lines(struct up *up, const char *text);
 /* Returns the first value of `key` in such an object, or "". */
 const char *up_first(const json_t *lines, const char *key);
 bool up_is_true(const json_t *object, const char *key);
+/* Returns whether the string at `key` is `value`. */
+bool up_has(const json_t *object, const char *key, const char *value);
 void up_print(const char *format, ...) __attribute__((format(printf, 1, 2)));
 int up_fail(struct up *up, const struct up_machine *machine, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
@@ -96,6 +112,8 @@ bool up_try(struct up *up, struct up_machine *machine, const char *const *args, 
 /* Like up_try, but reports a failure as "cannot `action`", with the command's error output. */
 int up_do(struct up *up, struct up_machine *machine, const char *action, const char *const *args,
           struct bytes input);
+/* Runs a command on the first machine, and parses its output. */
+int up_query(struct up *up, const char *action, const char *const *args, json_t **ret_json);
 /* The second halves of up_try and up_do, after ssh_session_send. */
 bool up_receive(struct up *up, struct up_machine *machine);
 int up_finish(struct up *up, struct up_machine *machine, const char *action);
@@ -120,9 +138,41 @@ const char *up_public_host(const struct up_machine *machine);
 /* Uploads the first package or binary that the machine can install. If `may_copy` is set, that can
  * be the one that another of the machines has installed. */
 int up_stage(struct up *up, struct up_machine *machine, bool may_copy);
-int up_install(struct up *up);
+/* Installs the packages on `count` machines at once. */
+int up_install(struct up *up, struct up_machine *machines, size_t count);
+/* Installs the staged Flotilla on one of the machines, and makes it a member like the others. */
+int up_add_to_cluster(struct up *up, struct up_machine *machine);
+/* Fails unless the user accepts the changes that were just printed, on a terminal or with --yes. */
+int up_require_confirmation(struct up *up);
+/* Loads the context `name`, and returns whether it belongs to the cluster with this CA. */
+bool up_load_context_of(struct up *up, const char *name, const char *ca,
+                        struct context *ret_context);
+const char *up_api_address(struct up *up, const struct up_machine *machine);
+/* Prints the sentence `result`, the cluster's failure tolerance and the machines. */
+void up_print_cluster(struct up *up, const char *result);
 /* Sets up the first deployment, certificates, the alert receiver and backups. */
 int up_set_defaults(struct up *up);
+
+/* ---- up_members.c ---------------------------------------------------------------------------- */
+
+struct up_removal {
+    const json_t *member;           /* the row of the old member, which may be gone, or NULL */
+    struct up_machine *old;         /* NULL if the member's machine is unknown */
+    struct up_machine *replacement; /* NULL for `cluster remove`; may be the same as `old` */
+    const char *ca;
+    const char *moved_volumes; /* comma-separated */
+    bool knows_all_members;    /* each member that stays has one of the machines */
+};
+
+/* Connects to the context's machines, and finds what the arguments name. Afterwards, the machines
+ * are the reachable members that stay, and the replacement. */
+int up_find_removal(struct up *up, struct up_removal *removal);
+/* Returns the host of the member's peer address, or "" for NULL. */
+const char *up_member_host(struct up *up, const json_t *member);
+/* Exchanges the old machine for its replacement in every saved context of the cluster. */
+int up_update_contexts(struct up *up, const struct up_removal *removal);
+
+/* ---- the commands ---------------------------------------------------------------------------- */
 
 struct up_node_options {
     const char *config;
@@ -130,6 +180,8 @@ struct up_node_options {
 
 int up_run_inspect(const struct cli_call *call);
 int up_run_configure(const struct cli_call *call);
+int up_run_remove(const struct cli_call *call);
+int up_run_replace(const struct cli_call *call);
 int up_run_up(const struct cli_call *call);
 int up_run_upgrade(const struct cli_call *call);
 

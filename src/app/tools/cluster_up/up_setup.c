@@ -75,17 +75,54 @@ static bool denies_anonymous(struct up *up, struct up_machine *machine)
            up_try(up, machine, SSH_ARGS("denies_anonymous"), UP_NO_INPUT);
 }
 
+int up_require_confirmation(struct up *up)
+{
+    if (!up->work.options.yes && !cli_needs_confirmation(&up->work)) {
+        (void)up_fail(up, NULL, "these changes require confirmation, so nothing was changed");
+        return client_next(CLIENT_FAILED, "run the command on a terminal, or add --yes");
+    }
+    return cli_confirm(&up->work, "Continue?");
+}
+
+static bool has_public_member(const struct up *up)
+{
+    UP_MACHINES_FOREACH(machine, up)
+    {
+        if (up_is_true(machine->node, "public") && !up_has(machine->node, "data", "")) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the effect of a change of the first node's address, unless --network asks for it. */
+static const char *effect_of_new_address(struct up *up)
+{
+    const char *present = client_text(up->first->node, "peer_host");
+    if (present[0] == '\0') {
+        return "\n  - Deployed services restart, to listen on the machine's address instead of "
+               "loopback.";
+    }
+    return strcmp(present, up->first->peer_host) == 0 || up->options.network != NULL
+               ? ""
+               : up_format(up,
+                           "\n  - The node moves to %s, because the other machines cannot reach "
+                           "%s. Deployed services restart.",
+                           up->first->peer_host, present);
+}
+
 /* The founder of a new cluster becomes public and gets tokens before it has any other data, so a
  * repeated run has nothing to confirm. */
 static int confirm_changes(struct up *up)
 {
     const json_t *node = up->first->node;
     const bool has_firewall = up_first(up->first->facts, "firewall")[0] != '\0';
-    bool is_public = false;
+    const bool is_public = has_public_member(up);
     UP_MACHINES_FOREACH(machine, up)
     {
-        is_public = is_public || (up_is_true(machine->node, "public") &&
-                                  client_text(machine->node, "data")[0] != '\0');
+        /* expose_machine sets both keys at once, so only the operator can have separated them. */
+        machine->stays_private = is_public && up_is_true(machine->node, "has_http_tls") &&
+                                 !up_is_true(machine->node, "public");
     }
     if (client_text(node, "data")[0] == '\0') {
         up_print("The machines have no data, so they become a new cluster");
@@ -105,9 +142,7 @@ static int confirm_changes(struct up *up)
             ? ""
             : "\n  - Only members can connect to the ports of deployed services, unless you add "
               "--open-service-ports.",
-        client_text(node, "peer_host")[0] != '\0' ? ""
-                                                  : "\n  - Deployed services restart, to listen on "
-                                                    "the machine's address instead of loopback.");
+        effect_of_new_address(up));
     if (effects[0] == '\0') {
         return CLIENT_OK;
     }
@@ -117,28 +152,32 @@ static int confirm_changes(struct up *up)
         up_try(up, up->first, UP_FLOTILLA(up, "access", "init", "--dry-run"), UP_NO_INPUT)) {
         up_print("%s", up->first->output);
     }
-    if (!up->work.options.yes && !cli_needs_confirmation(&up->work)) {
-        (void)up_fail(up, NULL, "these changes require confirmation, so nothing was changed");
-        return client_next(CLIENT_FAILED, "run the command on a terminal, or add --yes");
-    }
-    CLIENT_TRY(cli_confirm(&up->work, "Continue?"));
+    CLIENT_TRY(up_require_confirmation(up));
+    up->opens_gateway = !is_public;
     up->is_confirmed = true;
     return CLIENT_OK;
 }
 
 /* ---- the context ----------------------------------------------------------------------------- */
 
+bool up_load_context_of(struct up *up, const char *name, const char *ca,
+                        struct context *ret_context)
+{
+    struct err_note note = {{0}};
+    if (context_load(name, ret_context, &note) != ERR_OK) {
+        return false;
+    }
+    (void)up_own(up, ret_context->storage);
+    return ca[0] != '\0' && strstr(ret_context->ca, ca) != NULL;
+}
+
 /* Finds the context that an earlier run has saved for the cluster with this CA. */
 static bool find_context(struct up *up, const char *ca, struct context *ret_context)
 {
     JSON_IN_FOREACH (name, up_own(up, context_names())) {
         struct context context = {0};
-        struct err_note note = {{0}};
-        if (context_load(json_string_value(name), &context, &note) != ERR_OK) {
-            continue;
-        }
-        (void)up_own(up, context.storage);
-        if (context.machines[0] != '\0' && ca[0] != '\0' && strstr(context.ca, ca) != NULL) {
+        if (up_load_context_of(up, json_string_value(name), ca, &context) &&
+            context.machines[0] != '\0') {
             *ret_context = context;
             return true;
         }
@@ -167,7 +206,7 @@ static const char *choose_context_name(struct up *up, const char *earlier_name)
     }
 }
 
-static const char *api_address(struct up *up, const struct up_machine *machine)
+const char *up_api_address(struct up *up, const struct up_machine *machine)
 {
     return up_format(
         up, "https://%s",
@@ -188,7 +227,7 @@ static int save_context(struct up *up, const char *ca, const struct context *ear
     UP_MACHINES_FOREACH(machine, up)
     {
         const char *files = client_text(machine->node, "tls_certificate");
-        context.addrs = up_list_add(up, context.addrs, api_address(up, machine));
+        context.addrs = up_list_add(up, context.addrs, up_api_address(up, machine));
         context.machines = up_list_add(up, context.machines, machine->name);
         if (files[0] != '\0') {
             CLIENT_TRY(up_do(up, machine, "read tls-certificate",
@@ -262,7 +301,7 @@ static int set_up_tokens_and_context(struct up *up)
 /* ---- nodes ----------------------------------------------------------------------------------- */
 
 /* Returns the addresses from which machines connect to each other although they are not their
- * addresses in the cluster, one per line. */
+ * addresses in the cluster, as lines for service-clients. */
 static const char *other_sources(struct up *up)
 {
     const char *sources = "";
@@ -318,6 +357,11 @@ static int prepare_first(struct up *up)
         client_text(first->node, "data")[0] == '\0' ||
         client_text(first->node, "secret_file")[0] == '\0') {
         up_print("Starting the cluster on %s, at %s", first->name, first->peer_host);
+        if (!up_has(first->node, "peer_host", "") &&
+            !up_has(first->node, "peer_host", first->peer_host)) {
+            up_print("  The node moves from %s, so its deployed services restart.",
+                     client_text(first->node, "peer_host"));
+        }
         CLIENT_TRY(up_do(up, first, "start the cluster",
                          SSH_ARGS("run_flotilla", "invite", "--peer-listen", first->peer_host),
                          UP_NO_INPUT));
@@ -333,7 +377,7 @@ static int join_machine(struct up *up, struct up_machine *machine)
     if (strcmp(client_text(machine->node, "cluster_id"), client_text(first->node, "cluster_id")) ==
             0 &&
         up_membership_obstacle(up, machine->status) == NULL) {
-        return CLIENT_OK;
+        return up_do(up, machine, "record the membership", SSH_ARGS("readmit"), UP_NO_INPUT);
     }
     up_print("Joining %s, at %s", machine->name, machine->peer_host);
     CLIENT_TRY(up_do(up, first, "read the cluster secret",
@@ -341,8 +385,7 @@ static int join_machine(struct up *up, struct up_machine *machine)
     const char *member =
         up_host_port(up, first->peer_host, client_number(first->node, "peer_port"));
     CLIENT_TRY(up_do(up, machine, "join the cluster",
-                     SSH_ARGS("run_flotilla", "join", member, "--secret-file", "-", "--peer-listen",
-                              machine->peer_host),
+                     SSH_ARGS("join_cluster", member, machine->peer_host),
                      bytes_of_str(first->output)));
     return up_inspect(up, machine);
 }
@@ -354,8 +397,14 @@ static int expose_machine(struct up *up, struct up_machine *machine)
     const char *port = up_format(up, "%" PRIu64, client_number(machine->node, "http_tls_port"));
     const bool has_tls = up_is_true(machine->node, "has_http_tls");
     CLIENT_TRY(up_wait(up, machine, token_obstacle));
+    if (machine->stays_private) {
+        up_print("The public gateway on %s stays closed. To open it, run there: flotilla cluster "
+                 "configure public true",
+                 machine->name);
+    }
     /* An interrupted run may have written the settings without a reload. */
-    if (has_tls && names == present && up_is_true(machine->node, "public") &&
+    if (has_tls && names == present &&
+        (machine->stays_private || up_is_true(machine->node, "public")) &&
         up_try(up, machine, SSH_ARGS("port_user", port), UP_NO_INPUT) &&
         machine->output[0] != '\0') {
         return CLIENT_OK;
@@ -365,12 +414,13 @@ static int expose_machine(struct up *up, struct up_machine *machine)
                        "clients without a token can read keys, so the API stays on loopback: "
                        "remove that permission from the anonymous token");
     }
-    up_print("Opening the API with TLS and the public gateway on %s", machine->name);
-    CLIENT_TRY(
-        up_do(up, machine, "change the node's configuration",
-              SSH_ARGS("run_flotilla", "cluster", "configure", "public", "true", "http-names",
-                       names, has_tls ? NULL : "http-tls", up_format(up, ":%s", port)),
-              UP_NO_INPUT));
+    up_print("Opening the API with TLS%s on %s",
+             machine->stays_private ? "" : " and the public gateway", machine->name);
+    CLIENT_TRY(up_do(up, machine, "change the node's configuration",
+                     SSH_ARGS("run_flotilla", "cluster", "configure", "public",
+                              machine->stays_private ? "false" : "true", "http-names", names,
+                              has_tls ? NULL : "http-tls", up_format(up, ":%s", port)),
+                     UP_NO_INPUT));
     return up_wait(up, machine, token_obstacle);
 }
 
@@ -379,7 +429,7 @@ static int expose_machine(struct up *up, struct up_machine *machine)
 /* Sends a request from the user's machine, as later commands will. */
 static int verify_machine(struct up *up, struct up_machine *machine)
 {
-    const char *address = api_address(up, machine);
+    const char *address = up_api_address(up, machine);
     const char *gap = client_text(machine->status, "not_isolated");
     if (gap[0] != '\0') {
         return up_fail(up, machine, "services are not isolated: %s", gap);
@@ -400,30 +450,40 @@ static int verify_machine(struct up *up, struct up_machine *machine)
                    up_errors(up, &up->local));
 }
 
-static void print_summary(struct up *up)
+static int finish_machine(struct up *up, struct up_machine *machine)
 {
-    const json_t *status = up->first->status;
-    const char *unlisted = up_unlisted_members(up, status);
+    CLIENT_TRY(up_wait(up, machine, token_obstacle));
+    CLIENT_TRY(up_do(up, machine, "update the firewall", SSH_ARGS("update_firewall"), UP_NO_INPUT));
+    return verify_machine(up, machine);
+}
+
+void up_print_cluster(struct up *up, const char *result)
+{
     struct err_note tolerance;
-    uint32_t nodes = 0;
-    uint32_t voters = 0;
-    JSON_IN_FOREACH (member, json_object_get(status, "members")) {
-        nodes += strcmp(client_text(member, "role"), "none") != 0 ? 1 : 0;
-        voters += strcmp(client_text(member, "role"), "voter") == 0 ? 1 : 0;
+    up_read_status(up, up->first);
+    const struct join_quorums quorums = join_read_quorums(up->first->status);
+    const char *unlisted = up_unlisted_members(up, up->first->status);
+    (void)join_describe_tolerance(&quorums, &tolerance);
+    up_print("\n%s. %s.", result,
+             up->first->status != NULL ? tolerance.text : "The cluster's status cannot be read");
+    if (!quorums.is_settled) {
+        up_print("Votes or replicas are still moving: see flotilla members ls and flotilla groups "
+                 "ls.");
     }
-    (void)join_describe_tolerance(
-        nodes, voters, (uint32_t)client_number(json_object_get(status, "groups"), "fewest_voters"),
-        &tolerance);
-    up_print("\nThe cluster is ready. %s.", tolerance.text);
     UP_MACHINES_FOREACH(machine, up)
     {
         up_print("  %s  %s  %s", client_text(json_object_get(machine->status, "node"), "name"),
-                 machine->name, api_address(up, machine));
+                 machine->name, up_api_address(up, machine));
     }
     if (unlisted[0] != '\0') {
         up_print("These members were not listed, and were neither checked nor changed: %s",
                  unlisted);
     }
+}
+
+static void print_summary(struct up *up)
+{
+    up_print_cluster(up, "The cluster is ready");
     up_print("Commands now use this cluster, through the context \"%s\".\n"
              "Next: point your domain at the machines, and in your project run flotilla init "
              "--host DOMAIN, "
@@ -431,9 +491,41 @@ static void print_summary(struct up *up)
              up->context_name);
 }
 
+static int add_to_context(struct up *up, const struct up_machine *machine)
+{
+    struct context context = {0};
+    struct err_note note = {{0}};
+    enum err err = context_load(up->context_name, &context, &note);
+    if (err == ERR_OK) {
+        context.addrs = up_list_add(up, context.addrs, up_api_address(up, machine));
+        context.machines = up_list_add(up, context.machines, machine->name);
+        err = context_save(&context, &note);
+    }
+    context_done(&context);
+    return err == ERR_OK ? CLIENT_OK : up_fail(up, NULL, "cannot save the context: %s", note.text);
+}
+
+int up_add_to_cluster(struct up *up, struct up_machine *machine)
+{
+    up->options.open_service_ports = true;
+    UP_MACHINES_FOREACH(other, up)
+    {
+        up->options.open_service_ports &= up_first(other->facts, "firewall")[0] == '\0';
+    }
+    machine->stays_private = !has_public_member(up);
+    CLIENT_TRY(up_install(up, machine, 1));
+    CLIENT_TRY(set_up_firewalls(up));
+    CLIENT_TRY(join_machine(up, machine));
+    CLIENT_TRY(expose_machine(up, machine));
+    CLIENT_TRY(up_do(up, machine, "take a backup with flotilla-backup.service",
+                     SSH_ARGS("take_first_backup"), UP_NO_INPUT));
+    CLIENT_TRY(add_to_context(up, machine));
+    return finish_machine(up, machine);
+}
+
 static int set_up_nodes(struct up *up)
 {
-    CLIENT_TRY(up_install(up));
+    CLIENT_TRY(up_install(up, up->machines, up->count));
     CLIENT_TRY(set_up_firewalls(up));
     CLIENT_TRY(prepare_first(up));
     CLIENT_TRY(set_up_tokens_and_context(up));
@@ -448,10 +540,7 @@ static int set_up_nodes(struct up *up)
     CLIENT_TRY(up_set_defaults(up));
     UP_MACHINES_FOREACH(machine, up)
     {
-        CLIENT_TRY(up_wait(up, machine, token_obstacle));
-        CLIENT_TRY(
-            up_do(up, machine, "update the firewall", SSH_ARGS("update_firewall"), UP_NO_INPUT));
-        CLIENT_TRY(verify_machine(up, machine));
+        CLIENT_TRY(finish_machine(up, machine));
     }
     return CLIENT_OK;
 }

@@ -97,6 +97,7 @@ struct doctor_cluster {
     /* This field and the fields before `count` come from the running node's status. */
     bool has_leader;
     uint32_t group_voters; /* lowest voter count of any data group; 0 if there are no data groups */
+    uint32_t group_tolerance; /* the node failures that every data group survives */
     uint32_t level;
     uint32_t level_known; /* highest feature level that all members' binaries support */
     size_t count;

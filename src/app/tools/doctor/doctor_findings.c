@@ -497,8 +497,12 @@ static void check_voters_and_fault_tolerance(struct findings_builder *j)
             away++;
         }
     }
-    bool is_safe = join_describe_tolerance((uint32_t)cluster->count, voters, cluster->group_voters,
-                                           &tolerance);
+    const struct join_quorums quorums = {.nodes = (uint32_t)cluster->count,
+                                         .voters = voters,
+                                         .live_voters = voters - away,
+                                         .group_voters = cluster->group_voters,
+                                         .group_tolerance = cluster->group_tolerance};
+    bool is_safe = join_describe_tolerance(&quorums, &tolerance);
     if (!j->facts->answers) {
         add_finding(j, DOCTOR_SKIPPED, "members_unseen",
                     "cannot check the leader, the voters or the feature version");
@@ -510,8 +514,8 @@ static void check_voters_and_fault_tolerance(struct findings_builder *j)
     } else if (away > 0) {
         add_finding(j, DOCTOR_WARN, "voters_away", "of %u voters, %u cannot be reached", voters,
                     away);
-        set_advice(
-            j, "restart those nodes; if one is permanently lost, run flotilla members remove NODE");
+        set_advice(j, "restart those nodes; if one is permanently lost, run flotilla cluster "
+                      "replace NODE root@NEW, or flotilla cluster remove NODE");
         set_duplicate_of(j, loss);
     } else if (!is_safe && cluster->count > 1) {
         add_finding(j, DOCTOR_WARN, "bears_nothing", "%s", tolerance.text);

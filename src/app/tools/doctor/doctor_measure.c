@@ -5,6 +5,7 @@
 #include "client/client.h"
 #include "cluster_server/build_version.h"
 #include "container/container.h"
+#include "join/join.h"
 #include "local_node/local_node.h"
 #include "peers/peers_join.h"
 #include "ports/ports.h"
@@ -126,9 +127,10 @@ static void read_members_from_status(struct measurement_context *e)
     struct doctor_cluster *cluster = &e->facts->cluster;
     const json_t *rows = json_object_get(e->status, "members");
     const json_t *level = json_object_get(e->status, "level");
-    const json_t *groups = json_object_get(e->status, "groups");
+    const struct join_quorums quorums = join_read_quorums(e->status);
     cluster->has_leader = json_is_true(json_object_get(e->status, "known_leader"));
-    cluster->group_voters = (uint32_t)client_number(groups, "fewest_voters");
+    cluster->group_voters = quorums.group_voters;
+    cluster->group_tolerance = quorums.group_tolerance;
     cluster->level = (uint32_t)client_number(level, "level");
     cluster->level_known = (uint32_t)client_number(level, "known");
     for (size_t i = 0; i < json_array_size(rows) && cluster->count < DOCTOR_MEMBERS_MAX; i++) {

@@ -240,15 +240,53 @@ static int reset_node_with_join_settings(struct join_context *ctx, const char *m
 
 /* ---- waiting --------------------------------------------------------------------------------- */
 
+struct join_quorums join_read_quorums(const json_t *status)
+{
+    const json_t *groups = json_object_get(status, "groups");
+    struct join_quorums quorums = {.group_voters = (uint32_t)client_number(groups, "fewest_voters"),
+                                   .group_tolerance =
+                                       (uint32_t)client_number(groups, "failure_tolerance")};
+    uint32_t candidates = 0;
+    uint32_t unreachable = 0;
+    bool lacks_messages = false;
+    JSON_IN_FOREACH (member, json_object_get(status, "members")) {
+        const bool votes = strcmp(client_text(member, "role"), "voter") == 0;
+        const bool is_alive = strcmp(client_text(member, "state"), "alive") == 0;
+        if (strcmp(client_text(member, "role"), "none") == 0) {
+            continue;
+        }
+        quorums.nodes++;
+        quorums.voters += votes ? 1 : 0;
+        quorums.live_voters += votes && is_alive ? 1 : 0;
+        unreachable += is_alive ? 0 : 1;
+        candidates += !votes && is_alive && strcmp(client_text(member, "wish"), "voter") == 0;
+        lacks_messages |= is_alive && client_number(member, "incomplete_replicas") > 0;
+        if (strcmp(client_text(member, "state"), "unseen") == 0) {
+            (void)snprintf(quorums.unreachable, sizeof(quorums.unreachable), "%s",
+                           client_text(member, "name"));
+        }
+    }
+    /* A node of an earlier version does not count the groups' live voters, so assume the worst. */
+    if (json_object_get(groups, "failure_tolerance") == NULL &&
+        quorums.group_voters > 2 * unreachable) {
+        quorums.group_tolerance = (quorums.group_voters - 1) / 2 - unreachable;
+    }
+    /* A group also reports "settled" before the leader has given it other replicas. */
+    const bool is_spread = quorums.voters < 3 || quorums.group_voters == 0 || unreachable > 0 ||
+                           quorums.group_tolerance > 0;
+    /* Nodes are promoted only if that makes the number of voters odd. */
+    const bool has_all_voters = candidates <= quorums.voters % 2 || quorums.voters >= 5;
+    quorums.is_settled = has_all_voters && is_spread && !lacks_messages &&
+                         client_number(groups, "settled") == client_number(groups, "count");
+    return quorums;
+}
+
 /* The state of the cluster according to the new node's status. */
 struct join_progress {
     char name[NODE_NAME_MAX];
     bool answers;
     bool is_member;
-    bool is_settled; /* true once all possible voters are assigned and the data groups are placed */
-    uint32_t nodes;
-    uint32_t voters;
-    uint32_t group_voters;
+    struct join_quorums quorums;
 };
 
 static struct join_progress fetch_join_progress(const struct join_context *ctx)
@@ -257,27 +295,13 @@ static struct join_progress fetch_join_progress(const struct join_context *ctx)
     struct join_progress seen = {
         .answers = local_node_api_get(ctx->node, "/v1/flotilla/status", &status) == 200};
     const json_t *node = json_object_get(status, "node");
-    const json_t *members = json_object_get(status, "members");
-    const json_t *groups = json_object_get(status, "groups");
-    uint32_t willing = 0;
     (void)snprintf(seen.name, sizeof(seen.name), "%s", client_text(node, "name"));
-    JSON_IN_FOREACH (member, members) {
-        const char *role = client_text(member, "role");
-        if (role[0] != '\0' && strcmp(role, "none") != 0) {
-            seen.nodes++;
-            seen.voters += strcmp(role, "voter") == 0 ? 1 : 0;
-            willing += strcmp(client_text(member, "wish"), "voter") == 0 ? 1 : 0;
-            seen.is_member =
-                seen.is_member || client_number(member, "id") == client_number(node, "id");
-        }
+    JSON_IN_FOREACH (member, json_object_get(status, "members")) {
+        seen.is_member |= client_number(member, "id") == client_number(node, "id") &&
+                          strcmp(client_text(member, "role"), "none") != 0;
     }
     seen.is_member = seen.is_member && json_is_true(json_object_get(status, "known_leader"));
-    seen.group_voters = (uint32_t)client_number(groups, "fewest_voters");
-    /* A group also reports "settled" before the leader has given it more replicas, so check the
-     * replica count too. */
-    bool is_spread = seen.voters < 3 || seen.group_voters == 0 || seen.group_voters >= 3;
-    seen.is_settled = (seen.voters + 2 > willing || seen.voters >= 5) && is_spread &&
-                      client_number(groups, "settled") == client_number(groups, "count");
+    seen.quorums = join_read_quorums(status);
     json_decref(status);
     return seen;
 }
@@ -301,19 +325,20 @@ static int await_membership(struct join_context *ctx)
             ctx->own_text);
     }
     ctx->deadline = loop_clock() + SETTLING;
-    while (!seen.is_settled && join_sleep_between_polls(ctx)) {
+    while (!seen.quorums.is_settled && join_sleep_between_polls(ctx)) {
         struct join_progress next = fetch_join_progress(ctx);
         seen = next.is_member ? next : seen;
     }
     struct err_note tolerance;
-    (void)join_describe_tolerance(seen.nodes, seen.voters, seen.group_voters, &tolerance);
+    (void)join_describe_tolerance(&seen.quorums, &tolerance);
     (void)printf("This machine is now the member %s.\n"
                  "%s.\n"
                  "%s",
                  seen.name, tolerance.text,
-                 seen.is_settled ? ""
-                                 : "Replication and promotion to voter may still be in progress: "
-                                   "see flotilla groups ls and flotilla members ls.\n");
+                 seen.quorums.is_settled
+                     ? ""
+                     : "Replication and promotion to voter may still be in progress: "
+                       "see flotilla groups ls and flotilla members ls.\n");
     return CLIENT_OK;
 }
 

@@ -12,7 +12,10 @@
 #ifndef JOIN_JOIN_H
 #define JOIN_JOIN_H
 
+#include "member/member.h"
 #include "peers/peers_join.h"
+
+#include <jansson.h>
 
 struct join_options {
     const char *config;
@@ -30,6 +33,20 @@ int join_init_secret(const struct join_options *options);
  * member. */
 int join_run(const struct join_options *options, const char *address);
 
+/* The voters of a cluster and of its data groups. */
+struct join_quorums {
+    uint32_t nodes;
+    uint32_t voters;
+    uint32_t live_voters;
+    uint32_t group_voters;    /* the fewest voters of any data group; 0 if there are no groups */
+    uint32_t group_tolerance; /* the node failures that every data group survives */
+    char unreachable[MEMBER_NAME_MAX + 1]; /* the name of an unreachable member, or "" */
+    bool is_settled; /* no vote, replica or message is still on its way to a node */
+};
+
+/* Reads a response to /v1/flotilla/status, which may be NULL. */
+struct join_quorums join_read_quorums(const json_t *status);
+
 /* ---- join_precheck.c: pure functions --------------------------------------------------------- */
 
 /* Describes the machine that wants to join. */
@@ -45,10 +62,8 @@ struct join_candidate {
  * ERR_EXISTS if it is already a member, and otherwise an error with a note that says what to do. */
 ERR_CHECKED enum err join_precheck(const struct join_candidate *self,
                                    const struct peers_look *cluster, struct err_note *note);
-/* Writes a sentence that says how many failures a cluster with `nodes` members and `voters` voters
- * tolerates. `group_voters` is the lowest voter count of any data group, or 0 if there are no data
- * groups. Returns false if the cluster or a data group cannot tolerate any failure. */
-bool join_describe_tolerance(uint32_t nodes, uint32_t voters, uint32_t group_voters,
-                             struct err_note *ret_sentence);
+/* Writes a sentence that says how many further node failures the cluster tolerates, and what to do
+ * about an unreachable member. Returns false if the cluster or a data group tolerates none. */
+bool join_describe_tolerance(const struct join_quorums *quorums, struct err_note *ret_sentence);
 
 #endif

@@ -185,8 +185,8 @@ static int prepare_node_to_accept_joins(struct join_context *ctx, const char *wo
     const struct local_node_setting_change settings[] = {
         {"peers", NULL}, {"peer-listen", ctx->own_text}, {"secret-file", node->secret_path}};
     if (changes) {
-        CLIENT_TRY(check_no_other_members(
-            ctx, "to change its address, see \"Moving a node\" in docs/guides/members.md"));
+        CLIENT_TRY(
+            check_no_other_members(ctx, "to change its address, see docs/guides/addresses.md"));
         CLIENT_TRY(join_prepare_settings(ctx, settings, 3));
         CLIENT_TRY(join_write_secret_and_settings(ctx));
         if (!net_addr_eq(&present, &ctx->own)) {

@@ -68,20 +68,28 @@ enum err join_precheck(const struct join_candidate *self, const struct peers_loo
     return check_member_conflicts(self, cluster, note);
 }
 
-bool join_describe_tolerance(uint32_t nodes, uint32_t voters, uint32_t group_voters,
-                             struct err_note *ret_sentence)
+static bool describe_quorums(const struct join_quorums *quorums, struct err_note *ret_sentence)
 {
-    uint32_t borne = voters > 0 ? (voters - 1) / 2 : 0;
-    uint32_t group_borne = group_voters > 0 ? (group_voters - 1) / 2 : borne;
-    if (borne > 0 && group_borne == 0) {
+    const uint32_t nodes = quorums->nodes;
+    const uint32_t voters = quorums->voters;
+    const uint32_t live = quorums->live_voters;
+    const uint32_t tolerance = live > voters / 2 ? live - voters / 2 - 1 : 0;
+    const uint32_t group_tolerance =
+        quorums->group_voters > 0 ? quorums->group_tolerance : tolerance;
+    if (tolerance > 0 && group_tolerance == 0) {
         (void)err_note_set(ret_sentence, ERR_OK,
-                           "%u nodes, %u voters, but a data group has fewer than three replicas "
+                           "%u nodes, %u voters, but a data group has fewer than three %sreplicas "
                            "and cannot tolerate a node failure",
-                           nodes, voters);
-    } else if (borne > 0) {
+                           nodes, voters, quorums->group_voters < 3 ? "" : "reachable ");
+    } else if (tolerance > 0) {
         (void)err_note_set(ret_sentence, ERR_OK, "%u nodes, %u voters: the cluster tolerates %s%s",
-                           nodes, voters, borne == 1 ? "one node failure" : "two node failures",
-                           group_borne < borne ? ", but its queues tolerate only one" : "");
+                           nodes, voters, tolerance == 1 ? "one node failure" : "two node failures",
+                           group_tolerance < tolerance ? ", but its queues tolerate only one" : "");
+    } else if (live < voters) {
+        (void)err_note_set(ret_sentence, ERR_OK,
+                           "%u nodes, but only %u of %u voters are reachable: the cluster cannot "
+                           "tolerate a node failure",
+                           nodes, live, voters);
     } else if (nodes <= 2) {
         (void)err_note_set(ret_sentence, ERR_OK,
                            "%s cannot tolerate a node failure; that requires three nodes",
@@ -92,5 +100,18 @@ bool join_describe_tolerance(uint32_t nodes, uint32_t voters, uint32_t group_vot
             "%u nodes, but fewer than three voters: the cluster cannot tolerate a node failure",
             nodes);
     }
-    return borne > 0 && group_borne > 0;
+    return tolerance > 0 && group_tolerance > 0;
+}
+
+bool join_describe_tolerance(const struct join_quorums *quorums, struct err_note *ret_sentence)
+{
+    const bool is_tolerant = describe_quorums(quorums, ret_sentence);
+    if (quorums->unreachable[0] != '\0') {
+        const struct err_note first = *ret_sentence;
+        (void)err_note_set(
+            ret_sentence, ERR_OK,
+            "%s. A member is unreachable: start it, or run flotilla cluster remove %s", first.text,
+            quorums->unreachable);
+    }
+    return is_tolerant;
 }

@@ -21,8 +21,8 @@
       IS_PUBLIC | IS_NODE | AFTER_QUORUM,                                                          \
       "{subject} is unreachable",                                                                  \
       "The node does not respond at {address}: {detail}.",                                         \
-      "Run \"flotilla doctor\" on that machine. If it is lost for good, run \"flotilla members "   \
-      "remove {subject}\".")                                                                       \
+      "Run \"flotilla doctor\" on that machine. If it is lost for good, run \"flotilla cluster "   \
+      "replace {subject} root@NEW\" or \"flotilla cluster remove {subject}\".")                    \
     X(PROBLEM_NODE_ISOLATED, "node_isolated", NODE, CRITICAL, 20,                                  \
       IS_LOCAL | IS_PUBLIC | AFTER_QUORUM | AFTER_NODE,                                            \
       "{subject} receives no updates from a leader",                                               \

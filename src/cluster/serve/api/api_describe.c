@@ -90,7 +90,8 @@ struct data_group_availability_counts {
     uint64_t settled;
     uint64_t waiting;
     uint64_t lost;
-    uint64_t fewest_voters; /* minimum over the founded groups; 0 if there are none */
+    uint64_t fewest_voters;     /* minimum over the founded groups; 0 if there are none */
+    uint64_t failure_tolerance; /* the same minimum, of the live voters beyond a quorum */
 };
 
 static enum err collect_member_disk(void *context, const struct member *member)
@@ -181,6 +182,17 @@ static bool has_live_leader(const struct data_group_availability_counts *summary
     return false;
 }
 
+static bool is_disk_alive(const struct data_group_availability_counts *summary,
+                          const struct group_member *member)
+{
+    for (size_t i = 0; i < summary->disk_count; i++) {
+        if (summary->disks[i].node == member->node) {
+            return summary->disks[i].alive && summary->disks[i].storage_id == member->storage_id;
+        }
+    }
+    return false;
+}
+
 static enum err add_group_to_summary(void *context, const struct group *group)
 {
     struct data_group_availability_counts *summary = context;
@@ -192,8 +204,15 @@ static enum err add_group_to_summary(void *context, const struct group *group)
     summary->waiting += availability == GROUP_WAITS ? 1 : 0;
     summary->lost += availability == GROUP_LOST ? 1 : 0;
     uint64_t voters = 0;
+    uint64_t live = 0;
     for (uint32_t i = 0; group->state == GROUP_SERVING && i < group->seen.member_count; i++) {
-        voters += group->seen.members[i].role == RAFT_VOTER ? 1 : 0;
+        const struct group_member *member = &group->seen.members[i];
+        voters += member->role == RAFT_VOTER ? 1 : 0;
+        live += member->role == RAFT_VOTER && is_disk_alive(summary, member) ? 1 : 0;
+    }
+    const uint64_t tolerance = live > voters / 2 ? live - voters / 2 - 1 : 0;
+    if (voters > 0 && (summary->fewest_voters == 0 || tolerance < summary->failure_tolerance)) {
+        summary->failure_tolerance = tolerance;
     }
     if (voters > 0 && (summary->fewest_voters == 0 || voters < summary->fewest_voters)) {
         summary->fewest_voters = voters;
@@ -225,6 +244,7 @@ enum err api_write_group_summary(struct json_out *out, struct table_txn *txn)
     json_out_field_u64(out, "waiting", summary.waiting);
     json_out_field_u64(out, "lost", summary.lost);
     json_out_field_u64(out, "fewest_voters", summary.fewest_voters);
+    json_out_field_u64(out, "failure_tolerance", summary.failure_tolerance);
     json_out_object_end(out);
     return err;
 }

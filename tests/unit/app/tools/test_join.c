@@ -170,22 +170,55 @@ static void a_failed_precheck_suggests_a_fix(void **state)
     assert_precheck((struct join_candidate){0}, &cluster, ERR_UNSUPPORTED, "install");
 }
 
+static void assert_tolerance(struct join_quorums quorums, bool is_tolerant, const char *text)
+{
+    struct err_note sentence;
+    assert_int_equal(join_describe_tolerance(&quorums, &sentence), is_tolerant);
+    assert_non_null(strstr(sentence.text, text));
+}
+
+/* The arguments are the numbers of struct join_quorums, in their order. */
+#define QUORUMS(...) ((struct join_quorums){__VA_ARGS__, "", true})
+
 static void only_voters_add_failure_tolerance(void **state)
 {
     (void)state;
-    struct err_note sentence;
-    assert_false(join_describe_tolerance(2, 1, 1, &sentence));
-    assert_non_null(strstr(sentence.text, "A 2-node cluster cannot tolerate a node failure"));
-    assert_false(join_describe_tolerance(3, 1, 3, &sentence));
-    assert_non_null(strstr(sentence.text, "cannot tolerate a node failure"));
-    assert_false(join_describe_tolerance(3, 3, 1, &sentence));
-    assert_non_null(strstr(sentence.text, "a data group has fewer than three replicas"));
-    assert_true(join_describe_tolerance(4, 3, 0, &sentence));
-    assert_non_null(strstr(sentence.text, "tolerates one node failure"));
-    assert_true(join_describe_tolerance(5, 5, 3, &sentence));
-    assert_non_null(strstr(sentence.text, "two node failures, but its queues tolerate only one"));
-    assert_true(join_describe_tolerance(5, 5, 5, &sentence));
-    assert_null(strstr(sentence.text, "queues"));
+    assert_tolerance(QUORUMS(2, 1, 1, 1, 0), false, "A 2-node cluster cannot tolerate a node");
+    assert_tolerance(QUORUMS(3, 1, 1, 3, 1), false, "cannot tolerate a node failure");
+    assert_tolerance(QUORUMS(3, 3, 3, 1, 0), false, "a data group has fewer than three replicas");
+    assert_tolerance(QUORUMS(4, 3, 3, 0, 0), true, "tolerates one node failure");
+    assert_tolerance(QUORUMS(5, 5, 5, 3, 1), true, "failures, but its queues tolerate only one");
+    assert_tolerance(QUORUMS(5, 5, 5, 5, 2), true, "tolerates two node failures");
+}
+
+/* Returns the quorums of four members, of which n1 to n3 vote. */
+static struct join_quorums quorums_without(int unreachable, const char *groups)
+{
+    json_t *status = json_pack("{s[] so}", "members", "groups", json_loads(groups, 0, NULL));
+    for (int id = 1; id <= 4; id++) {
+        json_array_append_new(json_object_get(status, "members"),
+                              json_pack("{so ss ss}", "name", json_sprintf("n%d", id), "role",
+                                        id < 4 ? "voter" : "learner", "state",
+                                        id == unreachable ? "unseen" : "alive"));
+    }
+    const struct join_quorums quorums = join_read_quorums(status);
+    json_decref(status);
+    return quorums;
+}
+
+static void an_unreachable_voter_adds_no_failure_tolerance(void **state)
+{
+    const char *const whole = "{\"fewest_voters\": 3, \"failure_tolerance\": 1}";
+    const char *const degraded = "{\"fewest_voters\": 3, \"failure_tolerance\": 0}";
+    const char *const of_old_node = "{\"fewest_voters\": 3}";
+    (void)state;
+    assert_tolerance(quorums_without(3, whole), false, "only 2 of 3 voters are reachable");
+    assert_tolerance(quorums_without(3, whole), false, "flotilla cluster remove n3");
+    assert_tolerance(quorums_without(4, whole), true, "tolerates one node failure");
+    assert_tolerance(quorums_without(4, degraded), false, "fewer than three reachable replicas");
+    assert_tolerance(quorums_without(4, of_old_node), false, "fewer than three reachable replicas");
+    assert_tolerance(quorums_without(0, of_old_node), true, "tolerates one node failure");
+    assert_tolerance(QUORUMS(5, 5, 4, 5, 1), true, "tolerates one node failure");
 }
 
 /* ---- the doctor ------------------------------------------------------------------------------ */
@@ -440,6 +473,7 @@ int main(void)
         cmocka_unit_test(a_node_that_was_used_at_the_last_moment_is_kept_with_its_secret),
         cmocka_unit_test(a_failed_precheck_suggests_a_fix),
         cmocka_unit_test(only_voters_add_failure_tolerance),
+        cmocka_unit_test(an_unreachable_voter_adds_no_failure_tolerance),
         cmocka_unit_test(doctor_reports_machine_problems),
         cmocka_unit_test(doctor_reports_cluster_problems),
         cmocka_unit_test(doctor_shows_a_listed_problem_once),
