@@ -16,6 +16,7 @@ MINUTES ?= 10
 MUTANT_MINUTES ?= 2
 ARCH =
 BEFORE = HEAD~1
+RELEASE = 0ae66464
 VM =
 SUBSYSTEM =
 DATA =
@@ -48,7 +49,7 @@ Packaging and maintenance:
   check-package         Install, upgrade (from BEFORE=HEAD~1) and purge the package; DEBIAN=13, VM=1 for qemu
   check-package-wire    Run the wire tests against the package's optimized binary
   check-cluster-up      Run cluster up and cluster upgrade on machines with systemd and sshd
-  check-tutorial        Run the README's five commands and the tutorial on fresh machines; STORY=readme or tutorial
+  check-tutorial        Run the README's five commands and the tutorial on fresh machines; STORY=readme, upgrade or tutorial
   check-restore         Destroy the shop's three machines, and restore it on three new ones
   check-arm64           Run the arm64 package under qemu-user, in a cluster with two native nodes
   instruction-baseline  Accept the current instruction counts as the baseline of ./test instructions
@@ -563,11 +564,11 @@ check-package:
 	tests/package/check $(if $(VM),--vm) "$$(tools/deb '' $(BEFORE))" "$$(tools/deb)"
 
 check-cluster-up:
-	tests/package/cluster_up.py "$$(tools/deb)" "$$(tools/deb '' 472fc8fa)" $(STORY)
+	tests/package/cluster_up.py "$$(tools/deb)" "$$(tools/deb '' $(RELEASE))" $(STORY)
 
 check-tutorial:
 	PREFIX=build/installed ./install
-	tests/package/tutorial.py build/installed $(STORY)
+	tests/package/tutorial.py build/installed "$$(tools/deb '' $(RELEASE))" $(STORY)
 
 check-restore: $(MESON_BUILD)
 	ninja -C build flotilla

@@ -140,6 +140,19 @@ def a_machine_with_other_data_is_rejected_and_an_empty_one_is_added():
     serves_hello(4)
 
 
+def a_running_machine_is_removed():
+    has(laptop("flotilla cluster remove root@m1"), "3 nodes, 3 voters: the cluster tolerates one node failure")
+    m[1].sh("! systemctl is-active flotilla && ! pgrep -f 'flotilla[-]shim|http[.]server'")
+    has(laptop("cat .config/flotilla/contexts/*"), '"root@m2,root@m3,root@m4"')
+    serves_hello(4)
+
+
+def a_machine_that_was_installed_again_replaces_itself():
+    site.boot(4)
+    has(laptop("flotilla cluster replace root@m4 root@m4 --no-runtimes"), "3 nodes, 3 voters: the cluster tolerates one node failure")
+    serves_hello(4)
+
+
 def machines_with_only_public_addresses_get_the_static_binary():
     static = pathlib.Path(PACKAGE.removesuffix(".deb").replace("flotilla_", "flotilla-static_"))
     if not static.exists():
@@ -186,7 +199,6 @@ def a_released_cluster_is_not_upgraded_while_a_member_is_down():
     m[1].sh("flotilla invite --peer-listen 10.0.0.1; flotilla kv put old 1; flotilla deploy - --no-watch", given=HELLO)
     for number in (2, 3):
         m[number].sh("flotilla join 10.0.0.1 --secret-file -", given=m[1].sh("cat /etc/flotilla/secret"))
-    has(laptop(f"{UP} root@m1 root@m2 root@m3", 1), "run flotilla cluster upgrade first")
     m[3].sh("systemctl stop flotilla")
     has(laptop("flotilla cluster upgrade root@m1 root@m2 root@m3 --timeout 5s", 1), "nothing was changed")
     m[3].sh("systemctl start flotilla")
@@ -199,14 +211,13 @@ def an_upgrade_stops_at_the_first_problem_and_resumes():
     m[2].sh("sed -i /unknown-key/d /etc/flotilla/flotilla.yaml")
     output = laptop("flotilla cluster upgrade root@m1 root@m2 root@m3 --from new.deb")
     print("".join(f"# {line}\n" for line in output.splitlines()), end="")
-    has(output, "still at feature version 3 of 5", "members level --raise")
+    has(output, "still at feature version 4 of 5", "members level --raise")
 
 
 def a_cluster_that_was_made_by_hand_is_secured_from_one_of_its_machines():
     m[1].sh("install -m 600 /dev/stdin .ssh/id_ed25519; rm .ssh/authorized_keys; echo 'StrictHostKeyChecking accept-new' >.ssh/config",
             given=laptop("cat .ssh/id_ed25519"))
     command = f"flotilla cluster up {ACME} --no-runtimes root@m1 root@m2 root@m3"
-    has(m[1].sh(command, 1), "members level --raise")
     m[1].sh("flotilla members level --raise")
     has(m[1].sh(command, 1), "Clients without a token are denied", "--yes")
     m[2].sh("flotilla kv get old")
@@ -214,14 +225,15 @@ def a_cluster_that_was_made_by_hand_is_secured_from_one_of_its_machines():
     m[2].sh("! flotilla kv get old")
     serves_hello(2)
     output = m[1].sh("flotilla cluster upgrade")
-    check("Upgrading" not in output and "at feature version 4" in output, output)
+    check("Upgrading" not in output and "at feature version 5" in output, output)
 
 
 STORIES = {
     "fresh": [a_firewall_stops_the_command_and_its_advice_opens_the_ports, an_interrupted_run_is_resumed_at_every_step,
               the_cluster_is_secured_and_ready_for_a_deployment, a_second_run_changes_nothing,
               another_user_gets_a_context_through_aliases_sudo_and_a_jump_host, off_site_backups_are_scheduled,
-              a_machine_with_other_data_is_rejected_and_an_empty_one_is_added],
+              a_machine_with_other_data_is_rejected_and_an_empty_one_is_added, a_running_machine_is_removed,
+              a_machine_that_was_installed_again_replaces_itself],
     "static": [machines_with_only_public_addresses_get_the_static_binary],
     "firewall": [the_ports_of_services_are_open_to_members_only],
     "released": [a_released_cluster_is_not_upgraded_while_a_member_is_down, an_upgrade_stops_at_the_first_problem_and_resumes,

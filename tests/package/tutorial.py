@@ -1,7 +1,10 @@
 #!/usr/bin/env python3
 """Runs README.md's five commands for a new Django project, and all of docs/getting-started.md for a new Spring Boot project.
 
-tutorial.py PREFIX [STORY...]: prints TAP, with every command, its output and its duration. PREFIX is where ./install has put its files.
+A redirect, a replaced machine and an upgrade follow the five commands.
+
+tutorial.py PREFIX RELEASED.deb [STORY...]: prints TAP, with every command, its output and its duration. PREFIX is where ./install has
+put its files. The story "upgrade" begins with the package of the last release instead.
 The stories are the keys of STORIES. Each has fresh machines, and its cases continue where the last ended. Needs root, and access to
 PyPI and Maven Central to fill the laptop's caches.
 
@@ -27,9 +30,24 @@ import rig
 from rig import check, wait_until
 
 PREFIX = pathlib.Path(sys.argv[1]).resolve()
+RELEASED = pathlib.Path(sys.argv[2]).resolve()
 TUTORIAL = "docs/getting-started.md"
 HOST, ACME_HOST, WEBHOOK_HOST = "shop.example.com", "acme-v02.api.letsencrypt.org", "hooks.example.com"
 DEBIAN = {"a": "12", "b": "13", "c": "12"}
+NUMBERS = {"a": 1, "b": 2, "c": 3, "d": 4}  # d is the replacement of c
+PUBLISHED = """name: published
+run: python3 -m http.server --bind $HOST --directory /usr/share/doc $PORT
+publish: ["15432:8080"]
+scale: 3
+rollout: {healthy: 0s}
+"""
+# Prints a line for each process of the service above: whether it has the node's user, and whether it can read the cluster secret.
+ISOLATION = """for pid in $(pgrep -f '^[^ ]*python3 -m http.server'); do
+    uid=$(stat -c %u /proc/$pid)
+    [ $uid != $(id -u flotilla) ] && ! nsenter -t $pid -m -S $uid -G $(stat -c %g /proc/$pid) test -r /etc/flotilla/secret &&
+        echo isolated || echo exposed
+done
+"""
 CACHE = pathlib.Path(os.environ.get("DEB_DIR", manual.ROOT / "build/deb")) / "tutorial"  # /packages/tutorial on the machines
 INTERNET = f"""import http.server, ssl, urllib.request
 class Handler(http.server.BaseHTTPRequestHandler):
@@ -68,14 +86,15 @@ public class ShopApplication {
 """}
 
 
-def fill_caches() -> None:
+def fill_caches(with_spring: bool) -> None:
     if not (CACHE / "wheels").exists():
         with tempfile.TemporaryDirectory() as directory:
             subprocess.run([sys.executable, "-m", "pip", "download", "--quiet", "--dest", f"{directory}/wheels", "--only-binary=:all:",
                             "--python-version=3.11", "django", "gunicorn", "whitenoise", "uv"], check=True)
             CACHE.mkdir(exist_ok=True)
             subprocess.run(["mv", f"{directory}/wheels", CACHE], check=True)
-    if not (CACHE / "spring/target/shop-0.0.1-SNAPSHOT.jar.original").exists():
+    (CACHE / "maven").mkdir(exist_ok=True)
+    if with_spring and not (CACHE / "spring/target/shop-0.0.1-SNAPSHOT.jar.original").exists():
         for name, text in SPRING.items():
             (CACHE / "spring" / name).parent.mkdir(parents=True, exist_ok=True)
             (CACHE / "spring" / name).write_text(text)
@@ -87,6 +106,7 @@ class Newcomer(Site):
 
     def __init__(self) -> None:
         super().__init__(next(PREFIX.glob("lib/flotilla/dist/*.deb")))
+        self.members = list(DEBIAN)
 
     def __enter__(self) -> "Newcomer":
         try:
@@ -106,10 +126,18 @@ class Newcomer(Site):
     def field(self, name: str) -> str:
         return subprocess.check_output(["dpkg-deb", "--field", self.package, name], text=True).strip()
 
+    def install_command(self) -> None:
+        self.laptop.sh(f"rm -rf /usr/local/lib/flotilla; tar -xC /usr/local; sed -i {shlex.quote(f's|{PREFIX}|/usr/local|g')} /usr/local/bin/flotilla",
+                       given=subprocess.check_output(["tar", "-cC", PREFIX, "bin", "lib", "libexec"]))
+
+    def install_released_command(self) -> None:
+        self.laptop.sh("rm /usr/local/lib/flotilla/dist/*")
+        self.laptop.write(f"/usr/local/lib/flotilla/dist/{RELEASED.name}", RELEASED.read_bytes())
+        self.laptop.sh("dpkg-deb --fsys-tarfile /usr/local/lib/flotilla/dist/*.deb | tar -xO ./usr/bin/flotilla >/usr/local/libexec/flotilla")
+
     def set_up_laptop(self) -> None:
         self.laptop.sh(f"apt-get satisfy -qy {shlex.quote(self.field('Depends'))}; ip address del {self.laptop.private}/24 dev eth0")
-        self.laptop.sh(f"tar -xC /usr/local; sed -i {shlex.quote(f's|{PREFIX}|/usr/local|g')} /usr/local/bin/flotilla",
-                       given=subprocess.check_output(["tar", "-cC", PREFIX, "bin", "lib", "libexec"]))
+        self.install_command()
         self.laptop.sh("""ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519; echo 'StrictHostKeyChecking accept-new' >.ssh/config
             cp -r .ssh ~ann; cd ~ann; echo /source >.directory; mkdir -p .config/pip .config/uv .m2
             printf '[global]\\nno-index = true\\nfind-links = /packages/tutorial/wheels\\n' >.config/pip/pip.conf
@@ -117,15 +145,18 @@ class Newcomer(Site):
             echo '<settings><offline>true</offline></settings>' >.m2/settings.xml
             cp -r /packages/tutorial/maven .m2/repository; find .m2 -name _remote.repositories -delete; chown -R ann: .""")
 
+    def connect_to_internet(self, machine: Machine) -> None:
+        machine.sh("cat >>/etc/hosts", given=f"{self.laptop.public} {ACME_HOST} {WEBHOOK_HOST}\n")
+        machine.sh("cat >/usr/local/share/ca-certificates/internet.crt; update-ca-certificates", given=self.internet_pem)
+
     def set_up_internet(self) -> None:
         with tempfile.TemporaryDirectory() as directory:
             files = certificates.certificate(pathlib.Path(directory), "internet", others=f"DNS:{ACME_HOST},DNS:{WEBHOOK_HOST}")
             pem, key = files["pem"].read_text(), files["key"].read_text()
-        hosts = f"{self.laptop.public} {ACME_HOST} {WEBHOOK_HOST}\n"
+        self.internet_pem = pem
         for machine in self.machines.values():
-            machine.sh("cat >>/etc/hosts", given=hosts)
-            machine.sh("cat >/usr/local/share/ca-certificates/internet.crt; update-ca-certificates", given=pem)
-        self.laptop.sh("cat >>/etc/hosts", given="".join(f"{self.machines[number].public} {name}\n" for number, name in enumerate(DEBIAN, 1)))
+            self.connect_to_internet(machine)
+        self.laptop.sh("cat >>/etc/hosts", given="".join(f"203.0.113.{number} {name}\n" for name, number in NUMBERS.items()))
         for name, content in {"internet.pem": pem, "internet.key": key, "internet.py": INTERNET, "pebble.json": json.dumps({"pebble": PEBBLE}),
                               "pebble": pathlib.Path("/usr/bin/pebble").read_bytes(), "alerts": ""}.items():
             self.laptop.write(name, content)
@@ -134,8 +165,10 @@ class Newcomer(Site):
         self.laptop.sh(f"curl -fsS https://{ACME_HOST}:15000/roots/0 -o /usr/local/share/ca-certificates/pebble.crt; update-ca-certificates")
 
     def set_dns(self) -> None:
+        """Points the shop's names at the members, in place of their earlier addresses."""
+        lines = "".join(f"{self.machines[NUMBERS[name]].public} {HOST} www.{HOST} new.{HOST}\n" for name in self.members)
         for machine in self.machines.values():
-            machine.sh("cat >>/etc/hosts", given="".join(f"{self.machines[number].public} {HOST}\n" for number in (1, 2, 3)))
+            machine.sh(f"others=$(grep -vF {HOST} /etc/hosts); {{ echo \"$others\"; cat; }} >/etc/hosts", given=lines)
 
     def install(self, *packages: str) -> None:
         self.laptop.sh(f"apt-get install -qy --no-install-recommends {' '.join(packages)}")
@@ -192,7 +225,7 @@ def follow(section: str) -> None:
 
 
 def check_https() -> None:
-    for name in DEBIAN:
+    for name in site.members:
         has(site.run(f"curl -sS --connect-to ::{name}: https://{HOST}/"), "It works")
 
 
@@ -226,6 +259,71 @@ def everyday_commands_need_no_flag() -> None:
     has(site.run("flotilla status"), "shop", "3 of 3 nodes reachable")
     has(site.run("flotilla logs shop"), "gunicorn")
     has(site.run("flotilla exec shop python3 manage.py check"), "no issues")
+
+
+def check_redirect(host: str) -> None:
+    """Applies a gateway file with one redirect. The gateway must get a certificate for its host."""
+    site.run(f"echo 'routes: [{{match: {host}, redirect: \"https://{HOST}\"}}]' >~/redirect.yaml; flotilla gateway apply -f ~/redirect.yaml")
+    for name in site.members:
+        site.wait_for(f"curl -sS -o /dev/null -w '%{{redirect_url}}' --connect-to ::{name}: https://{host}/", f"^https://{HOST}")
+    check_https()
+
+
+def check_isolation() -> None:
+    for name in site.members:
+        machine = site.machines[NUMBERS[name]]
+        wait_until(f"{name} runs only isolated instances", lambda machine=machine: set(machine.sh(ISOLATION).split()) == {"isolated"}, 180, 1)
+        site.wait_for(f"curl -sS http://{name}:15432/", "Directory listing")
+
+
+def the_released_command_is_installed() -> None:
+    site.install_released_command()
+
+
+def a_service_publishes_a_port() -> None:
+    site.run(f"echo {shlex.quote(PUBLISHED)} | flotilla deploy -")
+
+
+def the_new_command_is_installed() -> None:
+    site.install_command()
+
+
+def a_redirect_keeps_the_certificates() -> None:
+    check_redirect(f"www.{HOST}")
+
+
+def a_dead_machine_is_replaced() -> None:
+    site.tool("down", site.machines.pop(NUMBERS["c"]).number)
+    site.connect_to_internet(site.boot(NUMBERS["d"]))
+    site.members = ["a", "b", "d"]
+    site.set_dns()
+    site.wait_for("flotilla status", "2 of 3 nodes reachable")
+    command = "flotilla cluster replace root@c root@d"
+    log = site.start(f"exec {command}")
+    site.wait_for(f"cat {log}", "Joining root@d", 900)
+    site.run(f"kill -KILL $(cat {log}.pid); cat {log}")
+    has(site.run(command), "3 nodes, 3 voters: the cluster tolerates one node failure")
+    site.run("flotilla restart published")
+    check_https()
+
+
+def the_cluster_is_upgraded() -> None:
+    has(site.run("flotilla cluster upgrade"), "The cluster is healthy")
+    site.run("flotilla members level --raise")
+
+
+def isolation_and_certificates_are_intact() -> None:
+    check_isolation()
+    check_redirect(f"new.{HOST}")
+    has(site.run("flotilla status"), "3 of 3 nodes reachable")
+
+
+def the_cluster_tolerates_another_failure() -> None:
+    site.tool("down", site.machines.pop(NUMBERS["a"]).number)
+    site.members.remove("a")
+    site.wait_for("flotilla kv put key 1 && echo written", "written")
+    for name in site.members:
+        site.wait_for(f"curl -sS --connect-to ::{name}: https://{HOST}/", "It works")
 
 
 def setting_up_the_cluster() -> None:
@@ -278,15 +376,21 @@ def deploying_your_own_project() -> None:
 
 
 STORIES = {
-    "readme": [five_commands_serve_a_django_project, tokens_backups_and_alerts_are_on, everyday_commands_need_no_flag],
+    "readme": [five_commands_serve_a_django_project, tokens_backups_and_alerts_are_on, everyday_commands_need_no_flag,
+               a_service_publishes_a_port, a_redirect_keeps_the_certificates, a_dead_machine_is_replaced,
+               isolation_and_certificates_are_intact, the_cluster_tolerates_another_failure],
+    "upgrade": [the_released_command_is_installed, five_commands_serve_a_django_project, a_service_publishes_a_port,
+                the_new_command_is_installed, a_redirect_keeps_the_certificates, a_dead_machine_is_replaced, the_cluster_is_upgraded,
+                isolation_and_certificates_are_intact, the_cluster_tolerates_another_failure],
     "tutorial": [the_temporary_cluster_starts, setting_up_the_cluster, deploying_a_service, automatic_rollback, testing_failover,
                  deploying_your_own_project, tokens_backups_and_alerts_are_on],
 }
 
 if __name__ == "__main__":
-    fill_caches()
+    chosen = sys.argv[3:] or list(STORIES)
+    fill_caches("tutorial" in chosen)
     failed = 0
-    for story in sys.argv[2:] or STORIES:
+    for story in chosen:
         with Newcomer() as site:
             failed |= rig.run_cases(STORIES[story])
     sys.exit(failed)
