@@ -7,16 +7,13 @@
 #include "local_node/local_node.h"
 
 #include "app_machine/app_machine.h"
-#include "fleet/fleet.h"
 #include "gossip/gossip.h"
-#include "group/group.h"
 #include "lines/labels.h"
 #include "machine/machine.h"
 #include "member/member.h"
 #include "part/part.h"
 #include "series_block/series_reader.h"
 #include "session/session.h"
-#include "setting/setting.h"
 #include "tree/tree.h"
 #include "wal/wal_inspect.h"
 
@@ -57,28 +54,22 @@ static const char *merge_user_data_findings(const char *a, const char *b)
     return a == NULL || (b != NULL && strcmp(a, UNREADABLE) == 0) ? b : a;
 }
 
-static bool is_housekeeping_command(const struct machine_command *command)
+/* True if the entry records that a node wrote it on its own. Whatever a node derives from user data
+ * follows that data in the log, or comes from the AP store. The exceptions write for a user. */
+static bool is_written_by_node(const struct machine_command *command)
 {
-    static const uint16_t KINDS[] = {MEMBER_CMD_PUT,  MEMBER_CMD_STATE, MEMBER_CMD_OBSERVED,
-                                     SETTING_CMD_PUT, GROUP_CMD_CREATE, GROUP_CMD_OBSERVED,
-                                     TREE_CMD_SEEN,   FLEET_CMD_OFFER};
-    for (size_t i = 0; i < COUNT_OF(KINDS); i++) {
-        if (command->kind == KINDS[i]) {
-            return bytes_has_prefix(command->principal, BYTES_LITERAL("system:"));
-        }
-    }
-    /* Session commands are not user data, since read-only ZooKeeper clients also have sessions. */
-    return command->kind == MACHINE_CMD_CANCELED || command->kind == SESSION_CMD_OPEN ||
-           command->kind == SESSION_CMD_ATTACH || command->kind == TREE_CMD_CLOSE_SESSION ||
-           command->kind == TREE_CMD_END_SESSION;
+    return bytes_has_prefix(command->principal, BYTES_LITERAL("system:")) &&
+           !bytes_eq_str(command->principal, "system:queue") &&
+           !bytes_eq_str(command->principal, "system:restore");
 }
 
-/* True for the commands that the members of an unused cluster write. */
-static bool is_membership_command(const struct machine_command *command, struct bytes name)
+static bool is_housekeeping_command(const struct machine_command *command)
 {
-    return bytes_has_prefix(name, BYTES_LITERAL("member_")) ||
-           (bytes_has_prefix(command->principal, BYTES_LITERAL("system:")) &&
-            !bytes_has_prefix(name, BYTES_LITERAL("stream_")));
+    /* Session commands are not user data, since read-only ZooKeeper clients also have sessions. */
+    return (is_written_by_node(command) && command->kind != MEMBER_CMD_JOIN) ||
+           command->kind == MACHINE_CMD_CANCELED || command->kind == SESSION_CMD_OPEN ||
+           command->kind == SESSION_CMD_ATTACH || command->kind == TREE_CMD_CLOSE_SESSION ||
+           command->kind == TREE_CMD_END_SESSION;
 }
 
 static const char *user_data_in_raft_entry(const struct wal_seen *seen, bool ignores_members)
@@ -98,7 +89,7 @@ static const char *user_data_in_raft_entry(const struct wal_seen *seen, bool ign
     }
     struct bytes name = bytes_of_str(machine_kind_name(&APP_MACHINE, command.kind));
     if (is_housekeeping_command(&command) ||
-        (ignores_members && is_membership_command(&command, name))) {
+        (ignores_members && bytes_has_prefix(name, BYTES_LITERAL("member_")))) {
         return NULL;
     }
     for (size_t i = 0; i < COUNT_OF(USES); i++) {
@@ -194,6 +185,7 @@ static bool check_log_stream_for_user_data(struct part_scan *scan,
     bool is_sample = labels_get(stream->labels, LABEL_METRIC).len > 0;
     bool is_own = is_sample ? is_own_series(stream->labels)
                             : bytes_eq_str(service, "flotilla") ||
+                                  bytes_eq_str(service, "flotilla-alerts") ||
                                   bytes_eq_str(service, "flotilla-gateway") ||
                                   bytes_eq_str(service, "flotilla-scrape");
     if (!is_own) {

@@ -44,7 +44,7 @@ static enum err compare(struct look *look, struct table_txn *txn)
     if (err == ERR_OK) {
         err = tree_get(txn, PATH, &node);
     }
-    if (err != ERR_OK || !look->complete) {
+    if (err != ERR_OK || !look->complete || look->lines.len == 0) {
         buf_clear(&look->lines);
         look->differs = err == ERR_OK && node.data.len > 0;
         return err;
