@@ -18,6 +18,8 @@ export const summary = {
   'Consumer {0:text} of stream {1:text} is {2:term} behind': '消息流 {1} 的消费者 {0} 滞后 {2}',
   'Stream {0:text} has dead letters': '消息流 {0} 有死信',
   'An instance of {0:text} on {1:text} was stopped for its disk use': '{0} 在 {1} 上的实例因磁盘占用过多被停止',
+  'Services on {0:text} are not isolated': '{0} 上的服务未隔离',
+  'Services on {0:text} may have read the cluster secret': '{0} 上的服务可能已读取集群密钥',
   'Instances of {0:text} keep restarting': '{0} 的实例反复重启',
   'ZooKeeper clients cannot find {0:text}': 'ZooKeeper 客户端找不到 {0}',
   'The circuit breaker for {0:text} is open': '{0} 的熔断器已打开',
@@ -79,6 +81,9 @@ export const cause = {
   'The node was briefly unreachable {0} times in a row.': '该节点已连续 {0} 次短暂不可达。',
   'The server runs late most of the time. It has extended its timeouts, so it detects failures more slowly.':
     '服务器持续处理不及时，已自动延长超时时间，因此故障检测会变慢。',
+  'The node\'s keys and the secrets of all services are readable by {0:text}: {1:text}.': '{0} 可以读取该节点的密钥和所有服务的密钥：{1}。',
+  'An earlier version of Flotilla did not isolate some releases on this node. Their instances could read the node\'s keys and the secrets of all services.':
+    'Flotilla 的旧版本未隔离该节点上的部分服务，其实例可以读取该节点的密钥和所有服务的密钥。',
   'Other nodes can reach both.': '其他节点与这两个节点的连接都正常。',
   'A round trip takes {0:term}.': '往返耗时 {0}。',
   'Writes to the Raft log do not complete.': 'Raft 日志的写入无法完成。',
@@ -173,6 +178,8 @@ export const step = {
   'Consume or purge its messages, or raise its limit.': '消费或清空其中的消息，或调高其上限。',
   'Check that the consumer is running, or add instances.': '确认消费者正在运行，或增加实例。',
   'Run "flotilla queue dead {0:text}", and then replay or purge the messages.': '运行“flotilla queue dead {0}”，然后重放或清空这些消息。',
+  'Rotate the cluster secret: see "Exposed secrets" in docs/guides/deployments.md. If you trust all services, delete {0:text} on that machine instead.':
+    '轮换集群密钥，参见部署指南 docs/guides/deployments.md 的“Exposed secrets”一节。如果信任所有服务，也可以在该机器上删除 {0}。',
   'Run "flotilla why {0:text}".': '运行“flotilla why {0}”。',
   'Run "flotilla ps" to see the disk use of all instances.': '运行“flotilla ps”，查看所有实例的磁盘占用。',
   'Save the data with "flotilla volume backup", or run "flotilla volume rm {0}".':

@@ -4,13 +4,14 @@
 import os
 import pathlib
 import pwd
+import signal
 import subprocess
 import sys
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import released  # noqa: E402
 from fleet_rig import Fleet, FleetNode, can_isolate, has_ended  # noqa: E402
-from rig import check, run_cases, wait_until  # noqa: E402
+from rig import ask, check, run_cases, wait_until  # noqa: E402
 
 OWNER = pwd.getpwnam("daemon")
 PASSWORD = "correct-horse-battery"
@@ -166,6 +167,98 @@ def services_of_the_released_version_keep_their_user_and_their_files() -> str | 
     return None
 
 
+def problems(node: FleetNode) -> dict[str, str]:
+    """The cause and the next step of each problem, by its code."""
+    listed = ask(node.http, "GET", "/v1/flotilla/problems").json()["problems"]
+    return {problem["code"]: f"{problem['cause']} {problem['next_step']}" for problem in listed}
+
+
+def restart_with_a_directory_for_shims(fleet: Fleet) -> None:
+    """A node that has run no instance has this directory if any service publishes a port."""
+    node = fleet.nodes[0]
+    node.stop()
+    (node.directory / "shims").mkdir(exist_ok=True)
+    os.chown(node.directory / "shims", OWNER.pw_uid, OWNER.pw_gid)
+    node.start()
+    fleet.wait_leader()
+
+
+def deploy_where_nothing_runs(fleet: Fleet, *names: str) -> None:
+    """The services share a volume, and start after the node has been restarted with the label that they require."""
+    for name in names:
+        fleet.deploy(name, run='echo "$USER" >>"$VOLUME_DATA/starts" && exec sleep 999', listen="none", volumes=["data"],
+                     place={"require": ["role=web"]})
+    fleet.nodes[0].flags["labels"] = "role=web"
+    restart_with_a_directory_for_shims(fleet)
+
+
+def a_restart_before_the_first_instance_keeps_isolation() -> str | None:
+    if not can_isolate():
+        return "needs root"
+    with owned_fleet() as fleet:
+        give_away(fleet)
+        fleet.start()
+        deploy_where_nothing_runs(fleet, "web")
+        check(ids(fleet.wait_ready("web", 1)[0]["pid"], "Uid") != {OWNER.pw_uid}, "the service has the node's user")
+    return None
+
+
+def an_upgrade_isolates_services_that_lost_isolation_by_mistake() -> str | None:
+    if not can_isolate():
+        return "needs root"
+    program = released.program(released.FOURTH)
+    if program is None:
+        return "the history does not have the released version"
+    with owned_fleet() as fleet:
+        node = give_away(fleet)
+        node.program = program
+        fleet.start()
+        deploy_where_nothing_runs(fleet, "web", "worker")
+        before = {name: fleet.wait_ready(name, 1)[0]["pid"] for name in ("web", "worker")}
+        check(all(ids(pid, "Uid") == {OWNER.pw_uid} for pid in before.values()), "the released version lacks the fault")
+
+        released.replace(fleet, node, pathlib.Path(sys.argv[1]))
+        after = [fleet.wait_ready(name, 1, lambda instance: instance["pid"] not in before.values())[0]["pid"] for name in before]
+        check(all(ids(pid, "Uid") != {OWNER.pw_uid} for pid in after), "a service still has the node's user")
+        starts = (pathlib.Path(environment(after[0])["VOLUME_DATA"]) / "starts").read_text().split()
+        check(starts[:2] == [OWNER.pw_name] * 2 and starts[-1] != OWNER.pw_name, starts)
+
+        node.stop()
+        node.start()
+        fleet.wait_leader()
+        wait_until("the exposure is still listed", lambda: "secret_exposed" in problems(node))
+        os.chown(fleet.root, OWNER.pw_uid, 0)  # a rotation writes as the owner of the secret
+        for count, step in enumerate(("add", "switch", "drop"), 1):
+            subprocess.run([sys.argv[1], "secret", "rotate", fleet.root / "cluster-secret", step], check=True, capture_output=True)
+            node.process.send_signal(signal.SIGHUP)
+            wait_until("the node reads the secret", lambda: node.log().count("secret_reloaded") == count)
+        wait_until("the rotation ends the problem", lambda: not problems(node))
+    return None
+
+
+def a_release_without_isolation_is_a_problem_until_it_is_changed() -> str | None:
+    if not can_isolate():
+        return "needs root"
+    with owned_fleet() as fleet:
+        node = give_away(fleet)
+        node.start(["setpriv", f"--reuid={OWNER.pw_uid}", f"--regid={OWNER.pw_gid}", "--clear-groups", "--pdeathsig=KILL"])
+        fleet.wait_leader()
+        first, _ = deploy(fleet, "web")
+        node.stop()
+        node.start()
+        fleet.wait_leader()
+        text = wait_until("the problem is listed", lambda: problems(node).get("services_not_isolated"))
+        check("readable by web:" in text and "Deploy each such service" in text, text)
+        check(not has_ended(first) and "secret_exposed" not in problems(node), problems(node))
+        changed, _ = deploy(fleet, "web", "env: {CHANGED: yes}\n")
+        check(ids(changed, "Uid") != {OWNER.pw_uid}, "a changed release is not isolated")
+        wait_until("the problem ends", lambda: "services_not_isolated" not in problems(node))
+    return None
+
+
 if __name__ == "__main__":
     sys.exit(run_cases([a_service_reads_nothing_of_the_node_or_of_another_service, a_node_that_cannot_isolate_says_so,
-                        services_of_the_released_version_keep_their_user_and_their_files]))
+                        services_of_the_released_version_keep_their_user_and_their_files,
+                        a_restart_before_the_first_instance_keeps_isolation,
+                        an_upgrade_isolates_services_that_lost_isolation_by_mistake,
+                        a_release_without_isolation_is_a_problem_until_it_is_changed]))

@@ -23,14 +23,14 @@
 
 /* The files and directories of a node, other than its identity, write-ahead log and locks. See
  * docs/internals/disk-format.md, "Data directory". */
-static const char *const NODE_FILES[] = {"claims",       "state",       "state.ahead",
-                                         "snapshots",    "blocks",      "logs",
-                                         "artifacts",    "releases",    "shims",
-                                         "fleet.key",    "peers",       "commit",
-                                         "soft",         "changes",     "founding",
-                                         "doors",        "dns-token",   "upgrade.sock",
-                                         "clock",        "predecessor", "shared-user-releases",
-                                         "offsite.token"};
+static const char *const NODE_FILES[] = {"claims",        "state",       "state.ahead",
+                                         "snapshots",     "blocks",      "logs",
+                                         "artifacts",     "releases",    "shims",
+                                         "fleet.key",     "peers",       "commit",
+                                         "soft",          "changes",     "founding",
+                                         "doors",         "dns-token",   "upgrade.sock",
+                                         "clock",         "predecessor", "shared-user-releases",
+                                         "offsite.token", "isolation",   "exposed-secret"};
 
 static bool exists_in_dir(int dir, const char *name)
 {

@@ -163,6 +163,16 @@
       "Last reason: {reason}.",                                                                    \
       "Run \"flotilla queue dead {subject}\", and then replay or purge the messages.")             \
     /* services */                                                                                 \
+    X(PROBLEM_SERVICES_NOT_ISOLATED, "services_not_isolated", NODE, WARNING, 10, IS_LOCAL,         \
+      "Services on {subject} are not isolated",                                                    \
+      "The node's keys and the secrets of all services are readable by {services}: {detail}.",     \
+      "{advice}.")                                                                                 \
+    X(PROBLEM_SECRET_EXPOSED, "secret_exposed", NODE, WARNING, 0, IS_LOCAL,                        \
+      "Services on {subject} may have read the cluster secret",                                    \
+      "An earlier version of Flotilla did not isolate some releases on this node. Their "          \
+      "instances could read the node's keys and the secrets of all services.",                     \
+      "Rotate the cluster secret: see \"Exposed secrets\" in docs/guides/deployments.md. If you "  \
+      "trust all services, delete {path} on that machine instead.")                                \
     X(PROBLEM_PLACEMENT_BLOCKED, "placement_blocked", SERVICE, WARNING, 15,                        \
       IS_OF_DEPLOYMENT | IS_SERVICE | AFTER_NODE,                                                  \
       "{subject} is waiting for placement",                                                        \

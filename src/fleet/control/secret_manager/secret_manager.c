@@ -101,6 +101,25 @@ static const char *missing_key_message(struct secret_manager *secrets)
     return has_key ? SECRET_MANAGER_FOREIGN : SECRET_MANAGER_KEYLESS;
 }
 
+uint64_t secret_manager_key_id(struct secret_manager *secrets)
+{
+    mutex_lock(&secrets->lock);
+    const uint64_t key_id = secrets->keys.encrypting > 0 ? get_u64(secrets->keys.at[0].id) : 0;
+    mutex_unlock(&secrets->lock);
+    return key_id;
+}
+
+bool secret_manager_has_key(struct secret_manager *secrets, uint64_t key_id)
+{
+    bool has_key = false;
+    mutex_lock(&secrets->lock);
+    for (uint32_t i = 0; i < secrets->keys.encrypting; i++) {
+        has_key = has_key || get_u64(secrets->keys.at[i].id) == key_id;
+    }
+    mutex_unlock(&secrets->lock);
+    return has_key;
+}
+
 const char *secret_manager_key_problem(struct secret_manager *secrets,
                                        const struct encrypted_secret *stored)
 {

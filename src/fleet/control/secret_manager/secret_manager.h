@@ -33,6 +33,11 @@ void secret_manager_stop(struct secret_manager *secrets, void (*on_stopped)(void
 void secret_manager_set_cluster_secrets(struct secret_manager *secrets,
                                         const struct secret_ring *ring);
 
+/* Returns a public identifier of the cluster secret that is in use, or 0 if there is none. */
+uint64_t secret_manager_key_id(struct secret_manager *secrets);
+/* True if the node still accepts the cluster secret with this identifier. */
+bool secret_manager_has_key(struct secret_manager *secrets, uint64_t key_id);
+
 /* Decrypts the secret that `text` refers to, and appends its value (at most SECRET_STORE_VALUE_MAX
  * bytes) to `to`. `text` comes from the release's manifest: "secret:shop/db" or "secret:shop/db#3".
  * If `release` is NULL, a reference without a version means the newest version.

@@ -125,7 +125,7 @@ static void close_supervisor(struct controller *controller)
     loop_timer_cancel(controller->loop, &s->heartbeat_timer);
     loop_timer_cancel(controller->loop, &s->identities_timer);
     loop_timer_cancel(controller->loop, &s->evaluate_timer);
-    buf_done(&s->shared_releases);
+    supervisor_isolation_close(s);
     s->closing = s->shims != NULL ? 2 : 1;
     supervisor_names_close(s);
     supervisor_volumes_close(s);

@@ -233,6 +233,20 @@ struct recent_eviction {
     clk_ns until; /* when it is no longer listed as a problem */
 };
 
+/* The state of supervisor_isolation.c. */
+struct supervisor_isolation {
+    struct buf releases; /* `created_ms` of each release that keeps the node's user, as u64 */
+    bool has_begun;      /* true if this node has ever been able to isolate services */
+    bool is_unsaved;     /* true if the two fields above differ from their files */
+    /* identifies a cluster secret that services could read by mistake; 0 if there is none */
+    uint64_t exposed_key_id;
+    bool is_exposure_unsaved;
+    struct loop_timer timer;
+    struct node_proposal restart;
+    bool is_restarting;
+    struct problem_source problem_source;
+};
+
 /* A node's supervisor. It owns the instances, their ports and the connections to their shims. */
 struct supervisor {
     struct controller controller;
@@ -247,9 +261,7 @@ struct supervisor {
     /* NULL if the shims could not be opened; the supervisor then manages no instances */
     struct shim_manager *shims;
     struct err_note broken; /* the reason why `shims` is NULL */
-    /* releases that keep running as the node's user; see supervisor_isolation.c */
-    struct buf shared_releases;
-    bool is_list_saved;
+    struct supervisor_isolation isolation;
     enum place_container_support containers;
     uint64_t generation;
     uint32_t closing; /* number of components that have not finished closing */
@@ -411,6 +423,11 @@ void supervised_image_release(struct supervised_instance *it);
 
 /* supervisor_isolation.c */
 void supervisor_isolation_open(struct supervisor *s);
+void supervisor_isolation_close(struct supervisor *s);
+/* Call this when the instance's shim changes. If the instance runs as the node's user, it updates
+ * the warning in the node's offer, and has the instance replaced unless its release keeps that
+ * user. */
+void supervised_review_isolation(const struct supervised_instance *it);
 /* Returns whether the instance will run as its service's own user. Call this for an instance that
  * is about to start and whose service file names no user. */
 bool supervised_gets_own_user(const struct supervised_instance *it, struct table_txn *txn);

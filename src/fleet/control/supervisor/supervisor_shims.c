@@ -184,15 +184,6 @@ void supervisor_schedule_identities(struct supervisor *s)
 
 /* ---- an instance's shim ---------------------------------------------------------------------- */
 
-/* Schedules an update of the node's resource offer if this instance runs as the node's user. On a
- * node that can isolate services, the offer includes a warning while any such instance runs. */
-static void refresh_isolation_warning(const struct supervised_instance *it)
-{
-    if (it->shim != NULL && !it->memo.has_own_user && it->supervisor->is_list_saved) {
-        supervisor_schedule_offer(it->supervisor);
-    }
-}
-
 static void attach_shim(struct supervised_instance *it, struct shim *shim,
                         enum lifecycle_process_state process)
 {
@@ -243,7 +234,7 @@ enum err supervised_start_shim(struct supervised_instance *it, const struct shim
 
 void supervised_detach_and_stop_shim(struct supervised_instance *it)
 {
-    refresh_isolation_warning(it);
+    supervised_review_isolation(it);
     supervisor_schedule_identities(it->supervisor);
     if (it->output != NULL) {
         supervised_output_stop_and_drain(it->output);
@@ -272,7 +263,7 @@ static void apply_shim_status(struct supervised_instance *it)
         [SHIM_ENDED] = LIFECYCLE_ENDED,          [SHIM_GIVEN_UP] = LIFECYCLE_GIVEN_UP};
     const struct shim_status *status = shim_status(it->shim);
     const enum lifecycle_process_state before = it->lifecycle.process;
-    refresh_isolation_warning(it);
+    supervised_review_isolation(it);
     const bool is_new = status->starts != it->starts;
     if (status->state == SHIM_OPENING) {
         return;
