@@ -6,7 +6,11 @@
  *      them, damage that a copy can mend is mended; and then nothing is sent or written any more.
  *   3. A put is done soon, and not alone when all are well.
  *   4. A node's files take no more than its limit, and one write of each kind.
- *   5. The metric store deletes no file that a query has pinned. */
+ *   5. The metric store deletes no file that a query has pinned.
+ *   6. With any nodes away, a search that lacks an acknowledged batch is partial, provided that
+ *      the querying node has had a heartbeat from those nodes since the acknowledgement.
+ *   7. When all is well, a search is complete unless some file is only on the nodes that are away.
+ *      A search for later times is complete in any case. */
 #include "logs/world.h"
 
 #include "map/map.h"
@@ -262,9 +266,130 @@ static void search_from(uint32_t first_batch)
     }
 }
 
+/* ---- partial results ------------------------------------------------------------------------- */
+
+/* The sets of nodes below have bit `id - 1` for each node. */
+static bool is_in_set(uint32_t set, const struct node *node)
+{
+    return (set >> (node->id - 1) & 1) != 0;
+}
+
+static bool is_partial(const struct node *querier, uint32_t away, int64_t from, int64_t to)
+{
+    struct logstore_query_scope scope = {.from = from, .to = to};
+    for (const struct node *node = world.nodes; node < world.end; node++) {
+        scope.has_responded[node->id] = !is_in_set(away, node);
+    }
+    for (const struct node *node = world.nodes; node < world.end; node++) {
+        if (node->is_member && is_in_set(away, node) &&
+            logstore_may_lack_data_of(querier->store, node->id, &scope)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static uint32_t holders_of_batch(uint32_t batch)
+{
+    uint32_t holders = 0;
+    for (const struct found *found = files; found < files + file_count; found++) {
+        if (found->lines[batch] == world.batches[batch].lines) {
+            holders |= 1U << (found->node->id - 1);
+        }
+    }
+    return holders;
+}
+
+/* A report can also be outdated because the copy that it names has moved to another node. */
+static bool has_heartbeats_since(const struct node *querier, uint32_t away, clk_ns since)
+{
+    for (const struct node *node = world.nodes; node < world.end; node++) {
+        const struct heartbeat last = querier->heartbeats[node->id - 1];
+        if (is_in_set(away, node) &&
+            (last.sent_at <= since || last.informed_at <= world.dropped_at)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+/* Takes away the nodes that are down, and the others that have the batch. */
+static void check_that_missing_batch_is_reported(uint32_t number)
+{
+    const struct batch *batch = &world.batches[number];
+    uint32_t away = holders_of_batch(number);
+    for (const struct node *node = world.nodes; node < world.end; node++) {
+        away |= node->store == NULL ? 1U << (node->id - 1) : 0;
+    }
+    for (const struct node *node = world.nodes; node < world.end; node++) {
+        if (!has_heartbeats_since(node, away, batch->acknowledged_at) || is_in_set(away, node)) {
+            continue;
+        }
+        if (!is_partial(node, away, batch->date, batch->date)) {
+            violated("n%u lacks batch %u without the nodes 0x%x, and reports a complete result",
+                     node->id, number, away);
+        }
+        world.seen->partial_for_missing_data++;
+    }
+}
+
+/* Eviction, and a disk that loses synced data, can remove a copy before any report shows that. */
+static void check_that_missing_data_is_reported(void)
+{
+    if (file_count == 0 || world.victim != NULL || world.profile->limit > 0) {
+        return;
+    }
+    for (uint32_t i = 0; i < world.batch_count; i++) {
+        if (world.batches[i].safe != 0 && must_be_found(&world.batches[i], NULL)) {
+            check_that_missing_batch_is_reported(i);
+        }
+    }
+}
+
+static bool is_any_file_only_on(uint32_t away)
+{
+    for (const struct found *found = files; found < files + file_count; found++) {
+        bool has_copy = false;
+        for (const struct found *copy = files; copy < files + file_count; copy++) {
+            has_copy |= copy->unit.number == found->unit.number &&
+                        copy->unit.origin == found->unit.origin && !is_in_set(away, copy->node);
+        }
+        if (!has_copy) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void check_that_complete_data_is_not_partial(void)
+{
+    const int64_t later =
+        wall_ns() + (date_step_ns() > 0 ? date_step_ns() : 0) + (int64_t)CLK_S(10);
+    const struct profile *profile = world.profile;
+    if (profile->has_rot || profile->has_errors || profile->retention_ms < 1000000) {
+        return; /* a copy may be corrupt or about to expire */
+    }
+    list_files();
+    for (uint32_t away = 1; away < 1U << profile->nodes; away++) {
+        const int64_t from = is_any_file_only_on(away) ? later : 0;
+        for (const struct node *node = world.nodes; node < world.end; node++) {
+            if (node->store == NULL || is_in_set(away, node)) {
+                continue;
+            }
+            if (is_partial(node, away, from, INT64_MAX)) {
+                violated("n%u needs none of the nodes 0x%x, and reports a partial result", node->id,
+                         away);
+            }
+            world.seen->complete_without_nodes++;
+        }
+    }
+}
+
 void check_searches(void)
 {
+    file_count = 0;
     search_from(world.profile->limit > 0 ? world.batch_count : 0);
+    check_that_missing_data_is_reported();
     for (const struct found *found = files; found < files + file_count; found++) {
         if (found->fails && found->node->store != NULL && one_in(2)) {
             logstore_report_corrupt(found->node->store, &found->unit);
@@ -480,4 +605,5 @@ void check_quiescent_state(void)
     if (node->is_member) {
         probe(node);
     }
+    check_that_complete_data_is_not_partial();
 }

@@ -25,6 +25,7 @@ static void on_put_done(struct logstore_put_request *put, enum err err)
         return;
     }
     batch->safe |= node == world.victim && world.profile->has_rot ? 0 : 1U << node->id;
+    batch->acknowledged_at = world.now;
     batch->is_doubled = batch->is_doubled || !is_alone;
     world.seen->acknowledged++;
     world.seen->alone += is_alone;

@@ -17,6 +17,8 @@
 
 enum {
     EPOCHS = 3,
+    MESSAGE_INVENTORY = 1, /* also the heartbeat */
+    MESSAGE_COPIES = 8,
     LINK_WINDOW = 9000,
     TURNS_AT_ONCE_MAX = 1000
 };
@@ -46,6 +48,7 @@ struct world world;
 
 struct message {
     struct list link;
+    struct heartbeat heartbeat;
     clk_ns at;
     size_t size;
     uint8_t bytes[];
@@ -122,9 +125,26 @@ static clk_ms env_cluster_ms(void *self)
     return (clk_ms)(wall_ns() / 1000000 + ((struct node *)self)->skew_ms);
 }
 
+static clk_ms env_wall_ms(void *self)
+{
+    return (clk_ms)((int64_t)env_cluster_ms(self) + (date_step_ns() / 1000000));
+}
+
 static void env_wake(void *self)
 {
     ((struct node *)self)->is_woken = true;
+}
+
+static struct heartbeat heartbeat_of(const struct node *node)
+{
+    struct heartbeat heartbeat = {world.now, world.now};
+    for (const struct node *other = world.nodes; other < world.end; other++) {
+        if (other != node && other->is_member) {
+            heartbeat.informed_at =
+                min_u64(heartbeat.informed_at, node->heartbeats[other->id - 1].sent_at);
+        }
+    }
+    return heartbeat;
 }
 
 static bool env_send(void *self, raft_node_id to, struct bytes bytes)
@@ -136,11 +156,12 @@ static bool env_send(void *self, raft_node_id to, struct bytes bytes)
     }
     struct message *message = mem_alloc(sizeof(*message) + bytes.len);
     message->at = world.now + draw(CLK_US(50), one_in(50) ? CLK_MS(80) : CLK_MS(2));
+    message->heartbeat = heartbeat_of(self);
     message->size = bytes.len;
     memcpy(message->bytes, bytes.data, bytes.len);
     list_push_back(&link->messages, &message->link);
     link->bytes += bytes.len;
-    world.file_messages += bytes.data[0] != 1;
+    world.file_messages += bytes.data[0] != MESSAGE_INVENTORY && bytes.data[0] != MESSAGE_COPIES;
     return true;
 }
 
@@ -233,6 +254,9 @@ static void link_step(struct node *from, struct node *to)
     if (world.verbose > 1) {
         trace("n%u -> n%u: kind %u, %zu bytes", from->id, to->id, message->bytes[0], message->size);
     }
+    if (message->bytes[0] == MESSAGE_INVENTORY && to->learns_at == CLK_NEVER && !to->is_stopping) {
+        to->heartbeats[from->id - 1] = message->heartbeat;
+    }
     logstore_on_peer_message(to->store, from->id, bytes_of(message->bytes, message->size));
     mem_free(message);
     if (link->was_full) {
@@ -265,8 +289,8 @@ static void node_start(struct node *node)
         .holds_metrics = world.profile->holds_metrics,
         .quiet_period = CLK_MS(300),
         .block_bytes = 4 * SEGMENT_BYTES};
-    const struct logstore_env env = {node,     env_now,  env_cluster_ms, env_aging,
-                                     env_wake, env_send, env_run,        env_make_disk};
+    const struct logstore_env env = {node,     env_now, env_cluster_ms, env_aging,  env_wake,
+                                     env_send, env_run, env_make_disk,  env_wall_ms};
     struct disk *disk = mem_disk_name(node->disk, 0) != NULL ? mem_disk_base(node->disk) : NULL;
     struct err_note note;
     mem_disk_latency(node->disk, CLK_US(50), CLK_MS(4));
@@ -277,6 +301,7 @@ static void node_start(struct node *node)
     trace("n%u starts", node->id);
     logstore_set_disk_limit(node->store, node->limit);
     node->alone_puts = 0;
+    memset(node->heartbeats, 0, sizeof(node->heartbeats));
     /* Until then it drops what comes, as a node does whose part has not begun. */
     node->learns_at = world.now + (one_in(2) ? 0 : draw(0, CLK_MS(400)));
 }
@@ -422,6 +447,9 @@ static void node_step(struct node *node)
     node->is_woken = false;
     node->due = logstore_run_pending_work(node->store);
     check_budget(node);
+    const uint64_t units = logstore_status(node->store).units;
+    world.dropped_at = units < node->units ? world.now : world.dropped_at;
+    node->units = units;
     if (logstore_has_stopped(node->store)) {
         CHECK(mem_disk_pending(node->disk) == 0 && node->jobs[0].job == NULL &&
               node->jobs[1].job == NULL);

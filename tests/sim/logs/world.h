@@ -36,7 +36,8 @@ struct profile {
     X(acknowledged) X(alone) X(refused) X(retried) X(crashes) X(crashes_in_jobs) X(stops) \
     X(pauses) X(cuts) X(stalls) X(disk_errors) X(wipes) X(rollbacks) X(removals) X(flips) \
     X(searches) X(not_whole) X(second_rounds) X(seals) X(evictions) X(units_at_rest) \
-    X(damaged_at_rest) X(merges) X(pinned_files)
+    X(damaged_at_rest) X(merges) X(pinned_files) X(complete_without_nodes) \
+    X(partial_for_missing_data)
 
 /* clang-format on */
 
@@ -54,7 +55,8 @@ struct batch {
     uint32_t lines;
     struct node *at; /* where it is under way; NULL: nowhere */
     uint32_t safe;   /* a bit for each node that has acknowledged it and cannot have lost it */
-    bool is_doubled; /* with a copy, or the cluster has come to rest since */
+    clk_ns acknowledged_at; /* for the last time */
+    bool is_doubled;        /* with a copy, or the cluster has come to rest since */
 };
 
 /* One direction of a connection. */
@@ -66,6 +68,11 @@ struct link {
     clk_ns silent_until;
     clk_ns breaks_at;   /* CLK_NEVER: it does not */
     clk_ns connects_at; /* not before */
+};
+
+struct heartbeat {
+    clk_ns sent_at;
+    clk_ns informed_at; /* its sender had a heartbeat at least this new from every other member */
 };
 
 struct running_job {
@@ -93,6 +100,8 @@ struct node {
     struct running_job jobs[2];        /* a task and a merge */
     struct logstore_file_info *pinned; /* the files of a query that is running */
     size_t pinned_count;
+    struct heartbeat heartbeats[NODES_MAX]; /* the last from each node since this node's start */
+    uint64_t units;                         /* after its last step */
     struct link to[NODES_MAX];
 };
 
@@ -105,6 +114,7 @@ struct world {
     clk_ns now;
     uint64_t fingerprint;
     uint64_t file_messages; /* all but those of inventories */
+    clk_ns dropped_at;      /* when any node last dropped a unit */
     struct node nodes[NODES_MAX];
     struct node *end;    /* of those that the profile has */
     struct node *victim; /* NULL: nobody has lost anything in this epoch */

@@ -145,7 +145,7 @@ def recorded_times() -> list[int]:
     return [round(float(stamp) * 1000) for series in instant("z:clock[1h]") for stamp, _ in series["values"]]
 
 
-def the_next_sender_continues_without_gaps_and_resolves_only_with_evidence() -> None:
+def the_next_sender_continues_without_gaps_and_resolves_alerts() -> None:
     set_depths(c=70, d=70)
     command("rules", "set", "high", "depth > 50", "--every", "500ms", "--webhook", webhook.url)
     # This series ends a few seconds after the last sample.
@@ -160,14 +160,24 @@ def the_next_sender_continues_without_gaps_and_resolves_only_with_evidence() -> 
     write(nodes[1], [({"__name__": "beat"}, 1)])
     nodes[0].kill()
     killed_ms = time.time() * 1000
-    until("the result is partial", lambda: rules(nodes[1])["high"]["health"] == "partial")
-    set_depths(c=0)
-    until("the alert with evidence resolves", lambda: webhook.got("resolved", queue="c"))
+    until("the alert whose series has ended resolves", lambda: rules(nodes[1])["recent"]["state"] != "firing" and
+          rules(nodes[1])["recent"]["health"] == "ok")
     times = until("the recording continues", lambda: (found := recorded_times()) and found[-1] > killed_ms + 4000 and
                   found == list(range(found[0], found[-1] + 1, 500)) and found)
     check(times[0] < killed_ms, "the recording began after the change of the sender")
-    check(all(one["endsAt"] < time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(killed_ms / 1000 + 1)) for one in webhook.got("resolved", alertname="recent")),
-          "an alert has resolved for lack of data")
+
+
+def with_partial_results_an_alert_resolves_only_with_evidence() -> None:
+    command("rules", "set", "total", 'sum(depth{queue=~"c|d"}) > 100', "--every", "500ms", "--webhook", webhook.url)
+    until("the sum fires", lambda: rules(nodes[1]).get("total", {}).get("state") == "firing")
+    for node in nodes[3:]:
+        node.kill()
+    until("the results are partial", lambda: all(rules(nodes[1])[name]["health"] == "partial" for name in ("high", "total")))
+    set_depths(c=0)
+    until("the alert with evidence resolves", lambda: webhook.got("resolved", queue="c"))
+    recorded = recorded_times()[-1]
+    until("the rules are evaluated again", lambda: recorded_times()[-1] >= recorded + 1500)
+    check(rules(nodes[1])["total"]["state"] == "firing", "a partial sum has resolved an alert")
 
 
 def pending_and_firing_alerts_survive_a_restart_of_all_nodes() -> None:
@@ -203,7 +213,8 @@ def main() -> int:
         nodes.extend(cluster.nodes)
         return run_cases([equal_names_stay_apart_and_a_second_import_updates_them, an_imported_query_that_is_valid_in_both_languages_is_promql,
                           a_recording_rule_sees_the_result_of_an_earlier_one_and_ends_its_series,
-                          every_node_lists_rules_and_alerts_as_prometheus_does, the_next_sender_continues_without_gaps_and_resolves_only_with_evidence,
+                          every_node_lists_rules_and_alerts_as_prometheus_does, the_next_sender_continues_without_gaps_and_resolves_alerts,
+                          with_partial_results_an_alert_resolves_only_with_evidence,
                           pending_and_firing_alerts_survive_a_restart_of_all_nodes, every_alert_of_a_large_rule_is_listed, reading_needs_access_to_logs])
 
 

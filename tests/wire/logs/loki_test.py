@@ -503,16 +503,20 @@ def a_tail_that_is_not_read_reports_dropped_entries():
     equal(tail.until("dropped_entries")[0]["labels"], {"service_name": "unread"})
 
 
-def a_node_that_is_gone_is_named_and_nothing_is_lost():
+def a_result_is_complete_without_one_node_and_partial_without_two():
     push("lasting", [(AT, "before")])
     tail = whole_tail('{service_name="lasting"}')
     NODES[0].kill()
     wait_until("the tail names it", lambda: "n1 is not responding" in str(tail.until("warnings")))
     answer = query_api("query_range", query='{service_name="lasting"}', **AROUND)
-    check(answer.headers.get("X-Flotilla-Partial") == "true" and "n1" in answer.json()["warnings"][0], answer.text())
-    answer = query_api("index/volume", query='{service_name="lasting"}', **AROUND)
-    equal((answer.headers.get("X-Flotilla-Partial"), "n1" in answer.json()["warnings"][0]), ("true", True))
+    check("X-Flotilla-Partial" not in answer.headers and "warnings" not in answer.json() and "before" in answer.text(), answer.text())
+    equal(run("lasting").stderr, "")
+    NODES[2].kill()
+    for path in ("query_range", "index/volume"):
+        answer = query_api(path, query='{service_name="lasting"}', **AROUND)
+        check(answer.headers.get("X-Flotilla-Partial") == "true" and "n1" in answer.json()["warnings"][0], answer.text())
     check("warning: " in run("lasting", code=4).stderr, "the command says so, too")
+    NODES[2].start()
     NODES[0].start()
     CLUSTER.wait_caught_up(NODES[0])
     push("lasting", [(AT, "before")])
@@ -619,7 +623,7 @@ CASES = [pushes_come_in_every_coding_and_count_once, bad_pushes_are_refused_for_
          a_query_that_reaches_its_time_says_so, the_command_shows_lines_as_text_and_numbers_as_plots, a_tail_gives_the_last_lines_and_then_the_new_ones,
          the_command_filters_by_count_time_and_level, templates_read_the_clock_and_the_time_zones,
          drilldown_lists_services_by_volume, drilldown_breaks_a_service_down_by_fields_and_patterns, too_many_distinct_fields_give_a_partial_response,
-         a_tail_that_is_not_read_reports_dropped_entries, a_node_that_is_gone_is_named_and_nothing_is_lost,
+         a_tail_that_is_not_read_reports_dropped_entries, a_result_is_complete_without_one_node_and_partial_without_two,
          the_command_follows_through_the_end_of_its_node, the_port_stays_open_while_another_process_takes_over, tokens_are_bearers_or_passwords]
 
 if __name__ == "__main__":

@@ -1,9 +1,10 @@
 /* Evaluates one rule: runs its query, and updates its alerts or stores its result.
  *
- * A result is *uncertain* while a node is missing, and for some time after this node's start, when
+ * A result is *uncertain* while it is partial, and for some time after this node's start, when
  * the senders of data may not have resumed. A series can then be missing although its alert should
  * fire. An older alert therefore ends only if a second query, the left operand of the rule's
- * comparison, shows that the series exists and no longer meets the condition. */
+ * comparison, shows that the series exists and no longer meets the condition. A partial result of
+ * that query counts only for a plain selector, because missing data also lowers sums and rates. */
 #include "alert_rules/alert_rules_priv.h"
 #include "alert_rules/builtin_rules.h"
 #include "broadcast/news.h"
@@ -91,18 +92,28 @@ static bool is_alert_held(void *context, const struct alert *alert)
     return alert->found_ms < run->uncertain_ms && date_of_series(&run->operands, alert->id) == 0;
 }
 
-static bool is_comparison(struct bytes query, enum ql_dialect dialect)
+static bool is_comparison(const struct ql_expr *expr)
+{
+    return expr->kind == QL_BINARY && expr->binary >= QL_BINARY_EQ && expr->binary <= QL_BINARY_LE;
+}
+
+static bool is_plain_selector(const struct ql_expr *expr)
+{
+    return expr->is_selector;
+}
+
+/* Returns whether the query is valid and its outermost expression has the property. */
+static bool query_has_property(struct bytes query, enum ql_dialect dialect,
+                               bool (*has_property)(const struct ql_expr *expr))
 {
     struct arena arena;
     struct ql_query parsed;
     struct err_note note = {""};
     arena_init(&arena, 4096, OPERAND_TREE_MAX);
-    const bool compares = ql_parse(query, dialect, &arena, &parsed, &note) == ERR_OK &&
-                          parsed.expr != NULL && parsed.expr->kind == QL_BINARY &&
-                          parsed.expr->binary >= QL_BINARY_EQ &&
-                          parsed.expr->binary <= QL_BINARY_LE;
+    const bool has_it = ql_parse(query, dialect, &arena, &parsed, &note) == ERR_OK &&
+                        parsed.expr != NULL && has_property(parsed.expr);
     arena_done(&arena);
-    return compares;
+    return has_it;
 }
 
 /* Returns the text before the outermost comparison of a query, or nothing. */
@@ -125,7 +136,8 @@ static struct bytes left_operand_of(struct bytes query, enum ql_dialect dialect)
             i += i + 1 < query.len && query.data[i + 1] == '=' ? 1 : 0;
         }
     }
-    return bytes_of(query.data, len > 0 && is_comparison(query, dialect) ? len : 0);
+    return bytes_of(query.data,
+                    len > 0 && query_has_property(query, dialect, is_comparison) ? len : 0);
 }
 
 /* ---- reporting ------------------------------------------------------------------------------- */
@@ -154,8 +166,8 @@ static bool has_same_destination(const struct rule *one, const struct rule *othe
            bytes_eq(one->labels, other->labels);
 }
 
-/* A missing node affects all rules. Among those with equal receivers and labels, only the first by
- * name that has noticed it raises an alert. Returns whether that is this rule. */
+/* Missing data usually affects all rules. Among those with equal receivers and labels, only the
+ * first by name that has noticed it raises an alert. Returns whether that is this rule. */
 static bool update_partial_data_reporter(struct rule_runtime *runtime)
 {
     struct alert_rules_controller *rules = runtime->rules;
@@ -525,9 +537,12 @@ static void on_helper_query_done(struct search *search, enum err err,
     (void)why;
     struct rule_runtime *runtime = CONTAINER_OF(search, struct rule_runtime, run.search);
     struct rule_run *run = &runtime->run;
-    if (err == ERR_OK && !result->is_truncated && !result->series.is_matrix) {
+    const bool is_history = search->grid.step > 0;
+    if (err == ERR_OK && !result->is_truncated && !result->series.is_matrix &&
+        (is_history || !result->is_partial ||
+         query_has_property(run->text, runtime->dialect, is_plain_selector))) {
         list_dated_series(search, &result->series, runtime->rule.offset_ms,
-                          search->grid.step > 0 ? &run->history : &run->operands);
+                          is_history ? &run->history : &run->operands);
     }
     start_query(runtime, runtime->rule.query, 0, 0, on_rule_evaluated);
 }

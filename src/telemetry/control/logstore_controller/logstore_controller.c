@@ -183,6 +183,12 @@ static clk_ms env_cluster_ms(void *self)
     return clk_cluster_ms();
 }
 
+static clk_ms env_wall_ms(void *self)
+{
+    (void)self;
+    return clk_wall_ms();
+}
+
 static enum logstore_age_basis env_retention_age_basis(void *self)
 {
     const struct hosted_store *hosted = self;
@@ -516,7 +522,8 @@ static enum err load_store(struct logstore_controller *logs, bool holds_metrics,
                                      .block_bytes = METRIC_BLOCK_BYTES};
     const struct logstore_env env = {
         hosted,         env_now,          env_cluster_ms, env_retention_age_basis,
-        env_wake_store, env_send_message, env_run_job,    env_make_directory};
+        env_wake_store, env_send_message, env_run_job,    env_make_directory,
+        env_wall_ms};
     struct loop *loop = node_edge_loop(node_duties(node));
     enum err err = disk_loop_open(loop, hosted->path, false, &hosted->disk, note);
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
@@ -594,6 +601,16 @@ struct logstore_file_info *logstore_controller_list_files(struct logstore_contro
 bool logstore_controller_has_own_lines(const struct logstore_controller *logs)
 {
     return logstore_has_all_own_lines(logs->log_store.store);
+}
+
+bool logstore_controller_may_lack_data_of(const struct logstore_controller *logs, raft_node_id node,
+                                          const struct logstore_query_scope *scope)
+{
+    struct logstore_query_scope whole = *scope;
+    whole.only_samples = false;
+    return logstore_may_lack_data_of(logs->log_store.store, node, scope) ||
+           (scope->only_samples &&
+            logstore_may_lack_data_of(logs->metric_store.store, node, &whole));
 }
 
 bool logstore_controller_report_corrupt(struct logstore_controller *logs,

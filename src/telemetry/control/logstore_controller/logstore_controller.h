@@ -54,6 +54,10 @@ struct logstore_file_info *logstore_controller_list_files(struct logstore_contro
 /* Returns whether this node still has every log line that it ever ingested, except for lines
  * deleted by retention. If so, a search need not read the copies on other nodes. */
 bool logstore_controller_has_own_lines(const struct logstore_controller *logs);
+/* Like logstore_may_lack_data_of. With `scope->only_samples`, it covers the metric samples in both
+ * stores. */
+bool logstore_controller_may_lack_data_of(const struct logstore_controller *logs, raft_node_id node,
+                                          const struct logstore_query_scope *scope);
 /* Reports that a reader found `unit` corrupt or its file missing. Returns false if this node no
  * longer stores the unit. */
 bool logstore_controller_report_corrupt(struct logstore_controller *logs,

@@ -12,9 +12,9 @@
  * From feature version 4, searches for metric samples take the path in search_series.h instead.
  *
  * Guarantees:
- *   1. Time series and lists of streams are complete, or the search fails. Only a node that does
- *      not respond makes them partial. Log lines and templates are also partial at a limit or after
- *      corruption. The warnings name each cause.
+ *   1. Time series and lists of streams are complete, or the search fails. They are partial only
+ *      if a node does not respond and the others may lack some of its data (ADR 0167). Log lines
+ *      and templates are also partial at a limit or after corruption. The warnings name each cause.
  *   2. The time and memory of a search, and the number of concurrent searches, are bounded.
  *   3. A search needs no leader and no quorum. */
 #ifndef SEARCH_SEARCH_H

@@ -28,10 +28,16 @@ static char *add_result_warning(struct search_coordinator_state *run)
     return text;
 }
 
+/* If this node is in a minority, the last reports of the other members prove nothing, because
+ * those members probably continue to accept data. */
 static void warn_if_member_data_is_missing(struct search_coordinator_state *run,
-                                           const struct queried_member *holder)
+                                           const struct queried_member *holder,
+                                           const struct logstore_query_scope *scope,
+                                           bool is_in_minority)
 {
-    if (holder->failure != ERR_OK) {
+    if (holder->failure != ERR_OK &&
+        (is_in_minority || holder->failure == ERR_MISMATCH ||
+         logstore_controller_may_lack_data_of(run->searches->logs, holder->node, scope))) {
         (void)snprintf(add_result_warning(run), WARNING_BYTES_MAX,
                        "node %s %s: replicas on other nodes were read, but %s stored only on that "
                        "node are missing; see flotilla status",
@@ -48,14 +54,22 @@ static void warn_if_member_data_is_missing(struct search_coordinator_state *run,
     }
 }
 
-static void warn_about_members_and_quorum(struct search_coordinator_state *run)
+/* `from` and `to` are the time range of the data that the search needs. */
+static void warn_about_members_and_quorum(struct search_coordinator_state *run, int64_t from,
+                                          int64_t to)
 {
     const struct queried_members *members = &run->members;
+    struct logstore_query_scope scope = {
+        .from = from, .to = to, .only_samples = run->series != NULL};
     uint32_t there = members->old_voters_there;
     for (uint8_t i = 0; i < members->count; i++) {
         const struct queried_member *holder = &members->holders[i];
+        scope.has_responded[holder->node] = holder->failure == ERR_OK;
         there += holder->votes && holder->failure == ERR_OK ? 1 : 0;
-        warn_if_member_data_is_missing(run, holder);
+    }
+    for (uint8_t i = 0; i < members->count; i++) {
+        warn_if_member_data_is_missing(run, &members->holders[i], &scope,
+                                       2 * there < members->voters);
     }
     if (members->voters > 0 && 2 * there <= members->voters) {
         (void)snprintf(
@@ -139,7 +153,8 @@ void search_run_add_warnings(struct search_coordinator_state *run)
     bool hit_memory_limit = run->result.is_partial || run->cut.by == ERR_FULL;
     run->result.is_truncated = hit_memory_limit || run->cut.by == ERR_TIMEOUT;
     run->result.is_partial = false;
-    warn_about_members_and_quorum(run);
+    const struct search_time_range times = merger_query(run->merger)->times;
+    warn_about_members_and_quorum(run, times.from, times.to);
     warn_about_eviction(run);
     if (run->has_unmerged) {
         const bool was_partial = run->result.is_partial;
@@ -173,7 +188,7 @@ void search_run_add_series_warnings(struct search_coordinator_state *run,
     for (uint8_t i = 0; i < run->members.count; i++) {
         run->members.holders[i].failure = found->failures[i];
     }
-    warn_about_members_and_quorum(run);
+    warn_about_members_and_quorum(run, found->from, found->to);
     if (found->evicted_until == 0) {
         return;
     }

@@ -349,6 +349,8 @@ static enum err run_attempt(struct series_query *query, struct series_query_resu
         query->member_err = report_unreadable(&lost->file, &query->member_note);
         return query->member_err;
     }
+    result->from = source->from;
+    result->to = source->to;
     for (size_t i = 0; i < count; i++) {
         result->failures[i] = query->failures[i];
         const int64_t evicted_until = query->plans[i].files.evicted_until;

@@ -95,6 +95,8 @@ struct series_query_result {
     size_t entry_count;
     /* For each member: ERR_OK, or the reason why the member was unreachable. */
     enum err failures[SERIES_QUERY_MEMBERS_MAX];
+    int64_t from; /* the time range of the samples that the query needs, inclusive */
+    int64_t to;
     int64_t evicted_until; /* the latest of the members' (metric_files.h) */
     size_t evicting_member;
 };

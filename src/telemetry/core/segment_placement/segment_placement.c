@@ -98,8 +98,8 @@ static bool peer_outranks_self(const struct segment_placement_cluster *view,
                rendezvous_score(unit->key.number, &view->self);
 }
 
-static bool node_reaches_node(const struct segment_placement_node *node,
-                              const struct segment_placement_node *other)
+bool segment_placement_node_reaches(const struct segment_placement_node *node,
+                                    const struct segment_placement_node *other)
 {
     return (node->live_peers[other->id / 8] >> other->id % 8 & 1) != 0;
 }
@@ -113,8 +113,9 @@ static bool local_replica_is_redundant(const struct segment_placement_cluster *v
         const struct segment_placement_node *one = view->peers[i];
         for (uint32_t j = 0; j < i && peer_outranks_self(view, unit, one); j++) {
             const struct segment_placement_node *other = view->peers[j];
-            if (peer_outranks_self(view, unit, other) && node_reaches_node(one, other) &&
-                node_reaches_node(other, one)) {
+            if (peer_outranks_self(view, unit, other) &&
+                segment_placement_node_reaches(one, other) &&
+                segment_placement_node_reaches(other, one)) {
                 return true;
             }
         }

@@ -97,6 +97,9 @@ struct log_file_replica segment_placement_replica_on_node(const struct log_file_
 /* True if the node would keep this copy, given its retention period and disk space. */
 bool segment_placement_node_would_keep(const struct segment_placement_node *node,
                                        struct log_file_id key, struct log_file_replica copy);
+/* True if `node` has last reported that it considers `other` live. */
+bool segment_placement_node_reaches(const struct segment_placement_node *node,
+                                    const struct segment_placement_node *other);
 
 enum segment_placement_action {
     SEGMENT_PLACEMENT_KEEP,

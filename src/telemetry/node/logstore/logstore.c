@@ -132,6 +132,7 @@ enum err logstore_new(const struct logstore_cfg *cfg, const struct logstore_env 
     buf_init(&store->seal_memory, SEGMENT_BYTES_MAX);
     buf_init(&store->message, MESSAGE_BYTES_MAX);
     buf_init(&store->purging.list, DELETION_LIST_BYTES_MAX);
+    copy_report_init(&store->copies.closed);
     put_queue_init(store);
     outgoing_transfers_init(store);
     enum err err = disk != NULL ? files_load_directory(store, note) : ERR_OK;
@@ -182,6 +183,7 @@ void logstore_free(struct logstore *store)
     buf_done(&store->task.deletions);
     buf_done(&store->seal_memory);
     buf_done(&store->purging.list);
+    buf_done(&store->copies.closed);
     eviction_free(store);
     forwarding_free(store);
     incoming_transfers_free(store);
@@ -222,6 +224,7 @@ clk_ns logstore_run_pending_work(struct logstore *store)
     advance_puts_and_open_segment(store);
     outgoing_transfers_process(store);
     log_file_tasks_start_next(store);
+    copy_report_update(store, is_round);
     inventory_send_pending(store);
     if (!list_empty(&store->to_evaluate)) {
         logstore_wake(store);
@@ -272,6 +275,9 @@ void logstore_on_peer_message(struct logstore *store, raft_node_id from, struct 
         break;
     case LOGSTORE_FORWARDED:
         forwarding_on_result(store, from, &reader);
+        break;
+    case LOGSTORE_COPIES:
+        copy_report_receive(store, peer, &reader);
         break;
     default:
         break;

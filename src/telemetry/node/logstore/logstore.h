@@ -82,6 +82,8 @@ struct logstore_env {
     /* Creates the store's directory and syncs it. Called inside a job. The store borrows
      * `*ret_disk` for its whole lifetime. */
     enum err (*make_disk)(void *self, struct disk **ret_disk, struct err_note *note);
+    /* Returns the wall-clock time, which the timestamps of new log lines follow. */
+    clk_ms (*wall_ms)(void *self);
 };
 
 struct logstore_put_request {
@@ -134,6 +136,14 @@ struct logstore_sender_eviction {
 struct logstore_evictions {
     uint32_t count;
     struct logstore_sender_eviction senders[LOGSTORE_EVICTIONS_MAX];
+};
+
+/* The data that a query needs, and the nodes whose files it has read. */
+struct logstore_query_scope {
+    int64_t from; /* timestamps, both inclusive */
+    int64_t to;
+    bool only_samples; /* for the log store: only samples that are not in the metric store yet */
+    bool has_responded[RAFT_NODE_ID_MAX + 1];
 };
 
 /* Counters of the log store since it was started. */
@@ -216,6 +226,11 @@ void logstore_unpin_file(struct logstore *store, const struct logstore_file_info
 /* True if another node has one of this node's units with data from the time `from` on, and this
  * node does not, whatever the reason. */
 bool logstore_lacks_own_unit_since(const struct logstore *store, int64_t from);
+/* Returns whether `node`, which has not responded to the query, may have data in the query's scope
+ * of which the responding nodes have no copy. The result cannot include data that `node` has
+ * accepted since its last contact with a reachable member. */
+bool logstore_may_lack_data_of(const struct logstore *store, raft_node_id node,
+                               const struct logstore_query_scope *scope);
 /* Opens the file of a segment or part for reading, as described at logstore_controller_open_file.
  * May be called on any thread. */
 ERR_CHECKED enum err logstore_open_log_file(const struct logstore *store,

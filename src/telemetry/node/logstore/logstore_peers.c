@@ -58,6 +58,7 @@ static void forget_peer_replicas(struct logstore *store, raft_node_id node)
 static void free_logstore_peer(struct logstore_peer *peer)
 {
     buf_done(&peer->updates);
+    buf_done(&peer->copy_report);
     mem_free(peer);
 }
 
@@ -76,6 +77,8 @@ static void add_logstore_peer(struct logstore *store, raft_node_id node)
     CHECK(node > 0 && node < SEGMENT_PLACEMENT_NODES && node != store->cfg.node);
     peer->placement = (struct segment_placement_node){.id = node, .is_counted = true};
     peer->last_contact_at = store->now;
+    peer->added_wall_ms = store->env.wall_ms(store->env.self);
+    copy_report_init(&peer->copy_report);
     buf_init(&peer->updates, TRACKED_UNITS_MAX * sizeof(struct inventory_update));
     resend_inventory_from_start(store, peer);
     view->peers =
@@ -134,7 +137,7 @@ void logstore_peer_lost(struct logstore *store, raft_node_id node)
     if (peer == NULL) {
         return;
     }
-    peer->is_reachable = false;
+    peer->is_reachable = peer->sends_copy_reports = false;
     resend_inventory_from_start(store, peer);
     incoming_transfers_drop_peer(store, node);
     for (size_t i = 0; i < LOGSTORE_SEND_SLOTS; i++) {
@@ -279,6 +282,9 @@ void inventory_send_pending(struct logstore *store)
 {
     for (uint32_t i = 0; i < store->view.peer_count && !store->is_stopping; i++) {
         struct logstore_peer *peer = peer_at_index(store, i);
+        if (peer->is_due && !peer->is_blocked) {
+            peer->is_blocked = !copy_reports_send(store, peer);
+        }
         if (inventory_is_due(peer)) {
             send_inventory_message(store, peer);
         }
@@ -353,15 +359,19 @@ void inventory_receive(struct logstore *store, struct logstore_peer *peer, struc
     if (!check_inventory_sequence(store, peer, listing, sequence)) {
         return;
     }
-    if (floor < placement->floor || (is_complete && !placement->is_listed) ||
-        memcmp(placement->live_peers, live_peers.data, live_peers.len) != 0) {
+    const bool has_new_peers = memcmp(placement->live_peers, live_peers.data, live_peers.len) != 0;
+    if (floor < placement->floor || (is_complete && !placement->is_listed) || has_new_peers) {
         log_files_recheck_all_placements(store);
     }
+    peer->is_due |= has_new_peers; /* it may need the report of a member that it has lost */
     placement->storage = storage;
     placement->floor = floor;
     placement->horizon = horizon;
     placement->is_listed = is_complete;
     memcpy(placement->live_peers, live_peers.data, live_peers.len);
+    if (!peer->sends_copy_reports) {
+        copy_report_assume_no_copies(store, peer);
+    }
     while (reader_left(from) > 0) {
         apply_peer_replica_state(store, peer, from);
     }

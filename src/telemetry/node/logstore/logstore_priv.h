@@ -13,6 +13,7 @@
  *   logstore_put.c     the open segment, and the puts that wait for it
  *   logstore_forward.c puts that another node stores, because this node has no disk space
  *   logstore_peers.c   inventories and heartbeats; the status of each member
+ *   logstore_copies.c  reports of where each member's data has its copies
  *   logstore_send.c    outgoing file transfers
  *   logstore_receive.c incoming file transfers
  *
@@ -28,6 +29,9 @@
  *   end       = 5 | stream u64
  *   forward   = 6 | ticket u64 | total bytes u32 | offset u32 | a piece of the records
  *   forwarded = 7 | ticket u64 | are stored u8
+ *   copies    = 8 | node u8 | report; versions that do not know this message ignore it
+ *   report    = cluster time u64 | storage u64 |
+ *               { partner u8 | its storage u64 | has samples u8 | oldest i64 | newest i64 }
  *   key       = number u64 | origin u64
  *   copy      = flags u8 | covers u32 | newest i64
  *   flags     = present 1, sealed 2, open 4, corrupt 8, retired 16 */
@@ -67,7 +71,8 @@ enum logstore_message_kind {
     LOGSTORE_ACK,
     LOGSTORE_END,
     LOGSTORE_FORWARD, /* from feature version 4 */
-    LOGSTORE_FORWARDED
+    LOGSTORE_FORWARDED,
+    LOGSTORE_COPIES
 };
 
 enum transfer_status {
@@ -198,6 +203,26 @@ struct logstore_peer {
     struct buf updates; /* queued changes, as an array of struct inventory_update */
     bool is_due;        /* true if a message must be sent even if nothing has changed */
     bool is_blocked;
+    struct buf copy_report;  /* the peer's last report, encoded; empty if none is known */
+    bool sends_copy_reports; /* true if one has arrived on the current connection */
+    clk_ms added_wall_ms;    /* when this store learned that the peer is a member */
+};
+
+/* The time range of a node's data that has its other copy on the node `partner`. */
+struct copied_range {
+    raft_node_id partner; /* 0 if the data has no other copy */
+    uint64_t partner_storage;
+    bool has_samples; /* only in the log store */
+    int64_t oldest;
+    int64_t newest;
+};
+
+/* This node's report of where its data has its copies. */
+struct own_copy_report {
+    clk_ms made_ms;
+    struct buf closed;        /* the encoded ranges of all units but the open segment */
+    bool is_outdated;         /* true if a unit has changed since `closed` was made */
+    struct copied_range open; /* all zeroes if the open segment has no completed put */
 };
 
 /* A slot for sending one unit's file to a peer: free --> offered --> accepted --> free. */
@@ -387,6 +412,7 @@ struct logstore {
     struct compaction_state compaction;
     struct migration_state migration;
 
+    struct own_copy_report copies;
     struct open_segment open;
     struct put_forwarding_state forwarding;
     struct outgoing_transfer outgoing[LOGSTORE_SEND_SLOTS];
@@ -575,6 +601,17 @@ void logstore_update_peer_status(struct logstore *store, bool is_round);
 void inventory_announce_change(struct logstore *store, struct log_file_id key);
 void inventory_receive(struct logstore *store, struct logstore_peer *peer, struct reader *from);
 void inventory_send_pending(struct logstore *store);
+
+/* ---- logstore_copies.c ----------------------------------------------------------------------- */
+void copy_report_init(struct buf *report);
+/* Renews this node's report if it has changed, and then schedules a heartbeat to each peer. */
+void copy_report_update(struct logstore *store, bool is_round);
+/* Sends this node's report, and those of the members that the peer cannot reach. Returns false if
+ * a message was not accepted for sending. */
+bool copy_reports_send(struct logstore *store, const struct logstore_peer *peer);
+void copy_report_receive(struct logstore *store, struct logstore_peer *sender, struct reader *from);
+/* Records that a peer which sends no reports may have the only copy of any data up to now. */
+void copy_report_assume_no_copies(struct logstore *store, struct logstore_peer *peer);
 
 /* ---- logstore_send.c ------------------------------------------------------------------------- */
 void outgoing_transfers_init(struct logstore *store);

@@ -277,6 +277,7 @@ enum err logstore_check_writable(const struct logstore *store)
 
 void log_file_queue_placement_check(struct logstore *store, struct stored_log_file *unit)
 {
+    store->copies.is_outdated |= unit != store->open.unit || !unit->is_streamed;
     /* Otherwise the unit is queued when its background job ends. */
     if (unit->task == UNIT_TASK_NONE) {
         list_move_to_tail(&store->to_evaluate, &unit->link);

@@ -2,6 +2,7 @@ node_sources += files(
   'logstore.c',
   'logstore_tasks.c',
   'logstore_compact.c',
+  'logstore_copies.c',
   'logstore_evict.c',
   'logstore_evict_blocks.c',
   'logstore_migrate.c',

@@ -539,15 +539,14 @@ static bool slow_member_was_waited_for(void)
     wait_done();
     assert_int_equal(slow.err, ERR_OK);
     char *expected = model_expected(&model, MODEL_COUNTS, &slow.question);
-    bool is_so = strstr(slow.warnings, "node carol is not responding") != NULL && slow.is_partial &&
-                 strstr(slow.warnings, "node 2") == NULL && strcmp(slow.shown, expected) == 0;
+    bool is_so = slow.warnings[0] == '\0' && !slow.is_partial && strcmp(slow.shown, expected) == 0;
     mem_free(expected);
     mem_free(slow.shown);
     mem_free(later.shown);
     return is_so;
 }
 
-static void a_silent_member_is_named_and_a_slow_one_is_waited_for(void **state)
+static void a_silent_member_is_given_up_and_a_slow_one_is_waited_for(void **state)
 {
     (void)state;
     for (int i = 0; !slow_member_was_waited_for(); i++) {
@@ -555,14 +554,13 @@ static void a_silent_member_is_named_and_a_slow_one_is_waited_for(void **state)
     }
 }
 
-/* On a busy machine the member may count as silent instead, which gives a partial result. */
+/* On a busy machine the member may count as silent instead, and its copies are read. */
 static void count_fails_with(enum err err, clk_ns time)
 {
     struct test_search search = {.search = {.time = time},
                                  .question = model_search_request(&model, MODEL_COUNTS)};
     for (int i = 0; i < TRIES && search.err != err; i++) {
         run_search(&search);
-        assert_true(search.err != ERR_OK || strstr(search.warnings, "not responding") != NULL);
     }
     assert_int_equal(search.err, err);
     mem_free(search.shown);
@@ -661,13 +659,13 @@ static void wait_for_copies(uint32_t node)
 }
 
 /* Last but one. */
-static void members_that_are_gone_are_named_and_their_copies_are_read(void **state)
+static void members_that_are_gone_are_named_only_if_data_is_missing(void **state)
 {
     (void)state;
     wait_for_copies(1);
     close_node(1);
     for (enum model_query query = 0; query < MODEL_QUERIES; query++) {
-        shows_the_model(0, query, 1, "node 2 is not connected");
+        shows_the_model(0, query, 0, "");
     }
     close_node(2);
     struct test_search search = make_test_search(0, "{app=\"old\"}", 10);
@@ -705,13 +703,13 @@ int search_nodes_run(void)
         cmocka_unit_test(lines_older_than_the_retention_are_not_shown),
         cmocka_unit_test(a_kept_result_stays_and_a_wrong_query_says_why),
         cmocka_unit_test(long_searches_let_a_short_one_pass),
-        PLAYED(a_silent_member_is_named_and_a_slow_one_is_waited_for),
+        PLAYED(a_silent_member_is_given_up_and_a_slow_one_is_waited_for),
         PLAYED(a_member_that_fails_midway_is_named),
         PLAYED(a_search_that_reaches_its_time_says_so),
         PLAYED(a_cancel_reaches_the_members_and_too_many_searches_are_refused),
         PLAYED(requests_that_make_no_sense_do_no_harm),
         cmocka_unit_test(a_dashboard_with_large_answers_gets_them_all),
-        cmocka_unit_test(members_that_are_gone_are_named_and_their_copies_are_read),
+        cmocka_unit_test(members_that_are_gone_are_named_only_if_data_is_missing),
         cmocka_unit_test(a_file_that_somebody_has_removed_is_damage),
     };
     return cmocka_run_group_tests(nodes, start, stop);

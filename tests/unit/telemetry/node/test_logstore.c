@@ -19,6 +19,7 @@ enum {
     INVENTORY = 1, /* kinds of messages: logstore_priv.h */
     OFFER = 2,
     PIECE = 3,
+    COPIES = 8,
     IS_SEALED = 3,
     IS_OPEN = 5
 };
@@ -100,8 +101,8 @@ static void start_on(struct disk *disk)
                                      .piece_bytes = 1000,
                                      .segment_age = CLK_S(3600),
                                      .repair_delay = CLK_S(300)};
-    const struct logstore_env env = {NULL,     rig_now,  rig_wall_ms, rig_aging,
-                                     rig_wake, rig_send, rig_run,     rig_make_disk};
+    const struct logstore_env env = {NULL,     rig_now, rig_wall_ms,   rig_aging,  rig_wake,
+                                     rig_send, rig_run, rig_make_disk, rig_wall_ms};
     struct err_note note;
     rig.job = NULL;
     assert_int_equal(logstore_new(&cfg, &env, disk, &rig.store, &note), ERR_OK);
@@ -656,6 +657,83 @@ static void a_leaving_node_hands_over_its_unreplicated_units(void **state)
     assert_int_equal(put_and_wait(10), ERR_STOPPING); /* alone it would go with this node */
 }
 
+/* ---- reports of copies ----------------------------------------------------------------------- */
+
+struct test_report {
+    raft_node_id node;
+    clk_ms made_ms;
+    uint64_t storage;
+    raft_node_id partner; /* has the copy of the node's data from the times 100 to 200 */
+    uint64_t partner_storage;
+};
+
+static void deliver_report(raft_node_id from, struct test_report report)
+{
+    struct buf message;
+    buf_init(&message, 64);
+    struct writer to = writer_of(&message);
+    write_u8(&to, COPIES);
+    write_u8(&to, (uint8_t)report.node);
+    write_u64(&to, report.made_ms);
+    write_u64(&to, report.storage);
+    write_u8(&to, (uint8_t)report.partner);
+    write_u64(&to, report.partner_storage);
+    write_u8(&to, 0);
+    write_u64(&to, 100);
+    write_u64(&to, 200);
+    logstore_on_peer_message(rig.store, from, buf_bytes(&message));
+    buf_done(&message);
+}
+
+static bool lacks_data_of_peer(int64_t from, bool has_other_peer_responded)
+{
+    const struct logstore_query_scope scope = {
+        .from = from,
+        .to = INT64_MAX,
+        .has_responded = {[1] = true, [OTHER_PEER] = has_other_peer_responded}};
+    return logstore_may_lack_data_of(rig.store, PEER, &scope);
+}
+
+static void without_a_report_only_times_after_the_last_contact_are_complete(void **state)
+{
+    (void)state;
+    const int64_t later = (int64_t)(CLK_MS(rig_wall_ms(NULL)) + CLK_S(10));
+    logstore_set_members(rig.store, (raft_node_id[]){PEER, OTHER_PEER}, 2);
+    assert_true(lacks_data_of_peer(0, true));
+    assert_false(lacks_data_of_peer(later, true));
+    pass_seconds(20);
+    deliver_listing(PEER, NULL); /* as from a version that sends no reports */
+    assert_true(lacks_data_of_peer(later, true));
+    assert_false(lacks_data_of_peer(later + (int64_t)CLK_S(20), true));
+}
+
+static void the_newest_relayed_report_decides(void **state)
+{
+    (void)state;
+    logstore_set_members(rig.store, (raft_node_id[]){PEER, OTHER_PEER}, 2);
+    deliver_report(OTHER_PEER, (struct test_report){PEER, 2000, 22, 1, STORAGE});
+    assert_false(lacks_data_of_peer(0, true));
+    deliver_report(OTHER_PEER, (struct test_report){PEER, 1000, 22, 0, 0});
+    assert_false(lacks_data_of_peer(0, true));
+    deliver_report(OTHER_PEER, (struct test_report){PEER, 3000, 22, 0, 0});
+    assert_true(lacks_data_of_peer(200, true));
+    assert_false(lacks_data_of_peer(201, true));
+}
+
+static void a_copy_counts_if_its_disk_responds_or_has_reported_much_later(void **state)
+{
+    (void)state;
+    logstore_set_members(rig.store, (raft_node_id[]){PEER, OTHER_PEER}, 2);
+    deliver_report(PEER, (struct test_report){PEER, 1000, 22, OTHER_PEER, 33});
+    deliver_report(OTHER_PEER, (struct test_report){OTHER_PEER, 2000, 33, PEER, 22});
+    assert_false(lacks_data_of_peer(0, true));
+    assert_true(lacks_data_of_peer(0, false));
+    deliver_report(OTHER_PEER, (struct test_report){OTHER_PEER, 400000, 33, 1, STORAGE});
+    assert_false(lacks_data_of_peer(0, false));
+    deliver_report(OTHER_PEER, (struct test_report){OTHER_PEER, 500000, 34, 1, STORAGE});
+    assert_true(lacks_data_of_peer(0, true));
+}
+
 static void malformed_messages_harm_nothing(void **state)
 {
     (void)state;
@@ -667,7 +745,7 @@ static void malformed_messages_harm_nothing(void **state)
     logstore_set_members(rig.store, &(raft_node_id){PEER}, 1);
     for (int i = 0; i < 5000; i++) {
         struct writer to = writer_of(&message);
-        write_u8(&to, (uint8_t)rnd_below(&rnd, 6));
+        write_u8(&to, (uint8_t)rnd_below(&rnd, COPIES + 1));
         for (uint64_t left = rnd_below(&rnd, 200); left > 0; left--) {
             write_u8(&to, rnd_below(&rnd, 8) == 0 ? (uint8_t)rnd_u64(&rnd) : 0);
         }
@@ -841,6 +919,9 @@ int main(void)
         CASE(a_part_whose_name_was_not_synced_counts_as_no_copy_until_it_is),
         CASE(what_a_copy_has_of_a_failed_sync_is_made_durable_by_a_start),
         CASE(a_leaving_node_hands_over_its_unreplicated_units),
+        CASE(without_a_report_only_times_after_the_last_contact_are_complete),
+        CASE(the_newest_relayed_report_decides),
+        CASE(a_copy_counts_if_its_disk_responds_or_has_reported_much_later),
         CASE(malformed_messages_harm_nothing),
         CASE(a_deletion_seals_and_purges_the_open_segment),
         CASE(a_failed_purge_keeps_the_part_and_is_retried),

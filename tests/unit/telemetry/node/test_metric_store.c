@@ -89,8 +89,8 @@ static void start_store(struct rig_store *of)
                                      .holds_metrics = of == &rig.metrics,
                                      .quiet_period = CLK_S(QUIET_S),
                                      .block_bytes = 1 << 20};
-    const struct logstore_env env = {of,       rig_now, rig_cluster_ms, rig_aging,
-                                     rig_wake, NULL,    rig_run,        rig_make_disk};
+    const struct logstore_env env = {of,   rig_now, rig_cluster_ms, rig_aging,     rig_wake,
+                                     NULL, rig_run, rig_make_disk,  rig_cluster_ms};
     struct err_note note;
     of->task = of->merge = NULL;
     assert_int_equal(logstore_new(&cfg, &env, mem_disk_base(of->disk), &of->store, &note), ERR_OK);
