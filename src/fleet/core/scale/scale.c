@@ -25,7 +25,8 @@ struct autoscaler {
     uint64_t now; /* number of samples so far, used as a clock in seconds */
     uint64_t panic_until;
     uint64_t worked_at;
-    double message_rate; /* messages that one instance processes per second; 0 if unknown */
+    uint64_t incomplete_at; /* the last sample with a missing signal, or 0 */
+    double message_rate;    /* messages that one instance processes per second; 0 if unknown */
     double stalled_s; /* instance-seconds spent on the queue since a message was last completed */
     struct load_history_entry *history; /* load history: a ring buffer of window_s entries */
     /* recent recommended counts: a ring buffer of stabilization_s + 1 entries */
@@ -253,7 +254,7 @@ static uint32_t apply_scaling_limits(const struct autoscaler *scaler,
 {
     const struct scale_cfg *cfg = &scaler->cfg;
     const uint32_t count = sample->count;
-    bool has_no_data = is_any_signal_missing(scaler, sample) || scaler->now <= cfg->window_s;
+    bool has_no_data = scaler->now - scaler->incomplete_at <= cfg->window_s;
     bool is_idle = scaler->now - scaler->worked_at >= cfg->idle_s;
     if (cfg->min == 0 && (count == 0 ? scaler->worked_at < scaler->now : is_idle && !has_no_data)) {
         return 0;
@@ -316,6 +317,9 @@ uint32_t autoscaler_step(struct autoscaler *scaler, const struct scale_sample *s
     struct per_metric_recommendation stable[SCALE_SIGNALS];
     struct per_metric_recommendation panic[SCALE_SIGNALS];
     record_sample(scaler, sample);
+    if (is_any_signal_missing(scaler, sample)) {
+        scaler->incomplete_at = scaler->now;
+    }
     uint32_t desired = recommend_instance_count(scaler, sample,
                                                 sample_count_in_window_fraction(scaler, 1), stable);
     uint32_t panic_desired = recommend_instance_count(

@@ -12,8 +12,8 @@
  *   3. Per W/4, scale-up adds at most four instances or doubles the count, whichever is more.
  *      Scale-down goes no lower than the highest recommendation during the stabilization window,
  *      and at most halves the count per W.
- *   4. There is no scale-down while a signal is missing, or in the first W, because a new leader
- *      has no history. The count does not change while most instances are failing, because too
+ *   4. There is no scale-down until all signals have been complete for W, which also applies
+ *      to a new leader. The count does not change while most instances are failing, because too
  *      few instances is seldom the cause.
  *   5. If min is 0, the last instance stops after `idle` without work, and new work starts it. */
 #ifndef SCALE_SCALE_H

@@ -138,6 +138,17 @@ static void missing_data_and_outages_do_not_change_the_count(void **state)
     end_trace(&t, "1101:8 ");
 }
 
+static void seconds_without_data_do_not_count_as_low_load(void **state)
+{
+    (void)state;
+    struct load_trace t = begin_trace(SCALE_QUERY, 50, 1, 4);
+    t.sample.missing[SCALE_QUERY] = true;
+    hold_load(&t, 0, 1000);
+    t.sample.missing[SCALE_QUERY] = false;
+    hold_load(&t, 200, 1000);
+    end_trace(&t, "");
+}
+
 /* One core in all at half a core each, and four of eight not measured: 2 + 4. */
 static void instances_that_are_not_measured_count_as_busy_on_the_way_down(void **state)
 {
@@ -243,6 +254,7 @@ int main(void)
         cmocka_unit_test(a_sawtooth_changes_nothing),
         cmocka_unit_test(an_idle_service_halves_then_scales_to_zero),
         cmocka_unit_test(missing_data_and_outages_do_not_change_the_count),
+        cmocka_unit_test(seconds_without_data_do_not_count_as_low_load),
         cmocka_unit_test(instances_that_are_not_measured_count_as_busy_on_the_way_down),
         cmocka_unit_test(a_queue_scales_by_the_observed_message_rate),
         cmocka_unit_test(long_messages_get_an_instance_each),
