@@ -31,6 +31,7 @@ export const term = {
   'exclusive': '独占服务',
   ', or for its lease to expire': '，或其租约到期',
   'no free ID was found': '没有空闲的 ID',
+  'direct calls': '直接调用',
   /* Queues */
   'maximum messages exceeded': '消息数已达上限',
   'maximum messages per subject exceeded': '单个主题的消息数已达上限',

@@ -114,7 +114,41 @@ bool canary_analysis_has_failed(const struct canary_analysis *canary,
             has_candidate_failed(canary, all, baseline, why));
 }
 
-/* Recomputes the verdict on the candidate. Returns whether the verdict has changed. */
+/* Returns whether a check has no conclusive result. If one of them has met a problem, sets
+ * `unmeasured_check` and appends the problem to `reason`. */
+static bool has_pending_check(struct canary_analysis *canary, bool all_nodes_up)
+{
+    struct err_note no_reports = {"a node is unreachable or does not report its requests"};
+
+    const struct {
+        const char *name;
+        bool is_pending;
+        struct err_note *problem;
+    } checks[] = {
+        {"rollout.fail.new_logs", log_error_analysis_is_pending(canary),
+         &canary->log_errors.query.problem},
+        {"rollout.fail.query", canary->query.text.len > 0 && !canary->query.is_complete,
+         &canary->query.problem},
+        {"direct calls", span_analysis_is_pending(&canary->spans), &canary->spans.query.problem},
+        {"requests", !all_nodes_up, &no_reports}};
+
+    bool is_pending = false;
+    canary->unmeasured_check = NULL;
+    for (size_t i = 0; i < COUNT_OF(checks); i++) {
+        char *problem = checks[i].problem->text;
+        is_pending |= checks[i].is_pending;
+        if (!checks[i].is_pending) {
+            problem[0] = '\0';
+        } else if (problem[0] != '\0' && canary->unmeasured_check == NULL) {
+            canary->unmeasured_check = checks[i].name;
+            CHECK_OK(buf_printf(&canary->reason, "%s: %s", checks[i].name, problem));
+        }
+    }
+    return is_pending;
+}
+
+/* Recomputes the verdict on the candidate. Returns whether the verdict has changed, or the check
+ * that prevents one. */
 static bool update_canary_verdict(struct service_analysis_state *service)
 {
     struct canary_analysis *canary = service->canary;
@@ -130,13 +164,12 @@ static bool update_canary_verdict(struct service_analysis_state *service)
         canary->verdict = ROLLOUT_FAIL;
         return true;
     }
-    const bool is_open = log_error_analysis_is_pending(canary) ||
-                         span_analysis_is_pending(&canary->spans) ||
-                         (canary->query.text.len > 0 && !canary->query.has_ended);
-    canary->verdict = is_open                                   ? ROLLOUT_NO_DATA
-                      : step->responses >= CANARY_MIN_RESPONSES ? ROLLOUT_PASS
-                      : service->analysis->all_nodes_up         ? ROLLOUT_TOO_FEW
-                                                                : ROLLOUT_NO_DATA;
+    const char *was_unmeasured = canary->unmeasured_check;
+    if (has_pending_check(canary, service->analysis->all_nodes_up)) {
+        canary->verdict = ROLLOUT_NO_DATA;
+        return was != ROLLOUT_NO_DATA || canary->unmeasured_check != was_unmeasured;
+    }
+    canary->verdict = step->responses >= CANARY_MIN_RESPONSES ? ROLLOUT_PASS : ROLLOUT_TOO_FEW;
     CHECK_OK(buf_printf(&canary->reason, "%" PRIu64 " responses, %" PRIu64 " errors",
                         step->responses, step->errors));
     return canary->verdict != was;

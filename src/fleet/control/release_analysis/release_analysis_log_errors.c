@@ -7,7 +7,7 @@
  *   3. If a frequent suspect remains that the stable release did not log, the candidate fails.
  *
  * The stable release is searched a short time after the candidate, so that a problem that affects
- * both has appeared in both logs. A result that lacks a node's data never fails the candidate.
+ * both has appeared in both logs. A partial result neither fails nor passes the candidate.
  * Templates keep all words without digits, even variable words. So a suspect also counts as known
  * if two of the stable release's templates differ from it in just one word.
  *
@@ -180,7 +180,7 @@ static void count_candidate_errors(struct service_analysis_state *service,
 {
     struct canary_new_log_error_search *lines = &service->canary->log_errors;
     const int64_t now = wall_clock_ns(service);
-    const bool is_cut = result->line_count == CANDIDATE_LINES_MAX;
+    const bool is_cut = result->line_count == CANDIDATE_LINES_MAX && !result->is_partial;
     if (is_cut) {
         lines->since = result->lines[result->line_count - 1].time + 1;
     } else if (!result->is_partial && now - (int64_t)LINES_LATE > lines->since) {
@@ -243,8 +243,8 @@ static void on_log_search_done(struct service_analysis_state *service,
     if (result != NULL) {
         compare_with_stable_logs(service, result, has_only_templates);
     }
-    /* End the comparison unless a second search is needed. With a node missing or too much to read,
-     * it would block every canary step; a later search repeats it. */
+    /* End the comparison unless a second search is needed. After an incomplete search, the next
+     * search of the candidate's logs starts the comparison again. */
     lines->is_comparing = lines->has_more_templates;
 }
 
@@ -256,7 +256,7 @@ static bool is_log_analysis_enabled(const struct canary_analysis *canary)
 bool log_error_analysis_is_pending(const struct canary_analysis *canary)
 {
     return is_log_analysis_enabled(canary) &&
-           (!canary->log_errors.query.has_ended || canary->log_errors.is_comparing);
+           (!canary->log_errors.query.is_complete || canary->log_errors.is_comparing);
 }
 
 void log_error_analysis_init(struct service_analysis_state *service)

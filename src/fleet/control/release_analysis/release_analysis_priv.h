@@ -39,7 +39,8 @@ struct release_analysis_periodic_query {
     struct buf text;
     struct bytes search_text; /* the query string passed to the search; points into `text` */
     bool runs;
-    bool has_ended; /* true once the query has had a result, or was rejected for good */
+    bool is_complete;        /* true if the last search had a result that was not partial */
+    struct err_note problem; /* why a search last had no complete result; may be empty */
     bool has_logged_error;
     clk_ns began;
     clk_ns due;
@@ -158,6 +159,7 @@ struct canary_analysis {
     struct release_analysis_periodic_query query;
     enum rollout_canary_verdict verdict; /* once ROLLOUT_FAIL, the verdict never changes */
     struct buf reason;
+    const char *unmeasured_check; /* the check that `reason` names as incomplete, or NULL */
 };
 
 /* The analysis state of one service. */

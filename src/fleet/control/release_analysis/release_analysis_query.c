@@ -44,15 +44,18 @@ static void finish_query(struct release_analysis_periodic_query *query, enum err
 {
     const clk_ns now = loop_now(analyzed_service_loop(query->service));
     const clk_ns pause = PAUSE_PER_WORK * (now - query->began);
-    const bool is_wrong = err == ERR_BAD_INPUT || err == ERR_TOO_LARGE;
     const bool has_failed = err != ERR_OK && err != ERR_FULL && err != ERR_STOPPING;
     if (has_failed && !query->has_logged_error) {
         log_event(LOG_SIGNAL_UNREADABLE, "service=%.*s query=%.*s reason=%s",
                   BYTES_PRINT(query->service->name), BYTES_PRINT(buf_bytes(&query->text)), why);
     }
     query->has_logged_error = has_failed;
-    /* A canary must not pass merely because its query timed out or met a corrupt file. */
-    query->has_ended |= err == ERR_OK || is_wrong;
+    query->is_complete = err == ERR_OK && !result->is_partial;
+    if (err != ERR_OK) {
+        (void)err_note_set(&query->problem, err, "%s", why);
+    } else if (result->is_partial && result->warning_count > 0) {
+        (void)err_note_set(&query->problem, err, "%s", result->warnings[0]);
+    }
     query->due = now + (pause > QUERY_PAUSE ? pause : QUERY_PAUSE);
     query->done(query->service, err == ERR_OK ? result : NULL);
 }

@@ -224,7 +224,7 @@ void span_analysis_begin_step(struct service_analysis_state *service)
 
 bool span_analysis_is_pending(const struct canary_span_search *spans)
 {
-    return spans->candidate_instances != NULL && (!spans->query.has_ended || spans->is_comparing);
+    return spans->candidate_instances != NULL && (!spans->query.is_complete || spans->is_comparing);
 }
 
 void span_analysis_tick(struct service_analysis_state *service)

@@ -13,7 +13,8 @@
 #define ROLLOUT_WITHHELD "not in discovery lists, where it would get more than its share of calls"
 
 enum rollout_canary_verdict {
-    ROLLOUT_NO_DATA, /* no data yet; the canary step does not end, except at the rollout deadline */
+    /* a check has no complete data; the release waits, and fails at its deadline */
+    ROLLOUT_NO_DATA,
     ROLLOUT_TOO_FEW, /* too few requests for a verdict, and no other sign of failure */
     ROLLOUT_PASS,
     ROLLOUT_FAIL
@@ -29,7 +30,7 @@ struct rollout_analysis_result {
      * logs and the rollout.fail.query result. Restarts are checked separately, from the instance
      * reports. */
     enum rollout_canary_verdict verdict;
-    struct bytes verdict_reason;
+    struct bytes verdict_reason; /* for ROLLOUT_NO_DATA: empty, or what cannot be measured */
     /* true if neither a gateway nor a span has shown a response of the candidate so far */
     bool is_unmeasured;
     /* true if the gateways have sent no request to either release during the current step */

@@ -125,7 +125,9 @@ static struct bytes find_traffic_failure(struct rollout_service_evaluation *eval
     return BYTES_LITERAL("");
 }
 
-bool rollout_is_past_progress_deadline(struct rollout_service_evaluation *eval)
+/* True if the candidate has made no progress for rollout.deadline. Waits that the manifest requires
+ * do not count, nor does the time before this leader's election. */
+static bool is_past_progress_deadline(struct rollout_service_evaluation *eval)
 {
     const struct manifest *manifest = eval->candidate->manifest;
     const struct fleet_rollout_state *deployment = &eval->deployment;
@@ -153,8 +155,24 @@ bool rollout_is_past_progress_deadline(struct rollout_service_evaluation *eval)
                                                   rollout_ns_to_ms(manifest->rollout.deadline));
 }
 
+struct bytes rollout_describe_missing_data(struct rollout_service_evaluation *eval)
+{
+    const bool is_analyzed =
+        is_canary_step_running(eval) || eval->candidate->row.phase == FLEET_WATCHING;
+    if (!is_analyzed || eval->analysis.verdict != ROLLOUT_NO_DATA ||
+        eval->analysis.verdict_reason.len == 0) {
+        return BYTES_LITERAL("");
+    }
+    return ROLLOUT_FORMAT(eval, ROLLOUT_CANNOT_MEASURE "%.*s",
+                          BYTES_PRINT(eval->analysis.verdict_reason));
+}
+
 static struct bytes describe_stall(struct rollout_service_evaluation *eval)
 {
+    const struct bytes missing = rollout_describe_missing_data(eval);
+    if (missing.len > 0) {
+        return missing;
+    }
     for (const struct rollout_instance *instance = eval->instances; instance != NULL;
          instance = instance->next) {
         if (instance->release == eval->candidate && instance->row.desired != FLEET_GONE &&
@@ -162,7 +180,8 @@ static struct bytes describe_stall(struct rollout_service_evaluation *eval)
             return rollout_describe_instance(eval, instance);
         }
     }
-    if (is_canary_step_running(eval) && eval->analysis.verdict != ROLLOUT_PASS) {
+    if (eval->candidate->row.phase == FLEET_WATCHING ||
+        (is_canary_step_running(eval) && eval->analysis.verdict != ROLLOUT_PASS)) {
         return rollout_has_low_traffic(eval)
                    ? BYTES_LITERAL("too few requests to evaluate the canary")
                    : BYTES_LITERAL("no request metrics are available for the canary");
@@ -174,7 +193,9 @@ static struct bytes describe_stall(struct rollout_service_evaluation *eval)
 
 static struct bytes find_deadline_failure(struct rollout_service_evaluation *eval)
 {
-    if (eval->candidate->row.phase == FLEET_WATCHING || !rollout_is_past_progress_deadline(eval)) {
+    const bool has_passed_monitoring =
+        eval->candidate->row.phase == FLEET_WATCHING && eval->analysis.verdict != ROLLOUT_NO_DATA;
+    if (has_passed_monitoring || !is_past_progress_deadline(eval)) {
         return BYTES_LITERAL("");
     }
     struct bytes what = describe_stall(eval);

@@ -331,9 +331,10 @@ clk_ns rollout_step_duration(const struct rollout_service_evaluation *eval);
 bool rollout_has_low_traffic(const struct rollout_service_evaluation *eval);
 /* True if the canary step has lasted for its own duration and for rollout.hold_max. */
 bool rollout_has_step_reached_max_duration(struct rollout_service_evaluation *eval);
-/* True if the candidate has made no progress for rollout.deadline. Waits that the manifest requires
- * do not count, nor does the time before this leader's election. */
-bool rollout_is_past_progress_deadline(struct rollout_service_evaluation *eval);
+#define ROLLOUT_CANNOT_MEASURE "cannot measure "
+/* Returns ROLLOUT_CANNOT_MEASURE and the check that holds the candidate back for lack of data, or
+ * an empty string. */
+struct bytes rollout_describe_missing_data(struct rollout_service_evaluation *eval);
 /* Returns why the candidate has failed, or an empty string. */
 struct bytes rollout_find_candidate_failure(struct rollout_service_evaluation *eval);
 

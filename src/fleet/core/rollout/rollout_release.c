@@ -502,7 +502,8 @@ static bool are_canaries_withheld(const struct rollout_service_evaluation *eval)
 
 /* Ends the reason of a canary step with a note if direct callers do not reach the canaries, or give
  * them more than the step's share. */
-static void show_share_of_direct_calls(struct rollout_service_evaluation *eval)
+static struct bytes add_note_on_direct_calls(struct rollout_service_evaluation *eval,
+                                             struct bytes reason)
 {
     uint32_t canaries = 0;
     uint32_t others = 0;
@@ -513,12 +514,6 @@ static void show_share_of_direct_calls(struct rollout_service_evaluation *eval)
     }
     struct manifest_canary_step step = {0};
     const uint32_t share = canaries > 0 ? 1000 * canaries / (canaries + others) : 0;
-    struct fleet_release *row = &eval->candidate->row;
-    struct bytes reason = row->reason;
-    for (size_t i = 0; i < reason.len; i++) {
-        reason.len =
-            bytes_has_prefix(bytes_from(reason, i), BYTES_LITERAL(DIRECT_CALLERS)) ? i : reason.len;
-    }
     if (manifest_canary_step_at(eval->candidate->manifest, eval->deployment.step, &step) &&
         share > step.share) {
         reason = ROLLOUT_FORMAT(eval,
@@ -531,6 +526,28 @@ static void show_share_of_direct_calls(struct rollout_service_evaluation *eval)
                                 "%.*s" DIRECT_CALLERS "do not reach the canary; a step of at "
                                 "least %u%% would include them",
                                 BYTES_PRINT(reason), (100 + others) / (1 + others));
+    }
+    return reason;
+}
+
+/* Replaces the notes at the end of the reason of a canary step or of the monitoring period. */
+static void update_notes_of_candidate(struct rollout_service_evaluation *eval)
+{
+    struct fleet_release *row = &eval->candidate->row;
+    struct bytes reason = row->reason;
+    for (size_t i = 0; i < reason.len; i++) {
+        const struct bytes rest = bytes_from(reason, i);
+        if (bytes_has_prefix(rest, BYTES_LITERAL(DIRECT_CALLERS)) ||
+            bytes_has_prefix(rest, BYTES_LITERAL("; " ROLLOUT_CANNOT_MEASURE))) {
+            reason.len = i;
+        }
+    }
+    if (row->phase == FLEET_CANARY) {
+        reason = add_note_on_direct_calls(eval, reason);
+    }
+    const struct bytes missing = rollout_describe_missing_data(eval);
+    if (missing.len > 0) {
+        reason = ROLLOUT_FORMAT(eval, "%.*s; %.*s", BYTES_PRINT(reason), BYTES_PRINT(missing));
     }
     eval->candidate->is_changed = eval->candidate->is_changed || !bytes_eq(reason, row->reason);
     row->reason = reason;
@@ -601,18 +618,12 @@ static void advance_monitoring(struct rollout_service_evaluation *eval)
 {
     if (!needs_monitoring(eval)) {
         end_candidate_rollout(eval, FLEET_STABLE, BYTES_LITERAL("monitoring was ended manually"));
-    } else if (!rollout_is_due_else_schedule(eval,
-                                             eval->deployment.step_ms +
-                                                 rollout_ns_to_ms(rollout_step_duration(eval)))) {
-        return;
-    } else if (eval->analysis.verdict != ROLLOUT_NO_DATA) {
+    } else if (rollout_is_due_else_schedule(eval,
+                                            eval->deployment.step_ms +
+                                                rollout_ns_to_ms(rollout_step_duration(eval))) &&
+               eval->analysis.verdict != ROLLOUT_NO_DATA) {
         end_candidate_rollout(eval, FLEET_STABLE,
                               BYTES_LITERAL("no failures during the monitoring period"));
-    } else if (rollout_is_past_progress_deadline(eval)) {
-        end_candidate_rollout(
-            eval, FLEET_STABLE,
-            BYTES_LITERAL(
-                "no crashes during the monitoring period; request metrics were unavailable"));
     }
 }
 
@@ -750,8 +761,9 @@ void rollout_advance_releases(struct rollout_service_evaluation *eval)
     if (eval->candidate != NULL) {
         advance_candidate(eval, canary.is_canary ? &canary : &leading);
     }
-    if (eval->candidate != NULL && eval->candidate->row.phase == FLEET_CANARY) {
-        show_share_of_direct_calls(eval);
+    if (eval->candidate != NULL && (eval->candidate->row.phase == FLEET_CANARY ||
+                                    eval->candidate->row.phase == FLEET_WATCHING)) {
+        update_notes_of_candidate(eval);
     }
     update_traffic_split(eval);
 }

@@ -307,6 +307,63 @@ static enum rollout_canary_verdict verdict_after_log_line(const char *text,
     return pass_seconds(1);
 }
 
+static const struct search_result PARTIAL = {
+    .is_partial = true, .warnings = {"n3 is away"}, .warning_count = 1};
+
+static void assert_unmeasured(const char *reason)
+{
+    assert_int_equal(pass_seconds(1), ROLLOUT_NO_DATA);
+    assert_true(bytes_eq_str(advice_of(SHOP).verdict_reason, reason));
+}
+
+/* The only check that is on has a complete result, a partial one, and a complete one again. */
+static void assert_that_check_needs_complete_data(const char *query_part, const char *reason)
+{
+    (void)begin_canary_step();
+    report_responses(CANDIDATE, 100, 0);
+    complete_next_search(query_part, &(struct search_result){0});
+    assert_int_equal(pass_seconds(1), ROLLOUT_PASS);
+    complete_next_search(query_part, &PARTIAL);
+    assert_unmeasured(reason);
+    complete_next_search(query_part, &(struct search_result){0});
+    assert_int_equal(pass_seconds(1), ROLLOUT_PASS);
+}
+
+static void partial_logs_without_errors_are_no_pass(void **state)
+{
+    (void)state;
+    the.manifest.rollout.fail.new_logs = true;
+    assert_that_check_needs_complete_data("\"4\"", "rollout.fail.new_logs: n3 is away");
+}
+
+static void partial_spans_without_errors_are_no_pass(void **state)
+{
+    (void)state;
+    the.candidate_instances = BYTES_LITERAL("7");
+    assert_that_check_needs_complete_data("shop-(7)", "direct calls: n3 is away");
+}
+
+static void a_partial_or_rejected_query_is_no_pass(void **state)
+{
+    (void)state;
+    the.manifest.rollout.fail.query = BYTES_LITERAL("bad{release=\"$release\"}");
+    assert_that_check_needs_complete_data("\"4\"", "rollout.fail.query: n3 is away");
+    (void)pass_seconds(2);
+    struct search *search = the.searches[--the.search_count];
+    search->done(search, ERR_TOO_LARGE, NULL, "too many series");
+    assert_unmeasured("rollout.fail.query: too many series");
+}
+
+static void earlier_responses_are_no_pass_while_a_node_does_not_report(void **state)
+{
+    (void)state;
+    (void)begin_canary_step();
+    report_responses(CANDIDATE, 100, 0);
+    assert_int_equal(pass_seconds(2), ROLLOUT_PASS);
+    the.is_whole = false;
+    assert_unmeasured("requests: a node is unreachable or does not report its requests");
+}
+
 static void a_rare_new_error_is_not_counted_twice_and_fails_no_release(void **state)
 {
     (void)state;
@@ -400,15 +457,14 @@ static void a_word_that_varies_makes_no_new_error(void **state)
     assert_int_equal(verdict_after_log_line("ERROR database is down", &stable), ROLLOUT_FAIL);
 }
 
-static void a_partial_result_neither_blocks_a_step_nor_clears_an_error(void **state)
+static void an_incomplete_comparison_neither_passes_nor_fails_a_release(void **state)
 {
     (void)state;
     the.manifest.rollout.fail.new_logs = true;
     (void)begin_canary_step();
-    assert_int_equal(verdict_after_log_line("ERROR new", NULL), ROLLOUT_TOO_FEW);
-    assert_int_equal(
-        verdict_after_log_line("ERROR new", &(struct search_result){.is_partial = true}),
-        ROLLOUT_TOO_FEW);
+    assert_int_equal(verdict_after_log_line("ERROR new", NULL), ROLLOUT_NO_DATA);
+    assert_int_equal(verdict_after_log_line("ERROR new", &PARTIAL), ROLLOUT_NO_DATA);
+    assert_unmeasured("rollout.fail.new_logs: n3 is away");
     assert_int_equal(verdict_after_log_line("ERROR new", &(struct search_result){0}), ROLLOUT_FAIL);
 }
 
@@ -496,8 +552,12 @@ int main(void)
         CASE(more_errors_than_a_search_returns_still_fail_a_busy_release),
         CASE(a_word_that_varies_makes_no_new_error),
         CASE(a_new_exception_counts_under_a_known_log_line),
-        CASE(a_partial_result_neither_blocks_a_step_nor_clears_an_error),
+        CASE(an_incomplete_comparison_neither_passes_nor_fails_a_release),
         CASE(no_step_ends_before_its_query_has_been_answered),
+        CASE(partial_logs_without_errors_are_no_pass),
+        CASE(partial_spans_without_errors_are_no_pass),
+        CASE(a_partial_or_rejected_query_is_no_pass),
+        CASE(earlier_responses_are_no_pass_while_a_node_does_not_report),
         CASE(spans_of_probes_measure_nothing_and_spans_are_not_added_to_responses),
         CASE(failed_spans_count_unless_the_stable_release_fails_too),
     };

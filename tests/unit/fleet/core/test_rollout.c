@@ -168,6 +168,26 @@ static void a_step_with_too_few_requests_ends_as_the_file_says(void **state)
     assert_int_equal(phase_of(5), FLEET_WATCHING);
 }
 
+static void a_release_that_cannot_be_measured_says_why_and_is_rolled_back(void **state)
+{
+    (void)state;
+    const struct rollout_analysis_result unmeasured = {
+        .verdict = ROLLOUT_NO_DATA, .verdict_reason = BYTES_LITERAL("requests: n3 is away")};
+    const char *failure =
+        "no progress for 10m0s (rollout.deadline): cannot measure requests: n3 is away";
+    deploy("", 1000);
+    deploy("", 5 * MINUTES);
+    s.advice = unmeasured;
+    advance_time(12 * MINUTES);
+    assert_ended(
+        2, FLEET_WATCHING,
+        "receiving all traffic; monitoring for 10m0s; cannot measure requests: n3 is away");
+    advance_time(10 * MINUTES);
+    assert_ended(2, FLEET_ROLLED_BACK, failure);
+    deploy("", 12 * MINUTES);
+    assert_ended(3, FLEET_ROLLED_BACK, failure);
+}
+
 static void a_new_leader_does_not_take_its_own_few_requests_for_low_traffic(void **state)
 {
     (void)state;
@@ -832,6 +852,7 @@ int main(void)
         STORY(a_rollback_to_warm_standbys_takes_one_plan),
         STORY(a_manual_rollback_marks_the_stable_release),
         STORY(a_step_with_too_few_requests_ends_as_the_file_says),
+        STORY(a_release_that_cannot_be_measured_says_why_and_is_rolled_back),
         STORY(a_new_leader_does_not_take_its_own_few_requests_for_low_traffic),
         STORY(the_count_is_kept_and_does_not_fall_under_analysis),
         STORY(stop_start_restart_and_remove),
