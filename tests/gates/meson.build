@@ -34,3 +34,5 @@ test('runner_retries', python, args: [files('test_retries.py')], suite: 'gate', 
   env: {'PYTHONDONTWRITEBYTECODE': '1'})
 test('bench_report', python, args: [files('test_bench_report.py')], suite: 'gate', protocol: 'tap', timeout: 180,
   env: {'PYTHONDONTWRITEBYTECODE': '1'})
+test('build_progress', python, args: [files('test_progress.py')], suite: 'gate', protocol: 'tap', timeout: 90,
+  env: {'PYTHONDONTWRITEBYTECODE': '1'})
