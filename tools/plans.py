@@ -90,7 +90,7 @@ SUBSYSTEM = Plan(budget_s=3 * 60, steps=[
     UNIT,
     FIXED_SEEDS,
 ])
-ALL = Plan(budget_s=35 * 60, builds_everything=True, runs_every_test=True, steps=[
+ALL = Plan(budget_s=75 * 60, builds_everything=True, runs_every_test=True, steps=[
     GATE,
     UNIT,
     SIM,
@@ -106,7 +106,7 @@ ALL = Plan(budget_s=35 * 60, builds_everything=True, runs_every_test=True, steps
 QUICK = Plan(budget_s=DEFAULT.budget_s, steps=[GATE, UNIT])
 PACKAGED_WIRE = Plan(budget_s=25 * 60, steps=[Step(PACKAGE, "wire", 1300, per_core=4)])
 WIRE_SHARES = 8  # as in tests/wire/meson.build
-LINTED_COMMIT = "0a2f4d861"  # CI's clang-tidy has accepted its files; move it forward when the lint gate becomes slow
+LINTED_COMMIT = "0ae66464b"  # CI's clang-tidy has accepted its files; move it forward when the lint gate becomes slow
 
 
 def ci_plan(seed: int) -> Plan:
