@@ -75,7 +75,7 @@ static bool enter_directory(struct tree_removal *removal, const struct file_tree
     }
     /* Some tools, such as Go, leave read-only directories behind. */
     if ((entry->status.st_mode & S_IRWXU) != S_IRWXU) {
-        (void)fchmodat(entry->parent, entry->name, S_IRWXU, AT_SYMLINK_NOFOLLOW);
+        (void)!fchmodat(entry->parent, entry->name, S_IRWXU, AT_SYMLINK_NOFOLLOW);
     }
     return removal->walk.depth < OPEN_LEVELS_MAX ? file_tree_enter(&removal->walk, fd, ".")
                                                  : move_to_top(removal, entry);
