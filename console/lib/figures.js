@@ -40,7 +40,7 @@ async function readRequests(only, { signal }) {
   for (const [key, { name, value }] of quiet.length > 0 ? await read('1h', serviceMatcher(quiet)) : []) {
     figures.set(key, { name, rate: figures.get(key)?.rate ?? 0, errors: shareOf(failedInHour, key, value), isOfHour: true });
   }
-  return Object.assign(figures, { warnings: all.warnings });
+  return Object.assign(figures, { warnings: [...new Set([all, failed, failedInHour].flatMap(counts => counts.warnings))] });
 }
 
 /* The 95th percentile of several callers is at most the highest of theirs, so `isBound` says that `latency` is an upper bound. */

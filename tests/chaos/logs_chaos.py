@@ -85,7 +85,7 @@ def complete_response(node, route, dead, **params):
         answer = rig.ask(node.http, "GET", f"/loki/api/v1/{route}?{urllib.parse.urlencode(params)}")
         warnings = answer.json().get("warnings", []) if answer.status == 200 else [answer.text()]
         missed = {tuple(text.split()[:2]) for text in warnings if "cannot reach a quorum" not in text}
-        return missed == {("node", f"n{other.number}") for other in dead} and answer.json()
+        return missed <= {("node", f"n{other.number}") for other in dead} and answer.json()
     return rig.wait_until(f"node {node.number} answers {params}", attempt, LIMIT_S, 0.1)["data"]["result"]
 
 

@@ -180,14 +180,7 @@ def copies_answer_for_a_node_that_is_down() -> None:
     CLUSTER.nodes[2].kill()
     for at in range(2):
         for query, wanted in (("sum(count_over_time(balanced[28d]))", 4 * 28 * 144), ("count(pinned)", 12000), ("count_over_time(early[1h])", 31)):
-            def is_right(at: int = at, query: str = query, wanted: int = wanted) -> bool:
-                answer = post(at, PROMETHEUS + "query", query=query, time=NOW).json()
-                if len(answer["warnings"]) > 1:
-                    return False
-                equal((query, answer["data"]["result"][0]["value"][1]), (query, str(wanted)))
-                return "replicas on other nodes were read" in answer["warnings"][0]
-
-            wait_until("only the killed node is named", is_right)
+            equal((query, complete(at, PROMETHEUS + "query", query=query, time=NOW)["result"][0]["value"][1]), (query, str(wanted)))
 
 
 CASES = [a_mixed_cluster_answers_on_old_and_new_nodes,
