@@ -12,6 +12,7 @@ rows = {
   'wire_machines': {'tags': ['smoke'], 'timeout': 400},
   'wire_members': {'parts': 3, 'timeout': 400, 'priority': 2},
   'wire_origin': {},
+  'wire_new_cluster': {},
   'wire_requests': {'tags': ['released']},
   'wire_restore': {'parts': 2, 'timeout': 400, 'priority': 1},
   'wire_gc': {},

@@ -144,6 +144,9 @@ ERR_CHECKED enum err cli_leader_put(const struct client *client, const json_t *l
 #define CLI_OTHER_NODE "a different node responds at its address"
 /* Sleeps for `ms` milliseconds, which must be less than 1000. */
 void cli_pause_ms(long ms);
+/* Waits up to 10 s for a new cluster to raise its feature level, which it does when all initial
+ * members have started. Call it before reading the level. Errors are left to the next request. */
+void cli_await_feature_level(const struct client *client);
 
 /* Reports that a backup file or directory cannot be written, with a hint on what to do. Returns
  * CLIENT_FAILED. */

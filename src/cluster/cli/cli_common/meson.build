@@ -7,6 +7,7 @@ cli_sources += files(
   'cli_download.c',
   'cli_dump.c',
   'cli_import.c',
+  'cli_new_cluster.c',
   'cli_progress.c',
   'cli_project.c',
   'cli_run.c',

@@ -140,14 +140,18 @@ static void publish_why_level_raise_waits(struct members *members,
 }
 
 /* Ends the startup wait STARTUP_WAIT_MAX after a leader became known. Client writes wait for a new
- * cluster to raise its feature level, but must not keep waiting if it cannot be raised now. */
-static void end_startup_wait_if_due(struct members *members, clk_ns now)
+ * cluster to raise its feature level, but must not keep waiting if it cannot be raised now. The
+ * wait continues while the raise is on its way, however slow the disks are. */
+static void end_startup_wait_if_due(struct members *members, const struct level_raise_inputs *view,
+                                    clk_ns now)
 {
-    if (members->status.meta.leader == 0) {
+    const struct node_status *status = &members->status;
+    const bool is_coming = level_raise_is_due(view, now) || status->applied == 0;
+    if (status->meta.leader == 0) {
         members->led_since = 0;
     } else if (members->led_since == 0) {
         members->led_since = now;
-    } else if (now - members->led_since >= STARTUP_WAIT_MAX) {
+    } else if (!is_coming && now - members->led_since >= STARTUP_WAIT_MAX) {
         node_end_startup_wait(members->node);
     }
 }
@@ -160,9 +164,6 @@ void members_level_tick(struct members *members)
         return;
     }
     node_status_get(members->edge, &members->status);
-    if (node_is_young(members->node)) {
-        end_startup_wait_if_due(members, now);
-    }
     struct node_call call = members_call(members);
     enum err err = node_read(members->edge, &call, NODE_STALE, &scan.reading);
     if (err != ERR_OK || scan.err != ERR_OK) {
@@ -170,6 +171,9 @@ void members_level_tick(struct members *members)
     }
     level_track_highest_common(&members->all_know, scan.view.known, now);
     scan.view.known_since = members->all_know.since;
+    if (node_is_young(members->node)) {
+        end_startup_wait_if_due(members, &scan.view, now);
+    }
     publish_why_level_raise_waits(members, &scan, now);
     if (!members->raising && node_is_leader(members->node) && level_raise_is_due(&scan.view, now)) {
         propose_level_raise(members, &scan);

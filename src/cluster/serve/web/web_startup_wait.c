@@ -46,7 +46,8 @@ static bool is_read_only_method(const struct http_request *request)
 bool web_hold_young(struct web_frontend *frontend, struct http_request *request)
 {
     struct web *web = frontend->web;
-    if (!node_is_young(web->node) || is_read_only_method(request) || request->in_pieces) {
+    /* A head_only request arrives again with its body, and is held then. */
+    if (!node_is_young(web->node) || is_read_only_method(request) || request->head_only) {
         return false;
     }
     struct write_held_during_startup *held = web_op_new(frontend, request, sizeof(*held));

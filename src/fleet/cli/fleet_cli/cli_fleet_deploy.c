@@ -313,6 +313,9 @@ static int deploy_loaded_file(struct deploy_command *d)
 int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool only_jobs,
                           char ret_name[CLI_FLEET_TEXT_MAX])
 {
+    if (!fleet_options(work)->check) {
+        cli_await_feature_level(&work->client);
+    }
     struct deploy_command *d = mem_alloc(sizeof(*d));
     int code = cli_deploy_load(d, work, path);
     if (code == CLIENT_OK && only_jobs && d->is_several) {

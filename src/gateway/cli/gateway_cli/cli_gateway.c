@@ -2,7 +2,6 @@
  * /v1/flotilla/gateway. The server reads the file; here it is only sent. */
 #include "gateway_cli/gateway_cli.h"
 #include "grid/grid.h"
-#include "level/level.h"
 #include "mem/mem.h"
 #include "route/route.h"
 #include "text/text.h"
@@ -325,39 +324,6 @@ static int version_wanted(const struct cli_work *work, char suffix[SUFFIX_MAX])
     return CLIENT_OK;
 }
 
-/* Returns whether the node runs for the first time and has not activated a feature level yet. */
-static bool is_forming(const struct client *client)
-{
-    struct http_reply reply = {.status = 0};
-    struct err_note note = {{0}};
-    const enum err err = client_try(client, HTTP1_METHOD_GET, BYTES_LITERAL("/v1/flotilla/status"),
-                                    bytes_of(NULL, 0), &reply, &note);
-    json_t *status = err == ERR_OK && reply.status == 200
-                         ? json_loadb((const char *)reply.body.data, reply.body.len, 0, NULL)
-                         : NULL;
-    const json_t *level = json_object_get(status, "level");
-    const bool forms = client_number(json_object_get(status, "node"), "boot_count") == 1 &&
-                       client_number(level, "level") == LEVEL_FIRST &&
-                       client_number(level, "newest") > LEVEL_FIRST;
-    json_decref(status);
-    http_reply_done(&reply);
-    return forms;
-}
-
-/* A new cluster raises its feature level a moment after it has elected a leader. Until then it
- * would reject the newer keys of a file. */
-static void await_feature_level(const struct client *client)
-{
-    enum {
-        ROUNDS = 40,
-        PAUSE_MS = 50
-    };
-
-    for (int round = 0; round < ROUNDS && is_forming(client); round++) {
-        cli_pause_ms(PAUSE_MS);
-    }
-}
-
 static int run_file(const struct cli_call *call, const char *prefix, const char *done)
 {
     struct cli_work work;
@@ -379,7 +345,7 @@ static int run_file(const struct cli_call *call, const char *prefix, const char 
         code = cli_target(&work, prefix, note, suffix, target);
     }
     if (code == CLIENT_OK) {
-        await_feature_level(&work.client);
+        cli_await_feature_level(&work.client);
         code = send_file(&work, target, is_dry_run, &answer);
     }
     mem_free(target);

@@ -22,8 +22,7 @@
 
 /* Time limit for receiving the whole body. Without it, a few slow clients could hold the entire
  * memory budget. */
-#define PUSH_BODY_TIME        CLK_S(60)
-#define STARTUP_POLL_INTERVAL CLK_MS(5)
+#define PUSH_BODY_TIME CLK_S(60)
 #define PUSH_TOO_LARGE                                                                             \
     "the push exceeds 16 MiB as sent, decompressed or decoded: send smaller batches"
 
@@ -440,23 +439,14 @@ static void on_upload_rate_check(struct loop_timer *timer)
     loop_timer_after(loop, timer, INFLOW_GRACE, on_upload_rate_check);
 }
 
-/* Queues a push whose body is complete. Samples first wait for a new cluster to raise its feature
- * level, which decides their limits. The web server holds only small requests for that. */
-static void queue_received_push(struct loop_timer *timer)
+/* Queues a push whose body is complete. */
+static void queue_received_push(struct push_request *push)
 {
-    struct push_request *push = CONTAINER_OF(timer, struct push_request, pace);
-    const struct web *web = push->op.frontend->web;
-    loop_timer_cancel(web->loop, timer);
-    if (!push->sender.sends_metrics || !node_is_young(web->node)) {
-        push->state = PUSH_QUEUED;
-        push->op.for_client_only = false;
-        list_push_back(&push->resources->decode_queue->waiting, &push->link);
-        start_decoding_next_push(push->resources->decode_queue);
-    } else if (loop_now(web->loop) < push->until) {
-        loop_timer_after(web->loop, timer, STARTUP_POLL_INTERVAL, queue_received_push);
-    } else {
-        respond_retry_later(push, ERR_NO_LEADER);
-    }
+    loop_timer_cancel(push->op.frontend->web->loop, &push->pace);
+    push->state = PUSH_QUEUED;
+    push->op.for_client_only = false;
+    list_push_back(&push->resources->decode_queue->waiting, &push->link);
+    start_decoding_next_push(push->resources->decode_queue);
 }
 
 /* Handles the next piece of a request body. The memory budget is charged for the bytes received,
@@ -478,7 +468,7 @@ static void on_push_body_chunk(struct http_request *request, struct bytes piece)
     push->reserved += more;
     *push->held += more;
     if (!request->in_pieces) {
-        queue_received_push(&push->pace);
+        queue_received_push(push);
     } else if (loop_now(request->server->loop) < push->until) {
         http_request_take(request, on_push_body_chunk);
     } else {
