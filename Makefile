@@ -25,7 +25,7 @@ PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
 .PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
-	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-package check-package-wire check-cluster-up check-tutorial check-restore check-spring check-frameworks check-compose check-patroni check-arm64 install clean format pages pictures bench-console gates check-fresh help
+	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tutorial check-restore check-spring check-frameworks check-compose check-patroni check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -46,6 +46,7 @@ Packaging and maintenance:
   deb                   Build the package and static binary of the last commit into build/deb; ARCH=arm64 cross-builds
   static                Build build-static/flotilla, a static binary for other distributions
   check-fresh           Run ./run and ./test in a minimal Debian; DEBIAN=12 or 13 selects the release
+  check-released        Build every released version, and run the tests that need one
   check-package         Install, upgrade (from BEFORE=HEAD~1) and purge the package; DEBIAN=13, VM=1 for qemu
   check-package-wire    Run the wire tests against the package's optimized binary
   check-cluster-up      Run cluster up and cluster upgrade on machines with systemd and sshd
@@ -148,6 +149,10 @@ run:
 
 test:
 	./test
+
+check-released: $(MESON_BUILD)
+	PYTHONPATH=tests/lib python3 -B -c 'import released; [released.build_once(version) for version in released.COMMITS]'
+	meson test -C build --suite released --print-errorlogs
 
 coverage:
 	tools/coverage $(SUBSYSTEM)

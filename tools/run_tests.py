@@ -232,12 +232,14 @@ def cases_of(suite, row, mark, may_be_cut=False):
 def judge_program(name, row, output, may_be_cut):
     result = row["result"]
     if result == "SKIP":
-        return [Case(name, "skipped", row["duration"])]
+        reasons = re.findall(r"# SKIP (.*)$", output, re.M)
+        return [Case(name, "skipped", row["duration"], reasons[0] if len(set(reasons)) == 1 else "")]
     outcomes = {}
     for outcome, pattern in CASE_PATTERNS:
         for found in pattern.findall(output):
             outcomes[f"{name}/{found.strip()}"] = outcome
-    cases = [Case(case, outcome) for case, outcome in outcomes.items()]
+    reasons = {f"{name}/{case}": reason for case, reason in re.findall(r"^ok \d+(?: -)? (.*?) *# SKIP (.*)$", output, re.M)}
+    cases = [Case(case, outcome, detail=reasons.get(case, "")) for case, outcome in outcomes.items()]
     if cases:
         cases[0].seconds = row["duration"]
     if result in ("OK", "EXPECTEDFAIL"):
@@ -360,6 +362,12 @@ def condition_holds(condition):
     raise ValueError(condition)
 
 
+def skipped_by_rotation(cases: list[Case]) -> set[str]:
+    sys.path.insert(0, str(ROOT / "tests" / "lib"))
+    import released
+    return {case.name.replace("@tsan", "") for case in cases if case.outcome == "skipped" and case.reason == released.NOT_CHOSEN}
+
+
 def check_skips(cases, suites, some=None):
     """Compares the skipped cases with tests/skipped.txt; returns the differences as failed cases. some: only these tests ran, as
     SUITE/TEST."""
@@ -377,6 +385,9 @@ def check_skips(cases, suites, some=None):
         elif holds and fields[0].split("/")[0] in suites:
             listed[fields[0]] = fields[2]
     skipped = {case.name.replace("@tsan", "") for case in cases if case.outcome == "skipped"}
+    for name in skipped_by_rotation(cases):  # what is listed for the cases of such a test says nothing about this run
+        listed = {pattern: reason for pattern, reason in listed.items() if not pattern.startswith(f"{name}/")}
+        listed[name] = "it needs an older release that this seed does not build"
     reasons = {name: next((reason for pattern, reason in listed.items() if fnmatch.fnmatchcase(name, pattern)), None)
                for name in sorted(skipped)}
     wrong += [Case(f"{name} (skip)", "failed", 0, "was skipped, but tests/skipped.txt does not say so")
@@ -405,15 +416,15 @@ def summary(cases):
             f"{counts[0]} passed, {counts[1]} failed, {counts[2]} skipped"]
 
 
-def build_released() -> Case:
-    """Builds the released versions before the wire tests need them: beside those, a build would use up their time limits."""
+def build_released(seed: int | None) -> Case:
+    """Builds the released versions that the seed chooses, or all. Beside the wire tests, a build would use up their time limits."""
     sys.path.insert(0, str(ROOT / "tests" / "lib"))
     import released
     import rig
     started, trouble = time.monotonic(), ""
     try:
-        for version in released.COMMITS:
-            released.program(version)
+        for version in released.chosen(seed):
+            released.build_once(version)
     except (rig.Failure, subprocess.SubprocessError) as failure:
         trouble = str(failure)
     seconds = time.monotonic() - started
@@ -435,7 +446,7 @@ def run_planned(plan, seed):
         if (plan.subsystems and not tests) or (built[build].outcome != "passed" and step.suite != "gate"):
             continue
         if any("released" in suites_of(test) for test in rows):
-            cases.append(build_released())
+            cases.append(build_released(None if plan is plans.ALL else seed))
         following = next((later.build for later in plan.steps if later.build not in built), None)
         if step.leaves_idle_time and following and following not in ahead:
             ahead[following] = build_ahead(plan, following)

@@ -16,6 +16,7 @@ sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "lib"))
 import background  # noqa: E402
 import check_lint  # noqa: E402
 import plans  # noqa: E402
+import released  # noqa: E402
 import run_part  # noqa: E402
 import run_tests  # noqa: E402  (the path comes first)
 import touched  # noqa: E402
@@ -99,6 +100,22 @@ def exit_77_is_a_skip():
 def single_skipped_case_is_a_skip():
     got = count("OK", "[  SKIPPED ] a\n[       OK ] b\n[  SKIPPED ] 1 test(s), listed below:\n")
     assert got["skipped"] == ["unit/t/a"] and got["passed"] == ["unit/t/b"], got
+
+
+def skip_for_a_release_that_is_not_chosen_needs_no_line():
+    def complaints(result, stdout):
+        row = {"name": "t", "result": result, "stdout": stdout, "duration": 1.0}
+        return [case.name for case in run_tests.check_skips(run_tests.cases_of("wire", row, ""), {"wire"}, {"wire/t"})]
+
+    assert complaints("SKIP", f"1..0 # SKIP {released.NOT_CHOSEN}\n") == []
+    assert complaints("OK", f"ok 1 - a # SKIP {released.NOT_CHOSEN}\nok 2 - b # SKIP no time\n") == ["wire/t/b (skip)"]
+
+
+def seeds_choose_the_latest_release_and_each_older_one_in_turn():
+    assert [released.chosen(seed) for seed in range(len(released.OLDER))] == [[older, released.LATEST] for older in released.OLDER]
+    with tempfile.TemporaryDirectory() as folder, unittest.mock.patch.dict(os.environ, FLOTILLA_TEST_SEED="0"), \
+            unittest.mock.patch.multiple(released, BUILDS=pathlib.Path(folder), build_once=lambda version: version):
+        assert [version for version in released.COMMITS if released.program(version)] == released.chosen(0)
 
 
 def listed_skip_is_fine():
@@ -190,7 +207,7 @@ def _events(*words: str) -> list[str]:
 
     with unittest.mock.patch.multiple(
             run_tests, introspected=_introspected, compile_all=compile_all, can_make_threads=lambda program: True,
-            build_released=lambda: events.append("compile released") or run_tests.Case("build/released", "passed"),
+            build_released=lambda seed: events.append("compile released") or run_tests.Case("build/released", "passed"),
             check_skips=lambda *_: [],
             build_ahead=lambda plan, build: events.append(f"begin {build.profile}") or "job",
             run_suite=lambda step, tests, seed: events.extend(f"{name}@{step.build.profile}" for name in tests) or []):

@@ -6,6 +6,7 @@ Python's standard library only.
 
 import fcntl
 import json
+import os
 import pathlib
 import shutil
 import subprocess
@@ -14,10 +15,12 @@ import jute
 import rig
 from rig import check, wait_until
 
-FIRST, SECOND, THIRD = "c1cb34e", "8efb36d0", "472fc8fa"
+FIRST, SECOND, THIRD, FOURTH = "c1cb34e", "8efb36d0", "472fc8fa", "0ae66464"
 COMMITS = {FIRST: "c1cb34eeb6e638cebdadf30df90f0dd061658062", SECOND: "8efb36d0c620680ce0e75cc6aa56674ed372c4b2",
-           THIRD: "472fc8fa7655bc832e7481134f8d956d50cc3c8d"}
-LEVELS = {FIRST: 1, SECOND: 2, THIRD: 3}
+           THIRD: "472fc8fa7655bc832e7481134f8d956d50cc3c8d", FOURTH: "0ae66464b77f48a26eb7f62cce03bf9ab23031f0"}
+LEVELS = {FIRST: 1, SECOND: 2, THIRD: 3, FOURTH: 4}
+*OLDER, LATEST = COMMITS
+NOT_CHOSEN = "the seed has chosen another older release; make check-released runs all"  # tools/run_tests.py accepts this skip
 NEWEST = 5  # the feature level of the program under test
 ROOT = pathlib.Path(__file__).resolve().parent.parent.parent
 BUILDS = ROOT / "build" / "released"
@@ -65,7 +68,12 @@ def build(version: str, home: pathlib.Path) -> None:
     (home / "objects" / "flotilla").rename(home / "flotilla")
 
 
-def program(version: str = FIRST) -> pathlib.Path | None:
+def chosen(seed: int | None) -> list[str]:
+    """The versions that a test run builds: the latest and one older version, or all versions without a seed."""
+    return list(COMMITS) if seed is None else [OLDER[seed % len(OLDER)], LATEST]
+
+
+def build_once(version: str) -> pathlib.Path | None:
     """The binary of a released version, or None when the history lacks it. Concurrent callers share one build."""
     home = BUILDS / version
     found = home / "flotilla"
@@ -78,6 +86,22 @@ def program(version: str = FIRST) -> pathlib.Path | None:
             if not found.exists():
                 build(version, home)
     return found
+
+
+def program(version: str = FIRST) -> pathlib.Path | None:
+    """Like build_once, but does not build a version that FLOTILLA_TEST_SEED has not chosen. On None, skip with why_missing()."""
+    seed = os.environ.get("FLOTILLA_TEST_SEED")
+    is_available = version in chosen(int(seed) if seed else None) or (BUILDS / version / "flotilla").exists()
+    return build_once(version) if is_available else None
+
+
+def any_older() -> str:
+    """A version before the latest, for a test that works with each of them."""
+    return chosen(int(os.environ.get("FLOTILLA_TEST_SEED") or 0))[0]
+
+
+def why_missing() -> str:
+    return NOT_CHOSEN if is_in_history() else "the history does not have the released versions"
 
 
 def replace(cluster: rig.Cluster, node: rig.Node, new_program: pathlib.Path, **changes: object) -> None:

@@ -90,9 +90,12 @@ def a_new_sender_takes_over_the_old_rules() -> None:
     expect("from-new", "resolved")
 
 
-def an_upgraded_node_sends_the_rules_that_the_sender_lacks() -> None:
-    shared["cluster"].kill_all()
-    with rig.Cluster(released.program(released.THIRD), 3) as cluster:
+def an_upgraded_node_sends_the_rules_that_the_sender_lacks() -> str | None:
+    if (old := released.program(released.THIRD)) is None:
+        return released.why_missing()
+    if "cluster" in shared:
+        shared["cluster"].kill_all()
+    with rig.Cluster(old, 3) as cluster:
         new = cluster.nodes[2]
         released.replace(cluster, new, NEW)
         must(new, "receivers", "set", "default", shared["url"])
@@ -105,16 +108,19 @@ def an_upgraded_node_sends_the_rules_that_the_sender_lacks() -> None:
             expect("flotilla-breaker-forced", status)
             if status == "firing":
                 wait_until("the alert is listed", lambda: "flotilla-breaker-forced" in run(new, "alerts", "ls").stdout, LIMIT_S, 0.3)
+    return None
 
 
 def main() -> int:
     old = released.program(released.SECOND)
-    if old is None:
-        return rig.skip_all("the history does not have the released version")
+    if old is None and released.program(released.THIRD) is None:
+        return rig.skip_all(released.why_missing())
     webhook = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Webhook)
     threading.Thread(target=webhook.serve_forever, daemon=True).start()
-    with rig.Cluster(old, 3) as cluster:
-        shared.update(cluster=cluster, url=f"http://127.0.0.1:{webhook.server_address[1]}/hook")
+    shared["url"] = f"http://127.0.0.1:{webhook.server_address[1]}/hook"
+    if old is None:
+        return rig.run_cases([an_upgraded_node_sends_the_rules_that_the_sender_lacks])
+    with rig.Cluster(old, 3) as shared["cluster"]:
         return rig.run_cases([old_and_new_nodes_evaluate_each_others_rules, what_an_old_node_cannot_read_is_rejected, a_new_sender_takes_over_the_old_rules,
                               an_upgraded_node_sends_the_rules_that_the_sender_lacks])
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The stored records of 8efb36d0 and 472fc8fa are read whole, and commands of released versions keep their results bit for bit.
+"""The stored records of all releases since 8efb36d0 are read whole, and commands of released versions keep their results bit for bit.
 
 released_records_test.py FLOTILLA [CASE...]: prints TAP. Standard library only.
 """
@@ -17,15 +17,15 @@ from collections.abc import Callable
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import nats_rig  # noqa: E402
 import released  # noqa: E402
+import released_fourth  # noqa: E402
 import released_records as records  # noqa: E402
 import released_third  # noqa: E402
 import rig  # noqa: E402
-from released import FIRST, LEVELS, NEWEST, SECOND, THIRD, ask  # noqa: E402
+from released import FIRST, FOURTH, LEVELS, NEWEST, SECOND, THIRD, ask  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
-KINDS = {2: records, 3: released_third}  # for each level, the module that writes and reads its records
-NO_HISTORY = "the history does not have the released versions"
+KINDS = {2: records, 3: released_third, 4: released_fourth}  # for each level, the module that writes and reads its records
 
 
 def level_of(node: records.Node) -> dict:
@@ -114,6 +114,10 @@ def the_directory_of_level_3_is_read_whole_before_and_after_the_raise() -> None:
     check_directory_is_read_whole(THIRD)
 
 
+def the_directory_of_level_4_is_read_whole_before_and_after_the_raise() -> None:
+    check_directory_is_read_whole(FOURTH)
+
+
 def the_log_of_level_2_gives_the_digests_that_its_version_computed() -> None:
     check_log_gives_the_released_digests(SECOND)
 
@@ -122,12 +126,20 @@ def the_log_of_level_3_gives_the_digests_that_its_version_computed() -> None:
     check_log_gives_the_released_digests(THIRD)
 
 
+def the_log_of_level_4_gives_the_digests_that_its_version_computed() -> None:
+    check_log_gives_the_released_digests(FOURTH)
+
+
 def the_backup_of_level_2_is_restored_into_a_new_cluster() -> None:
     check_backup_is_restored(SECOND)
 
 
 def the_backup_of_level_3_is_restored_into_a_new_cluster() -> None:
     check_backup_is_restored(THIRD)
+
+
+def the_backup_of_level_4_is_restored_into_a_new_cluster() -> None:
+    check_backup_is_restored(FOURTH)
 
 
 # ---- mixed clusters --------------------------------------------------------------------------------------------------
@@ -158,7 +170,7 @@ def compare_under_load(*versions: str | None) -> str | None:
     """The first node leads and takes all writes. None stands for the program under test."""
     programs = [PROGRAM if version is None else released.program(version) for version in versions]
     if None in programs:
-        return NO_HISTORY
+        return released.why_missing()
     level = min(LEVELS[version] for version in versions if version)
     with records.Cluster(programs) as cluster:
         cluster.found(level)
@@ -183,8 +195,16 @@ def level_3_applies_the_commands_of_this_version_alike() -> str | None:
     return compare_under_load(None, THIRD, THIRD)
 
 
+def level_4_applies_the_commands_of_this_version_alike() -> str | None:
+    return compare_under_load(None, FOURTH, FOURTH)
+
+
 def this_version_applies_the_commands_of_level_3_alike() -> str | None:
     return compare_under_load(THIRD, None, None)
+
+
+def this_version_applies_the_commands_of_level_4_alike() -> str | None:
+    return compare_under_load(FOURTH, None, None)
 
 
 def level_2_applies_the_commands_of_this_version_alike() -> str | None:
@@ -195,12 +215,12 @@ def this_version_applies_the_commands_of_level_2_alike() -> str | None:
     return compare_under_load(SECOND, None, None)
 
 
-def levels_1_and_2_apply_the_commands_of_this_version_alike() -> str | None:
-    return compare_under_load(None, FIRST, SECOND)
+def levels_1_and_4_apply_the_commands_of_this_version_alike() -> str | None:
+    return compare_under_load(None, FIRST, FOURTH)
 
 
 def this_version_applies_the_commands_of_level_1_alike() -> str | None:
-    return compare_under_load(FIRST, SECOND, None)
+    return compare_under_load(FIRST, FOURTH, None)
 
 
 def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
@@ -209,21 +229,18 @@ def the_level_rises_to_what_the_oldest_member_knows() -> str | None:
         answer = rig.ask(new.http, "PUT", "/v1/flotilla/level", '{"raise": true}')
         check(answer.status == 409, f"{answer.status} {answer.text()}")
 
-    programs = [PROGRAM, released.program(FIRST), released.program(SECOND)]
+    older = released.any_older()
+    programs = [PROGRAM, released.program(older), released.program(FOURTH)]
     if None in programs:
-        return NO_HISTORY
+        return released.why_missing()
     with records.Cluster(programs) as cluster:
-        cluster.found(1)
+        cluster.found(LEVELS[older])
         new, first, second = cluster.nodes
         check_raise_rejected(first)
         released.replace(cluster, first, PROGRAM)
-        raise_level(new, 2)
+        raise_level(new, 4)
         check_raise_rejected(second)
-        check(second.put("a", "1"), "the node of level 2 still serves")
-        released.replace(cluster, second, released.program(THIRD))
-        raise_level(new, 3)
-        check_raise_rejected(second)
-        check(second.put("a", "2"), "the node of level 3 still serves")
+        check(second.put("a", "1"), "the node of level 4 still serves")
         new.cli("members", "level", "--keep")
         released.replace(cluster, second, PROGRAM)
         wait_until("the level is kept", lambda: "pinned" in level_of(new)["wait"])
@@ -237,14 +254,15 @@ def status_shows_the_commits_while_nodes_differ() -> str | None:
     def versions(*command: str) -> list[str]:
         return re.findall(r"^(?:\d +)?n\d .* (\S+)$", new.cli(*command), re.M)
 
-    programs = [PROGRAM, released.program(SECOND), released.program(THIRD)]
+    older = released.any_older()
+    programs = [PROGRAM, released.program(older), released.program(older)]
     if None in programs:
-        return NO_HISTORY
+        return released.why_missing()
     own = json.loads(subprocess.run([PROGRAM, "version", "--json"], capture_output=True, check=True).stdout)
     with records.Cluster(programs) as cluster:
-        cluster.found(2)
+        cluster.found(LEVELS[older])
         new, *old = cluster.nodes
-        mixed = [f"{own['version']}+{own['commit']}", f"0.1.0+{SECOND}", f"0.1.0+{THIRD}"]
+        mixed = [f"{own['version']}+{own['commit']}", *[f"0.1.0+{released.COMMITS[older][:8]}"] * 2]
         check_same([mixed, mixed], lambda: [versions("status"), versions("members", "ls")])
         check_same({"version": own["version"], "commit": own["commit"]}, lambda: new.members()[0])
         check(ask(new, "GET", "/v1/agent/self").json()["Member"]["Tags"]["build"] == f"1.15.0:flotilla-{own['version']}", "Consul clients see no commit")
@@ -258,9 +276,12 @@ def status_shows_the_commits_while_nodes_differ() -> str | None:
 CASES = [the_directory_of_level_2_is_read_whole_before_and_after_the_raise, the_directory_of_level_3_is_read_whole_before_and_after_the_raise,
          the_log_of_level_2_gives_the_digests_that_its_version_computed, the_log_of_level_3_gives_the_digests_that_its_version_computed,
          the_backup_of_level_2_is_restored_into_a_new_cluster, the_backup_of_level_3_is_restored_into_a_new_cluster,
+         the_directory_of_level_4_is_read_whole_before_and_after_the_raise, the_log_of_level_4_gives_the_digests_that_its_version_computed,
+         the_backup_of_level_4_is_restored_into_a_new_cluster,
+         level_4_applies_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_4_alike,
          level_3_applies_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_3_alike,
          level_2_applies_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_2_alike,
-         levels_1_and_2_apply_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_1_alike,
+         levels_1_and_4_apply_the_commands_of_this_version_alike, this_version_applies_the_commands_of_level_1_alike,
          the_level_rises_to_what_the_oldest_member_knows, status_shows_the_commits_while_nodes_differ]
 
 if __name__ == "__main__":

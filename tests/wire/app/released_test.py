@@ -151,7 +151,7 @@ def snapshots_are_whole_files_until_the_level_rises():
 def replace_under_load_and_back_until_the_level_is_raised(version):
     old = released.program(version)
     if old is None:
-        return "the history does not have the released version"
+        return released.why_missing()
     with running(3, old) as cluster, Writers(cluster) as writers:
         with Load([node.gateway for node in cluster.nodes]):
             for node in cluster.nodes:
@@ -187,10 +187,14 @@ def nodes_of_level_3_are_replaced_under_load():
     return replace_under_load_and_back_until_the_level_is_raised(released.THIRD)
 
 
+def nodes_of_level_4_are_replaced_under_load():
+    return replace_under_load_and_back_until_the_level_is_raised(released.FOURTH)
+
+
 def tokens_are_required_when_every_member_supports_them():
     old = released.program()
     if old is None:
-        return "the history does not have the released version"
+        return released.why_missing()
     with running(3, old) as cluster:
         first, *others = cluster.nodes
 
@@ -216,7 +220,7 @@ CASES = [the_kept_directory_is_read_whole, the_kept_log_makes_the_same_state, th
          a_backup_is_taken_of_a_node_without_the_data_groups,
          snapshots_are_whole_files_until_the_level_rises,
          nodes_of_level_1_are_replaced_under_load, nodes_of_level_2_are_replaced_under_load, nodes_of_level_3_are_replaced_under_load,
-         tokens_are_required_when_every_member_supports_them]
+         nodes_of_level_4_are_replaced_under_load, tokens_are_required_when_every_member_supports_them]
 
 if __name__ == "__main__":
     sys.exit(rig.run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))

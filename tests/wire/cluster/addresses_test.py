@@ -248,7 +248,7 @@ def a_released_leader_learns_the_address_of_a_node_that_it_rejects() -> str | No
     """The released node has a lower id than node 3, and there is no leader when the other two start."""
     program = released.program(released.SECOND)
     if program is None:
-        return "the released version is not in this repository's history"
+        return released.why_missing()
     with machines(3) as nodes:
         nodes[1].program = program
         for node in nodes:

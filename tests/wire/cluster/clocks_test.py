@@ -246,7 +246,7 @@ def a_step_while_the_server_is_stopped_is_no_downtime() -> None:
 
 def times_that_the_released_version_stored_in_the_future_recover() -> str | None:
     if (old := released.program(released.SECOND)) is None:
-        return "the history lacks the released version"
+        return released.why_missing()
     with machines(1, step_s=40 * DAY, program=old) as them:
         node = them.nodes[0]
         with them.link() as link:
@@ -352,7 +352,7 @@ def a_wrong_clock_during_recover_or_restore_expires_nothing() -> None:
 
 def a_restore_does_not_give_streams_the_future_time_of_group_1() -> str | None:
     if (old := released.program(released.SECOND)) is None:
-        return "the history lacks the released version"
+        return released.why_missing()
     with machines(1, program=old) as them:
         node, backup = them.nodes[0], them.cluster.root / "backup.snap"
         them.clocks[node].set(40 * DAY)

@@ -93,7 +93,7 @@ def the_largest_objects_are_enforced_listed_and_restored() -> None:
 
 def large_objects_wait_for_the_fourth_feature_version() -> str | None:
     if (old := released.program(released.THIRD)) is None:
-        return "the history lacks the released version"
+        return released.why_missing()
     with rig.Cluster(old, 1) as cluster:
         (node,) = cluster.nodes
         bootstrap(node)

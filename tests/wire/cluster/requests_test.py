@@ -108,7 +108,7 @@ def so_does_a_node_whose_restored_directory_repeats_a_boot_count() -> None:
 
 def released_and_new_nodes_respond_to_each_other() -> str | None:
     if (old := released.program(released.THIRD)) is None:
-        return "the history lacks the released version"
+        return released.why_missing()
     with rig.Cluster(old) as cluster:
         host, (upgraded, other) = shrink_group(cluster)
         for node, client in ((upgraded, upgraded), (host, other)):  # first a new node asks, then a released one

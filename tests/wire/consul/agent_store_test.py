@@ -284,7 +284,7 @@ def the_agent_keeps_what_an_operator_does_in_the_console() -> None:
 def registrations_of_a_released_agent_are_adopted() -> str | None:
     old = released.program(released.SECOND)
     if old is None:
-        return "the history does not have the released version"
+        return released.why_missing()
     with consul_agent.Yard(PROGRAM) as yard:
         server, agent = pair(yard)
         agent.program = old

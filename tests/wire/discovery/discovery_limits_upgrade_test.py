@@ -81,7 +81,7 @@ def the_limits_rise_after_the_upgrade() -> None:
 if __name__ == "__main__":
     OLD = released.program(released.THIRD)
     if OLD is None:
-        sys.exit(rig.skip_all("the history does not have the released version"))
+        sys.exit(rig.skip_all(released.why_missing()))
     with eureka_rig.Cluster(OLD, 3) as CLUSTER:
         FIRST = CLUSTER.nodes[0]
         CLUSTER.wait_settled()

@@ -141,7 +141,7 @@ def an_evicted_instance_leaves_its_data_but_not_its_temporary_files():
 def an_upgrade_restarts_nothing_and_keeps_the_host_name():
     old = released.program(released.THIRD)
     if old is None:
-        return "the released version is not in the history"
+        return released.why_missing()
     with Fleet(old, size=1) as fleet:
         node, = fleet.nodes
 

@@ -250,7 +250,7 @@ def the_limit_of_open_files_is_set_or_rejected() -> None:
 def a_shim_of_the_released_version_gives_a_clear_error() -> str | None:
     program = released.program(released.SECOND)
     if program is None:
-        return "the history does not have the released version"
+        return released.why_missing()
     with owned_node([], program) as fleet:
         node = fleet.nodes[0]
         fleet.deploy("old", run="sleep 999", listen="none")

@@ -142,7 +142,7 @@ def only_releases_from_after_the_upgrade_get_the_variables_for_spring() -> None:
 if __name__ == "__main__":
     OLD = released.program(released.SECOND)
     if OLD is None:
-        sys.exit(skip_all("the history does not have the released version"))
+        sys.exit(skip_all(released.why_missing()))
     with Fleet(OLD) as fleet:
         sys.exit(run_cases([the_new_cli_deploys_to_old_nodes, an_upgraded_node_keeps_its_instances_and_its_responses,
                             both_clis_deploy_to_a_mixed_cluster_under_either_leader, new_keys_work_once_the_feature_version_is_raised,

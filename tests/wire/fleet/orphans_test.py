@@ -85,7 +85,7 @@ def services_end_when_the_directory_is_deleted_moved_or_replaced() -> None:
 def a_new_server_stops_what_the_released_version_left() -> str | None:
     old = released.program(released.SECOND)
     if old is None:
-        return "the released version is not in the history"
+        return released.why_missing()
     with Fleet(old) as fleet:
         kept, deleted, moved = start_workers(fleet)
         connected = sockets_of_shim(deleted)
@@ -106,7 +106,7 @@ def a_new_server_stops_what_the_released_version_left() -> str | None:
 def services_of_the_released_version_end_on_a_single_node() -> str | None:
     old = released.program(released.SECOND)
     if old is None:
-        return "the released version is not in the history"
+        return released.why_missing()
     with Fleet(old, size=1) as moved, Fleet(old, size=1) as upgraded:
         (first,), (second,) = start_workers(moved), start_workers(upgraded)
         node, = moved.nodes

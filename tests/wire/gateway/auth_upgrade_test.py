@@ -66,7 +66,7 @@ def the_old_cli_keeps_guards_and_the_old_server_does_not_start():
     check(not second.runs() and not origin.take()[0], "a request reached the service")
 
 
-def settings_of_feature_version_4_wait_for_all_members() -> None:
+def settings_of_feature_version_4_wait_for_all_members() -> str | None:
     issuer = f"http://127.0.0.1:{origin.port}"
     jwt = "auth: {users: {jwt: {audience: a, %s}}}\n"
     pem = '"-----BEGIN CERTIFICATE-----\\nAAAA\\n-----END CERTIFICATE-----"'
@@ -75,19 +75,24 @@ def settings_of_feature_version_4_wait_for_all_members() -> None:
                  jwt % f"issuers: ['{issuer}']", jwt % f"issuer: '{issuer}', cookie: a",
                  "auth: {users: {deny: 192.0.2.1}}\n", POLICY.replace("{key:", "{satisfy: any, allow: 192.0.2.1, key:"),
                  f"auth: {{users: {{client_certificate: {{ca_pem: {pem}}}}}}}\n"))]
-    with rig.Cluster(released.program(released.THIRD), 3) as mixed:
+    if (third := released.program(released.THIRD)) is None:
+        return released.why_missing()
+    with rig.Cluster(third, 3) as mixed:
         restart(mixed.nodes[0], NEW)
         mixed.wait_leader()
         for text in files:
             wait_until(f"this is rejected: {text}",
                        lambda: "feature version 4" in cli(NEW, mixed.nodes[0], "gateway", "apply", "-f", "-", given=text).stderr)
+    return None
 
 
 if __name__ == "__main__":
     OLD = released.program(released.SECOND)
-    if OLD is None:
-        sys.exit(rig.skip_all("the history does not have the released version"))
+    if OLD is None and released.program(released.THIRD) is None:
+        sys.exit(rig.skip_all(released.why_missing()))
     origin = Origin()
+    if OLD is None:
+        sys.exit(rig.run_cases([settings_of_feature_version_4_wait_for_all_members]))
     with rig.Cluster(OLD, 3) as cluster:
         result = rig.run_cases([guards_are_rejected_while_a_member_is_old, the_old_cli_keeps_guards_and_the_old_server_does_not_start,
                                 settings_of_feature_version_4_wait_for_all_members])

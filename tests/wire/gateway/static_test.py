@@ -362,7 +362,7 @@ def a_site_runs_as_its_own_user_from_a_hidden_binary_that_is_replaced():
 def the_spawner_of_the_released_version_starts_a_site():
     old = released.program(released.SECOND) if can_isolate() else None
     if old is None:
-        return "needs root and the released version"
+        return released.why_missing() if can_isolate() else "needs root"
     with owned_node(old) as fleet:
         upgrade(fleet)
         wait_until("the node has reported its version", lambda: fleet.nodes[0].wait_status()["level"]["known"] == released.NEWEST)

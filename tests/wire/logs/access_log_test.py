@@ -118,7 +118,7 @@ def the_copy_has_the_lines_that_a_deletion_leaves() -> None:
 if __name__ == "__main__":
     OLD = released.program(released.SECOND)
     if OLD is None:
-        sys.exit(rig.skip_all("the history does not have the released version"))
+        sys.exit(rig.skip_all(released.why_missing()))
     with rig.Cluster(OLD) as cluster:
         sys.exit(rig.run_cases([a_released_node_reads_the_access_log_of_an_upgraded_node, packs_are_read_together_with_the_older_lines,
                                 a_tail_on_another_node_shows_the_lines, the_copy_has_the_lines_that_a_deletion_leaves]))

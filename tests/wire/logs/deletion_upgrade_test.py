@@ -61,7 +61,7 @@ def entries_of_the_released_version_are_deleted_after_the_upgrade() -> None:
 if __name__ == "__main__":
     OLD = released.program(released.SECOND)
     if OLD is None:
-        sys.exit(rig.skip_all("the history does not have the released version"))
+        sys.exit(rig.skip_all(released.why_missing()))
     with rig.Cluster(OLD) as cluster:
         sys.exit(rig.run_cases([a_deletion_is_rejected_while_a_member_is_old, a_push_with_equal_entries_counts_once_if_both_versions_receive_it,
                                 entries_of_the_released_version_are_deleted_after_the_upgrade]))

@@ -73,7 +73,7 @@ def must(node: rig.Node, *args: str) -> None:
 def samples_of_the_released_version_move_to_the_metric_store() -> str | None:
     old = released.program(released.THIRD)
     if old is None:
-        return "the history lacks the released version"
+        return released.why_missing()
     with rig.Cluster(old, 3) as cluster:
         nodes = cluster.nodes
         for node in nodes:

@@ -196,6 +196,6 @@ CASES = [a_mixed_cluster_answers_on_old_and_new_nodes,
 if __name__ == "__main__":
     OLD = released.program(released.THIRD)
     if OLD is None:
-        sys.exit(rig.skip_all("the history does not have the released version"))
+        sys.exit(rig.skip_all(released.why_missing()))
     with rig.Cluster(OLD) as CLUSTER:
         sys.exit(rig.run_cases(CASES))

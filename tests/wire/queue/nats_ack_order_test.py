@@ -190,7 +190,7 @@ def a_burst_of_terms_keeps_every_reason() -> None:
 def the_order_holds_with_a_leader_of_the_released_version() -> str | None:
     program = released.program(released.THIRD)
     if program is None:
-        return "the history lacks the released version"
+        return released.why_missing()
     with nats_rig.Cluster(program, 3) as nodes:
         nodes.wait_ready()
         upgraded, old, _ = nodes.nodes

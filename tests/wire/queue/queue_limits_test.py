@@ -280,7 +280,7 @@ def commands_and_files() -> None:
 def newer_settings_wait_for_feature_version_4() -> str | None:
     program = released.program(released.THIRD)
     if program is None:
-        return "the history lacks the released version"
+        return released.why_missing()
     with nats_rig.Cluster(program, 1) as old:
         old.wait_ready()
         node = old.nodes[0]
