@@ -72,7 +72,7 @@ export const reason = {
   'not enough CPU (needs {0} cores, has {1})': 'CPU 不足（需要 {0} 核，可用 {1} 核）',
   'instance limit reached ({0} of {1})': '实例数已达上限（{0} / {1}）',
   'containers need root: start the server as root': '容器需要 root 权限：请以 root 启动服务器',
-  'the spawner predates containers: restart the server once': 'spawner 进程版本过旧，不支持容器：请重启一次服务器',
+  'the spawner predates containers: run flotilla upgrade as root': 'spawner 进程版本过旧，不支持容器：请以 root 运行 flotilla upgrade',
   'the container runtime is missing: install runc, or check --container-runtime': '缺少容器运行时：请安装 runc，或检查 --container-runtime',
   'catatonit is missing: install catatonit': '缺少 catatonit：请安装 catatonit',
   'bsdtar is missing: install libarchive-tools': '缺少 bsdtar：请安装 libarchive-tools',

@@ -19,6 +19,8 @@
       "serving until the new process is ready.")                                                   \
     X(LOG_UPGRADE_DONE, "upgrade_done", INFO,                                                      \
       "The new process is serving. This process drains its connections and exits.")                \
+    X(LOG_ROUTER_REPLACED, "router_replaced", INFO,                                                \
+      "The server has ended the router of an earlier binary, and starts the current one.")         \
     X(LOG_UPGRADE_FAILED, "upgrade_failed", ERROR,                                                 \
       "The new process exited before it was ready, so this process reopens its data directory. "   \
       "Check the log of the new process.")                                                         \

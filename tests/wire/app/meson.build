@@ -21,6 +21,7 @@ rows = {
   'wire_operator_commands': {},
   'wire_problems': {'timeout': 600},
   'wire_production': {'timeout': 600},
+  'wire_production_upgrade': {'tags': ['released'], 'timeout': 600},
   'wire_released': {'tags': ['released'], 'parts': 2, 'timeout': 1800, 'priority': 2},
   'wire_released_records': {'tags': ['released'], 'parts': 2, 'timeout': 1800, 'priority': 2},
   'wire_server': {'parts': 2, 'timeout': 400, 'priority': 1},

@@ -28,8 +28,8 @@ WRITABLE = {"dir": ".", "writable": [f"w{n}" for n in range(17)], "run": "touch 
 LARGE_SECRET = "x" * (64 * 1024 + 1)
 
 
-def flotilla(*args: object, code: int = 0, stdin: str = "") -> str:
-    done = subprocess.run([new, *map(str, args)], input=stdin, text=True, timeout=120, capture_output=True,
+def flotilla(*args: object, code: int = 0, stdin: str = "", user: int | None = None) -> str:
+    done = subprocess.run([new, *map(str, args)], input=stdin, text=True, timeout=120, capture_output=True, user=user,
                           env={**os.environ, "FLOTILLA_ADDR": f"{node.host}:{node.http}"})
     check(done.returncode == code, f"{str(args)[:200]}: {done.stdout} {done.stderr}")
     return done.stdout + done.stderr
@@ -64,7 +64,7 @@ def an_instance_of_the_old_shim_keeps_running() -> None:
     flotilla("deploy", service("kept", run="exec sleep 999", ports=["admin"], health={"ready": {"run": "true"}}, rollout=AT_ONCE))
     flotilla("deploy", service("task", job={}, env={"A": "secret:word"}, files={"B": "secret:word#1"}, run='echo "$# ${#A} $(wc -c <"$B")"'))
     before = kept_instance()
-    flotilla("upgrade", "--data", node.directory)
+    flotilla("upgrade", "--data", node.directory, user=OWNER)  # without root, the old spawner stays
     check("| 0 6 6" in flotilla("job", "run", "task") and kept_instance() == before, kept_instance())
 
 
@@ -120,11 +120,8 @@ def the_old_spawner_refuses_the_keys_of_compose_projects() -> None:
         wait_until(f"{name} is refused", lambda: "restart the server once" in rig.ask(node.http, "GET", f"/v1/fleet/services/{name}").text(), 60)
 
 
-def a_restart_replaces_the_spawner() -> None:
-    stop_server()
-    node.program = new
-    node.start()
-    fleet.wait_leader()
+def an_upgrade_as_root_replaces_the_spawner() -> None:
+    flotilla("upgrade", "--data", node.directory)
     flotilla("job", "run", "large")
     image = images.write(fleet.root / "images", [images.busybox()], tag="plain").reference
     flotilla("deploy", service("tap", image=image, run="exec sleep 999", sidecar_of="app", rollout=AT_ONCE))  # beside an old shim
@@ -132,13 +129,15 @@ def a_restart_replaces_the_spawner() -> None:
 
 CASES = [an_instance_of_the_old_shim_keeps_running, larger_values_wait_for_the_feature_version, larger_releases_wait_for_the_feature_version,
          the_old_spawner_runs_what_it_can_and_refuses_the_rest, the_old_spawner_refuses_the_keys_of_compose_projects,
-         a_restart_replaces_the_spawner]
+         an_upgrade_as_root_replaces_the_spawner]
 
 
 if __name__ == "__main__":
     old = released.program(released.THIRD)
-    if old is None or os.geteuid() != 0 or not all(map(shutil.which, ["runc", "catatonit", "bsdtar", "nft", "busybox", "skopeo"])):
-        sys.exit(rig.skip_all("needs root, the released version, runc, catatonit, bsdtar, nft, busybox and skopeo"))
+    if old is None:
+        sys.exit(rig.skip_all(released.why_missing()))
+    if os.geteuid() != 0 or not all(map(shutil.which, ["runc", "catatonit", "bsdtar", "nft", "busybox", "skopeo"])):
+        sys.exit(rig.skip_all("needs root, runc, catatonit, bsdtar, nft, busybox and skopeo"))
     if machines.INSIDE not in os.environ:
         sys.exit(machines.run_cases(CASES))
     machines.run("ip", "link", "set", "lo", "up")
@@ -157,6 +156,5 @@ if __name__ == "__main__":
                 wait_until("the server runs", lambda: (node.directory / "upgrade.sock").exists() and rig.is_settled(node.status(), 1))
                 code = rig.run_cases(CASES)
             finally:
-                if not node.runs():
-                    stop_server()
+                stop_server()
     sys.exit(code)

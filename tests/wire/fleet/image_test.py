@@ -487,17 +487,17 @@ def archives_and_builds_are_deployed():
         has(deploy(fleet, {"build": {"context": "context", "file": "Recipe"}}, code=1, **how), "missing", "buildah could not build the image")
 
 
-def after_an_upgrade_containers_and_volumes_need_one_restart():
+def containers_and_volumes_wait_for_a_new_spawner():
     old = released.program(released.SECOND)
     if old is None:
-        return "the history does not have the released version"
+        return released.why_missing()
     with cluster(program=old) as fleet:
         node = fleet.nodes[0]
         fleet.deploy("old", run="exec sleep 999", listen="none")
         pid = fleet.wait_ready("old", 1)[0]["pid"]
         before, node.process, node.program = node.process, None, PROGRAM
         node.start(["setpriv", f"--reuid={OWNER.pw_uid}", f"--regid={OWNER.pw_gid}", "--clear-groups", "--pdeathsig=KILL"],
-                   take_over="true")  # as a reload does: the old spawner stays
+                   take_over="true")  # as an upgrade without root does: the old spawner stays
         check(before.wait(60) == 0, node.log()[-2000:])
         wait_until("the node has reported its version", lambda: node.wait_status()["level"]["known"] == released.NEWEST)
         flotilla(fleet, "members", "level", "--raise")
@@ -505,7 +505,7 @@ def after_an_upgrade_containers_and_volumes_need_one_restart():
         deploy(fleet, service, "--detach")
         fleet.deploy("store", run="exec sleep 999", listen="none", volumes="files")
         for name in ("app", "store"):
-            fleet.wait(name, "it asks for a restart", lambda shown: "restart the server once" in json.dumps(shown).lower())
+            fleet.wait(name, "it names the remedy", lambda shown: "run flotilla upgrade as root" in json.dumps(shown).lower())
         node.stop()
         node.start()
         fleet.wait_leader()
@@ -528,7 +528,7 @@ CASES = [
     a_short_name_in_a_dockerfile_means_docker_hub,
     an_image_that_the_cluster_has_costs_no_pull,
     archives_and_builds_are_deployed,
-    after_an_upgrade_containers_and_volumes_need_one_restart,
+    containers_and_volumes_wait_for_a_new_spawner,
 ]
 
 if __name__ == "__main__":

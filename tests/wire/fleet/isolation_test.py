@@ -124,7 +124,7 @@ def services_of_the_released_version_keep_their_user_and_their_files() -> str | 
         return "needs root"
     program = released.program(released.SECOND)
     if program is None:
-        return "the history does not have the released version"
+        return released.why_missing()
     with owned_fleet() as fleet:
         node = give_away(fleet)
         node.program = program
@@ -137,10 +137,10 @@ def services_of_the_released_version_keep_their_user_and_their_files() -> str | 
         node.program = sys.argv[1]
         before, node.process = node.process, None
         node.start(["setpriv", f"--reuid={OWNER.pw_uid}", f"--regid={OWNER.pw_gid}", "--clear-groups", "--pdeathsig=KILL"],
-                   take_over="true")  # as a reload does: the old spawner stays
+                   take_over="true")  # as an upgrade without root does: the old spawner stays
         check(before.wait(60) == 0, node.log()[-2000:])
         fleet.wait_leader()
-        check("Restart the server once" in deploy(fleet, "old", USES_SECRET)[1], "deploy does not warn after a reload")
+        check("Run flotilla upgrade as root" in deploy(fleet, "old", USES_SECRET)[1], "deploy does not warn of the old spawner")
 
         node.stop()
         node.start()

@@ -513,7 +513,7 @@ def nodes_on_one_machine_share_it():
 def the_released_spawner_still_starts_services_that_need_others():
     old = released.program(released.SECOND)
     if old is None:
-        return "the released version is not in the history"
+        return released.why_missing()
     with Fleet(old, size=1) as fleet:
         node, = fleet.nodes
         node.kill()
@@ -529,7 +529,7 @@ def the_released_spawner_still_starts_services_that_need_others():
         check(previous.wait(60) == 0, node.log()[-2000:])
         fleet.deploy("second", **web)
         fleet.wait_ready("second", 1)
-        check("restart the server once" in node.log() and not routers(fleet.root), node.log()[-2000:])
+        check("run flotilla upgrade as root" in node.log() and not routers(fleet.root), node.log()[-2000:])
         node.kill()
         node.start()
         wait_until("the router runs", lambda: routers(fleet.root), 60)
@@ -539,15 +539,17 @@ def the_released_spawner_still_starts_services_that_need_others():
     return None
 
 
-def the_released_router_serves_a_project_until_it_is_replaced():
+def a_router_that_rejects_the_plan_is_replaced_despite_its_connections():
     old = released.program(released.THIRD)
     if old is None:
-        return "the released version is not in the history"
+        return released.why_missing()
     with Fleet(old, size=1) as fleet:
         node, = fleet.nodes
         keys = images.upload(node, image)
-        fleet.deploy("first", **keys, run=REDIS)
+        fleet.deploy("first", **keys, run=REDIS, publish="7001:6379")
         port = fleet.wait_ready("first", 1)[0]["address"].split(":")[1]
+        wait_until("the port is published", lambda: "PONG" in machines.run("redis-cli", "-p", 7001, "ping", expected=None), 60)
+        relayed, before = socket.create_connection(("127.0.0.1", 7001), 30), routers(fleet.root)
         node.kill()
         node.program = machines.PROGRAM
         node.start()
@@ -556,12 +558,9 @@ def the_released_router_serves_a_project_until_it_is_replaced():
         wait_until("the feature version is 4", lambda: node.status()["level"]["level"] >= 4, 60)
         fleet.deploy("second", **keys, project="shop", run=f"(until redis-cli -h first set from second; do sleep 0.1; done) & {REDIS}")
         wait_until("the container has written", lambda: machines.run("redis-cli", "-p", port, "get", "from") == "second\n", 60)
-        wait_until("the node warns", lambda: "the router is from an older version" in node.log(), 30)
-        fleet.deploy("third", **keys, project="shop", project_names=["db"], run=REDIS)
-        fleet.wait("third", "is rejected for its reserved names", lambda service: "older version" in json.dumps(service))
-        fleet.remove("third")
-        os.kill(routers(fleet.root)[0], signal.SIGKILL)
-        wait_until("the project's rules are loaded", lambda: "@project_" in machines.run("nft", "list", "ruleset"), 60, 0.1)
+        check("@project_" in machines.run("nft", "list", "ruleset") and routers(fleet.root) != before, "the router was not replaced")
+        check("older version" not in node.log(), node.log()[-2000:])
+        relayed.close()
         fleet.remove("first", "second")
         wait_until("the router has exited", lambda: not routers(fleet.root), 60)
     return None
@@ -574,7 +573,7 @@ CASES = [containers_reach_services_by_name_on_any_node, all_ports_are_open_withi
          jobs_gates_and_release_commands_reach_services, connections_and_names_outlast_the_server_and_kills_leave_nothing,
          a_process_keeps_its_address_for_a_service_that_moves, a_node_without_a_router_names_the_cause_and_recovers,
          nodes_on_one_machine_share_it, the_released_spawner_still_starts_services_that_need_others,
-         the_released_router_serves_a_project_until_it_is_replaced]
+         a_router_that_rejects_the_plan_is_replaced_despite_its_connections]
 
 
 def main():

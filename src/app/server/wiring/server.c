@@ -309,6 +309,11 @@ static enum err take_over(struct server *server, int *ret_before, struct err_not
     if (!plan->cluster.take_over) {
         return ERR_OK;
     }
+    struct spawner *spawner = server->spawner;
+    if (!spawner_has_root(spawner)) {
+        spawner_adopt(spawner, upgrade_request_spawner(plan->cluster.node.data_dir, spawner->users,
+                                                       spawner->runtime));
+    }
     int before = -1;
     enum err err = upgrade_connect(plan->cluster.node.data_dir, &before, note);
     if (err != ERR_OK) {
@@ -322,7 +327,7 @@ static enum err take_over(struct server *server, int *ret_before, struct err_not
                             "--data %s: the running server did not hand over the directory",
                             plan->cluster.node.data_dir);
     }
-    spawner_inherit(server->spawner, message.spawner);
+    spawner_inherit(spawner, message.spawner);
     *ret_before = before;
     return ERR_OK;
 }

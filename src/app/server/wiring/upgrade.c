@@ -8,13 +8,16 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/fsuid.h>
 #include <sys/stat.h>
 #include <sys/un.h>
 #include <unistd.h>
 
 static const char NAME[] = "upgrade.sock";
+static const char SPAWNER_SOCKET_NAME[] = "spawner.sock";
 
 enum {
     WAITING_MAX = 8,
@@ -24,7 +27,7 @@ enum {
     FIRST_WORD_S = 1 /* who connects has something to say */
 };
 
-/* A socket and the address of DIR/upgrade.sock, by way of an open directory: a path of any length
+/* A socket and its address in DIR, by way of an open directory: a path of any length
  * would not fit into the address. */
 struct place {
     int dir;
@@ -42,7 +45,7 @@ static void leave_place(struct place *place)
     }
 }
 
-static enum err find_place(const char *dir, int flags, struct place *ret_place,
+static enum err find_place(const char *dir, const char *name, int flags, struct place *ret_place,
                            struct err_note *note)
 {
     struct place place = {.dir = open(dir, O_PATH | O_DIRECTORY | O_CLOEXEC), .fd = -1};
@@ -56,9 +59,19 @@ static enum err find_place(const char *dir, int flags, struct place *ret_place,
     }
     place.addr.sun_family = AF_UNIX;
     (void)snprintf(place.addr.sun_path, sizeof(place.addr.sun_path), "/proc/self/fd/%d/%s",
-                   place.dir, NAME);
+                   place.dir, name);
     *ret_place = place;
     return ERR_OK;
+}
+
+/* Replaces the socket file. Returns false with errno set on failure. */
+static bool listen_at_place(const struct place *place, const char *name)
+{
+    (void)unlinkat(place->dir, name, 0);
+    /* The file gets the socket's mode. */
+    return fchmod(place->fd, 0600) == 0 &&
+           bind(place->fd, (const struct sockaddr *)&place->addr, sizeof(place->addr)) == 0 &&
+           listen(place->fd, WAITING_MAX) == 0;
 }
 
 /* ---- the running server's end ---------------------------------------------------------------- */
@@ -106,15 +119,11 @@ enum err upgrade_door_open(struct upgrade_listener *door, struct loop *loop, con
                            struct err_note *note)
 {
     struct place place;
-    enum err err = find_place(dir, SOCK_NONBLOCK, &place, note);
+    enum err err = find_place(dir, NAME, SOCK_NONBLOCK, &place, note);
     if (err != ERR_OK) {
         return err;
     }
-    (void)unlinkat(place.dir, NAME, 0);
-    /* The file gets the socket's mode. */
-    if (fchmod(place.fd, 0600) != 0 ||
-        bind(place.fd, (const struct sockaddr *)&place.addr, sizeof(place.addr)) != 0 ||
-        listen(place.fd, WAITING_MAX) != 0) {
+    if (!listen_at_place(&place, NAME)) {
         int cause = errno;
         leave_place(&place);
         return err_note_set(note, err_from_errno(cause), "%s/%s: %s", dir, NAME,
@@ -135,10 +144,10 @@ void upgrade_door_close(struct upgrade_listener *door,
 
 /* ---- both ends ------------------------------------------------------------------------------- */
 
-enum err upgrade_connect(const char *dir, int *ret_fd, struct err_note *note)
+static enum err connect_to(const char *dir, const char *name, int *ret_fd, struct err_note *note)
 {
     struct place place;
-    enum err err = find_place(dir, 0, &place, note);
+    enum err err = find_place(dir, name, 0, &place, note);
     if (err != ERR_OK) {
         return err;
     }
@@ -152,6 +161,11 @@ enum err upgrade_connect(const char *dir, int *ret_fd, struct err_note *note)
     (void)close(place.dir);
     *ret_fd = place.fd;
     return ERR_OK;
+}
+
+enum err upgrade_connect(const char *dir, int *ret_fd, struct err_note *note)
+{
+    return connect_to(dir, NAME, ret_fd, note);
 }
 
 static void send_message(int fd, enum upgrade_word word, const char *text, struct msghdr *head)
@@ -280,16 +294,104 @@ int upgrade_peer(int fd)
     return getsockopt(fd, SOL_SOCKET, SO_PEERCRED, &who, &len) == 0 ? (int)who.pid : 0;
 }
 
-enum err upgrade_to_self(const char *dir, struct err_note *note)
+/* ---- the spawner of the new server ----------------------------------------------------------- */
+
+int upgrade_request_spawner(const char *dir, const char *users, const char *runtime)
 {
     struct upgrade_message message = {0};
     int fd = -1;
+    if (snprintf(message.text, sizeof(message.text), "%s\n%s", users, runtime) >= PATH_MAX ||
+        connect_to(dir, SPAWNER_SOCKET_NAME, &fd, NULL) != ERR_OK) {
+        return -1;
+    }
+    upgrade_say(fd, UPGRADE_SPAWNER, message.text);
+    const enum err err = upgrade_hear(fd, &message);
+    (void)close(fd);
+    return err == ERR_OK ? message.spawner : -1;
+}
+
+/* Listens on DIR/spawner.sock if this process is root and the server is not. The file belongs to
+ * the directory's owner, and only that user can connect. */
+static enum err offer_spawner(const char *dir, struct place *ret_place, struct err_note *note)
+{
+    struct stat status;
+    struct place place;
+    if (geteuid() != 0 || stat(dir, &status) != 0 || status.st_uid == 0) {
+        return ERR_OK;
+    }
+    TRY(find_place(dir, SPAWNER_SOCKET_NAME, SOCK_NONBLOCK, &place, note));
+    if (fchown(place.fd, status.st_uid, status.st_gid) != 0) {
+        leave_place(&place);
+        return err_note_set(note, ERR_REFUSED, "root cannot act as the owner of %s", dir);
+    }
+    (void)setfsuid(status.st_uid);
+    const bool listens = listen_at_place(&place, SPAWNER_SOCKET_NAME);
+    const int cause = errno;
+    (void)setfsuid(0);
+    if (!listens) {
+        leave_place(&place);
+        return err_note_set(note, ERR_REFUSED, "%s/%s: %s", dir, SPAWNER_SOCKET_NAME,
+                            strerrordesc_np(cause));
+    }
+    *ret_place = place;
+    return ERR_OK;
+}
+
+static void serve_spawner_request(int listener, const char *dir, upgrade_spawner_source *source)
+{
+    struct upgrade_message message;
+    const int fd = accept4(listener, NULL, NULL, SOCK_CLOEXEC);
+    if (fd < 0) {
+        return;
+    }
+    char *newline = upgrade_hear(fd, &message) == ERR_OK && message.word == UPGRADE_SPAWNER
+                        ? strchr(message.text, '\n')
+                        : NULL;
+    int spawner = -1;
+    if (newline != NULL) {
+        *newline = '\0';
+        spawner = source(
+            &(struct upgrade_spawner_request){dir, upgrade_peer(fd), message.text, newline + 1});
+    }
+    if (spawner >= 0) {
+        upgrade_say_free(fd, &spawner, 0, spawner);
+        (void)close(spawner);
+    } else {
+        upgrade_say(fd, UPGRADE_REFUSED, "");
+    }
+    (void)close(fd);
+}
+
+/* Serves requests for a spawner until the running server has sent its result on `fd`. */
+static void wait_for_result(int fd, const struct place *offer, const char *dir,
+                            upgrade_spawner_source *source)
+{
+    struct pollfd polls[] = {{fd, POLLIN, 0}, {offer->fd, POLLIN, 0}};
+    while (polls[0].revents == 0 && (poll(polls, COUNT_OF(polls), -1) >= 0 || errno == EINTR)) {
+        if (polls[1].revents != 0) {
+            serve_spawner_request(offer->fd, dir, source);
+        }
+    }
+}
+
+enum err upgrade_to_self(const char *dir, upgrade_spawner_source *source, struct err_note *note)
+{
+    struct place offer = {.dir = -1, .fd = -1};
+    struct upgrade_message message = {0};
+    int fd = -1;
     ssize_t len = readlink("/proc/self/exe", message.text, sizeof(message.text) - 1);
-    enum err err = len > 0 ? upgrade_connect(dir, &fd, note) : ERR_IO;
+    TRY(len > 0 ? upgrade_connect(dir, &fd, note) : ERR_IO);
+    enum err err = offer_spawner(dir, &offer, note);
     if (err != ERR_OK) {
+        (void)close(fd);
         return err;
     }
     upgrade_say(fd, UPGRADE_START, message.text);
+    wait_for_result(fd, &offer, dir, source);
+    if (offer.dir >= 0) {
+        (void)unlinkat(offer.dir, SPAWNER_SOCKET_NAME, 0);
+    }
+    leave_place(&offer);
     err = upgrade_hear(fd, &message);
     (void)close(fd);
     bool done = err == ERR_OK && message.word == UPGRADE_STARTED;

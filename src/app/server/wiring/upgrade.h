@@ -10,6 +10,12 @@
  *   flotilla upgrade   START binary -->         starts the new process with the same arguments
  *                      <-- result message       once the new process serves or has failed
  *
+ * The new process has no root privileges. If `flotilla upgrade` has, it listens on DIR/spawner.sock
+ * meanwhile, and the new process connects there before it takes over (ADR 0169):
+ *
+ *   new process        SPAWNER settings -->     flotilla upgrade
+ *                      <-- FREE or REFUSED      FREE has the socket of a new spawner
+ *
  * There are no timeouts: a process that exits closes its connection, which the other side
  * notices. */
 #ifndef WIRING_UPGRADE_H
@@ -28,6 +34,7 @@ enum upgrade_word {
     UPGRADE_START,
     UPGRADE_STARTED, /* carries a result text, as does UPGRADE_REFUSED */
     UPGRADE_REFUSED,
+    UPGRADE_SPAWNER, /* carries the values of --run-as and --container-runtime, as two lines */
 };
 
 /* One message of the upgrade protocol: its type (`word`), optionally with a text or sockets. */
@@ -74,10 +81,26 @@ void upgrade_say_free(int fd, const int *sockets, size_t count, int spawner);
 /* Receives a message. Sockets that arrive with it are made available to net_listen (see net_hand).
  * Fails with ERR_CLOSED if the other process has exited or sent an invalid message. */
 ERR_CHECKED enum err upgrade_hear(int fd, struct upgrade_message *ret_message);
-/* Requests that the server on `dir` be replaced by the binary that this process runs. `note`
- * receives the server's result message, even with ERR_OK. Fails with ERR_REFUSED if the new process
- * did not start serving, or with an error of upgrade_connect. */
-ERR_CHECKED enum err upgrade_to_self(const char *dir, struct err_note *note);
+/* Returns the socket of a new root spawner with these settings, or -1 if no `flotilla upgrade`
+ * provides one. */
+int upgrade_request_spawner(const char *dir, const char *users, const char *runtime);
+
+/* A new server's request for a spawner. The settings are untrusted. */
+struct upgrade_spawner_request {
+    const char *dir;
+    int pid;
+    const char *users;
+    const char *runtime;
+};
+
+/* Returns the socket of a new spawner, which the caller closes, or -1. */
+typedef int upgrade_spawner_source(const struct upgrade_spawner_request *request);
+
+/* Requests that the server on `dir` be replaced by the binary that this process runs. `source` is
+ * used only if this process is root. `note` receives the server's result message, even with ERR_OK.
+ * Fails with ERR_REFUSED if the new process did not start serving, or like upgrade_connect. */
+ERR_CHECKED enum err upgrade_to_self(const char *dir, upgrade_spawner_source *source,
+                                     struct err_note *note);
 /* Returns the pid of the process at the other end of `fd`, or 0 if unknown. */
 int upgrade_peer(int fd);
 

@@ -4,8 +4,8 @@
 #include "cluster_server/build_version.h"
 #include "config/config.h"
 #include "dev/dev.h"
+#include "local_node/local_node.h"
 #include "wiring/server.h"
-#include "wiring/upgrade.h"
 
 #include <stdio.h>
 
@@ -62,7 +62,7 @@ int cli_upgrade(const struct cli_call *call)
     if (options.data == NULL) {
         return cli_usage(call, "--data DIR is required");
     }
-    enum err err = upgrade_to_self(options.data, &note);
+    enum err err = local_node_upgrade(options.data, &note);
     if (err != ERR_OK) {
         (void)fprintf(stderr, "%s: %s\n", call->title, note.text);
         if (err == ERR_REFUSED) {

@@ -129,8 +129,7 @@ static void print_next_steps(struct up *up)
         "can be installed again.\n"
         "Unless it is held, the feature version rises one hour after the last node was upgraded.\n"
         "  flotilla members level --raise    raises it now\n"
-        "  flotilla members level --keep     holds it\n"
-        "Some changes need a restart of each node; see the notes in docs/guides/upgrades.md.",
+        "  flotilla members level --keep     holds it",
         client_number(level, "level"), client_number(level, "newest"));
 }
 

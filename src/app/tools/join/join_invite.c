@@ -3,8 +3,6 @@
  * gateway stays available. */
 #include "join/join_priv.h"
 
-#include "wiring/upgrade.h"
-
 #include <ifaddrs.h>
 #include <net/if.h>
 #include <stdio.h>
@@ -127,7 +125,7 @@ static int reload_running_server(const struct join_context *ctx)
     struct err_note note = {{0}};
     enum err err = ctx->node->unit_pid != 0
                        ? systemd_unit_control("reload", &note)
-                       : upgrade_to_self(ctx->node->config.cluster.data, &note);
+                       : local_node_upgrade(ctx->node->config.cluster.data, &note);
     if (err != ERR_OK) {
         return join_fail(ctx, CLIENT_FAILED, "the server did not apply the new configuration: %s",
                          note.text);

@@ -100,6 +100,12 @@ ERR_CHECKED enum err local_node_settings_edit(struct bytes text,
 /* Queries systemd and sets has_unit, unit_pid and unit_flag in `node`. */
 void local_node_unit_find(struct local_node *node);
 
+/* ---- local_node_upgrade.c -------------------------------------------------------------------- */
+
+/* Replaces the server on the data directory `dir` with the binary that this process runs. As root,
+ * also replaces the server's root spawner, or prints why not. Results as for upgrade_to_self. */
+ERR_CHECKED enum err local_node_upgrade(const char *dir, struct err_note *note);
+
 /* ---- local_node_user_data.c, local_node_clear.c ---------------------------------------------- */
 
 /* Returns a short static description of the user data in the node, such as "keys", or NULL if there

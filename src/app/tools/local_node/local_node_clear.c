@@ -30,7 +30,8 @@ static const char *const NODE_FILES[] = {"claims",        "state",       "state.
                                          "soft",          "changes",     "founding",
                                          "doors",         "dns-token",   "upgrade.sock",
                                          "clock",         "predecessor", "shared-user-releases",
-                                         "offsite.token", "isolation",   "exposed-secret"};
+                                         "offsite.token", "isolation",   "exposed-secret",
+                                         "spawner.sock"};
 
 static bool exists_in_dir(int dir, const char *name)
 {

@@ -71,6 +71,10 @@ struct supervisor_network {
     bool is_reduced; /* true if the newer entries of `plan` have been removed */
     /* why the router rejected the complete plan; empty once it has accepted a complete plan */
     struct err_note rejection;
+    pid_t router_pid;        /* of the connected router; 0 until it has sent a message */
+    bool is_router_outdated; /* true if that router is to be replaced */
+    bool has_replaced_router;
+    clk_ns replace_at; /* earliest time for checking whether an outdated router is idle */
 };
 
 /* supervisor_network.c */

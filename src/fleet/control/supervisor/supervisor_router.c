@@ -6,6 +6,7 @@
 #include "supervisor/supervisor_network.h"
 
 #include <errno.h>
+#include <signal.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -13,6 +14,7 @@
 #define RETRY_EVERY CLK_S(3)    /* interval for repeating a plan that has partly failed */
 #define REPLY_TIME  CLK_S(60)
 #define TABLES_WAIT CLK_MS(5)
+#define IDLE_EVERY  CLK_S(5) /* interval for checking whether an outdated router is idle */
 
 enum {
     LOSSES_MAX = 3,
@@ -26,6 +28,8 @@ static void disconnect_router(struct supervisor_network *network)
         (void)close(network->router);
     }
     network->router = -1;
+    network->router_pid = 0;
+    network->is_router_outdated = false;
 }
 
 /* Records the outcome of the current plan, and wakes the instances that wait for it. */
@@ -74,7 +78,8 @@ static void resend_plan_or_give_up(struct supervisor_network *network)
     record_plan_outcome(network, true,
                         "cannot start " ROUTER_NAME
                         ", which containers, published ports and the _HOST and "
-                        "_PORT variables need. After an upgrade, restart the server once");
+                        "_PORT variables need. If the spawner is from an older version, run "
+                        "flotilla upgrade as root");
 }
 
 /* Sends as much of the plan as the socket takes. Returns false if the router is gone. */
@@ -107,6 +112,58 @@ static void record_lost_machines(struct supervisor_network *network, struct byte
     }
 }
 
+/* Like recv. The first message of a connection also shows which process the router is. */
+static ssize_t receive_from_router(struct supervisor_network *network, char *dest, size_t size)
+{
+    union {
+        struct cmsghdr header;
+        char bytes[CMSG_SPACE(sizeof(struct ucred))];
+    } control = {0};
+
+    struct ucred sender = {0};
+    struct msghdr message = {.msg_iov = &(struct iovec){dest, size},
+                             .msg_iovlen = 1,
+                             .msg_control = control.bytes,
+                             .msg_controllen = sizeof(control.bytes)};
+    const ssize_t got = recvmsg(network->router, &message, MSG_DONTWAIT);
+    if (got > 0 && network->router_pid == 0 && control.header.cmsg_type == SCM_CREDENTIALS) {
+        memcpy(&sender, CMSG_DATA(&control.header), sizeof(sender));
+        network->router_pid = sender.pid;
+        network->is_router_outdated =
+            sender.pid > 0 && !network->has_replaced_router &&
+            shims_router_can_be_upgraded(network->supervisor->shims, sender.pid);
+    }
+    return got;
+}
+
+/* Ends an outdated router, and returns whether it did. Its table and links stay in the kernel. The
+ * plan is sent again, so the next router starts as soon as this one has exited. */
+static bool replace_outdated_router(struct supervisor_network *network)
+{
+    if (!network->is_router_outdated) {
+        return false;
+    }
+    network->is_router_outdated = false;
+    network->has_replaced_router = true;
+    if (kill(network->router_pid, SIGKILL) != 0) {
+        return false;
+    }
+    log_event(LOG_ROUTER_REPLACED, "pid=%d", (int)network->router_pid);
+    start_sending_plan(network);
+    return true;
+}
+
+/* An outdated router that carries out the whole plan stays for as long as it relays connections. */
+static void replace_router_if_idle(struct supervisor_network *network, clk_ns now)
+{
+    if (network->is_router_outdated && !network->is_sending && now >= network->replace_at) {
+        network->replace_at = now + IDLE_EVERY;
+        if (!router_may_have_connections(buf_bytes(&network->plan))) {
+            (void)replace_outdated_router(network);
+        }
+    }
+}
+
 static void exchange_with_router(struct supervisor_network *network)
 {
     struct supervisor *s = network->supervisor;
@@ -125,15 +182,20 @@ static void exchange_with_router(struct supervisor_network *network)
     if (network->router < 0) {
         return;
     }
-    const ssize_t got = recv(network->router, reply, sizeof(reply) - 1, MSG_DONTWAIT);
+    const ssize_t got = receive_from_router(network, reply, sizeof(reply) - 1);
+    const bool is_rejected =
+        got > 0 && reply[0] >= ROUTER_FAILED &&
+        bytes_has_prefix(bytes_of_str(reply + 1), BYTES_LITERAL(ROUTER_IS_OLDER));
+    if (is_rejected && replace_outdated_router(network)) {
+        return;
+    }
     if (got == 1 && reply[0] == ROUTER_PORT_FAILED) {
         network->must_repeat = true;
         network->is_stale = true;
-    } else if (got > 0 && reply[0] >= ROUTER_FAILED &&
-               bytes_has_prefix(bytes_of_str(reply + 1), BYTES_LITERAL(ROUTER_IS_OLDER)) &&
-               netplan_remove_newer_entries(&network->plan)) {
+    } else if (is_rejected && netplan_remove_newer_entries(&network->plan)) {
         /* An older router still carries out the rest of the plan. */
-        (void)err_note_set(&network->rejection, ERR_UNSUPPORTED, "%s", reply + 1);
+        (void)err_note_set(&network->rejection, ERR_UNSUPPORTED,
+                           ROUTER_IS_OLDER ": run flotilla upgrade as root");
         network->is_reduced = true;
         start_sending_plan(network);
     } else if (got > 0) {
@@ -209,6 +271,7 @@ static void on_network_timer(struct loop_timer *timer)
     struct loop *loop = network->supervisor->controller.loop;
     const clk_ns now = loop_now(loop);
     exchange_with_router(network);
+    replace_router_if_idle(network, now);
     const bool has_warning = network->warning.text[0] != '\0';
     if ((has_warning || network->has_unknown_address) && now >= network->plan_at + RETRY_EVERY) {
         network->is_stale = true;

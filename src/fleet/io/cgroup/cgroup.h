@@ -15,6 +15,7 @@
 #include "clk/clk.h"
 
 #include <stdbool.h>
+#include <sys/types.h>
 
 #define CGROUP_LEAF "flotilla.main"
 /* The environment variable by which a systemd unit allows groups with children. */
@@ -67,6 +68,9 @@ bool cgroup_apply_limits(const struct cgroup *group, const struct cgroup_limits 
 void cgroup_lift_memory_and_pid_limits(const struct cgroup *group);
 /* Moves the calling process, which must have only one thread, into the group. */
 bool cgroup_join(const struct cgroup *group);
+/* Moves the calling process into the groups of the process `pid`. Returns false with errno set if
+ * the kernel rejects that. */
+bool cgroup_join_groups_of(const char *proc, pid_t pid);
 
 /* Sends SIGKILL to all processes in the group, freezing them first so that none escapes by forking.
  * Returns false if the group had no processes. */

@@ -198,6 +198,45 @@ void cgroup_open_or_create(struct cgroup *group, const char *proc, const char *n
     buf_done(&lists.mounts);
 }
 
+static bool join_group_for_controller(const struct proc_cgroup_and_mountinfo *lists,
+                                      struct bytes wanted, const char *controller)
+{
+    char dir[PATH_MAX];
+    const struct bytes group = find_own_cgroup_path(wanted, controller);
+    if (bytes_eq(group, find_own_cgroup_path(buf_bytes(&lists->own), controller))) {
+        return true;
+    }
+    for (struct bytes mounts = buf_bytes(&lists->mounts); group.len > 0 && mounts.len > 0;) {
+        if (find_cgroup_dir_in_mount(cgroup_next_token(&mounts, '\n'), controller, group, dir)) {
+            return cgroup_write_file(dir, "cgroup.procs", "0");
+        }
+    }
+    return true;
+}
+
+bool cgroup_join_groups_of(const char *proc, pid_t pid)
+{
+    char file[32];
+    struct buf wanted;
+    struct proc_cgroup_and_mountinfo lists = {.proc = proc};
+    (void)snprintf(file, sizeof(file), "%d/cgroup", (int)pid);
+    cgroup_read_file(proc, file, &wanted);
+    cgroup_read_file(proc, "self/cgroup", &lists.own);
+    cgroup_read_file(proc, "self/mountinfo", &lists.mounts);
+    /* In version 1, systemd tracks the processes of a unit in a hierarchy of its own. */
+    bool has_joined = join_group_for_controller(&lists, buf_bytes(&wanted), NULL) &&
+                      join_group_for_controller(&lists, buf_bytes(&wanted), "name=systemd");
+    for (int part = 0; has_joined && part < CGROUP_CONTROLLERS; part++) {
+        has_joined = join_group_for_controller(&lists, buf_bytes(&wanted), CONTROLLERS[part][0]);
+    }
+    const int cause = errno;
+    buf_done(&wanted);
+    buf_done(&lists.own);
+    buf_done(&lists.mounts);
+    errno = cause;
+    return has_joined;
+}
+
 bool cgroup_allows_nesting(const char *proc)
 {
     char home[PATH_MAX];

@@ -105,9 +105,7 @@ static void reply_to_server(struct router *router)
 {
     _Static_assert(1 + ERR_NOTE_MAX + UINT8_MAX <= ROUTER_REPLY_MAX, "all node IDs fit");
     char reply[ROUTER_REPLY_MAX];
-    const char *fatal = router->is_rejected ? ROUTER_IS_OLDER ": send SIGKILL to " ROUTER_NAME
-                                                              ", and it starts again"
-                                            : router->firewall.failure.text;
+    const char *fatal = router->is_rejected ? ROUTER_IS_OLDER : router->firewall.failure.text;
     const char *lasting =
         router->filter.problem.text[0] != '\0' ? router->filter.problem.text : router->failure.text;
     const char *partial =
@@ -234,8 +232,12 @@ static bool enter_and_lock_shims_dir(int home, uid_t owner)
     if (fstat(home, &status) != 0 || status.st_uid != owner || fchdir(home) != 0) {
         return false;
     }
-    const int lock = open(ROUTER_LOCK_FILE, O_RDONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
-    return lock >= 0 && flock(lock, LOCK_EX) == 0;
+    const int lock = open(ROUTER_LOCK_FILE, O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC, 0600);
+    if (lock < 0 || flock(lock, LOCK_EX) != 0) {
+        return false;
+    }
+    router_record_binary(lock);
+    return true;
 }
 
 /* Handles at most one event, so that a handler may free any watch. */

@@ -17,6 +17,8 @@
 #ifndef NETWORK_ROUTER_H
 #define NETWORK_ROUTER_H
 
+#include "bytes/bytes.h"
+
 #include <sys/types.h>
 
 #define ROUTER_NAME "flotilla-router"
@@ -34,7 +36,8 @@
  * "80/tcp+53/udp". */
 #define ROUTER_PORTS_LABEL "flotilla.published="
 
-/* Files in the shims' directory. ROUTER_TABLE_FILE exists while the node may have a table. */
+/* Files in the shims' directory. ROUTER_TABLE_FILE exists while the node may have a table.
+ * ROUTER_LOCK_FILE names the router and its binary, except under versions before 0.5.0. */
 #define ROUTER_SOCKET_FILE "router.socket"
 #define ROUTER_LOCK_FILE   "router.lock"
 #define ROUTER_TABLE_FILE  "router.table"
@@ -56,5 +59,12 @@ _Noreturn void router_main(int listener, int home, uid_t owner, gid_t group);
 /* Keeps the router running for as long as the calling shim lives. The working directory must be the
  * shims' directory. */
 void router_hold_keepalive_lock(void);
+
+/* Records in the open ROUTER_LOCK_FILE that this process is the router. */
+void router_record_binary(int lock);
+/* True if the router `pid` of the shims' directory `home` runs the same binary as this process. */
+bool router_runs_own_binary(int home, pid_t pid);
+/* False if no TCP connection is established at any port that `plan` relays. */
+bool router_may_have_connections(struct bytes plan);
 
 #endif

@@ -246,8 +246,12 @@ struct bytes shims_missing_features_warning(struct shim_manager *shims);
 void shims_release_spare_space(const char *data_dir);
 
 /* Returns a non-blocking connection to the router (network/router.h), or -1. If no router runs, one
- * is started if `is_needed`, or if a previous router has left its table behind. */
+ * is started if `is_needed`, or if a previous router has left its table behind. Each
+ * message that arrives has the router's credentials (SO_PASSCRED). */
 int shims_router_connect(struct shim_manager *shims, bool is_needed);
+/* True if the router `pid` runs another binary than this process, and the spawner can start a
+ * router from this binary with the same privileges. */
+bool shims_router_can_be_upgraded(const struct shim_manager *shims, pid_t pid);
 
 /* Starts a shim for `spec`. Failures inside the shim, such as an unknown or forbidden user, are
  * reported later as SHIM_GIVEN_UP. Errors: ERR_EXISTS if the name is taken, ERR_NOT_FOUND if

@@ -128,7 +128,8 @@ static enum err send_spawner_request(struct shim *shim)
 static int connect_to_router(const struct sockaddr_un *addr)
 {
     int fd = socket(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (fd >= 0 && connect(fd, (const struct sockaddr *)addr, sizeof(*addr)) != 0) {
+    if (fd >= 0 && (connect(fd, (const struct sockaddr *)addr, sizeof(*addr)) != 0 ||
+                    setsockopt(fd, SOL_SOCKET, SO_PASSCRED, &(int){1}, sizeof(int)) != 0)) {
         wire_close_fd(&fd);
     }
     return fd;
@@ -170,6 +171,13 @@ int shims_router_connect(struct shim_manager *shims, bool is_needed)
     return is_needed || faccessat(shims->dir, ROUTER_TABLE_FILE, F_OK, 0) == 0
                ? start_router(shims, &addr)
                : -1;
+}
+
+bool shims_router_can_be_upgraded(const struct shim_manager *shims, pid_t pid)
+{
+    const struct spawner *spawner = shims->cfg.spawner;
+    return !spawner->is_inherited && !spawner_has_lost_root(spawner) &&
+           !router_runs_own_binary(shims->dir, pid);
 }
 
 /* ---- dead shims ------------------------------------------------------------------------------ */

@@ -126,6 +126,17 @@ bool spawner_has_lost_root(const struct spawner *spawner)
     return !spawner_has_root(spawner) && (spawner->was_killed || spawner->was_missing);
 }
 
+void spawner_adopt(struct spawner *spawner, int fd)
+{
+    if (!wire_peer_is_user_or_root(fd, 0)) {
+        wire_close_fd(&fd);
+        return;
+    }
+    spawner_done(spawner);
+    spawner->fd = fd;
+    spawner->isolation = query_isolation_support(spawner);
+}
+
 void spawner_inherit(struct spawner *spawner, int fd)
 {
     if (spawner_has_root(spawner) || !wire_peer_is_user_or_root(fd, 0)) {
@@ -136,9 +147,8 @@ void spawner_inherit(struct spawner *spawner, int fd)
         wire_close_fd(&fd);
         return;
     }
-    spawner_done(spawner);
-    spawner->fd = fd;
-    spawner->isolation = query_isolation_support(spawner);
+    spawner_adopt(spawner, fd);
+    spawner->is_inherited = true;
 }
 
 void spawner_handle_exit(struct spawner *spawner)
@@ -181,8 +191,7 @@ const char *spawner_explain_no_isolation(const struct spawner *spawner)
         return "user IDs from 1879048192 up are not available in this container. Map them, or give "
                "each service a `user`";
     default:
-        return "the spawner is from before the last upgrade. Restart the server once (systemctl "
-               "restart flotilla); services keep running";
+        return "the spawner is from before the last upgrade. Run flotilla upgrade as root";
     }
 }
 

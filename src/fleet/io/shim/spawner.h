@@ -1,11 +1,12 @@
 /* The spawner is the process that forks shims, and the only process that stays root.
  *
  * It is the Flotilla binary running under another name. A server that will drop root starts the
- * spawner before doing so; any other server starts it when the first shim is needed. The spawner
- * exits when no server holds its socket any more; the shims keep running. It trusts only its
- * command-line arguments. Any process that holds the socket can start processes as the server's
- * user, as the users listed in `users` (ADR 0051), and as the users that the spawner allocates for
- * services (ADR 0063). */
+ * spawner before doing so, and `flotilla upgrade` starts the spawner of its successor (ADR 0169).
+ * Any other server starts the spawner when the first shim is needed. The spawner exits when no
+ * server holds its socket any more; the shims keep running. It trusts only its command-line
+ * arguments. Any process that holds the socket can start processes as the server's user, as the
+ * users listed in `users` (ADR 0051), and as the users that the spawner allocates for services (ADR
+ * 0063). */
 #ifndef SHIM_SPAWNER_H
 #define SHIM_SPAWNER_H
 
@@ -15,20 +16,24 @@
 #include <stdint.h>
 #include <sys/types.h>
 
+/* The spawner's argv[0]. */
+#define SPAWNER_NAME "flotilla-spawner"
+
 /* The server's handle to the spawner process. Only one thread may use it at a time. */
 struct spawner {
     /* socket to the spawner; -1 if none is running. An upgrade passes it on: see spawner_inherit */
     int fd;
     /* name or absolute path of the container runtime; may be replaced right after spawner_init */
     const char *runtime;
-    /* The remaining fields are private to spawner.c. */
+    const char *users; /* see spawner_init; "" for none */
+    /* The remaining fields are private to this module. */
     pid_t child; /* the spawner's PID; 0 if it is not a child of this process */
-    const char *users;
     /* enum wire_dedicated_user_support, as reported by a spawner that runs as root */
     uint32_t isolation;
     bool was_missing; /* true if the previous server had no root spawner to pass on at an upgrade */
     bool is_old;      /* true if a spawner that runs as root is from before containers */
-    bool was_killed;  /* true if a spawner that ran as root has died */
+    bool is_inherited; /* true if the spawner may run another binary than this process */
+    bool was_killed;   /* true if a spawner that ran as root has died */
 };
 
 /* Initializes the handle without starting a process. `users` is a comma-separated list of the other
@@ -41,6 +46,9 @@ ERR_CHECKED enum err spawner_keep_root(struct spawner *spawner, const char *dir,
                                        struct err_note *note);
 /* Starts the spawner if it is not running. Errors: ERR_FULL, ERR_IO. */
 ERR_CHECKED enum err spawner_ensure_running(struct spawner *spawner, struct err_note *note);
+/* Takes ownership of `fd`, the socket of a root spawner that runs the same binary as this process.
+ * Closes any other socket. */
+void spawner_adopt(struct spawner *spawner, int fd);
 /* Takes ownership of `fd`, a copy of the previous server's spawner socket, or -1 if that server had
  * none. The socket is used only if its spawner runs as root and this process cannot have a root
  * spawner of its own. */

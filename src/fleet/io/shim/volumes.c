@@ -61,7 +61,7 @@ enum err shim_read_volume_job_result(int fd, struct err_note *note)
         return err_note_set(
             note, ERR_CLOSED,
             "the process that handles the volume was killed, or this node's spawner "
-            "is from an older version: restart the server once");
+            "is from an older version: run flotilla upgrade as root");
     }
     const uint8_t err = (uint8_t)packet[0];
     return err_note_set(note, err < ERR_COUNT && err != ERR_INCOMPLETE ? err : ERR_IO, "%s",
@@ -88,7 +88,7 @@ static enum err run_volume_job(uid_t owner, const struct shim_volume_job *job,
     if (archive < 0 || (job->action != SHIM_VOLUME_BACKUP && job->action != SHIM_VOLUME_RESTORE)) {
         return err_note_set(
             note, ERR_UNSUPPORTED,
-            "this node's spawner is from an older version: restart the server once");
+            "this node's spawner is from an older version: run flotilla upgrade as root");
     }
     return (job->action == SHIM_VOLUME_BACKUP ? volume_backup : volume_restore)(path, archive,
                                                                                 note);

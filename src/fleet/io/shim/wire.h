@@ -41,9 +41,8 @@ enum {
     WIRE_SPEC_MAX = 32 * 1024 * 1024
 };
 
-/* The spawner's argv[0], and the descriptor on which it inherits its socket to the server. */
-#define SPAWNER_NAME "flotilla-spawner"
-#define SPAWNER_FD   3
+/* The descriptor on which the spawner inherits its socket to the server. */
+#define SPAWNER_FD 3
 
 /* Parent directory of $STATE_DIRECTORY under older spawners, and when the usual location is not
  * writable. */

@@ -1,0 +1,71 @@
+#!/usr/bin/env python3
+"""`flotilla cluster upgrade` replaces the processes of the latest release, under systemd. production_upgrade_test.py PROGRAM.
+
+The cases are the stages of one upgrade, so each depends on those before it.
+"""
+
+import pathlib
+import sys
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import released  # noqa: E402
+import rig  # noqa: E402
+from machines import PROGRAM  # noqa: E402
+from production import Machine, Production, run_cases  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+BINARY = "/usr/local/bin/flotilla"
+# Prints the name of each process of Flotilla, its control group, and whether it runs the installed binary.
+PROCESSES = f"""for pid in $(pgrep '^flotilla'); do
+    [ /proc/$pid/exe -ef {BINARY} ] && age=new || age=old
+    echo "$(cat /proc/$pid/comm) $age $(sed -n 's/^0:://p' /proc/$pid/cgroup)"
+done 2>/dev/null"""
+
+
+def processes(machine: Machine) -> list[list[str]]:
+    return [row for line in machine.sh(PROCESSES, expected=None).splitlines() if len(row := line.split()) == 3]
+
+
+def instance_pids() -> list[int]:
+    return sorted(one["pid"] for name in ("store", "shop") for one in site.leader().api(f"/v1/fleet/services/{name}")["instances"])
+
+
+def services_keep_running_and_only_their_shims_stay_old() -> None:
+    site.deploy("store")
+    site.deploy("shop", scale=3, needs=["store"])
+    before = instance_pids()
+    site.operator.run("rm", BINARY)
+    site.operator.write(BINARY, pathlib.Path(PROGRAM).read_bytes(), 0o755)
+    output = site.flotilla("cluster", "upgrade", "--from", BINARY)
+    check("restart" not in output and instance_pids() == before, output)
+    for machine in site.machines:
+        def only_shims_are_old(machine: Machine = machine) -> bool:
+            rows = processes(machine)
+            return {name for name, age, _ in rows if age == "old"} <= {"flotilla-shim"} and ["flotilla-router", "new"] in [row[:2] for row in rows]
+
+        wait_until(f"{machine.name} has replaced its processes", only_shims_are_old, 90, 0.5)
+        groups = {group for name, _, group in processes(machine) if name in ("flotilla", "flotilla-spawne")}
+        check(len(groups) == 1, f"the spawner is not in the server's control group: {groups}")
+
+
+def new_instances_are_isolated_and_have_new_shims() -> None:
+    output = site.deploy("later", scale=3, needs=["store"])
+    check("isolated" not in output, output)
+    check(["flotilla-shim", "new"] in [row[:2] for machine in site.machines for row in processes(machine)], "no shim is new")
+
+
+def an_upgrade_from_a_shell_keeps_the_spawner_in_the_sandbox() -> None:
+    machine = site.machines[0]
+    before = machine.sh("pgrep -x flotilla-spawne").strip()
+    machine.run("flotilla", "upgrade", "--data", "/var/lib/flotilla")
+    spawner = machine.sh("pgrep -nx flotilla-spawne").strip()
+    check(spawner != before and "Seccomp:\t2" in machine.run("cat", f"/proc/{spawner}/status"), "the spawner has no system call filter")
+    check("INVOCATION_ID=" in machine.sh(f"tr '\\0' '\\n' </proc/{spawner}/environ"), "systemd has not started the spawner")
+
+
+if __name__ == "__main__":
+    if (old := released.program(released.LATEST)) is None:
+        sys.exit(rig.skip_all(released.why_missing()))
+    site = Production(program=old)
+    sys.exit(run_cases(site, [services_keep_running_and_only_their_shims_stay_old, new_instances_are_isolated_and_have_new_shims,
+                              an_upgrade_from_a_shell_keeps_the_spawner_in_the_sandbox]))
