@@ -15,9 +15,10 @@ from production import Machine, Production, run_cases  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
 BINARY = "/usr/local/bin/flotilla"
-# Prints the name of each process of Flotilla, its control group, and whether it runs the installed binary.
-PROCESSES = f"""for pid in $(pgrep '^flotilla'); do
-    [ /proc/$pid/exe -ef {BINARY} ] && age=new || age=old
+# Prints the name of each process of Flotilla, its control group, and whether it runs the server's binary.
+PROCESSES = """server=$(systemctl show -p MainPID --value flotilla)
+for pid in $(pgrep '^flotilla'); do
+    [ /proc/$pid/exe -ef /proc/$server/exe ] && age=new || age=old
     echo "$(cat /proc/$pid/comm) $age $(sed -n 's/^0:://p' /proc/$pid/cgroup)"
 done 2>/dev/null"""
 
@@ -51,7 +52,7 @@ def services_keep_running_and_only_their_shims_stay_old() -> None:
 def new_instances_are_isolated_and_have_new_shims() -> None:
     output = site.deploy("later", scale=3, needs=["store"])
     check("isolated" not in output, output)
-    check(["flotilla-shim", "new"] in [row[:2] for machine in site.machines for row in processes(machine)], "no shim is new")
+    check(["flotilla-shim", "new"] in [row[:2] for machine in site.machines for row in processes(machine)], f"no shim is new: {processes(site.machines[0])}")
 
 
 def an_upgrade_from_a_shell_keeps_the_spawner_in_the_sandbox() -> None:
