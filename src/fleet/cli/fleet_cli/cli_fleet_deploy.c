@@ -297,6 +297,7 @@ static int deploy_loaded_file(struct deploy_command *d)
             cli_deploy_warn_of_settings(d, &d->services[i]);
         }
     }
+    cli_await_feature_level(&d->work->client);
     if (fleet_options(d->work)->check) {
         CLIENT_TRY(print_and_validate_services(d));
     } else {
@@ -313,9 +314,6 @@ static int deploy_loaded_file(struct deploy_command *d)
 int cli_fleet_deploy_file(const struct cli_work *work, const char *path, bool only_jobs,
                           char ret_name[CLI_FLEET_TEXT_MAX])
 {
-    if (!fleet_options(work)->check) {
-        cli_await_feature_level(&work->client);
-    }
     struct deploy_command *d = mem_alloc(sizeof(*d));
     int code = cli_deploy_load(d, work, path);
     if (code == CLIENT_OK && only_jobs && d->is_several) {
