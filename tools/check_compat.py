@@ -29,7 +29,7 @@ import released  # noqa: E402
 import released_records  # noqa: E402
 import rig  # noqa: E402
 
-LISTS = {version: REPOSITORY / "tests" / "released" / f"{version}.txt" for version in (released.SECOND, released.THIRD)}
+LISTS = {version: REPOSITORY / "tests" / "released" / f"{version}.txt" for version in (released.SECOND, released.THIRD, released.FOURTH)}
 UNKNOWN = "zzunknownzz"  # no command, flag or key has this name
 SETTLE_S = 10  # for a read to show what the requests before it caused
 JSON_TYPES = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number", type(None): "null"}
@@ -66,6 +66,7 @@ class Source:
         literals = {match.group()[1:-1] for match in TOKEN.finditer(self.code) if match.lastgroup == "text"}
         self.names = literals | {name for literal in literals for name in re.findall(r'\\"([^"\\]+)(?=\\")', literal)}
         self.names |= {name for literal in literals if " " not in literal for name in literal.split("|")}
+        self.names |= {name for literal in literals for name in re.findall(r"^([A-Z_]+)=%", literal)}  # entries of an environment
         self.uses = collections.Counter(re.findall(r"\b[A-Z][A-Z0-9_]+\b", self.code))
         self.rows = {name: symbol for symbol, name in re.findall(r'\bX\((\w+),(?:\s*\w+,)?\s*"(\w+)"', self.code)}
 
@@ -306,7 +307,7 @@ def main() -> int:
     gate.parser.add_argument("program", type=pathlib.Path, help="the flotilla binary")
     gate.parser.add_argument("--list", type=pathlib.Path, help="check this list instead, on the directory of the newest released version")
     args = gate.arguments()
-    for version, path in ({released.THIRD: args.list} if args.list else LISTS).items():
+    for version, path in ({released.LATEST: args.list} if args.list else LISTS).items():
         items = read_list(path)
         gate.checked += sum(1 + len(item.fields) for item in items)
         with contextlib.ExitStack() as stack:

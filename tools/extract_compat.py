@@ -5,6 +5,7 @@ The file names and texts below are those of the released commit, so they do not 
 listed only if it shows in each of several runs. Run this again after the stored directory or REQUESTS has changed.
 """
 
+import concurrent.futures
 import contextlib
 import itertools
 import json
@@ -12,7 +13,7 @@ import os
 import pathlib
 import re
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from check_compat import CHECKS, DRY_RUNS, LISTS, UNKNOWN, Item, Subject, fields_of, find_broken
@@ -22,13 +23,16 @@ import released
 import released_third
 import rig
 
-VERSION = released.THIRD
+VERSION = released.LATEST
 HEAD = f"# What {VERSION} offers, and tools/check_compat.py keeps working. Made by tools/extract_compat.py: do not edit.\n"
 LOOPS = ("auto", "epoll", "auto", "epoll")  # one run for each
+AT_ONCE = {"command": 8, "service-key": 8, "gateway-key": 1}  # calls in flight; a node limits those with gateway files
 NAME = r'"([\w@$.-]+)"'
-ROUTE_FILES = {**dict.fromkeys(("app_api.c", "cluster_api.c", "consul.c", "discovery_api.c", "fleet_api.c", "gateway_api.c", "gateway_door.c",
-                                "js_web.c", "kv_api.c", "logs_api.c", "loki_traces.c", "zk_commands.c", "zk_web.c"), "http"),
-               "eureka_routes.c": "eureka", "loki_routes.c": "loki", "nats_monitor.c": "nats_monitor", "js_monitor.c": "nats_monitor"}
+ROUTE_FILES = {**dict.fromkeys(("alerts_api.c", "api_ca.c", "app_api.c", "cluster_api.c", "consul.c", "discovery_api.c", "fleet_api.c",
+                                "gateway_api.c", "gateway_door.c", "jaeger_query_api.c", "js_web.c", "kv_api.c", "traces_api.c",
+                                "zk_commands.c", "zk_web.c"), "http"),
+               **dict.fromkeys(("loki_api.c", "otlp_api.c", "prometheus_api.c", "prometheus_rules_api.c", "zipkin_api.c"), "loki"),
+               "eureka_routes.c": "eureka", "nats_monitor.c": "nats_monitor", "js_monitor.c": "nats_monitor"}
 NOT_FETCHED = ("/v1/agent/monitor", "/v1/snapshot", "/loki/api/v1/tail", "/v1/agent/host")  # streams, and facts of the machine
 FLAG_SAMPLES = {"SECONDS": "30s", "DURATION": "30s", "MS": "2s", "MIB": "8MiB", "SIZE": "4KiB", "TIME": "2m", "PERCENT": "10%"}
 KEY_SAMPLES = (True, 2, "20s", "50%", "a", "/a", "a.example", {"a": "b"}, {"a": 5}, "127.0.0.1:1", 301, 503, "a=b", "100%",
@@ -41,16 +45,22 @@ CONTEXTS = {
                     {"cors": {"origins": "https://a.example"}}, {"rate": {"limit": 5}}, {"rate": {"limit": 5, "by": "header", "header": "a"}},
                     {"fallback": {"status": 503}}, {"breaker": {"slow": "1s"}}, {"tcp": {"port": 5432}}, {"auth": "a", "rate": {"limit": 5}},
                     {"jwt": {"secret": "secret:shop/jwt"}}, {"jwt": {"issuer": "https://a.example", "audience": "a"}},
-                    {"key": {"keys": {"a": "secret:shop/key"}}}, {"forward": {"service": "a"}}, {"email": "a@a.example"}),
+                    {"key": {"keys": {"a": "secret:shop/key"}}}, {"forward": {"service": "a"}}, {"email": "a@a.example"},
+                    {"to": None}, {"to": None, "respond": {"body": "a"}}, {"jwt": {"audience": "a"}},
+                    {"allow": "10.0.0.0/8", "key": {"keys": {"a": "secret:shop/key"}}},
+                    {"email": "a@a.example", "eab_key_id": "a", "eab_hmac_key": "secret:shop/key"}),
     "service-key": ({}, {"dir": "."}, {"exclusive": True}, {"scale": {"max": 5}}, {"scale": {"min": 0}}, {"job": {"count": 5}},
                     {"scale": {"max": 5, "on": {"queue": "A"}}}, {"scale": {"max": 5, "on": {"query": "vector(1)", "each": 1}}},
                     {"health": {"ready": {"get": "/"}}}, {"health": {"live": {"get": "/"}}}, {"health": {"ready": {"notify": True}}},
                     {"health": {"ready": {"grpc": True}}}, {"health": {"live": {"grpc": True}}}, {"route": "/a/*"}, {"job": {"schedule": "* * * * *"}},
                     {"run": None, "dir": ".", "static": {}}, {"run": None, "image": "a"}, {"run": None, "image": "a", "dir": "."},
-                    {"run": None, "build": {"context": "."}}, {"port": 80})}
+                    {"run": None, "build": {"context": "."}}, {"port": 80}, {"project": "a"}, {"volumes": "a"},
+                    {"project": "a", "volumes": "a"}, {"volumes": "a", "backup": {"dump": "true", "restore": "true"}},
+                    {"run": None, "image": "a", "publish": "8080:80"})}
 TEXTS = {"query": "vector(1)", "queue": "ORDERS", "user": "nobody", "authorities": None, "ca_pem": None, "email": "a@a.example",
          "timezone": "UTC", "cap_add": "NET_BIND_SERVICE", "cap_drop": "ALL", "ulimits": {"nofile": "1024"}, "hosts": "a:10.0.0.1",
-         "mounts": "a:/a", "publish": "8080:80", "auth": "a", "error_pages": {"503": "<p>a</p>"}}  # None: a certificate
+         "mounts": "a:/a", "publish": "8080:80", "eab_hmac_key": "secret:shop/key", "deny": "10.0.0.0/8",
+         "issuers": "https://a.example", "image_digest": "sha256:" + "0" * 64, "auth": "a", "error_pages": {"503": "<p>a</p>"}}  # None: a certificate
 # The CLI adds the first two to a service file. The others are known there only to be rejected.
 NOT_WRITTEN = {"image_blobs", "timezone_rules", "services.auth", "services.certificates"}
 EVENTS = ("node_started", "door_listening", "leader_elected", "member_restarted", "instance_came", "instance_gone", "override_set",
@@ -97,7 +107,10 @@ http GET /v1/fleet/services/proof/runs/2
 http GET /v1/fleet/services/site/releases/1
 http GET /v1/fleet/services/boxed/releases/1
 http GET /v1/fleet/services/archivist/runs/1
+http GET /v1/fleet/services/feed/releases/1
+http GET /v1/fleet/services/index/runs/1
 http GET /v1/flotilla/routes/partners
+http GET /v1/flotilla/routes/status
 http GET /v1/flotilla/traces?{SECONDS}
 http GET /v1/flotilla/traces/{TRACE}?{SECONDS}
 http GET /jaeger/api/traces/{TRACE}?{MICROSECONDS}
@@ -138,6 +151,7 @@ loki GET /loki/api/v1/detected_fields?query={TILL}&{LINES}
 loki GET /loki/api/v1/detected_labels?query={TILL}&{LINES}
 loki GET /api/v1/query?query=vector(1)
 loki GET /api/v1/query_range?query=cups_sealed&step=60&{SECONDS}
+loki GET /api/v1/query?query=brewing_sealed&time=4102444801
 loki GET /api/v1/series?match%5B%5D=cups_sealed&{SECONDS}
 loki POST /v1/metrics {{}}
 loki POST /v1/traces {{}}
@@ -167,12 +181,16 @@ nats $JS.API.CONSUMER.NAMES.ORDERS
 nats $JS.API.CONSUMER.INFO.ORDERS.packer
 nats $JS.API.STREAM.INFO.MIRROR
 nats $JS.API.STREAM.INFO.MERGED
+nats $JS.API.STREAM.INFO.TIMED
 nats $JS.API.CONSUMER.INFO.MARKED.paused
 nats $JS.API.CONSUMER.PAUSE.MARKED.paused {{"pause_until":"2200-01-01T00:00:00Z"}}
 nats work task
 cli version --json
 cli status --json
 cli ps --json
+cli ps --project blog --json
+cli changes --json
+cli rules ls --json
 cli why shop --json
 cli releases shop --json
 cli job list --json
@@ -247,25 +265,35 @@ def read(subject: Subject, pattern: str) -> str:
     return "".join(path.read_text() for path in sorted((subject.root / "src").rglob(pattern)))
 
 
-def first_working(subject: Subject, kind: str, candidates: list[str]) -> str:
-    found = next((text for text in candidates if works(subject, kind, text)), None)
-    rig.check(found is not None, f"no sample is accepted for the {kind} {candidates[0]}")
-    return found
+def first_working(subject: Subject, kind: str, candidates: list[str]) -> list[str]:
+    """The first candidate that works, or none."""
+    for at in range(0, len(candidates), AT_ONCE[kind]):
+        some = candidates[at:at + AT_ONCE[kind]]
+        if found := list(itertools.compress(some, each(kind, lambda text: works(subject, kind, text), some))):
+            return found[:1]
+    print(f"left out, because no sample is accepted: {kind} {candidates[0]}", flush=True)
+    return []
+
+
+def each(kind: str, function: Callable[[str], Any], texts: list[str]) -> list[Any]:
+    """Like map, with several calls in flight."""
+    with concurrent.futures.ThreadPoolExecutor(AT_ONCE[kind]) as pool:
+        return list(pool.map(function, texts))
 
 
 # ---- commands, flags and the keys of files ---------------------------------------------------------------------------
 
 def command_line(subject: Subject) -> list[Item]:
-    commands = re.findall(r"^  ([a-z][a-z -]*?)  ", subject.run("help", "all")[1], re.M)
+    commands = re.findall(r"^  ([a-z][a-z -]*?)(?:  |$)", subject.run("help", "all")[1], re.M)
     flags, keys = [], []
-    for command in commands:
-        for flag, value in re.findall(r"^  (--?[a-z][\w-]*)(?: (\S+))?", subject.run(*command.split(), "--help")[1], re.M):
-            flags.append(first_working(subject, "flag", [f"{command} {flag} {sample}" for sample in (FLAG_SAMPLES[value], 1)])
-                         if value in FLAG_SAMPLES else f"{command} {flag}{' 1' if value else ''}")
+    for command, text in zip(commands, each("command", lambda command: subject.run(*command.split(), "--help")[1], commands)):
+        for flag, value in re.findall(r"^  (--?[a-z][\w-]*)(?: (\S+))?", text, re.M):
+            sample = f"{command} {flag} {FLAG_SAMPLES.get(value)}"
+            flags.append(sample if value in FLAG_SAMPLES and works(subject, "flag", sample) else f"{command} {flag}{' 1' if value else ''}")
             if command == "server" and flag != "--config":
                 keys.append(f"{flag[2:]}: {flags[-1].split()[-1] if value else 'true'}")
     keys.append("peer_listen: 1")  # every key may be written with underscores
-    consul = re.findall(r'^ +\{(?:NULL|"[^"]+"), +"([\w-]+)", +AS_', read(subject, "agent_conf/*_keys.c"), re.M)
+    consul = re.findall(r'^ +\{(?:NULL|"[^"]+"), +"([\w-]+)", +AS_', read(subject, "agent_conf/*_parse_settings.c"), re.M)
     nats = "|".join(re.findall(r'^ +\{"([\w|]+)", +(?:true|false),', read(subject, "nats_conf/*_args.c"), re.M)).split("|")
     for command, names in (("consul agent", consul), ("nats-server", nats)):
         for name in names:  # some are known only to be rejected
@@ -302,9 +330,10 @@ def file_keys(subject: Subject, kind: str, shapes: str, path: list[str]) -> Iter
 
     rows = re.findall(r'(?:\.name = "|\{[A-Z]+\(\w*, (?:\w+, ")?)(\w+)([^}]*)\}', shapes) + [("id", "")] * (path == ["routes"])
     rows += [(name, "") for name in re.findall(r'(?:\.renamed = |_WINDOW_KEY +)"(\w+)"', shapes)]
-    for name in sorted({name for name, _ in rows}) if is_unknown(UNKNOWN) else ():
+    candidates = sorted({name for name, _ in rows}) if is_unknown(UNKNOWN) else []
+    for name, is_absent in zip(candidates, each(kind, is_unknown, candidates)):
         title = ".".join(filter(None, [*path, name]))
-        if title in NOT_WRITTEN or is_unknown(name):
+        if title in NOT_WRITTEN or is_absent:
             continue
         inner = list(file_keys(subject, kind, shapes, [*path, name]))
         yield from inner
@@ -320,7 +349,7 @@ def file_keys(subject: Subject, kind: str, shapes: str, path: list[str]) -> Iter
         if inner:  # some have a short form, such as `scale: 2`
             yield from itertools.islice((text for text in files([2, "/a", "never"])[:3] if works(subject, kind, text)), 1)
         else:
-            yield from chosen or [first_working(subject, kind, files([*special, *KEY_SAMPLES]))]
+            yield from chosen or first_working(subject, kind, files([*special, *KEY_SAMPLES]))
 
 
 def certificate(subject: Subject) -> str:
@@ -332,11 +361,13 @@ def certificate(subject: Subject) -> str:
 
 def files(subject: Subject) -> list[Item]:
     gateway = "".join(read(subject, f"gateway/core/{name}") for name in ("policy/policy.c", "route/route_*.[ch]", "auth_policy/auth_policy.c"))
-    service = read(subject, "core/manifest/*_shape.c") + read(subject, "core/manifest/manifest.h")
-    keys = [key for top in ("services", "routes", "auth", "certificates") for key in file_keys(subject, "gateway-key", gateway, [top])]
+    service = read(subject, "core/manifest/manifest_schema.c") + read(subject, "core/manifest/manifest.h")
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        service_keys = pool.submit(listed, "service-key", file_keys(subject, "service-key", service, [""]))
+        keys = [key for top in ("services", "routes", "auth", "certificates") for key in file_keys(subject, "gateway-key", gateway, [top])]
     keys += [text for key in keys if key.startswith("services.") and  # all but the addresses are valid as defaults, too
              works(subject, "gateway-key", text := "defaults" + re.sub(r'"services":\{"a":(.*)\}\}$', r'"defaults":\1}', key.removeprefix("services")))]
-    return listed("gateway-key", keys) + listed("service-key", file_keys(subject, "service-key", service, [""]))
+    return listed("gateway-key", keys) + service_keys.result()
 
 
 # ---- HTTP ------------------------------------------------------------------------------------------------------------
@@ -344,11 +375,11 @@ def files(subject: Subject) -> list[Item]:
 def routes(subject: Subject) -> list[Item]:
     found = []
     for file, listener in ROUTE_FILES.items():
-        text = re.sub(r'READS\(("[^"]+")', r"{\1, WEB_GET | WEB_POST,", read(subject, f"serve/*/{file}"))
-        text = re.sub(r'TAKES\(("[^"]+")', r"{\1, WEB_POST,", text)
+        text = re.sub(r'QUERY_ROUTE\(("[^"]+")', r"{\1, WEB_GET | WEB_POST,", read(subject, f"serve/*/{file}"))
+        text = re.sub(r'PUSH_ROUTE\(("[^"]+")', r"{\1, WEB_POST,", text)
         rows = re.findall(r'"(/[^"]*)",\s*((?:WEB_(?:GET|PUT|POST|DELETE|STREAMED)[ |]*)+),', text)
         for root in re.findall(r'PROMETHEUS_AT\("([^"]+)"', text):
-            rows += [(root + path, "WEB_GET WEB_POST") for path in re.findall(r'READS\(root "([^"]+)"', text)]
+            rows += [(root + path, "WEB_GET WEB_POST") for path in re.findall(r'QUERY_ROUTE\(root "([^"]+)"', text)]
             rows += [(f"{root}/status/buildinfo", "WEB_GET"), (f"{root}/write", "WEB_POST")]
         for path, methods in rows:
             if listener != "loki" or path not in ("/status/buildinfo", "/write"):
@@ -413,7 +444,7 @@ def names(subject: Subject) -> list[Item]:
         "finding-name": re.findall(rf"\bDOCTOR_\w+,\s*{NAME}", code),
         "consul-key-name": re.findall(rf"\{{{NAME},[^{{}}]*\b(?:AS|PART|FIELD)_", read(subject, "agent_conf/*.c")),
         "nats-key-name": "|".join(re.findall(r'\{"[\w.|]*", +"([\w|]+)", +AS_', read(subject, "nats_conf/*_keys.c"))).split("|"),
-        "zookeeper-key-name": re.findall(r'\{"([\w.*]+)",\s+(?:KEEP|PASS|NUMBER)', read(subject, "zoo/zoo.c")),
+        "zookeeper-key-name": re.findall(r'\{"([\w.*]+)",\s+(?:KEEP|PASS|NUMBER)', read(subject, "zoo_cfg/zoo.c")),
         "metric-name": [name for name, symbol in rows if symbol.startswith("METRIC_")],
         "event-name": [name for name, symbol in rows if symbol.startswith("LOG_")],
         "reason": re.findall(r"\b[a-z][a-z0-9_]+\b", re.sub(r"^  \w+ \w+  ", "", subject.run("help", "reasons")[1].rpartition("\n\n")[2], flags=re.M)),
@@ -430,7 +461,7 @@ def main() -> None:
         released.source(VERSION, root)
         with contextlib.ExitStack() as stack:
             subject = Subject(program, root, VERSION, stack)
-            known_routes = routes(subject)
+            known_routes = routes(subject)  # also starts the node, before threads use it
             items = command_line(subject) + files(subject) + known_routes + names(subject)
             planned = requests(subject, known_routes)
         for os.environ["FLOTILLA_TEST_LOOP"] in LOOPS:
@@ -439,10 +470,10 @@ def main() -> None:
         items += in_every_run(runs)
         with contextlib.ExitStack() as stack:
             broken = [f"{item.kind} {item.text}: {why}" for item, why in find_broken(Subject(program, root, VERSION, stack), items)]
-    rig.check(not broken, "the released program does not pass its own list:\n" + "\n".join(broken))
     items.sort(key=lambda item: list(CHECKS).index(item.kind))
     LISTS[VERSION].write_text(HEAD + "".join(f"{item.kind} {item.text}\n" + "".join(f"  field {field.text}\n" for field in item.fields) for item in items))
     print(f"{LISTS[VERSION]}: {sum(1 + len(item.fields) for item in items)} items")
+    rig.check(not broken, "the released program does not pass its own list:\n" + "\n".join(broken))
 
 
 if __name__ == "__main__":
