@@ -16,9 +16,12 @@ from released import ask
 from released_records import Node, jetstream, publish
 from rig import check, wait_until
 
+Json = dict[str, Any]
+
 LONG_NAME = "ledger-" + "x" * 200
 LARGE_BYTES = 70_000
-STREAMS = ("TIMED", "TASKS", "COLLECTED")
+STREAMS: dict[str, Json] = {"TIMED": {"subjects": ["timed"], "allow_msg_ttl": True}, "TASKS": {"subjects": ["tasks"], "retention": "workqueue"},
+                            "COLLECTED": {"sources": [{"name": "TASKS"}]}}
 GATEWAY = third.GATEWAY.replace("auth:\n", """auth:
   either: {satisfy: any, allow: [10.0.0.0/8], key: {keys: {one: "secret:shop/key"}}}
 """, 1) + """\
@@ -36,7 +39,6 @@ PROJECT = {"project": "blog", "services": {
 # These responses are compared whole, except for the fields in VOLATILE.
 COMPARED = ("/v1/fleet/services/index/releases/1", "/v1/fleet/services/feed/releases/1", f"/v1/catalog/service/{LONG_NAME}",
             f"/v1/flotilla/services/{LONG_NAME}")
-Json = dict[str, Any]
 
 
 # ---- writing ---------------------------------------------------------------------------------------------------------
@@ -50,9 +52,8 @@ def write_alerts(node: Node) -> None:
 
 def write_streams(node: Node) -> None:
     with nats_rig.Link(node.nats) as link:
-        for config in ({"name": "TIMED", "subjects": ["timed"], "allow_msg_ttl": True},
-                       {"name": "TASKS", "subjects": ["tasks"], "retention": "workqueue"}, {"name": "COLLECTED", "sources": [{"name": "TASKS"}]}):
-            jetstream(link, f"STREAM.CREATE.{config['name']}", config)
+        for name, config in STREAMS.items():
+            jetstream(link, f"STREAM.CREATE.{name}", {"name": name, **config})
         for ttl in ("never", f"{200 * 365 * 24}h"):
             publish(link, "timed", b"stays", {"Nats-TTL": ttl})
         publish(link, "tasks", b"moves")
@@ -103,7 +104,7 @@ def read_telemetry(node: Node, at_ns: int) -> Json:
 def read(node: Node, keys: Json) -> Json:
     """What clients see of the records that write() made, as far as a backup has them."""
     seen = {target: records.without(ask(node, "GET", target).json(), third.VOLATILE) for target in COMPARED}
-    seen.update(third=third.read(node, keys), streams=records.read_streams(node, STREAMS),
+    seen.update(third=third.read(node, keys), streams=records.read_streams(node, list(STREAMS)),
                 routes=[rig.ask(node.gateway, "GET", path, headers=headers).status
                         for path, headers in (("/partners/status", {}), ("/banned/a", {}), ("/either/a", {}),
                                               ("/either/a", {"X-API-Key": third.API_KEY}), ("/mail/actuator", {}))])

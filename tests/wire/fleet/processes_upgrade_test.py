@@ -23,6 +23,13 @@ OWNER, GUEST = pwd.getpwnam("daemon"), pwd.getpwnam("nobody")
 IDLE = {"run": "exec sleep 999", "listen": "none"}
 
 
+class DetachedFleet(Fleet):
+    def any(self) -> rig.Node:
+        """The rig has not started the node, and so does not know that it runs."""
+        node: rig.Node = self.nodes[0]
+        return node
+
+
 class Site:
     """One node that was started as root, and is not tied to the test's process, so that it can be upgraded in place."""
 
@@ -66,17 +73,16 @@ class Site:
 
 @contextlib.contextmanager
 def running(program: pathlib.Path, *, has_deployments: bool = True) -> Iterator[Site]:
-    fleet = Fleet(program, 1)
+    fleet = DetachedFleet(program, 1)
     fleet.start_at_once = False
     with fleet:
         site = Site(fleet)
         node = site.node
-        fleet.any = lambda: node  # the rig has not started it
         fleet.root.chmod(0o755)
         node.directory.mkdir(0o700)
         os.chown(node.directory, OWNER.pw_uid, OWNER.pw_gid)
         site.settings.write_text(f"run-as: {GUEST.pw_name}\n" if has_deployments else "drain: 1\n")
-        arguments = node.arguments(config=site.settings, **({"drain": 1} if has_deployments else {"fleet_ports": None}))
+        arguments = node.arguments(config=site.settings, drain=1) if has_deployments else node.arguments(config=site.settings, fleet_ports=None)
         with open(node.log_path, "ab") as log, subprocess.Popen(arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log):
             try:
                 wait_until("the server runs", lambda: (node.directory / "upgrade.sock").exists() and (node.status() or {}).get("known_leader"))
