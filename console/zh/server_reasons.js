@@ -23,6 +23,8 @@ export const reason = {
   'in the spans of direct calls: {0:reason}': '根据直连调用的 Span：{0}',
   '{0} of {1} tasks failed; task {2}, attempt {3}: {4:reason}': '{1} 个任务中有 {0} 个失败；任务 {2} 第 {3} 次尝试：{4}',
   '{0} of {1} tasks succeeded': '{1} 个任务中有 {0} 个成功',
+  '{0} of {1} tasks succeeded; the job did not run on {2:text}': '{1} 个任务中有 {0} 个成功；该作业未在 {2} 上运行',
+  'the task\'s node is unreachable, draining or removed': '任务所在的节点不可达、正在排空或已被移除',
   'the task\'s node was removed': '任务所在的节点已被移除',
   'no release of this job has passed its test.gate and release command': '该作业还没有版本通过 test.gate 和部署前命令',
   'the job was stopped': '作业已被停止',

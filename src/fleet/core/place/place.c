@@ -155,8 +155,8 @@ static double node_utilization(const struct place_node *node)
 
 static bool is_better_node(const struct place_node *a, const struct place_node *b, bool packs)
 {
-    if (a->has_failed != b->has_failed) {
-        return b->has_failed;
+    if (a->is_avoided != b->is_avoided) {
+        return b->is_avoided;
     }
     if (a->zone_peers != b->zone_peers) {
         return a->zone_peers < b->zone_peers;

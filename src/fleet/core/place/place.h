@@ -56,8 +56,8 @@ struct place_node {
     /* human-readable reason why the node accepts no instances; empty if it accepts them */
     struct bytes closed;
     struct place_resource_usage used[PLACE_SCOPES];
-    uint32_t peers; /* number of instances on this node from the group that is being spread */
-    bool has_failed;
+    uint32_t peers;  /* number of instances on this node from the group that is being spread */
+    bool is_avoided; /* the node is chosen only if no other node fits */
     /* The following fields are set by place_compute_zones_and_labels: */
     struct bytes missing_label; /* a required label that the node lacks; empty if it has all */
     size_t zone;                /* index of the first node in the same zone */

@@ -7,6 +7,7 @@
 #include "rollout/rollout_priv.h"
 
 enum {
+    SILENT_MS = 1000,
     UNREACHABLE_MIN_MS = 2000,
     OFFERS_AWAITED_MS = 1000,
     /* retry interval while no node has capacity; other services may free some */
@@ -49,6 +50,7 @@ void rollout_load_node_states(struct rollout_planning_round *round)
             .offer = row.node,
             .is_lost = rollout_member_is_lost(member, input->lost_ms),
             .is_unreachable = rollout_member_silence_ms(member) >= quiet_ms || was_never_reached,
+            .is_silent = rollout_member_silence_ms(member) >= SILENT_MS,
             .is_draining = member->leaving || row.node.draining,
             .steady_ms = member->steady_ms,
         };
@@ -225,7 +227,7 @@ static void count_placement_peer(struct rollout_service_evaluation *eval,
     if (rollout_has_ended(instance) && instance->report.state_ms + AVOIDED_MS > eval->now_ms &&
         (instance->report.state == FLEET_GIVEN_UP ||
          (instance->row.role == FLEET_TASK && !rollout_exited_successfully(instance)))) {
-        node->has_failed = true;
+        node->is_avoided = true;
     }
 }
 
@@ -248,6 +250,8 @@ void rollout_prepare_placement(struct rollout_service_evaluation *eval,
             .name = machine->name,
             .offer = &machine->offer,
             .closed = rollout_ineligibility_reason(machine),
+            /* A server that is lost is replaced, but a command that runs once has then failed. */
+            .is_avoided = machine->is_silent && role != FLEET_SERVER,
         };
         memcpy(round->nodes[i].used, machine->used, sizeof(machine->used));
     }

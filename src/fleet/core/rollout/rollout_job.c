@@ -103,14 +103,20 @@ void rollout_schedule_job_run(struct rollout_service_evaluation *eval)
 
 /* ---- tasks ----------------------------------------------------------------------------------- */
 
-/* For a job with `each_node`: true if the machine should get a task, now or once it has capacity.
- * Call rollout_prepare_placement first. */
+/* For a job with `each_node`: true if the job applies to the machine, which may be lost. Call
+ * rollout_prepare_placement first. */
+static bool is_target_of_per_node_job(const struct rollout_planning_round *round,
+                                      const struct rollout_node_state *machine)
+{
+    return machine->has_offer && !machine->is_draining && machine->offer.refusal.len == 0 &&
+           round->nodes[machine - round->machines].missing_label.len == 0;
+}
+
+/* True if the machine should get a task of such a job, now or once it has capacity. */
 static bool is_eligible_for_per_node_task(const struct rollout_planning_round *round,
                                           const struct rollout_node_state *machine)
 {
-    return machine != NULL && machine->has_offer && !machine->is_lost && !machine->is_draining &&
-           machine->offer.refusal.len == 0 &&
-           round->nodes[machine - round->machines].missing_label.len == 0;
+    return machine != NULL && !machine->is_lost && is_target_of_per_node_job(round, machine);
 }
 
 static void collect_task_attempts(struct job_run_progress *r)
@@ -207,8 +213,9 @@ static void fail_run(struct job_run_progress *r, const struct job_task_attempts 
                      uint32_t failed)
 {
     struct rollout_service_evaluation *eval = r->eval;
-    struct bytes what = task->last == NULL ? BYTES_LITERAL("the task's node was removed")
-                                           : rollout_describe_instance(eval, task->last);
+    struct bytes what = task->last == NULL
+                            ? BYTES_LITERAL("the task's node is unreachable, draining or removed")
+                            : rollout_describe_instance(eval, task->last);
     set_run_state(eval, r->run, FLEET_RUN_FAILED,
                   ROLLOUT_FORMAT(eval, "%u of %u tasks failed; task %u, attempt %u: %.*s", failed,
                                  r->run->row.tasks, (uint32_t)(task - r->tasks), task->tries,
@@ -232,6 +239,27 @@ static void fail_run_if_overdue(struct job_run_progress *r, const struct job_tas
                                      rollout_duration_text(eval, manifest->rollout.deadline),
                                      BYTES_PRINT(what)));
     }
+}
+
+/* A job with `each_node` leaves out the nodes that are lost when its run begins, and names them. */
+static void complete_run(struct job_run_progress *r)
+{
+    struct rollout_service_evaluation *eval = r->eval;
+    struct rollout_planning_round *round = eval->round;
+    struct bytes reason =
+        ROLLOUT_FORMAT(eval, "%u of %u tasks succeeded", r->run->row.tasks, r->run->row.tasks);
+    if (r->release->manifest->job.each_node) {
+        const char *separator = "; the job did not run on ";
+        rollout_prepare_placement(eval, r->release, FLEET_TASK);
+        for (size_t i = 0; i < round->machine_count; i++) {
+            if (!r->has_task[i] && is_target_of_per_node_job(round, &round->machines[i])) {
+                reason = ROLLOUT_FORMAT(eval, "%.*s%s%.*s", BYTES_PRINT(reason), separator,
+                                        BYTES_PRINT(round->machines[i].name));
+                separator = ", ";
+            }
+        }
+    }
+    set_run_state(eval, r->run, FLEET_RUN_DONE, reason);
 }
 
 static void advance_tasks(struct job_run_progress *r)
@@ -258,9 +286,7 @@ static void advance_tasks(struct job_run_progress *r)
     } else if (first_failed != NULL) {
         fail_run(r, first_failed, failed);
     } else {
-        set_run_state(r->eval, r->run, FLEET_RUN_DONE,
-                      ROLLOUT_FORMAT(r->eval, "%u of %u tasks succeeded", r->run->row.tasks,
-                                     r->run->row.tasks));
+        complete_run(r);
     }
 }
 
@@ -368,8 +394,10 @@ void rollout_advance_job_runs(struct rollout_service_evaluation *eval)
     if (run != NULL && run->row.state == FLEET_RUN_RUNNING) {
         struct job_run_progress r = {eval, run,
                                      .release = rollout_find_release(eval, run->row.release)};
-        if (rollout_record_error(eval->round, r.release == NULL ? ERR_CORRUPT : ERR_OK)) {
+        if (r.release != NULL) {
             advance_tasks(&r);
+        } else {
+            rollout_record_error(eval->round, ERR_CORRUPT);
         }
     }
     delete_old_runs(eval);

@@ -34,6 +34,7 @@ struct rollout_node_state {
     /* the node is lost or may soon be; it gets no new instances, and its instances do not count as
      * ready */
     bool is_unreachable;
+    bool is_silent; /* the node has missed heartbeats, and may be about to become unreachable */
     bool is_draining;
     clk_ms steady_ms;
     /* instances on this node for which rollout_is_starting_replacement is true; valid once the

@@ -299,7 +299,7 @@ void rollout_start_move(struct rollout_service_evaluation *eval,
         const bool is_busy = round->machines[i].arrivals >= ARRIVALS_MAX;
         /* Placement avoids a node on which an instance has failed, and would undo the move. */
         const bool is_avoided =
-            round->nodes[i].has_failed && manifest_stops_first(group->release->manifest);
+            round->nodes[i].is_avoided && manifest_stops_first(group->release->manifest);
         if (is_busy || is_avoided || earliest_move_ms(eval, &round->machines[i]) > eval->now_ms) {
             round->nodes[i].closed = BYTES_LITERAL("temporarily excluded from rebalancing");
         }

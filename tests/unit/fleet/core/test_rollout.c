@@ -766,6 +766,35 @@ static void tasks_are_fanned_out_and_tried_again(void **state)
     assert_int_equal(summarize_service(3, FLEET_HIDDEN).on[0], 0);
 }
 
+static void tasks_avoid_a_node_that_has_just_fallen_silent(void **state)
+{
+    (void)state;
+    deploy("job.count=3", 1000);
+    s.cut_ms[0] = s.w->time_ms;
+    advance_time(1000);
+    apply_operation(FLEET_RUN_JOB, 0);
+    advance_time(MINUTES);
+    assert_run(1, FLEET_RUN_DONE, "3 of 3 tasks succeeded");
+}
+
+static void a_run_on_each_node_names_the_nodes_that_it_has_missed(void **state)
+{
+    (void)state;
+    offer_node(1, 1024, "disk=big");
+    offer_node(2, 1024, "disk=big");
+    deploy("job.each_node=true;place.require=disk=big", 1000);
+    s.cut_ms[0] = s.w->time_ms;
+    advance_time(6000);
+    apply_operation(FLEET_RUN_JOB, 0);
+    advance_time(MINUTES);
+    assert_run(1, FLEET_RUN_FAILED,
+               "1 of 2 tasks failed; task 0, attempt 0: the task's node is unreachable, draining "
+               "or removed");
+    apply_operation(FLEET_RUN_JOB, 0);
+    advance_time(1000);
+    assert_run(2, FLEET_RUN_DONE, "1 of 1 tasks succeeded; the job did not run on n1");
+}
+
 static void a_schedule_does_not_pile_up(void **state)
 {
     (void)state;
@@ -886,6 +915,8 @@ int main(void)
         STORY(a_schedule_follows_the_rules_that_are_stored_with_its_release),
         STORY(the_arguments_of_a_run_are_deleted_with_it),
         STORY(tasks_are_fanned_out_and_tried_again),
+        STORY(tasks_avoid_a_node_that_has_just_fallen_silent),
+        STORY(a_run_on_each_node_names_the_nodes_that_it_has_missed),
         STORY(a_schedule_does_not_pile_up),
         STORY(schedules_are_read_as_cron_does),
     };
