@@ -5,6 +5,8 @@
 #include "clk/clk_now.h"
 #include "http/http_client.h"
 #include "log/log.h"
+#include "member/member.h"
+#include "node/node_ext.h"
 #include "secret_box/secret_box.h"
 #include "text/text.h"
 
@@ -241,6 +243,46 @@ static void on_dns_txt_record_removed(void *self, struct bytes error)
     loop_timer_after(attempt->orders->controller.loop, &attempt->timer, 0, advance_order);
 }
 
+struct unreachable_members {
+    const struct node *node;
+    struct buf *text;
+};
+
+static enum err append_member_if_unreachable(void *context, const struct member *member)
+{
+    const struct unreachable_members *found = context;
+    if (member_is_gone(member) || member->node == node_config(found->node)->id ||
+        node_peer_silence_ms(found->node, member->node) < NODE_SILENT_MS) {
+        return ERR_OK;
+    }
+    return buf_printf(found->text, "%s%.*s",
+                      found->text->len > 0 ? ", " : "remove unreachable nodes from DNS: ",
+                      BYTES_PRINT(member->name));
+}
+
+static enum err append_unreachable_members(void *context, struct table_txn *txn)
+{
+    return member_each(txn, append_member_if_unreachable, context);
+}
+
+/* The CA tries one of the host's addresses, so a node that is down can fail the validation. The
+ * advice comes first, because the end of a long error is not stored. */
+static void commit_failed_order(struct certificate_order_attempt *attempt)
+{
+    const struct controller *controller = &attempt->orders->controller;
+    struct buf error;
+    buf_init(&error, SIZE_MAX);
+    if (!attempt->by_dns && strcmp(attempt->order.reason, "acme_challenge_failed") == 0 &&
+        node_peek(controller->edge, 0, append_unreachable_members,
+                  &(struct unreachable_members){controller->node, &error}) != ERR_OK) {
+        buf_clear(&error);
+    }
+    CHECK_OK(buf_printf(&error, "%s", error.len > 0 ? "; " : ""));
+    CHECK_OK(buf_append(&error, buf_bytes(&attempt->order.error)));
+    commit_failure(attempt, attempt->order.reason, buf_bytes(&error));
+    buf_done(&error);
+}
+
 static void commit_certificate_or_failure(struct certificate_order_attempt *attempt)
 {
     if (attempt->order.step == ACME_ISSUED) {
@@ -252,7 +294,7 @@ static void commit_certificate_or_failure(struct certificate_order_attempt *atte
     }
     /* The CA may have lost the account or changed its URLs. */
     attempt->orders->session.account[0] = '\0';
-    commit_failure(attempt, attempt->order.reason, buf_bytes(&attempt->order.error));
+    commit_failed_order(attempt);
 }
 
 static void send_acme_request(struct certificate_order_attempt *attempt)
