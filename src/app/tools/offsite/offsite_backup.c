@@ -26,6 +26,10 @@
 #include <unistd.h>
 
 #define DEFAULT_SECRET "/etc/flotilla/secret"
+/* Queries from 1970 to 2200 that select nothing. The log store also has the traces. */
+#define NO_SERIES         "?match[]=%7Bflotilla_backup%3D%22none%22%7D&start=1&end=7258118400"
+#define ALL_LOGS_QUERY    "/loki/api/v1/series" NO_SERIES
+#define ALL_METRICS_QUERY "/prometheus/api/v1/series" NO_SERIES
 
 enum {
     /* A part that no backup names may belong to a backup in progress until it is this old. */
@@ -295,10 +299,45 @@ static int store_logs_of_node(struct backup_run *run, const char *label, uint32_
     return tunnel_client_finish(tunnel);
 }
 
+static bool has_complete_result(const struct client *client, const char *query)
+{
+    struct http_reply reply;
+    struct err_note note = {{0}};
+    if (client_try(client, HTTP1_METHOD_GET, bytes_of_str(query), bytes_of(NULL, 0), &reply,
+                   &note) != ERR_OK) {
+        return false;
+    }
+    const bool is_complete =
+        reply.status == 200 &&
+        http_reply_header(&reply, BYTES_LITERAL("X-Flotilla-Partial")).len == 0;
+    http_reply_done(&reply);
+    return is_complete;
+}
+
+/* Returns whether the member is down, and other nodes have copies of all its files. A query over
+ * all time is partial otherwise (ADR 0167), also if it selects nothing. The member's state is read
+ * again afterwards, because the results prove nothing if the member has taken part in them. */
+static bool is_covered_by_replicas(struct offsite_command_context *o, const json_t *member)
+{
+    json_t *table = NULL;
+    return cli_fleet_field_is(member, "state", "unseen") &&
+           has_complete_result(o->client, ALL_LOGS_QUERY) &&
+           has_complete_result(o->client, ALL_METRICS_QUERY) &&
+           offsite_api_get_json(o, OFFSITE_MEMBERS, &table) == CLIENT_OK &&
+           cli_fleet_field_is(
+               cli_row(json_object_get(table, "members"), "id", client_number(member, "id")),
+               "state", "unseen");
+}
+
 static void back_up_logs_of_all_nodes(struct backup_run *run, const json_t *members)
 {
     JSON_IN_FOREACH (member, members) {
         const char *label = offsite_sprintf(run->o, "logs of %s", client_text(member, "name"));
+        if (is_covered_by_replicas(run->o, member)) {
+            offsite_print("%s: the node is unreachable, so the copies on other nodes are stored",
+                          label);
+            continue;
+        }
         json_t *part = offsite_keep_json_until_exit(run->o, json_object());
         if (store_logs_of_node(run, label, (uint32_t)client_number(member, "id"), part) ==
             CLIENT_OK) {
