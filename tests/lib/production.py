@@ -61,14 +61,14 @@ REPORT_FAILED_EXIT = ("""ExecStopPost=/bin/sh -c '[ "$$SERVICE_RESULT" != exit-c
                       f"""echo "the server of %H exited with status $$EXIT_STATUS" >>"$${crashes.VARIABLE}"'\n""")
 # Holds the file system with the machines' disks. When the test ends in any way, it kills the machines and removes their traces.
 JANITOR = """set -e
-mount -t tmpfs -o mode=755 tmpfs "$1"
-mkdir "$2"
+mkdir "$1/disks" "$2"
+mount -t tmpfs -o mode=755 tmpfs "$1/disks"
 echo ready
 read -r _ || true
 echo 1 >"$2/cgroup.kill"
 until find "$2" -depth -type d -delete 2>/dev/null; do sleep 0.05; done
-umount --lazy "$1"
-rmdir "$1"
+umount --lazy "$1/disks"
+rm -r "$1"
 """
 SSH_UNIT = "[Service]\nType=notify\nExecStart=/usr/sbin/sshd -D\nKillMode=process\n"
 
@@ -299,10 +299,10 @@ class Production:
         pathlib.Path("/proc/sys/net/ipv4/ip_forward").write_text("0")
 
     def _start_janitor(self) -> None:
-        self.disks = pathlib.Path(tempfile.mkdtemp(prefix="flotilla-test-"))
-        self.cgroup = own_cgroup() / self.disks.name
+        self._home = pathlib.Path(tempfile.mkdtemp(prefix="flotilla-test-"))
+        self.disks, self.cgroup = self._home / "disks", own_cgroup() / self._home.name
         janitor = self._stack.enter_context(subprocess.Popen(
-            ["unshare", "--mount", "sh", "-c", JANITOR, "janitor", self.disks, self.cgroup], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+            ["unshare", "--mount", "sh", "-c", JANITOR, "janitor", self._home, self.cgroup], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
             start_new_session=True))
         check(janitor.stdout and janitor.stdout.readline() == b"ready\n", f"cannot mount a tmpfs, or create {self.cgroup}")
         self.at_disks = ["nsenter", "--mount", "--target", str(janitor.pid)]  # runs a program that sees the disks
@@ -312,8 +312,7 @@ class Production:
         self.dns = NameServer(VISITOR)
         self.webhook = Webhook(VISITOR)
         self._stack.callback(self.webhook.shutdown)
-        home = pathlib.Path(self._stack.enter_context(tempfile.TemporaryDirectory(prefix="flotilla-test-")))
-        self.pebble = PublicPebble(home, self._certificate_lifetime_s)
+        self.pebble = PublicPebble(self._home, self._certificate_lifetime_s)
         self._stack.enter_context(self.pebble)
         for name in ("host", "operator"):
             run("ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-C", name, "-f", self._files / f"{name}-key")
