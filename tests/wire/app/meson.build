@@ -17,6 +17,7 @@ rows = {
   'wire_install': {'tags': ['smoke'], 'depends': manuals},
   'wire_join': {'timeout': 400},
   'wire_manual': {'parts': 3, 'timeout': 1200, 'priority': 1},
+  'wire_node_down': {'timeout': 900, 'priority': 1},
   'wire_offsite': {'timeout': 900, 'priority': 1},
   'wire_operator_commands': {},
   'wire_problems': {'timeout': 600},
