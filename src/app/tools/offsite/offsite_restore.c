@@ -15,9 +15,14 @@
 #include "secret_store/secret_store.h"
 #include "token_cache/token_cache_offsite.h"
 
+#include <dirent.h>
 #include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 struct cluster_restore {
@@ -129,19 +134,63 @@ static int restore_state(const struct cluster_restore *r)
     return mark_step_done_in_journal(r, "state");
 }
 
+/* If `name` ends with "~", it is a copy that tar has set aside. The longer copy gets the name. */
+static bool keep_longer_copy(int directory, const char *name)
+{
+    char original[NAME_MAX + 1];
+    struct stat earlier;
+    struct stat later;
+    const size_t len = strlen(name);
+    if (name[len - 1] != '~') {
+        return true;
+    }
+    (void)snprintf(original, sizeof(original), "%.*s", (int)len - 1, name);
+    if (fstatat(directory, name, &earlier, AT_SYMLINK_NOFOLLOW) != 0) {
+        return false;
+    }
+    return fstatat(directory, original, &later, AT_SYMLINK_NOFOLLOW) == 0 &&
+                   later.st_size >= earlier.st_size
+               ? unlinkat(directory, name, 0) == 0
+               : renameat(directory, name, directory, original) == 0;
+}
+
+/* Several nodes have a copy of a file, and the copy of a segment may lack that segment's end. */
+static int keep_longer_copies(const struct cluster_restore *r, const char *folder)
+{
+    const char *path = offsite_sprintf(r->o, "%s/%s", data_dir(r), folder);
+    DIR *directory = opendir(path);
+    int error = directory == NULL && errno != ENOENT ? errno : 0;
+    while (directory != NULL) {
+        errno = 0;
+        const struct dirent *entry = readdir(directory);
+        if (entry == NULL || !keep_longer_copy(dirfd(directory), entry->d_name)) {
+            error = errno;
+            break;
+        }
+    }
+    if (directory != NULL) {
+        (void)closedir(directory);
+    }
+    return error == 0
+               ? CLIENT_OK
+               : client_fail(r->o->client, CLIENT_FAILED, "%s: %s", path, strerrordesc_np(error));
+}
+
 /* All logs go to this node, which passes second copies to the nodes that join. */
 static int restore_logs(const struct cluster_restore *r)
 {
     json_t *parts = json_object_get(r->index, "logs");
     const struct offsite_child_process_spec tar = {
         .argv = OFFSITE_ARGS("tar", "--extract", "--ignore-zeros", "--no-same-owner", "--file=-",
-                             "--one-top-level=logs"),
+                             "--one-top-level=logs", "--backup=simple", "--suffix=~"),
         .cwd = data_dir(r),
         .owner_of = data_dir(r)};
     for (void *at = json_object_iter(parts); at != NULL; at = json_object_iter_next(parts, at)) {
         const char *label = offsite_sprintf(r->o, "logs of %s", json_object_iter_key(at));
         offsite_print("Restoring the %s", label);
         CLIENT_TRY(offsite_pipe_part_to_command(r->o, label, json_object_iter_value(at), tar));
+        CLIENT_TRY(keep_longer_copies(r, "logs"));
+        CLIENT_TRY(keep_longer_copies(r, "logs/metrics"));
     }
     return mark_step_done_in_journal(r, "logs");
 }
