@@ -5,13 +5,14 @@ import { changesFrom } from '../lib/diff.js';
 import { h } from '../lib/dom.js';
 import { count, flag, percent, plural, quote, words } from '../lib/format.js';
 import { t } from '../lib/i18n.js';
-import { ago, badge, card, curlLine, empty, href, link, show, tags } from '../lib/parts.js';
+import { ago, badge, card, curlLine, empty, href, link, notice, show, tags } from '../lib/parts.js';
 import { write } from '../lib/permissions.js';
 import { table } from '../lib/table.js';
 
 const FLEET = 'fleet:';
 const NOT_OPTIONS = ['id', 'created', 'changed', 'refused'];
 const PLAIN = [...NOT_OPTIONS, 'match', 'to']; /* what has a column */
+const PROTECTIONS = ['auth', 'allow', 'deny', 'private_paths', 'scheme', 'rate', 'body_max'];
 
 const placesOf = route => [route.match ?? []].flat();
 const versionOf = route => (route.id.startsWith(FLEET) ? null : route.changed); /* a deployed service's is in none */
@@ -42,8 +43,15 @@ function routeOf({ host, path: prefix, service }) {
   return { match, to: Object.fromEntries(weights.map(([, name, weight = 1]) => [name, Number(weight)])) };
 }
 
-/* A route that replaces a protected route stays protected. */
-const guardOf = ({ auth, allow, deny } = {}) => ({ auth, allow, deny });
+/* A route that replaces another keeps its options, but an exception to a guard only for the same paths. */
+function withOptionsOf(old, route) {
+  const hasSamePaths = old && route.match.every(place => placesOf(old).includes(place));
+  const replaced = [...PLAIN, 'redirect', 'respond', ...(hasSamePaths ? [] : ['public', 'skip_guards'])];
+  return { ...Object.fromEntries(Object.entries(old ?? {}).filter(([name]) => !replaced.includes(name))), ...route };
+}
+
+const protectionsOf = route => PROTECTIONS.filter(name => route[name] !== undefined);
+const lossOf = names => names.length > 0 && t`The route's paths lose these protections: ${names.join(', ')}.`;
 
 function addAction(known) {
   return {
@@ -54,10 +62,10 @@ function addAction(known) {
       { name: 'path', label: t`Path`, placeholder: '/', help: t`The route matches this path and all paths below it. Use * for one segment, as in /users/*/orders, or /*.js for a suffix.` },
       { name: 'service', label: t`Service`, required: true, help: t`To split traffic, list several services with weights: cart=90,cart-next=10.` },
     ],
-    danger: ({ id }) => known().some(route => route.id === id) && t`Route ${id} already exists. Adding it again replaces the route and all of its options, except auth, allow and deny.`,
+    danger: ({ id }) => known().some(route => route.id === id) && t`Route ${id} already exists. Adding it again replaces its hosts, paths and destination, and keeps its options.`,
     command: values => ['route', 'add', ...['id', 'host', 'path', 'service'].flatMap(name => flag(name, values[name]))],
     needs: write('gateway'),
-    run: async values => put(path`/v1/flotilla/routes/${values.id}`, { ...routeOf(values), ...guardOf(known().find(route => route.id === values.id)) }),
+    run: async values => put(path`/v1/flotilla/routes/${values.id}`, withOptionsOf(known().find(route => route.id === values.id), routeOf(values))),
     done: ({ version }, { id }) => t`Added route ${id} (configuration version ${version})`,
   };
 }
@@ -79,6 +87,7 @@ function editRoute(route) {
     title: t`Edit route ${id}`, verb: t`Save`, wide: true,
     fields: [{ name: 'text', label: t`Route`, type: 'textarea', rows: 14, required: true, value: before, help: t`Use the options of a route in the gateway file, as JSON or YAML.` }],
     preview: ({ text }) => changes(text),
+    danger: ({ text }) => lossOf(protectionsOf(route).filter(name => !new RegExp(`\\b${name}["']?\\s*:`).test(text))),
     command: ({ text }) => curlLine('PUT', path`/v1/flotilla/routes/${id}`, ` --data-binary ${quote(text)}`),
     needs: write('gateway'), run: ({ text }) => saveRoute(route, text),
     done: ({ version }) => t`Saved route ${id} (configuration version ${version})`,
@@ -94,7 +103,7 @@ function routeActions(route) {
     !id.startsWith(FLEET) && dialogButton(t`Edit`, { needs: write('gateway'), name: t`Edit route ${id}`, onclick: () => editRoute(route) }, 'small'),
     id.startsWith(FLEET) ? h('a.button.small', { href: href('releases', id.slice(FLEET.length)) }, t`View deployment`) : actionButton(t`Remove`, {
       title: t`Remove route ${id}`, danger: t`Requests for this route will match a broader route or get a 404 response. To restore the route, roll back to the previous version.`,
-      command: words(['route', 'rm'], id), needs: write('gateway'), run: () => del(path`/v1/flotilla/routes/${id}`),
+      about: lossOf(protectionsOf(route)), command: words(['route', 'rm'], id), needs: write('gateway'), run: () => del(path`/v1/flotilla/routes/${id}`),
     }, 'small'),
   ];
 }
@@ -124,13 +133,17 @@ function changesOf({ changed, rows }) {
 
 function rollbackButton({ version }, all) {
   const later = all.filter(one => one.version > version);
-  return actionButton(t`Roll back`, {
-    title: t`Roll back to version ${version}`,
+  const action = {
+    title: t`Roll back to version ${version}`, verb: t`Roll back`,
     about: [t`The rollback reverts these versions: `, later.slice(-5).map(one => h('div', `${one.version}: `, changesOf(one))), later.length > 5 && t`and ${plural(later.length - 5, 'earlier version')}`],
     danger: t`All gateways return to the routes and service settings of that version. The rollback creates a new version, so you can undo it.`,
     command: ['gateway', 'rollback', version], needs: write('gateway'), run: () => put('/v1/flotilla/gateway/version', { to: version }),
     done: answer => t`Rolled back the gateway configuration to version ${version} (now version ${answer.version})`,
-  }, 'small');
+  };
+  const withWarnings = ({ weakens = [] }) => ({ ...action, about: [...action.about, weakens.map(sentence => notice('warn', sentence))] });
+  const withError = error => withWarnings({ weakens: [t`The protections that the rollback weakens are unknown: ${error.message}`] });
+  const onclick = async () => act(await get(`/v1/flotilla/gateway?rollback=${version}`).then(withWarnings, withError));
+  return dialogButton(t`Roll back`, { needs: action.needs, name: action.title, onclick }, 'small');
 }
 
 export function versions(page, isShown) {

@@ -33,6 +33,7 @@ static void check_shortcut(const struct traffic_guard_index *index, struct bytes
     if (traffic_guards_try_fast_path(index, &verdict->match, path, &quick)) {
         CHECK(quick.count == full->count && quick.verifier == full->verifier);
         CHECK(full->blocker == NULL && !full->needs_https && !full->is_ambiguous);
+        CHECK(full->conflict == NULL && full->certificate_verifier == NULL);
     }
 }
 

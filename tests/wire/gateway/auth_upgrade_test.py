@@ -66,6 +66,26 @@ def the_old_cli_keeps_guards_and_the_old_server_does_not_start():
     check(not second.runs() and not origin.take()[0], "a request reached the service")
 
 
+def an_upgraded_cluster_lifts_a_guard_with_a_warning_until_it_combines_guards() -> str | None:
+    def apply(more: str) -> str:
+        routes = "[{id: office, match: shop.example, to: app, allow: 192.0.2.1}, {id: root, match: shop.example/, to: app, auth: users}]"
+        return str(cli(NEW, node, "gateway", "apply", "-f", "-", given=f"{more}{POLICY}routes: {routes}\n").stderr)
+
+    if (fourth := released.program(released.FOURTH)) is None:
+        return released.why_missing()
+    with rig.Cluster(fourth, 1) as upgraded:
+        restart(node := upgraded.nodes[0], NEW)
+        wait_until("the command warns", lambda: "route root lifts the protection (allow) of route office" in apply(""))
+        wait_until("a problem names the route", lambda: "another kind: root." in cli(NEW, node, "status", "--json").stdout)
+        check(status_at(node) == 401, "the behavior has changed")
+        check("requires feature version 5" in apply("guards: combine\n"), "the setting is accepted while an old node can return")
+        wait_until("the feature version is raised", lambda: cli(NEW, node, "members", "level", "--raise").returncode == 0)
+        wait_until("the setting is accepted", lambda: apply("guards: combine\n") == "" or status_at(node) == 403)
+        wait_until("the address list applies", lambda: status_at(node) == 403)
+        wait_until("the problem is gone", lambda: "guard_lifted" not in cli(NEW, node, "status", "--json").stdout)
+    return None
+
+
 def settings_of_feature_version_4_wait_for_all_members() -> str | None:
     issuer = f"http://127.0.0.1:{origin.port}"
     jwt = "auth: {users: {jwt: {audience: a, %s}}}\n"
@@ -88,12 +108,11 @@ def settings_of_feature_version_4_wait_for_all_members() -> str | None:
 
 if __name__ == "__main__":
     OLD = released.program(released.SECOND)
-    if OLD is None and released.program(released.THIRD) is None:
-        sys.exit(rig.skip_all(released.why_missing()))
     origin = Origin()
+    INDEPENDENT = [settings_of_feature_version_4_wait_for_all_members, an_upgraded_cluster_lifts_a_guard_with_a_warning_until_it_combines_guards]
     if OLD is None:
-        sys.exit(rig.run_cases([settings_of_feature_version_4_wait_for_all_members]))
+        sys.exit(rig.run_cases(INDEPENDENT))
     with rig.Cluster(OLD, 3) as cluster:
         result = rig.run_cases([guards_are_rejected_while_a_member_is_old, the_old_cli_keeps_guards_and_the_old_server_does_not_start,
-                                settings_of_feature_version_4_wait_for_all_members])
+                                *INDEPENDENT])
     sys.exit(result)

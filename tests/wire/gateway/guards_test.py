@@ -6,6 +6,7 @@ usage: guards_test.py FLOTILLA [CASE...]
 
 import hashlib
 import http.client
+import json
 import pathlib
 import subprocess
 import sys
@@ -20,7 +21,8 @@ from rig import check, wait_until
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
 KEY = {"X-API-Key": "open-sesame"}
-POLICIES = f"auth: {{staff: {{key: {{keys: {{anna: 'sha256:{hashlib.sha256(b'open-sesame').hexdigest()}'}}}}}}}}"
+POLICIES: dict[str, object] = {"staff": {"key": {"keys": {"anna": f"sha256:{hashlib.sha256(b'open-sesame').hexdigest()}"}}},
+                               "login": {"forward": {"service": "app"}}}
 BALANCER, CLIENT, PROXY = "127.0.0.2", "192.0.2.9", "127.0.0.3"
 SITE = "{id: site, match: shop.example, to: app}"
 
@@ -42,8 +44,10 @@ def get(target: str, headers: dict[str, str] | None = None, method: str = "GET",
     return rig.Answer(response.status, dict(response.getheaders()), response.read())
 
 
-def get_by_tls(target: str, headers: dict[str, str]) -> int:
-    connection = http.client.HTTPSConnection("127.0.0.1", tls_port, timeout=60, context=certificates.client(authority))
+def get_by_tls(target: str, headers: dict[str, str], own: dict[str, pathlib.Path] | None = None) -> int:
+    connection = http.client.HTTPConnection("127.0.0.1", tls_port, timeout=60)
+    connection.connect()
+    connection.sock = certificates.client(authority, own).wrap_socket(connection.sock, server_hostname="secure.example")
     connection.request("GET", target, headers={"Host": "secure.example", **headers})
     return connection.getresponse().status
 
@@ -53,7 +57,7 @@ def apply(*routes: str) -> str:
     mark = f"/applied-{time.monotonic_ns()}"
     listed = ", ".join([*routes, f"{{match: mark.example{mark}, to: app}}"])
     printed = cli("gateway", "apply", "-f", "-",
-                  given=f"{POLICIES}\nservices: {{app: {{upstreams: '127.0.0.1:{app.port}'}}}}\nroutes: [{listed}]\n")
+                  given=f"auth: {json.dumps(POLICIES)}\nservices: {{app: {{upstreams: '127.0.0.1:{app.port}'}}}}\nroutes: [{listed}]\n")
     wait_until("the file is in effect", lambda: get(mark, host="mark.example").status == 200)
     app.take()
     return printed
@@ -114,7 +118,7 @@ def a_route_that_adds_a_header_keeps_the_policy_of_a_deployed_service() -> None:
     check(get("/", KEY, host="docs.example").headers["X-Frame-Options"] == "DENY", "the file's route did not win")
     expect(get("/health", host="docs.example"), 200)
     printed = apply(headers, "{id: health, match: docs.example/health, to: docs, public: true}")
-    check("warning" not in printed, printed)
+    check("lets anybody" not in printed, printed)
     for command in (("route", "add", "--host", "other.example", "--service", "docs"), ("deploy", pages.parent, "--no-watch")):
         printed = cli(*command)
         check("route other.example lets anybody reach paths of service docs that route fleet:docs protects" in printed, printed)
@@ -122,7 +126,47 @@ def a_route_that_adds_a_header_keeps_the_policy_of_a_deployed_service() -> None:
     cli("deploy", pages.parent, "--no-watch")
     staff = "{match: staff.example, to: wiki, auth: staff}"
     check("route fleet:wiki lets anybody" in apply(staff), "the service's own route is not reported")
-    check("warning" not in apply(staff, "{match: wiki.example, to: wiki, public: true}"), "the warning cannot be acknowledged")
+    check("lets anybody" not in apply(staff, "{match: wiki.example, to: wiki, public: true}"), "the warning cannot be acknowledged")
+
+
+def a_password_keeps_the_address_list_of_its_host() -> None:
+    office = f"{{id: office, match: shop.example, to: app, allow: {CLIENT}}}"
+    printed = apply(office, "{match: shop.example/admin/*, to: app, auth: staff}",
+                    "{match: shop.example/remote/*, to: app, auth: staff, skip_guards: allow}")
+    check("lifts" not in printed, printed)
+    expect(get("/admin/", KEY), 200)
+    expect(get("/admin/"), 401, "credentials_missing")
+    expect(get("/admin/", KEY, source="192.0.2.10"), 403, "address_denied")
+    expect(get("/remote/", KEY, source="192.0.2.10"), 200)
+    explained = cli("route", "explain", "GET", "http://shop.example/admin/")
+    check("Route office protects this path, so its guard applies too: allow." in explained and CLIENT in explained, explained)
+
+
+def a_deployed_service_keeps_the_address_list_of_its_host() -> None:
+    (pages := fleet.root / "wiki" / "pages").mkdir(parents=True)
+    (pages / "index.html").write_text("private")
+    file = "name: wiki\nstatic: true\ndir: pages\nroute: shop.example/wiki/*\n"
+    (pages.parent / "flotilla.yaml").write_text(f"{file}auth: staff\nprivate_paths: /wiki/old\n")
+    apply(f"{{match: shop.example, to: app, allow: {CLIENT}}}")
+    cli("deploy", pages.parent, "--no-watch")
+    wait_until("the route exists", lambda: get("/wiki/").status == 401)
+    expect(get("/wiki/", KEY, source="192.0.2.10"), 403, "address_denied")
+    (pages.parent / "flotilla.yaml").write_text(file)
+    printed = cli("deploy", pages.parent, "--no-watch")
+    check("no longer requires authentication" in printed and '/wiki/old is no longer in "private_paths"' in printed, printed)
+
+
+def a_key_keeps_the_client_certificate_and_conflicts_with_forward_auth() -> None:
+    printed = apply("{match: secure.example, to: app, auth: partners}", "{match: secure.example/admin/*, to: app, auth: staff}",
+                    "{id: sso, match: shop.example, to: app, auth: login}", "{id: api, match: shop.example/api/*, to: app, auth: staff}",
+                    "{match: shop.example/v2/*, to: app, auth: staff, skip_guards: auth}")
+    partner = certificates.certificate(fleet.root, "partner", authority)
+    statuses = [get_by_tls("/admin/", headers, own) for headers, own in ((KEY, None), ({}, partner), (KEY, partner))]
+    check(statuses == [403, 401, 200], statuses)
+    check(printed.count("rejects requests") == 1 and "route api rejects requests, because route sso" in printed, printed)
+    check(get("/api/", KEY).headers.get("X-Flotilla-Reason") == "auth_misconfigured", "the key has replaced forward auth")
+    check("those of route sso" in cli("route", "explain", "GET", "http://shop.example/api/", expected=1), "explain hides the conflict")
+    expect(get("/v2/", KEY), 200)
 
 
 def route_add_keeps_the_guard_of_the_route_that_it_replaces() -> None:
@@ -169,7 +213,8 @@ def a_route_for_options_gets_the_preflights_of_a_protected_route() -> None:
 CASES = [another_spelling_needs_the_credentials_and_gets_the_identity, an_inherited_policy_brings_its_limit_on_guessing,
          a_path_that_is_protected_over_https_is_not_served_over_http, a_route_that_adds_a_header_keeps_the_policy_of_a_deployed_service,
          route_add_keeps_the_guard_of_the_route_that_it_replaces, a_route_can_have_a_fixed_response, a_fixed_response_has_each_header_once,
-         a_route_for_options_gets_the_preflights_of_a_protected_route]
+         a_route_for_options_gets_the_preflights_of_a_protected_route, a_password_keeps_the_address_list_of_its_host,
+         a_key_keeps_the_client_certificate_and_conflicts_with_forward_auth, a_deployed_service_keeps_the_address_list_of_its_host]
 
 if __name__ == "__main__":
     app, (tls_port,) = Origin(), rig.free_ports(1)
@@ -178,6 +223,7 @@ if __name__ == "__main__":
     secret_file = fleet.root / "cluster.secret"
     authority = certificates.certificate(fleet.root, "ca")
     site = certificates.certificate(fleet.root, "site", authority, "DNS:secure.example,IP:127.0.0.1")
+    POLICIES["partners"] = {"client_certificate": {"ca_pem": authority["pem"].read_text()}}
     subprocess.run([PROGRAM, "secret", "new", secret_file], check=True, capture_output=True)
     with fleet:
         node = fleet.nodes[0]

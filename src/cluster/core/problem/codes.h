@@ -265,6 +265,12 @@
       "Run {run} of {subject} failed",                                                             \
       "{detail}",                                                                                  \
       "Run \"flotilla why {subject}\", and run the job again.")                                    \
+    /* the gateway */                                                                              \
+    X(PROBLEM_GUARD_LIFTED, "guard_lifted", CLUSTER, WARNING, 0, 0,                                \
+      "A gateway route lifts the protection of a broader route",                                   \
+      "These routes replace an inherited guard with a guard of another kind: {routes}.",           \
+      "Add \"guards: combine\" to the gateway file to apply both guards, or \"guards: replace\" "  \
+      "to keep this behavior.")                                                                    \
     /* certificates */                                                                             \
     X(PROBLEM_CERTIFICATE_EXPIRED, "certificate_expired", CERTIFICATE, CRITICAL, 0, 0,             \
       "The certificate for {subject} has expired",                                                 \

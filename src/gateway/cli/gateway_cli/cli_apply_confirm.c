@@ -26,6 +26,7 @@ int cli_confirm_gateway_deletions(const struct cli_work *work, struct bytes file
         if (!work->options.json) {
             cli_print_gateway_changes(deleted);
         }
+        cli_warn_of_weakened(work, preview);
         code = cli_confirm(work,
                            "The file replaces the whole configuration (flotilla gateway prints "
                            "it). Delete the %zu %s that the file does not list?",

@@ -1,5 +1,6 @@
 /* Prints what `route explain`, `apply` and `diff` report about authentication. */
 #include "gateway_cli/gateway_cli.h"
+#include "json_in/json_in.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -29,11 +30,33 @@ void cli_print_route_auth(const json_t *explained)
 {
     const json_t *auth = json_object_get(explained, "auth");
     print_address_lists(explained);
+    print_address_lists(json_object_get(explained, "policy_lists"));
     if (auth != NULL) {
         (void)printf("Authentication: policy %s (%s).\n", client_text(auth, "policy"),
                      client_text(auth, "kind"));
         print_address_lists(auth);
     }
+}
+
+static void print_guard_warning(const struct client *client, const json_t *warning)
+{
+    const char *route = client_text(warning, "route");
+    const char *guard = client_text(warning, "guarded_by");
+    const char *lifted = client_text(warning, "lifts");
+    if (lifted[0] != '\0') {
+        (void)client_fail(client, CLIENT_OK,
+                          "warning: route %s lifts the protection (%s) of route %s for its paths. "
+                          "To apply both guards, add \"guards: combine\" to the gateway file. If "
+                          "the exception is intended, give these paths a route with "
+                          "\"skip_guards: [%s]\".",
+                          route, lifted, guard, lifted);
+        return;
+    }
+    (void)client_fail(client, CLIENT_OK,
+                      "warning: route %s rejects requests, because route %s requires another kind "
+                      "of credentials for the same paths. To replace those credentials, give these "
+                      "paths a route with \"skip_guards: [auth]\" in the gateway file.",
+                      route, guard);
 }
 
 static void print_auth_warning(const struct client *client, const json_t *warning)
@@ -93,18 +116,36 @@ void cli_warn_of_auth(const struct cli_work *work, const json_t *answer)
             print_auth_warning(&work->client, warning);
         }
     }
+    JSON_IN_FOREACH (warning, json_object_get(answer, "guard_warnings")) {
+        print_guard_warning(&work->client, warning);
+    }
+}
+
+static bool involves_route(const json_t *warning, const char *id)
+{
+    return strcmp(client_text(warning, "route"), id) == 0 ||
+           strcmp(client_text(warning, "guarded_by"), id) == 0;
 }
 
 void cli_warn_of_route_guards(const struct client *client, const char *id)
 {
     json_t *response = cli_gateway_try_get(client, "/v1/flotilla/gateway?warnings");
-    const json_t *warnings = json_object_get(response, "auth_warnings");
-    for (size_t i = 0; i < json_array_size(warnings); i++) {
-        const json_t *warning = json_array_get(warnings, i);
-        if (strcmp(client_text(warning, "route"), id) == 0 ||
-            strcmp(client_text(warning, "guarded_by"), id) == 0) {
+    JSON_IN_FOREACH (warning, json_object_get(response, "auth_warnings")) {
+        if (involves_route(warning, id)) {
             print_auth_warning(client, warning);
         }
     }
+    JSON_IN_FOREACH (warning, json_object_get(response, "guard_warnings")) {
+        if (involves_route(warning, id)) {
+            print_guard_warning(client, warning);
+        }
+    }
     json_decref(response);
+}
+
+void cli_warn_of_weakened(const struct cli_work *work, const json_t *answer)
+{
+    JSON_IN_FOREACH (sentence, json_object_get(answer, "weakens")) {
+        (void)client_fail(&work->client, CLIENT_OK, "warning: %s", json_string_value(sentence));
+    }
 }

@@ -281,9 +281,16 @@ static bool tell(const json_t *answer)
     const json_t *inherited = json_object_get(answer, "inherited_guards");
     for (size_t i = 0; i < json_array_size(inherited); i++) {
         const json_t *guard = json_array_get(inherited, i);
-        (void)printf("Route %s protects this path, so its guard applies too.\n",
-                     client_text(guard, "route"));
+        const char *only = client_text(guard, "only");
+        (void)printf("Route %s protects this path, so its guard applies too%s%s.\n",
+                     client_text(guard, "route"), only[0] != '\0' ? ": " : "", only);
         cli_print_route_auth(guard);
+    }
+    if (client_text(answer, "conflicting_guard")[0] != '\0') {
+        (void)printf(
+            "The gateway cannot verify both kinds of credentials. To replace those of route "
+            "%s, add \"skip_guards: [auth]\" to the narrower route.\n",
+            client_text(answer, "conflicting_guard"));
     }
     tell_limits(answer);
     bool refused = !tell_services(answer);

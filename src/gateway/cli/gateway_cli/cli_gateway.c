@@ -362,6 +362,10 @@ static int run_file(const struct cli_call *call, const char *prefix, const char 
                                                   : "No changes. The gateway configuration is at",
                      (unsigned long long)client_number(answer, "version"));
     }
+    if (json_is_true(json_object_get(answer, "keeps_acme")) && !work.options.json) {
+        (void)printf("Automatic certificates stay on. \"certificates: off\" turns them off.\n");
+    }
+    cli_warn_of_weakened(&work, answer);
     warn_of_taken(&work, answer);
     warn_of_schemes(&work, answer);
     cli_warn_of_auth(&work, answer);

@@ -117,6 +117,19 @@ static int print_rollback(const struct cli_work *work, json_t *answer, uint64_t 
     return CLIENT_OK;
 }
 
+/* A server of an older version ignores the parameter, and reports nothing. */
+static int warn_of_weakened(const struct cli_work *work, uint64_t to)
+{
+    char target[sizeof(CONFIGURATION) + ROLLBACK_BODY_MAX];
+    json_t *preview = NULL;
+    (void)snprintf(target, sizeof(target), "%s?rollback=%llu", CONFIGURATION,
+                   (unsigned long long)to);
+    CLIENT_TRY(client_json(&work->client, bytes_of_str(target), &preview));
+    cli_warn_of_weakened(work, preview);
+    json_decref(preview);
+    return CLIENT_OK;
+}
+
 static int request_rollback(const struct cli_work *work, uint64_t to)
 {
     char body[ROLLBACK_BODY_MAX];
@@ -160,6 +173,7 @@ int cli_gateway_rollback(const struct cli_work *work)
 {
     uint64_t to = 0;
     CLIENT_TRY(resolve_rollback_version(work, &to));
+    CLIENT_TRY(warn_of_weakened(work, to));
     return request_rollback(work, to);
 }
 
@@ -172,6 +186,7 @@ int cli_gateway_rollback_with_prompt(const struct cli_work *work)
                       "No service is named, so this command rolls back the gateway configuration.\n"
                       "To roll back a service, run flotilla rollback SERVICE [RELEASE].\n");
     }
+    CLIENT_TRY(warn_of_weakened(work, to));
     CLIENT_TRY(cli_confirm(work,
                            "Roll back the whole cluster's gateway configuration to version %llu?",
                            (unsigned long long)to));

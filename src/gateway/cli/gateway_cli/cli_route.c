@@ -227,43 +227,58 @@ static json_t *find_same(const json_t *routes, const json_t *route)
     return found;
 }
 
-/* " (replaces hello)", and what else it had; nothing when it is the same again. */
-static void print_replaced(json_t *old, const char *service)
+/* True if a route that `route add` puts in place of `old` keeps this key. An exception to a guard
+ * is kept only for the same paths. */
+static bool is_kept_key(const char *key, const json_t *old, const json_t *route)
 {
-    static const char *const SAID[] = {"id",      "match", "to",    "created", "changed",
-                                       "refused", "auth",  "allow", "deny"};
-    char text[CELL_MAX];
-    char more[CELL_MAX] = "";
-    name_target(old, text);
-    for (void *at = json_object_iter(old); at != NULL; at = json_object_iter_next(old, at)) {
-        bool said = false;
-        for (size_t i = 0; i < sizeof(SAID) / sizeof(SAID[0]); i++) {
-            said = said || strcmp(json_object_iter_key(at), SAID[i]) == 0;
-        }
-        if (!said) {
-            add_text(more, json_object_iter_key(at), NULL);
+    static const char *const REPLACED[] = {"id",      "match",   "to",      "redirect",
+                                           "respond", "created", "changed", "refused"};
+    for (size_t i = 0; i < COUNT_OF(REPLACED); i++) {
+        if (strcmp(key, REPLACED[i]) == 0) {
+            return false;
         }
     }
-    if (more[0] != '\0') {
-        (void)printf(" (replaces %s, which also set %s)", text, more);
-    } else if (strcmp(text, service) != 0) {
+    return (strcmp(key, "public") != 0 && strcmp(key, "skip_guards") != 0) || covers(old, route);
+}
+
+/* " (replaces hello) (keeps auth, rate; ...)"; nothing when it is the same again. */
+static void print_replaced(json_t *old, const json_t *route, const char *service)
+{
+    char text[CELL_MAX];
+    char kept[CELL_MAX] = "";
+    name_target(old, text);
+    if (strcmp(text, service) != 0) {
         (void)printf(" (replaces %s)", text);
+    }
+    for (void *at = json_object_iter(old); at != NULL; at = json_object_iter_next(old, at)) {
+        if (is_kept_key(json_object_iter_key(at), old, route)) {
+            add_text(kept, json_object_iter_key(at), NULL);
+        }
+    }
+    if (kept[0] != '\0') {
+        (void)printf(" (keeps %s; edit the gateway file to remove a setting)", kept);
     }
 }
 
-/* The keys that protect a route. A route that replaces it keeps them. */
-static const char *const GUARD_KEYS[] = {"auth", "allow", "deny"};
-
-static void print_kept_guard(const json_t *old)
+/* Warns if `old`, which no longer matches some of its paths, had protected them. */
+static void warn_of_unprotected(const struct cli_work *work, const json_t *old)
 {
+    static const char *const GUARD_KEYS[] = {"auth", "allow", "deny", "private_paths", "rate"};
     char keys[CELL_MAX] = "";
     for (size_t i = 0; i < COUNT_OF(GUARD_KEYS); i++) {
         if (json_object_get(old, GUARD_KEYS[i]) != NULL) {
             add_text(keys, GUARD_KEYS[i], NULL);
         }
     }
+    if (client_number(json_object_get(old, "respond"), "status") / 100 == 4) {
+        add_text(keys, "respond", NULL);
+    }
     if (keys[0] != '\0') {
-        (void)printf(" (keeps %s; edit the gateway file to remove the protection)", keys);
+        (void)client_fail(
+            &work->client, CLIENT_OK,
+            "warning: route %s no longer protects its former paths (%s), and a broader "
+            "route may serve them. To undo this, run flotilla gateway rollback.",
+            client_text(old, "id"), keys);
     }
 }
 
@@ -272,13 +287,14 @@ static int append_json(const char *text, size_t len, void *to)
     return buf_append(to, bytes_of(text, len)) == ERR_OK ? 0 : -1;
 }
 
-/* Copies the guard of `old`, which may be NULL, into `route`, and encodes the route again. Returns
- * false if the body is too long. */
-static bool keep_guard(const json_t *old, json_t *route, struct buf *body)
+/* Copies the settings of `old`, which may be NULL, into `route`, and encodes the route again.
+ * Returns false if the body is too long. */
+static bool keep_settings(json_t *old, json_t *route, struct buf *body)
 {
-    for (size_t i = 0; i < COUNT_OF(GUARD_KEYS); i++) {
-        json_t *value = json_object_get(old, GUARD_KEYS[i]);
-        if (value != NULL && json_object_set(route, GUARD_KEYS[i], value) != 0) {
+    for (void *at = json_object_iter(old); at != NULL; at = json_object_iter_next(old, at)) {
+        const char *key = json_object_iter_key(at);
+        if (is_kept_key(key, old, route) &&
+            json_object_set(route, key, json_object_iter_value(at)) != 0) {
             return false;
         }
     }
@@ -329,12 +345,14 @@ static int put_route(const struct cli_work *work, const json_t *routes, const js
     if (!options->common.json) {
         (void)printf("route %s: %s%s -> %s", id, options->host, options->path, to);
         if (old != NULL) {
-            print_replaced(old, to);
-            print_kept_guard(old);
+            print_replaced(old, route, to);
         }
         (void)printf("\n");
     }
     json_t *services = json_object_get(route, "to");
+    if (old != NULL && !covers(route, old)) {
+        warn_of_unprotected(work, old);
+    }
     warn_of_older(work, routes, route, old);
     cli_warn_of_route_guards(&work->client, id);
     cli_warn_of_certificates(&work->client, json_object_get(route, "match"));
@@ -370,7 +388,7 @@ static int make_route(const struct cli_work *work, const json_t *routes, struct 
         code = code == CLIENT_OK ? parse_route(work, body, ret_route) : code;
     }
     if (code == CLIENT_OK &&
-        !keep_guard(find_route(routes, client_text(*ret_route, "id")), *ret_route, body)) {
+        !keep_settings(find_route(routes, client_text(*ret_route, "id")), *ret_route, body)) {
         return cli_usage(work->call, "the route is too long: the limit is %d KiB of JSON",
                          BODY_MAX / 1024);
     }
@@ -426,7 +444,14 @@ int cli_route_rm(const struct cli_call *call)
     }
     char target[CLIENT_TARGET_MAX];
     code = cli_target(&work, "/v1/flotilla/routes/", work.words.at[0], "", target);
-    return code != CLIENT_OK
-               ? code
-               : client_do(&work.client, HTTP1_METHOD_DELETE, bytes_of_str(target), NO_BODY);
+    if (code != CLIENT_OK) {
+        return code;
+    }
+    json_t *old = cli_gateway_try_get(&work.client, target);
+    code = client_do(&work.client, HTTP1_METHOD_DELETE, bytes_of_str(target), NO_BODY);
+    if (code == CLIENT_OK) {
+        warn_of_unprotected(&work, old);
+    }
+    json_decref(old);
+    return code;
 }

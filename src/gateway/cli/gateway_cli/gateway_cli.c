@@ -41,8 +41,8 @@ static const struct flag FLAGS_EXPLAIN[] = {
 static const struct cli_command COMMANDS[] = {
     {"route add", "--service NAME", "Route a host and path to a service",
      "The route takes effect on all nodes within milliseconds. The most specific host wins, then the\n"
-     "longest path. A route with the same host and path, or with the same ID, is replaced, but\n"
-     "keeps its auth, allow and deny.\n",
+     "longest path. A route with the same host and path, or with the same ID, gets the new target and\n"
+     "keeps its other settings.\n",
      "  flotilla route add --host '*' --path / --service hello\n"
      "  flotilla route add --host shop.example.com --path /api --service cart --id cart\n",
      FLAGS_OF(FLAGS_ROUTE_ADD), .run = cli_route_add},
@@ -100,8 +100,10 @@ static const struct cli_command COMMANDS[] = {
      FLAGS_OF(FLAGS_CONFIRMED), CLI_ACTION(cli_certificate_rm, 1, 1)},
     {"gateway apply", "-f FILE", "Apply a gateway configuration file to the whole cluster",
      "The file replaces the whole configuration: routes and service settings that it does not list are\n"
-     "removed; on a terminal, the command asks first. It prints the changes. If the file has an error,\n"
-     "nothing is applied. See docs/reference/gateway-file.md for the format.\n",
+     "removed; on a terminal, the command asks first. The settings certificates and guards are kept\n"
+     "unless the file has them. The command prints the changes, and warns of each protection that they\n"
+     "weaken. If the file has an error, nothing is applied.\n"
+     "See docs/reference/gateway-file.md for the format.\n",
      "  flotilla gateway apply -f gateway.yaml\n"
      "  flotilla gateway | sed 's/orders-1/orders-2/' | flotilla gateway apply -f - --note 'new orders'\n",
      FLAGS_OF(FLAGS_APPLY), .run = cli_apply, .aliases = "apply"},

@@ -41,8 +41,10 @@ const char *cli_breaker_text(const char *state);
 bool cli_has_conditions(const json_t *route);
 /* Prints the access control of the route in a response of /v1/flotilla/explain. */
 void cli_print_route_auth(const json_t *explained);
-/* Prints the "auth_warnings" in the response to a configuration file. */
+/* Prints the "auth_warnings" and "guard_warnings" in the response to a configuration file. */
 void cli_warn_of_auth(const struct cli_work *work, const json_t *answer);
+/* Prints the "weakens" of a response: the protections that a change weakens. */
+void cli_warn_of_weakened(const struct cli_work *work, const json_t *answer);
 /* Prints the warnings of the stored configuration that involve the route with this ID. */
 void cli_warn_of_route_guards(const struct client *client, const char *id);
 /* Returns the JSON of a GET request, or NULL after any failure. Prints nothing. */

@@ -121,8 +121,10 @@ static const char *hmac_key_fault(struct bytes reference)
 }
 
 static const char *const CHALLENGE_NAMES[] = {"http", "dns", NULL};
+static const char *const GUARDS_NAMES[] = {"auto", "combine", "replace", NULL};
 
-const char *const POLICY_GATEWAY_WIDE[POLICY_GATEWAY_WIDE_MAX + 1] = {"auth", "certificates"};
+const char *const POLICY_GATEWAY_WIDE[POLICY_GATEWAY_WIDE_MAX + 1] = {"auth", "certificates",
+                                                                      "guards"};
 
 /* clang-format off */
 static const struct shape_field HASH_FIELDS[] = {
@@ -292,6 +294,8 @@ static const struct shape_field FIELDS[] = {
      .at = offsetof(struct policy, tcp), .given = offsetof(struct policy, tcp.given)},
     {.name = "buffer", .number = 42, .level = 3, .kind = SHAPE_CHOICE,
      .names = ROUTE_BUFFER_NAMES, .at = offsetof(struct policy, buffer)},
+    {.name = "guards", .number = 43, .level = 5, .kind = SHAPE_CHOICE, .names = GUARDS_NAMES,
+     .at = offsetof(struct policy, guards)},
 };
 
 /* clang-format on */

@@ -90,6 +90,13 @@ struct tcp_cfg {
 /* The default of `policy.traced`: new traces are sampled up to a rate instead of by a share. */
 #define POLICY_TRACED_BY_RATE UINT32_MAX
 
+/* How a guard treats the guards of broader routes (traffic_guard.h). */
+enum policy_guards {
+    POLICY_GUARDS_AUTO, /* combine if the cluster was created at feature level 5 or later */
+    POLICY_GUARDS_COMBINE,
+    POLICY_GUARDS_REPLACE
+};
+
 struct policy {
     struct balance_cfg balance;
     struct breaker_cfg breaker;
@@ -120,6 +127,7 @@ struct policy {
     struct certificates_cfg certificates;
     /* Authentication policies (auth_policy.h) by name; used only in the policy for all services. */
     struct shape_list auth;
+    uint8_t guards; /* enum policy_guards; used only in the policy for all services */
     uint8_t buffer; /* enum policy_body_buffering */
     /* An attempt that times out may be retried. The instance may still be working on the request,
      * so this is true only if `try_timeout` or `retries.max` is set explicitly. */

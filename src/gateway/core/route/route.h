@@ -74,6 +74,17 @@ enum {
  * share. */
 extern const char *const ROUTE_BUFFER_NAMES[];
 
+/* The kinds of guard that `skip_guards` can name, by their position in ROUTE_GUARD_NAMES. */
+enum {
+    ROUTE_GUARD_ALLOW = 1 << 0,
+    ROUTE_GUARD_DENY = 1 << 1,
+    ROUTE_GUARD_AUTH = 1 << 2,
+    ROUTE_GUARD_HTTPS = 1 << 3
+};
+
+/* NULL-terminated. */
+extern const char *const ROUTE_GUARD_NAMES[];
+
 /* How to change a request's path. At most one field is set. */
 struct route_path {
     struct bytes full;   /* replaces the whole path */
@@ -167,8 +178,9 @@ struct route {
     struct route_response respond;
 
     /* Access control. */
-    bool is_public;          /* the route inherits no guard that covers all of its paths */
-    struct bytes auth;       /* name of the authentication policy; empty for none */
+    bool is_public;       /* the route inherits no guard that covers all of its paths */
+    uint32_t skip_guards; /* the kinds of guard (ROUTE_GUARD_*) that the route does not inherit */
+    struct bytes auth;    /* name of the authentication policy; empty for none */
     struct shape_list allow; /* networks that clients must be in; empty allows every address */
     struct shape_list deny;  /* networks that clients must not be in */
     /* paths of the services in `to` that broader routes, including this one, do not reach */

@@ -11,6 +11,8 @@ const char *const ROUTE_METHOD_NAMES[] = {"GET",     "HEAD",    "POST",  "PUT", 
 
 const char *const ROUTE_BUFFER_NAMES[] = {"auto", "always", "never", NULL};
 
+const char *const ROUTE_GUARD_NAMES[] = {"allow", "deny", "auth", "https", NULL};
+
 static const char *const SCHEME_NAMES[] = {"same", "http", "https", NULL};
 static const char *const MATCHED_SCHEME_NAMES[] = {"any", "http", "https", NULL};
 
@@ -318,6 +320,8 @@ static const struct shape_field FIELDS[] = {
     {.name = "respond", .number = 39, .level = 4, .kind = SHAPE_PART, .part = &RESPOND,
      .given = offsetof(struct route, respond.given), .at = offsetof(struct route, respond)},
     PRIVATE_PATHS_FIELD,
+    {.name = "skip_guards", .number = 41, .level = 5, .kind = SHAPE_SET,
+     .names = ROUTE_GUARD_NAMES, .at = offsetof(struct route, skip_guards)},
 };
 
 /* clang-format on */

@@ -2,6 +2,7 @@ core_sources += files(
   'traffic.c',
   'traffic_fleet.c',
   'traffic_guard.c',
+  'traffic_guard_combine.c',
   'traffic_guard_index.c',
   'traffic_guard_fast_path.c',
   'traffic_history.c',
@@ -12,4 +13,5 @@ core_sources += files(
   'traffic_rule.c',
   'traffic_show.c',
   'traffic_table.c',
+  'traffic_weakening.c',
 )

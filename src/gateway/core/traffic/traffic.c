@@ -53,7 +53,7 @@ static struct writer begin_operation(enum table_id table, struct bytes key, stru
     struct writer w = writer_of(to);
     CHECK(to->len > 0); /* begun */
     if (table == TABLE_POLICIES && key.len > traffic_key_max(table, to->data[0])) {
-        to->data[0] = TRAFFIC_BODY_NEWEST;
+        to->data[0] = (uint8_t)max_u64(to->data[0], SHAPE_LARGE_LEVEL);
     }
     write_u8(&w, (uint8_t)table);
     write_blob(&w, key);

@@ -20,6 +20,7 @@ struct guard_search {
     const struct traffic_guard_request *request;
     const struct traffic_match *winner;
     struct traffic_guards *found;
+    struct enclosing_guards *enclosing; /* NULL unless the winning route combines guards */
     bool is_inner;
     struct bytes written; /* the path of which `path` is a variant */
     unsigned variant;
@@ -134,20 +135,6 @@ static bool backend_may_see_route_mismatch(const struct traffic_guard_request *r
 
 /* ---- inheriting ------------------------------------------------------------------------------ */
 
-static void add_found_guard(struct traffic_guards *found, const struct traffic_rule *rule)
-{
-    for (uint32_t i = 0; i < found->count; i++) {
-        if (found->rules[i] == rule) {
-            return;
-        }
-    }
-    if (found->count == TRAFFIC_GUARDS_MAX) {
-        found->is_ambiguous = true;
-    } else {
-        found->rules[found->count++] = rule;
-    }
-}
-
 static void inherit_guard(const struct guard_search *search, const struct traffic_rule *guard)
 {
     struct traffic_guards *found = search->found;
@@ -163,7 +150,7 @@ static void inherit_guard(const struct guard_search *search, const struct traffi
     if (guard_is_for_writes(guard) && are_read_methods(possible_methods(search->request))) {
         return;
     }
-    add_found_guard(found, guard);
+    guard_list_add(found, guard, UINT32_MAX);
     if (guard->route.scheme == ROUTE_SCHEME_HTTPS && !search->request->match_request.by_tls) {
         found->needs_https = true;
     }
@@ -193,11 +180,14 @@ static void inherit_from_conditional_guard(const struct guard_search *search,
         traffic_conditions(guard, &request->match_request, &unmet) == TRAFFIC_FITS &&
         (guard->route.methods == 0 || own->route.methods == 0 ||
          possible_methods(request) != UINT32_MAX);
+    if (is_outranked && search->enclosing != NULL) {
+        return; /* guard_combine adds the kinds that the winner lacks */
+    }
     if (!is_outranked || (guard->route.auth.len > 0 && !has_own_policy)) {
         inherit_guard(search, guard);
     } else if ((guard->route.allow.count > 0 && own->route.allow.count == 0) ||
                (guard->route.deny.count > 0 && own->route.deny.count == 0)) {
-        add_found_guard(search->found, guard);
+        guard_list_add(search->found, guard, UINT32_MAX);
     }
 }
 
@@ -218,7 +208,11 @@ static void inherit_guard_with_same_paths(const struct guard_search *search,
         guard->rule->route.respond.given) {
         return;
     }
-    if (guard_restricts_clients(winner->rule) && guard->rule->fault == NULL) {
+    const bool has_own_rules =
+        guard_restricts_clients(winner->rule) ||
+        (search->enclosing != NULL && winner->rule->route.skip_guards != 0 &&
+         !backend_may_see_route_mismatch(search->request, &winner->rule->route));
+    if (has_own_rules && guard->rule->fault == NULL) {
         inherit_from_conditional_guard(search, guard->rule);
     } else {
         inherit_guard(search, guard->rule);
@@ -279,6 +273,24 @@ static void inherit_from_guarded_paths(const struct guard_search *search,
     }
 }
 
+static void note_enclosing_guards(const struct guard_search *search,
+                                  const struct guarded_paths *entry)
+{
+    const struct traffic_match *winner = search->winner;
+    const uint32_t lacking = entry->kinds & ~guard_kinds_replaced_by(winner->rule);
+    for (const struct guard_pattern *at = entry->patterns; at != NULL && lacking != 0;
+         at = at->next) {
+        const struct traffic_rule *guard = at->match.rule;
+        const bool leaves_request_open = guard->fault == NULL && guard_is_for_writes(guard) &&
+                                         are_read_methods(possible_methods(search->request));
+        if (guard != winner->rule && (guard_kinds_affected_by(guard) & lacking) != 0 &&
+            !guard->route.respond.given && !leaves_request_open &&
+            !routes_subhost_to_other_backend(search->index, winner, &at->match)) {
+            guard_enclosing_add(search->enclosing, &at->match, &entry->paths);
+        }
+    }
+}
+
 static void search_guarded_paths(const struct guard_search *search,
                                  const struct guarded_paths *entry)
 {
@@ -294,6 +306,9 @@ static void search_guarded_paths(const struct guard_search *search,
          !backend_may_see_route_mismatch(search->request, &rule->route));
     if (!is_exception) {
         inherit_from_guarded_paths(search, entry, is_within);
+    }
+    if (search->enclosing != NULL && !search->is_inner) {
+        note_enclosing_guards(search, entry);
     }
 }
 
@@ -426,13 +441,20 @@ static void search_backend_guards(struct guard_search *search, const struct guar
     mem_free(text);
 }
 
-void traffic_guards_find(const struct traffic_guard_index *index,
-                         const struct traffic_guard_request *request,
-                         const struct traffic_match *match, struct traffic_guards *ret_guards)
+static void find_guards(const struct traffic_guard_index *index,
+                        const struct traffic_guard_request *request,
+                        const struct traffic_match *match, bool combines,
+                        struct traffic_guards *ret_guards)
 {
     const struct traffic_rule *rule = match->rule;
-    struct guard_search search = {
-        .index = index, .request = request, .winner = match, .found = ret_guards};
+    struct enclosing_guards enclosing;
+    enclosing.count = 0;
+    enclosing.is_incomplete = false;
+    struct guard_search search = {.index = index,
+                                  .request = request,
+                                  .winner = match,
+                                  .found = ret_guards,
+                                  .enclosing = combines ? &enclosing : NULL};
     guard_list_init_from_own_route(rule, ret_guards);
     if (rule->route.to.count == 0) {
         return; /* the request reaches no service */
@@ -445,6 +467,16 @@ void traffic_guards_find(const struct traffic_guard_index *index,
             search_backend_guards(&search, index->backends[service->number]);
         }
     }
+    if (ret_guards->count > 0 || rule->route.skip_guards != 0) {
+        guard_combine(&enclosing, &request->match_request, rule, ret_guards);
+    }
+}
+
+void traffic_guards_find(const struct traffic_guard_index *index,
+                         const struct traffic_guard_request *request,
+                         const struct traffic_match *match, struct traffic_guards *ret_guards)
+{
+    find_guards(index, request, match, guard_route_combines(index, match->rule), ret_guards);
 }
 
 /* ---- warnings -------------------------------------------------------------------------------- */
@@ -461,9 +493,11 @@ struct open_route_exposure_check {
 static void check_exposure_of_paths(struct open_route_exposure_check *review,
                                     const struct guarded_paths *entry, bool has_same_paths)
 {
+    const bool combines = guard_route_combines(review->index, review->match->rule) &&
+                          route_has_auth_or_ip_rules(&review->match->rule->route);
     for (const struct guard_pattern *at = entry->patterns; at != NULL; at = at->next) {
         const struct traffic_rule *guard = at->match.rule;
-        if (has_same_paths && !guard->route.respond.given &&
+        if ((has_same_paths || combines) && !guard->route.respond.given &&
             !routes_subhost_to_other_backend(review->index, review->match, &at->match)) {
             review->is_covered[guard_kind_of(guard)] = true;
         } else if (shares_backend(review->index, review->match->rule, guard)) {
@@ -518,7 +552,8 @@ bool traffic_guards_find_exposed_by_route(const struct traffic_guard_index *inde
                                           const struct traffic_rule *rule,
                                           struct traffic_open_route_under_guard *ret_exposure)
 {
-    if (rule->route.to.count == 0 || rule->route.is_public || guard_restricts_clients(rule)) {
+    if (rule->route.to.count == 0 || rule->route.is_public || rule->route.skip_guards != 0 ||
+        guard_restricts_clients(rule)) {
         return false;
     }
     const struct traffic_service *service = NULL;
@@ -531,6 +566,93 @@ bool traffic_guards_find_exposed_by_route(const struct traffic_guard_index *inde
                 *ret_exposure = (struct traffic_open_route_under_guard){guard, service};
                 return true;
             }
+        }
+    }
+    return false;
+}
+
+static bool has_no_header(const void *context, struct bytes name, struct bytes value)
+{
+    (void)context;
+    (void)name;
+    (void)value;
+    return false;
+}
+
+/* Returns the kinds of `guard` that apply to a request. */
+static uint32_t kinds_found_of(const struct traffic_guards *found, const struct traffic_rule *guard)
+{
+    for (uint32_t i = 0; i < found->count; i++) {
+        if (found->rules[i] == guard) {
+            return found->kinds[i] & traffic_guard_kinds(guard);
+        }
+    }
+    return 0;
+}
+
+static bool find_mismatch_of_request(const struct traffic_guard_index *index,
+                                     const struct traffic_guard_request *request,
+                                     const struct traffic_match *match,
+                                     struct traffic_guard_mismatch *ret_mismatch)
+{
+    struct traffic_guards actual;
+    struct traffic_guards combined;
+    traffic_guards_find(index, request, match, &actual);
+    if (actual.conflict != NULL) {
+        *ret_mismatch = (struct traffic_guard_mismatch){actual.conflict, ROUTE_GUARD_AUTH, true};
+        return true;
+    }
+    find_guards(index, request, match, true, &combined);
+    for (uint32_t i = 0; i < combined.count; i++) {
+        const struct traffic_rule *guard = combined.rules[i];
+        const uint32_t lifted = kinds_found_of(&combined, guard) & ~kinds_found_of(&actual, guard);
+        if (lifted != 0 && guard->fault == NULL) {
+            *ret_mismatch = (struct traffic_guard_mismatch){guard, lifted, false};
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A pattern matches its own text, so that text serves as the path of a typical request. The request
+ * writes if the route allows that, because some guards leave reads open. */
+static bool find_mismatch_of_pattern(const struct traffic_guard_index *index,
+                                     const struct traffic_match *match,
+                                     struct traffic_guard_mismatch *ret_mismatch)
+{
+    const struct route *route = &match->rule->route;
+    const struct route_place *place = match->place;
+    const uint32_t method = are_read_methods(route->methods) ? (uint32_t)ROUTE_METHOD_GET
+                                                             : route_method(BYTES_LITERAL("POST"));
+    uint8_t *path = mem_alloc(place->path.len + place->pattern.len + 1);
+    bytes_copy(path, place->path);
+    bytes_copy(path + place->path.len, place->pattern);
+    const struct traffic_guard_request request = {
+        .match_request = {.host = place->host,
+                          .path = bytes_of(path, place->path.len + place->pattern.len),
+                          .by_tls = route->scheme == ROUTE_SCHEME_HTTPS,
+                          .method = method},
+        .method = method,
+        .has_header = has_no_header};
+    const bool is_found = find_mismatch_of_request(index, &request, match, ret_mismatch);
+    mem_free(path);
+    return is_found;
+}
+
+bool traffic_guards_find_mismatch(const struct traffic_table *table,
+                                  const struct traffic_rule *rule,
+                                  struct traffic_guard_mismatch *ret_mismatch)
+{
+    const struct traffic_guard_index *index = traffic_table_guards(table);
+    if (index == NULL || rule->route.is_public || guard_kinds_affected_by(rule) == 0 ||
+        (traffic_table_others(table)->policy.guards == POLICY_GUARDS_REPLACE &&
+         !guard_route_combines(index, rule))) {
+        return false;
+    }
+    for (uint32_t i = 0; i < rule->route.match.count; i++) {
+        const struct traffic_match match = {rule, &rule->places[i]};
+        if (find_mismatch_of_pattern(index, &match, ret_mismatch)) {
+            return true;
         }
     }
     return false;

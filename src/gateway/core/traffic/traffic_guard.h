@@ -15,6 +15,10 @@
  * protects, except that a guard for writing methods leaves reads open. An open route is no
  * exception for a request in which a service could see its conditions as unmet.
  *
+ * If guards combine (ADR 0166), a request that has any guard also inherits from the guards of its
+ * host to which its route is an exception. It inherits each *kind* of guard that no nearer route
+ * replaces or names in `skip_guards`. A `public` route inherits nothing in this way.
+ *
  * A route with a fixed 4xx response, and a route that this version rejects, also take the other
  * spellings of their paths. A route's `private_paths` are such a response for inner paths alone.
  *
@@ -28,6 +32,22 @@ enum {
     /* A request that could reach the resources of more routes is ambiguous. */
     TRAFFIC_GUARDS_MAX = 16
 };
+
+/* The kinds of guard are the bits ROUTE_GUARD_ALLOW, ROUTE_GUARD_DENY and ROUTE_GUARD_HTTPS, and
+ * these. */
+enum {
+    TRAFFIC_GUARD_UNKNOWN = 1 << 4, /* of a route that this version rejects */
+    /* Shifted left by an enum auth_kind, this is the bit of that kind of credentials. */
+    TRAFFIC_GUARD_UNDEFINED_POLICY = 1 << 5,
+    TRAFFIC_GUARD_CREDENTIALS =
+        (TRAFFIC_GUARD_UNDEFINED_POLICY << (AUTH_CERTIFICATE + 1)) - TRAFFIC_GUARD_UNDEFINED_POLICY,
+    TRAFFIC_GUARD_KINDS_TEXT_MAX = sizeof("allow, deny, auth, https")
+};
+
+/* Returns the kinds of guard that a route and its policy have. */
+uint32_t traffic_guard_kinds(const struct traffic_rule *rule);
+/* Writes the names of `kinds` as in `skip_guards`, such as "allow, auth". Returns `dest`. */
+const char *traffic_guard_kinds_text(uint32_t kinds, char dest[TRAFFIC_GUARD_KINDS_TEXT_MAX]);
 
 struct traffic_guard_index;
 
@@ -47,11 +67,17 @@ struct traffic_guard_request {
 };
 
 struct traffic_guards {
-    /* The routes whose address lists the client must pass. */
+    /* The routes whose guards the client must pass, and the kinds that apply of each. */
     const struct traffic_rule *rules[TRAFFIC_GUARDS_MAX];
+    uint32_t kinds[TRAFFIC_GUARDS_MAX];
     uint32_t count;
     /* The route among `rules` whose policy verifies credentials, or NULL. */
     const struct traffic_rule *verifier;
+    /* Another route among `rules`, whose policy verifies the client's certificate, or NULL. */
+    const struct traffic_rule *certificate_verifier;
+    /* A route whose credentials cannot be verified beside those of `verifier`, or NULL. The request
+     * must then be refused. */
+    const struct traffic_rule *conflict;
     /* The route that refuses the request in place of the winning route, or NULL. */
     const struct traffic_rule *blocker;
     bool needs_https; /* the request uses HTTP, but an inherited guard has `scheme: https` */
@@ -82,5 +108,19 @@ struct traffic_open_route_under_guard {
 bool traffic_guards_find_exposed_by_route(const struct traffic_guard_index *index,
                                           const struct traffic_rule *rule,
                                           struct traffic_open_route_under_guard *ret_exposure);
+
+/* A guard of a broader route that does not work together with a route's own guard. */
+struct traffic_guard_mismatch {
+    const struct traffic_rule *guard;
+    uint32_t kinds;
+    /* If true, the route's requests are refused, because they would need two kinds of credentials.
+     * Otherwise the route lifts `kinds`, because guards do not combine. */
+    bool is_conflict;
+};
+
+/* True if `rule` has such a mismatch. Reports no lifted guard if `guards: replace` is set. */
+bool traffic_guards_find_mismatch(const struct traffic_table *table,
+                                  const struct traffic_rule *rule,
+                                  struct traffic_guard_mismatch *ret_mismatch);
 
 #endif

@@ -56,6 +56,11 @@ static bool is_never_inherited(const struct guard_fast_path_builder *builder,
         return entry->paths.tail == ROUTE_TAIL_NOTHING && is_plain_path(entry->paths.segments) &&
                entry->paths.segments.len < builder->own->segments.len;
     }
+    if (!builder->is_inner && guard_route_combines(builder->index, builder->rule) &&
+        guard_kinds_affected_by(builder->rule) != 0 &&
+        (entry->kinds & ~guard_kinds_replaced_by(builder->rule)) != 0) {
+        return false;
+    }
     return (builder->is_inner || route->is_public ||
             !route_path_set_covers(builder->own, &entry->paths)) &&
            (guard_restricts_clients(builder->rule) || route->methods + route->query.count == 0);

@@ -155,6 +155,7 @@ static void add_guarded_paths(struct traffic_guard_index *index, struct guarded_
     if (rule->route.to.count > 0 && found->first_of_kind[guard_kind_of(rule)] == NULL) {
         found->first_of_kind[guard_kind_of(rule)] = rule;
     }
+    found->kinds |= guard_kinds_affected_by(rule);
     found->affects_reads =
         found->affects_reads || !guard_is_for_writes(rule) || guard_rejects_all(rule);
 }
@@ -268,6 +269,7 @@ struct traffic_guard_index *traffic_guard_index_new(const struct traffic_table *
     }
     struct traffic_guard_index *index = mem_alloc(sizeof(*index));
     arena_init(&index->arena, CHUNK_BYTES, SIZE_MAX / 2);
+    index->combines = traffic_table_combines_guards(table);
     index->named_hosts.by_name.hash = hash_u64(UINT64_MAX);
     group_services_by_shared_upstream(index, table);
     index->path_sets = alloc_in_index(index, count * sizeof(struct route_pattern_path_bounds *));

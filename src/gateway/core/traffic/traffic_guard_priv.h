@@ -27,6 +27,7 @@ struct guarded_paths {
     /* These summarize `patterns`, of which there can be thousands. */
     const struct traffic_rule *first_of_kind[GUARD_KINDS];
     bool affects_reads;
+    uint32_t kinds; /* those that the patterns have or skip */
     struct guarded_paths *next;
 };
 
@@ -65,6 +66,7 @@ struct traffic_guard_index {
     /* One more tree with the guards of all named hosts, for the shortcuts of routes that match many
      * hosts. It lacks the guards that win every request to their host. */
     struct guard_tree_node named_hosts;
+    bool combines; /* see traffic_table_combines_guards */
     bool has_hosts;
     bool has_wildcards;
     /* By service number: the root of the service's back end. Services that share a fixed upstream
@@ -90,6 +92,41 @@ uint64_t guard_segment_bloom_bit(struct bytes segment);
 /* Computes the shortcut of a route's pattern, once all guards are in the index. */
 struct guard_fast_path guard_build_fast_path(const struct traffic_guard_index *index,
                                              const struct traffic_match *match);
+
+/* The guards of a request's host whose paths contain the request's path. */
+struct enclosing_guards {
+    struct enclosing_guard {
+        struct traffic_match match;
+        const struct route_path_set *paths;
+    } at[TRAFFIC_GUARDS_MAX];
+
+    uint32_t count;
+    bool is_incomplete;
+};
+
+void guard_enclosing_add(struct enclosing_guards *enclosing, const struct traffic_match *match,
+                         const struct route_path_set *paths);
+/* Adds to `found` the kinds of the enclosing guards that no nearer route replaces. */
+void guard_combine(const struct enclosing_guards *enclosing, const struct traffic_ask *request,
+                   const struct traffic_rule *winner, struct traffic_guards *found);
+/* Adds `kinds` of a route's guard to the guards of a request. */
+void guard_list_add(struct traffic_guards *found, const struct traffic_rule *rule, uint32_t kinds);
+/* Returns the kinds that a route does not inherit, because it has its own or skips them. Deny lists
+ * add up, so no route replaces one. */
+uint32_t guard_kinds_replaced_by(const struct traffic_rule *rule);
+
+/* Returns the kinds for which a guard matters to the routes within it. */
+static inline uint32_t guard_kinds_affected_by(const struct traffic_rule *rule)
+{
+    return traffic_guard_kinds(rule) | guard_kinds_replaced_by(rule);
+}
+
+/* `skip_guards` names what a route does not inherit, so that route combines in every cluster. */
+static inline bool guard_route_combines(const struct traffic_guard_index *index,
+                                        const struct traffic_rule *rule)
+{
+    return (index->combines || rule->route.skip_guards != 0) && !rule->route.is_public;
+}
 
 /* True if the route refuses its requests, so that it has no policy that others could inherit. */
 static inline bool guard_rejects_all(const struct traffic_rule *rule)
@@ -129,8 +166,11 @@ static inline void guard_list_init_from_own_route(const struct traffic_rule *rul
                                                   struct traffic_guards *ret_guards)
 {
     ret_guards->rules[0] = rule;
+    ret_guards->kinds[0] = UINT32_MAX;
     ret_guards->count = route_has_auth_or_ip_rules(&rule->route) ? 1 : 0;
     ret_guards->verifier = guard_needs_credentials(rule) ? rule : NULL;
+    ret_guards->certificate_verifier = NULL;
+    ret_guards->conflict = NULL;
     ret_guards->blocker = NULL;
     ret_guards->needs_https = false;
     ret_guards->is_ambiguous = false;

@@ -3,6 +3,7 @@
  * Place: core; see traffic_plan.h. */
 #include "traffic/traffic_plan.h"
 
+#include "policy/policy.h"
 #include "traffic/traffic_match.h"
 
 enum {
@@ -34,8 +35,8 @@ static bool planned_eq(const struct map_node *node, const void *key)
     return row->table == wanted->table && bytes_eq(row->key, wanted->key);
 }
 
-static const struct traffic_planned *find(const struct traffic_plan *plan, enum table_id table,
-                                          struct bytes key)
+static struct traffic_planned *find(const struct traffic_plan *plan, enum table_id table,
+                                    struct bytes key)
 {
     const struct traffic_planned wanted = {.table = table, .key = key};
     struct map_node *node = map_find(&plan->rows, hash_of(table, key), planned_eq, &wanted);
@@ -64,6 +65,115 @@ enum err traffic_plan_add(struct traffic_plan *plan, const struct traffic_planne
     *(plan->last != NULL ? &plan->last->next : &plan->first) = copy;
     plan->last = copy;
     return ERR_OK;
+}
+
+/* ---- keeping settings ------------------------------------------------------------------------ */
+
+static const struct shape_field *field_named(const struct shape *shape, const char *name)
+{
+    size_t i = 0;
+    while (!bytes_eq_str(bytes_of_str(shape->fields[i].name), name)) {
+        i++;
+        CHECK(i < shape->count);
+    }
+    return &shape->fields[i];
+}
+
+static bool has_acme(const struct shape *shape, struct bytes certificates)
+{
+    struct bytes value;
+    return shape_find(shape, certificates, field_named(shape, "email"), &value) ||
+           shape_find(shape, certificates, field_named(shape, "directory"), &value);
+}
+
+static bool is_acme_field(const struct shape_field *field)
+{
+    const struct bytes name = bytes_of_str(field->name);
+    return !bytes_eq_str(name, "hsts") && !bytes_eq_str(name, "redirect") &&
+           !bytes_eq_str(name, "default");
+}
+
+/* Writes the fields of `given`, and the ACME settings of `stored` that it lacks. */
+static void write_with_stored_acme(const struct shape *shape, struct bytes given,
+                                   struct bytes stored, struct writer *w)
+{
+    for (size_t i = 0; i < shape->count; i++) {
+        const struct shape_field *field = &shape->fields[i];
+        struct bytes value;
+        if (shape_find(shape, given, field, &value) ||
+            (is_acme_field(field) && shape_find(shape, stored, field, &value))) {
+            const size_t begin = shape_field_begin(field, w);
+            write_raw(w, value);
+            shape_field_end(begin, w);
+        }
+    }
+}
+
+static void write_with_kept_settings(struct traffic_plan *plan, struct bytes given_row,
+                                     struct bytes stored_row, struct writer *w)
+{
+    const struct shape_field *certificates = field_named(&POLICY_SHAPE, "certificates");
+    const struct shape_field *guards = field_named(&POLICY_SHAPE, "guards");
+    for (size_t i = 0; i < POLICY_SHAPE.count; i++) {
+        const struct shape_field *field = &POLICY_SHAPE.fields[i];
+        struct bytes given = {NULL, 0};
+        struct bytes stored = {NULL, 0};
+        const bool is_given = shape_find(&POLICY_SHAPE, given_row, field, &given);
+        const bool is_stored = (field == certificates || field == guards) &&
+                               shape_find(&POLICY_SHAPE, stored_row, field, &stored);
+        if (!is_given && !is_stored) {
+            continue;
+        }
+        const bool keeps_acme = field == certificates && !plan->turns_acme_off &&
+                                has_acme(field->part, stored) && !has_acme(field->part, given) &&
+                                (!is_given || given.len > 0);
+        const size_t begin = shape_field_begin(field, w);
+        if (is_given && keeps_acme) {
+            write_with_stored_acme(field->part, given, stored, w);
+        } else {
+            write_raw(w, is_given ? given : stored);
+        }
+        shape_field_end(begin, w);
+        plan->keeps_acme = plan->keeps_acme || keeps_acme;
+    }
+}
+
+static enum err set_defaults(struct traffic_plan *plan, struct bytes fields)
+{
+    struct traffic_planned *planned = find(plan, TABLE_POLICIES, POLICY_OF_ALL);
+    if (planned == NULL) {
+        const struct traffic_planned row = {
+            .table = TABLE_POLICIES, .key = POLICY_OF_ALL, .fields = fields};
+        uint32_t line = 0;
+        return traffic_plan_add(plan, &row, &line);
+    }
+    const uint8_t *copy = arena_dup(&plan->arena, fields);
+    if (copy == NULL) {
+        return ERR_FULL;
+    }
+    planned->fields = bytes_of(copy, fields.len);
+    return ERR_OK;
+}
+
+enum err traffic_plan_keep_settings(struct traffic_plan *plan, struct table_txn *txn)
+{
+    struct traffic_row stored;
+    enum err err = traffic_get(txn, TABLE_POLICIES, POLICY_OF_ALL, &stored);
+    if (err != ERR_OK) {
+        return err_ignore(err, ERR_NOT_FOUND);
+    }
+    const struct traffic_planned *planned = find(plan, TABLE_POLICIES, POLICY_OF_ALL);
+    struct buf fields;
+    buf_init(&fields, SHAPE_BYTES_MAX);
+    struct writer w = writer_of(&fields);
+    write_with_kept_settings(plan, planned != NULL ? planned->fields : bytes_of(NULL, 0),
+                             stored.fields, &w);
+    err = w.err;
+    if (err == ERR_OK && fields.len > 0) {
+        err = set_defaults(plan, buf_bytes(&fields));
+    }
+    buf_done(&fields);
+    return err;
 }
 
 /* ---- comparing ------------------------------------------------------------------------------- */
@@ -118,6 +228,61 @@ enum err traffic_plan_compare(const struct traffic_plan *plan, struct table_txn 
         c.table = tables[i];
         err = traffic_each(txn, c.table, look_at_row, &c);
     }
+    return err;
+}
+
+struct rollback_comparison {
+    struct traffic_plan seen; /* the keys of the rows that were visited */
+    struct table_txn *txn;
+    uint64_t version;
+    traffic_difference_fn *visit;
+    void *context;
+};
+
+/* The oldest version that changed a row has the contents that the rollback restores. */
+static enum err compare_restored_row(void *context, const struct traffic_before *before)
+{
+    struct rollback_comparison *c = context;
+    struct traffic_row current;
+    struct traffic_row restored;
+    uint32_t line = 0;
+    const struct traffic_planned key = {.table = before->table, .key = before->key};
+    enum err err = traffic_plan_add(&c->seen, &key, &line);
+    if (err != ERR_OK) {
+        return err_ignore(err, ERR_EXISTS);
+    }
+    if (before->row.len > 0) {
+        TRY(traffic_row_decode(before->key, before->row, &restored));
+    }
+    err = traffic_get(c->txn, before->table, before->key, &current);
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    const struct traffic_difference difference = {.table = before->table,
+                                                  .key = before->key,
+                                                  .before = err == ERR_OK ? &current.fields : NULL,
+                                                  .after = before->row.len > 0 ? &restored.fields
+                                                                               : NULL};
+    const bool is_same = difference.before != NULL && difference.after != NULL
+                             ? bytes_eq(current.fields, restored.fields)
+                             : difference.before == difference.after;
+    return is_same ? ERR_OK : c->visit(c->context, &difference);
+}
+
+static enum err compare_undone_version(void *context, const struct traffic_version *version)
+{
+    struct rollback_comparison *c = context;
+    return version->number > c->version
+               ? traffic_version_rows(c->txn, version->number, compare_restored_row, c)
+               : ERR_OK;
+}
+
+enum err traffic_rollback_compare(uint64_t version, struct table_txn *txn,
+                                  traffic_difference_fn *visit, void *context)
+{
+    struct rollback_comparison c = {
+        .txn = txn, .version = version, .visit = visit, .context = context};
+    traffic_plan_init(&c.seen);
+    const enum err err = traffic_versions(txn, compare_undone_version, &c);
+    traffic_plan_done(&c.seen);
     return err;
 }
 

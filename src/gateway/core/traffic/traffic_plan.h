@@ -15,6 +15,8 @@ struct traffic_plan {
     struct arena arena;
     struct traffic_planned *first; /* list of the rows in insertion order */
     struct traffic_planned *last;
+    bool turns_acme_off; /* the file says so, and must not keep the stored ACME settings */
+    bool keeps_acme;     /* set by traffic_plan_keep_settings if ACME stays on through it */
 };
 
 struct traffic_planned {
@@ -35,6 +37,11 @@ void traffic_plan_done(struct traffic_plan *plan);
 ERR_CHECKED enum err traffic_plan_add(struct traffic_plan *plan, const struct traffic_planned *row,
                                       uint32_t *ret_line);
 
+/* Completes a file's plan with the stored settings that other commands set: `certificates` and
+ * `guards` if the file lacks them, and the ACME settings if its `certificates` has no `email` or
+ * `directory`. Returns ERR_FULL if the plan is too large, ERR_CORRUPT or ERR_IO. */
+ERR_CHECKED enum err traffic_plan_keep_settings(struct traffic_plan *plan, struct table_txn *txn);
+
 /* A row that differs between the plan and the current configuration. Its slices are valid only
  * during the callback. */
 struct traffic_difference {
@@ -50,6 +57,10 @@ typedef enum err traffic_difference_fn(void *context, const struct traffic_diffe
  * ERR_CORRUPT or ERR_IO. */
 ERR_CHECKED enum err traffic_plan_compare(const struct traffic_plan *plan, struct table_txn *txn,
                                           traffic_difference_fn *visit, void *context);
+
+/* Like traffic_plan_compare, for the differences that a rollback to `version` would make. */
+ERR_CHECKED enum err traffic_rollback_compare(uint64_t version, struct table_txn *txn,
+                                              traffic_difference_fn *visit, void *context);
 
 /* Callback for a row that `version` changed and whose current contents differ from the plan. */
 typedef enum err traffic_taken_fn(void *context, const struct traffic_version *version,

@@ -12,7 +12,7 @@ enum {
     /* Versions of command bodies. Each version number equals the cluster feature level that the
      * body requires. */
     TRAFFIC_BODY_FIRST = APPLY_BODY_VERSION,
-    TRAFFIC_BODY_NEWEST = 4
+    TRAFFIC_BODY_NEWEST = 5
 };
 
 /* A configuration version that is being created. No version is written if `rows` stays 0. */

@@ -8,6 +8,7 @@
 #include "traffic/traffic_table.h"
 
 #include "check/check.h"
+#include "level/level_origin.h"
 #include "traffic/traffic_guard.h"
 #include "traffic/traffic_match.h"
 #include "traffic/traffic_plan.h"
@@ -39,6 +40,7 @@ struct traffic_table {
     uint32_t rule_count;
     uint32_t rules_max;
     uint64_t version;
+    uint32_t origin_level;
     bool has_given;
     bool has_error_pages;
     struct policy policy; /* of all */
@@ -107,7 +109,8 @@ static enum err load_policy(struct traffic_table *table, const struct traffic_ro
     table->has_error_pages = table->has_error_pages || policy->error_pages.count > 0;
     if (err == ERR_BAD_INPUT) {
         refuse(table, &(struct traffic_refused){TABLE_POLICIES, row->key, reason, false, NULL});
-        return ERR_OK; /* *policy is as it was */
+        policy->guards = POLICY_GUARDS_COMBINE; /* the row may have asked for it */
+        return ERR_OK;                          /* the rest of *policy is as it was */
     }
     return err == ERR_OK ? ERR_OK : ERR_CORRUPT;
 }
@@ -333,7 +336,10 @@ enum err traffic_table_build(struct table_txn *txn, struct traffic_table **ret_t
         return err;
     }
     struct traffic_table *table = new_for(&state);
-    err = load_policies(table, txn);
+    err = level_read_origin(txn, &table->origin_level);
+    if (err == ERR_OK) {
+        err = load_policies(table, txn);
+    }
     if (err == ERR_OK) {
         err = traffic_orders(txn, add_order, table);
     }
@@ -368,6 +374,7 @@ static enum err each_planned(const struct traffic_plan *plan, enum table_id id,
 static enum err load_plan(struct traffic_table *table, const struct traffic_plan *plan,
                           struct table_txn *txn)
 {
+    TRY(level_read_origin(txn, &table->origin_level));
     TRY(each_planned(plan, TABLE_POLICIES, load_defaults, table));
     table->others.policy = table->policy;
     compile_auth(table);
@@ -448,6 +455,12 @@ const struct auth_set *traffic_table_auth(const struct traffic_table *table)
 const struct traffic_guard_index *traffic_table_guards(const struct traffic_table *table)
 {
     return table->guards;
+}
+
+bool traffic_table_combines_guards(const struct traffic_table *table)
+{
+    return table->policy.guards == POLICY_GUARDS_COMBINE ||
+           (table->policy.guards == POLICY_GUARDS_AUTO && table->origin_level >= LEVEL_FIFTH);
 }
 
 bool traffic_table_has_error_pages(const struct traffic_table *table)

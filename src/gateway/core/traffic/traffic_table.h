@@ -114,6 +114,8 @@ bool traffic_table_has_given(const struct traffic_table *table);
 const struct auth_set *traffic_table_auth(const struct traffic_table *table);
 /* Returns the index of the table's guards (traffic_guard.h), or NULL if it has none. */
 const struct traffic_guard_index *traffic_table_guards(const struct traffic_table *table);
+/* True if guards of different kinds combine, by the setting `guards` or by the cluster's origin. */
+bool traffic_table_combines_guards(const struct traffic_table *table);
 /* True if any route or policy has custom error pages. */
 bool traffic_table_has_error_pages(const struct traffic_table *table);
 /* Returns the list of rejected routes and policies, or NULL if there are none. */

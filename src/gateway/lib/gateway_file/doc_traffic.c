@@ -3,6 +3,7 @@
 
 #include "doc/doc_row.h"
 #include "gateway_file/doc_auth.h"
+#include "gateway_file/doc_edit.h"
 #include "gateway_file/doc_ports.h"
 #include "gateway_file/doc_shorthand.h"
 #include "http1/http1_path.h"
@@ -222,8 +223,43 @@ static enum err read_policy(struct reading *reading, struct doc *node, struct by
     return err == ERR_OK && !nothing ? plan_row(reading, TABLE_POLICIES, at, key) : err;
 }
 
+static bool is_off(const struct doc *value)
+{
+    bool is_on = true;
+    return value->kind == DOC_TEXT && text_read_flag(value->text, &is_on) == ERR_OK && !is_on;
+}
+
+/* Turns `certificates: off` into an empty section, and takes `acme: off` out of the section. */
+static enum err read_acme_switch(struct reading *reading, struct doc *certificates)
+{
+    if (is_off(certificates)) {
+        doc_edit_make_empty(certificates, DOC_MAP);
+    }
+    const struct doc *acme = doc_find(certificates, "acme");
+    if (acme == NULL) {
+        return ERR_OK;
+    }
+    if (!is_off(acme) || doc_find(certificates, "email") != NULL ||
+        doc_find(certificates, "directory") != NULL) {
+        return refuse(acme, reading->note,
+                      "write either \"acme: off\", or \"email\" or \"directory\" to turn ACME on");
+    }
+    struct doc **link = &certificates->first;
+    while (*link != acme) {
+        link = &(*link)->next;
+    }
+    *link = acme->next;
+    certificates->count--;
+    reading->plan->turns_acme_off = true;
+    return ERR_OK;
+}
+
 static enum err read_defaults(struct reading *reading, struct doc *defaults)
 {
+    struct doc *certificates = doc_edit_find(defaults, "certificates");
+    if (certificates != NULL) {
+        TRY(read_acme_switch(reading, certificates));
+    }
     const struct doc *at = doc_find(defaults, "upstreams");
     at = at != NULL ? at : doc_find(defaults, "at");
     return at != NULL

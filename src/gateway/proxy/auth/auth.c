@@ -128,7 +128,7 @@ bool gw_auth_admits_connection(struct gw_exchange *ex)
 
 /* Returns why the lists of `rule` and of its policy reject the client, or GATEWAY_REASON_NONE. */
 static enum gateway_reason check_address_lists(const struct gw_exchange *ex,
-                                               const struct traffic_rule *rule)
+                                               const struct traffic_rule *rule, uint32_t kinds)
 {
     const struct auth_policy *policy = rule->auth;
     const struct ip_set none = {NULL, 0};
@@ -138,20 +138,22 @@ static enum gateway_reason check_address_lists(const struct gw_exchange *ex,
         &rule->route.allowed,
         policy != NULL && policy->satisfy == AUTH_SATISFY_ALL ? &policy->allowed : &none};
     for (size_t i = 0; i < COUNT_OF(denied); i++) {
-        if (ex->ip_unknown && denied[i]->count + allowed[i]->count > 0) {
+        const struct ip_set *deny = (kinds & ROUTE_GUARD_DENY) != 0 ? denied[i] : &none;
+        const struct ip_set *allow = (kinds & ROUTE_GUARD_ALLOW) != 0 ? allowed[i] : &none;
+        if (ex->ip_unknown && deny->count + allow->count > 0) {
             return GATEWAY_REASON_ADDRESS_UNKNOWN;
         }
-        if (route_networks_contain(denied[i], ex->ip) ||
-            (allowed[i]->count > 0 && !route_networks_contain(allowed[i], ex->ip))) {
+        if (route_networks_contain(deny, ex->ip) ||
+            (allow->count > 0 && !route_networks_contain(allow, ex->ip))) {
             return GATEWAY_REASON_ADDRESS_DENIED;
         }
     }
     return GATEWAY_REASON_NONE;
 }
 
-bool gw_auth_admits_address(struct gw_exchange *ex)
+bool gw_auth_admits_address(struct gw_exchange *ex, uint32_t kinds)
 {
-    const enum gateway_reason reason = check_address_lists(ex, ex->guard);
+    const enum gateway_reason reason = check_address_lists(ex, ex->guard, kinds);
     if (reason != GATEWAY_REASON_NONE) {
         gw_exchange_refuse(ex, reason, NULL);
     }
@@ -228,12 +230,32 @@ static struct gw_identity *verify_credential(struct gw_auth_request *request,
                : identity;
 }
 
+static bool address_suffices(const struct gw_exchange *ex, const struct auth_policy *policy)
+{
+    return policy->satisfy == AUTH_SATISFY_ANY && !ex->ip_unknown &&
+           route_networks_contain(&policy->allowed, ex->ip);
+}
+
+bool gw_auth_admits_certificate(struct gw_exchange *ex, const struct auth_policy *policy,
+                                const struct http1_head *head, const uint8_t *data)
+{
+    if (address_suffices(ex, policy)) {
+        return true;
+    }
+    const struct gw_auth_request request = {.ex = ex, .policy = policy, .head = head, .data = data};
+    struct gw_identity *identity = gw_client_certificate_verify(&request);
+    if (identity == NULL) {
+        return false;
+    }
+    gw_identity_unref(identity);
+    return true;
+}
+
 static struct gw_identity *authenticate(struct gw_auth_request *request,
                                         struct gw_identity *awaited)
 {
     const struct auth_policy *policy = request->policy;
-    request->is_optional = policy->satisfy == AUTH_SATISFY_ANY && !request->ex->ip_unknown &&
-                           route_networks_contain(&policy->allowed, request->ex->ip);
+    request->is_optional = address_suffices(request->ex, policy);
     if (policy->kind != AUTH_FORWARD && policy->kind != AUTH_CERTIFICATE) {
         return verify_credential(request, awaited);
     }

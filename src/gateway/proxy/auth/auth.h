@@ -13,13 +13,18 @@
 
 struct gateway_edge;
 struct gw_exchange;
+struct auth_policy;
 
 /* Applies --gateway-tls-clients to a request that a route would serve: only local callers may use
  * plain HTTP. Returns false if the request was rejected. */
 bool gw_auth_admits_connection(struct gw_exchange *ex);
-/* Applies the address lists of the request's route and of its policy. Returns false if the request
- * was rejected. */
-bool gw_auth_admits_address(struct gw_exchange *ex);
+/* Applies the address lists of `ex->guard` and of its policy, as far as `kinds` has
+ * ROUTE_GUARD_ALLOW and ROUTE_GUARD_DENY. Returns false if the request was rejected. */
+bool gw_auth_admits_address(struct gw_exchange *ex, uint32_t kinds);
+/* Applies a client certificate policy without setting `ex->identity`, which another policy
+ * provides. Returns false if the request was rejected. */
+bool gw_auth_admits_certificate(struct gw_exchange *ex, const struct auth_policy *policy,
+                                const struct http1_head *head, const uint8_t *data);
 /* Applies the route's policy, and sets `ex->identity`. Returns false if the request was rejected or
  * is waiting. */
 bool gw_auth_verify_request(struct gw_exchange *ex, const struct http1_head *head,

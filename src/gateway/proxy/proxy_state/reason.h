@@ -76,7 +76,7 @@
     X(AUTH_UNAVAILABLE, "auth_unavailable", 503,                                                   \
       "the credentials cannot be verified now; try again later")                                   \
     X(AUTH_MISCONFIGURED, "auth_misconfigured", 503,                                               \
-      "the route's authentication policy is not defined, or its secret is unusable")               \
+      "the route's authentication policy is undefined, unusable or conflicts with another one")    \
     X(PATH_AMBIGUOUS, "path_ambiguous", 400,                                                       \
       "a service could read this path as a protected path, or two policies protect it")                           \
     X(HTTPS_REQUIRED, "https_required", 403,                                                       \

@@ -48,6 +48,9 @@ enum gateway_reason gw_guards_refusal(const struct traffic_guards *guards)
     if (guards->is_ambiguous) {
         return GATEWAY_REASON_PATH_AMBIGUOUS;
     }
+    if (guards->conflict != NULL) {
+        return GATEWAY_REASON_AUTH_MISCONFIGURED;
+    }
     return guards->needs_https ? GATEWAY_REASON_HTTPS_REQUIRED : GATEWAY_REASON_NONE;
 }
 
@@ -55,12 +58,16 @@ bool gw_guards_admit(struct gw_exchange *ex, const struct traffic_guards *guards
 {
     const enum gateway_reason reason = gw_guards_refusal(guards);
     if (reason != GATEWAY_REASON_NONE) {
-        gw_exchange_refuse(ex, reason, NULL);
+        gw_exchange_refuse(
+            ex, reason,
+            reason == GATEWAY_REASON_AUTH_MISCONFIGURED
+                ? "the path requires two kinds of credentials; see flotilla route explain"
+                : NULL);
         return false;
     }
     for (uint32_t i = 0; i < guards->count; i++) {
         ex->guard = guards->rules[i];
-        if (!gw_auth_admits_address(ex)) {
+        if (!gw_auth_admits_address(ex, guards->kinds[i])) {
             return false;
         }
     }
@@ -70,7 +77,8 @@ bool gw_guards_admit(struct gw_exchange *ex, const struct traffic_guards *guards
 
 /* A rate limit per client address comes before authentication, so that it also slows guessing. An
  * inherited policy brings that limit along. */
-bool gw_guard_verifies(struct gw_exchange *ex, const struct gw_asked *request)
+bool gw_guard_verifies(struct gw_exchange *ex, const struct traffic_guards *guards,
+                       const struct gw_asked *request)
 {
     const struct route *own = &ex->match.rule->route;
     const struct route *guard = &ex->guard->route;
@@ -79,6 +87,11 @@ bool gw_guard_verifies(struct gw_exchange *ex, const struct gw_asked *request)
     }
     if (guard != own && guard->rate.by == LIMIT_BY_CLIENT &&
         !gw_guard_rate_allows(ex, request->head, request->data)) {
+        return false;
+    }
+    if (guards->certificate_verifier != NULL &&
+        !gw_auth_admits_certificate(ex, guards->certificate_verifier->auth, request->head,
+                                    request->data)) {
         return false;
     }
     return gw_auth_verify_request(ex, request->head, request->data);

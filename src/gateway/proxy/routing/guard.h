@@ -19,6 +19,7 @@ enum gateway_reason gw_guards_refusal(const struct traffic_guards *guards);
 bool gw_guards_admit(struct gw_exchange *ex, const struct traffic_guards *guards);
 /* Checks the credentials for `ex->guard`. Returns false if the request was rejected or is
  * waiting. */
-bool gw_guard_verifies(struct gw_exchange *ex, const struct gw_asked *request);
+bool gw_guard_verifies(struct gw_exchange *ex, const struct traffic_guards *guards,
+                       const struct gw_asked *request);
 
 #endif

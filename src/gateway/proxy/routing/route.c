@@ -356,7 +356,8 @@ static bool follow_route(struct gw_exchange *ex, const struct gw_asked *asked,
     }
     gw_cors_note(ex, head, data);
     gw_gzip_note(ex, head, data);
-    if (gw_cors_preflight(ex, head, data) || (ex->guard != NULL && !gw_guard_verifies(ex, asked))) {
+    if (gw_cors_preflight(ex, head, data) ||
+        (guards != NULL && ex->guard != NULL && !gw_guard_verifies(ex, guards, asked))) {
         return false;
     }
     if (route->to.count > 0) {

@@ -2,7 +2,7 @@
  * describes them for `route explain`. */
 #include "gateway/gateway_mount.h"
 #include "log/log.h"
-#include "traffic/traffic_table.h"
+#include "traffic/traffic_guard.h"
 #include "json/json_out.h"
 
 #include <openssl/crypto.h>
@@ -60,12 +60,26 @@ static void write_networks_json(struct json_out *out, const char *key,
     }
 }
 
-bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule)
+bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule, uint32_t kinds)
 {
     const struct auth_policy *policy = rule->auth;
-    write_networks_json(out, "allow", &rule->route.allow);
-    write_networks_json(out, "deny", &rule->route.deny);
+    const struct shape_list none = {NULL, 0};
+    const bool allows = (kinds & ROUTE_GUARD_ALLOW) != 0;
+    const bool denies = (kinds & ROUTE_GUARD_DENY) != 0;
+    write_networks_json(out, "allow", allows ? &rule->route.allow : &none);
+    write_networks_json(out, "deny", denies ? &rule->route.deny : &none);
     if (rule->route.auth.len == 0) {
+        return true;
+    }
+    if ((kinds & TRAFFIC_GUARD_CREDENTIALS) == 0) {
+        if (policy != NULL) {
+            json_out_field_object(out, "policy_lists");
+            write_networks_json(out, "allow",
+                                allows && policy->satisfy == AUTH_SATISFY_ALL ? &policy->allow
+                                                                              : &none);
+            write_networks_json(out, "deny", denies ? &policy->deny : &none);
+            json_out_object_end(out);
+        }
         return true;
     }
     json_out_key(out, "auth");
@@ -73,8 +87,9 @@ bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule)
     json_out_field_bytes(out, "policy", rule->route.auth);
     json_out_field_str(out, "kind", policy != NULL ? auth_kind_name(policy->kind) : "undefined");
     if (policy != NULL) {
-        write_networks_json(out, "allow", &policy->allow);
-        write_networks_json(out, "deny", &policy->deny);
+        write_networks_json(out, "allow",
+                            allows || policy->satisfy == AUTH_SATISFY_ANY ? &policy->allow : &none);
+        write_networks_json(out, "deny", denies ? &policy->deny : &none);
         if (policy->satisfy == AUTH_SATISFY_ANY) {
             json_out_field_str(out, "satisfy", "any");
         }

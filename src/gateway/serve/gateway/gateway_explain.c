@@ -255,18 +255,25 @@ static void show_mirrors(struct json_out *out, const struct shape_list *mirrors)
 static void show_guards(struct json_out *out, const struct gateway_edge *edge,
                         const struct traffic_rule *rule, const struct traffic_guards *guards)
 {
-    bool is_usable = gateway_auth_explain(out, rule);
+    bool is_usable = gateway_auth_explain(out, rule, UINT32_MAX);
     json_out_key(out, "inherited_guards");
     json_out_array(out);
     for (uint32_t i = 0; i < guards->count; i++) {
         if (guards->rules[i] != rule) {
             json_out_object(out);
             json_out_field_bytes(out, "route", guards->rules[i]->route.id);
-            is_usable = gateway_auth_explain(out, guards->rules[i]) && is_usable;
+            if (guards->kinds[i] != UINT32_MAX) {
+                char kinds[TRAFFIC_GUARD_KINDS_TEXT_MAX];
+                json_out_field_str(out, "only", traffic_guard_kinds_text(guards->kinds[i], kinds));
+            }
+            is_usable = gateway_auth_explain(out, guards->rules[i], guards->kinds[i]) && is_usable;
             json_out_object_end(out);
         }
     }
     json_out_array_end(out);
+    if (guards->conflict != NULL) {
+        json_out_field_bytes(out, "conflicting_guard", guards->conflict->route.id);
+    }
     if (gw_guards_refusal(guards) != GATEWAY_REASON_NONE) {
         show_refusal(out, edge, gw_guards_refusal(guards), NULL);
     } else if (!is_usable) {

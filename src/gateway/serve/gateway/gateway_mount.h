@@ -11,6 +11,7 @@
 #include "gateway/gateway_certificates.h"
 #include "loop/loop.h"
 #include "node/node.h"
+#include "problem_monitor/problem_monitor.h"
 #include "web/web.h"
 
 struct json_out;
@@ -60,7 +61,7 @@ void gateway_mount_door(struct gateway_mount *mount, struct web *web);
 void gateway_explain(const struct web_ask *ask);
 /* Writes the fields that describe a route's access control. Returns false if the route rejects
  * every request, because its policy is unusable. */
-bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule);
+bool gateway_auth_explain(struct json_out *out, const struct traffic_rule *rule, uint32_t kinds);
 /* Reads the secrets of a new table's authentication policies, and logs the unreadable ones. */
 void gateway_auth_open(struct traffic_table *table, const struct secret_source *source,
                        struct table_txn *txn);
@@ -105,6 +106,10 @@ struct gateway_traffic {
     void (*on_first)(void *self);
     void *on_first_self;
     bool told_first;
+    struct problem_source problems;
+    /* The first routes that lift a guard, as text: in the table being built, and in use. */
+    struct err_note built_lifted;
+    struct err_note lifted;
 };
 
 /* Starts following the gateway configuration. Call it on the thread of `traffic->duties`.

@@ -9,13 +9,14 @@
 #include "loop/loop.h"
 #include "mem/mem.h"
 #include "routing/https.h"
-#include "traffic/traffic_table.h"
+#include "traffic/traffic_guard.h"
 
 #include <string.h>
 
 #define ONCE_MORE CLK_MS(100)
 
 enum {
+    LIFTED_LISTED = 5,
     REFUSED_TOLD = 20 /* of a version */
 };
 
@@ -63,6 +64,36 @@ static void deliver_to_all(struct gateway_traffic *traffic)
     }
 }
 
+/* Names the first routes that lift a guard of a broader route. */
+static struct err_note list_lifted_guards(const struct traffic_table *table)
+{
+    struct err_note list = {""};
+    uint32_t count = 0;
+    for (uint32_t i = 0; i < traffic_table_rules(table) && count <= LIFTED_LISTED; i++) {
+        const struct traffic_rule *rule = traffic_table_rule(table, i);
+        struct traffic_guard_mismatch mismatch;
+        if (!traffic_guards_find_mismatch(table, rule, &mismatch) || mismatch.is_conflict) {
+            continue;
+        }
+        const struct err_note before = list;
+        const struct bytes id = ++count <= LIFTED_LISTED ? rule->route.id : BYTES_LITERAL("...");
+        (void)err_note_set(&list, ERR_OK, "%s%s%.*s", before.text, count > 1 ? ", " : "",
+                           BYTES_PRINT(id));
+    }
+    return list;
+}
+
+static enum err collect_problems(struct problem_source *source, struct problem_list *found)
+{
+    const struct gateway_traffic *traffic = CONTAINER_OF(source, struct gateway_traffic, problems);
+    if (traffic->lifted.text[0] != '\0') {
+        problem_add(found,
+                    &(struct problem){.code = PROBLEM_GUARD_LIFTED,
+                                      .params = {PROBLEM_STRING("routes", traffic->lifted.text)}});
+    }
+    return ERR_OK;
+}
+
 /* On the other thread. */
 static void build(struct node_look *look, struct table_txn *txn)
 {
@@ -78,6 +109,7 @@ static void build(struct node_look *look, struct table_txn *txn)
     }
     if (traffic->err == ERR_OK) {
         gateway_auth_open(traffic->built, &traffic->secrets, txn);
+        traffic->built_lifted = list_lifted_guards(traffic->built);
     }
 }
 
@@ -138,6 +170,7 @@ static void built(struct node_look *look, enum err err)
     traffic->building = false;
     err = err == ERR_OK ? traffic->err : err;
     if (err == ERR_OK) {
+        traffic->lifted = traffic->built_lifted;
         tell_refused(traffic);
         deliver_to_all(traffic);
     } else {
@@ -254,6 +287,8 @@ enum err gateway_traffic_follow(struct gateway_traffic *traffic)
         err = node_watch_add(edge, &traffic->secrets_watch, TABLE_SEALED, (struct bytes){NULL, 0},
                              true);
     }
+    traffic->problems = (struct problem_source){.name = "routes", .collect = collect_problems};
+    problem_source_register(node_edge_node(edge), &traffic->problems);
     node_listen(edge, &traffic->listener);
     changed(traffic);
     catch_up(traffic);
@@ -271,6 +306,7 @@ void gateway_traffic_leave(struct gateway_traffic *traffic)
         node_watch_remove(edge, &traffic->watches[i]);
     }
     node_watch_remove(edge, &traffic->secrets_watch);
+    problem_source_remove(node_edge_node(edge), &traffic->problems);
     node_unlisten(edge, &traffic->listener);
     node_look_stop(&traffic->look);
     gateway_hosts_free(traffic->built_hosts);

@@ -6,6 +6,8 @@
  *                          ?if-version=N: only if it is the newest. "takes_back": what was changed
  *                          after the version that the file's first line names, and is not in it
  *                          "drops_scheme": the routes whose `match` has an ignored scheme
+ *                          "weakens": a sentence for each protection that the changes weaken
+ *   GET gateway?rollback=N {"weakens"} of a rollback to version N
  *   GET gateway/versions   {"version", "versions": [..]}, the newest last
  *   PUT gateway/version    {"to": N}: everything as it was in that version */
 #include "api/api_look.h"
@@ -14,6 +16,7 @@
 #include "gateway_file/doc_traffic.h"
 #include "text/text.h"
 #include "traffic/traffic_show.h"
+#include "traffic/traffic_weakening.h"
 #include "web/web_json.h"
 
 enum {
@@ -50,6 +53,30 @@ static enum err show_warnings(struct api_look *look, struct table_txn *txn)
     return out.err;
 }
 
+static enum err show_weakened(void *out, const struct traffic_difference *difference)
+{
+    traffic_show_weakened(difference, out);
+    return ERR_OK;
+}
+
+static enum err show_rollback(struct api_look *look, struct table_txn *txn)
+{
+    struct json_out out;
+    struct bytes given;
+    uint64_t version = 0;
+    if (!web_param(&look->ask, "rollback", &given) || text_parse_u64(given, &version) != ERR_OK) {
+        return ERR_BAD_INPUT;
+    }
+    json_out_init(&out, look->ask.http->out, web_flag(&look->ask, "pretty"));
+    json_out_object(&out);
+    json_out_key(&out, "weakens");
+    json_out_array(&out);
+    TRY(traffic_rollback_compare(version, txn, show_weakened, &out));
+    json_out_array_end(&out);
+    json_out_object_end(&out);
+    return out.err;
+}
+
 static void answer_file(struct api_look *look)
 {
     if (look->err != ERR_OK) {
@@ -73,6 +100,8 @@ static void get(const struct web_ask *ask)
         look->consistency = web_flag(ask, "stale") ? NODE_STALE : NODE_CONSISTENT;
         look->work = web_flag(ask, "yaml") ? show_yaml : show_json;
         look->work = web_flag(ask, "warnings") ? show_warnings : look->work;
+        struct bytes version;
+        look->work = web_param(ask, "rollback", &version) ? show_rollback : look->work;
         look->answer = answer_file;
         buf_clear(ask->http->out);
         api_look_start(look);
@@ -199,6 +228,17 @@ static void show_dropped_schemes(const struct traffic_plan *plan, struct json_ou
     }
 }
 
+static enum err show_protections(const struct traffic_plan *plan, struct table_txn *txn,
+                                 struct json_out *out)
+{
+    json_out_field_bool(out, "keeps_acme", plan->keeps_acme);
+    json_out_key(out, "weakens");
+    json_out_array(out);
+    TRY(traffic_plan_compare(plan, txn, show_weakened, out));
+    json_out_array_end(out);
+    return ERR_OK;
+}
+
 static enum err check_version(const struct file_put *put, struct err_note *note)
 {
     uint64_t wanted = 0;
@@ -225,6 +265,9 @@ static enum err compare(struct api_look *look, struct table_txn *txn)
     traffic_plan_init(&plan);
     enum err err = doc_traffic(buf_bytes(&put->text), level, &plan, &look->note);
     if (err == ERR_OK) {
+        err = traffic_plan_keep_settings(&plan, txn);
+    }
+    if (err == ERR_OK) {
         err = traffic_state(txn, &state);
     }
     if (err == ERR_OK) {
@@ -248,6 +291,9 @@ static enum err compare(struct api_look *look, struct table_txn *txn)
     }
     json_out_array_end(&put->out);
     show_dropped_schemes(&plan, &put->out);
+    if (err == ERR_OK) {
+        err = show_protections(&plan, txn, &put->out);
+    }
     uint64_t since = version_of(buf_bytes(&put->text));
     if (err == ERR_OK && since > 0 && since < put->version) {
         err = show_all_taken(&plan, txn, since, &put->out);

@@ -1,5 +1,5 @@
 /* Reports the risks of a gateway configuration: open routes into the protected paths of a service,
- * routes whose authentication policy is not defined, and conditions on headers that clients cannot
+ * guards that lift or contradict each other, routes whose policy is not defined, and conditions on headers that clients cannot
  * set. */
 #include "gateway_api/gateway_api.h"
 #include "tls/tls_peer.h"
@@ -58,6 +58,26 @@ static void write_header_warnings(const struct auth_set *set, const struct route
     }
 }
 
+static void write_guard_warnings(const struct traffic_table *table, struct json_out *out)
+{
+    json_out_key(out, "guard_warnings");
+    json_out_array(out);
+    for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
+        const struct traffic_rule *rule = traffic_table_rule(table, i);
+        struct traffic_guard_mismatch mismatch;
+        char kinds[TRAFFIC_GUARD_KINDS_TEXT_MAX];
+        if (traffic_guards_find_mismatch(table, rule, &mismatch)) {
+            json_out_object(out);
+            json_out_field_bytes(out, "route", rule->route.id);
+            json_out_field_bytes(out, "guarded_by", mismatch.guard->route.id);
+            json_out_field_str(out, mismatch.is_conflict ? "conflicts" : "lifts",
+                               traffic_guard_kinds_text(mismatch.kinds, kinds));
+            json_out_object_end(out);
+        }
+    }
+    json_out_array_end(out);
+}
+
 static bool is_malformed_ca_pem(struct bytes pem)
 {
     struct tls_ca_list *authorities = pem.len > 0 ? tls_ca_list_parse(pem) : NULL;
@@ -108,6 +128,7 @@ enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *t
         write_header_warnings(set, &traffic_table_rule(table, i)->route, out);
     }
     json_out_array_end(out);
+    write_guard_warnings(table, out);
     const enum err result = plan != NULL ? validate_auth_policy_ca_pems(set, note) : ERR_OK;
     traffic_table_free(table);
     return result;

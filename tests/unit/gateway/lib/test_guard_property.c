@@ -1,5 +1,5 @@
 /* A property test: for random route tables and request spellings, no request without credentials
- * reaches a resource that a route protects.
+ * reaches a resource that a route protects. If guards combine, no guard removes one of another kind.
  *
  * The judge shares no code with the search for guards. It has a model of each common back end,
  * which maps a path to a resource, and it treats a pattern as the set of the resources that it
@@ -45,6 +45,16 @@ static const char *const CONDITIONS[] = {"",
                                          "query: {v: 1}, "};
 static const char *const GUARDS[] = {
     "", "", "", "public: true, ", "auth: p, ", "auth: q, ", "allow: 10.0.0.1, "};
+static const char *const COMBINED_GUARDS[] = {"",
+                                              "auth: p, ",
+                                              "auth: q, ",
+                                              "auth: key, ",
+                                              "auth: mtls, ",
+                                              "allow: 10.0.0.1, ",
+                                              "allow: 10.0.0.1, auth: p, ",
+                                              "deny: 10.0.0.2, ",
+                                              "auth: key, skip_guards: auth, ",
+                                              "auth: p, skip_guards: [allow, deny, https], "};
 
 #define PICK(rnd, array) ((array)[rnd_below(rnd, COUNT_OF(array))])
 #define FORMAT(dest, ...)                                                                          \
@@ -186,6 +196,7 @@ struct model_route {
 struct model {
     struct model_route routes[ROUTES_MAX];
     size_t count;
+    bool combines;
     struct buf file;
 };
 
@@ -202,7 +213,7 @@ static void add_route(struct model *model, struct rnd *rnd)
     const char *rewrite = "";
     *route = (struct model_route){.host = PICK(rnd, HOSTS), .added = ""};
     route->conditions = PICK(rnd, CONDITIONS);
-    route->guard = PICK(rnd, GUARDS);
+    route->guard = model->combines ? PICK(rnd, COMBINED_GUARDS) : PICK(rnd, GUARDS);
     route->service = rnd_below(rnd, 4) == 0 ? "other" : "app";
     if (strncmp(pattern, "/api/", strlen("/api/")) == 0 && rnd_below(rnd, 2) == 0) {
         rewrite = "rewrite: {strip: /api}, ";
@@ -337,20 +348,30 @@ struct request_totals {
     uint64_t inherited; /* protected requests that an open route won, and that did not pass */
 };
 
+static struct traffic_table *make_table(struct model *model, struct rnd *rnd)
+{
+    buf_init(&model->file, 4096);
+    assert_int_equal(
+        buf_printf(
+            &model->file,
+            "guards: %s\nauth: {p: {forward: {service: s}}, q: {forward: {service: s}}, "
+            "key: {key: {keys: {a: 'secret:a'}}}, mtls: {client_certificate: {ca_pem: "
+            "\"-----BEGIN CERTIFICATE-----\\nAA==\\n-----END CERTIFICATE-----\\n\"}}}\nroutes:\n",
+            model->combines ? "combine" : "replace"),
+        ERR_OK);
+    for (uint64_t left = rnd_range(rnd, 2, ROUTES_MAX); left > 0; left--) {
+        add_route(model, rnd);
+    }
+    assert_int_equal(buf_append(&model->file, BYTES_LITERAL("\0")), ERR_OK);
+    return traffic_text_table((const char *)model->file.data);
+}
+
 static void check_random_table(uint64_t seed, struct request_totals *totals)
 {
     struct rnd rnd;
     struct model model = {.count = 0};
     rnd_init(&rnd, seed);
-    buf_init(&model.file, 4096);
-    assert_int_equal(buf_printf(&model.file, "auth: {p: {forward: {service: s}}, q: {forward: "
-                                             "{service: s}}}\nroutes:\n"),
-                     ERR_OK);
-    for (uint64_t left = rnd_range(&rnd, 2, ROUTES_MAX); left > 0; left--) {
-        add_route(&model, &rnd);
-    }
-    assert_int_equal(buf_append(&model.file, BYTES_LITERAL("\0")), ERR_OK);
-    struct traffic_table *table = traffic_text_table((const char *)model.file.data);
+    struct traffic_table *table = make_table(&model, &rnd);
     for (int i = 0; i < REQUESTS_PER_TABLE; i++) {
         struct request request;
         struct guard_outcome verdict;
@@ -371,6 +392,138 @@ static void check_random_table(uint64_t seed, struct request_totals *totals)
     }
     traffic_table_free(table);
     buf_done(&model.file);
+}
+
+/* ---- guards that combine --------------------------------------------------------------------- */
+
+/* A kind of guard: how a route of the model has it, and its name in `skip_guards`. */
+struct guard_kind {
+    const char *text, *other_text, *skipped_as;
+};
+
+static const struct guard_kind KINDS[] = {{"allow:", "allow:", "allow"},
+                                          {"deny:", "deny:", "deny"},
+                                          {"auth: p", "auth: q", "auth"},
+                                          {"auth: key", "auth: key", "auth"},
+                                          {"auth: mtls", "auth: mtls", "auth"}};
+
+static const struct model_route *model_of(const struct model *model,
+                                          const struct traffic_rule *rule)
+{
+    return &model->routes[rule->route.id.data[1] - '0'];
+}
+
+static bool has_kind(const struct model_route *route, const struct guard_kind *kind)
+{
+    return strstr(route->guard, kind->text) != NULL ||
+           strstr(route->guard, kind->other_text) != NULL;
+}
+
+static bool is_enforced(const struct model *model, const struct traffic_guards *guards,
+                        const struct model_route *guard, const struct guard_kind *kind)
+{
+    for (uint32_t i = 0; i < guards->count; i++) {
+        const struct traffic_rule *rule = guards->rules[i];
+        const struct model_route *route = model_of(model, rule);
+        bool applies = rule == guards->verifier || rule == guards->certificate_verifier;
+        if (kind == &KINDS[0]) {
+            applies = (guards->kinds[i] & ROUTE_GUARD_ALLOW) != 0;
+        } else if (kind == &KINDS[1]) {
+            applies = (guards->kinds[i] & ROUTE_GUARD_DENY) != 0 && route == guard;
+        }
+        if (applies && has_kind(route, kind)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* True if a route for the request, within the paths of `guard`, says that it skips the kind. */
+static bool is_skipped(const struct model *model, const struct request *request, const char *path,
+                       const struct model_route *guard, const char *kind)
+{
+    for (size_t i = 0; i < model->count; i++) {
+        const struct model_route *route = &model->routes[i];
+        const char *skipped = strstr(route->guard, "skip_guards");
+        const char *pattern = known.texts[route->outer];
+        if (route != guard && skipped != NULL && strstr(skipped, kind) != NULL &&
+            host_matches(route->host, request->host) && is_subset(route->outer, guard->outer) &&
+            pattern_matches(pattern, strcmp(path, "/") == 0 ? "" : path)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool guards_request(const struct model_route *guard, const struct model_route *winner,
+                           const struct request *request, const char *path)
+{
+    const bool is_other_site =
+        strcmp(guard->service, winner->service) != 0 && !host_matches(winner->host, guard->host);
+    if (guard->guard[0] == '\0' || is_other_site || !host_matches(guard->host, request->host) ||
+        (request->only_reads && strstr(guard->conditions, "POST") != NULL)) {
+        return false;
+    }
+    for (size_t i = 0; i < COUNT_OF(BACKENDS); i++) {
+        char resource[TEXT_MAX];
+        find_resource(&BACKENDS[i], path, resource);
+        if (pattern_matches(known.texts[guard->outer], resource)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns a kind of `guard` that a request which the gateway does not refuse is spared, or NULL. */
+static const char *find_lifted_kind(const struct model *model, const struct request *request,
+                                    const struct guard_outcome *verdict,
+                                    const struct model_route *guard)
+{
+    for (const struct guard_kind *kind = KINDS; kind < KINDS + COUNT_OF(KINDS); kind++) {
+        if (has_kind(guard, kind) && !is_enforced(model, &verdict->guards, guard, kind) &&
+            !is_skipped(model, request, verdict->path, guard, kind->skipped_as)) {
+            return kind->text;
+        }
+    }
+    const bool lacks_https =
+        strstr(guard->conditions, "https") != NULL && strstr(request->line, " http:") != NULL;
+    return lacks_https && !is_skipped(model, request, verdict->path, guard, "https") ? "https"
+                                                                                     : NULL;
+}
+
+/* Returns the number of requests that passed with the guards of several routes. */
+static uint64_t check_random_combining_table(uint64_t seed)
+{
+    struct rnd rnd;
+    struct model model = {.combines = true};
+    uint64_t combined = 0;
+    rnd_init(&rnd, seed);
+    struct traffic_table *table = make_table(&model, &rnd);
+    for (int i = 0; i < REQUESTS_PER_TABLE; i++) {
+        struct request request;
+        struct guard_outcome verdict;
+        const struct traffic_guards *guards = &verdict.guards;
+        make_request(&rnd, &request);
+        if (!guard_rig_request(table, request.line, &verdict) || guards->count == 0 ||
+            guards->is_ambiguous || guards->needs_https || guards->conflict != NULL) {
+            continue;
+        }
+        const struct model_route *winner = model_of(&model, verdict.match.rule);
+        for (const struct model_route *at = model.routes; at < model.routes + model.count; at++) {
+            const char *lifted = guards_request(at, winner, &request, verdict.path)
+                                     ? find_lifted_kind(&model, &request, &verdict, at)
+                                     : NULL;
+            if (lifted != NULL) {
+                fail_msg("seed %llu: %s is spared \"%s\" of r%td by r%td\n%s",
+                         (unsigned long long)seed, request.line, lifted, at - model.routes,
+                         winner - model.routes, (const char *)model.file.data);
+            }
+        }
+        combined += guards->count > 1 ? 1 : 0;
+    }
+    traffic_table_free(table);
+    buf_done(&model.file);
+    return combined;
 }
 
 static uint64_t number_from_env(const char *variable, uint64_t otherwise)
@@ -396,10 +549,25 @@ static void no_request_without_credentials_reaches_a_protected_resource(void **s
                 (totals.open > 4 * tables && totals.inherited > tables / 4));
 }
 
+static void no_guard_removes_a_guard_of_another_kind(void **state)
+{
+    (void)state;
+    const uint64_t first = number_from_env("FLOTILLA_TEST_SEED", 1);
+    const uint64_t tables = number_from_env("FLOTILLA_TEST_TABLES", TABLES_DEFAULT);
+    uint64_t combined = 0;
+    for (uint64_t i = 0; i < tables; i++) {
+        combined += check_random_combining_table(first + i);
+    }
+    print_message("%llu tables: %llu requests passed the guards of several routes\n",
+                  (unsigned long long)tables, (unsigned long long)combined);
+    assert_true(tables < TABLES_DEFAULT || combined > tables / 2);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(no_request_without_credentials_reaches_a_protected_resource),
+        cmocka_unit_test(no_guard_removes_a_guard_of_another_kind),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

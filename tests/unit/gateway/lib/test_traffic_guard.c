@@ -5,8 +5,11 @@
 
 #include <stdio.h>
 
-#define POLICIES "auth: {p: {forward: {service: login}}, q: {forward: {service: login}}}\n"
-#define SITE     "{id: site, match: /*, to: app}, "
+#define POLICIES                                                                                   \
+    "auth: {p: {forward: {service: login}}, q: {forward: {service: login}}, "                      \
+    "key: {key: {keys: {a: 'secret:a'}}}, office: {forward: {service: login}, allow: 10.0.0.1}}\n"
+#define COMBINE "guards: combine"
+#define SITE    "{id: site, match: /*, to: app}, "
 
 /* A request and its outcome: "open", a refusal, or the IDs of its guards. */
 struct guard_example {
@@ -28,6 +31,8 @@ static void describe_outcome(const struct guard_outcome *verdict, struct buf *to
     struct writer w = writer_of_cleared_buf(to);
     if (guards->blocker != NULL) {
         write_raw(&w, BYTES_LITERAL("blocked"));
+    } else if (guards->conflict != NULL) {
+        write_raw(&w, BYTES_LITERAL("conflict"));
     } else if (guards->is_ambiguous || guards->needs_https) {
         write_raw(&w, bytes_of_str(guards->is_ambiguous ? "ambiguous" : "https"));
     } else if (guards->count == 0) {
@@ -36,6 +41,11 @@ static void describe_outcome(const struct guard_outcome *verdict, struct buf *to
         for (uint32_t i = 0; i < guards->count; i++) {
             write_raw(&w, bytes_of_str(i > 0 ? " " : ""));
             write_raw(&w, guards->rules[i]->route.id);
+            if (guards->kinds[i] != UINT32_MAX) {
+                char kinds[TRAFFIC_GUARD_KINDS_TEXT_MAX];
+                write_u8(&w, ':');
+                write_raw(&w, bytes_of_str(traffic_guard_kinds_text(guards->kinds[i], kinds)));
+            }
         }
     }
     assert_int_equal(w.err, ERR_OK);
@@ -276,6 +286,71 @@ static void only_open_exceptions_at_the_same_service_get_a_warning(void **state)
     traffic_table_free(table);
 }
 
+/* clang-format off */
+static void a_guard_keeps_the_other_kinds_of_broader_guards(void **state)
+{
+    (void)state;
+    EXPECT_WITH(COMBINE, "{id: g, match: h/*, to: app, allow: 10.0.0.1, deny: 10.0.0.2},"
+                "{id: admin, match: h/admin/*, to: other, auth: p}, {id: own, match: h/own/*, to: app, allow: 10.0.0.3},"
+                "{id: skips, match: h/skips/*, to: app, auth: p, skip_guards: [allow, deny]},"
+                "{id: pub, match: h/pub/*, to: app, deny: 10.0.0.3, public: true}, {id: open, match: h/open, to: app},"
+                "{id: header, match: h/admin/*, headers: {X-V: 1}, to: other}",
+                {"GET http://h/admin/x", "admin g:allow, deny"}, {"GET http://h/admin/x X-V:1", "admin g:allow, deny"},
+                {"GET http://h/own/x", "own g:deny"},            {"GET http://h/skips/x", "skips"},
+                {"GET http://h/pub/x", "pub"},                   {"GET http://h/open", "open"});
+    EXPECT_WITH(COMBINE, "{id: g, match: /*, scheme: https, to: app, auth: office},"
+                "{id: same, match: /same/*, to: app, auth: p}, {id: key, match: /key/*, to: app, auth: key},"
+                "{id: deny, match: /deny/*, to: app, deny: 10.0.0.2}, {id: hook, match: /hook, to: app, skip_guards: auth}",
+                {"GET https://h/same/x", "same g:allow"},       {"GET http://h/same/x", "https"},
+                {"GET https://h/deny/x", "deny g:allow, auth"}, {"GET https://h/key/x", "conflict"},
+                {"GET https://h/hook", "g:allow"});
+}
+
+static void the_nearest_guard_of_a_kind_applies(void **state)
+{
+    (void)state;
+    EXPECT_WITH(COMBINE, "{id: g, match: /*, to: app, allow: 10.0.0.1}, {id: near, match: /a/*, to: app, allow: 10.0.0.2},"
+                "{id: a, match: /a/b/*, to: app, auth: p}, {id: skips, match: /s/*, to: app, auth: p, skip_guards: allow},"
+                "{id: s, match: /s/b/*, to: app, auth: q}, {id: post, match: /p/*, methods: POST, to: app, allow: 10.0.0.3},"
+                "{id: p, match: /p/b/*, to: app, auth: p}, {id: site, match: other.test/a/b/*, to: other, auth: p}",
+                {"GET http://h/a/b/c", "a near:allow"}, {"GET http://h/s/b/c", "s"},
+                {"GET http://h/p/b/c", "p g:allow"},    {"POST http://h/p/b/c", "p post:allow"},
+                {"GET http://other.test/a/b/c", "site"});
+}
+
+/* Returns what is wrong with the route "a": the kinds that it lifts, "conflict", or "". */
+static const char *describe_mismatch(const char *mode, const char *guard, char text[TRAFFIC_GUARD_KINDS_TEXT_MAX])
+{
+    char routes[256];
+    struct traffic_guard_mismatch mismatch;
+    assert_in_range(snprintf(routes, sizeof(routes), "{id: a, match: h/admin/*, to: app, %s},"
+                             "{id: g, match: h/*, to: app, auth: office}", guard), 1, sizeof(routes) - 1);
+    struct traffic_table *table = build_table(mode, routes);
+    const bool is_found = traffic_guards_find_mismatch(table, traffic_table_rule(table, 0), &mismatch);
+    traffic_table_free(table);
+    if (!is_found) {
+        return "";
+    }
+    return mismatch.is_conflict ? "conflict" : traffic_guard_kinds_text(mismatch.kinds, text);
+}
+
+static void an_older_cluster_keeps_its_behavior_and_gets_a_warning(void **state)
+{
+    (void)state;
+    char text[TRAFFIC_GUARD_KINDS_TEXT_MAX];
+    EXPECT("{id: g, match: h/*, to: app, allow: 10.0.0.1}, {id: admin, match: h/admin/*, to: app, auth: p}",
+           {"GET http://h/admin/x", "admin"});
+    assert_string_equal(describe_mismatch("", "auth: p", text), "allow");
+    assert_string_equal(describe_mismatch("", "auth: key", text), "allow, auth");
+    assert_string_equal(describe_mismatch("", "auth: p, allow: 10.0.0.2", text), "");
+    assert_string_equal(describe_mismatch("", "auth: p, skip_guards: allow", text), "");
+    assert_string_equal(describe_mismatch("guards: replace", "auth: p", text), "");
+    assert_string_equal(describe_mismatch(COMBINE, "auth: p", text), "");
+    assert_string_equal(describe_mismatch(COMBINE, "auth: key", text), "conflict");
+}
+
+/* clang-format on */
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -294,6 +369,9 @@ int main(void)
         cmocka_unit_test(a_guard_protects_its_paths_at_its_service),
         cmocka_unit_test(a_fixed_refusal_takes_the_other_spellings_of_its_path),
         cmocka_unit_test(only_open_exceptions_at_the_same_service_get_a_warning),
+        cmocka_unit_test(a_guard_keeps_the_other_kinds_of_broader_guards),
+        cmocka_unit_test(the_nearest_guard_of_a_kind_applies),
+        cmocka_unit_test(an_older_cluster_keeps_its_behavior_and_gets_a_warning),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -190,7 +190,7 @@ def a_failing_certificate_order_is_reported(world, tab):
         tab.click("new.example has no certificate")
         tab.see_row("certificates", "new.example", "pending", "the directory request to the CA failed")
     finally:
-        world.must("PUT", "/v1/flotilla/gateway", before)
+        world.must("PUT", "/v1/flotilla/gateway", f"{before}certificates: off\n")
 
 
 def without_a_quorum_the_missing_nodes_are_reported(world, tab):
