@@ -20,6 +20,7 @@ rows = {
   'wire_node_down': {'timeout': 900, 'priority': 1},
   'wire_offsite': {'timeout': 900, 'priority': 1},
   'wire_operator_commands': {},
+  'wire_replaced_settings': {},
   'wire_problems': {'timeout': 600},
   'wire_production': {'timeout': 600},
   'wire_production_upgrade': {'tags': ['released'], 'timeout': 600},

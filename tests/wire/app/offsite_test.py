@@ -309,6 +309,8 @@ def the_next_backup_clears_the_problem_and_deletes_old_backups():
     wait_until("the problem is gone", lambda: "backup_failed" not in problem_codes(first), 60, 0.2)
     snapshots = list((first.home.parent / "vault/files/repository/snapshots").iterdir())
     check(len(snapshots) == 7, f"expected a main snapshot, two volumes, two nodes' logs and the other cluster's two, but found {len(snapshots)}")
+    status = first.take_scheduled_backup()
+    check((status["keep"], status["logs"], status["error"]) == (1, True, ""), f"scheduling again has changed the settings: {status}")
 
 
 def one_command_restores_the_cluster_on_machines_with_other_addresses():

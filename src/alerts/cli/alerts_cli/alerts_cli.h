@@ -65,6 +65,12 @@ int cli_silences_rm(const struct cli_work *work);
 int cli_alerts_read_pages(const struct cli_work *work, const char *target, bool is_quiet,
                           json_t **ret_json);
 
+/* Returns the rule or receiver with this name in the array `rows`, or NULL. */
+const json_t *cli_alerts_find_named(const json_t *rows, const char *name);
+/* Warns if --receiver or --webhook replaces the destination of the rule `stored`, which may be
+ * NULL. */
+void cli_warn_of_dropped_receiver(const struct cli_work *work, const json_t *stored);
+
 /* Chooses the names of imported rules, so that a rule replaces its earlier version and no other. */
 struct cli_rule_names {
     json_t *by_title;    /* arrays of the stored rules that no imported rule has replaced yet */

@@ -377,6 +377,37 @@ static const char *make_list(const struct flag_texts *items, struct buf *ret_tex
     return to.err == ERR_OK ? (const char *)ret_text->data : NULL;
 }
 
+/* Warns if `given` replaces a setting of `stored` that decides who gets alerts. */
+static void warn_if_replaced(const struct cli_work *work, const json_t *stored, const char *key,
+                             const char *given)
+{
+    const char *before = client_text(stored, key);
+    if (given != NULL && before[0] != '\0' && strcmp(before, given) != 0) {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "warning: \"%s\" of receiver %s was %s, and is replaced", key,
+                          work->words.at[0], before);
+    }
+}
+
+static int put_receiver(const struct cli_work *work,
+                        const struct cli_alerts_json_body_field *fields)
+{
+    json_t *all = NULL;
+    /* The server keeps the settings, so a failed read costs only the warnings. */
+    (void)cli_alerts_read_pages(work, ALERTS_PATH "?stale&limit_alerts=0", true, &all);
+    const json_t *stored =
+        cli_alerts_find_named(json_object_get(all, "receivers"), work->words.at[0]);
+    const int code = cli_alerts_send_json(work, HTTP1_METHOD_PUT, ALERTS_PATH "/receivers/",
+                                          work->words.at[0], fields);
+    for (size_t i = 0; code == CLIENT_OK && fields[i].key != NULL; i++) {
+        if (strcmp(fields[i].key, "matchers") == 0 || strcmp(fields[i].key, "to") == 0) {
+            warn_if_replaced(work, stored, fields[i].key, fields[i].value);
+        }
+    }
+    json_decref(all);
+    return code;
+}
+
 int cli_receivers_set(const struct cli_work *work)
 {
     const struct alerts_cli_options *options = alerts_cli_options_of(work);
@@ -406,8 +437,7 @@ int cli_receivers_set(const struct cli_work *work)
         }
     }
     if (code == CLIENT_OK) {
-        code = cli_alerts_send_json(work, HTTP1_METHOD_PUT, ALERTS_PATH "/receivers/",
-                                    work->words.at[0], fields);
+        code = put_receiver(work, fields);
     }
     for (size_t i = 0; i < COUNT_OF(credentials); i++) {
         buf_done(&credentials[i]);

@@ -2,8 +2,8 @@
  * fires when it returns a result. */
 #include "alert_rules/rule.h"
 #include "alerts_cli/alerts_cli.h"
+#include "json_in/json_in.h"
 #include "text/text.h"
-#include "json/json_out.h"
 
 #include <stdio.h>
 
@@ -113,28 +113,49 @@ int cli_rules_ls(const struct cli_work *work)
     return code;
 }
 
-/* Converts NAME=VALUE arguments to a JSON object in `scratch`. `*ret_json` is borrowed from
- * `scratch`, and stays unchanged if there are no arguments. */
-static int name_value_args_to_json(const struct cli_work *work, const struct flag_texts *pairs,
-                                   struct buf *scratch, const char **ret_json)
+/* Applies NAME=VALUE arguments to the object `pairs`. An empty value removes the name. */
+static int merge_name_value_args(const struct cli_work *work, const struct flag_texts *args,
+                                 json_t *pairs)
 {
-    struct json_out out;
-    json_out_init(&out, scratch, false);
-    json_out_object(&out);
-    for (size_t i = 0; i < pairs->count; i++) {
-        const char *value = strchr(pairs->at[i], '=');
-        if (value == NULL) {
+    for (size_t i = 0; i < args->count; i++) {
+        const char *name = args->at[i];
+        const size_t len = strcspn(name, "=");
+        if (name[len] == '\0') {
             return cli_usage(work->call, "--label and --annotation must have the form NAME=VALUE");
         }
-        json_out_key_bytes(&out, bytes_of(pairs->at[i], (size_t)(value - pairs->at[i])));
-        json_out_str(&out, value + 1);
+        if (name[len + 1] == '\0') {
+            (void)json_object_deln(pairs, name, len);
+        } else if (json_object_setn_new(pairs, name, len, json_string(name + len + 1)) != 0) {
+            return cli_usage(work->call, "--label and --annotation must be valid UTF-8");
+        }
     }
-    json_out_object_end(&out);
-    if (out.err != ERR_OK || buf_append(scratch, bytes_of("", 1)) != ERR_OK) {
-        return cli_usage(work->call, "the labels or annotations are too long");
-    }
-    *ret_json = pairs->count > 0 ? (const char *)scratch->data : *ret_json;
     return CLIENT_OK;
+}
+
+static int append_json(const char *text, size_t len, void *to)
+{
+    return buf_append(to, bytes_of(text, len)) == ERR_OK ? 0 : -1;
+}
+
+/* Sets `field` to the stored labels or annotations, changed by `args`. The value is borrowed from
+ * `scratch`. */
+static int set_pairs_field(const struct cli_work *work, const struct flag_texts *args,
+                           const json_t *stored, struct buf *scratch,
+                           struct cli_alerts_json_body_field *field)
+{
+    json_t *pairs = json_object();
+    (void)json_object_update(pairs, json_object_get(stored, field->key));
+    int code = merge_name_value_args(work, args, pairs);
+    if (code == CLIENT_OK && json_object_size(pairs) > 0) {
+        if (json_dump_callback(pairs, append_json, scratch, JSON_COMPACT) == 0 &&
+            buf_append(scratch, bytes_of("", 1)) == ERR_OK) {
+            field->value = (const char *)scratch->data;
+        } else {
+            code = cli_usage(work->call, "the labels or annotations are too long");
+        }
+    }
+    json_decref(pairs);
+    return code;
 }
 
 static bool is_valid_in_both_languages(const char *query)
@@ -145,34 +166,116 @@ static bool is_valid_in_both_languages(const char *query)
            rule_choose_language(text, NULL) == RULE_LANGUAGE_LOGQL;
 }
 
-int cli_rules_set(const struct cli_work *work)
+/* Returns `given`, or else the stored value. Returns NULL in place of a stored default, because
+ * older versions reject fields that they do not know. */
+static const char *given_or_stored(const char *given, const json_t *stored, const char *key)
+{
+    const char *value = client_text(stored, key);
+    if (given != NULL) {
+        return given;
+    }
+    return value[0] == '\0' || strcmp(value, "0s") == 0 ? NULL : value;
+}
+
+static const char *stored_count(const json_t *stored, const char *key, char dest[TEXT_U64_MAX + 1])
+{
+    (void)snprintf(dest, TEXT_U64_MAX + 1, "%llu", (unsigned long long)client_number(stored, key));
+    return client_number(stored, key) > 0 ? dest : NULL;
+}
+
+/* Stores the rule. Fields without a flag come from `stored`, which may be NULL. */
+static int put_rule(const struct cli_work *work, const json_t *stored)
 {
     const struct alerts_cli_options *options = alerts_cli_options_of(work);
+    const char *name = work->words.at[0];
+    const json_t *target = options->webhook == NULL && options->receiver == NULL ? stored : NULL;
+    const json_t *renamed = strcmp(client_text(stored, "alertname"), name) != 0 ? stored : NULL;
+    char limit[TEXT_U64_MAX + 1];
+    char position[TEXT_U64_MAX + 1];
     struct cli_alerts_json_body_field fields[] = {
         {"labels", NULL, CLI_ALERT_JSON},
         {"annotations", NULL, CLI_ALERT_JSON},
         {"query", work->words.at[1], CLI_ALERT_TEXT},
         {"webhook", options->webhook, CLI_ALERT_TEXT},
-        {"receiver", options->receiver, CLI_ALERT_TEXT},
-        {"alertname", options->alertname, CLI_ALERT_TEXT},
+        {"keep_webhook", client_text(target, "webhook_host")[0] != '\0' ? "true" : NULL,
+         CLI_ALERT_JSON},
+        {"receiver", given_or_stored(options->receiver, target, "receiver"), CLI_ALERT_TEXT},
+        {"alertname", given_or_stored(options->alertname, renamed, "alertname"), CLI_ALERT_TEXT},
         {"language", options->language, CLI_ALERT_TEXT},
-        {"record", options->record, CLI_ALERT_TEXT},
-        {"group", options->group, CLI_ALERT_TEXT},
-        {"keep_firing_for", options->keep_firing_for, CLI_ALERT_DURATION},
-        {"for", options->since, CLI_ALERT_DURATION},
-        {"every", options->every, CLI_ALERT_DURATION},
+        {"record", given_or_stored(options->record, stored, "record"), CLI_ALERT_TEXT},
+        {"group", given_or_stored(options->group, stored, "group"), CLI_ALERT_TEXT},
+        {"file", given_or_stored(NULL, stored, "file"), CLI_ALERT_TEXT},
+        {"position", stored_count(stored, "position", position), CLI_ALERT_JSON},
+        {"limit", stored_count(stored, "limit", limit), CLI_ALERT_JSON},
+        {"query_offset", given_or_stored(NULL, stored, "query_offset"), CLI_ALERT_DURATION},
+        {"keep_firing_for", given_or_stored(options->keep_firing_for, stored, "keep_firing_for"),
+         CLI_ALERT_DURATION},
+        {"for", given_or_stored(options->since, stored, "for"), CLI_ALERT_DURATION},
+        {"every", given_or_stored(options->every, stored, "every"), CLI_ALERT_DURATION},
         {0}};
     struct buf labels;
     struct buf annotations;
     buf_init(&labels, RULE_BODY_MAX / 4);
     buf_init(&annotations, RULE_BODY_MAX / 4);
-    int code = name_value_args_to_json(work, &options->labels, &labels, &fields[0].value);
+    int code = set_pairs_field(work, &options->labels, stored, &labels, &fields[0]);
     if (code == CLIENT_OK) {
-        code = name_value_args_to_json(work, &options->annotations, &annotations, &fields[1].value);
+        code = set_pairs_field(work, &options->annotations, stored, &annotations, &fields[1]);
     }
     if (code == CLIENT_OK) {
-        code = cli_alerts_send_json(work, HTTP1_METHOD_PUT, CLI_RULE_TARGET, work->words.at[0],
-                                    fields);
+        code = cli_alerts_send_json(work, HTTP1_METHOD_PUT, CLI_RULE_TARGET, name, fields);
+    }
+    buf_done(&labels);
+    buf_done(&annotations);
+    return code;
+}
+
+void cli_warn_of_dropped_receiver(const struct cli_work *work, const json_t *stored)
+{
+    const struct alerts_cli_options *options = alerts_cli_options_of(work);
+    const char *name = client_text(stored, "name");
+    const char *receiver = client_text(stored, "receiver");
+    const char *webhook = client_text(stored, "webhook_host");
+    if (options->receiver == NULL && options->webhook == NULL) {
+        return;
+    }
+    if (receiver[0] != '\0' &&
+        (options->receiver == NULL || strcmp(options->receiver, receiver) != 0)) {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "warning: rule %s no longer names the receiver %s", name, receiver);
+    }
+    if (webhook[0] != '\0' && (options->webhook == NULL || options->webhook[0] == '\0')) {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "warning: rule %s no longer notifies the webhook at %s", name, webhook);
+    }
+}
+
+const json_t *cli_alerts_find_named(const json_t *rows, const char *name)
+{
+    JSON_IN_FOREACH (row, rows) {
+        if (strcmp(client_text(row, "name"), name) == 0) {
+            return row;
+        }
+    }
+    return NULL;
+}
+
+int cli_rules_set(const struct cli_work *work)
+{
+    const struct alerts_cli_options *options = alerts_cli_options_of(work);
+    const char *name = work->words.at[0];
+    json_t *all = NULL;
+    CLIENT_TRY(cli_alerts_read_pages(work, "/v1/flotilla/rules?limit_alerts=0", false, &all));
+    const json_t *stored = cli_alerts_find_named(json_object_get(all, "rules"), name);
+    /* A recording rule cannot have the settings of an alert. */
+    const bool stops_alerting = stored != NULL && client_text(stored, "record")[0] == '\0' &&
+                                options->record != NULL && options->record[0] != '\0';
+    const int code = put_rule(work, stops_alerting ? NULL : stored);
+    if (code == CLIENT_OK) {
+        cli_warn_of_dropped_receiver(work, stored);
+    }
+    if (code == CLIENT_OK && stops_alerting) {
+        (void)client_fail(&work->client, CLIENT_OK, "warning: rule %s no longer raises alerts",
+                          name);
     }
     if (code == CLIENT_OK && options->language == NULL &&
         is_valid_in_both_languages(work->words.at[1])) {
@@ -180,8 +283,7 @@ int cli_rules_set(const struct cli_work *work)
                           "the query is valid in both languages, and a new rule is read as LogQL: "
                           "for metrics, add --language promql");
     }
-    buf_done(&labels);
-    buf_done(&annotations);
+    json_decref(all);
     return code;
 }
 

@@ -26,7 +26,8 @@ struct rule_import {
     const struct cli_work *work;
     const char *path;
     json_t *files; /* maps the identity of each file to its path, in the order of the import */
-    json_t *directories; /* an object with a key for the identity of each directory */
+    json_t *directories;  /* an object with a key for the identity of each directory */
+    const json_t *stored; /* the rules before the import */
     struct cli_rule_names names;
     json_t *report; /* an array with an object for each rule and each problem */
     size_t imported;
@@ -71,6 +72,29 @@ static void skip_path(struct rule_import *import, const char *path, const char *
                       RULE_FILE_SKIPPED, why);
 }
 
+/* A rule file names no receiver, so a rule keeps its own unless the command has --receiver. Returns
+ * the request body in place of the file's, or NULL. The caller frees it. */
+static char *body_with_stored_receiver(const struct rule_import *import, const char *name,
+                                       json_t *rule)
+{
+    const json_t *stored = cli_alerts_find_named(import->stored, name);
+    cli_warn_of_dropped_receiver(import->work, stored);
+    if (alerts_cli_options_of(import->work)->receiver != NULL ||
+        client_text(rule, "record")[0] != '\0') {
+        return NULL;
+    }
+    if (client_text(stored, "receiver")[0] != '\0') {
+        (void)json_object_set(rule, "receiver", json_object_get(stored, "receiver"));
+    } else if (client_text(stored, "webhook_host")[0] != '\0') {
+        (void)json_object_set_new(rule, "keep_webhook", json_true());
+    } else {
+        return NULL;
+    }
+    char *body = json_dumps(rule, JSON_COMPACT);
+    check_allocated(body != NULL);
+    return body;
+}
+
 static void on_import_rule(struct rule_file_reader *reader, struct rule_file_location place,
                            const char *base, struct bytes body)
 {
@@ -82,6 +106,8 @@ static void on_import_rule(struct rule_file_reader *reader, struct rule_file_loc
     char name[IMPORTED_NAME_MAX];
     json_t *rule = cli_logs_parse_json(body);
     cli_rule_names_choose(&import->names, base, rule, name, sizeof(name));
+    char *completed = body_with_stored_receiver(import, name, rule);
+    body = completed != NULL ? bytes_of_str(completed) : body;
     json_decref(rule);
     if (import->code == CLIENT_OK) {
         import->code = cli_target(import->work, CLI_RULE_TARGET, name, "", target);
@@ -101,6 +127,7 @@ static void on_import_rule(struct rule_file_reader *reader, struct rule_file_loc
         }
         on_import_problem(reader, place, RULE_FILE_SKIPPED, "the import was aborted");
     }
+    mem_free(completed);
     json_decref(rejection);
     http_reply_done(&reply);
 }
@@ -210,6 +237,7 @@ static void import_collected_files(struct rule_import *import, const json_t *sto
 {
     const char *key = NULL;
     json_t *value = NULL;
+    import->stored = stored;
     cli_rule_names_init(&import->names, stored, import->files);
     json_object_foreach(import->files, key, value)
     {

@@ -29,7 +29,7 @@ static const struct flag FLAGS_SNAPSHOT_INSPECT[] = {
     {"json", FLAG_SWITCH, NULL, "Print JSON, one object per line",
      offsetof(struct cli_files_options, json)}};
 static const struct flag FLAGS_BACKUP[] = {
-    {"keep", FLAG_NUMBER, "N", "Number of backups to keep, including the new one (default 7)",
+    {"keep", FLAG_NUMBER, "N", "Number of backups to keep, including the new one (default 7, or as many as DIR has)",
      offsetof(struct cli_backup_options, keep)},
     {"timeout", FLAG_SECONDS, "DURATION", "Timeout for the whole transfer (default 1h)",
      offsetof(struct cli_backup_options, timeout_s)},

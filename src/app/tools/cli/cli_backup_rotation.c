@@ -7,7 +7,9 @@
  *      gone back.
  *   3. Files whose names do not match the backup name pattern are not touched.
  *   4. Only one command at a time holds the directory's lock, so any .part file was left by a
- *      killed command. */
+ *      killed command.
+ *   5. Without --keep, the number of backups does not drop, because another command may have
+ *      chosen it. */
 #include "cli/cli_backup.h"
 
 #include "archive_backup/archive_backup.h"
@@ -158,6 +160,8 @@ static int save_and_rotate_backups(const struct backup_dir *dir,
     struct cli_backup_gaps gaps = {0};
     list_backup_files(dir, DATED_NAMES, &backups);
     int code = check_free_space(dir, &backups);
+    const uint64_t keep =
+        options->keep != CLI_NOT_GIVEN ? options->keep : max_u64(backups.gl_pathc, KEEP_DEFAULT);
     globfree(&backups);
     if (code == CLIENT_OK) {
         code = cli_backup_save(dir->client, path, false, true, &gaps);
@@ -181,7 +185,7 @@ static int save_and_rotate_backups(const struct backup_dir *dir,
     if (code == CLIENT_OK) {
         /* Another program may have moved backups away meanwhile. Those do not count as kept. */
         list_backup_files(dir, DATED_NAMES, &backups);
-        code = delete_oldest_backups(dir, &backups, strrchr(path, '/') + 1, options->keep);
+        code = delete_oldest_backups(dir, &backups, strrchr(path, '/') + 1, keep);
         globfree(&backups);
     }
     return code;
@@ -189,7 +193,7 @@ static int save_and_rotate_backups(const struct backup_dir *dir,
 
 int cli_backup(const struct cli_call *call)
 {
-    struct cli_backup_options options = {.keep = KEEP_DEFAULT, .timeout_s = CLI_BACKUP_TIMEOUT_S};
+    struct cli_backup_options options = {.keep = CLI_NOT_GIVEN, .timeout_s = CLI_BACKUP_TIMEOUT_S};
     struct flag_words args;
     struct client client;
     int code = CLIENT_OK;

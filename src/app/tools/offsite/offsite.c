@@ -63,29 +63,95 @@ int offsite_put_schedule(struct offsite_command_context *o, json_t *settings)
     (void)json_object_set_new(value, "time", json_string(offsite_format_current_time(o)));
     CLIENT_TRY(client_do(o->client, HTTP1_METHOD_PUT, BYTES_LITERAL(SCHEDULE_TARGET),
                          offsite_json_text(o, value)));
-    offsite_print("The cluster takes a backup now, and then on the schedule \"%s\" (UTC). See "
-                  "flotilla offsite status.",
-                  client_text(value, "schedule"));
+    offsite_print("The cluster takes a backup now, and then on the schedule \"%s\" (UTC). It keeps "
+                  "%u backups. See flotilla offsite status.",
+                  client_text(value, "schedule"), cli_fleet_uint_field(value, "keep"));
     return CLIENT_OK;
 }
 
+/* A switch that is absent has the same value as --logs=false. */
+static bool has_logs_flag(const struct cli_call *call)
+{
+    for (int i = 0; i < call->argc; i++) {
+        const char *word = call->argv[i];
+        if (word[0] == '-' && strncmp(word + strspn(word, "-"), "logs", strlen("logs")) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns how many backups the cluster keeps now: by its schedule, or else as many as the
+ * repository has. */
+static uint64_t current_retention(const json_t *status, const json_t *backups)
+{
+    uint64_t count = 0;
+    JSON_IN_FOREACH (backup, backups) {
+        count += cli_fleet_field_is(status, "cluster_id", offsite_cluster_of(backup)) &&
+                 !offsite_has_tag(backup, "incomplete");
+    }
+    return client_number(status, "keep") > 0 ? client_number(status, "keep") : count;
+}
+
+static void warn_of_weaker_schedule(const struct offsite_command_context *o, const json_t *status,
+                                    const json_t *settings, uint64_t retention)
+{
+    const char *schedule = client_text(status, "schedule");
+    const char *repository = client_text(status, "repository");
+    char location[BACKUP_LOCATION_MAX];
+    backup_location_redact(bytes_of_str(client_text(o->repository, "repository")), location);
+    if (client_number(settings, "keep") < retention) {
+        (void)client_fail(o->client, CLIENT_OK,
+                          "warning: the retention drops from %llu to %u backups, and the next "
+                          "backup deletes the older ones",
+                          (unsigned long long)retention, cli_fleet_uint_field(settings, "keep"));
+    }
+    if (json_is_true(json_object_get(status, "logs")) &&
+        !json_is_true(json_object_get(settings, "logs"))) {
+        (void)client_fail(o->client, CLIENT_OK,
+                          "warning: backups no longer include logs, metrics and traces");
+    }
+    if (schedule[0] != '\0' && !cli_fleet_field_is(settings, "schedule", schedule)) {
+        (void)client_fail(o->client, CLIENT_OK,
+                          "warning: the schedule \"%s\" is replaced, which changes the period that "
+                          "the kept backups cover",
+                          schedule);
+    }
+    if (repository[0] != '\0' && strcmp(repository, location) != 0) {
+        (void)client_fail(o->client, CLIENT_OK, "warning: backups no longer go to %s", repository);
+    }
+}
+
+/* Settings without a flag keep their values. */
 static int set_schedule(struct offsite_command_context *o)
 {
     const struct offsite_options *options = o->options;
-    const char *fault = cron_validation_error(bytes_of_str(options->schedule));
-    const uint64_t keep = options->keep > 0 ? options->keep : OFFSITE_KEEP_DEFAULT;
-    json_t *unused = NULL;
+    const char *schedule = options->schedule;
+    const char *fault = schedule != NULL ? cron_validation_error(bytes_of_str(schedule)) : NULL;
+    json_t *status = NULL;
+    json_t *backups = NULL;
     if (fault != NULL) {
         return cli_usage(o->work->call, "--cron: %s", fault);
     }
     CLIENT_TRY(offsite_require_remote(o));
     /* A node without this route would store the credentials as an ordinary secret. */
-    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &unused));
-    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &unused));
-    return offsite_put_schedule(
-        o, offsite_keep_json_until_exit(o, json_pack("{s:s,s:I,s:b}", "schedule", options->schedule,
-                                                     "keep", (json_int_t)min_u64(keep, UINT32_MAX),
-                                                     "logs", options->logs)));
+    CLIENT_TRY(offsite_api_get_json(o, OFFSITE_STATUS, &status));
+    CLIENT_TRY(offsite_list_snapshots_by_tag(o, OFFSITE_TAG, &backups));
+    if (schedule == NULL) {
+        schedule = client_text(status, "schedule");
+    }
+    const uint64_t retention = current_retention(status, backups);
+    uint64_t keep = options->keep > 0 ? options->keep : client_number(status, "keep");
+    if (keep == 0) {
+        keep = max_u64(retention, OFFSITE_KEEP_DEFAULT);
+    }
+    const bool logs = has_logs_flag(o->work->call) ? options->logs
+                                                   : json_is_true(json_object_get(status, "logs"));
+    json_t *settings = offsite_keep_json_until_exit(
+        o, json_pack("{s:s,s:I,s:b}", "schedule", schedule[0] != '\0' ? schedule : SCHEDULE_DEFAULT,
+                     "keep", (json_int_t)min_u64(keep, UINT32_MAX), "logs", logs));
+    warn_of_weaker_schedule(o, status, settings, retention);
+    return offsite_put_schedule(o, settings);
 }
 
 static int run_unschedule(const struct cli_work *work)
@@ -223,8 +289,8 @@ static const struct flag FLAGS_BACKUP[] = {
     {"idle-timeout", FLAG_SECONDS, "DURATION", "Skip a volume whose command has no output for this long (default 1h)", AT(idle_timeout_s)},
     FLAG_LOGS, FLAG_CONNECTION};
 static const struct flag FLAGS_SCHEDULE[] = {
-    {"cron", FLAG_TEXT, "SCHEDULE", "Times of the backups, in UTC (default \"" SCHEDULE_DEFAULT "\")", AT(schedule)},
-    {"keep", FLAG_NUMBER, "N", "Number of complete backups to keep (default 14)", AT(keep)},
+    {"cron", FLAG_TEXT, "SCHEDULE", "Times of the backups, in UTC (at first \"" SCHEDULE_DEFAULT "\")", AT(schedule)},
+    {"keep", FLAG_NUMBER, "N", "Number of complete backups to keep (at first 14, or as many as exist)", AT(keep)},
     FLAG_LOGS, FLAG_SECRET, FLAG_CONNECTION};
 static const struct flag FLAGS_UNSCHEDULE[] = {CLI_FLAG_YES, FLAG_SECRET, FLAG_CONNECTION};
 static const struct flag FLAGS_STATUS[] = {CLI_FLAGS_COMMON};
@@ -249,7 +315,8 @@ static const struct cli_command COMMANDS[] = {
      FLAGS_OF(FLAGS_INIT), LOCAL_ACTION(run_init, 2, 2)},
     {"offsite schedule", "FILE", "Let the cluster take a backup now and then on a schedule",
      "The cluster stores FILE as an encrypted secret that no service can use. With ACLs, the command\n"
-     "requires a token with acl = write and fleet = write. Every voter needs the package restic.\n",
+     "requires a token with acl = write and fleet = write. Every voter needs the package restic.\n"
+     "Settings without a flag keep their values. --logs=false stops including logs.\n",
      "  flotilla offsite schedule backup.key\n"
      "  flotilla offsite schedule backup.key --cron @hourly --keep 72 --logs\n",
      FLAGS_OF(FLAGS_SCHEDULE), CLI_PRIVILEGED_ACTION(run_schedule, 1, 1)},
@@ -294,6 +361,6 @@ static const struct cli_topic TOPIC = {"offsite", "Off-site backups",
 
 const struct cli_table OFFSITE_CLI = {
     .topics = {&TOPIC},
-    CLI_OPTIONS(offsite_options, .schedule = SCHEDULE_DEFAULT, .config = LOCAL_NODE_SETTINGS, .nodes = 1, .wait_s = 900, .idle_timeout_s = 3600)};
+    CLI_OPTIONS(offsite_options, .config = LOCAL_NODE_SETTINGS, .nodes = 1, .wait_s = 900, .idle_timeout_s = 3600)};
 
 /* clang-format on */

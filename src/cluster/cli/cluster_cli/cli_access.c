@@ -5,6 +5,7 @@
 #include "access/access_table.h"
 #include "cluster_cli/cluster_cli.h"
 #include "grid/grid.h"
+#include "json_in/json_in.h"
 #include "text/text.h"
 #include "json/json_out.h"
 
@@ -12,6 +13,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
 #include <unistd.h>
 
 enum {
@@ -114,9 +116,13 @@ int cli_access_set_default_policy(const struct cli_work *work)
     if (!allow) {
         CLIENT_TRY(cli_lockout_confirm(work, false, "Deny by default anyway?"));
     }
-    return client_do(&work->client, HTTP1_METHOD_PUT, BYTES_LITERAL("/v1/flotilla/access"),
-                     allow ? BYTES_LITERAL("{\"default\":\"allow\"}")
-                           : BYTES_LITERAL("{\"default\":\"deny\"}"));
+    CLIENT_TRY(client_do(&work->client, HTTP1_METHOD_PUT, BYTES_LITERAL("/v1/flotilla/access"),
+                         allow ? BYTES_LITERAL("{\"default\":\"allow\"}")
+                               : BYTES_LITERAL("{\"default\":\"deny\"}")));
+    return allow ? client_fail(&work->client, CLIENT_OK,
+                               "warning: requests that no rule denies are now allowed, even "
+                               "without a token")
+                 : CLIENT_OK;
 }
 
 /* ---- lists ----------------------------------------------------------------------------------- */
@@ -255,30 +261,74 @@ int cli_access_token_add(const struct cli_work *work)
     return code;
 }
 
-/* Looks up the ID of the policy or role (`what`) named by the first argument. Sets `id` to "" if it
- * does not exist. */
-static int find_object_id(const struct cli_work *work, const char *what, char id[ACCESS_ID_TEXT])
+/* Looks up the policy or role (`what`) named by the first argument. Leaves `*ret_found` unchanged
+ * if it does not exist. */
+static int find_object(const struct cli_work *work, const char *what, json_t **ret_found)
 {
     char prefix[64];
     char target[CLIENT_TARGET_MAX];
     struct http_reply reply;
-    json_t *found = NULL;
     (void)snprintf(prefix, sizeof(prefix), "/v1/acl/%s/name/", what);
-    id[0] = '\0';
     int code = cli_target(work, prefix, work->words.at[0], "", target);
     if (code == CLIENT_OK) {
         code = client_ask(&work->client, HTTP1_METHOD_GET, bytes_of_str(target),
                           (struct bytes){NULL, 0}, &reply);
     }
     CLIENT_TRY(code);
-    if (reply.status == 200 && client_parse(buf_bytes(&reply.body), &found) == ERR_OK) {
-        (void)snprintf(id, ACCESS_ID_TEXT, "%s", client_text(found, "ID"));
-    } else if (reply.status != 404) {
+    if (reply.status != 404 &&
+        (reply.status != 200 || client_parse(buf_bytes(&reply.body), ret_found) != ERR_OK)) {
         code = client_refused(&work->client, &reply);
     }
-    json_decref(found);
     http_reply_done(&reply);
     return code;
+}
+
+/* Writes the fields of `stored` that the command line does not set. */
+static void write_kept_fields(const struct cli_work *work, const json_t *stored,
+                              struct json_out *out)
+{
+    const json_t *datacenters = json_object_get(stored, "Datacenters");
+    if (cluster_options(work)->note == NULL && stored != NULL) {
+        json_out_field_str(out, "Description", client_text(stored, "Description"));
+    }
+    if (json_array_size(datacenters) > 0) {
+        json_out_field_array(out, "Datacenters");
+        JSON_IN_FOREACH (datacenter, datacenters) {
+            json_out_bytes(out, json_in_text(datacenter));
+        }
+        json_out_array_end(out);
+    }
+}
+
+static size_t count_deny_rules(struct bytes rules)
+{
+    size_t count = 0;
+    for (size_t i = 0; i < rules.len; i++) {
+        count += bytes_has_prefix(bytes_from(rules, i), BYTES_LITERAL("\"deny\"")) ? 1 : 0;
+    }
+    return count;
+}
+
+/* Grants are not kept, because leaving one out revokes it. That also lifts its deny rules. */
+static void warn_of_dropped_rules(const struct cli_work *work, const json_t *stored,
+                                  struct bytes rules)
+{
+    const struct flag_texts *attached = &cluster_options(work)->policies;
+    if (count_deny_rules(rules) < count_deny_rules(bytes_of_str(client_text(stored, "Rules")))) {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "warning: policy %s has fewer deny rules than before", work->words.at[0]);
+    }
+    JSON_IN_FOREACH (policy, json_object_get(stored, "Policies")) {
+        bool is_kept = false;
+        for (size_t i = 0; i < attached->count && !is_kept; i++) {
+            is_kept = strcasecmp(attached->at[i], client_text(policy, "Name")) == 0;
+        }
+        if (!is_kept) {
+            (void)client_fail(&work->client, CLIENT_OK,
+                              "warning: role %s no longer has the policy %s", work->words.at[0],
+                              client_text(policy, "Name"));
+        }
+    }
 }
 
 /* Creates or updates the policy or role named by the first argument. */
@@ -287,11 +337,12 @@ static int put_policy_or_role(const struct cli_work *work, const char *what, boo
     struct json_out out;
     struct buf body;
     struct buf rules;
-    char id[ACCESS_ID_TEXT];
+    json_t *stored = NULL;
     char target[CLIENT_TARGET_MAX];
     buf_init(&body, SIZE_MAX);
     buf_init(&rules, ACCESS_RULES_MAX);
-    int code = find_object_id(work, what, id);
+    int code = find_object(work, what, &stored);
+    const char *id = client_text(stored, "ID");
     if (code == CLIENT_OK && has_rules) {
         code = cli_read_value(work, work->words.at[1], &rules);
     }
@@ -302,11 +353,16 @@ static int put_policy_or_role(const struct cli_work *work, const char *what, boo
         json_out_field_bytes(&out, "Rules", buf_bytes(&rules));
     }
     write_grants(&out, cluster_options(work));
+    write_kept_fields(work, stored, &out);
     json_out_object_end(&out);
     (void)snprintf(target, sizeof(target), "/v1/acl/%s%s%s", what, id[0] == '\0' ? "" : "/", id);
     if (code == CLIENT_OK) {
         code = client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target), buf_bytes(&body));
     }
+    if (code == CLIENT_OK) {
+        warn_of_dropped_rules(work, stored, buf_bytes(&rules));
+    }
+    json_decref(stored);
     buf_done(&rules);
     buf_done(&body);
     return code;
@@ -354,7 +410,10 @@ static int remove_acl_object(const struct cli_work *work, const char *what)
                          "\"%s\" is not a token ID; \"flotilla access token ls\" lists the IDs",
                          work->words.at[0]);
     } else {
-        code = find_object_id(work, what, id);
+        json_t *found = NULL;
+        code = find_object(work, what, &found);
+        (void)snprintf(id, sizeof(id), "%s", client_text(found, "ID"));
+        json_decref(found);
     }
     if (code == CLIENT_OK && id[0] == '\0') {
         (void)client_fail(&work->client, CLIENT_FAILED, "there is no %s \"%s\"", what,

@@ -187,6 +187,26 @@ static int read_text(const struct cli_work *work, const char *path, struct buf *
     return err == ERR_OK ? CLIENT_OK : cli_file_failed(work->call, path, note.text, NULL);
 }
 
+/* The credentials are not kept, because the new addresses may belong to another cluster. */
+static void warn_of_dropped_credentials(const struct cli_work *work, const struct context *context)
+{
+    struct err_note note = {{0}};
+    struct context old = {0};
+    if (context_load(context->name, &old, &note) != ERR_OK) {
+        return;
+    }
+    if (old.token != NULL && old.token[0] != '\0' && context->token == NULL) {
+        (void)client_fail(&work->client, CLIENT_OK, "warning: the context \"%s\" loses its token",
+                          context->name);
+    }
+    if (old.ca != NULL && old.ca[0] != '\0' && context->ca == NULL) {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "warning: the context \"%s\" loses its CA, and trusts the system's CAs",
+                          context->name);
+    }
+    context_done(&old);
+}
+
 static int add_context(const struct cli_work *work)
 {
     const char *ca_file = cluster_options(work)->ca_file;
@@ -205,7 +225,10 @@ static int add_context(const struct cli_work *work)
     if (code == CLIENT_OK && ca_file != NULL && context.ca[0] == '\0') {
         code = cli_usage(work->call, "--ca-file %s: the file is empty", ca_file);
     }
-    code = code == CLIENT_OK ? save_and_select(work, &context) : code;
+    if (code == CLIENT_OK) {
+        warn_of_dropped_credentials(work, &context);
+        code = save_and_select(work, &context);
+    }
     buf_done(&ca);
     return code;
 }

@@ -1,6 +1,7 @@
 /* flotilla settings: the replicated settings. */
 #include "cluster_cli/cluster_cli.h"
 #include "grid/grid.h"
+#include "json_in/json_in.h"
 #include "setting/setting_create.h"
 #include "json/json_out.h"
 
@@ -49,6 +50,31 @@ int cli_settings_ls(const struct cli_call *call)
     return code;
 }
 
+/* Returns the value of the named setting if it is a number of replicas and can be read, or 0. */
+static uint64_t read_replica_count(const struct cli_work *work)
+{
+    const char *name = work->words.at[0];
+    json_t *table = NULL;
+    struct http_reply reply = {.status = 0};
+    struct err_note note = {{0}};
+    uint64_t count = 0;
+    if (strcmp(name, setting_info(SETTING_GROUP_REPLICAS)->name) != 0 &&
+        strcmp(name, setting_info(SETTING_QUEUE_MIN_REPLICAS)->name) != 0) {
+        return 0;
+    }
+    if (client_try(&work->client, HTTP1_METHOD_GET, bytes_of_str(TARGET), bytes_of(NULL, 0), &reply,
+                   &note) == ERR_OK &&
+        client_parse(buf_bytes(&reply.body), &table) == ERR_OK) {
+        JSON_IN_FOREACH (row, json_object_get(table, "settings")) {
+            count =
+                strcmp(client_text(row, "name"), name) == 0 ? client_number(row, "value") : count;
+        }
+    }
+    json_decref(table);
+    http_reply_done(&reply);
+    return count;
+}
+
 static int change(const struct cli_call *call, enum http1_method method, size_t words)
 {
     struct cli_work work;
@@ -76,7 +102,15 @@ static int change(const struct cli_call *call, enum http1_method method, size_t 
         json_out_field_str(&out, "value", work.words.at[1]);
         json_out_object_end(&out);
     }
+    const uint64_t before = read_replica_count(&work);
     code = client_do(&work.client, method, bytes_of_str(target), buf_bytes(&body));
+    const uint64_t after = read_replica_count(&work);
+    if (after > 0 && after < before) {
+        (void)client_fail(
+            &work.client, CLIENT_OK,
+            "warning: %s drops from %llu to %llu, so data survives fewer node failures",
+            work.words.at[0], (unsigned long long)before, (unsigned long long)after);
+    }
     buf_done(&body);
     return code;
 }

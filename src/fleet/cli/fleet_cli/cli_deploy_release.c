@@ -90,6 +90,10 @@ static int create_release(const struct deploy_command *d, struct deploy_service_
                     cli_fleet_field_is_truthy(*ret_answer, "new") ? "" : "no changes since ",
                     cli_fleet_uint_field(*ret_answer, "release"));
     cli_deploy_warn_of_route_conflicts(s);
+    if (cli_fleet_field_is_truthy(*ret_answer, "new")) {
+        cli_fleet_warn_of_weaker_release(&s->work.client, s->name,
+                                         cli_fleet_uint_field(*ret_answer, "release"));
+    }
     return manifest_is_container(&s->manifest) && !cli_fleet_field_is_truthy(*ret_answer, "new")
                ? restart_if_completed(s)
                : CLIENT_OK;

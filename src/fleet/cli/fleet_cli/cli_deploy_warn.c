@@ -133,6 +133,76 @@ void cli_deploy_warn_of_route_conflicts(const struct deploy_service_definition *
     }
 }
 
+static json_t *try_get_release(const struct client *client, const char *name, uint32_t number)
+{
+    char path[CLI_FLEET_PATH_MAX];
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%u", name, number);
+    return cli_fleet_try_get(client, path);
+}
+
+static bool array_contains(const json_t *array, const json_t *wanted)
+{
+    JSON_IN_FOREACH (item, array) {
+        if (json_equal(item, wanted) != 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void warn_of_weaker_file(const struct client *client, const char *name, const json_t *before,
+                                const json_t *after)
+{
+    static const char *const COMMANDS[][2] = {
+        {"backup", "dump"}, {"backup", "prepare"}, {"test", "gate"}, {"test", "smoke"}};
+    const bool has_route = json_array_size(json_object_get(after, "route")) > 0;
+    if (has_route && client_text(before, "auth")[0] != '\0' &&
+        client_text(after, "auth")[0] == '\0') {
+        (void)client_fail(client, CLIENT_OK,
+                          "warning: the route of %s no longer requires authentication (\"auth\")",
+                          name);
+    }
+    JSON_IN_FOREACH (path, json_object_get(before, "private_paths")) {
+        if (has_route && !array_contains(json_object_get(after, "private_paths"), path)) {
+            (void)client_fail(client, CLIENT_OK,
+                              "warning: %s is no longer in \"private_paths\" of %s",
+                              json_string_value(path), name);
+        }
+    }
+    for (size_t i = 0; i < COUNT_OF(COMMANDS); i++) {
+        const char *section = COMMANDS[i][0];
+        const char *key = COMMANDS[i][1];
+        if (client_text(json_object_get(before, section), key)[0] != '\0' &&
+            client_text(json_object_get(after, section), key)[0] == '\0') {
+            (void)client_fail(client, CLIENT_OK, "warning: %s no longer has \"%s.%s\"", name,
+                              section, key);
+        }
+    }
+}
+
+void cli_fleet_warn_of_weaker_release(const struct client *client, const char *name,
+                                      uint32_t number)
+{
+    char path[CLI_FLEET_PATH_MAX];
+    if (number < 2) {
+        return;
+    }
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s", name);
+    json_t *service = cli_fleet_try_get(client, path);
+    const uint32_t stable = cli_fleet_uint_field(service, "stable");
+    /* A release without a canary may be stable already. */
+    json_t *before =
+        try_get_release(client, name, stable > 0 && stable < number ? stable : number - 1);
+    json_t *after = try_get_release(client, name, number);
+    if (before != NULL && after != NULL) {
+        warn_of_weaker_file(client, name, json_object_get(before, "file"),
+                            json_object_get(after, "file"));
+    }
+    json_decref(service);
+    json_decref(before);
+    json_decref(after);
+}
+
 /* Warns if the `run` command refers to a local file. Without the `dir` key, that file is not
  * uploaded and the nodes will not find it. */
 static void warn_of_unuploaded_file(const struct deploy_command *d,

@@ -59,6 +59,8 @@ static int roll_service_back(const struct cli_work *work)
     if (code == CLIENT_OK) {
         cli_fleet_print(work, "%s: rolling back with release %u", name,
                         cli_fleet_uint_field(answer, "release"));
+        cli_fleet_warn_of_weaker_release(&work->client, name,
+                                         cli_fleet_uint_field(answer, "release"));
     }
     if (code == CLIENT_OK && !fleet_options(work)->detach) {
         code = cli_fleet_follow_rollout(&watch, name, cli_fleet_uint_field(answer, "release"));

@@ -110,6 +110,10 @@ int cli_fleet_get(const struct client *client, const char *target, json_t **ret_
 /* Sends a GET request and returns the parsed JSON response. Returns NULL on any failure, without
  * printing an error. */
 json_t *cli_fleet_try_get(const struct client *client, const char *target);
+/* Warns of each protection that the stable release of a service has and the new release `number`
+ * lacks. */
+void cli_fleet_warn_of_weaker_release(const struct client *client, const char *name,
+                                      uint32_t number);
 
 /* Fails with an explanation if the contacted node's version predates `feature`, which needs feature
  * level 3. Such a node would only report an unknown name. */
