@@ -394,10 +394,10 @@ void rollout_advance_job_runs(struct rollout_service_evaluation *eval)
     if (run != NULL && run->row.state == FLEET_RUN_RUNNING) {
         struct job_run_progress r = {eval, run,
                                      .release = rollout_find_release(eval, run->row.release)};
-        if (r.release != NULL) {
-            advance_tasks(&r);
-        } else {
+        if (r.release == NULL) {
             rollout_record_error(eval->round, ERR_CORRUPT);
+        } else if (eval->round->err == ERR_OK) {
+            advance_tasks(&r);
         }
     }
     delete_old_runs(eval);
