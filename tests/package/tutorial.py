@@ -281,7 +281,8 @@ def the_released_command_is_installed() -> None:
 
 
 def a_service_publishes_a_port() -> None:
-    site.run(f"echo {shlex.quote(PUBLISHED)} | flotilla deploy -")
+    site.laptop.write("/tmp/published.yaml", PUBLISHED)
+    site.run("flotilla deploy - </tmp/published.yaml")
 
 
 def the_new_command_is_installed() -> None:

@@ -344,7 +344,12 @@ static int connect_all(struct up *up)
     }
     UP_MACHINES_FOREACH(machine, up)
     {
-        CLIENT_TRY(up_connect(up, machine, true));
+        const int code = up_connect(up, machine, true);
+        if (code == CLIENT_UNREACHABLE && up->work.words.count == 0) {
+            return client_next(code, "if that machine is lost, run flotilla cluster replace or "
+                                     "flotilla cluster remove");
+        }
+        CLIENT_TRY(code);
     }
     return CLIENT_OK;
 }

@@ -166,7 +166,7 @@ static int confirm_removal(struct up *up, const struct up_removal *removal)
              up_has(row, "state", "alive")  ? "running"
              : up_has(row, "state", "left") ? "already leaving"
                                             : "unreachable");
-    if (removal->moved_volumes[0] != '\0') {
+    if (removal->replacement != NULL && removal->moved_volumes[0] != '\0') {
         up_print("It has the only copy of these volumes: %s. They move to %s, and their services "
                  "stop meanwhile.",
                  removal->moved_volumes, removal->replacement->name);

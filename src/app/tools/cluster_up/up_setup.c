@@ -515,6 +515,7 @@ int up_add_to_cluster(struct up *up, struct up_machine *machine)
     machine->stays_private = !has_public_member(up);
     CLIENT_TRY(up_install(up, machine, 1));
     CLIENT_TRY(set_up_firewalls(up));
+    CLIENT_TRY(prepare_first(up));
     CLIENT_TRY(join_machine(up, machine));
     CLIENT_TRY(expose_machine(up, machine));
     CLIENT_TRY(up_do(up, machine, "take a backup with flotilla-backup.service",
