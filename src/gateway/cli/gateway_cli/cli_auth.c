@@ -143,8 +143,32 @@ void cli_warn_of_route_guards(const struct client *client, const char *id)
     json_decref(response);
 }
 
+static bool enables_acme(const json_t *certificates)
+{
+    return client_text(certificates, "email")[0] != '\0' ||
+           client_text(certificates, "directory")[0] != '\0';
+}
+
+/* A node of an earlier version neither keeps automatic certificates nor reports their end. */
+static void warn_of_dropped_acme(const struct cli_work *work, const json_t *answer)
+{
+    JSON_IN_FOREACH (change, json_object_get(answer, "changes")) {
+        const json_t *field = json_object_get(json_object_get(change, "fields"), "certificates");
+        if (enables_acme(json_object_get(field, "before")) &&
+            !enables_acme(json_object_get(field, "after"))) {
+            (void)client_fail(&work->client, CLIENT_OK,
+                              "warning: the file turns automatic certificates off, because the "
+                              "node runs an earlier version. Add the key \"certificates\" to the "
+                              "file; flotilla gateway rollback undoes an applied file.");
+        }
+    }
+}
+
 void cli_warn_of_weakened(const struct cli_work *work, const json_t *answer)
 {
+    if (json_object_get(answer, "weakens") == NULL) {
+        warn_of_dropped_acme(work, answer);
+    }
     JSON_IN_FOREACH (sentence, json_object_get(answer, "weakens")) {
         (void)client_fail(&work->client, CLIENT_OK, "warning: %s", json_string_value(sentence));
     }
