@@ -34,7 +34,7 @@ RELEASED = pathlib.Path(sys.argv[2]).resolve()
 TUTORIAL = "docs/getting-started.md"
 HOST, ACME_HOST, WEBHOOK_HOST = "shop.example.com", "acme-v02.api.letsencrypt.org", "hooks.example.com"
 DEBIAN = {"a": "12", "b": "13", "c": "12"}
-NUMBERS = {"a": 1, "b": 2, "c": 3, "d": 4}  # d is the replacement of c
+NUMBERS = {"a": 1, "b": 2, "c": 3, "d": 4}  # d replaces one of the others
 PUBLISHED = """name: published
 run: python3 -m http.server --bind $HOST --directory /usr/share/doc $PORT
 publish: ["15432:8080"]
@@ -261,9 +261,10 @@ def everyday_commands_need_no_flag() -> None:
     has(site.run("flotilla exec shop python3 manage.py check"), "no issues")
 
 
-def check_redirect(host: str) -> None:
+def check_redirect(host: str, more_keys: str = "") -> None:
     """Applies a gateway file with one redirect. The gateway must get a certificate for its host."""
-    site.run(f"echo 'routes: [{{match: {host}, redirect: \"https://{HOST}\"}}]' >~/redirect.yaml; flotilla gateway apply -f ~/redirect.yaml")
+    site.laptop.write("/tmp/redirect.yaml", f'routes: [{{match: {host}, redirect: "https://{HOST}"}}]\n{more_keys}')
+    site.run("flotilla gateway apply -f /tmp/redirect.yaml")
     for name in site.members:
         site.wait_for(f"curl -sS -o /dev/null -w '%{{redirect_url}}' --connect-to ::{name}: https://{host}/", f"^https://{HOST}")
     check_https()
@@ -273,7 +274,16 @@ def check_isolation() -> None:
     for name in site.members:
         machine = site.machines[NUMBERS[name]]
         wait_until(f"{name} runs only isolated instances", lambda machine=machine: set(machine.sh(ISOLATION).split()) == {"isolated"}, 180, 1)
-        site.wait_for(f"curl -sS http://{name}:15432/", "Directory listing")
+        has(machine.sh(f"curl -sS --retry 30 --retry-all-errors --retry-delay 1 http://127.0.0.1:15432/"), "Directory listing")
+
+
+def destroy_a_machine() -> str:
+    """Destroys the oldest member that does not have the shop's database, and returns its name."""
+    holders = [volume["node_id"] for volume in json.loads(site.quietly("flotilla volume ls --json"))]
+    name = next(name for name in site.members if NUMBERS[name] not in holders)
+    site.members.remove(name)
+    site.tool("down", site.machines.pop(NUMBERS[name]).number)
+    return name
 
 
 def the_released_command_is_installed() -> None:
@@ -293,13 +303,18 @@ def a_redirect_keeps_the_certificates() -> None:
     check_redirect(f"www.{HOST}")
 
 
+def a_redirect_on_released_nodes_must_repeat_the_certificates() -> None:
+    has(site.run("echo 'routes: []' | flotilla gateway diff -f -", None), "turns automatic certificates off")
+    check_redirect(f"www.{HOST}", f'certificates: {{directory: "https://{ACME_HOST}/directory"}}\n')
+
+
 def a_dead_machine_is_replaced() -> None:
-    site.tool("down", site.machines.pop(NUMBERS["c"]).number)
+    dead = destroy_a_machine()
     site.connect_to_internet(site.boot(NUMBERS["d"]))
-    site.members = ["a", "b", "d"]
+    site.members.append("d")
     site.set_dns()
     site.wait_for("flotilla status", "2 of 3 nodes reachable")
-    command = "flotilla cluster replace root@c root@d"
+    command = f"flotilla cluster replace root@{dead} root@d"
     log = site.start(f"exec {command}")
     site.wait_for(f"cat {log}", "Joining root@d", 900)
     site.run(f"kill -KILL $(cat {log}.pid); cat {log}")
@@ -320,8 +335,7 @@ def isolation_and_certificates_are_intact() -> None:
 
 
 def the_cluster_tolerates_another_failure() -> None:
-    site.tool("down", site.machines.pop(NUMBERS["a"]).number)
-    site.members.remove("a")
+    destroy_a_machine()
     site.wait_for("flotilla kv put key 1 && echo written", "written")
     for name in site.members:
         site.wait_for(f"curl -sS --connect-to ::{name}: https://{HOST}/", "It works")
@@ -381,8 +395,8 @@ STORIES = {
                a_service_publishes_a_port, a_redirect_keeps_the_certificates, a_dead_machine_is_replaced,
                isolation_and_certificates_are_intact, the_cluster_tolerates_another_failure],
     "upgrade": [the_released_command_is_installed, five_commands_serve_a_django_project, a_service_publishes_a_port,
-                the_new_command_is_installed, a_redirect_keeps_the_certificates, a_dead_machine_is_replaced, the_cluster_is_upgraded,
-                isolation_and_certificates_are_intact, the_cluster_tolerates_another_failure],
+                the_new_command_is_installed, a_redirect_on_released_nodes_must_repeat_the_certificates, a_dead_machine_is_replaced,
+                the_cluster_is_upgraded, isolation_and_certificates_are_intact, the_cluster_tolerates_another_failure],
     "tutorial": [the_temporary_cluster_starts, setting_up_the_cluster, deploying_a_service, automatic_rollback, testing_failover,
                  deploying_your_own_project, tokens_backups_and_alerts_are_on],
 }
