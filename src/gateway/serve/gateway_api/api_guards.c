@@ -1,6 +1,6 @@
 /* Reports the risks of a gateway configuration: open routes into the protected paths of a service,
- * guards that lift or contradict each other, routes whose policy is not defined, and conditions on headers that clients cannot
- * set. */
+ * guards that lift or contradict each other, routes whose policy is not defined, and conditions on
+ * headers that clients cannot set. */
 #include "gateway_api/gateway_api.h"
 #include "tls/tls_peer.h"
 #include "traffic/traffic_guard.h"

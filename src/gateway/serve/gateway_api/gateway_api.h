@@ -20,9 +20,9 @@ void api_gateway(const struct web_ask *ask);
 void api_gateway_versions(const struct web_ask *ask);
 void api_gateway_version(const struct web_ask *ask);
 
-/* Writes the fields "auth_warnings" and "guard_warnings" for the configuration that `plan` and the deployed services
- * make together, or for the stored configuration if `plan` is NULL. Returns ERR_BAD_INPUT with a
- * note if `plan` has a malformed CA. */
+/* Writes the fields "auth_warnings" and "guard_warnings" for the configuration that `plan` and the
+ * deployed services make together, or for the stored configuration if `plan` is NULL. Returns
+ * ERR_BAD_INPUT with a note if `plan` has a malformed CA. */
 ERR_CHECKED enum err api_gateway_guards(const struct traffic_plan *plan, struct table_txn *txn,
                                         struct json_out *out, struct err_note *note);
 void api_list_certificates(const struct web_ask *request);

@@ -1,5 +1,6 @@
 /* A property test: for random route tables and request spellings, no request without credentials
- * reaches a resource that a route protects. If guards combine, no guard removes one of another kind.
+ * reaches a resource that a route protects. If guards combine, no guard removes one of another
+ * kind.
  *
  * The judge shares no code with the search for guards. It has a model of each common back end,
  * which maps a path to a resource, and it treats a pattern as the set of the resources that it
