@@ -208,7 +208,7 @@ def an_upgrade_isolates_services_that_lost_isolation_by_mistake() -> str | None:
         return "needs root"
     program = released.program(released.FOURTH)
     if program is None:
-        return "the history does not have the released version"
+        return released.why_missing()
     with owned_fleet() as fleet:
         node = give_away(fleet)
         node.program = program

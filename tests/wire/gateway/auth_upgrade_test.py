@@ -63,7 +63,7 @@ def the_old_cli_keeps_guards_and_the_old_server_does_not_start():
     check("No difference" in done.stdout, done)
     restart(second, OLD)
     wait_until("the old server exits", lambda: status_at(second) == 200 or not second.runs())
-    check(not second.runs() and not origin.take()[0], "a request reached the service")
+    check(not second.runs() and second.wait_end() == 1 and not origin.take()[0], "a request reached the service")
 
 
 def an_upgraded_cluster_lifts_a_guard_with_a_warning_until_it_combines_guards() -> str | None:
