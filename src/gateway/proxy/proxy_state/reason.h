@@ -78,7 +78,7 @@
     X(AUTH_MISCONFIGURED, "auth_misconfigured", 503,                                               \
       "the route's authentication policy is undefined, unusable or conflicts with another one")    \
     X(PATH_AMBIGUOUS, "path_ambiguous", 400,                                                       \
-      "the route's authentication policy is undefined, unusable or in conflict with another")      \
+      "a service could read this path as a protected path, or two policies protect it")            \
     X(HTTPS_REQUIRED, "https_required", 403,                                                       \
       "this path is protected and is served only over HTTPS")                                      \
     X(CLIENT_CLOSED, "client_closed", 0,                                                           \
