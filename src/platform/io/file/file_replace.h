@@ -27,7 +27,8 @@ struct file_options {
 
 /* Writes a temporary file beside `path` and renames it, so that a reader sees either the old or the
  * new contents. A symbolic link at `path` is replaced, not followed. A failure leaves no temporary
- * file. It sets errno, and returns the matching error with the note "cannot write PATH: CAUSE". */
+ * file. It sets errno, and returns the matching error with the note "cannot write PATH: CAUSE". The
+ * temporary file of a killed process is removed by the next call for the same path. */
 ERR_CHECKED enum err file_replace(const char *path, struct bytes contents,
                                   struct file_options options, struct err_note *note);
 /* Like file_replace, but returns ERR_EXISTS if `path` exists. A reader may see a partial file. */

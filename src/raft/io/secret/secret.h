@@ -69,8 +69,8 @@ ERR_CHECKED enum err secret_file_read(const char *path, struct secret_ring *ret_
  * ERR_EXISTS, ERR_DENIED, ERR_NOT_FOUND, ERR_NO_SPACE, ERR_IO. */
 ERR_CHECKED enum err secret_file_new(const char *path, const struct secret_ring *ring,
                                      struct err_note *note);
-/* Replaces a secret file atomically and durably, by writing "PATH.new" and renaming it. Errors are
- * as for secret_file_new. */
+/* Replaces a secret file atomically and durably, by renaming a temporary file. Errors are as for
+ * secret_file_new. */
 ERR_CHECKED enum err secret_file_replace(const char *path, const struct secret_ring *ring,
                                          struct err_note *note);
 

@@ -5,7 +5,9 @@
 #include "test_dir.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <glob.h>
+#include <sys/file.h>
 #include <unistd.h>
 
 #define OK(call) assert_int_equal((call), ERR_OK)
@@ -87,6 +89,25 @@ static void a_failure_keeps_the_old_file_and_leaves_no_other(void **state)
     globfree(&found);
 }
 
+static void the_next_writer_removes_the_file_of_a_killed_one(void **state)
+{
+    (void)state;
+    static const char *const KEPT[] = {"file.11111111.tmp", "file.notes.tmp", "other.00000000.tmp"};
+    OK(file_create("file.0123abcd.tmp", OLD, (struct file_options){FILE_NOT_SYNCED, 0600, NULL},
+                   &note));
+    for (size_t i = 0; i < COUNT_OF(KEPT); i++) {
+        OK(file_create(KEPT[i], OLD, (struct file_options){FILE_NOT_SYNCED, 0600, NULL}, &note));
+    }
+    const int running_writer = open(KEPT[0], O_WRONLY | O_CLOEXEC);
+    assert_int_equal(flock(running_writer, LOCK_EX), 0);
+    OK(file_replace("file", NEW, FILE_PRIVATE_SYNCED, &note));
+    assert_int_equal(close(running_writer), 0);
+    assert_int_equal(access("file.0123abcd.tmp", F_OK), -1);
+    for (size_t i = 0; i < COUNT_OF(KEPT); i++) {
+        assert_int_equal(unlink(KEPT[i]), 0);
+    }
+}
+
 static void a_link_is_never_followed(void **state)
 {
     (void)state;
@@ -113,6 +134,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(durability_decides_whether_file_and_directory_are_synced),
         TEST(a_failure_keeps_the_old_file_and_leaves_no_other),
+        TEST(the_next_writer_removes_the_file_of_a_killed_one),
         TEST(a_link_is_never_followed),
         TEST(owner_and_mode_can_be_copied),
     };
