@@ -54,6 +54,7 @@ export const reason = {
   'a node is unreachable or does not report its requests': '有节点不可达或未上报请求数据',
   'no crashes during the monitoring period; request metrics were unavailable': '观察期内没有崩溃，但缺少请求指标',
   'replaced by release {0}': '已被版本 {0} 取代',
+  'release {0} was deployed before the monitoring period ended': '观察期结束前已部署版本 {0}',
   'monitored until release {0} was deployed': '观察至版本 {0} 部署为止',
   'release {0} was deployed before this rollout finished': '本次部署尚未完成，就部署了版本 {0}',
   'same as release {0}': '与版本 {0} 相同',

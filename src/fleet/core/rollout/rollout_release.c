@@ -148,6 +148,20 @@ static void finish_testing(struct rollout_service_evaluation *eval, struct bytes
     }
 }
 
+/* Returns `reason` with the candidate's note on a check that cannot be measured, if it has one. A
+ * monitoring period that ends early must not read as if that check had passed. */
+static struct bytes keep_note_on_missing_data(struct rollout_service_evaluation *eval,
+                                              struct bytes reason)
+{
+    for (struct bytes rest = eval->candidate->row.reason; rest.len > 0;
+         rest = bytes_from(rest, 1)) {
+        if (bytes_has_prefix(rest, BYTES_LITERAL("; " ROLLOUT_CANNOT_MEASURE))) {
+            return ROLLOUT_FORMAT(eval, "%.*s%.*s", BYTES_PRINT(reason), BYTES_PRINT(rest));
+        }
+    }
+    return reason;
+}
+
 /* Ends the current candidate's rollout because `newer` has been submitted. A candidate in the
  * watching phase already serves all requests, so it becomes the stable release that `newer` can
  * fall back to. */
@@ -158,9 +172,9 @@ static void supersede_candidate(struct rollout_service_evaluation *eval,
     if (is_rolled_back_by(old, newer) && !rollout_has_run_before(eval, old)) {
         end_candidate_rollout(eval, FLEET_ROLLED_BACK, describe_rollback(eval, newer));
     } else if (old->row.phase == FLEET_WATCHING) {
-        end_candidate_rollout(
-            eval, FLEET_STABLE,
-            ROLLOUT_FORMAT(eval, "monitored until release %u was deployed", newer->number));
+        const struct bytes reason = ROLLOUT_FORMAT(
+            eval, "release %u was deployed before the monitoring period ended", newer->number);
+        end_candidate_rollout(eval, FLEET_STABLE, keep_note_on_missing_data(eval, reason));
     } else {
         end_candidate_rollout(eval, FLEET_SUPERSEDED,
                               ROLLOUT_FORMAT(eval,
@@ -617,7 +631,9 @@ static void advance_promotion(struct rollout_service_evaluation *eval,
 static void advance_monitoring(struct rollout_service_evaluation *eval)
 {
     if (!needs_monitoring(eval)) {
-        end_candidate_rollout(eval, FLEET_STABLE, BYTES_LITERAL("monitoring was ended manually"));
+        end_candidate_rollout(
+            eval, FLEET_STABLE,
+            keep_note_on_missing_data(eval, BYTES_LITERAL("monitoring was ended manually")));
     } else if (rollout_is_due_else_schedule(eval,
                                             eval->deployment.step_ms +
                                                 rollout_ns_to_ms(rollout_step_duration(eval))) &&
@@ -735,8 +751,10 @@ void rollout_advance_releases(struct rollout_service_evaluation *eval)
     if (eval->candidate != NULL && eval->service.stopped) {
         bool is_done = eval->candidate->row.phase == FLEET_WATCHING ||
                        rollout_has_run_before(eval, eval->candidate);
+        const struct bytes reason =
+            BYTES_LITERAL("the service was stopped before the rollout finished");
         end_candidate_rollout(eval, is_done ? FLEET_STABLE : FLEET_FAILED,
-                              BYTES_LITERAL("the service was stopped before the rollout finished"));
+                              keep_note_on_missing_data(eval, reason));
     }
     if (main_release(eval) != NULL && !eval->service.stopped) {
         analyze_load_and_candidate(eval);

@@ -188,6 +188,31 @@ static void a_release_that_cannot_be_measured_says_why_and_is_rolled_back(void *
     assert_ended(3, FLEET_ROLLED_BACK, failure);
 }
 
+static void a_monitoring_period_that_ends_early_names_the_missing_data(void **state)
+{
+    (void)state;
+    const struct rollout_analysis_result measured = s.advice;
+    const struct rollout_analysis_result unmeasured = {
+        .verdict = ROLLOUT_NO_DATA, .verdict_reason = BYTES_LITERAL("requests: n3 is away")};
+    deploy("", 1000);
+    deploy("", 5 * MINUTES);
+    s.advice = unmeasured;
+    advance_time(12 * MINUTES);
+    s.advice = measured;
+    deploy("", 0);
+    assert_ended(2, FLEET_STABLE,
+                 "release 3 was deployed before the monitoring period ended; cannot measure "
+                 "requests: n3 is away");
+    advance_time(5 * MINUTES);
+    s.advice = unmeasured;
+    advance_time(12 * MINUTES);
+    apply_operation(FLEET_STOP, 0);
+    advance_time(0);
+    assert_ended(3, FLEET_STABLE,
+                 "the service was stopped before the rollout finished; cannot measure requests: n3 "
+                 "is away");
+}
+
 static void a_new_leader_does_not_take_its_own_few_requests_for_low_traffic(void **state)
 {
     (void)state;
@@ -882,6 +907,7 @@ int main(void)
         STORY(a_manual_rollback_marks_the_stable_release),
         STORY(a_step_with_too_few_requests_ends_as_the_file_says),
         STORY(a_release_that_cannot_be_measured_says_why_and_is_rolled_back),
+        STORY(a_monitoring_period_that_ends_early_names_the_missing_data),
         STORY(a_new_leader_does_not_take_its_own_few_requests_for_low_traffic),
         STORY(the_count_is_kept_and_does_not_fall_under_analysis),
         STORY(stop_start_restart_and_remove),
