@@ -171,6 +171,20 @@ static bool is_too_soon_after_startup(const struct problem_rule_inputs *evaluati
     return false;
 }
 
+/* True if each problem of the rule is reported only by the node that has it. */
+static bool is_reported_by_its_node(const struct rule *rule)
+{
+    for (enum problem_code code = 0; code < PROBLEM_CODE_COUNT; code++) {
+        const struct builtin_rule_compat_override *override = NULL;
+        if (PROBLEM_KINDS[code].subject == PROBLEM_OF_NODE &&
+            (PROBLEM_KINDS[code].traits & IS_LOCAL) != 0 &&
+            builtin_rule_covers_problem_code(rule->name, code, &override)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool problem_alerts_apply(struct problem_alert_inhibitions *state,
                           const struct problem_rule_inputs *evaluation, struct alert_set *alerts)
 {
@@ -189,6 +203,9 @@ bool problem_alerts_apply(struct problem_alert_inhibitions *state,
         alerts, &(struct alert_evaluation){.found = &result,
                                            .rule = evaluation->rule,
                                            .now_ms = evaluation->now_ms,
+                                           .is_held = is_reported_by_its_node(evaluation->rule)
+                                                          ? evaluation->is_of_silent_node
+                                                          : NULL,
                                            .found_since = evaluation->found_since,
                                            .context = evaluation->context});
     for (size_t i = 0; i < count; i++) {

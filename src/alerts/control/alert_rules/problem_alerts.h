@@ -31,6 +31,9 @@ struct problem_rule_inputs {
     clk_ms now_ms;
     uint64_t running_ms; /* for how long this node has been evaluating rules */
     clk_ms (*found_since)(void *context, uint64_t id); /* as in struct alert_evaluation */
+    /* True if the alert fires for a node that does not respond. Such an alert stays if only that
+     * node could report its problem. May be NULL. */
+    bool (*is_of_silent_node)(void *context, const struct alert *alert);
 };
 
 void problem_inhibitions_free(struct problem_alert_inhibitions *state);

@@ -10,9 +10,12 @@
 #include "broadcast/news.h"
 #include "clk/clk_now.h"
 #include "level/level.h"
+#include "lines/labels.h"
 #include "lines/sample.h"
 #include "log/log.h"
 #include "logql_promql_parser/ql_expr.h"
+#include "member/member.h"
+#include "node/node_ext.h"
 
 #include <stdlib.h>
 
@@ -361,6 +364,36 @@ static bool is_starting_up(const struct rule_runtime *runtime)
            min_u64(STARTUP_INTERVALS * runtime->rule.every_ms, STARTUP_MAX_MS);
 }
 
+struct silent_member_search {
+    const struct node *node;
+    struct bytes name;
+};
+
+/* Returns ERR_EXISTS for the named member if that member does not respond. */
+static enum err match_silent_member(void *context, const struct member *member)
+{
+    const struct silent_member_search *search = context;
+    return bytes_eq(member->name, search->name) && member->node != node_config(search->node)->id &&
+                   node_peer_silence_ms(search->node, member->node) >= NODE_SILENT_MS
+               ? ERR_EXISTS
+               : ERR_OK;
+}
+
+static enum err find_silent_member(void *context, struct table_txn *txn)
+{
+    return member_each(txn, match_silent_member, context);
+}
+
+static bool is_alert_of_silent_node(void *context, const struct alert *alert)
+{
+    const struct rule_runtime *runtime = context;
+    const struct controller *controller = &runtime->rules->controller;
+    struct silent_member_search search = {
+        controller->node, labels_get(buf_bytes(&alert->series), BYTES_LITERAL("instance"))};
+    return alert->state == ALERT_FIRING &&
+           node_peek(controller->edge, 0, find_silent_member, &search) == ERR_EXISTS;
+}
+
 static void evaluate_problem_based_rule(struct rule_runtime *runtime)
 {
     const struct alert_rules_controller *rules = runtime->rules;
@@ -371,7 +404,8 @@ static void evaluate_problem_based_rule(struct rule_runtime *runtime)
                                                    .context = runtime,
                                                    .now_ms = clk_cluster_ms(),
                                                    .running_ms = running_ms_of(rules),
-                                                   .found_since = pending_since};
+                                                   .found_since = pending_since,
+                                                   .is_of_silent_node = is_alert_of_silent_node};
     load_saved_alerts_and_lock(runtime);
     const bool has_changed =
         problem_alerts_apply(&runtime->problem_alerts, &evaluation, &runtime->alerts);

@@ -50,7 +50,7 @@ static size_t evaluate(struct fixture *fixture, enum problem_severity quorum, cl
     }
     problem_list_group_by_root_cause(&list);
     const struct problem_rule_inputs evaluation = {
-        &list, &fixture->rule, is_notified_of, fixture, NOON + after_ms, after_ms, NULL};
+        &list, &fixture->rule, is_notified_of, fixture, NOON + after_ms, after_ms, NULL, NULL};
     (void)problem_alerts_apply(&fixture->state, &evaluation, &fixture->alerts);
     problem_list_clear(&list);
     return alerts_count_firing(&fixture->alerts);
@@ -126,6 +126,42 @@ static void a_firing_alert_is_not_resolved_before_a_new_server_can_list_it(void 
     fixture_done(&fixture);
 }
 
+static bool is_silent(void *context, const struct alert *alert)
+{
+    (void)alert;
+    return *(const bool *)context;
+}
+
+/* Returns the firing alerts after an evaluation that finds no problem. */
+static size_t evaluate_empty_list(struct fixture *fixture, bool is_node_silent)
+{
+    struct problem_list list;
+    problem_list_init(&list);
+    const struct problem_rule_inputs evaluation = {.problems = &list,
+                                                   .rule = &fixture->rule,
+                                                   .context = &is_node_silent,
+                                                   .now_ms = NOON + PROBLEM_RECOVERY_MS,
+                                                   .running_ms = PROBLEM_RECOVERY_MS,
+                                                   .is_of_silent_node = is_silent};
+    (void)problem_alerts_apply(&fixture->state, &evaluation, &fixture->alerts);
+    problem_list_clear(&list);
+    return alerts_count_firing(&fixture->alerts);
+}
+
+static void the_failure_of_a_node_does_not_resolve_what_only_it_reports(void **state)
+{
+    (void)state;
+    struct fixture fixture = fixture_of(PROBLEM_DISK_LOW);
+    assert_int_equal(evaluate(&fixture, 0, 0), 1);
+    assert_int_equal(evaluate_empty_list(&fixture, true), 1);
+    assert_int_equal(evaluate_empty_list(&fixture, false), 0);
+    fixture_done(&fixture);
+    fixture = fixture_of(PROBLEM_NODE_UNREACHABLE);
+    assert_int_equal(evaluate(&fixture, 0, 0), 1);
+    assert_int_equal(evaluate_empty_list(&fixture, true), 0);
+    fixture_done(&fixture);
+}
+
 static void a_cause_that_is_milder_or_not_notified_inhibits_nothing(void **state)
 {
     (void)state;
@@ -183,6 +219,7 @@ int main(void)
         cmocka_unit_test(a_consequence_is_inhibited_until_it_has_outlasted_its_cause),
         cmocka_unit_test(a_firing_alert_is_not_resolved_by_a_new_cause),
         cmocka_unit_test(a_firing_alert_is_not_resolved_before_a_new_server_can_list_it),
+        cmocka_unit_test(the_failure_of_a_node_does_not_resolve_what_only_it_reports),
         cmocka_unit_test(a_cause_that_is_milder_or_not_notified_inhibits_nothing),
         cmocka_unit_test(a_node_sends_for_those_that_cannot_reach_the_receiver),
         cmocka_unit_test(a_chat_message_has_the_cause_the_next_step_and_the_consequences),
