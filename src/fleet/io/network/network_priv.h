@@ -11,6 +11,7 @@
  *   router_dns.c        DNS over TCP
  *   router_firewall.c   loading the nftables table
  *   router_reset.c      resetting the connections to a lost machine
+ *   router_upgrade.c    recognizing an outdated router, and whether it is idle
  *   router_relay.c      the router's sockets: TCP and UDP relays, and DNS */
 #ifndef NETWORK_NETWORK_PRIV_H
 #define NETWORK_NETWORK_PRIV_H
