@@ -183,11 +183,16 @@ def restart_with_a_directory_for_shims(fleet: Fleet) -> None:
     fleet.wait_leader()
 
 
-def deploy_where_nothing_runs(fleet: Fleet, *names: str) -> None:
-    """The services share a volume, and start after the node has been restarted with the label that they require."""
-    for name in names:
-        fleet.deploy(name, run='echo "$USER" >>"$VOLUME_DATA/starts" && exec sleep 999', listen="none", volumes=["data"],
-                     place={"require": ["role=web"]})
+def deploy_writer(fleet: Fleet, name: str, volumes: list[str]) -> None:
+    """Each instance records its user in its first volume."""
+    record = f'echo "$USER" >>"$VOLUME_{volumes[0].upper()}/starts" && ' if volumes else ""
+    fleet.deploy(name, run=f"{record}exec sleep 999", listen="none", volumes=volumes, place={"require": ["role=web"]})
+
+
+def deploy_where_nothing_runs(fleet: Fleet, **volumes: list[str]) -> None:
+    """The services start after the node has been restarted with the label that they require."""
+    for name, names in volumes.items():
+        deploy_writer(fleet, name, names)
     fleet.nodes[0].flags["labels"] = "role=web"
     restart_with_a_directory_for_shims(fleet)
 
@@ -198,7 +203,7 @@ def a_restart_before_the_first_instance_keeps_isolation() -> str | None:
     with owned_fleet() as fleet:
         give_away(fleet)
         fleet.start()
-        deploy_where_nothing_runs(fleet, "web")
+        deploy_where_nothing_runs(fleet, web=["data"])
         check(ids(fleet.wait_ready("web", 1)[0]["pid"], "Uid") != {OWNER.pw_uid}, "the service has the node's user")
     return None
 
@@ -213,15 +218,31 @@ def an_upgrade_isolates_services_that_lost_isolation_by_mistake() -> str | None:
         node = give_away(fleet)
         node.program = program
         fleet.start()
-        deploy_where_nothing_runs(fleet, "web", "worker")
-        before = {name: fleet.wait_ready(name, 1)[0]["pid"] for name in ("web", "worker")}
+        deploy_where_nothing_runs(fleet, api=[], db=["data"], web=["static", "media"], worker=["media"])
+        before = {name: fleet.wait_ready(name, 1)[0]["pid"] for name in ("api", "db", "web", "worker")}
         check(all(ids(pid, "Uid") == {OWNER.pw_uid} for pid in before.values()), "the released version lacks the fault")
 
+        def wait_replaced(name: str, is_isolated: bool) -> None:
+            before[name] = fleet.wait_ready(name, 1, lambda instance: instance["pid"] != before[name])[0]["pid"]
+            check((ids(before[name], "Uid") != {OWNER.pw_uid}) == is_isolated, f"{name} has the wrong user")
+
         released.replace(fleet, node, pathlib.Path(sys.argv[1]))
-        after = [fleet.wait_ready(name, 1, lambda instance: instance["pid"] not in before.values())[0]["pid"] for name in before]
-        check(all(ids(pid, "Uid") != {OWNER.pw_uid} for pid in after), "a service still has the node's user")
-        starts = (pathlib.Path(environment(after[0])["VOLUME_DATA"]) / "starts").read_text().split()
-        check(starts[:2] == [OWNER.pw_name] * 2 and starts[-1] != OWNER.pw_name, starts)
+        wait_replaced("api", True)
+        text = wait_until("the problem is listed", lambda: problems(node).get("services_not_isolated"))
+        check(not any(map(has_ended, before.values())), "the repair has stopped a service with volumes")
+        check(all(part in text for part in ("db", "web", "worker", "Stop those with volumes")), text)
+
+        for name in ("db", "web"):
+            flotilla(node, "restart", name)
+            wait_replaced(name, name == "db")
+        starts = (pathlib.Path(environment(before["db"])["VOLUME_DATA"]) / "starts").read_text().split()
+        check(starts[0] == OWNER.pw_name != starts[1], starts)
+
+        for name in ("web", "worker"):
+            flotilla(node, "stop", name)
+        for name, volumes in (("web", ["media", "static"]), ("worker", ["media", "static"])):
+            deploy_writer(fleet, name, volumes)
+            wait_replaced(name, True)
 
         node.stop()
         node.start()

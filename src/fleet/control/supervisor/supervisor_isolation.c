@@ -12,6 +12,7 @@
 #include "access/access.h"
 #include "file/file.h"
 #include "file/file_replace.h"
+#include "fleet/fleet_volume.h"
 #include "level/level.h"
 #include "log/log.h"
 #include "mem/mem.h"
@@ -223,6 +224,66 @@ static enum err check_list_is_harmless(void *context, struct table_txn *txn)
     return ERR_OK;
 }
 
+/* Returns ERR_EXISTS for another service's claim on the volume of `own_claim`. */
+static enum err match_other_claim(void *own_claim, const struct fleet_service_volume_claim *claim)
+{
+    const struct fleet_service_volume_claim *own = own_claim;
+    return bytes_eq(claim->volume, own->volume) && !bytes_eq(claim->service, own->service)
+               ? ERR_EXISTS
+               : ERR_OK;
+}
+
+struct list_repair {
+    struct supervisor *supervisor;
+    struct table_txn *txn;
+    struct supervisor_isolation mistaken; /* only `releases` is used */
+};
+
+/* True if several instances can use one of the service's volumes on this node at the same time. */
+static bool shares_local_volume(const struct list_repair *repair, struct bytes service,
+                                const struct manifest *manifest)
+{
+    for (uint32_t i = 0; i < manifest->volumes.count; i++) {
+        struct fleet_service_volume_claim own = {.volume = manifest_volume_at(manifest, i).name,
+                                                 .service = service};
+        struct fleet_row row;
+        if (fleet_get_row(repair->txn, FLEET_VOLUME, own.volume, 0, &row) == ERR_OK &&
+            row.volume.home.node == node_config(repair->supervisor->controller.node)->id &&
+            (!manifest_is_sole_writer(manifest) ||
+             fleet_each_volume_user(repair->txn, match_other_claim, &own) != ERR_OK)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* An instance cannot start while its volume is in use by another user (volume_attach). Releases
+ * that share a volume therefore stay listed, so that all of them can start at any time. */
+static enum err relist_if_volume_is_shared(void *context, const struct fleet_row *row)
+{
+    struct list_repair *repair = context;
+    if (!is_listed(&repair->mistaken, row->release.created_ms)) {
+        return ERR_OK;
+    }
+    struct arena arena;
+    struct manifest manifest;
+    const char *reason = NULL;
+    manifest_arena_init(&arena);
+    const bool stays = manifest_load(row->release.manifest, &arena, &manifest, &reason) == ERR_OK &&
+                       !manifest_is_container(&manifest) && manifest.user.len == 0 &&
+                       shares_local_volume(repair, row->name, &manifest);
+    arena_done(&arena);
+    return stays ? list_release(&repair->supervisor->isolation, row) : ERR_OK;
+}
+
+static enum err relist_releases_with_shared_volumes(void *context, struct table_txn *txn)
+{
+    struct list_repair *repair = context;
+    repair->txn = txn;
+    return fleet_each_row(txn, FLEET_RELEASE, bytes_of(NULL, 0), relist_if_volume_is_shared,
+                          repair);
+}
+
 /* Feature levels 3 and 4 listed all releases on any node that had a directory for shims. */
 static void discard_mistaken_list(struct supervisor *s)
 {
@@ -231,7 +292,15 @@ static void discard_mistaken_list(struct supervisor *s)
         isolation->exposed_key_id = secret_manager_key_id(s->deps.secrets);
         isolation->is_exposure_unsaved = isolation->exposed_key_id != 0;
     }
-    buf_clear(&isolation->releases);
+    struct list_repair repair = {.supervisor = s, .mistaken.releases = isolation->releases};
+    buf_init(&isolation->releases, LIST_BYTES_MAX);
+    const enum err err =
+        node_peek(s->controller.edge, 0, relist_releases_with_shared_volumes, &repair);
+    if (err != ERR_OK) {
+        log_event(LOG_FLEET_LIMITED, "detail=cannot list the releases that share volumes: %s",
+                  err_text(err));
+    }
+    buf_done(&repair.mistaken.releases);
 }
 
 /* Returns the lowest feature level of all binaries that have started on the data directory. */
@@ -277,6 +346,12 @@ static bool is_unisolated(const struct supervised_instance *it)
            !manifest_is_container(&it->manifest);
 }
 
+/* True if an instance can keep serving until its isolated replacement is ready. */
+static bool restarts_without_outage(const struct manifest *manifest)
+{
+    return !manifest_stops_first(manifest) && !manifest->exclusive && manifest->volumes.count == 0;
+}
+
 /* True if a restart would isolate the instance, and none has been requested. */
 static bool needs_restart(const struct supervised_instance *it, struct table_txn *txn)
 {
@@ -311,7 +386,7 @@ static enum err encode_next_restart(void *context, struct table_txn *txn)
         }
         if (it->lifecycle.manifest == NULL || it->lifecycle.freshness != LIFECYCLE_CONFIRMED) {
             err = ERR_INCOMPLETE;
-        } else if (needs_restart(it, txn)) {
+        } else if (restarts_without_outage(&it->manifest) && needs_restart(it, txn)) {
             return fleet_operation_encode(FLEET_RESTART, bytes_of_str(it->key.name), 0,
                                           &search->command);
         }
@@ -375,9 +450,11 @@ const char *supervisor_isolation_problem(const struct supervisor *s)
             return s->isolation.releases.len > 0
                        ? "some instances belong to releases that predate isolation, and run as the "
                          "node's user. Deploy each such service with a changed service file or "
-                         "changed files"
-                       : "some instances were started as the node's user, and are being replaced. "
-                         "If they remain, run flotilla why with the name of each such service";
+                         "changed files. Stop those with volumes first, and list a shared volume "
+                         "first in each service"
+                       : "some instances were started as the node's user, and the node replaces "
+                         "only those that need no outage. Run flotilla restart for each service "
+                         "that remains, or flotilla stop and flotilla start if it shares a volume";
         }
     }
     return "";
