@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""flotilla cluster up on two machines that have Flotilla installed. Scripts stand in for ssh, systemctl and apt.
+"""flotilla cluster up on machines that have Flotilla installed. Scripts stand in for ssh, systemctl and apt.
 
 The cases are one story, in this order. tests/package/cluster_up.py has real ssh, systemd and packages.
 
@@ -21,14 +21,16 @@ from installed import InstalledMachine  # noqa: E402
 from machines import PROGRAM, Machines, run, run_cases  # noqa: E402
 from rig import check, wait_until  # noqa: E402
 
-# The machine mN has the address 10.0.0.N, whatever follows N. The banner has no final newline.
+# The machine mN has the address 10.0.0.N, whatever follows N. The banner has no final newline, and comes from ~/.bashrc,
+# which bash runs in an ssh session.
 SSH = """#!/bin/sh
 while [ "$1" != -- ]; do mode=$1; shift; done
 number=$(echo "$2" | sed 's/.*@m\\([0-9]\\).*/\\1/')
 [ $mode != -G ] || exec printf 'user root\\nhostname 10.0.0.%s\\nport 22\\n' "$number"
 printf '%s\\n' "$2" >>"$HOME/logins"
 [ -e "$HOME/pid$number" ] || { echo "ssh: connect to host m$number port 22: No route to host" >&2; exit 255; }
-printf 'Welcome 0 0 0'
+echo "printf 'Hello\\nWelcome 0 0 0'" >"$HOME/.bashrc"
+export SSH_CLIENT='10.0.0.200 50000 22' SHLVL=0
 PATH=/var/lib/more:/var/lib/bin:/usr/bin:/usr/sbin exec nsenter -t "$(cat "$HOME/pid$number")" -n -m -u -p bash -c "$3"
 """
 STAND_INS = {"systemctl": 'case "$*" in cat* | enable* | *backup* | *firewall* | daemon-reload) ;; *) exec /var/lib/bin/systemctl "$@" ;; esac',
@@ -55,6 +57,9 @@ class Machine(InstalledMachine):
         (self.lib / "more" / name).chmod(0o755)
 
 
+machines = Machines(2, kind=Machine)
+
+
 def home():
     return world[0].home.parent
 
@@ -78,7 +83,7 @@ def is_rejected(machines, *messages, expected=1):
 
 
 def machines_that_cannot_be_used_are_named():
-    world.extend(story.enter_context(Machines(2, kind=Machine)).all)
+    world.extend(story.enter_context(machines).all)
     run("ip", "addr", "add", "10.0.0.200/24", "dev", "br0")
     (home() / "ssh").write_text(SSH)
     (home() / "ssh").chmod(0o755)
@@ -156,6 +161,16 @@ def a_second_run_changes_nothing():
     check(state() == before and "The cluster is ready" in output, output)
 
 
+def a_later_machine_joins_the_network_of_the_cluster() -> None:
+    third = Machine(home(), 3)
+    machines.all.append(third)
+    third.on("ip", "addr", "add", "192.168.7.3/24", "dev", "eth0")
+    third.move(third.address)  # the cluster's network is now its second one
+    wait_until("it leads", lambda: '"known_leader":true' in third.request("GET", "/v1/flotilla/status").text(), 60, 0.1)
+    output = flotilla("cluster", "up", *BOTH, "root@m3", *FLAGS, "--no-firewall-check")
+    check("Joining root@m3, at 10.0.0.3" in output, output)
+
+
 def a_rejected_setting_is_not_written():
     before = files()
     check("invalid" in world[0].sh("flotilla cluster configure http-tls nowhere", 1) and files() == before, "the file has changed")
@@ -164,7 +179,7 @@ def a_rejected_setting_is_not_written():
 CASES = [machines_that_cannot_be_used_are_named, ports_clocks_and_host_names_are_reported_together,
          a_firewall_is_reported_with_the_commands_that_open_it, a_node_with_data_is_changed_only_after_confirmation,
          the_cluster_forms_around_the_node_with_data, only_members_reach_the_ports_of_services, a_second_run_changes_nothing,
-         a_rejected_setting_is_not_written]
+         a_later_machine_joins_the_network_of_the_cluster, a_rejected_setting_is_not_written]
 
 if __name__ == "__main__":
     if os.geteuid() != 0 or None in map(shutil.which, ("systemd-socket-activate", "nft")):

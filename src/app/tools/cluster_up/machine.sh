@@ -84,6 +84,9 @@ facts() {
                 s/^/2 /' | sort -s -k 1,1 | sed 's/^./address/'
 }
 
+# source_address HOST prints the address from which this machine connects to the host.
+source_address() { ip -o route get "$1" | sed -n 's/.* src \([^ ]*\).*/\1/p'; }
+
 clock() { date +%s%3N; }
 
 # port_user PORT prints the name of the program that listens on the port, if there is one.
@@ -122,7 +125,7 @@ stop_listening() {
 probe() {
     for address; do
         # shellcheck disable=SC2016  # for bash
-        timeout 6 bash -c 'exec 3<>"/dev/tcp/$1/$2" && { read -r -t 2 -n 64 reply <&3; echo "$0 open ${reply//[^0-9a-f]}"; }' \
+        timeout 6 bash --norc -c 'exec 3<>"/dev/tcp/$1/$2" && { read -r -t 2 -n 64 reply <&3; echo "$0 open ${reply//[^0-9a-f]}"; }' \
             "$address" "$(echo "${address%:*}" | tr -d '[]')" "${address##*:}" 2>/dev/null &
     done
     wait
@@ -206,7 +209,7 @@ UNIT
 other_sources() {
     own=$1
     shift
-    for host; do ip -o route get "$host" | sed -n 's/.* src \([^ ]*\).*/\1/p'; done | grep -vxF "$own" | sed "s/\$/ # member $own/"
+    for host; do source_address "$host"; done | grep -vxF "$own" | sed "s/\$/ # member $own/"
 }
 
 # close_service_ports FIRST-LAST CLIENTS. The clients are lines from other_sources.

@@ -9,11 +9,11 @@ api_address() {
     echo "${address:-127.0.0.1:8500}"
 }
 
-# api_get TARGET [TOKEN]
+# api_get TARGET [TOKEN]. In an ssh session, bash -c without --norc runs ~/.bashrc, which may print text.
 api_get() {
     address=$(api_address | tr -d '[]')
     # shellcheck disable=SC2016  # for bash
-    TOKEN=${2:-} timeout 10 bash -c 'exec 3<>"/dev/tcp/$0/$1" &&
+    TOKEN=${2:-} timeout 10 bash --norc -c 'exec 3<>"/dev/tcp/$0/$1" &&
         printf "GET %s HTTP/1.0\r\nX-Consul-Token: %s\r\n\r\n" "$2" "$TOKEN" >&3 && cat <&3' \
         "${address%:*}" "${address##*:}" "$1" 2>/dev/null
 }

@@ -215,13 +215,42 @@ static bool is_outside_network(const struct up *up, const struct up_machine *mac
     return up->options.network != NULL;
 }
 
-/* Returns the addresses that the machine could have in the cluster, best first. A node keeps its
- * address once it has other members. */
+/* A node keeps its address once it has other members. */
+static bool has_fixed_address(const struct up_machine *machine)
+{
+    return has_data(machine) && json_array_size(json_object_get(machine->status, "members")) != 1;
+}
+
+/* Puts first the address from which the machine connects to a member, so that a new machine joins
+ * the cluster's network although --network is not repeated. */
+static void prefer_network_of_cluster(struct up *up, struct up_machine *machine)
+{
+    const char *member_host = "";
+    UP_MACHINES_FOREACH(member, up)
+    {
+        if (member_host[0] == '\0' && has_fixed_address(member)) {
+            member_host = client_text(member->node, "peer_host");
+        }
+    }
+    if (member_host[0] == '\0' || has_fixed_address(machine) ||
+        !up_try(up, machine, SSH_ARGS("source_address", member_host), UP_NO_INPUT)) {
+        return;
+    }
+    json_t *hosts = json_object_get(machine->facts, "address");
+    for (size_t i = 1; i < json_array_size(hosts); i++) {
+        json_t *host = json_array_get(hosts, i);
+        if (strcmp(up_format(up, "%s\n", json_string_value(host)), machine->output) == 0 &&
+            json_array_insert(hosts, 0, host) == 0) {
+            (void)json_array_remove(hosts, i + 1);
+        }
+    }
+}
+
+/* Returns the addresses that the machine could have in the cluster, best first. */
 static json_t *peer_candidates(struct up *up, const struct up_machine *machine)
 {
     const char *present = client_text(machine->node, "peer_host");
-    const bool is_fixed =
-        has_data(machine) && json_array_size(json_object_get(machine->status, "members")) != 1;
+    const bool is_fixed = has_fixed_address(machine);
     json_t *hosts = up_own(up, json_array());
     if (present[0] != '\0' && (is_fixed || !is_outside_network(up, machine))) {
         (void)json_array_append_new(hosts, json_string(present));
@@ -463,6 +492,7 @@ int up_check(struct up *up)
     {
         CLIENT_TRY(check_ports(up, machine));
         check_names(up, machine);
+        prefer_network_of_cluster(up, machine);
         machine->peer_host = json_string_value(json_array_get(peer_candidates(up, machine), 0));
         if (machine->peer_host == NULL) {
             FAIL_CHECK(up, machine, "the machine has no address %s",
