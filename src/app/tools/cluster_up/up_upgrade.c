@@ -27,7 +27,7 @@ static const char *health_obstacle(struct up *up, const json_t *status)
             return up_format(
                 up,
                 "the member %s (%s) is unreachable: start it, or remove it with flotilla "
-                "members remove",
+                "cluster remove",
                 client_text(member, "name"), client_text(member, "peer_address"));
         }
     }
