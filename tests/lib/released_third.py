@@ -16,6 +16,7 @@ from typing import Any
 
 import images
 import nats_rig
+import released
 import released_records as records
 import rig
 from released import ask
@@ -72,7 +73,9 @@ def write_gateway(node: Node) -> None:
         refuses.bind((node.host, 0))
         ask(node, "PUT", "/v1/flotilla/gateway", GATEWAY + f"certificates: {{directory: 'https://{node.host}:{refuses.getsockname()[1]}/'}}\n")
         wait_until("an order has failed", lambda: any(row.get("failures") for row in certificates(node)), 60, 0.2)
-        ask(node, "PUT", "/v1/flotilla/gateway?note=third", GATEWAY + "certificates: {hsts: 1d}\n")
+        # Up to 0ae66464, a file turns ACME off by leaving out its settings.
+        omits_acme = any(version in pathlib.Path(node.program).parts for version in (released.THIRD, released.FOURTH))
+        ask(node, "PUT", "/v1/flotilla/gateway?note=third", GATEWAY + f"certificates: {{hsts: 1d{'' if omits_acme else ', acme: off'}}}\n")
         wait_until("the order is abandoned", lambda: len(certificates(node)) == 1, 60, 0.2)
 
 

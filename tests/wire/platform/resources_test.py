@@ -7,6 +7,7 @@ Usage: resources_test.py FLOTILLA [CASE...]
 import contextlib
 import http.client
 import json
+import os
 import pathlib
 import re
 import resource
@@ -14,6 +15,7 @@ import select
 import socket
 import struct
 import sys
+import unittest.mock
 from collections.abc import Callable, Iterator, Sequence
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
@@ -83,7 +85,9 @@ def idle_clients_of_one_listener_leave_descriptors_for_the_rest() -> None:
 
 
 def storage_without_descriptors_names_the_cause() -> None:
-    with serving() as (node, _), contextlib.ExitStack() as stack:
+    # LeakSanitizer needs descriptors when the process exits.
+    no_leak_check = unittest.mock.patch.dict(os.environ, ASAN_OPTIONS=f"{os.environ['ASAN_OPTIONS']}:detect_leaks=0")
+    with no_leak_check, serving() as (node, _), contextlib.ExitStack() as stack:
         conn = connect(stack, node.http)
         conn.sendall(head("GET", "/v1/status/leader", 0))
         read_until(conn, b"\r\n\r\n")
