@@ -274,7 +274,7 @@ def check_isolation() -> None:
     for name in site.members:
         machine = site.machines[NUMBERS[name]]
         wait_until(f"{name} runs only isolated instances", lambda machine=machine: set(machine.sh(ISOLATION).split()) == {"isolated"}, 180, 1)
-        has(machine.sh(f"curl -sS --retry 30 --retry-all-errors --retry-delay 1 http://127.0.0.1:15432/"), "Directory listing")
+        has(machine.sh("curl -sS --retry 30 --retry-all-errors --retry-delay 1 http://127.0.0.1:15432/"), "Directory listing")
 
 
 def destroy_a_machine() -> str:

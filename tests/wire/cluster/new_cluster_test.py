@@ -38,7 +38,8 @@ def what_is_sent_before_the_first_election_succeeds() -> None:
         for node in others:
             node.start()
         outputs = [command.communicate(timeout=60)[0] for command in commands]
-        check(all(command.returncode == 0 for command in commands) and "feature version" not in "".join(outputs), outputs)
+        rig.check_calm(all(command.returncode == 0 for command in commands), outputs)  # the commands wait for 10 s
+        check("feature version" not in "".join(outputs), outputs)
         for connection in connections:
             response = connection.getresponse()
             check(response.status < 300, f"{response.status} {response.read()!r}")

@@ -38,7 +38,7 @@ routes:
   - {match: [shop.example/admin/*, "shop.example/users:delete", shop.example/teams/*/admin], to: app, auth: keys,
      mirror: {app: 100%%}, fallback: 200}
   - {match: shop.example/account/*, to: app, auth: login}
-  - {match: shop.example/account/admin/*, to: app, auth: keys}
+  - {match: shop.example/account/admin/*, to: app, auth: keys, skip_guards: auth}
   - {match: shop.example/account/away, redirect: /elsewhere, auth: login}
   - {match: shop.example/office/*, to: app, allow: 192.0.2.0/24}
   - {match: /test.Keys/*, to: rpc, auth: keys}

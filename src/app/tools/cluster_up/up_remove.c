@@ -195,7 +195,7 @@ static void wait_until_settled(struct up *up)
 
 static int empty_member(struct up *up, const struct up_removal *removal, const char *timeout)
 {
-    if (removal->moved_volumes[0] != '\0') {
+    if (removal->replacement != NULL && removal->moved_volumes[0] != '\0') {
         const char *target =
             client_text(json_object_get(removal->replacement->status, "node"), "name");
         up_print("Moving the volumes to %s", target);
