@@ -80,6 +80,9 @@ static void set_up(void)
         return;
     }
     int fd = REAL(open64)(control, O_RDWR | O_CLOEXEC);
+    if (fd < 0 && errno == ENOENT) {
+        return; /* The test has ended, and this is a process that outlives its node. */
+    }
     void *page = mmap(NULL, sizeof(struct control), PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
     faultfs.undo = REAL(open64)(undo, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
     if (fd < 0 || page == MAP_FAILED || faultfs.undo < 0) {

@@ -528,12 +528,16 @@ def report_retry(name, why):
 
 
 def without_crashes(case):
-    """Runs the case. A crash replaces its result, and is never retried: it is the likely cause of any other failure."""
+    """Runs the case. A crash fails it, and is never retried."""
     try:
-        return case()
-    finally:
+        result = case()
+    except Exception as failure:
         found = crashes.findings()
-        check(not found, found)
+        check(not found, f"{found}\nThe case then failed with {type(failure).__name__}: {failure}")
+        raise
+    found = crashes.findings()
+    check(not found, found)
+    return result
 
 
 def attempt(case, name=None):
