@@ -226,7 +226,7 @@ def an_upgrade_isolates_services_that_lost_isolation_by_mistake() -> str | None:
             before[name] = fleet.wait_ready(name, 1, lambda instance: instance["pid"] != before[name])[0]["pid"]
             check((ids(before[name], "Uid") != {OWNER.pw_uid}) == is_isolated, f"{name} has the wrong user")
 
-        released.replace(fleet, node, pathlib.Path(sys.argv[1]))
+        released.replace(fleet, node, pathlib.Path(sys.argv[1]).resolve())
         wait_replaced("api", True)
         text = wait_until("the problem is listed", lambda: problems(node).get("services_not_isolated"))
         check(not any(map(has_ended, before.values())), "the repair has stopped a service with volumes")
