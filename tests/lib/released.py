@@ -8,6 +8,7 @@ import fcntl
 import json
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 
@@ -36,6 +37,7 @@ routes:
   - {id: shop, match: shop.example/api/*, to: old, rewrite: {strip: /api}, rate: {limit: 100, by: client}}
   - {id: away, match: /away, redirect: {path: /, code: 301}}
 """
+RULE_STATUS = re.compile(r"/v1/flotilla/rules/rules/\d+/(health|late)$")  # depends on whether the rule has been evaluated yet
 READER = ((1, "world", "anyone"),)
 
 
@@ -239,6 +241,8 @@ def read(node, groups=True):
 
 def difference(then, now, path=""):
     """Where the second has not all that the first has; None: nowhere."""
+    if RULE_STATUS.search(path):
+        return None
     if isinstance(then, dict) and isinstance(now, dict):
         return next((found for key, value in then.items()
                      if (found := difference(value, now.get(key), f"{path}/{key}")) is not None), None)
