@@ -516,8 +516,9 @@ def nodes_have_the_same_digests():
         before, told = rig.wait_until("nothing is written", at_rest)
         check(len(set(before.values())) == 3, "each state has its own")
         check(told == "".join(f"{zxid:x}: {digest}\n" for zxid, digest in before.items()), "the word tells the same")
-        changed = one.call("set", "/", b"changed", -1).zxid
-        rig.wait_until("it has the change", lambda: max(digests(cluster.nodes[1])) >= changed)
+        changed = one.call("set", "/", b"changed", -1)
+        rig.check_calm(changed is not None, "the connection stays open")
+        rig.wait_until("it has the change", lambda: max(digests(cluster.nodes[1])) >= changed.zxid)
         check(list(digests(cluster.nodes[1]).values())[-1] not in before.values(), "which is a digest that nobody has had")
 
 
