@@ -34,6 +34,11 @@ UNKNOWN = "zzunknownzz"  # no command, flag or key has this name
 SETTLE_S = 10  # for a read to show what the requests before it caused
 JSON_TYPES = {dict: "object", list: "array", str: "string", bool: "boolean", int: "number", float: "number", type(None): "null"}
 DRY_RUNS = {"gateway-key": ("PUT", "/v1/flotilla/gateway?dry-run"), "service-key": ("POST", "/v1/fleet/deploy?dry-run")}
+# Requests whose released result was wrong, each with the request that now gives that result. All listed fields are still checked.
+CORRECTED = {
+    # A gateway file without `certificates` turned them off (ADR 0166).
+    "http PUT /v1/flotilla/gateway?dry-run {}": 'http PUT /v1/flotilla/gateway?dry-run {"certificates":"off"}',
+}
 
 
 @dataclasses.dataclass
@@ -237,7 +242,7 @@ def check_requests(subject: Subject, items: list[Item]) -> Broken:
     """Performs them in order. Only an HTTP GET is repeated, while the node may be catching up; one deadline holds for all."""
     def poll() -> bool:
         nonlocal broken
-        outcome, found = subject.perform(request)
+        outcome, found = subject.perform(CORRECTED.get(request, request))
         fields = set().union(*map(fields_of, found))
         broken = [(field, f"missing in the response to {request}") for field in item.fields if field.text not in fields]
         broken = broken if outcome == expected else [(item, f"the outcome is {outcome}")]
