@@ -271,6 +271,9 @@ static void on_message(struct bytes subject)
                                 : bytes_of(NULL, 0);
         CHECK(made.len == 0 || subject_is_literal(made));
     }
+    if (world.stream.config.is_mirror) {
+        return; /* a mirror rejects a publish with the code of a malformed request */
+    }
     const struct stream_publish publish = {.message = {.subject = subject, .data = subject},
                                            .msg_id = bytes_of(subject.data, subject.len % 2)};
     (void)apply_batch(stream_batch_add_publish(&world.batch, world.stream.id, &publish));
