@@ -8,9 +8,11 @@ import fcntl
 import os
 import pathlib
 import re
+import select
 import shlex
 import shutil
-import signal
+import socket
+import socketserver
 import subprocess
 import sys
 import tempfile
@@ -160,17 +162,17 @@ def the_newest_backups_stay_and_none_goes_for_one_that_failed():
 
 
 def a_backup_that_is_moved_away_meanwhile_does_not_count_as_kept() -> None:
-    def move_away() -> None:
-        try:
-            rig.wait_until("the backup has begun", lambda: list(shelf.glob("*.part")))
-            oldest.unlink()
-            old.unlink()
-        finally:
-            node.process.send_signal(signal.SIGCONT)
+    class Relay(socketserver.BaseRequestHandler):
+        """Passes the command's connections on to the node, and moves two backups away when the download begins."""
 
-    def hold_the_download() -> None:
-        node.process.send_signal(signal.SIGSTOP)
-        threading.Thread(target=move_away).start()
+        def handle(self) -> None:
+            with socket.create_connection(("127.0.0.1", node.http)) as upstream:
+                other = {self.request: upstream, upstream: self.request}
+                while data := (source := select.select(list(other), [], [])[0][0]).recv(65536):
+                    if data.startswith(b"GET /v1/snapshot") and old.exists():
+                        oldest.unlink()
+                        old.unlink()
+                    other[source].sendall(data)
 
     with rig.Cluster(PROGRAM, 1) as cluster:
         node, shelf = cluster.nodes[0], cluster.root / "backups"
@@ -178,9 +180,11 @@ def a_backup_that_is_moved_away_meanwhile_does_not_count_as_kept() -> None:
         oldest, older, old = (shelf / f"flotilla-200{year}0101T000000Z.snap" for year in range(3))
         for path in (oldest, older, old):
             path.touch()
-        rig.ask(node.http, "GET", "/v1/fleet/key")  # creates the file that the command reads before the download
-        done = leases.run_paused([PROGRAM, "backup", shelf, "--keep", "2", *at(node)], (node.directory / "fleet.key", hold_the_download))
-        check(done.returncode == 0 and older.exists() and len(names(shelf)) == 2, f"{done} {names(shelf)}")
+        with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Relay) as relay:
+            threading.Thread(target=relay.serve_forever, daemon=True).start()
+            output = run(PROGRAM, "backup", shelf, "--keep", 2, "--addr", f"127.0.0.1:{relay.server_address[1]}")
+            relay.shutdown()
+        check(older.exists() and not old.exists() and len(names(shelf)) == 2, f"{output} {names(shelf)}")
 
 
 def doctor_finds_a_backup_that_replaces_another_meanwhile() -> None:
