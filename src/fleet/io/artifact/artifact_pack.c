@@ -7,6 +7,7 @@
 #include "artifact/artifact_patch.h"
 #include "artifact/artifact_priv.h"
 #include "crc/crc32c.h"
+#include "disk/identity.h"
 #include "file/file.h"
 #include "mem/mem.h"
 
@@ -222,10 +223,21 @@ static bool is_excluded(struct artifact_packer *p, const char *name, bool is_dir
     return strcmp(name, ".git") == 0 || !is_selected_path(p);
 }
 
-static bool is_node_data_directory(int fd)
+static bool is_node_data_directory(int dir)
 {
-    return faccessat(fd, "identity", F_OK, 0) == 0 && faccessat(fd, "lock", F_OK, 0) == 0 &&
-           faccessat(fd, "snapshots", F_OK, 0) == 0;
+    char magic[sizeof(IDENTITY_MAGIC)] = "";
+    struct stat status;
+    if (fstatat(dir, IDENTITY_NAME, &status, 0) != 0 || !S_ISREG(status.st_mode)) {
+        return false;
+    }
+    const int fd = openat(dir, IDENTITY_NAME, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0) {
+        return false; /* packing the file reports the error */
+    }
+    const bool has_magic =
+        read(fd, magic, sizeof(magic) - 1) > 0 && strcmp(magic, IDENTITY_MAGIC) == 0;
+    (void)close(fd);
+    return has_magic;
 }
 
 /* True if the relative link `target` points outside the top directory. Only its leading "../"

@@ -27,14 +27,12 @@ enum {
 
 _Static_assert(AT_CRC + 4 == IDENTITY_BYTES, "the checksum is last");
 
-static const char identity_magic[8] = {'F', 'L', 'T', 'L', 'I', 'D', 'N', 'T'};
-
 static enum err identity_write(struct disk *disk, const struct identity *identity,
                                struct err_note *note)
 {
     CHECK(identity->storage_id != 0 && identity->node_id != 0);
     uint8_t image[IDENTITY_BYTES] = {0};
-    memcpy(image, identity_magic, sizeof(identity_magic));
+    memcpy(image, IDENTITY_MAGIC, AT_FORMAT);
     put_u32(image + AT_FORMAT, identity->format);
     put_u64(image + AT_STORAGE, identity->storage_id);
     put_u64(image + AT_CLUSTER, identity->cluster_id);
@@ -50,7 +48,7 @@ static enum err identity_parse(struct bytes image, struct identity *ret_identity
                                struct err_note *note)
 {
     const uint8_t *p = image.data;
-    if (image.len < AT_STORAGE || memcmp(p, identity_magic, sizeof(identity_magic)) != 0) {
+    if (image.len < AT_STORAGE || memcmp(p, IDENTITY_MAGIC, AT_FORMAT) != 0) {
         return err_note_set(note, ERR_CORRUPT,
                             "the file %s is corrupt or is not a Flotilla identity file",
                             IDENTITY_NAME);

@@ -19,7 +19,8 @@ enum {
     IDENTITY_FORMAT = LEVEL_NEWEST
 };
 
-#define IDENTITY_NAME "identity"
+#define IDENTITY_NAME  "identity"
+#define IDENTITY_MAGIC "FLTLIDNT" /* the first bytes of the file in every format */
 
 struct identity {
     uint64_t storage_id; /* random, never 0 */

@@ -147,11 +147,11 @@ static void excluded_files_are_not_packed(void **state)
     (void)state;
     const struct bytes ignore[] = {BYTES_LITERAL("*.log"), BYTES_LITERAL("/top"),
                                    BYTES_LITERAL("cache/"), BYTES_LITERAL("a/**/deep")};
-    const char *dirs[] = {"in/a",    "in/a/b", "in/a/b/c",       "in/cache",
-                          "in/.git", "in/n1",  "in/n1/snapshots"};
-    const char *gone[] = {"a/x.log",    "top",       "cache/x",     "a/deep",
-                          "a/b/c/deep", ".git/HEAD", "n1/identity", "n1/lock"};
-    const char *kept[] = {"a/top", "a/cache", "deep", ".gitignore"};
+    const char *dirs[] = {"in/a",    "in/a/b", "in/a/b/c", "in/cache",
+                          "in/.git", "in/n1",  "in/pkg",   "in/pkg/snapshots"};
+    const char *gone[] = {"a/x.log",    "top",       "cache/x", "a/deep",
+                          "a/b/c/deep", ".git/HEAD", "n1/lock"};
+    const char *kept[] = {"a/top", "a/cache", "deep", ".gitignore", "pkg/identity", "pkg/lock"};
     struct artifact_pack_result packed;
     for (size_t i = 0; i < sizeof(dirs) / sizeof(dirs[0]); i++) {
         DONE(mkdir(dirs[i], 0700));
@@ -159,14 +159,17 @@ static void excluded_files_are_not_packed(void **state)
     DONE(chdir("in"));
     for (size_t i = 0; i < sizeof(gone) / sizeof(gone[0]); i++) {
         put_file(gone[i], "x", 0600);
-        put_file(kept[i / 2], "x", 0600);
     }
+    for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++) {
+        put_file(kept[i], "x", 0600);
+    }
+    put_file("n1/identity", "FLTLIDNT", 0600);
     put_file("secret", "flotilla-secret-1:00", 0600);
     DONE(mkfifo("pipe", 0600) | symlink("../../up", "a/outside") | symlink("../deep", "a/inside") |
          chdir(".."));
     OK(unpack(pack("in", ignore, 4, &packed)));
     assert_string_equal(remarks, "a/outside;n1;pipe;secret;");
-    assert_int_equal(packed.files, 4);
+    assert_int_equal(packed.files, 6);
     DONE(chdir("out"));
     for (size_t i = 0; i < sizeof(kept) / sizeof(kept[0]); i++) {
         DONE(access(kept[i], F_OK));
