@@ -133,6 +133,19 @@ def services_of_the_released_version_end_on_a_single_node() -> str | None:
     return None
 
 
+def another_node_at_the_same_address_leaves_the_services_of_a_stopped_node() -> None:
+    with Fleet(PROGRAM, size=1) as fleet:
+        node, (worker,) = fleet.nodes[0], start_workers(fleet)
+        node.kill()
+        node.directory.chmod(node.directory.stat().st_mode)  # changes its ctime, as a rename does
+        home, node.directory = node.directory, fleet.root / "unrelated"
+        node.start()
+        node.wait_status()
+        check_running(worker)
+        shutil.rmtree(home)
+        wait_ended(worker)
+
+
 def a_restore_stops_the_services_that_it_replaces() -> None:
     with Fleet(PROGRAM, size=1) as fleet, Fleet(PROGRAM, size=1) as unrelated:
         node, backup = fleet.nodes[0], fleet.root / "backup.snap"
@@ -221,7 +234,7 @@ def a_node_that_starts_after_its_removal_stops_its_services() -> None:
 
 
 CASES = [services_end_when_the_directory_is_deleted_moved_or_replaced, a_new_server_stops_what_the_released_version_left,
-         services_of_the_released_version_end_on_a_single_node,
+         services_of_the_released_version_end_on_a_single_node, another_node_at_the_same_address_leaves_the_services_of_a_stopped_node,
          a_restore_stops_the_services_that_it_replaces, a_recovery_stops_the_services_of_the_nodes_that_it_gives_up,
          a_removed_node_stops_its_services_until_it_is_added_again, the_services_of_a_stopped_node_end_when_it_is_removed,
          the_monitor_of_a_new_server_replaces_the_old_one, a_node_that_starts_after_its_removal_stops_its_services]

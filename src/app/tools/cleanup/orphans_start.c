@@ -120,7 +120,8 @@ static bool shares_a_peer(const struct node_cfg *cfg, const struct node_peers *p
 }
 
 /* Returns whether the directory belonged to a node with this node's address and was renamed after
- * its last use. A rename is detected because it changes the ctime but not the mtime. */
+ * its last use. Since LEVEL_THIRD, shims notice that themselves. Earlier versions have not recorded
+ * the path, so the only evidence is that a rename changes the ctime but not the mtime. */
 static bool is_renamed_former_data_dir(const struct node_cfg *cfg, const struct data_dir_info *dir,
                                        const char *path)
 {
@@ -130,7 +131,7 @@ static bool is_renamed_former_data_dir(const struct node_cfg *cfg, const struct 
         had_address = had_address || (dir->peers.list[i].id == dir->identity.node_id &&
                                       strcmp(dir->peers.list[i].peer_addr, cfg->peer_addr) == 0);
     }
-    return had_address && stat(path, &status) == 0 &&
+    return dir->identity.format < LEVEL_THIRD && had_address && stat(path, &status) == 0 &&
            (status.st_ctim.tv_sec != status.st_mtim.tv_sec ||
             status.st_ctim.tv_nsec != status.st_mtim.tv_nsec);
 }
