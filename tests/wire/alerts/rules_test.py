@@ -195,6 +195,24 @@ def pending_and_firing_alerts_survive_a_restart_of_all_nodes() -> None:
     check(resolved["startsAt"] in started, "the alert has started again")
 
 
+def a_rule_that_reads_a_partial_recording_is_partial_too() -> None:
+    def health(*names: str) -> list[str]:
+        return [rules(nodes[0]).get(name, {}).get("health") for name in names]
+
+    # Nodes that start without the last one assume that it has data from before their start.
+    shared["cluster"].kill_all()
+    for node in nodes[:4]:
+        node.start()
+    shared["cluster"].wait_caught_up(nodes[3])
+    for name, query, *more in (("hour", "count(count_over_time(depth[1h]))", "--record", "depth:hour"),
+                               ("loop", "max_over_time(depth:hour[2s]) or max_over_time(depth:loop[2s])", "--record", "depth:loop"),
+                               ("derived", "max_over_time(depth:loop[2s]) > 0"), ("other", "max_over_time(depth:hourly[2s]) > 0")):
+        command("rules", "set", name, query, "--every", "500ms", *more)
+    until("only the recent data is complete", lambda: health("hour", "loop", "derived", "other") == ["partial", "partial", "partial", "ok"])
+    nodes[4].start()
+    until("all results are complete", lambda: health("hour", "loop", "derived") == ["ok"] * 3)
+
+
 def reading_needs_access_to_logs() -> None:
     path = shared["cluster"].root / "token"
     command("access", "init", "--save", str(path))
@@ -215,7 +233,8 @@ def main() -> int:
                           a_recording_rule_sees_the_result_of_an_earlier_one_and_ends_its_series,
                           every_node_lists_rules_and_alerts_as_prometheus_does, the_next_sender_continues_without_gaps_and_resolves_alerts,
                           with_partial_results_an_alert_resolves_only_with_evidence,
-                          pending_and_firing_alerts_survive_a_restart_of_all_nodes, every_alert_of_a_large_rule_is_listed, reading_needs_access_to_logs])
+                          pending_and_firing_alerts_survive_a_restart_of_all_nodes, a_rule_that_reads_a_partial_recording_is_partial_too,
+                          every_alert_of_a_large_rule_is_listed, reading_needs_access_to_logs])
 
 
 if __name__ == "__main__":

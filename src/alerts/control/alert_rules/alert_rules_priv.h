@@ -59,6 +59,8 @@ struct rule_run {
     bool is_recording;      /* this node was the sender at the last evaluation */
     bool needs_history;     /* pending times are unknown, but can be read from the stored data */
     bool has_new_query;     /* the alerts come from another query */
+    /* of a partial result: the number of recording rules between it and the missing data */
+    uint32_t partial_distance;
     clk_ms catch_up_ms;  /* the slots before this time are repeated after a change of the sender */
     clk_ms uncertain_ms; /* since when results may lack series, in cluster time; otherwise 0 */
     clk_ns started_at;

@@ -4,7 +4,9 @@
  * the senders of data may not have resumed. A series can then be missing although its alert should
  * fire. An older alert therefore ends only if a second query, the left operand of the rule's
  * comparison, shows that the series exists and no longer meets the condition. A partial result of
- * that query counts only for a plain selector, because missing data also lowers sums and rates. */
+ * that query counts only for a plain selector, because missing data also lowers sums and rates.
+ *
+ * A result is also partial if its query reads the metric of a partial recording rule. */
 #include "alert_rules/alert_rules_priv.h"
 #include "alert_rules/builtin_rules.h"
 #include "broadcast/news.h"
@@ -17,6 +19,7 @@
 #include "member/member.h"
 #include "node/node_ext.h"
 
+#include <ctype.h>
 #include <stdlib.h>
 
 enum {
@@ -25,6 +28,7 @@ enum {
     PARTIAL_FOR_MS = 30000,
     STARTUP_INTERVALS = 8, /* results are uncertain for this many intervals after a start */
     STARTUP_MAX_MS = 300000,
+    RECORDING_CHAIN_MAX = 16, /* so that rules which read each other do not stay partial forever */
     HISTORY_STEPS_MAX = 500,
     OPERAND_TREE_MAX = 4 * 1024 * 1024,
     OWN_LABELS_MAX = RULE_GROUP_MAX + 64
@@ -448,6 +452,62 @@ bool rule_runtime_evaluate_locally(struct rule_runtime *runtime)
 
 /* ---- rules with a query ---------------------------------------------------------------------- */
 
+static bool is_metric_name_byte(uint8_t byte)
+{
+    return isalnum(byte) || byte == '_' || byte == ':';
+}
+
+static bool names_metric(struct bytes query, struct bytes metric)
+{
+    for (size_t at = 0; at + metric.len <= query.len; at++) {
+        const size_t end = at + metric.len;
+        if (bytes_has_prefix(bytes_from(query, at), metric) &&
+            (at == 0 || !is_metric_name_byte(query.data[at - 1])) &&
+            (end == query.len || !is_metric_name_byte(query.data[end]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Among the partial recording rules whose metrics the query reads, returns the one that is nearest
+ * to the missing data, or NULL. */
+static const struct rule_runtime *find_partial_source(const struct rule_runtime *reader,
+                                                      struct bytes query)
+{
+    const struct rule_runtime *found = NULL;
+    uint32_t distance = RECORDING_CHAIN_MAX;
+    if (reader->rules->reporter_count == 0) {
+        return NULL; /* no rule is partial */
+    }
+    LIST_FOREACH_ENTRY (struct rule_runtime, source, &reader->rules->runtimes, link) {
+        if (source->is_partial && source->rule.record.len > 0 && source != reader &&
+            source->run.partial_distance < distance && names_metric(query, source->rule.record)) {
+            found = source;
+            distance = source->run.partial_distance;
+        }
+    }
+    return found;
+}
+
+/* Returns why the result is partial, or NULL. */
+static const char *explain_partial_result(struct rule_runtime *runtime,
+                                          const struct search_result *result, struct err_note *note)
+{
+    runtime->run.partial_distance = 0;
+    if (result->is_partial && result->warning_count > 0) {
+        return result->warnings[0];
+    }
+    const struct rule_runtime *source = find_partial_source(runtime, runtime->rule.query);
+    if (source == NULL) {
+        return NULL;
+    }
+    runtime->run.partial_distance = source->run.partial_distance + 1;
+    (void)err_note_set(note, ERR_OK, "the recording rule %s has partial results",
+                       source->rule.name);
+    return note->text;
+}
+
 static enum err check_rule_result(const struct rule *rule, const struct search_result *result,
                                   struct err_note *note)
 {
@@ -501,12 +561,12 @@ static void on_rule_evaluated(struct search *search, enum err err,
     struct rule_run *run = &runtime->run;
     const bool records = runtime->rule.record.len > 0;
     struct err_note note = {""};
+    struct err_note cause;
     rule_runtime_end_queries(runtime);
     (void)err_note_set(&note, ERR_OK, "%s", err != ERR_OK ? why : "");
     const bool is_usable =
         err == ERR_OK && check_rule_result(&runtime->rule, result, &note) == ERR_OK;
-    const char *warning =
-        is_usable && result->is_partial && result->warning_count > 0 ? result->warnings[0] : NULL;
+    const char *warning = is_usable ? explain_partial_result(runtime, result, &cause) : NULL;
     const char *error = is_usable && records ? record_result(runtime, &result->series) : note.text;
     bool has_changed = false;
     load_saved_alerts_and_lock(runtime);
@@ -564,6 +624,15 @@ static void start_query(struct rule_runtime *runtime, struct bytes text, uint64_
     }
 }
 
+static bool can_resolve_alerts(const struct rule_runtime *runtime,
+                               const struct search_result *operands)
+{
+    const struct bytes query = runtime->run.text;
+    return find_partial_source(runtime, query) == NULL &&
+           (!operands->is_partial ||
+            query_has_property(query, runtime->dialect, is_plain_selector));
+}
+
 /* Without the result of a helper query, alerts are held, or begin to be pending now. */
 static void on_helper_query_done(struct search *search, enum err err,
                                  const struct search_result *result, const char *why)
@@ -573,8 +642,7 @@ static void on_helper_query_done(struct search *search, enum err err,
     struct rule_run *run = &runtime->run;
     const bool is_history = search->grid.step > 0;
     if (err == ERR_OK && !result->is_truncated && !result->series.is_matrix &&
-        (is_history || !result->is_partial ||
-         query_has_property(run->text, runtime->dialect, is_plain_selector))) {
+        (is_history || can_resolve_alerts(runtime, result))) {
         list_dated_series(search, &result->series, runtime->rule.offset_ms,
                           is_history ? &run->history : &run->operands);
     }
