@@ -72,6 +72,8 @@ def gateway_commands_name_the_guards_that_they_remove() -> None:
     expect(cli("route", "add", "--id", "shop", "--host", "shop.example", "--service", "other"), "keeps rate, scheme, auth, allow, deny")
     check("rate" in json.loads(cli("route", "ls", "--json"))[0], "route add has dropped the rate limit")
     expect(cli("route", "rm", "shop"), "route shop no longer protects its former paths (auth, allow, deny, rate)")
+    apply(routes=[{"id": "closed", "match": "shop.example/admin/*", "respond": {"status": 403}}])
+    expect(cli("route", "add", "--host", "shop.example", "--path", "/admin/*", "--service", "app"), "route closed no longer rejects its requests")
 
 
 def a_rule_keeps_its_receiver_and_options() -> None:

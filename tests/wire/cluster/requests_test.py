@@ -39,7 +39,7 @@ def shrink_group(cluster: rig.Cluster) -> tuple[rig.Node, list[rig.Node]]:
     wait_until("the group serves", replicas, 90)
     done = subprocess.run([PROGRAM, "groups", "size", "2", "1", "--addr", f"127.0.0.1:{first.http}", "--timeout", "60"],
                           capture_output=True, text=True, timeout=90, stdin=subprocess.DEVNULL)
-    check(done.returncode == 0, done.stdout + done.stderr)
+    check(done.returncode == 0 and "group 2 drops from 3 to 1 replicas" in done.stderr, done.stdout + done.stderr)
     (host,) = wait_until("the group has one replica", lambda: len(found := replicas()) == 1 and found, 90)
     for node in cluster.nodes:
         cluster.wait_caught_up(node)

@@ -320,11 +320,42 @@ static bool has_size(const struct wait *wait, const json_t *table)
            (wait->node == 0 || count == wait->node);
 }
 
+static int count_replicas(const struct cli_work *work, uint64_t group, size_t *ret_count)
+{
+    json_t *table = NULL;
+    CLIENT_TRY(client_json(&work->client, bytes_of_str(TARGET), &table));
+    *ret_count = json_array_size(json_object_get(row_of(table, group), "replicas"));
+    json_decref(table);
+    return CLIENT_OK;
+}
+
+/* Warns even if the change has not completed, because the cluster continues it. */
+static int resize(const struct cli_work *work, const struct wait *wait, const char *target)
+{
+    char body[BODY_MAX];
+    size_t before = 0;
+    size_t after = (size_t)wait->node;
+    CLIENT_TRY(count_replicas(work, wait->group, &before));
+    (void)snprintf(body, sizeof(body), "{\"size\": %llu}", (unsigned long long)wait->node);
+    CLIENT_TRY(
+        client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target), bytes_of_str(body)));
+    int code = wait_for(work, wait);
+    if (code == CLIENT_OK && after == 0) {
+        code = count_replicas(work, wait->group, &after);
+    }
+    if (after > 0 && after < before) {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "warning: group %llu drops from %zu to %zu replicas, so its streams "
+                          "survive fewer node failures",
+                          (unsigned long long)wait->group, before, after);
+    }
+    return code;
+}
+
 int cli_groups_size(const struct cli_call *call)
 {
     struct cli_work work;
     char target[CLIENT_TARGET_MAX];
-    char body[BODY_MAX];
     struct wait wait = {.done = has_size,
                         .became = "the group has the requested number of replicas",
                         .late = "a group cannot have more replicas than there are nodes"};
@@ -339,11 +370,7 @@ int cli_groups_size(const struct cli_call *call)
             "\"%s\" is not a number: the replica count must be 1, 3 or 5, or 0 for the default",
             work.words.at[1]);
     }
-    if (code == CLIENT_OK) {
-        (void)snprintf(body, sizeof(body), "{\"size\": %llu}", (unsigned long long)wait.node);
-        code = client_do(&work.client, HTTP1_METHOD_PUT, bytes_of_str(target), bytes_of_str(body));
-    }
-    return code == CLIENT_OK ? wait_for(&work, &wait) : code;
+    return code == CLIENT_OK ? resize(&work, &wait, target) : code;
 }
 
 int cli_groups_move(const struct cli_call *call)

@@ -260,6 +260,11 @@ static void print_replaced(json_t *old, const json_t *route, const char *service
     }
 }
 
+static bool rejects_requests(const json_t *route)
+{
+    return client_number(json_object_get(route, "respond"), "status") / 100 == 4;
+}
+
 /* Warns if `old`, which no longer matches some of its paths, had protected them. */
 static void warn_of_unprotected(const struct cli_work *work, const json_t *old)
 {
@@ -270,7 +275,7 @@ static void warn_of_unprotected(const struct cli_work *work, const json_t *old)
             add_text(keys, GUARD_KEYS[i], NULL);
         }
     }
-    if (client_number(json_object_get(old, "respond"), "status") / 100 == 4) {
+    if (rejects_requests(old)) {
         add_text(keys, "respond", NULL);
     }
     if (keys[0] != '\0') {
@@ -352,6 +357,11 @@ static int put_route(const struct cli_work *work, const json_t *routes, const js
     json_t *services = json_object_get(route, "to");
     if (old != NULL && !covers(route, old)) {
         warn_of_unprotected(work, old);
+    } else if (rejects_requests(old) && !rejects_requests(route)) {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "warning: route %s no longer rejects its requests. To undo this, run "
+                          "flotilla gateway rollback.",
+                          id);
     }
     warn_of_older(work, routes, route, old);
     cli_warn_of_route_guards(&work->client, id);
