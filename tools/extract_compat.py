@@ -48,7 +48,7 @@ CONTEXTS = {
                     {"key": {"keys": {"a": "secret:shop/key"}}}, {"forward": {"service": "a"}}, {"email": "a@a.example"},
                     {"to": None}, {"to": None, "respond": {"body": "a"}}, {"jwt": {"audience": "a"}},
                     {"allow": "10.0.0.0/8", "key": {"keys": {"a": "secret:shop/key"}}},
-                    {"email": "a@a.example", "eab_key_id": "a", "eab_hmac_key": "secret:shop/key"}),
+                    {"directory": "https://a.example", "eab_key_id": "a", "eab_hmac_key": "secret:shop/key"}),
     "service-key": ({}, {"dir": "."}, {"exclusive": True}, {"scale": {"max": 5}}, {"scale": {"min": 0}}, {"job": {"count": 5}},
                     {"scale": {"max": 5, "on": {"queue": "A"}}}, {"scale": {"max": 5, "on": {"query": "vector(1)", "each": 1}}},
                     {"health": {"ready": {"get": "/"}}}, {"health": {"live": {"get": "/"}}}, {"health": {"ready": {"notify": True}}},
@@ -56,11 +56,14 @@ CONTEXTS = {
                     {"run": None, "dir": ".", "static": {}}, {"run": None, "image": "a"}, {"run": None, "image": "a", "dir": "."},
                     {"run": None, "build": {"context": "."}}, {"port": 80}, {"project": "a"}, {"volumes": "a"},
                     {"project": "a", "volumes": "a"}, {"volumes": "a", "backup": {"dump": "true", "restore": "true"}},
-                    {"run": None, "image": "a", "publish": "8080:80"})}
+                    {"run": None, "image": "a", "publish": "8080:80"}, {"dir": ".", "gitignore": True},
+                    {"run": None, "image": "a", "dir": ".", "container": {"mounts": "a:/a"}},
+                    {"run": None, "image": "a", "files": {"a": "secret:shop/db"}})}
 TEXTS = {"query": "vector(1)", "queue": "ORDERS", "user": "nobody", "authorities": None, "ca_pem": None, "email": "a@a.example",
          "timezone": "UTC", "cap_add": "NET_BIND_SERVICE", "cap_drop": "ALL", "ulimits": {"nofile": "1024"}, "hosts": "a:10.0.0.1",
          "mounts": "a:/a", "publish": "8080:80", "eab_hmac_key": "secret:shop/key", "deny": "10.0.0.0/8",
-         "issuers": "https://a.example", "image_digest": "sha256:" + "0" * 64, "auth": "a", "error_pages": {"503": "<p>a</p>"}}  # None: a certificate
+         "issuers": "https://a.example", "image_digest": "0" * 64, "auth": "a", "permissions": "/a:mode=0400", "proxy_protocol": "80",
+         "error_pages": {"503": "<p>a</p>"}}  # None: a certificate
 # The CLI adds the first two to a service file. The others are known there only to be rejected.
 NOT_WRITTEN = {"image_blobs", "timezone_rules", "services.auth", "services.certificates"}
 EVENTS = ("node_started", "door_listening", "leader_elected", "member_restarted", "instance_came", "instance_gone", "override_set",
