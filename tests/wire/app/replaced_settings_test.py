@@ -7,6 +7,7 @@ usage: replaced_settings_test.py FLOTILLA [CASE...]
 import json
 import os
 import pathlib
+import pty
 import subprocess
 import sys
 from typing import Any
@@ -19,12 +20,25 @@ PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 ACME = {"directory": "https://127.0.0.1:1/dir"}
 
 
-def cli(*args: str, given: str = "", expected: int = 0) -> str:
+def run(args: tuple[str, ...], **streams: Any) -> "subprocess.CompletedProcess[str]":
     environment = {**os.environ, "XDG_CONFIG_HOME": str(cluster.root / "config"), "FLOTILLA_CONTEXT": "local", **credentials}
-    done = subprocess.run([str(PROGRAM), *args, "--addr", f"127.0.0.1:{cluster.nodes[0].http}"], input=given, capture_output=True,
-                          text=True, timeout=120, env=environment)
+    return subprocess.run([str(PROGRAM), *args, "--addr", f"127.0.0.1:{cluster.nodes[0].http}"], text=True, timeout=120, env=environment,
+                          **streams)
+
+
+def cli(*args: str, given: str = "", expected: int = 0) -> str:
+    done = run(args, input=given, capture_output=True)
     check(done.returncode == expected, f"{args}: {done.returncode} {done.stdout}{done.stderr}")
     return done.stdout + done.stderr
+
+
+def decline_on_terminal(*args: str) -> None:
+    ours, theirs = pty.openpty()
+    os.write(ours, b"n\n")
+    status = run(args, stdin=theirs, stdout=theirs, stderr=theirs).returncode
+    os.close(theirs)
+    os.close(ours)
+    check(status == 1, f"{args} has not asked for confirmation")
 
 
 def apply(**file: object) -> str:
@@ -116,7 +130,9 @@ def access_commands_name_the_rules_that_they_drop() -> None:
     credentials["FLOTILLA_TOKEN"] = (cluster.root / "root.token").read_text().strip()
     cli("access", "policy", "put", "closed", 'key_prefix "a/" { policy = "deny" }', "--note", "the note")
     cli("access", "role", "put", "team", "--policy", "closed")
-    expect(cli("access", "role", "put", "team", "--service", "shop"), "role team no longer has the policy closed")
+    decline_on_terminal("access", "role", "put", "team", "--note", "only a note")
+    expect(cli("access", "role", "put", "team", "--service", "shop"), "role team loses the policy closed")
+    check("warning" not in cli("access", "role", "put", "team", "--service", "shop", "--policy", "closed"), "a new grant got a warning")
     expect(cli("access", "policy", "put", "closed", 'key_prefix "a/" { policy = "read" }'), "fewer deny rules")
     expect(cli("access", "policy", "ls"), "the note")
     expect(cli("access", "default", "allow"), "even without a token")

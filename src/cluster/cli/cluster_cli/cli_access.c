@@ -309,26 +309,39 @@ static size_t count_deny_rules(struct bytes rules)
     return count;
 }
 
-/* Grants are not kept, because leaving one out revokes it. That also lifts its deny rules. */
-static void warn_of_dropped_rules(const struct cli_work *work, const json_t *stored,
-                                  struct bytes rules)
+/* Warns of each grant in `stored` whose `key` is not among `given`, and returns their number. */
+static size_t warn_of_dropped_grants(const struct cli_work *work, const json_t *stored,
+                                     const char *key, const char *noun,
+                                     const struct flag_texts *given)
 {
-    const struct flag_texts *attached = &cluster_options(work)->policies;
-    if (count_deny_rules(rules) < count_deny_rules(bytes_of_str(client_text(stored, "Rules")))) {
-        (void)client_fail(&work->client, CLIENT_OK,
-                          "warning: policy %s has fewer deny rules than before", work->words.at[0]);
-    }
-    JSON_IN_FOREACH (policy, json_object_get(stored, "Policies")) {
+    size_t count = 0;
+    JSON_IN_FOREACH (grant, stored) {
         bool is_kept = false;
-        for (size_t i = 0; i < attached->count && !is_kept; i++) {
-            is_kept = strcasecmp(attached->at[i], client_text(policy, "Name")) == 0;
+        for (size_t i = 0; i < given->count && !is_kept; i++) {
+            is_kept = strcasecmp(given->at[i], client_text(grant, key)) == 0;
         }
         if (!is_kept) {
-            (void)client_fail(&work->client, CLIENT_OK,
-                              "warning: role %s no longer has the policy %s", work->words.at[0],
-                              client_text(policy, "Name"));
+            count++;
+            (void)client_fail(&work->client, CLIENT_OK, "warning: role %s loses the %s %s",
+                              work->words.at[0], noun, client_text(grant, key));
         }
     }
+    return count;
+}
+
+/* Grants are not kept, because scripts revoke one by leaving it out. */
+static int confirm_dropped_grants(const struct cli_work *work, const json_t *role)
+{
+    const struct cluster_cli_options *options = cluster_options(work);
+    size_t count = warn_of_dropped_grants(work, json_object_get(role, "Policies"), "Name", "policy",
+                                          &options->policies);
+    count += warn_of_dropped_grants(work, json_object_get(role, "ServiceIdentities"), "ServiceName",
+                                    "service identity", &options->services);
+    count += warn_of_dropped_grants(work, json_object_get(role, "NodeIdentities"), "NodeName",
+                                    "node identity", &options->nodes);
+    return count > 0
+               ? cli_confirm(work, "Grants that the command does not name are removed. Continue?")
+               : CLIENT_OK;
 }
 
 /* Creates or updates the policy or role named by the first argument. */
@@ -343,8 +356,9 @@ static int put_policy_or_role(const struct cli_work *work, const char *what, boo
     buf_init(&rules, ACCESS_RULES_MAX);
     int code = find_object(work, what, &stored);
     const char *id = client_text(stored, "ID");
-    if (code == CLIENT_OK && has_rules) {
-        code = cli_read_value(work, work->words.at[1], &rules);
+    if (code == CLIENT_OK) {
+        code = has_rules ? cli_read_value(work, work->words.at[1], &rules)
+                         : confirm_dropped_grants(work, stored);
     }
     json_out_init(&out, &body, false);
     json_out_object(&out);
@@ -359,8 +373,10 @@ static int put_policy_or_role(const struct cli_work *work, const char *what, boo
     if (code == CLIENT_OK) {
         code = client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target), buf_bytes(&body));
     }
-    if (code == CLIENT_OK) {
-        warn_of_dropped_rules(work, stored, buf_bytes(&rules));
+    if (code == CLIENT_OK && count_deny_rules(buf_bytes(&rules)) <
+                                 count_deny_rules(bytes_of_str(client_text(stored, "Rules")))) {
+        (void)client_fail(&work->client, CLIENT_OK,
+                          "warning: policy %s has fewer deny rules than before", work->words.at[0]);
     }
     json_decref(stored);
     buf_done(&rules);
