@@ -233,11 +233,27 @@ def a_node_that_starts_after_its_removal_stops_its_services() -> None:
         check_running(*kept)
 
 
+def a_node_without_services_reports_its_removal_instead_of_a_lost_quorum() -> None:
+    def problems() -> list[str]:
+        return [problem["code"] for problem in ask(node.http, "GET", "/v1/flotilla/problems").json()["problems"]]
+
+    with Fleet(PROGRAM) as fleet:
+        node = fleet.nodes[2]
+        node.kill()
+        change_members(fleet, "remove")
+        node.start()
+        node.wait_status()
+        wait_until("only the removal is listed", lambda: "node_removed" in (codes := problems()) and "no_quorum" not in codes)
+        change_members(fleet, "add")
+        wait_until("the node is a member again", lambda: "node_removed" not in problems())
+
+
 CASES = [services_end_when_the_directory_is_deleted_moved_or_replaced, a_new_server_stops_what_the_released_version_left,
          services_of_the_released_version_end_on_a_single_node, another_node_at_the_same_address_leaves_the_services_of_a_stopped_node,
          a_restore_stops_the_services_that_it_replaces, a_recovery_stops_the_services_of_the_nodes_that_it_gives_up,
          a_removed_node_stops_its_services_until_it_is_added_again, the_services_of_a_stopped_node_end_when_it_is_removed,
-         the_monitor_of_a_new_server_replaces_the_old_one, a_node_that_starts_after_its_removal_stops_its_services]
+         the_monitor_of_a_new_server_replaces_the_old_one, a_node_that_starts_after_its_removal_stops_its_services,
+         a_node_without_services_reports_its_removal_instead_of_a_lost_quorum]
 
 if __name__ == "__main__":
     sys.exit(run_cases([case for case in CASES if case.__name__ in sys.argv[2:] or len(sys.argv) == 2]))

@@ -11,6 +11,8 @@ struct problem_sources;
 struct problem_sources_env {
     struct logstore_controller *logs;                   /* NULL if the node stores no logs */
     struct certificate_key_encryptor *certificate_keys; /* NULL if the node has none */
+    /* true if other nodes have reported a removal that the member table here lacks */
+    const _Atomic bool *is_node_removed;
 };
 
 /* The change history and the broadcast hub must be open while the sources run. */

@@ -276,7 +276,7 @@ enum err problem_scan_nodes(struct problem_scan *scan)
     node_status_get(sources->controller.edge, &sources->status);
     node_soft_status_get(sources->controller.edge, &sources->gossip);
     TRY(err_ignore(member_get(scan->txn, sources->status.self, &members.self), ERR_NOT_FOUND));
-    if (member_is_gone(&members.self)) {
+    if (member_is_gone(&members.self) || *sources->env.is_node_removed) {
         problem_add(scan->found, &(struct problem){.code = PROBLEM_NODE_REMOVED});
         return ERR_OK;
     }

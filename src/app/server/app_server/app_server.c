@@ -70,7 +70,8 @@ static enum err start_problem_sources(void *state, struct err_note *note)
 {
     struct app_server *self = state;
     const struct problem_sources_env env = {self->fleet->logs->logstore_controller,
-                                            self->fleet->gateway->certificate_keys};
+                                            self->fleet->gateway->certificate_keys,
+                                            &self->fleet->is_node_removed};
     (void)note;
     TRY(problem_sources_start(self->cluster->node, &env, &self->problem_sources));
     read_tls_expiry(self);

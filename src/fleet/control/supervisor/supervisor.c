@@ -42,6 +42,9 @@ static void choose_bind_address(struct supervisor *s)
 static void on_node_event(struct controller *controller, enum node_event event)
 {
     struct supervisor *s = CONTAINER_OF(controller, struct supervisor, controller);
+    if (event == NODE_EVENT_LAGGED || event == NODE_EVENT_LEADER) {
+        supervisor_removal_watch(s);
+    }
     if (event == NODE_EVENT_LAGGED) {
         supervisor_reread_registry(s);
         supervisor_reread_desired_state(s, NULL);

@@ -70,6 +70,8 @@ struct supervisor_deps {
     const char *_Atomic *isolation_gap;
     /* Likewise, why the spawner cannot run containers. It is published before `isolation_gap`. */
     const char *_Atomic *container_gap;
+    /* Likewise, whether the other nodes have said that this node is no longer a member. */
+    _Atomic bool *is_node_removed;
     const char *naming_path; /* path prefix that precedes a service's name in gateway URLs */
 };
 

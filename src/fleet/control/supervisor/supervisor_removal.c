@@ -1,8 +1,9 @@
 /* Detects that this node was removed from the cluster.
  *
  * A removed node receives no more Raft entries, so its fleet table still assigns it instances that
- * have been replaced elsewhere. The node only notices that it has no leader. It then checks its own
- * member row, and queries the other nodes through the monitor process (monitor.h). */
+ * have been replaced elsewhere, and it would report a lost quorum. The node only notices that it
+ * has no leader. It then checks its own member row, and queries the other nodes through the monitor
+ * process (monitor.h). */
 #include "log/log.h"
 #include "mem/mem.h"
 #include "member/member.h"
@@ -118,13 +119,14 @@ static enum err fail_if_node_has_left(void *context, struct table_txn *txn)
     return member.state == MEMBER_LEFT ? ERR_DENIED : ERR_OK;
 }
 
-static bool has_known_leader(const struct supervisor *s)
+/* A node without a Raft configuration is still joining, and has had no leader yet. */
+static bool has_lost_its_leader(const struct supervisor *s)
 {
     struct node_status *status = mem_alloc(sizeof(*status));
     node_status_get(s->controller.edge, status);
-    const bool knows = status->meta.leader != 0;
+    const bool has_lost = status->meta.leader == 0 && status->meta.config.count > 0;
     mem_free(status);
-    return knows;
+    return has_lost;
 }
 
 static void set_node_removed(struct supervisor *s, bool is_removed)
@@ -133,6 +135,7 @@ static void set_node_removed(struct supervisor *s, bool is_removed)
         return;
     }
     s->removal.is_removed = is_removed;
+    *s->deps.is_node_removed = is_removed;
     if (is_removed) {
         log_event(LOG_REMOVED_NODE_STOPS_INSTANCES, "instances=%zu", s->instances.count);
     } else {
@@ -149,22 +152,26 @@ static void check_node_removal(struct loop_timer *timer)
     struct supervisor_node_removal_watch *removal = &s->removal;
     const clk_ns now = loop_now(s->controller.loop);
     const enum membership_check_result verdict = receive_monitor_verdict(removal);
+    const bool is_leaderless = has_lost_its_leader(s);
     if (removal->needs_monitor && removal->monitor == 0) {
         start_monitor(s);
     }
-    if (has_known_leader(s)) {
+    if (!is_leaderless) {
         removal->query_at = now + LEADERLESS_TIME;
         set_node_removed(s, false);
     } else if (verdict == MONITOR_REMOVED) {
         set_node_removed(s, true);
     } else if (!removal->is_removed && !removal->is_querying && now >= removal->query_at) {
         removal->query_at = now + QUERY_EVERY;
+        if (s->instances.count == 0) {
+            supervisor_removal_start_monitor(s);
+        }
         removal->is_querying = removal->monitor != 0 &&
                                send(removal->socket, "?", 1, MSG_DONTWAIT | MSG_NOSIGNAL) == 1;
         set_node_removed(s,
                          node_peek(s->controller.edge, 0, fail_if_node_has_left, s) == ERR_DENIED);
     }
-    if (s->instances.count > 0 || removal->is_removed) {
+    if (s->instances.count > 0 || is_leaderless || removal->is_querying) {
         loop_timer_set(s->controller.loop, timer,
                        now + (removal->is_querying ? CHECK_SOON : CHECK_EVERY), check_node_removal);
     }

@@ -43,6 +43,7 @@ struct fleet_server {
     /* why services are not isolated; written by the supervisor, read by the API */
     const char *_Atomic isolation_gap;
     const char *_Atomic container_gap; /* likewise, why the spawner cannot run containers */
+    _Atomic bool is_node_removed;      /* written by the supervisor, read by the problem sources */
 };
 
 extern const struct subsystem FLEET_SUBSYSTEM;
