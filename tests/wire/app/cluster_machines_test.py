@@ -52,7 +52,8 @@ def a_second_run_keeps_what_other_commands_have_set() -> None:
         return [site.flotilla("receivers", "ls", "--json"), site.flotilla("gateway"), m(2).run("cat", "/etc/flotilla/flotilla.yaml")]
 
     site.flotilla("receivers", "set", "default", site.webhook.url("/signed"), "--format", "dingtalk", "--signing-secret", "0123456789abcdef")
-    m(2).run("flotilla", "cluster", "configure", "public", "false")
+    has(m(2).sh("flotilla cluster configure public false logs-retention 7d enable-script-checks true 2>&1"),
+        "retention of logs drops", "retention of metrics drops", "can now run commands")
     before = settings()
     has(site.cluster_up("--email", "bob@shop.example", "--network", "203.0.113.0/24", "--no-firewall-check"),
         "Keeping the alert receiver", "keeps the contact address ann@shop.example", "gateway on root@m2 stays closed", "not in --network")
@@ -61,15 +62,14 @@ def a_second_run_keeps_what_other_commands_have_set() -> None:
 
 
 def a_running_machine_is_replaced_with_its_volume() -> None:
-    site.deploy("store", run="echo $$ >>$VOLUME_DATA/starts; exec sleep 600", listen="none", volumes=["data"])
-    if site.json("volume", "ls")[0]["node"] != "n3":
-        site.flotilla("volume", "move", "data", "n3")
+    m(3).run("flotilla", "cluster", "configure", "labels", "disk=ssd,zone=c")
+    site.deploy("store", run="echo $$ >>$VOLUME_DATA/starts; exec sleep 600", listen="none", volumes=["data"], place={"require": "disk=ssd"})
     has(site.flotilla("cluster", "remove", "root@m3", expected=1), "n3 has the only copy of these volumes: data", "nothing was changed")
     has(site.flotilla("cluster", "remove", "root@m9", expected=1), "root@m9 is not a member")
     starts = m(3).sh("cat /var/lib/flotilla-services/volumes/*/data-*/data/starts")
     m(1).write("/etc/flotilla/service-clients", "192.0.2.3 # member 10.0.0.3\n192.0.2.0/28\n")
     site.add_machine()
-    has(site.flotilla("cluster", "replace", "root@m3", "root@m4", *FROM, "--yes"), TOLERANT)
+    has(site.flotilla("cluster", "replace", "root@m3", "root@m4", *FROM, "--yes"), "the labels of n3: disk=ssd,zone=c", TOLERANT)
     has_only(m(1), m(2), m(4))
     has(m(4).sh("cat /var/lib/flotilla-services/volumes/*/data-*/data/starts"), starts)
     check(m(1).run("cat", "/etc/flotilla/service-clients") == "192.0.2.0/28\n", "only the old machine's other address is closed")
@@ -88,6 +88,13 @@ def a_dead_voter_is_not_counted_and_guards_the_quorum_and_its_volume() -> None:
     has_only(m(1), m(2), m(3))
 
 
+def a_machine_that_was_removed_while_dead_can_be_added_again() -> None:
+    m(4).boot()
+    wait_until("n4 responds", m(4).status)
+    has(site.cluster_up(m(1), m(2), m(3), m(4), "--no-firewall-check"), "4 nodes, 3 voters")
+    has_only(m(1), m(2), m(3), m(4))
+
+
 def the_cluster_survives_another_failure() -> None:
     m(2).power_off()
     site.leader()
@@ -98,4 +105,4 @@ def the_cluster_survives_another_failure() -> None:
 if __name__ == "__main__":
     sys.exit(run_cases(site, [a_single_node_moves_to_the_network_in_which_its_cluster_grows, a_second_run_keeps_what_other_commands_have_set,
                               a_running_machine_is_replaced_with_its_volume, a_dead_voter_is_not_counted_and_guards_the_quorum_and_its_volume,
-                              the_cluster_survives_another_failure]))
+                              a_machine_that_was_removed_while_dead_can_be_added_again, the_cluster_survives_another_failure]))

@@ -338,13 +338,14 @@ export_installed() {
 
 # ---- the cluster
 
-# join_cluster MEMBER OWN_ADDRESS reads the cluster secret. A machine that was removed joins as a new node, and keeps its old files.
+# join_cluster MEMBER OWN_ADDRESS [FLAG] reads the cluster secret.
 join_cluster() {
-    set -- "$1" --secret-file - --peer-listen "$2"
-    [ ! -e $removed ] || set -- "$@" --move-aside
-    run_flotilla join "$@"
+    run_flotilla join "$1" --secret-file - --peer-listen "$2" ${3:+"$3"}
     readmit
 }
+
+# inherit_labels LABELS, unless the node has labels of its own.
+inherit_labels() { grep -q '^labels *:' "$config" || run_flotilla cluster configure labels "$1"; }
 
 readmit() { rm -f $removed; }
 

@@ -116,7 +116,7 @@ static void check_membership(struct up *up)
                 "files",
                 client_text(machine->node, "data"), up->first->name);
         }
-        if (up->work.words.count == 0 && up_first(machine->facts, "removed")[0] != '\0') {
+        if (up->work.words.count == 0 && up_was_removed(up, machine)) {
             FAIL_CHECK(up, machine,
                        "the machine was removed from its cluster: drop it from the context with "
                        "flotilla cluster remove, or name the machines to add it again");

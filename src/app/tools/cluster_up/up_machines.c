@@ -213,6 +213,20 @@ static const json_t *own_member(const json_t *status)
                    client_number(json_object_get(status, "node"), "id"));
 }
 
+bool up_was_removed(const struct up *up, const struct up_machine *machine)
+{
+    const json_t *members = json_object_get(up->first->status, "members");
+    const uint64_t id = client_number(json_object_get(machine->status, "node"), "id");
+    const json_t *row = cli_row(members, "id", id);
+    const bool has_lost_membership =
+        own_member(machine->status) != NULL && !up_is_true(machine->status, "known_leader") &&
+        up_is_true(up->first->status, "known_leader") &&
+        up_has(machine->node, "cluster_id", client_text(up->first->node, "cluster_id")) &&
+        (row == NULL ||
+         !up_has(row, "storage_id", client_text(own_member(machine->status), "storage_id")));
+    return has_lost_membership || up_first(machine->facts, "removed")[0] != '\0';
+}
+
 const char *up_membership_obstacle(struct up *up, const json_t *status)
 {
     const char *role = client_text(own_member(status), "role");

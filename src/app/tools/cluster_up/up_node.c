@@ -5,6 +5,7 @@
 #include "local_node/local_node.h"
 #include "text/text.h"
 
+#include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -84,12 +85,49 @@ static enum err write_and_reload(const struct local_node *node, struct bytes tex
                               second.text);
 }
 
+static void warn_if(const struct client *client, bool is_weakened, const char *effect)
+{
+    if (is_weakened) {
+        (void)client_fail(client, CLIENT_OK, "warning: %s", effect);
+    }
+}
+
+static void warn_of_shorter_retention(const struct client *client, const char *data,
+                                      uint64_t before_ms, uint64_t after_ms)
+{
+    const uint64_t hour_ms = UINT64_C(3600) * 1000;
+    if (after_ms < before_ms) {
+        (void)client_fail(client, CLIENT_OK,
+                          "warning: the retention of %s drops from %" PRIu64 " to %" PRIu64
+                          " hours, and this node deletes older data",
+                          data, before_ms / hour_ms, after_ms / hour_ms);
+    }
+}
+
+static void warn_of_weaker_settings(const struct client *client, const struct local_node *before,
+                                    const struct local_node *after)
+{
+    const struct config *old = &before->config;
+    const struct config *new = &after->config;
+    warn_if(client, !old->gateway.is_public && new->gateway.is_public,
+            "everybody can now reach the gateway's routes on this node");
+    warn_if(client, !old->cluster.insecure_clients && new->cluster.insecure_clients,
+            "clients on other machines no longer need to authenticate");
+    warn_if(client, !old->cluster.enable_script_checks && new->cluster.enable_script_checks,
+            "everybody who may register a check can now run commands on this node");
+    warn_of_shorter_retention(client, "logs", before->plan.logs.store.retention_ms,
+                              after->plan.logs.store.retention_ms);
+    warn_of_shorter_retention(client, "metrics", before->plan.logs.store.metric_retention_ms,
+                              after->plan.logs.store.metric_retention_ms);
+}
+
 static int configure(const struct client *client, const struct local_node *node,
                      struct flag_words args)
 {
     const size_t count = args.count / 2;
     struct local_node_setting_change *changes = mem_alloc_array(count, sizeof(*changes));
     struct err_note note = {{0}};
+    struct local_node *changed = NULL;
     struct buf text;
     for (size_t i = 0; i < count; i++) {
         changes[i] = (struct local_node_setting_change){args.at[2 * i], args.at[2 * i + 1]};
@@ -99,6 +137,13 @@ static int configure(const struct client *client, const struct local_node *node,
     if (err == ERR_OK) {
         err = write_and_reload(node, buf_bytes(&text), &note);
     }
+    if (err == ERR_OK) {
+        err = local_node_open(node->path, &changed, &note);
+    }
+    if (err == ERR_OK) {
+        warn_of_weaker_settings(client, node, changed);
+    }
+    local_node_free(changed);
     buf_done(&text);
     mem_free(changes);
     return err == ERR_OK ? CLIENT_OK

@@ -125,6 +125,8 @@ int up_wait(struct up *up, struct up_machine *machine,
             const char *(*obstacle)(struct up *up, const json_t *status));
 /* Returns why the node is not a working member of its cluster, or NULL. */
 const char *up_membership_obstacle(struct up *up, const json_t *status);
+/* Returns whether the machine's node was removed from the cluster, even while it was down. */
+bool up_was_removed(const struct up *up, const struct up_machine *machine);
 /* Returns the names of the members in `status` that are not among the machines, or "". */
 const char *up_unlisted_members(struct up *up, const json_t *status);
 
@@ -140,8 +142,9 @@ const char *up_public_host(const struct up_machine *machine);
 int up_stage(struct up *up, struct up_machine *machine, bool may_copy);
 /* Installs the packages on `count` machines at once. */
 int up_install(struct up *up, struct up_machine *machines, size_t count);
-/* Installs the staged Flotilla on one of the machines, and makes it a member like the others. */
-int up_add_to_cluster(struct up *up, struct up_machine *machine);
+/* Installs the staged Flotilla on one of the machines, and makes it a member like the others. A
+ * node without labels gets `labels`, which may be "". */
+int up_add_to_cluster(struct up *up, struct up_machine *machine, const char *labels);
 /* Fails unless the user accepts the changes that were just printed, on a terminal or with --yes. */
 int up_require_confirmation(struct up *up);
 /* Loads the context `name`, and returns whether it belongs to the cluster with this CA. */
@@ -161,6 +164,7 @@ struct up_removal {
     struct up_machine *replacement; /* NULL for `cluster remove`; may be the same as `old` */
     const char *ca;
     const char *moved_volumes; /* comma-separated */
+    const char *labels;        /* that the operator has given the old member, as for --labels */
     bool knows_all_members;    /* each member that stays has one of the machines */
 };
 

@@ -7,6 +7,7 @@
 #include "join/join.h"
 #include "json_in/json_in.h"
 #include "loop/loop.h"
+#include "place/place.h"
 #include "text/text.h"
 
 #include <inttypes.h>
@@ -144,6 +145,24 @@ static const char *messages_obstacle(struct up *up, const json_t *status)
     return up_membership_obstacle(up, status);
 }
 
+/* Services that require the old member's labels need them on its replacement. */
+static int read_labels(struct up *up, struct up_removal *removal)
+{
+    json_t *response = NULL;
+    CLIENT_TRY(up_query(up, "list the nodes", SSH_ARGS("api_body", "/v1/fleet/nodes", up->token),
+                        &response));
+    const json_t *node =
+        cli_row(json_object_get(response, "nodes"), "id", client_number(removal->member, "id"));
+    struct bytes rest = bytes_of_str(client_text(node, "labels"));
+    for (struct bytes label; text_next_item(&rest, &label) && label.len > 0;) {
+        if (!place_is_automatic_label(bytes_of(label.data, bytes_find(label, '=')))) {
+            removal->labels =
+                up_list_add(up, removal->labels, up_format(up, "%.*s", BYTES_PRINT(label)));
+        }
+    }
+    return CLIENT_OK;
+}
+
 static int check_member(struct up *up, struct up_removal *removal)
 {
     up_read_status(up, up->first);
@@ -152,6 +171,9 @@ static int check_member(struct up *up, struct up_removal *removal)
     }
     CLIENT_TRY(check_quorum(up, removal));
     CLIENT_TRY(check_data_groups(up, removal));
+    if (removal->replacement != NULL) {
+        CLIENT_TRY(read_labels(up, removal));
+    }
     return check_volumes(up, removal, removal->replacement != NULL);
 }
 
@@ -166,10 +188,14 @@ static int confirm_removal(struct up *up, const struct up_removal *removal)
              up_has(row, "state", "alive")  ? "running"
              : up_has(row, "state", "left") ? "already leaving"
                                             : "unreachable");
+    if (removal->labels[0] != '\0') {
+        up_print("Unless it has labels of its own, %s gets the labels of %s: %s",
+                 removal->replacement->name, name_of(removal), removal->labels);
+    }
     if (removal->replacement != NULL && removal->moved_volumes[0] != '\0') {
-        up_print("It has the only copy of these volumes: %s. They move to %s, and their services "
+        up_print("%s has the only copy of these volumes: %s. They move to %s, and their services "
                  "stop meanwhile.",
-                 removal->moved_volumes, removal->replacement->name);
+                 name_of(removal), removal->moved_volumes, removal->replacement->name);
         return up_require_confirmation(up);
     }
     return cli_confirm(&up->work, "Continue?");
@@ -242,7 +268,7 @@ static int add_replacement(struct up *up, struct up_removal *removal)
     if (removal->old == removal->replacement || up_has(removal->member, "peer_address", address)) {
         CLIENT_TRY(remove_member(up, removal));
     }
-    CLIENT_TRY(up_add_to_cluster(up, removal->replacement));
+    CLIENT_TRY(up_add_to_cluster(up, removal->replacement, removal->labels));
     wait_until_settled(up);
     return CLIENT_OK;
 }
@@ -255,7 +281,8 @@ static int stop_old_machine(struct up *up, const struct up_removal *removal)
     }
     if (old == NULL || old->facts == NULL) {
         up_print("The old machine was not reached, so nothing was stopped there. If it comes back, "
-                 "run flotilla cluster remove with its ssh destination.");
+                 "run flotilla cluster remove with its ssh destination, or add it again with "
+                 "flotilla cluster up.");
         return CLIENT_OK;
     }
     if (!up_has(old->node, "cluster_id", client_text(up->first->node, "cluster_id"))) {
@@ -323,7 +350,7 @@ static void print_summary(struct up *up, const struct up_removal *removal)
 
 static int remove_or_replace(struct up *up)
 {
-    struct up_removal *removal = &(struct up_removal){.moved_volumes = ""};
+    struct up_removal *removal = &(struct up_removal){.moved_volumes = "", .labels = ""};
     CLIENT_TRY(up_find_removal(up, removal));
     if (check_member(up, removal) != CLIENT_OK) {
         return client_next(CLIENT_FAILED,

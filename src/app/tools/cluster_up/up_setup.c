@@ -385,7 +385,8 @@ static int join_machine(struct up *up, struct up_machine *machine)
     const char *member =
         up_host_port(up, first->peer_host, client_number(first->node, "peer_port"));
     CLIENT_TRY(up_do(up, machine, "join the cluster",
-                     SSH_ARGS("join_cluster", member, machine->peer_host),
+                     SSH_ARGS("join_cluster", member, machine->peer_host,
+                              up_was_removed(up, machine) ? "--move-aside" : NULL),
                      bytes_of_str(first->output)));
     return up_inspect(up, machine);
 }
@@ -505,7 +506,7 @@ static int add_to_context(struct up *up, const struct up_machine *machine)
     return err == ERR_OK ? CLIENT_OK : up_fail(up, NULL, "cannot save the context: %s", note.text);
 }
 
-int up_add_to_cluster(struct up *up, struct up_machine *machine)
+int up_add_to_cluster(struct up *up, struct up_machine *machine, const char *labels)
 {
     up->options.open_service_ports = true;
     UP_MACHINES_FOREACH(other, up)
@@ -514,6 +515,10 @@ int up_add_to_cluster(struct up *up, struct up_machine *machine)
     }
     machine->stays_private = !has_public_member(up);
     CLIENT_TRY(up_install(up, machine, 1));
+    if (labels[0] != '\0') {
+        CLIENT_TRY(up_do(up, machine, "set the node's labels", SSH_ARGS("inherit_labels", labels),
+                         UP_NO_INPUT));
+    }
     CLIENT_TRY(set_up_firewalls(up));
     CLIENT_TRY(prepare_first(up));
     CLIENT_TRY(join_machine(up, machine));

@@ -61,8 +61,7 @@ static enum err parse_node_labels(const char *labels, char dest[SUPERVISOR_LABEL
                                   "letters, digits and - _ . /",
                                   BYTES_PRINT(one));
         }
-        if (bytes_eq_str(name, "node") || bytes_eq_str(name, "arch") ||
-            bytes_eq_str(name, PLACE_CONTAINERS_LABEL)) {
+        if (place_is_automatic_label(name)) {
             return PLANNER_REJECT(p, "--labels: the label %.*s is set automatically on every node",
                                   BYTES_PRINT(name));
         }
@@ -198,6 +197,7 @@ static enum err start_supervisor(void *state, struct err_note *note)
     deps->otlp = self->logs->plan->receivers[LOKI_OTLP_HTTP];
     deps->container_gap = &self->container_gap;
     deps->isolation_gap = &self->isolation_gap;
+    deps->is_node_removed = &self->is_node_removed;
     deps->naming_path = self->gateway->naming_path;
     return supervisor_start(self->cluster->node, &self->plan->cfg, deps, &self->supervisor);
 }
