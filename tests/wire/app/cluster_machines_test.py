@@ -62,7 +62,7 @@ def a_second_run_keeps_what_other_commands_have_set() -> None:
 
 
 def a_running_machine_is_replaced_with_its_volume() -> None:
-    m(3).run("flotilla", "cluster", "configure", "labels", "disk=ssd,zone=c")
+    m(3).run("flotilla", "cluster", "configure", "labels", "disk=ssd,flotilla.later=a,zone=c")
     site.deploy("store", run="echo $$ >>$VOLUME_DATA/starts; exec sleep 600", listen="none", volumes=["data"], place={"require": "disk=ssd"})
     has(site.flotilla("cluster", "remove", "root@m3", expected=1), "n3 has the only copy of these volumes: data", "nothing was changed")
     has(site.flotilla("cluster", "remove", "root@m9", expected=1), "root@m9 is not a member")

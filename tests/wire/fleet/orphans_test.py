@@ -247,6 +247,11 @@ def a_node_without_services_reports_its_removal_instead_of_a_lost_quorum() -> No
         change_members(fleet, "add")
         wait_until("the node is a member again", lambda: "node_removed" not in problems())
 
+        *_, lost = start_workers(fleet)  # the monitor that has answered is older than the first shim
+        check(node.stop() == 0, node.log()[-2000:])
+        change_members(fleet, "remove")
+        wait_ended(lost)
+
 
 CASES = [services_end_when_the_directory_is_deleted_moved_or_replaced, a_new_server_stops_what_the_released_version_left,
          services_of_the_released_version_end_on_a_single_node, another_node_at_the_same_address_leaves_the_services_of_a_stopped_node,

@@ -85,12 +85,13 @@ struct rule_runtime {
     bool is_removed; /* the rule is gone, but the resolutions of its alerts are not delivered yet */
     bool needs_fourth_level; /* a built-in rule that binaries below LEVEL_FOURTH do not have */
     bool is_evaluated;
-    bool has_failed;          /* true if the last evaluation failed */
-    bool is_partial;          /* the last evaluation lacked the data of a node */
-    bool is_late;             /* the last evaluation began more than an interval after its time */
-    clk_ms evaluated_ms;      /* wall time of the last evaluation */
-    clk_ns duration;          /* of the last evaluation */
-    clk_ms query_replaced_ms; /* cluster time of the last change of the query, or 0 */
+    bool has_failed;           /* true if the last evaluation failed */
+    bool is_partial;           /* the last evaluation lacked the data of a node */
+    bool is_partial_recording; /* counted in `partial_recording_count` */
+    bool is_late;              /* the last evaluation began more than an interval after its time */
+    clk_ms evaluated_ms;       /* wall time of the last evaluation */
+    clk_ns duration;           /* of the last evaluation */
+    clk_ms query_replaced_ms;  /* cluster time of the last change of the query, or 0 */
     struct rule_run run;
     struct alert_set alerts;
     struct problem_alert_inhibitions problem_alerts; /* only for RULE_SOURCE_PROBLEMS */
@@ -120,6 +121,7 @@ struct alert_rules_controller {
     /* the rules that report partial data, one for each destination */
     struct rule_runtime **reporters;
     size_t reporter_count;
+    size_t partial_recording_count;
     size_t next_saved;  /* the rank at which the search for unsaved alerts continues */
     bool has_loaded;    /* the rules have been read since the node started */
     bool is_unordered;  /* `order` is outdated */

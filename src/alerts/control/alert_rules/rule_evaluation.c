@@ -198,11 +198,19 @@ static bool update_partial_data_reporter(struct rule_runtime *runtime)
     return runtime->is_partial;
 }
 
+static void count_partial_recording(struct rule_runtime *runtime)
+{
+    runtime->rules->partial_recording_count -= runtime->is_partial_recording ? 1 : 0;
+    runtime->is_partial_recording = runtime->is_partial && runtime->rule.record.len > 0;
+    runtime->rules->partial_recording_count += runtime->is_partial_recording ? 1 : 0;
+}
+
 /* `error` is "", or describes what went wrong. The caller holds the lock, which this releases. */
 static void unlock_and_report_evaluation(struct rule_runtime *runtime, bool has_changed,
                                          const char *error)
 {
     const bool raises_alert = update_partial_data_reporter(runtime) || runtime->has_failed;
+    count_partial_recording(runtime);
     runtime->is_evaluated = true;
     runtime->evaluated_ms = runtime->run.slot_ms;
     runtime->duration = loop_clock() - runtime->run.started_at;
@@ -229,6 +237,7 @@ void rule_runtime_forget_evaluation(struct rule_runtime *runtime)
     runtime->is_evaluated = runtime->has_failed = runtime->is_partial = runtime->is_late = false;
     runtime->eval_problem.text[0] = '\0';
     (void)update_partial_data_reporter(runtime);
+    count_partial_recording(runtime);
     alert_rules_unlock_and_publish(runtime->rules);
 }
 
@@ -477,11 +486,11 @@ static const struct rule_runtime *find_partial_source(const struct rule_runtime 
 {
     const struct rule_runtime *found = NULL;
     uint32_t distance = RECORDING_CHAIN_MAX;
-    if (reader->rules->reporter_count == 0) {
-        return NULL; /* no rule is partial */
+    if (reader->rules->partial_recording_count == 0) {
+        return NULL;
     }
     LIST_FOREACH_ENTRY (struct rule_runtime, source, &reader->rules->runtimes, link) {
-        if (source->is_partial && source->rule.record.len > 0 && source != reader &&
+        if (source->is_partial_recording && source->rule.record.len > 0 && source != reader &&
             source->run.partial_distance < distance && names_metric(query, source->rule.record)) {
             found = source;
             distance = source->run.partial_distance;

@@ -142,9 +142,10 @@ const char *up_public_host(const struct up_machine *machine);
 int up_stage(struct up *up, struct up_machine *machine, bool may_copy);
 /* Installs the packages on `count` machines at once. */
 int up_install(struct up *up, struct up_machine *machines, size_t count);
-/* Installs the staged Flotilla on one of the machines, and makes it a member like the others. A
- * node without labels gets `labels`, which may be "". */
-int up_add_to_cluster(struct up *up, struct up_machine *machine, const char *labels);
+/* Installs the staged Flotilla on one of the machines, with the options that the others have. */
+int up_install_like_others(struct up *up, struct up_machine *machine);
+/* Makes that machine a member. */
+int up_add_to_cluster(struct up *up, struct up_machine *machine);
 /* Fails unless the user accepts the changes that were just printed, on a terminal or with --yes. */
 int up_require_confirmation(struct up *up);
 /* Loads the context `name`, and returns whether it belongs to the cluster with this CA. */

@@ -7,7 +7,6 @@
 #include "join/join.h"
 #include "json_in/json_in.h"
 #include "loop/loop.h"
-#include "place/place.h"
 #include "text/text.h"
 
 #include <inttypes.h>
@@ -145,6 +144,13 @@ static const char *messages_obstacle(struct up *up, const json_t *status)
     return up_membership_obstacle(up, status);
 }
 
+static bool is_set_by_node(struct bytes label)
+{
+    return bytes_has_prefix(label, BYTES_LITERAL("node=")) ||
+           bytes_has_prefix(label, BYTES_LITERAL("arch=")) ||
+           bytes_has_prefix(label, BYTES_LITERAL("flotilla."));
+}
+
 /* Services that require the old member's labels need them on its replacement. */
 static int read_labels(struct up *up, struct up_removal *removal)
 {
@@ -155,7 +161,7 @@ static int read_labels(struct up *up, struct up_removal *removal)
         cli_row(json_object_get(response, "nodes"), "id", client_number(removal->member, "id"));
     struct bytes rest = bytes_of_str(client_text(node, "labels"));
     for (struct bytes label; text_next_item(&rest, &label) && label.len > 0;) {
-        if (!place_is_automatic_label(bytes_of(label.data, bytes_find(label, '=')))) {
+        if (!is_set_by_node(label)) {
             removal->labels =
                 up_list_add(up, removal->labels, up_format(up, "%.*s", BYTES_PRINT(label)));
         }
@@ -264,11 +270,17 @@ static int add_replacement(struct up *up, struct up_removal *removal)
 {
     const char *address = up_host_port(up, removal->replacement->peer_host,
                                        client_number(removal->replacement->node, "peer_port"));
+    /* This comes first, because a repeated run cannot read the labels of a removed member. */
+    CLIENT_TRY(up_install_like_others(up, removal->replacement));
+    if (removal->labels[0] != '\0') {
+        CLIENT_TRY(up_do(up, removal->replacement, "set the node's labels",
+                         SSH_ARGS("inherit_labels", removal->labels), UP_NO_INPUT));
+    }
     /* A machine that was installed again cannot join while its old node has its address. */
     if (removal->old == removal->replacement || up_has(removal->member, "peer_address", address)) {
         CLIENT_TRY(remove_member(up, removal));
     }
-    CLIENT_TRY(up_add_to_cluster(up, removal->replacement, removal->labels));
+    CLIENT_TRY(up_add_to_cluster(up, removal->replacement));
     wait_until_settled(up);
     return CLIENT_OK;
 }
@@ -280,9 +292,10 @@ static int stop_old_machine(struct up *up, const struct up_removal *removal)
         return CLIENT_OK;
     }
     if (old == NULL || old->facts == NULL) {
-        up_print("The old machine was not reached, so nothing was stopped there. If it comes back, "
-                 "run flotilla cluster remove with its ssh destination, or add it again with "
-                 "flotilla cluster up.");
+        up_print("The old machine was not reached, so nothing was stopped there. If the machine "
+                 "comes back, "
+                 "run flotilla cluster remove with its ssh destination, or name it in flotilla "
+                 "cluster up.");
         return CLIENT_OK;
     }
     if (!up_has(old->node, "cluster_id", client_text(up->first->node, "cluster_id"))) {

@@ -506,7 +506,7 @@ static int add_to_context(struct up *up, const struct up_machine *machine)
     return err == ERR_OK ? CLIENT_OK : up_fail(up, NULL, "cannot save the context: %s", note.text);
 }
 
-int up_add_to_cluster(struct up *up, struct up_machine *machine, const char *labels)
+int up_install_like_others(struct up *up, struct up_machine *machine)
 {
     up->options.open_service_ports = true;
     UP_MACHINES_FOREACH(other, up)
@@ -514,11 +514,11 @@ int up_add_to_cluster(struct up *up, struct up_machine *machine, const char *lab
         up->options.open_service_ports &= up_first(other->facts, "firewall")[0] == '\0';
     }
     machine->stays_private = !has_public_member(up);
-    CLIENT_TRY(up_install(up, machine, 1));
-    if (labels[0] != '\0') {
-        CLIENT_TRY(up_do(up, machine, "set the node's labels", SSH_ARGS("inherit_labels", labels),
-                         UP_NO_INPUT));
-    }
+    return up_install(up, machine, 1);
+}
+
+int up_add_to_cluster(struct up *up, struct up_machine *machine)
+{
     CLIENT_TRY(set_up_firewalls(up));
     CLIENT_TRY(prepare_first(up));
     CLIENT_TRY(join_machine(up, machine));

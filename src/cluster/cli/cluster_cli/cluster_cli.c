@@ -220,7 +220,7 @@ static const struct cli_command TOKENS_COMMANDS[] = {
      "  flotilla access role ls\n",
      FLAGS_OF(FLAGS_COMMON), CLI_ACTION(cli_access_roles, 0, 0)},
     {"access role put", "NAME", "Create or update a role",
-     "The role gets exactly the given grants. Asks for confirmation on a terminal before it removes one.\n",
+     "The role gets exactly the given grants. On a terminal, the command asks before it removes a grant.\n",
      "  flotilla access role put operators --policy shop --policy gateway\n",
      FLAGS_OF(FLAGS_ROLE_PUT), CLI_ACTION(cli_access_role_put, 1, 1)},
     {"access role rm", "NAME", "Delete a role", "",

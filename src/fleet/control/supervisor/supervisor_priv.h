@@ -368,9 +368,9 @@ void supervisor_stop_desired_state_reads(struct supervisor *s);
 /* supervisor_removal.c */
 /* Checks this node's membership for as long as it has instances or lacks a leader. */
 void supervisor_removal_watch(struct supervisor *s);
-/* Starts the monitor process once. Call this only after a shim has reported, or without instances.
- * A new process briefly has a name that is not Flotilla's, so the monitor could keep the first shim
- * from getting its cgroup limits (cgroup.h). */
+/* Starts the monitor process once. Call this only after a shim has reported. A new process briefly
+ * has a name that is not Flotilla's, so a monitor that started earlier could keep that shim from
+ * getting its cgroup limits (cgroup.h). */
 void supervisor_removal_start_monitor(struct supervisor *s);
 void supervisor_removal_close(struct supervisor *s);
 

@@ -92,6 +92,15 @@ static void start_monitor(struct supervisor *s)
     removal->start_error = cause;
 }
 
+/* Returns quickly, because the monitor is already exiting. */
+static void reap_monitor(struct supervisor_node_removal_watch *removal)
+{
+    (void)close(removal->socket);
+    (void)waitpid(removal->monitor, NULL, 0);
+    removal->monitor = 0;
+    removal->is_querying = false;
+}
+
 static enum membership_check_result
 receive_monitor_verdict(struct supervisor_node_removal_watch *removal)
 {
@@ -103,10 +112,7 @@ receive_monitor_verdict(struct supervisor_node_removal_watch *removal)
     }
     removal->is_querying = false;
     if (got <= 0) {
-        (void)close(removal->socket);
-        /* returns quickly: the monitor has already closed its descriptors */
-        (void)waitpid(removal->monitor, NULL, 0);
-        removal->monitor = 0;
+        reap_monitor(removal);
     }
     return (enum membership_check_result)verdict;
 }
@@ -135,7 +141,6 @@ static void set_node_removed(struct supervisor *s, bool is_removed)
         return;
     }
     s->removal.is_removed = is_removed;
-    *s->deps.is_node_removed = is_removed;
     if (is_removed) {
         log_event(LOG_REMOVED_NODE_STOPS_INSTANCES, "instances=%zu", s->instances.count);
     } else {
@@ -158,13 +163,15 @@ static void check_node_removal(struct loop_timer *timer)
     }
     if (!is_leaderless) {
         removal->query_at = now + LEADERLESS_TIME;
+        *s->deps.is_node_removed = false;
         set_node_removed(s, false);
     } else if (verdict == MONITOR_REMOVED) {
+        *s->deps.is_node_removed = true; /* its own row is no evidence: the node may still vote */
         set_node_removed(s, true);
     } else if (!removal->is_removed && !removal->is_querying && now >= removal->query_at) {
         removal->query_at = now + QUERY_EVERY;
-        if (s->instances.count == 0) {
-            supervisor_removal_start_monitor(s);
+        if (s->instances.count == 0 && removal->monitor == 0) {
+            start_monitor(s);
         }
         removal->is_querying = removal->monitor != 0 &&
                                send(removal->socket, "?", 1, MSG_DONTWAIT | MSG_NOSIGNAL) == 1;
@@ -180,15 +187,25 @@ static void check_node_removal(struct loop_timer *timer)
 void supervisor_removal_watch(struct supervisor *s)
 {
     struct supervisor_node_removal_watch *removal = &s->removal;
+    if (removal->query_at != 0 && !loop_timer_is_set(&removal->timer)) {
+        removal->query_at = loop_now(s->controller.loop) + LEADERLESS_TIME;
+    }
     loop_timer_after_if_unset(s->controller.loop, &removal->timer, CHECK_EVERY, check_node_removal);
 }
 
 void supervisor_removal_start_monitor(struct supervisor *s)
 {
-    if (!s->removal.needs_monitor) {
-        s->removal.needs_monitor = true;
-        start_monitor(s);
+    struct supervisor_node_removal_watch *removal = &s->removal;
+    if (removal->needs_monitor) {
+        return;
     }
+    removal->needs_monitor = true;
+    /* A monitor that has started before the first shim may lack the directory of the shims. */
+    if (removal->monitor != 0) {
+        (void)kill(removal->monitor, SIGKILL);
+        reap_monitor(removal);
+    }
+    start_monitor(s);
 }
 
 void supervisor_removal_close(struct supervisor *s)

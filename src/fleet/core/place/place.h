@@ -35,13 +35,6 @@ enum place_container_support {
 
 #define PLACE_CONTAINERS_LABEL "flotilla.containers"
 
-/* True if a node sets the label with this name itself. */
-static inline bool place_is_automatic_label(struct bytes name)
-{
-    return bytes_eq_str(name, "node") || bytes_eq_str(name, "arch") ||
-           bytes_eq_str(name, PLACE_CONTAINERS_LABEL);
-}
-
 struct place_container_support_info {
     const char *label;  /* the label of a node in this state */
     const char *advice; /* what the node lacks, and the fix; "" if it is ready */

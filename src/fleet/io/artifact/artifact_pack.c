@@ -237,7 +237,8 @@ static bool is_node_data_directory(int dir)
     const bool has_magic =
         read(fd, magic, sizeof(magic) - 1) > 0 && strcmp(magic, IDENTITY_MAGIC) == 0;
     (void)close(fd);
-    return has_magic;
+    /* The node's key must stay out of a release even if the identity file is corrupt. */
+    return has_magic || faccessat(dir, "fleet.key", F_OK, 0) == 0;
 }
 
 /* True if the relative link `target` points outside the top directory. Only its leading "../"

@@ -61,7 +61,8 @@ static enum err parse_node_labels(const char *labels, char dest[SUPERVISOR_LABEL
                                   "letters, digits and - _ . /",
                                   BYTES_PRINT(one));
         }
-        if (place_is_automatic_label(name)) {
+        if (bytes_eq_str(name, "node") || bytes_eq_str(name, "arch") ||
+            bytes_eq_str(name, PLACE_CONTAINERS_LABEL)) {
             return PLANNER_REJECT(p, "--labels: the label %.*s is set automatically on every node",
                                   BYTES_PRINT(name));
         }
