@@ -194,7 +194,7 @@ static int confirm_removal(struct up *up, const struct up_removal *removal)
              up_has(row, "state", "alive")  ? "running"
              : up_has(row, "state", "left") ? "already leaving"
                                             : "unreachable");
-    if (removal->labels[0] != '\0') {
+    if (removal->replacement != NULL && removal->labels[0] != '\0') {
         up_print("Unless it has labels of its own, %s gets the labels of %s: %s",
                  removal->replacement->name, name_of(removal), removal->labels);
     }
