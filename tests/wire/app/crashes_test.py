@@ -41,10 +41,10 @@ def parent_of(pid: int) -> int:
     return int(pathlib.Path(f"/proc/{pid}/status").read_text().split("\nPPid:")[1].split()[0])
 
 
-def crash(pid: int, how: signal.Signals) -> Callable[[], object]:
+def crash(pid: int, how: signal.Signals, is_over: Callable[[int], bool] = has_ended) -> Callable[[], object]:
     def send() -> None:
         os.kill(pid, how)
-        wait_until("the process ends", lambda: has_ended(pid))
+        wait_until("the process ends", lambda: is_over(pid))
     return send
 
 
@@ -69,7 +69,9 @@ def a_crash_of_a_shim_the_spawner_or_the_server_fails_a_case() -> None:
         shim, other_shim = (parent_of(fleet.wait_ready(name, 1)[0]["pid"]) for name in ("first", "second"))
         expect_failure(crash(shim, signal.SIGSEGV), "SIGSEGV in flotilla-shim", "Sanitizer: SEGV")
         expect_failure(crash(parent_of(other_shim), signal.SIGABRT), "crashed with SIGABRT")
-        expect_failure(crash(fleet.nodes[0].process.pid, signal.SIGABRT), "ended unexpectedly with status -6")
+        # The exit status is available only after the last thread has ended.
+        node = fleet.nodes[0]
+        expect_failure(crash(node.process.pid, signal.SIGABRT, lambda _: not node.runs()), "ended unexpectedly with status -6")
 
 
 def a_cluster_fails_if_a_server_was_killed_by_someone_else() -> None:
