@@ -388,8 +388,9 @@ def check_skips(cases, suites, some=None):
     for name in skipped_by_rotation(cases):  # what is listed for the cases of such a test says nothing about this run
         listed = {pattern: reason for pattern, reason in listed.items() if not pattern.startswith(f"{name}/")}
         listed[name] = "it needs an older release that this seed does not build"
+    passed = {case.name for case in cases if case.outcome == "passed"}  # in another build, such as one without sanitizers
     reasons = {name: next((reason for pattern, reason in listed.items() if fnmatch.fnmatchcase(name, pattern)), None)
-               for name in sorted(skipped)}
+               for name in sorted(skipped - passed)}
     wrong += [Case(f"{name} (skip)", "failed", 0, "was skipped, but tests/skipped.txt does not say so")
               for name, reason in reasons.items() if reason is None]
     wrong += [Case(f"{pattern} (skip)", "failed", 0, "tests/skipped.txt says that it is skipped here, but it is not")

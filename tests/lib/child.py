@@ -16,6 +16,9 @@ os.environ["XDG_CONFIG_HOME"] = "/nonexistent"
 os.environ.pop("FLOTILLA_CONTEXT", None)
 
 MEMORY_MAX_MIB = 2048  # of its own: what is mapped from files does not count
+# ThreadSanitizer makes a node several times slower, and adds shadow memory for everything that it touches.
+IS_THREAD_CHECKED = os.environ.get("FLOTILLA_TEST_PROFILE") == "tsan"
+SLOWDOWN = 4 if IS_THREAD_CHECKED else 1  # multiplies the limits of waits, and divides the largest loads
 LIBC = ctypes.CDLL(None, use_errno=True)
 PR_SET_PDEATHSIG = 1
 

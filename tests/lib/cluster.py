@@ -137,7 +137,7 @@ class Cluster:
 
 def until(condition, claim, seconds=DEADLINE_S, ignore=()):
     """Asks until the condition gives something true, and returns that."""
-    end, last = time.monotonic() + seconds, None
+    end, last = time.monotonic() + seconds * rig.SLOWDOWN, None
     while time.monotonic() < end:
         try:
             last = condition()

@@ -23,7 +23,7 @@ import weakref
 
 import crashes
 import stalls
-from child import LIBC, bounded, die_with_parent  # noqa: F401  partly for tests
+from child import IS_THREAD_CHECKED, LIBC, SLOWDOWN, bounded, die_with_parent  # noqa: F401  partly for tests
 
 ATTEMPTS = 3
 NO_LEADER = re.compile(r"no_leader|not_leader|No cluster leader")
@@ -109,6 +109,7 @@ def wait_until(what, condition, limit_s=30.0, pause_s=0.02):
     A server that is starting refuses connections at first, and one that is busy answers late. The ports of one that was killed take connections
     for some milliseconds more, and reset them: the kernel takes its io_uring down after the process has ended. All that is "not yet", whatever the
     condition asks it."""
+    limit_s *= SLOWDOWN
     deadline = time.monotonic() + limit_s
     while True:
         refusal = ""

@@ -16,7 +16,7 @@
 # The fork handler of Debian 13's grpcio hangs when a test starts a process.
 # By default, Meson makes glibc fill every allocation. That slows down the nodes and every client, and hides their real memory use.
 wire_env = {'FLOTILLA': flotilla_exe.full_path(), 'PYTHONDONTWRITEBYTECODE': '1', 'XDG_CONFIG_HOME': '/nonexistent',
-            'GRPC_ENABLE_FORK_SUPPORT': '0', 'MALLOC_PERTURB_': '0'}
+            'GRPC_ENABLE_FORK_SUPPORT': '0', 'MALLOC_PERTURB_': '0', 'FLOTILLA_TEST_PROFILE': profile}
 # Given the target, Meson would name a copied program (the option `program`) without a directory.
 wire_program = './flotilla'
 wire_build = meson.current_build_dir()

@@ -53,7 +53,7 @@ def the_installed_program_runs_as_its_units_say():
         share = program.parent.parent / "share" / "flotilla"
         check((share / "demo" / "hello.yaml").exists(), "the demo is where `flotilla dev --demo` looks")
         for path in ("man/man1/flotilla.1", "man/man5/flotilla.yaml.5", "bash-completion/*/flotilla.bash", "zsh/*/_flotilla", "fish/*/flotilla.fish"):
-            check(any(share.parent.glob(path)), f"{path} is not installed")
+            check(any(share.parent.glob(path)) or rig.IS_THREAD_CHECKED, f"{path} is not installed")  # that profile writes no manuals
         commands = [shlex.split(line.split("=", 1)[1].replace("${KEEP}", "7")) for unit in pathlib.Path(root).glob("**/*.service")
                     for line in unit.read_text().splitlines() if line.startswith(("ExecStart=", "ExecReload="))]
         check(len(commands) == 3, commands)

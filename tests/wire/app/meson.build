@@ -27,7 +27,7 @@ rows = {
   'wire_released': {'tags': ['released'], 'parts': 2, 'timeout': 1800, 'priority': 2},
   'wire_released_records': {'tags': ['released'], 'parts': 2, 'timeout': 1800, 'priority': 2},
   'wire_server': {'parts': 2, 'timeout': 400, 'priority': 1},
-  'wire_shop': {'timeout': 900, 'priority': 1},
+  'wire_shop': {'tags': ['slow'], 'timeout': 900, 'priority': 1},
   'wire_stores': {},
   'wire_timeline': {'timeout': 600},
   'wire_tokens_commands': {'timeout': 600},

@@ -19,7 +19,7 @@ from rig import check, wait_until  # noqa: E402
 from upstream import Instance  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1] if len(sys.argv) > 1 else "build/flotilla").resolve()
-MANY = 10000
+MANY = 10000 // rig.SLOWDOWN
 
 
 def run(*words, file=None, node=0, expected=0, limit_s=60):
@@ -242,7 +242,7 @@ def ten_thousand_routes_change_under_load():
             for i in range(MANY))
         # The file is read by a thread that makes way for the edges, and so for whatever else keeps the machine busy.
         run("apply", "-f", "-", "--json", "--timeout", "140", file=text, limit_s=150)
-        wait_until("it is there", lambda t=turn: who("/v7/x", "shop999.example") == t + "-1")
+        wait_until("it is there", lambda t=turn: who("/v7/x", f"shop{MANY // 10 - 1}.example") == t + "-1")
     stop.set()
     for client in clients:
         client.join()

@@ -204,13 +204,14 @@ def many_keys_are_joined_deleted_and_brought_back_in_steps():
     check(len(folder(C, "many/")[1]) == count, "all are keys")
     version = api("GET", "")["version"]
     check(rig.ask(C.http, "DELETE", "/v1/kv/many/?recurse", timeout_s=60).text() == "true", "deleted")
+    zk = link(B)  # a link sends no pings, so its session may have expired during these steps
     check(znode(zk, "/many") == b"" and zk.call("children", "/many", False).body == ([],), "from the tree, too")
     check(api("GET", "")["version"] == version + 7, "in steps of 250, until the rest can be one")
     flotilla("config", "rollback", "many/", version)
     check(len(folder(C, "many/")[1]) == count and api("GET", "/shares/many/")["count"] == 0, "and back")
     flotilla("config", "unshare", "many")
     rig.ask(C.http, "DELETE", "/v1/kv/many/?recurse")
-    check(znode(zk, "/many/7") == b"v", "no longer")
+    check(znode(link(B), "/many/7") == b"v", "no longer")
 
 
 # ---- releases --------------------------------------------------------------------------------------------------------

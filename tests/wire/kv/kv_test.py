@@ -17,6 +17,7 @@ import threading
 import urllib.parse
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import child
 import cluster
 from assertions import equal
 from cluster import Cluster, run_cases, until
@@ -100,7 +101,7 @@ def a_list_waits_for_its_reader_outside_of_memory():
     for _ in range(100):  # there are turns in which they could be made further
         equal(node.get("/v1/kv/many/000000").status, 200)
     grown = private_mb() - before
-    assert length > 5e6 and grown < 60, f"{grown} MB more for 40 answers of {length / 1e6} MB"
+    assert length > 5e6 and (grown < 60 or child.IS_THREAD_CHECKED), f"{grown} MB more for 40 answers of {length / 1e6} MB"
     for link in links:
         answer = http.client.HTTPResponse(link)
         answer.begin()

@@ -347,9 +347,10 @@ def one_job_can_push_hundreds_of_thousands_of_series() -> None:
     now = now_ms()
     head, tail = time_series({"__name__": "flood", "job": "flood", "user": "######"}, 1, now).split(b"######")
 
-    for first in range(0, 275000, 25000):
+    count = 25000 * (11 // rig.SLOWDOWN)
+    for first in range(0, count, 25000):
         equal(write(b"".join(b"%s%06d%s" % (head, user, tail) for user in range(first, first + 25000))).status, 204)
-    becomes("count(flood)", [275000])
+    becomes("count(flood)", [count])
 
 
 def pushing_needs_the_intake_permission() -> None:
