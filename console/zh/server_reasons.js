@@ -155,6 +155,7 @@ export const reason = {
   'the result is not stored: {0:reason}': '结果未保存：{0}',
   'the series ALERTS are not stored: {0:reason}': 'ALERTS 序列未保存：{0}',
   'the previous result is still being stored': '上一次的结果仍在写入',
+  'the recording rule {0:text} has partial results': '记录规则 {0} 的结果不完整',
   'two series have the same labels after the rule\'s name and labels are applied': '应用规则的名称和标签后，有两条序列的标签相同',
   'two alerts have the same labels after the rule\'s labels are applied': '应用规则的标签后，有两条告警的标签相同',
   'the query returns a scalar, but a rule needs a query that returns series only when it should fire': '查询返回的是标量，而规则的查询应只在需要触发时返回序列',
