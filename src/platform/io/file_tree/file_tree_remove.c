@@ -148,7 +148,6 @@ static _Noreturn void run_cleaner(const char *path, int pipe_end)
     uint8_t byte = 0;
     (void)sigfillset(&all);
     (void)sigprocmask(SIG_SETMASK, &all, NULL);
-    (void)setsid();
     (void)prctl(PR_SET_NAME, "temp-cleaner");
     (void)dup2(pipe_end, STDIN_FILENO);
     (void)descriptors_close_from(STDERR_FILENO + 1);
@@ -175,6 +174,8 @@ bool file_tree_cleaner_start(struct file_tree_cleaner *cleaner, const char *path
         errno = cause;
         return false;
     }
+    /* The child may not run before this process's group is killed, so the parent moves it. */
+    (void)setpgid(pid, pid);
     *cleaner = (struct file_tree_cleaner){pid, ends[1]};
     return true;
 }

@@ -160,11 +160,14 @@ static void a_walk_records_an_entry_that_it_cannot_read(void **state)
 static int start_cleaner_and_die(void)
 {
     struct file_tree_cleaner cleaner;
-    return file_tree_cleaner_start(&cleaner, "tree") && exists("tree/sub/file") ? raise(SIGKILL)
-                                                                                : 1;
+    if (setpgid(0, 0) != 0 || !file_tree_cleaner_start(&cleaner, "tree") ||
+        !exists("tree/sub/file")) {
+        return 1;
+    }
+    return kill(0, SIGKILL);
 }
 
-static void the_cleaner_outlives_a_killed_process(void **state)
+static void the_cleaner_outlives_a_killed_process_group(void **state)
 {
     (void)state;
     DONE(prctl(PR_SET_CHILD_SUBREAPER, 1));
@@ -182,7 +185,7 @@ int main(void)
         TEST(directories_without_permissions_are_removed),
         TEST(a_bind_mount_is_reported_and_the_rest_is_removed),
         TEST(a_walk_records_an_entry_that_it_cannot_read),
-        TEST(the_cleaner_outlives_a_killed_process),
+        TEST(the_cleaner_outlives_a_killed_process_group),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
