@@ -110,7 +110,7 @@ LINTED_COMMIT = "0ae66464b"  # CI's clang-tidy has accepted its files; move it f
 
 
 def ci_plan(seed: int) -> Plan:
-    """Runs every test once, within 50 minutes on two cores of 2 GHz. The seed chooses a share of the wire tests for each sanitizer.
+    """Runs every test once, within 50 minutes on two cores. The seed chooses a share of the wire tests for each sanitizer.
 
     The suites that wait most come first, so that the sanitized build uses the time that they leave idle.
     """
