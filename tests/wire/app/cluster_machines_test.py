@@ -89,10 +89,16 @@ def a_dead_voter_is_not_counted_and_guards_the_quorum_and_its_volume() -> None:
 
 
 def a_machine_that_was_removed_while_dead_can_be_added_again() -> None:
+    site.flotilla("remove", "store", "--yes")
     m(4).boot()
     wait_until("n4 responds", m(4).status)
     has(site.cluster_up(m(1), m(2), m(3), m(4), "--no-firewall-check"), "4 nodes, 3 voters")
     has_only(m(1), m(2), m(3), m(4))
+
+
+def a_machine_that_has_never_run_a_service_is_removed() -> None:
+    has(site.flotilla("cluster", "remove", "root@m4"), TOLERANT)
+    has_only(m(1), m(2), m(3))
 
 
 def the_cluster_survives_another_failure() -> None:
@@ -105,4 +111,5 @@ def the_cluster_survives_another_failure() -> None:
 if __name__ == "__main__":
     sys.exit(run_cases(site, [a_single_node_moves_to_the_network_in_which_its_cluster_grows, a_second_run_keeps_what_other_commands_have_set,
                               a_running_machine_is_replaced_with_its_volume, a_dead_voter_is_not_counted_and_guards_the_quorum_and_its_volume,
-                              a_machine_that_was_removed_while_dead_can_be_added_again, the_cluster_survives_another_failure]))
+                              a_machine_that_was_removed_while_dead_can_be_added_again, a_machine_that_has_never_run_a_service_is_removed,
+                              the_cluster_survives_another_failure]))

@@ -151,15 +151,23 @@ static bool is_set_by_node(struct bytes label)
            bytes_has_prefix(label, BYTES_LITERAL("flotilla."));
 }
 
-/* Services that require the old member's labels need them on its replacement. */
-static int read_labels(struct up *up, struct up_removal *removal)
+/* The labels are "" if the member has never offered itself for instances. */
+static int query_labels(struct up *up, const struct up_removal *removal, struct bytes *ret_labels)
 {
     json_t *response = NULL;
     CLIENT_TRY(up_query(up, "list the nodes", SSH_ARGS("api_body", "/v1/fleet/nodes", up->token),
                         &response));
     const json_t *node =
         cli_row(json_object_get(response, "nodes"), "id", client_number(removal->member, "id"));
-    struct bytes rest = bytes_of_str(client_text(node, "labels"));
+    *ret_labels = bytes_of_str(client_text(node, "labels"));
+    return CLIENT_OK;
+}
+
+/* Services that require the old member's labels need them on its replacement. */
+static int read_labels(struct up *up, struct up_removal *removal)
+{
+    struct bytes rest;
+    CLIENT_TRY(query_labels(up, removal, &rest));
     for (struct bytes label; text_next_item(&rest, &label) && label.len > 0;) {
         if (!is_set_by_node(label)) {
             removal->labels =
@@ -234,6 +242,11 @@ static int empty_member(struct up *up, const struct up_removal *removal, const c
         CLIENT_TRY(up_do(up, up->first, "move the volumes",
                          SSH_ARGS("move_volumes", up->token, removal->moved_volumes, target),
                          UP_NO_INPUT));
+    }
+    struct bytes labels;
+    CLIENT_TRY(query_labels(up, removal, &labels));
+    if (labels.len == 0) {
+        return CLIENT_OK; /* such a node has no instances, and cannot be drained */
     }
     up_print("Moving the instances off %s", name_of(removal));
     return up_do(up, up->first, "drain the node",
