@@ -32,13 +32,13 @@ def cli(*args: str, given: str = "", expected: int = 0) -> str:
     return done.stdout + done.stderr
 
 
-def decline_on_terminal(*args: str) -> None:
+def run_on_terminal(*args: str) -> None:
     ours, theirs = pty.openpty()
     os.write(ours, b"n\n")
     status = run(args, stdin=theirs, stdout=theirs, stderr=theirs).returncode
     os.close(theirs)
     os.close(ours)
-    check(status == 1, f"{args} has not asked for confirmation")
+    check(status == 0, f"{args} has asked for confirmation, which would stop a script")
 
 
 def apply(**file: object) -> str:
@@ -130,9 +130,9 @@ def access_commands_name_the_rules_that_they_drop() -> None:
     credentials["FLOTILLA_TOKEN"] = (cluster.root / "root.token").read_text().strip()
     cli("access", "policy", "put", "closed", 'key_prefix "a/" { policy = "deny" }', "--note", "the note")
     cli("access", "role", "put", "team", "--policy", "closed")
-    decline_on_terminal("access", "role", "put", "team", "--note", "only a note")
     expect(cli("access", "role", "put", "team", "--service", "shop"), "role team loses the policy closed")
     check("warning" not in cli("access", "role", "put", "team", "--service", "shop", "--policy", "closed"), "a new grant got a warning")
+    run_on_terminal("access", "role", "put", "team", "--policy", "closed")
     expect(cli("access", "policy", "put", "closed", 'key_prefix "a/" { policy = "read" }'), "fewer deny rules")
     expect(cli("access", "policy", "ls"), "the note")
     expect(cli("access", "default", "allow"), "even without a token")

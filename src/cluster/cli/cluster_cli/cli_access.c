@@ -309,39 +309,33 @@ static size_t count_deny_rules(struct bytes rules)
     return count;
 }
 
-/* Warns of each grant in `stored` whose `key` is not among `given`, and returns their number. */
-static size_t warn_of_dropped_grants(const struct cli_work *work, const json_t *stored,
-                                     const char *key, const char *noun,
-                                     const struct flag_texts *given)
+/* Warns of each grant in `stored` whose `key` is not among `given`. */
+static void warn_of_dropped_grants(const struct cli_work *work, const json_t *stored,
+                                   const char *key, const char *noun,
+                                   const struct flag_texts *given)
 {
-    size_t count = 0;
     JSON_IN_FOREACH (grant, stored) {
         bool is_kept = false;
         for (size_t i = 0; i < given->count && !is_kept; i++) {
             is_kept = strcasecmp(given->at[i], client_text(grant, key)) == 0;
         }
         if (!is_kept) {
-            count++;
             (void)client_fail(&work->client, CLIENT_OK, "warning: role %s loses the %s %s",
                               work->words.at[0], noun, client_text(grant, key));
         }
     }
-    return count;
 }
 
 /* Grants are not kept, because scripts revoke one by leaving it out. */
-static int confirm_dropped_grants(const struct cli_work *work, const json_t *role)
+static void warn_of_weaker_role(const struct cli_work *work, const json_t *role)
 {
     const struct cluster_cli_options *options = cluster_options(work);
-    size_t count = warn_of_dropped_grants(work, json_object_get(role, "Policies"), "Name", "policy",
-                                          &options->policies);
-    count += warn_of_dropped_grants(work, json_object_get(role, "ServiceIdentities"), "ServiceName",
-                                    "service identity", &options->services);
-    count += warn_of_dropped_grants(work, json_object_get(role, "NodeIdentities"), "NodeName",
-                                    "node identity", &options->nodes);
-    return count > 0
-               ? cli_confirm(work, "Grants that the command does not name are removed. Continue?")
-               : CLIENT_OK;
+    warn_of_dropped_grants(work, json_object_get(role, "Policies"), "Name", "policy",
+                           &options->policies);
+    warn_of_dropped_grants(work, json_object_get(role, "ServiceIdentities"), "ServiceName",
+                           "service identity", &options->services);
+    warn_of_dropped_grants(work, json_object_get(role, "NodeIdentities"), "NodeName",
+                           "node identity", &options->nodes);
 }
 
 /* Creates or updates the policy or role named by the first argument. */
@@ -356,9 +350,8 @@ static int put_policy_or_role(const struct cli_work *work, const char *what, boo
     buf_init(&rules, ACCESS_RULES_MAX);
     int code = find_object(work, what, &stored);
     const char *id = client_text(stored, "ID");
-    if (code == CLIENT_OK) {
-        code = has_rules ? cli_read_value(work, work->words.at[1], &rules)
-                         : confirm_dropped_grants(work, stored);
+    if (code == CLIENT_OK && has_rules) {
+        code = cli_read_value(work, work->words.at[1], &rules);
     }
     json_out_init(&out, &body, false);
     json_out_object(&out);
@@ -372,6 +365,9 @@ static int put_policy_or_role(const struct cli_work *work, const char *what, boo
     (void)snprintf(target, sizeof(target), "/v1/acl/%s%s%s", what, id[0] == '\0' ? "" : "/", id);
     if (code == CLIENT_OK) {
         code = client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target), buf_bytes(&body));
+    }
+    if (code == CLIENT_OK) {
+        warn_of_weaker_role(work, stored);
     }
     if (code == CLIENT_OK && count_deny_rules(buf_bytes(&rules)) <
                                  count_deny_rules(bytes_of_str(client_text(stored, "Rules")))) {

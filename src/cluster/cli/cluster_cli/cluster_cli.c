@@ -49,7 +49,7 @@ static const struct flag FLAGS_TOKEN_ADD[] = {
      "Authenticate by a client certificate with this name instead of a secret",
      AT(certificate)},
     FLAG_SAVE, CLI_FLAGS_COMMON};
-static const struct flag FLAGS_ROLE_PUT[] = {FLAG_POLICY, FLAG_GRANTS, CLI_FLAG_YES, CLI_FLAGS_COMMON};
+static const struct flag FLAGS_ROLE_PUT[] = {FLAG_POLICY, FLAG_GRANTS, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_POLICY_PUT[] = {
     {"note", FLAG_TEXT, "TEXT", "Description", AT(note)},
     CLI_FLAGS_COMMON};
@@ -219,8 +219,7 @@ static const struct cli_command TOKENS_COMMANDS[] = {
     {"access role ls", "", "List the roles (named sets of policies)", "",
      "  flotilla access role ls\n",
      FLAGS_OF(FLAGS_COMMON), CLI_ACTION(cli_access_roles, 0, 0)},
-    {"access role put", "NAME", "Create or update a role",
-     "The role gets exactly the given grants. On a terminal, the command asks before it removes a grant.\n",
+    {"access role put", "NAME", "Create or update a role", "",
      "  flotilla access role put operators --policy shop --policy gateway\n",
      FLAGS_OF(FLAGS_ROLE_PUT), CLI_ACTION(cli_access_role_put, 1, 1)},
     {"access role rm", "NAME", "Delete a role", "",
