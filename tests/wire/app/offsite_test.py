@@ -179,7 +179,7 @@ def a_service_with_a_long_name_resumes_its_restore_and_never_starts_on_mixed_vol
 
         restore_in_background()
         deploy(site, name="reader", listen="none", volumes=["files"], run="exec sleep 9999")  # cancels the restore of this volume
-        expect(finish_restore("Next:"), "volume rows: restored", "stay stopped", f"flotilla start {name}")
+        expect(finish_restore("Next: fix the cause"), "volume rows: restored", "stay stopped", f"flotilla start {name}")
         expect(site.flotilla("ps"), "stopped")
 
 

@@ -10,6 +10,7 @@ import json
 import os
 import pathlib
 import re
+import select
 import shutil
 import signal
 import subprocess
@@ -98,14 +99,22 @@ def get(path, port=HTTP):
 
 
 def processes():
-    services = get("/v1/fleet/services?instances").json()["services"]
-    return [one["pid"] for service in services for one in service["instances"] if one["alive"] and one["pid"]]
+    """A descriptor for each instance's process, by the instance's name. Another process can get the number of one that has ended."""
+    handles = {}
+    for service in get("/v1/fleet/services?instances").json()["services"]:
+        for one in service["instances"]:
+            with contextlib.suppress(ProcessLookupError):
+                if one["alive"] and one["pid"]:
+                    handles[f"{one['pid']} of {service['name']}"] = os.pidfd_open(one["pid"])
+    return handles
 
 
-def check_gone(pids):
-    for pid in pids:
-        with contextlib.suppress(OSError):
-            check(pathlib.Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].startswith("Z"), f"process {pid} is left")
+def check_gone(handles):
+    for name, handle in handles.items():
+        ended = select.poll()
+        ended.register(handle)
+        check(ended.poll(1000 * rig.SLOWDOWN), f"process {name} is left")  # a process leaves its cgroup shortly before it ends
+        os.close(handle)
 
 
 def broken_by(way, *texts):
