@@ -255,6 +255,9 @@ def a_released_leader_learns_the_address_of_a_node_that_it_rejects() -> str | No
             node.server("--id", str(node.number), "--peers", NUMBERED, "--election-priority",
                         "100" if node is nodes[1] else "0")
         heals(nodes)
+        for node in nodes[::2]:
+            node.kill()
+        wait_until("the released node has stepped down", lambda: not nodes[1].status()["known_leader"], LIMIT_S)
         restart_at(nodes[::2], ["10.0.0.3", "10.0.0.1"])
         heals(nodes)
     return None
