@@ -1,8 +1,8 @@
 # Builds one static library per layer (tools/layers.txt) from the modules of all subsystems. A subsystem's meson.build lists
 # its modules; a module's meson.build adds its sources to LAYER_sources and its third-party libraries to LAYER_deps.
 subsystems = [
-  'base', 'format', 'platform', 'raft', 'cluster', 'kv', 'discovery', 'gateway', 'queue', 'telemetry',
-  'metrics', 'traces', 'alerts', 'logs', 'consul', 'zookeeper', 'fleet', 'app',
+  'base', 'format', 'platform', 'raft', 'cluster', 'kv', 'discovery', 'network', 'gateway', 'queue',
+  'telemetry', 'metrics', 'traces', 'alerts', 'logs', 'consul', 'zookeeper', 'fleet', 'app',
 ]
 
 # The layers, lowest first, each with the layers directly below it.

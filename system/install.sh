@@ -65,7 +65,7 @@ units=''
 for name in $templates; do
     unit=${name%.in}
     case $unit in *.service | *.timer) ;; *) continue ;; esac
-    target=$(template "$name" | sed -n 's/^WantedBy=//p')
+    target=$(template "$name" | sed -n 's/^WantedBy=\(.*\.target\)$/\1/p')
     link=/etc/systemd/system/$target.wants/$unit
     if [ -n "$target" ] && [ ! -e "/usr/lib/systemd/system/$unit" ]; then
         mkdir -p "${link%/*}"

@@ -3,6 +3,8 @@ name: {{name}}
 {{body}}
 {{?route}}# The requests that the gateway sends to the service.
 route: {{route}}
+{{?route}}# Calls from other services are balanced for each request. For gRPC, write h2.
+{{?route}}protocol: http
 {{?worker}}listen: none
 
 # health: /healthz

@@ -78,14 +78,14 @@ def embed_templates(root: pathlib.Path) -> tuple[str, list[pathlib.Path]]:
 
 
 def embed_setup(root: pathlib.Path) -> tuple[str, list[pathlib.Path]]:
-    """Returns the C source and its dependencies. The script gets firewall.sh, and the packages that Flotilla's package recommends."""
-    api, script, firewall = (root / "src/app/tools/cluster_up" / name for name in ("node_api.sh", "machine.sh", "firewall.sh"))
+    """Returns the C source and its dependencies. The script gets the packages that Flotilla's package recommends."""
+    script = root / "src/app/tools/cluster_up/machine.sh"
     control = root / "debian/control"
     recommends = re.search(r"^Recommends:(.*(?:\n .*)*)", control.read_text(), re.MULTILINE)[1]
     names = " ".join(item.split()[0] for item in recommends.split(",") if item.strip())
-    text = (api.read_text() + script.read_text()).replace("@RECOMMENDS@", names).replace("@FIREWALL@", api.read_text() + firewall.read_text()).encode()
+    text = script.read_text().replace("@RECOMMENDS@", names).encode()
     definition = f"const struct bytes CLUSTER_UP_SCRIPT = {{script, {len(text)}}};\n"
-    return '#include "cluster_up/cluster_up.h"\n' + array("script", text) + definition, [api, script, firewall, control]
+    return '#include "cluster_up/cluster_up.h"\n' + array("script", text) + definition, [script, control]
 
 
 def main() -> None:

@@ -25,7 +25,8 @@ create_directories() {
 mount_devices() {
     mount -t tmpfs -o mode=755 tmpfs dev
     cp -a /dev/null /dev/zero /dev/full /dev/random /dev/urandom /dev/tty dev
-    mkdir dev/pts dev/shm
+    mkdir dev/pts dev/shm dev/net
+    mknod -m 666 dev/net/tun c 10 200
     mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts
     ln -s pts/ptmx dev/ptmx
     mount -t tmpfs tmpfs dev/shm

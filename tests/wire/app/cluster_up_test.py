@@ -33,11 +33,11 @@ echo "printf 'Hello\\nWelcome 0 0 0'" >"$HOME/.bashrc"
 export SSH_CLIENT='10.0.0.200 50000 22' SHLVL=0
 PATH=/var/lib/more:/var/lib/bin:/usr/bin:/usr/sbin exec nsenter -t "$(cat "$HOME/pid$number")" -n -m -u -p bash -c "$3"
 """
-STAND_INS = {"systemctl": 'case "$*" in cat* | enable* | *backup* | *firewall* | daemon-reload) ;; *) exec /var/lib/bin/systemctl "$@" ;; esac',
+STAND_INS = {"systemctl": 'case "$*" in cat* | enable* | *backup* | daemon-reload) ;; *) exec /var/lib/bin/systemctl "$@" ;; esac',
              "apt-get": "", "apt-cache": "", "dpkg": "", "timedatectl": ""}
 ODD = "it's-$(touch${IFS}/var/lib/hit)`false`\"\\"
 BOTH = ("root@m1", "root@m2:22")
-FLAGS = ("--acme-directory", "https://127.0.0.1:1/directory", "--name", "shop")
+FLAGS = ("--acme-directory", "https://127.0.0.1:1/directory", "--name", "shop", "--no-encryption")
 story = contextlib.ExitStack()
 world = []
 
@@ -140,16 +140,17 @@ def only_members_reach_the_ports_of_services():
             return True
         return False
 
-    first, update = world[0], "sh /etc/flotilla/firewall.sh update"
+    first = world[0]
     for port, user in ((20001, 61000), (22222, 0)):
         first.sh(f"setpriv --reuid {user} systemd-socket-activate --listen {port} --accept /bin/true >/dev/null 2>&1 &"
                  f"until ss -ltn | grep -q :{port}; do sleep 0.05; done")
-    first.sh(f"nft flush ruleset; echo 10.0.0.999 >/etc/flotilla/service-clients; {update}")
+    first.sh("nft flush ruleset; echo 10.0.0.999 >/etc/flotilla/service-clients")
+    wait_until("the rules are back", lambda: "tcp dport 22222 accept" in first.sh("nft list ruleset"), 60, 0.1)
     for one in world:
         one.sh("timeout 30 bash -c ': </dev/tcp/10.0.0.1/20001'")
     check(connects(22222), "a program of root, such as sshd, is unreachable")
     check(not connects(20001, 0.3), "a machine outside the cluster reaches a service")
-    first.sh(f"printf '# Prometheus\\n10.0.0.128/25\\nfd00::/8\\n' >/etc/flotilla/service-clients; {update}")
+    first.sh("printf '# Prometheus\\n10.0.0.128/25\\nfd00::/8\\n' >/etc/flotilla/service-clients")
     check(connects(20001), "a listed client is rejected")
 
 

@@ -23,6 +23,7 @@ rows = {
   'wire_replaced_settings': {},
   'wire_problems': {'timeout': 600},
   'wire_production': {'timeout': 600},
+  'wire_service_network': {'timeout': 900, 'tags': ['slow']},
   'wire_production_upgrade': {'tags': ['released'], 'timeout': 600},
   'wire_released': {'tags': ['released'], 'parts': 2, 'timeout': 1800, 'priority': 2},
   'wire_released_records': {'tags': ['released'], 'parts': 2, 'timeout': 1800, 'priority': 2},

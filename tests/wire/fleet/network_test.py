@@ -454,8 +454,6 @@ def connections_and_names_outlast_the_server_and_kills_leave_nothing():
 
 
 def a_process_keeps_its_address_for_a_service_that_moves():
-    deploy("alone", 2, False, run=REDIS, needs=["queue:JOBS"])
-    ready("alone")
     check(not routers(cluster.root), "a router runs although nothing needs it")
     deploy("store", 1, False, run=REDIS, port=6379, publish=["6379"])
     client = Shell("client", 2, False, needs=["store"])
@@ -463,10 +461,9 @@ def a_process_keeps_its_address_for_a_service_that_moves():
     client.expect(f"head -c 20000000 /dev/zero | redis-cli {address} -x set big; redis-cli {address} get big | wc -c", "OK\n20000001")
     deploy("store", 3, False, run=REDIS, port=6379, publish=["6379"])
     client.expect(f"echo $(redis-cli {address} exists big)/$(redis-cli -h 10.0.0.1 exists big)", "0/0")
-    check(not any(node_tables(machine.on("nft", "list", "tables")) for machine in cluster.all), "processes need no firewall rules")
     deploy("rival", 1, False, run=REDIS, publish=["6379:8080"])
     wait_until("the conflict is reported", lambda: "cannot open 10.0.0.2:6379 for" in cluster.all[1].log(), 60)
-    remove("alone", "store", "client", "rival")
+    remove("store", "client", "rival")
     nothing_is_left()
 
 

@@ -74,7 +74,8 @@ def each_project_has_its_own_services_volumes_and_secrets() -> None:
         wait_until("the logs arrive", lambda: f"rows of {project}" in flotilla("logs", "-p", project), pause_s=0.1)
         seen = flotilla("exec", f"{project}/db", "sh", "-c", 'cat "$VOLUME_DATA/rows"; echo "$KEY"')
         check(seen == f"{project}\nkey of {project}\n", seen)
-        check(flotilla("exec", "-p", project, "web", "printenv", "DB_URL").endswith(f"/{name}\n"), "needs leads to another project")
+        short, full = flotilla("exec", "-p", project, "web", "printenv", "DB_URL", f"{name.upper().replace('-', '_')}_URL").split()
+        check(short == full, "needs leads to another project")
     check("rows of shop" not in flotilla("logs", "blog") + flotilla("logs", "blog/db"), "the logs are mixed")
     again = json.loads(deploy("blog", file("blog"), "--json"))["services"]
     check([(one["service"], one["new"]) for one in again.values()] == [(f"blog-{name}", False) for name in file("blog")] and "db" in again, again)

@@ -141,9 +141,10 @@ void components_stop(struct components *all, bool failed)
     mem_free(all);
 }
 
-void components_retire(struct components *all, clk_ns patience)
+void components_retire(struct components *all, clk_ns patience, bool awaits_calls)
 {
     CHECK(all->let_go);
+    all->state.gateway.awaits_calls = awaits_calls;
     all->state.gateway.patience = patience;
     components_stop(all, false);
 }

@@ -31,8 +31,9 @@ void components_stop(struct components *components, bool failed);
  * can take over. The gateway keeps serving its connections from the state that it has in memory. */
 void components_let_go(struct components *components);
 /* Waits until the last gateway client has disconnected or `patience` has passed, and then frees all
- * components. Call it after components_let_go, once another process serves the same addresses. */
-void components_retire(struct components *components, clk_ns patience);
+ * components. Call it after components_let_go, once another process serves the same addresses.
+ * With `awaits_calls`, the calls between services that are in progress have no time limit. */
+void components_retire(struct components *components, clk_ns patience, bool awaits_calls);
 
 /* Reloads the cluster secret and the TLS certificates. An invalid or unreadable file changes
  * nothing. */

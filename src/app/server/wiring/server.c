@@ -371,7 +371,8 @@ static enum err start(struct server *server, struct err_note *note)
 static void *retire(void *self)
 {
     struct server *server = self;
-    components_retire(server->old, server->plan->cluster.drain);
+    components_retire(server->old, server->plan->cluster.drain,
+                      false); /* the next upgrade waits for this */
     return NULL;
 }
 
@@ -478,7 +479,7 @@ static bool hand_over(struct server *server)
     (void)snprintf(text, sizeof(text), "process %d has taken over from %d", pid, (int)getpid());
     answer(server, UPGRADE_STARTED, text);
     drop_sockets(server);
-    components_retire(server->old, server->plan->cluster.drain);
+    components_retire(server->old, server->plan->cluster.drain, true);
     server->old = NULL;
     return false;
 }

@@ -30,6 +30,8 @@ static const struct flag FLAGS_UP[] = {
     {"name", FLAG_TEXT, "NAME", "Name of the context (default: the first machine's host name)", AT(name)},
     FLAGS_NEW_MACHINE,
     {"open-service-ports", FLAG_SWITCH, NULL, "Do not close the ports of deployed services to machines outside the cluster", AT(open_service_ports)},
+    {"encrypt", FLAG_SWITCH, NULL, "Move the service traffic of an existing cluster into a WireGuard tunnel, after testing it", AT(encrypt)},
+    {"no-encryption", FLAG_SWITCH, NULL, "Do not encrypt the service traffic of a new cluster", AT(no_encryption)},
     FLAGS_SHARED, CLI_FLAG_YES};
 static const struct flag FLAGS_UPGRADE[] = {FLAGS_SHARED};
 static const struct flag FLAGS_REPLACE[] = {FLAGS_REMOVAL, FLAGS_NEW_MACHINE, FLAGS_SHARED, CLI_FLAG_YES};
@@ -41,8 +43,8 @@ static const struct cli_command COMMANDS[] = {
     {"cluster up", "[MACHINE...]", "Set up a secured cluster over ssh, or add machines to it",
      "MACHINE is [USER@]HOST[:PORT] or an alias of your ssh configuration. It needs systemd, and root or\n"
      "sudo. The command checks ports, clocks and firewalls before it changes anything. It then installs\n"
-     "Flotilla, joins the nodes, turns on tokens, TLS, the public gateway, automatic certificates and\n"
-     "backups, and saves a context. Automatic certificates accept the CA's terms of service.\n"
+     "Flotilla, joins the nodes, turns on tokens, TLS, WireGuard, the public gateway, automatic certificates\n"
+     "and backups, and saves a context. Automatic certificates accept the CA's terms of service.\n"
      "Run it again to resume, to add machines, or to get a context on another computer. Without MACHINE,\n"
      "it uses the machines of the current context. It asks before it changes a cluster that is in use,\n"
      "and before a flag replaces a setting that the cluster already has.\n",

@@ -1,19 +1,20 @@
 # The steps of `flotilla cluster up` and its related commands that run on a machine. The program embeds this file, and calls
 # one function at a time under `set -e` (ssh_session.h). Every function can be repeated. Secrets go only to shell functions and
 # builtins, never into the arguments of a program.
-# shellcheck shell=sh disable=SC2154  # the session sets $marker and $scratch, and node_api.sh sets $config
+# shellcheck shell=sh disable=SC2154  # the session sets $marker and $scratch
 
 PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 export PATH LC_ALL=C DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
 unset FLOTILLA_CONTEXT FLOTILLA_TOKEN
 umask 022
 cd / || exit
-firewall=/etc/flotilla/firewall.sh
+config=/etc/flotilla/flotilla.yaml
 clients=/etc/flotilla/service-clients
 removed=/etc/flotilla/removed
 lock=/run/flotilla-setup.lock
 uploads=/var/lib/flotilla-setup
-recommends='@RECOMMENDS@'
+# The package only suggests WireGuard's tools, because they in turn recommend a kernel.
+recommends='@RECOMMENDS@ wireguard-tools wireguard-go'
 [ ! -w /run ] || exec 9>>$lock
 
 has() { command -v "$1" >/dev/null; }
@@ -34,6 +35,23 @@ take_lock() {
 }
 
 # ---- the node
+
+api_address() {
+    address=$(sed -n "s/^ *http *: *['\"]\{0,1\}\([^ '\"]*\).*/\1/p" $config 2>/dev/null |
+        sed 's/^\(0\.0\.0\.0\|\[::\]\|\):/127.0.0.1:/')
+    echo "${address:-127.0.0.1:8500}"
+}
+
+# api_get TARGET [TOKEN]. In an ssh session, bash -c without --norc runs ~/.bashrc, which may print text.
+api_get() {
+    address=$(api_address | tr -d '[]')
+    # shellcheck disable=SC2016  # for bash
+    TOKEN=${2:-} timeout 10 bash --norc -c 'exec 3<>"/dev/tcp/$0/$1" &&
+        printf "GET %s HTTP/1.0\r\nX-Consul-Token: %s\r\n\r\n" "$2" "$TOKEN" >&3 && cat <&3' \
+        "${address%:*}" "${address##*:}" "$1" 2>/dev/null
+}
+
+node_status() { api_get /v1/flotilla/status | sed '1,/^\r$/d'; }
 
 # Prints the binary of the unit. The flotilla in PATH may be another one, such as that of ./install.
 program() { systemctl show -p ExecStart flotilla.service | sed -n 's/.* path=\([^ ]*\) .*/\1/p' | grep . || command -v flotilla; }
@@ -70,6 +88,7 @@ facts() {
     echo "architecture $(uname -m | sed 's/x86_64/amd64/; s/aarch64/arm64/')"
     echo "synchronized $(timedatectl show -p NTPSynchronized --value 2>/dev/null)"
     ! has_firewall || echo "firewall yes"
+    ! has_old_firewall || echo "old_firewall yes"
     [ ! -e $removed ] || echo "removed yes"
     if is_installed; then
         echo "installed yes"
@@ -108,7 +127,7 @@ listen() {
         ! grep -q '^Listening' "$scratch/listener" || echo $pid >>"$scratch/listeners"
         rm "$scratch/listener"
     done
-    update_firewall # lets a machine that is not a member yet reach these listeners
+    update_old_firewall # lets a machine that is not a member yet reach these listeners
 }
 
 stop_listening() {
@@ -118,7 +137,7 @@ stop_listening() {
         while grep -qs '^State:.[^Z]' "/proc/$pid/status"; do sleep 0.02; done
     done <"$scratch/listeners"
     rm "$scratch/listeners"
-    update_firewall
+    update_old_firewall
 }
 
 # probe HOST:PORT... prints "HOST:PORT open REPLY" for each address that accepts a connection.
@@ -166,42 +185,30 @@ open_ports() {
 
 # ---- the ports of services
 
-has_firewall() { [ -e $firewall ] && systemctl is-enabled --quiet flotilla-firewall.service; }
-update_firewall() { ! has_firewall || sh $firewall update 9>&-; }
+has_firewall() { has_old_firewall || grep -Eqs "^ *firewall *: *['\"]?(all|service)-ports" $config; }
 
-write_firewall() {
-    cat >$firewall.new <<'SCRIPT'
-@FIREWALL@
-SCRIPT
-    sh $firewall.new update 9>&- || fail "nftables does not work here: use your own firewall, and add --open-service-ports"
-    mv $firewall.new $firewall
-    cat >/etc/systemd/system/flotilla-firewall.service <<UNIT
-[Unit]
-Description=Firewall for the ports of Flotilla's deployed services
-ConditionPathExists=$firewall
-After=nftables.service
-Before=flotilla.service flotilla-services.service
-StartLimitIntervalSec=0
+# Before version 0.5.0, a script in a unit of its own closed the ports. It stays for as long as a node can return to such a version.
+old_firewall='etc/flotilla/firewall.sh etc/systemd/system/flotilla-firewall.service var/lib/flotilla-firewall'
+has_old_firewall() { [ -e /etc/flotilla/firewall.sh ] && systemctl is-enabled --quiet flotilla-firewall.service; }
+update_old_firewall() { ! has_old_firewall || sh /etc/flotilla/firewall.sh update 9>&-; }
 
-[Service]
-ExecStartPre=/bin/sh $firewall update
-ExecStart=/bin/sh $firewall follow
-Restart=always
-RestartSec=2
-StateDirectory=flotilla-firewall
-StateDirectoryMode=0700
-ProtectSystem=strict
-ProtectHome=yes
-PrivateTmp=yes
-NoNewPrivileges=yes
-CapabilityBoundingSet=CAP_NET_ADMIN
+# shellcheck disable=SC2086  # the paths have no spaces
+export_old_firewall() { tar -c $old_firewall | base64; }
 
-[Install]
-WantedBy=multi-user.target
-UNIT
+import_old_firewall() {
+    base64 -d | tar -x
+    rm -f /var/lib/flotilla-firewall/loaded
+    sh /etc/flotilla/firewall.sh update 9>&-
     systemctl daemon-reload
-    systemctl enable --quiet flotilla-firewall.service
-    systemctl restart flotilla-firewall.service
+    systemctl enable --quiet --now flotilla-firewall.service
+}
+
+remove_old_firewall() {
+    [ -e /etc/flotilla/firewall.sh ] || return 0
+    systemctl disable --quiet --now flotilla-firewall.service
+    sh /etc/flotilla/firewall.sh open || true
+    # shellcheck disable=SC2086  # the paths have no spaces
+    rm -rf $old_firewall
 }
 
 # other_sources OWN HOST... prints the addresses other than OWN from which this machine connects to the hosts. Each has
@@ -212,15 +219,24 @@ other_sources() {
     for host; do source_address "$host"; done | grep -vxF "$own" | sed "s/\$/ # member $own/"
 }
 
-# close_service_ports FIRST-LAST CLIENTS. The clients are lines from other_sources.
-close_service_ports() {
-    has nft || fail "nft is missing: install nftables, or close the ports $1 yourself and add --open-service-ports"
-    install -d -m 700 /var/lib/flotilla-firewall
-    echo "$1" >/var/lib/flotilla-firewall/range
-    echo "$2" | while read -r client; do
+# allow_clients CLIENTS. The clients are lines from other_sources.
+allow_clients() {
+    echo "$1" | while read -r client; do
         [ -z "$client" ] || grep -qsxF -e "$client" -e "${client%% *}" $clients || printf '\n%s\n' "$client" >>$clients
     done
-    write_firewall
+    update_old_firewall
+}
+
+# close_service_ports [MODE] sets the node's setting `firewall`, and waits for its rules.
+close_service_ports() {
+    has nft || fail "nft is missing: install nftables, or close the ports of services yourself and add --open-service-ports"
+    [ -z "$1" ] || run_flotilla cluster configure firewall "$1"
+    for _ in $(seq 300); do
+        ! nft list chains inet 2>/dev/null | grep -q 'chain firewall ' || { remove_old_firewall && return; }
+        sleep 0.1
+    done
+    run_flotilla cluster configure firewall off
+    fail "nftables does not work here: use your own firewall, and add --open-service-ports"
 }
 
 # forget_member HOST closes the ports to a former member, and prints the other single addresses in the list, separated by commas.
@@ -229,14 +245,24 @@ forget_member() {
         sed -i "/ # member $(echo "$1" | tr -cd '0-9A-Za-z:.-' | sed 's/\./\\./g')\$/d" $clients
         ! has_firewall || grep -x '[0-9a-fA-F.:][0-9a-fA-F.:]*' $clients | paste -sd , | tr -d '\n'
     fi
-    update_firewall >&2
+    update_old_firewall >&2
 }
 
 open_service_ports() {
-    [ -e $firewall ] || return 0
-    systemctl disable --quiet --now flotilla-firewall.service
-    sh $firewall open || true
-    rm -rf $firewall /etc/systemd/system/flotilla-firewall.service /var/lib/flotilla-firewall
+    remove_old_firewall
+    ! has_firewall || run_flotilla cluster configure firewall off
+}
+
+# ---- the tunnel
+
+kernel_has_wireguard() { ip link add flotilla-test type wireguard 2>/dev/null && ip link delete flotilla-test; }
+
+prepare_tunnel() {
+    has wg || fail "wg is missing: install wireguard-tools"
+    ! kernel_has_wireguard || return 0
+    has wireguard-go || fail "the kernel has no WireGuard: install wireguard-go"
+    [ -c /dev/net/tun ] || fail "the kernel has no WireGuard, and wireguard-go needs /dev/net/tun"
+    systemctl enable --quiet --now flotilla-wireguard.service
 }
 
 # ---- installation
@@ -294,7 +320,6 @@ install_staged() {
     else
         $uploads/flotilla install >&2
     fi
-    ! has_firewall || write_firewall
 }
 
 # install_all PACKAGES installs the recommended packages, PACKAGES, and Flotilla if it is staged. Prints the unavailable packages.
@@ -354,6 +379,7 @@ retire() {
     echo "flotilla cluster remove has stopped this node. flotilla cluster up adds the machine again." >$removed
     systemctl disable --quiet flotilla.service flotilla-backup.timer
     systemctl stop flotilla.service flotilla-backup.timer flotilla-services.service
+    systemctl disable --quiet --now flotilla-wireguard.service 2>/dev/null || true
 }
 
 # move_volumes TOKEN VOLUMES NODE. The volumes are comma-separated.

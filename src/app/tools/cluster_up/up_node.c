@@ -15,6 +15,10 @@ enum {
     GATEWAY_TLS_PORT = 443
 };
 
+static const char *const FIREWALL_MODES[] = {[PERIMETER_FIREWALL_OFF] = "off",
+                                             [PERIMETER_SERVICE_PORTS] = "service-ports",
+                                             [PERIMETER_ALL_PORTS] = "all-ports"};
+
 static json_int_t port_or(const struct net_addr *addr, json_int_t fallback)
 {
     return addr->len > 0 ? net_addr_port(addr) : fallback;
@@ -59,7 +63,8 @@ static int inspect(const struct client *client, const struct local_node *node,
     mem_free(peers);
     json_t *json = describe_listeners(&node->plan);
     json_t *more = json_pack(
-        "{ss ss* ss* ss* ss* sb}", "cluster_id", cluster_id, "data",
+        "{ss ss ss* ss* ss* ss* sb}", "cluster_id", cluster_id, "firewall",
+        FIREWALL_MODES[node->plan.fleet.cfg.perimeter.firewall], "data",
         local_node_is_half_cleared(node) ? NULL : local_node_describe_user_data(node),
         "secret_file", given->secret_file, "http_names", given->http_names, "tls_certificate",
         given->tls_certificate, "public", node->config.gateway.is_public);
@@ -115,6 +120,9 @@ static void warn_of_weaker_settings(const struct client *client, const struct lo
             "clients on other machines no longer need to authenticate");
     warn_if(client, !old->cluster.enable_script_checks && new->cluster.enable_script_checks,
             "everybody who may register a check can now run commands on this node");
+    warn_if(client,
+            after->plan.fleet.cfg.perimeter.firewall < before->plan.fleet.cfg.perimeter.firewall,
+            "the firewall now leaves ports of this node's services open to everybody");
     warn_of_shorter_retention(client, "logs", before->plan.logs.store.retention_ms,
                               after->plan.logs.store.retention_ms);
     warn_of_shorter_retention(client, "metrics", before->plan.logs.store.metric_retention_ms,

@@ -37,6 +37,8 @@ struct up_options {
     bool no_runtimes;
     bool no_firewall_check;
     bool open_service_ports;
+    bool encrypt;
+    bool no_encryption;
     bool abandon_data;
 };
 
@@ -156,6 +158,19 @@ const char *up_api_address(struct up *up, const struct up_machine *machine);
 void up_print_cluster(struct up *up, const char *result);
 /* Sets up the first deployment, certificates, the alert receiver and backups. */
 int up_set_defaults(struct up *up);
+
+/* ---- up_network.c ---------------------------------------------------------------------------- */
+
+/* Call this before services listen on the machines' addresses. */
+int up_set_up_firewalls(struct up *up);
+/* Closes the ports on one machine, and replaces the firewall of an earlier version if it can. */
+int up_close_service_ports(struct up *up, struct up_machine *machine);
+/* Call this while the first node has no data, so that a repeated run does the same. */
+int up_encrypt_new_cluster(struct up *up);
+/* Prepares the machines of an encrypted cluster for the tunnel, and applies --encrypt. */
+int up_prepare_tunnel(struct up *up);
+/* If the cluster is to be encrypted, waits until the tunnel works between all machines. */
+int up_await_tunnel(struct up *up);
 
 /* ---- up_members.c ---------------------------------------------------------------------------- */
 

@@ -6,7 +6,6 @@
 #include "file/file.h"
 #include "join/join.h"
 #include "json_in/json_in.h"
-#include "raft/raft.h"
 #include "text/text.h"
 
 #include <inttypes.h>
@@ -40,6 +39,9 @@ static int read_options(struct up *up)
     struct err_note note = {{0}};
     if (options->name != NULL && context_check(&named, &note) != ERR_OK) {
         return cli_usage(up->work.call, "--name: %s", note.text);
+    }
+    if (options->encrypt && options->no_encryption) {
+        return cli_usage(up->work.call, "--encrypt and --no-encryption exclude each other");
     }
     up->alerts_url = options->alerts;
     if (options->alerts != NULL && options->alerts[0] == '@') {
@@ -300,49 +302,6 @@ static int set_up_tokens_and_context(struct up *up)
 
 /* ---- nodes ----------------------------------------------------------------------------------- */
 
-/* Returns the addresses from which machines connect to each other although they are not their
- * addresses in the cluster, as lines for service-clients. */
-static const char *other_sources(struct up *up)
-{
-    const char *sources = "";
-    UP_MACHINES_FOREACH(source, up)
-    {
-        const char *args[RAFT_MEMBERS_MAX + 2] = {"other_sources", source->peer_host};
-        size_t count = 2;
-        UP_MACHINES_FOREACH(target, up)
-        {
-            if (target != source) {
-                args[count++] = target->peer_host;
-            }
-        }
-        (void)up_try(up, source, args, UP_NO_INPUT);
-        sources = up_format(up, "%s%s", sources, source->output);
-    }
-    return sources;
-}
-
-/* Runs before services listen on the machines' addresses. */
-static int set_up_firewalls(struct up *up)
-{
-    const char *sources = other_sources(up);
-    up_print(up->options.open_service_ports
-                 ? "Warning: the ports of deployed services bypass the gateway. Close them to "
-                   "machines outside the cluster in your own firewall."
-                 : "Closing the ports of deployed services to machines outside the cluster");
-    UP_MACHINES_FOREACH(machine, up)
-    {
-        const char *range = up_format(up, "%" PRIu64 "-%" PRIu64,
-                                      client_number(machine->node, "first_service_port"),
-                                      client_number(machine->node, "last_service_port"));
-        CLIENT_TRY(up_do(
-            up, machine, "set up the firewall",
-            SSH_ARGS(up->options.open_service_ports ? "open_service_ports" : "close_service_ports",
-                     range, sources),
-            UP_NO_INPUT));
-    }
-    return CLIENT_OK;
-}
-
 static int prepare_first(struct up *up)
 {
     struct up_machine *first = up->first;
@@ -367,7 +326,8 @@ static int prepare_first(struct up *up)
                          UP_NO_INPUT));
     }
     CLIENT_TRY(up_wait(up, first, up_membership_obstacle));
-    return up_inspect(up, first);
+    CLIENT_TRY(up_inspect(up, first));
+    return client_text(first->node, "data")[0] == '\0' ? up_encrypt_new_cluster(up) : CLIENT_OK;
 }
 
 static int join_machine(struct up *up, struct up_machine *machine)
@@ -454,7 +414,8 @@ static int verify_machine(struct up *up, struct up_machine *machine)
 static int finish_machine(struct up *up, struct up_machine *machine)
 {
     CLIENT_TRY(up_wait(up, machine, token_obstacle));
-    CLIENT_TRY(up_do(up, machine, "update the firewall", SSH_ARGS("update_firewall"), UP_NO_INPUT));
+    CLIENT_TRY(
+        up_do(up, machine, "update the firewall", SSH_ARGS("update_old_firewall"), UP_NO_INPUT));
     return verify_machine(up, machine);
 }
 
@@ -519,22 +480,25 @@ int up_install_like_others(struct up *up, struct up_machine *machine)
 
 int up_add_to_cluster(struct up *up, struct up_machine *machine)
 {
-    CLIENT_TRY(set_up_firewalls(up));
+    CLIENT_TRY(up_set_up_firewalls(up));
     CLIENT_TRY(prepare_first(up));
+    CLIENT_TRY(up_prepare_tunnel(up));
     CLIENT_TRY(join_machine(up, machine));
     CLIENT_TRY(expose_machine(up, machine));
     CLIENT_TRY(up_do(up, machine, "take a backup with flotilla-backup.service",
                      SSH_ARGS("take_first_backup"), UP_NO_INPUT));
     CLIENT_TRY(add_to_context(up, machine));
-    return finish_machine(up, machine);
+    CLIENT_TRY(finish_machine(up, machine));
+    return up_await_tunnel(up);
 }
 
 static int set_up_nodes(struct up *up)
 {
     CLIENT_TRY(up_install(up, up->machines, up->count));
-    CLIENT_TRY(set_up_firewalls(up));
+    CLIENT_TRY(up_set_up_firewalls(up));
     CLIENT_TRY(prepare_first(up));
     CLIENT_TRY(set_up_tokens_and_context(up));
+    CLIENT_TRY(up_prepare_tunnel(up));
     UP_MACHINES_FOREACH(machine, up)
     {
         CLIENT_TRY(join_machine(up, machine));
@@ -543,6 +507,7 @@ static int set_up_nodes(struct up *up)
     {
         CLIENT_TRY(expose_machine(up, machine));
     }
+    CLIENT_TRY(up_await_tunnel(up));
     CLIENT_TRY(up_set_defaults(up));
     UP_MACHINES_FOREACH(machine, up)
     {

@@ -179,6 +179,13 @@ static int upgrade_cluster(struct up *up)
         return client_next(
             code, "old and new nodes work together; fix the problem and run the command again");
     }
+    UP_MACHINES_FOREACH(each, up)
+    {
+        if (up_first(each->facts, "old_firewall")[0] != '\0') {
+            CLIENT_TRY(up_inspect(up, each));
+            CLIENT_TRY(up_close_service_ports(up, each));
+        }
+    }
     print_next_steps(up);
     return CLIENT_OK;
 }

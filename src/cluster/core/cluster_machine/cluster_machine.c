@@ -74,7 +74,8 @@ static enum err encode_restore_command_for_row(struct restore_rows *rows, enum t
                                                struct bytes key, struct bytes value,
                                                uint16_t *ret_kind)
 {
-    if (table == TABLE_SETTINGS && !bytes_has_prefix(key, bytes_of_str(SETTING_OF_CLUSTER))) {
+    if (table == TABLE_SETTINGS && !bytes_has_prefix(key, bytes_of_str(SETTING_OF_CLUSTER)) &&
+        !bytes_has_prefix(key, BYTES_LITERAL(SETTING_OF_NETWORK))) {
         *ret_kind = SETTING_CMD_PUT;
         return setting_again_encode(key, value, &rows->body);
     }

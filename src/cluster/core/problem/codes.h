@@ -162,6 +162,37 @@
       "Messages that consumers failed to process: {messages}. Last consumer: {consumer}. "         \
       "Last reason: {reason}.",                                                                    \
       "Run \"flotilla queue dead {subject}\", and then replay or purge the messages.")             \
+    /* the service network */                                                                      \
+    X(PROBLEM_TUNNEL_FAILED, "tunnel_failed", NODE, CRITICAL, 10, IS_LOCAL | IS_NODE,              \
+      "{subject} has no WireGuard tunnel",                                                         \
+      "{detail}",                                                                                  \
+      "Fix the cause on that machine. The node keeps trying.")                                     \
+    X(PROBLEM_TUNNEL_BLOCKED, "tunnel_blocked", NODE, CRITICAL, 10,                                \
+      IS_LOCAL | IS_NODE | AFTER_NODE,                                                             \
+      "The tunnel from {subject} to {part} does not work",                                         \
+      "No probe gets a response. Encrypted service traffic cannot pass between these nodes.",      \
+      "Allow UDP between the machines, to {address} and to port {port} of {subject}.")             \
+    X(PROBLEM_TUNNEL_MTU, "tunnel_mtu", NODE, CRITICAL, 10, IS_LOCAL,       \
+      "The tunnel from {subject} to {part} loses large packets",                                   \
+      "The network has a smaller MTU than the machine's interface, so large transfers hang.",      \
+      "Lower the MTU of the interface to that of the network. The tunnel follows it.")             \
+    X(PROBLEM_CLEAR_TEXT, "clear_text", CLUSTER, WARNING, 20, IS_LOCAL,                            \
+      "Service traffic crosses a public network in clear text",                                    \
+      "A node has a public address, and requests pass between machines unencrypted.",              \
+      "Run \"flotilla cluster up --encrypt\".")                                                    \
+    X(PROBLEM_FIREWALL_FAILED, "firewall_failed", NODE, CRITICAL, 10, IS_LOCAL,                    \
+      "The firewall of {subject} is not as configured",                                            \
+      "{detail}",                                                                                  \
+      "Fix the cause on that machine. The node keeps trying.")                                     \
+    X(PROBLEM_PORT_EXPOSED, "port_exposed", SERVICE, WARNING, 0, IS_LOCAL,                         \
+      "{subject} has opened the undeclared port {part} to the internet",                           \
+      "The process listens on a public address of {node}, where no route protects it.",            \
+      "Make it listen on 127.0.0.1, or run \"flotilla cluster configure firewall all-ports\" "     \
+      "on each machine.")                                                                          \
+    X(PROBLEM_ADDRESS_CONFLICT, "address_conflict", SERVICE, WARNING, 10, IS_LOCAL,                \
+      "The container {part} has the same address as a container on another node",                  \
+      "Other nodes cannot reach it at its own address. The name of its service still works.",      \
+      "Run \"flotilla restart {subject}\".")                                                       \
     /* services */                                                                                 \
     X(PROBLEM_SERVICES_NOT_ISOLATED, "services_not_isolated", NODE, WARNING, 10, IS_LOCAL,         \
       "Services on {subject} are not isolated",                                                    \

@@ -255,6 +255,7 @@ static const struct {
 } kept[] = {
     {TABLE_INDEXES, (const char[]){APPLY_INDEX_MEMBER_OBSERVED, '\0'}},
     {TABLE_SETTINGS, SETTING_OF_CLUSTER},
+    {TABLE_SETTINGS, SETTING_OF_NETWORK},
 };
 
 /* Takes a row along to the other side. */

@@ -124,6 +124,9 @@ void api_setting(const struct web_ask *ask)
     if (level_is_row(ask->rest)) {
         web_refuse(ask->frontend, ask->http, ERR_CONFLICT,
                    "the cluster's feature version can only be raised");
+    } else if (bytes_has_prefix(ask->rest, BYTES_LITERAL(SETTING_OF_NETWORK)) &&
+               node_level(ask->frontend->web->node) < LEVEL_FIFTH) {
+        web_refuse(ask->frontend, ask->http, ERR_UNSUPPORTED, WEB_NOT_YET);
     } else if (ask->http->method == HTTP1_METHOD_DELETE) {
         enum err err = setting_remove_encode(ask->rest, &body);
         web_propose(ask, SETTING_CMD_REMOVE, err, &body);

@@ -6,6 +6,7 @@
  * /grpc.health.v1.Health/Check with status 200 and the trailer grpc-status: 0. The grpc module
  * encodes the request and decodes the response. */
 #include "grpc/grpc_health.h"
+#include "http1/http1_trace.h"
 #include "mem/mem.h"
 #include "prober/prober_priv.h"
 #include "text/text.h"
@@ -271,6 +272,8 @@ static bool submit_grpc_health_request(struct h2_attempt *h2)
         make_h2_header("content-type", BYTES_LITERAL("application/grpc")),
         make_h2_header("te", BYTES_LITERAL("trailers")),
         make_h2_header("user-agent", BYTES_LITERAL(PROBE_USER_AGENT)),
+        make_h2_header("traceparent", BYTES_LITERAL(HTTP1_PROBE_TRACEPARENT)),
+        make_h2_header("b3", BYTES_LITERAL(HTTP1_PROBE_B3)),
     };
     const nghttp2_data_provider body = probe_h2_body_provider(&h2->request);
     return nghttp2_submit_request(h2->session, NULL, fields, COUNT_OF(fields), &body, NULL) > 0;

@@ -5,6 +5,7 @@
  * not be able to read other hosts through it: the body that another host returns is not shown.
  * Headers that hold a secret are sent neither to another host nor, after HTTPS, without TLS. */
 #include "check/check.h"
+#include "http1/http1_trace.h"
 #include "mem/mem.h"
 #include "prober/prober_exchange.h"
 #include "text/text.h"
@@ -13,7 +14,7 @@
 
 enum {
     REDIRECTS_MAX = 10,
-    OWN_FIELDS = 3, /* headers that the prober adds: Authorization, User-Agent, Accept */
+    OWN_FIELDS = 5, /* added by the prober: Authorization, User-Agent, Accept, traceparent, b3 */
     TARGET_MAX = 64 * 1024,
     METHOD_MAX = 16
 };
@@ -114,6 +115,9 @@ static void build_request_headers(struct probe_http_request *request, struct reg
     }
     add_default_header(request, BYTES_LITERAL("User-Agent"), BYTES_LITERAL(PROBE_USER_AGENT));
     add_default_header(request, BYTES_LITERAL("Accept"), BYTES_LITERAL("text/plain, text/*, */*"));
+    add_default_header(request, BYTES_LITERAL("traceparent"),
+                       BYTES_LITERAL(HTTP1_PROBE_TRACEPARENT));
+    add_default_header(request, BYTES_LITERAL("b3"), BYTES_LITERAL(HTTP1_PROBE_B3));
 }
 
 /* Returns the method to send. A standard method may be written in any case. */

@@ -422,14 +422,22 @@ static bool is_listed_at_host_ports(const struct registration_group *group)
            !text_is_this_machine(group->stored.process.address);
 }
 
+static bool is_at_wrong_address(const struct registration_group *group)
+{
+    return group->location.process.node != 0 &&
+           catalog_process_is_wrong_address(&group->stored.process, group->self->address,
+                                            group->self->port);
+}
+
 static enum err write_union(struct writer *w, struct hash_seed seed,
                             const struct registration_group *group,
                             const struct registry_list lists[LISTS], bool is_meta)
 {
     struct list_union all = {.seed = seed,
                              .slots = 1,
-                             .process =
-                                 is_listed_at_host_ports(group) ? &group->stored.process : NULL};
+                             .process = is_listed_at_host_ports(group) || is_at_wrong_address(group)
+                                            ? &group->stored.process
+                                            : NULL};
     enum err err = ERR_OK;
     for (size_t i = 0; i < LISTS; i++) {
         all.slots += 2 * (size_t)lists[i].count;
@@ -494,7 +502,9 @@ static enum err encode_view(struct catalog *c, const struct registry_instance *i
     struct writer w = writer_of(&c->entry);
     TRY(read_group(c->a.txn, instance, &group));
     TRY(read_visibility(&group, &visibility));
-    const bool is_moved = group.location.process.is_in_container && is_listed_at_host_ports(&group);
+    const bool is_moved =
+        (group.location.process.is_in_container && is_listed_at_host_ports(&group)) ||
+        is_at_wrong_address(&group);
     write_u8(&w, (uint8_t)(choose_readers(&group, visibility) & ~omitted));
     write_u16(&w, is_moved ? group.location.process.host_port : instance->port);
     write_blob(&w, is_moved ? group.stored.process.address : instance->address);

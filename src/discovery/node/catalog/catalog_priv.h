@@ -211,6 +211,10 @@ ERR_CHECKED enum err catalog_process_redirect_pair(const struct catalog_process 
 ERR_CHECKED enum err catalog_process_redirect_probe(struct catalog *c,
                                                     const struct registry_instance *instance,
                                                     struct registry_check *check);
+/* True if `host` is an IP address of the process's machine at which it does not listen on
+ * `port`. */
+bool catalog_process_is_wrong_address(const struct catalog_process *process, struct bytes host,
+                                      uint16_t port);
 
 /* Defined in catalog_merge.c. The instance must be indexed, and not point into the transaction. */
 /* Appends to c->entry the checks that the instance inherits from its process and from the other

@@ -7,6 +7,7 @@
 
 #include "catalog/catalog_priv.h"
 #include "catalog/instance.h"
+#include "net/net.h"
 #include "text/text.h"
 #include "text/url.h"
 
@@ -208,6 +209,23 @@ static bool is_name_of_machine(const struct catalog_process *process, struct byt
     return is_found && host.len > 0;
 }
 
+bool catalog_process_is_wrong_address(const struct catalog_process *process, struct bytes host,
+                                      uint16_t port)
+{
+    struct reader names = reader_of(process->machine_names);
+    struct reader ports = reader_of(process->ports);
+    struct catalog_process_port first;
+    struct bytes last = {NULL, 0};
+    struct net_addr addr;
+    while (reader_ok(&names) && reader_left(&names) > 0) {
+        last = read_blob(&names, REGISTRY_ADDRESS_MAX);
+    }
+    return bytes_eq_str(last, CATALOG_PROCESS_BOUND) && next_port(&ports, &first) &&
+           first.host == port && net_addr_make(host, 0, &addr) == ERR_OK &&
+           !bytes_eq(host, process->address) &&
+           (text_is_this_machine(host) || is_name_of_machine(process, host));
+}
+
 struct process_search {
     struct table_txn *txn;
     const struct registry_instance *instance;
@@ -374,26 +392,43 @@ static uint16_t find_host_port(const struct catalog_process *process, struct byt
     return 0;
 }
 
+/* Returns the port at the process's `address` that replaces `host` and a port; 0 if none does. */
+static uint16_t find_working_port(const struct catalog_process *process, struct bytes host,
+                                  struct bytes digits)
+{
+    uint64_t port = 0;
+    if (bytes_eq_nocase(host, process->container_name) ||
+        bytes_eq(host, process->container_address)) {
+        return find_host_port(process, digits);
+    }
+    return text_parse_u64(digits, &port) == ERR_OK && port <= UINT16_MAX &&
+                   catalog_process_is_wrong_address(process, host, (uint16_t)port)
+               ? (uint16_t)port
+               : 0;
+}
+
 /* If `*target` names a port of the container, replaces it with a text in `to` that names the host
  * port. `host` is a part of `*target`. */
 static enum err redirect_target(const struct catalog_process *process, struct bytes host,
                                 struct bytes *target, struct buf *to)
 {
-    if (host.len == 0 || !(bytes_eq_nocase(host, process->container_name) ||
-                           bytes_eq(host, process->container_address))) {
+    if (host.len == 0) {
         return ERR_OK;
     }
     const struct bytes before = bytes_of(target->data, (size_t)(host.data - target->data));
     const struct bytes after = bytes_from(*target, before.len + host.len);
     const size_t path_at = bytes_find(after, '/');
     const uint16_t host_port =
-        path_at > 1 ? find_host_port(process, bytes_of(after.data + 1, path_at - 1)) : 0;
+        path_at > 1 ? find_working_port(process, host, bytes_of(after.data + 1, path_at - 1)) : 0;
+    if (host_port == 0) {
+        return ERR_OK;
+    }
     const bool is_v6 = bytes_find(process->address, ':') < process->address.len;
     buf_clear(to);
     TRY(buf_printf(to, "%.*s%s%.*s%s:%u%.*s", BYTES_PRINT(before), is_v6 ? "[" : "",
                    BYTES_PRINT(process->address), is_v6 ? "]" : "", host_port,
                    BYTES_PRINT(bytes_from(after, path_at))));
-    if (host_port != 0 && to->len <= max_u64(target->len, REGISTRY_ADDRESS_MAX)) {
+    if (to->len <= max_u64(target->len, REGISTRY_ADDRESS_MAX)) {
         *target = buf_bytes(to);
     }
     return ERR_OK;

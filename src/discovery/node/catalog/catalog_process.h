@@ -12,6 +12,10 @@
 
 #include "catalog/catalog_record.h"
 
+/* As the last of a process's machine names, which older versions take for a name that never
+ * matches: the first port is open only at the process's `address`. */
+#define CATALOG_PROCESS_BOUND "(bound)"
+
 enum {
     CATALOG_PROCESS_LEASE_MS = 30 * 1000,
     /* How long a record outlasts its lease. The registrations that a killed process leaves behind

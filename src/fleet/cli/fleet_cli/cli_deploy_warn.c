@@ -3,6 +3,7 @@
 #include "gateway_cli/gateway_cli.h"
 #include "json_in/json_in.h"
 #include "level/level.h"
+#include "manifest/manifest_env.h"
 #include "route/route.h"
 
 #include <stdio.h>
@@ -243,8 +244,16 @@ static bool resembles_expandable_variable(const struct deploy_service_definition
            json_object_getn(env, (const char *)name.data, name.len) != NULL;
 }
 
-/* Warns of a value in `env` that refers to another variable. Released versions pass values
- * unchanged, so expanding them would change what existing files mean. */
+static bool cluster_expands_env(const struct deploy_service_definition *s)
+{
+    json_t *status = cli_fleet_try_get(&s->work.client, "/v1/flotilla/status");
+    const uint64_t level = client_number(json_object_get(status, "level"), "level");
+    json_decref(status);
+    return level < LEVEL_SECOND ||
+           level >= LEVEL_FIFTH; /* a new cluster has the first for a moment */
+}
+
+/* Warns of a value in `env` that seems to refer to a variable, but is passed literally. */
 static void warn_of_variable_reference(const struct deploy_service_definition *s, const char *key,
                                        const char *value)
 {
@@ -252,7 +261,16 @@ static void warn_of_variable_reference(const struct deploy_service_definition *s
         at += at[1] == '{' ? 2 : 1;
         const struct bytes name = bytes_of(
             at, strspn(at, "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789_"));
-        if (resembles_expandable_variable(s, name)) {
+        if (manifest_env_is_from_needs(&s->manifest, name) && cluster_expands_env(s)) {
+            if (at[-1] != '{') {
+                (void)client_fail(&s->work.client, CLIENT_OK,
+                                  "warning: env.%s contains $%.*s, which is passed literally; to "
+                                  "expand it, write ${%.*s}",
+                                  key, BYTES_PRINT(name), BYTES_PRINT(name));
+                return;
+            }
+        } else if (resembles_expandable_variable(s, name) ||
+                   manifest_env_is_from_needs(&s->manifest, name)) {
             (void)client_fail(
                 &s->work.client, CLIENT_OK,
                 "warning: env.%s contains $%.*s, which is passed literally; to "

@@ -4,6 +4,8 @@
 #include "fleet_cli/fleet_cli.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
+#include "perimeter/perimeter.h"
+#include "text/text.h"
 
 #include <stdio.h>
 
@@ -139,6 +141,21 @@ static int print_instances(const struct cli_work *work, const json_t *services)
     return cli_print_grid(work, &grid);
 }
 
+/* The labels of the tunnel are long, and of no use for placement. */
+static void add_labels_cell(struct grid *grid, const json_t *node)
+{
+    struct bytes rest = bytes_of_str(client_text(node, "labels"));
+    struct buf shown;
+    buf_init(&shown, SIZE_MAX);
+    for (struct bytes label; text_next_item(&rest, &label);) {
+        if (!perimeter_is_own_label(label)) {
+            CHECK_OK(buf_printf(&shown, "%s%.*s", shown.len > 0 ? "," : "", BYTES_PRINT(label)));
+        }
+    }
+    grid_cell(grid, "%.*s", BYTES_PRINT(shown.len > 0 ? buf_bytes(&shown) : BYTES_LITERAL("-")));
+    buf_done(&shown);
+}
+
 static int print_fleet_nodes(const struct cli_work *work, const json_t *nodes)
 {
     static const char *const HEADINGS[] = {"NODE",   "STATE",        "INSTANCES",      "CPU",
@@ -159,7 +176,7 @@ static int print_fleet_nodes(const struct cli_work *work, const json_t *nodes)
                   (unsigned long long)client_number(offers, "memory") >> 20);
         grid_cell(&grid, "%g of %g", json_number_value(json_object_get(taken, "cpu")),
                   json_number_value(json_object_get(offers, "cpu")));
-        cli_field_cell(&grid, node, "labels");
+        add_labels_cell(&grid, node);
     }
     (void)putchar('\n');
     return cli_print_grid(work, &grid);

@@ -60,6 +60,11 @@ void load_report_set_cpu_meter(struct load_report *reporter, void (*measure)(voi
 void load_report_add_cpu(struct load_report *reporter, struct bytes service, uint32_t release,
                          clk_ns used, clk_ns span);
 
+/* Records that the service has a TCP connection, which keeps it from being idle. If the connection
+ * is waiting for an instance, the leader is told at once. */
+void load_report_add_connection(struct load_report *reporter, struct bytes service,
+                                bool is_waiting);
+
 /* Waits until no gateway on a reachable node still routes to an instance or has a request or tunnel
  * open to it. There is no timeout: cancel the wait when the drain period is over. */
 struct instance_drain_request {

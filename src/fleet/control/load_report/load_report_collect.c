@@ -272,6 +272,17 @@ void load_report_add_cpu(struct load_report *reporter, struct bytes service, uin
     load->instances++;
 }
 
+void load_report_add_connection(struct load_report *reporter, struct bytes service, bool is_waiting)
+{
+    struct request_load_counts *load =
+        &find_or_add_counts(reporter, &reporter->measured, service, 0)->load;
+    load->busy_us = 1; /* the least work that counts; an open connection is no reason to scale up */
+    if (is_waiting) {
+        load->held = 1;
+        start_report_round(reporter);
+    }
+}
+
 /* ---- the leader ------------------------------------------------------------------------------ */
 
 void load_report_receive_counts(struct load_report *reporter, raft_node_id from, struct reader *r)

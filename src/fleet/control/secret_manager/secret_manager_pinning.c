@@ -1,4 +1,5 @@
 /* Pins the versions of the secrets that a release uses, and computes the release's hash. */
+#include "manifest/manifest_env.h"
 #include "mem/mem.h"
 #include "secret_manager/secret_manager.h"
 
@@ -16,6 +17,13 @@ static bool get_env_or_file_value(const struct manifest *manifest, uint32_t plac
         *ret_text = list->at[place].text;
     }
     return place < list->count;
+}
+
+/* True if the value at `place` is a text in which references are replaced. */
+static bool is_expanded(const struct manifest *manifest, uint32_t place, struct bytes text)
+{
+    return manifest->expand_env && place < manifest->env.count &&
+           !bytes_has_prefix(text, MANIFEST_SECRET);
 }
 
 static enum err pin_secret_reference(struct table_txn *txn, struct bytes text, bool is_variable,
@@ -54,6 +62,21 @@ static enum err pin_secret_reference(struct table_txn *txn, struct bytes text, b
     return pins->err;
 }
 
+/* Adds the sizes of the secrets within a value to `*size`. */
+static enum err pin_embedded_secrets(struct table_txn *txn, const struct manifest *manifest,
+                                     struct bytes text, struct writer *pins, size_t *size,
+                                     struct err_note *note)
+{
+    for (struct manifest_env_part part; manifest_env_next_part(manifest, &text, &part);) {
+        size_t secret_size = 0;
+        if (part.kind == MANIFEST_ENV_SECRET) {
+            TRY(pin_secret_reference(txn, part.text, true, pins, &secret_size, note));
+        }
+        *size += secret_size;
+    }
+    return ERR_OK;
+}
+
 /* Pins the secrets, and rejects values that are too large together. The node that starts an
  * instance checks again, with the variables that it adds and with its own ARG_MAX. */
 static enum err pin_manifest_secrets(struct table_txn *txn, const struct manifest *manifest,
@@ -67,6 +90,8 @@ static enum err pin_manifest_secrets(struct table_txn *txn, const struct manifes
         size_t size = text.len;
         if (bytes_has_prefix(text, MANIFEST_SECRET)) {
             TRY(pin_secret_reference(txn, text, is_variable, pins, &size, note));
+        } else if (is_expanded(manifest, i, text)) {
+            TRY(pin_embedded_secrets(txn, manifest, text, pins, &size, note));
         }
         values += size;
         if (is_variable) {
@@ -167,20 +192,31 @@ static enum err pick_newest_unfailed_release(void *context, const struct fleet_r
     return ERR_OK;
 }
 
+static bool refers_to_latest_version(struct bytes text, struct bytes path)
+{
+    struct secret_reference name;
+    return secret_store_parse_reference(text, &name) && name.version == 0 &&
+           bytes_eq(name.path, path);
+}
+
 static bool uses_latest_secret_version(const struct fleet_release *release, struct bytes path,
                                        struct arena *arena)
 {
     struct manifest manifest;
-    struct secret_reference name;
     struct bytes text;
     const char *reason = NULL;
     if (manifest_load(release->manifest, arena, &manifest, &reason) != ERR_OK) {
         return false;
     }
     for (uint32_t i = 0; get_env_or_file_value(&manifest, i, &text); i++) {
-        if (secret_store_parse_reference(text, &name) && name.version == 0 &&
-            bytes_eq(name.path, path)) {
+        if (refers_to_latest_version(text, path)) {
             return true;
+        }
+        text.len = is_expanded(&manifest, i, text) ? text.len : 0;
+        for (struct manifest_env_part part; manifest_env_next_part(&manifest, &text, &part);) {
+            if (part.kind == MANIFEST_ENV_SECRET && refers_to_latest_version(part.text, path)) {
+                return true;
+            }
         }
     }
     return false;

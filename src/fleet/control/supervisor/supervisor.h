@@ -18,7 +18,9 @@
 #ifndef SUPERVISOR_SUPERVISOR_H
 #define SUPERVISOR_SUPERVISOR_H
 
+#include "handover/handover.h"
 #include "net/net.h"
+#include "perimeter/perimeter.h"
 #include "stop_order/stop_order.h"
 
 struct artifact_sync;
@@ -46,6 +48,7 @@ struct supervisor_cfg {
     uint16_t port_first;
     uint16_t port_last;
     uint32_t publish_address; /* IPv4 address for published ports, in host byte order */
+    struct perimeter_cfg perimeter;
 };
 
 /* The other components that the supervisor uses. They must stay valid until on_stopped is
@@ -72,6 +75,7 @@ struct supervisor_deps {
     const char *_Atomic *container_gap;
     /* Likewise, whether the other nodes have said that this node is no longer a member. */
     _Atomic bool *is_node_removed;
+    struct handover_sockets call_sockets; /* of the gateway's proxy */
     const char *naming_path; /* path prefix that precedes a service's name in gateway URLs */
 };
 

@@ -144,12 +144,16 @@ static int parse_signal(struct bytes name)
 struct bytes supervised_container_hostname(const struct supervised_instance *it,
                                            char dest[FLEET_ID_MAX])
 {
-    if (it->manifest.container.hostname.len > 0) {
-        return it->manifest.container.hostname;
-    }
-    struct bytes id = it->anonymous.host == 0
-                          ? it->id
-                          : fleet_instance_id(bytes_of_str(it->key.name), it->anonymous.host, dest);
+    const uint32_t number = it->anonymous.host != 0 ? it->anonymous.host : it->key.number;
+    return it->manifest.container.hostname.len > 0
+               ? it->manifest.container.hostname
+               : supervisor_default_hostname(bytes_of_str(it->key.name), number, dest);
+}
+
+struct bytes supervisor_default_hostname(struct bytes service, uint32_t number,
+                                         char dest[FLEET_ID_MAX])
+{
+    struct bytes id = fleet_instance_id(service, number, dest);
     while (id.len > HOSTNAME_BYTES_MAX || id.data[0] == '-') {
         id = bytes_from(id, 1);
     }

@@ -1,8 +1,9 @@
-/* Prepares the files, ports and environment of an instance, and starts it. */
+/* Builds the environment of an instance, and starts it. */
 #include "access/access_needs.h"
 #include "image_config/image_config.h"
 #include "level/level.h"
 #include "manifest/manifest_container.h"
+#include "manifest/manifest_env.h"
 #include "manifest/manifest_project.h"
 #include "mem/mem.h"
 #include "secret_manager/secret_manager.h"
@@ -20,123 +21,16 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define PRIMARY_RETRY_DELAY CLK_MS(50)
-
 enum {
     WRITABLE_BYTES_MAX = 1024 * 1024,
     /* maximum size of an environment variable that the supervisor generates */
-    VARIABLE_BYTES_MAX = 512
+    VARIABLE_BYTES_MAX = 512,
+    MASK_NAME_MAX = 64
 };
 
 _Static_assert((int)MANIFEST_PORTS_MAX <= (int)SHIM_SOCKETS_MAX &&
                    (int)MANIFEST_PROBE_MAX <= (int)SHIM_PROBE_MAX,
                "a shim accepts every port and every probe");
-
-/* ---- files and ports ------------------------------------------------------------------------- */
-
-static void on_release_files_status(struct artifact_sync_unpacked_dir_request *request,
-                                    enum err err, const char *text)
-{
-    struct supervised_instance *it =
-        CONTAINER_OF(request, struct supervised_instance, files_request);
-    const bool waits = it->lifecycle.process == LIFECYCLE_NO_SHIM;
-    if (err == ERR_OK) {
-        it->dir = mem_strdup(text);
-        supervised_schedule_evaluation(it);
-    } else if (waits && err == ERR_INCOMPLETE) {
-        supervised_set_status_message(it, bytes_of_str(text));
-    } else if (waits) {
-        supervised_fail_permanently(it, text);
-    }
-}
-
-static size_t count_instance_ports(const struct supervised_instance *it)
-{
-    return it->lifecycle.runs_once && it->memo.role != FLEET_GATE ? 0
-           : it->manifest.listen == MANIFEST_LISTEN_NONE          ? 0
-                                                                  : 1 + it->manifest.ports.count;
-}
-
-/* Handles a failed start. A transient error schedules a retry; any other error makes this node give
- * up on the instance. */
-static void retry_launch_or_give_up(struct supervised_instance *it, enum err err,
-                                    const struct err_note *note)
-{
-    if (err == ERR_FULL || err == ERR_IN_USE || err == ERR_EXISTS || err == ERR_INCOMPLETE) {
-        it->retry_at = supervised_loop_time(it) + SUPERVISOR_RETRY_DELAY;
-        supervised_set_status_message(
-            it, bytes_of_str(note->text[0] != '\0' ? note->text : err_text(err)));
-    } else {
-        supervised_fail_permanently(it, note->text[0] != '\0' ? note->text : err_text(err));
-    }
-}
-
-static bool has_started_primary(const struct supervised_instance *it)
-{
-    const struct supervised_instance *primary = supervised_primary(it);
-    return primary != NULL && shim_status(primary->shim)->shim_pid != 0 &&
-           (!it->manifest.sidecar_waits || primary->lifecycle.has_served ||
-            primary->lifecycle.was_ready);
-}
-
-void supervised_acquire_resources(struct supervised_instance *it)
-{
-    struct supervisor *s = it->supervisor;
-    struct err_note note = {{0}};
-    if (s->cfg.is_off) {
-        supervised_fail_permanently(it, "deployments are disabled on this node (--fleet off)");
-        return;
-    }
-    if (it->artifact.len > 0 && it->dir == NULL) {
-        if (!it->has_requested_files) {
-            it->has_requested_files = true;
-            it->files_request.on_status = on_release_files_status;
-            artifact_sync_request_unpacked_dir(s->deps.artifacts, it->artifact, &it->files_request);
-        }
-        return;
-    }
-    if (!supervised_image_prepare(it) || !supervised_static_await_old_releases(it) ||
-        !supervised_volumes_prepare(it) || !supervised_container_prepare_volumes(it)) {
-        return;
-    }
-    if (it->manifest.sidecar_of.len > 0 && !it->lifecycle.runs_once && !has_started_primary(it)) {
-        it->retry_at = supervised_loop_time(it) + PRIMARY_RETRY_DELAY;
-        supervised_set_status_message(it, BYTES_LITERAL(SUPERVISED_AWAITS_PRIMARY));
-        return;
-    }
-    const size_t count = count_instance_ports(it);
-    if (!supervised_network_prepare(it, count)) {
-        return;
-    }
-    for (size_t i = 0; i < count && !manifest_is_container(&it->manifest); i++) {
-        /* If the previous shim died, another process may have taken its ports since. */
-        if (it->ports[i].number != 0 && !port_is_free(&it->ports[i], &s->host)) {
-            ports_release(&s->ports, &it->ports[i]);
-        }
-        enum err err = it->ports[i].number == 0
-                           ? ports_allocate(&s->ports, &s->host, &it->ports[i], &note)
-                           : ERR_OK;
-        if (err != ERR_OK) {
-            retry_launch_or_give_up(it, err, &note);
-            return;
-        }
-    }
-    it->lifecycle.is_prepared = true;
-    supervised_set_status_message(it, bytes_of(NULL, 0));
-}
-
-void supervised_release_resources(struct supervised_instance *it)
-{
-    artifact_sync_cancel_request(&it->files_request);
-    supervised_image_release(it);
-    anonymous_volumes_done(&it->anonymous);
-    supervised_static_free_old_releases(it);
-    mem_free(it->dir);
-    supervised_network_release(it);
-    for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
-        ports_release(&it->supervisor->ports, &it->ports[i]);
-    }
-}
 
 /* ---- the environment ------------------------------------------------------------------------- */
 
@@ -149,6 +43,10 @@ struct launch_context {
     size_t count;
     json_t *names; /* the set of the variables' names */
     size_t size;   /* bytes in the variables' values */
+    /* Like `variables`: what `needs` would set, even where the service file overrides it. Variables
+     * are added to it while `is_adding_needs` is true. */
+    struct buf from_needs;
+    bool is_adding_needs;
     struct shim_inherited_socket sockets[MANIFEST_PORTS_MAX];
     size_t socket_count;
     struct buf writable;
@@ -162,12 +60,46 @@ static const struct shim_env_variable *get_launch_env_variables(const struct lau
     return (const void *)launch->variables.data;
 }
 
+static void append_variable(struct launch_context *launch, struct buf *list, struct bytes name,
+                            struct bytes value, enum shim_variable_kind form)
+{
+    const struct shim_env_variable variable = {
+        bytes_of(arena_dup(&launch->texts, name), name.len),
+        bytes_of(arena_dup(&launch->texts, value), value.len), form};
+    CHECK_OK(buf_append(list, bytes_of(&variable, sizeof(variable))));
+}
+
+/* Returns NULL if `list` has no such variable. */
+static struct shim_env_variable *find_variable(const struct buf *list, struct bytes name)
+{
+    for (size_t at = 0; at < list->len; at += sizeof(struct shim_env_variable)) {
+        struct shim_env_variable *variable = (void *)(list->data + at);
+        if (variable->form != SHIM_FILE && bytes_eq(variable->name, name)) {
+            return variable;
+        }
+    }
+    return NULL;
+}
+
+static void erase_secrets(const struct buf *list)
+{
+    for (size_t at = 0; at < list->len; at += sizeof(struct shim_env_variable)) {
+        const struct shim_env_variable *variable = (const void *)(list->data + at);
+        if (variable->form != SHIM_PLAIN) {
+            explicit_bzero((void *)(uintptr_t)variable->value.data, variable->value.len);
+        }
+    }
+}
+
 /* Adds an environment variable, copying its name and value. If the name already exists, the first
  * value is kept. A secret file that sets no variable may have the name of one. */
 static void add_variable(struct launch_context *launch, struct bytes name, struct bytes value,
                          enum shim_variable_kind form)
 {
     const bool takes_name = form != SHIM_FILE || launch->it->manifest.container.port_variables;
+    if (launch->is_adding_needs) {
+        append_variable(launch, &launch->from_needs, name, value, form);
+    }
     if (takes_name && json_object_getn(launch->names, (const char *)name.data, name.len) != NULL) {
         return;
     }
@@ -179,10 +111,7 @@ static void add_variable(struct launch_context *launch, struct bytes name, struc
                                    INSTANCE_ENVIRONMENT_MAX);
         return;
     }
-    const struct shim_env_variable variable = {
-        bytes_of(arena_dup(&launch->texts, name), name.len),
-        bytes_of(arena_dup(&launch->texts, value), value.len), form};
-    CHECK_OK(buf_append(&launch->variables, bytes_of(&variable, sizeof(variable))));
+    append_variable(launch, &launch->variables, name, value, form);
     check_allocated(!takes_name ||
                     json_object_setn_new_nocheck(launch->names, (const char *)name.data, name.len,
                                                  json_true()) == 0);
@@ -212,7 +141,7 @@ add_formatted_variable(struct launch_context *launch, const char *format, ...)
 static void add_port_variables(struct launch_context *launch)
 {
     const struct supervised_instance *it = launch->it;
-    for (size_t i = it->manifest.container.port_variables ? 0 : 1; i < count_instance_ports(it);
+    for (size_t i = it->manifest.container.port_variables ? 0 : 1; i < supervised_count_ports(it);
          i++) {
         const struct bytes name = i > 0 ? it->manifest.ports.at[i - 1].name : BYTES_LITERAL("");
         add_formatted_variable(launch, "PORT%s%.*s=%u", i > 0 ? "_" : "", BYTES_PRINT(name),
@@ -265,30 +194,46 @@ const struct net_addr *supervisor_dependency_listener(const struct supervisor *s
     return frontend_for_dependency(&s->deps, need).addr;
 }
 
-static void add_stable_port_variables(struct launch_context *launch, struct bytes service,
-                                      struct bytes name)
+/* Adds the variables for the service `need`, with the prefix `name`. From the third feature level,
+ * the gateway's URL names the caller. Older versions do not understand such a URL. */
+static void add_service_variables(struct launch_context *launch, struct table_txn *txn,
+                                  struct bytes need, struct bytes name, uint32_t level)
 {
     const struct supervised_instance *it = launch->it;
-    const struct service_relay_port *link = supervisor_stable_port_find(it->supervisor, service);
-    if (link != NULL) {
-        const uint32_t host = it->memo.mapped_count > 0 ? NETPLAN_GATEWAY : NETPLAN_LOOPBACK;
+    const struct supervisor_deps *deps = &it->supervisor->deps;
+    const struct service_relay_port *direct = supervised_call_port(it, need, false);
+    const struct service_relay_port *by_url = supervised_call_port(it, need, true);
+    const uint32_t host = it->memo.mapped_count > 0 ? NETPLAN_GATEWAY : NETPLAN_LOOPBACK;
+    const char *scheme = direct != NULL ? supervisor_non_http_scheme(txn, need) : NULL;
+    if (scheme != NULL || by_url != NULL) {
+        add_formatted_variable(launch, "%.*s_URL=%s://" NETPLAN_IP ":%u", BYTES_PRINT(name),
+                               scheme != NULL ? scheme : "http", NETPLAN_IP_PRINT(host),
+                               (scheme != NULL ? direct : by_url)->port.number);
+    } else {
+        const struct net_addr gateway = supervised_reachable_listener_addr(it, &deps->gateway);
+        char addr[NET_ADDR_TEXT_MAX];
+        char caller[MANIFEST_NAME_MAX + sizeof("~/")] = "";
+        if (level >= LEVEL_THIRD) {
+            (void)snprintf(caller, sizeof(caller), "~%.*s/", MANIFEST_NAME_MAX, it->key.name);
+        }
+        add_formatted_variable(launch, "%.*s_URL=http://%s%s%s%.*s", BYTES_PRINT(name),
+                               net_addr_format(&gateway, addr), deps->naming_path, caller,
+                               BYTES_PRINT(need));
+    }
+    if (direct != NULL) {
         add_formatted_variable(launch, "%.*s_HOST=" NETPLAN_IP, BYTES_PRINT(name),
                                NETPLAN_IP_PRINT(host));
-        add_formatted_variable(launch, "%.*s_PORT=%u", BYTES_PRINT(name), link->port.number);
+        add_formatted_variable(launch, "%.*s_PORT=%u", BYTES_PRINT(name), direct->port.number);
     }
 }
 
-/* From the third feature level, a URL names this service as the caller, for the service map. Older
- * versions, to which a node can return until then, do not understand such a URL. */
-static void add_dependency_urls(struct launch_context *launch, uint32_t level)
+static void add_dependency_urls(struct launch_context *launch, struct table_txn *txn,
+                                uint32_t level)
 {
-    char caller[MANIFEST_NAME_MAX + sizeof("~/")] = "";
-    if (level >= LEVEL_THIRD) {
-        (void)snprintf(caller, sizeof(caller), "~%.*s/", MANIFEST_NAME_MAX, launch->it->key.name);
-    }
     const struct supervisor_deps *deps = &launch->it->supervisor->deps;
     const struct shape_list needs = launch->it->manifest.needs;
     char addr[NET_ADDR_TEXT_MAX];
+    launch->is_adding_needs = launch->it->manifest.expand_env;
     for (uint32_t i = 0; i < needs.count; i++) {
         const struct bytes need = needs.at[i].name;
         const struct builtin_dependency_listener frontend = frontend_for_dependency(deps, need);
@@ -306,13 +251,11 @@ static void add_dependency_urls(struct launch_context *launch, uint32_t level)
         } else {
             const struct bytes names[] = {need, manifest_short_need(&launch->it->manifest, need)};
             for (size_t k = 0; k < COUNT_OF(names) && names[k].len > 0; k++) {
-                add_formatted_variable(launch, "%.*s_URL=http://%s%s%s%.*s", BYTES_PRINT(names[k]),
-                                       net_addr_format(&seen, addr), deps->naming_path, caller,
-                                       BYTES_PRINT(need));
-                add_stable_port_variables(launch, need, names[k]);
+                add_service_variables(launch, txn, need, names[k], level);
             }
         }
     }
+    launch->is_adding_needs = false;
 }
 
 static enum err load_job_run_arguments(struct launch_context *launch, struct table_txn *txn)
@@ -356,39 +299,140 @@ static enum err add_role_variables(struct launch_context *launch, struct table_t
     return ERR_OK;
 }
 
-/* Adds `env` or `files`. `pins` has the release's pins, one for each reference to a secret, in the
- * order of `env` and then `files`. */
+/* Adds the secret `reference` as a variable. `pins` has the release's remaining pins, one for each
+ * reference to a secret, in the order of `env` and then `files`. */
+static enum err add_secret(struct launch_context *launch, struct table_txn *txn,
+                           struct reader *pins, struct bytes reference, struct bytes name,
+                           enum shim_variable_kind form)
+{
+    struct secret_reference pin;
+    struct buf value;
+    const uint8_t *start = pins->at;
+    const bool has_pin = secret_store_read_reference(pins, &pin);
+    const struct fleet_release release = {
+        .secrets = {start, has_pin ? (size_t)(pins->at - start) : 0}};
+    buf_init(&value, SECRET_STORE_VALUE_MAX);
+    const enum err err = secret_manager_decrypt(launch->it->supervisor->deps.secrets, txn, &release,
+                                                reference, &value, launch->note);
+    if (err == ERR_OK) {
+        add_variable(launch, name, buf_bytes(&value), form);
+    }
+    if (value.len > 0) {
+        explicit_bzero(value.data, value.len);
+    }
+    buf_done(&value);
+    return err;
+}
+
+/* Names the mask of the secret that begins `rest` bytes before the end of the value `item`. */
+static struct bytes name_of_mask(uint32_t item, size_t rest, char dest[MASK_NAME_MAX])
+{
+    (void)snprintf(dest, MASK_NAME_MAX, "FLOTILLA_MASK_%u_%zu", item, rest);
+    return bytes_of_str(dest);
+}
+
+/* Adds `env` or `files`. The references within a value stay until expand_env_values, and each
+ * secret among them is added as a mask. */
 static enum err add_manifest_variables(struct launch_context *launch, struct table_txn *txn,
                                        struct reader *pins, bool are_files)
 {
-    const struct supervised_instance *it = launch->it;
-    const struct shape_list list = are_files ? it->manifest.files : it->manifest.env;
-    struct buf value;
-    buf_init(&value, SECRET_STORE_VALUE_MAX);
-    enum err err = ERR_OK;
-    for (uint32_t i = 0; i < list.count && err == ERR_OK && launch->err == ERR_OK; i++) {
+    const struct manifest *m = &launch->it->manifest;
+    const struct shape_list list = are_files ? m->files : m->env;
+    for (uint32_t i = 0; i < list.count && launch->err == ERR_OK; i++) {
         const struct shape_item *item = &list.at[i];
-        if (!bytes_has_prefix(item->text, MANIFEST_SECRET)) {
-            add_variable(launch, item->name, item->text, SHIM_PLAIN);
+        if (bytes_has_prefix(item->text, MANIFEST_SECRET)) {
+            TRY(add_secret(launch, txn, pins, item->text, item->name,
+                           are_files ? SHIM_FILE : SHIM_SECRET));
             continue;
         }
-        struct secret_reference pin;
-        const uint8_t *start = pins->at;
-        const bool has_pin = secret_store_read_reference(pins, &pin);
-        const struct fleet_release release = {
-            .secrets = {start, has_pin ? (size_t)(pins->at - start) : 0}};
-        err = secret_manager_decrypt(it->supervisor->deps.secrets, txn, &release, item->text,
-                                     &value, launch->note);
-        if (err == ERR_OK) {
-            add_variable(launch, item->name, buf_bytes(&value),
-                         are_files ? SHIM_FILE : SHIM_SECRET);
+        add_variable(launch, item->name, item->text, SHIM_PLAIN);
+        struct bytes rest = m->expand_env && !are_files ? item->text : bytes_of(NULL, 0);
+        for (struct manifest_env_part part; manifest_env_next_part(m, &rest, &part);) {
+            char name[MASK_NAME_MAX];
+            if (part.kind == MANIFEST_ENV_SECRET) {
+                TRY(add_secret(launch, txn, pins, part.text, name_of_mask(i, rest.len, name),
+                               SHIM_MASK));
+            }
         }
+    }
+    return ERR_OK;
+}
+
+static bool has_references(const struct manifest *m, struct bytes value)
+{
+    return !bytes_has_prefix(value, MANIFEST_SECRET) &&
+           manifest_env_value_has(m, value, MANIFEST_ENV_ESCAPED);
+}
+
+/* A value that `env` gives to the variable counts, unless that value has references itself. */
+static const struct shim_env_variable *find_referenced(const struct launch_context *launch,
+                                                       struct bytes name)
+{
+    const struct manifest *m = &launch->it->manifest;
+    for (uint32_t i = 0; i < m->env.count; i++) {
+        if (bytes_eq(m->env.at[i].name, name) && !has_references(m, m->env.at[i].text)) {
+            return find_variable(&launch->variables, name);
+        }
+    }
+    return find_variable(&launch->from_needs, name);
+}
+
+/* Writes the value of `env` at `index` with its references replaced, and returns whether the result
+ * contains a secret. A reference to a variable that is not set stays as it is. */
+static bool write_expanded_value(const struct launch_context *launch, uint32_t index,
+                                 struct writer *w)
+{
+    const struct manifest *m = &launch->it->manifest;
+    struct bytes rest = m->env.at[index].text;
+    bool is_secret = false;
+    for (struct manifest_env_part part; manifest_env_next_part(m, &rest, &part);) {
+        char name[MASK_NAME_MAX];
+        if (part.kind < MANIFEST_ENV_VARIABLE) {
+            write_raw(w, part.text);
+            continue;
+        }
+        const struct shim_env_variable *found =
+            part.kind == MANIFEST_ENV_SECRET
+                ? find_variable(&launch->variables, name_of_mask(index, rest.len, name))
+                : find_referenced(launch, part.text);
+        write_raw(w, found != NULL
+                         ? found->value
+                         : bytes_of(part.text.data - strlen("${"), part.text.len + strlen("${}")));
+        is_secret = is_secret || (found != NULL && found->form != SHIM_PLAIN);
+    }
+    return is_secret;
+}
+
+static enum err expand_env_values(struct launch_context *launch)
+{
+    const struct manifest *m = &launch->it->manifest;
+    for (uint32_t i = 0; m->expand_env && i < m->env.count; i++) {
+        const struct shape_item *item = &m->env.at[i];
+        struct shim_env_variable *variable =
+            has_references(m, item->text) ? find_variable(&launch->variables, item->name) : NULL;
+        if (variable == NULL || !bytes_has_prefix(variable->value, item->text)) {
+            continue;
+        }
+        struct buf value;
+        buf_init(&value, MANIFEST_VALUE_MAX);
+        struct writer w = writer_of(&value);
+        variable->form = write_expanded_value(launch, i, &w) ? SHIM_SECRET : SHIM_PLAIN;
+        write_raw(&w, bytes_from(variable->value, item->text.len)); /* see extend_list_variable */
+        launch->size += value.len - variable->value.len;
+        variable->value = bytes_of(arena_dup(&launch->texts, buf_bytes(&value)), value.len);
         if (value.len > 0) {
             explicit_bzero(value.data, value.len);
         }
         buf_done(&value);
+        if (w.err != ERR_OK || launch->size > INSTANCE_ENVIRONMENT_MAX) {
+            return err_note_set(
+                launch->note, ERR_TOO_LARGE,
+                "with its references replaced, the variable %.*s exceeds the limit "
+                "of %d bytes, or that of all variables: pass large secrets in \"files\"",
+                BYTES_PRINT(item->name), MANIFEST_VALUE_MAX);
+        }
     }
-    return err;
+    return ERR_OK;
 }
 
 static void add_image_variables(struct launch_context *launch)
@@ -529,7 +573,9 @@ static void add_token_variables(struct launch_context *launch, struct table_txn 
     if (token[0] != '\0' && has_need_of_fourth_level(&it->manifest)) {
         add_secret_variable(launch, "FLOTILLA_TOKEN", "%s", token);
     }
+    launch->is_adding_needs = it->manifest.expand_env;
     add_client_urls(launch, token);
+    launch->is_adding_needs = false;
     explicit_bzero(token, sizeof(token));
 }
 
@@ -559,7 +605,7 @@ static enum err build_instance_env_variables(void *context, struct table_txn *tx
     launch->is_on_trial = !fleet_phase_is_final(row.release.phase) && row.release.repeats == 0;
     uint32_t level = 0;
     TRY(level_read_active(txn, &level));
-    add_dependency_urls(launch, level);
+    add_dependency_urls(launch, txn, level);
     add_image_variables(launch);
     bool with_spring = false;
     TRY(supervised_gets_spring_variables(txn, &row, &with_spring));
@@ -567,7 +613,8 @@ static enum err build_instance_env_variables(void *context, struct table_txn *tx
     if (with_spring) {
         add_token_variables(launch, txn);
     }
-    return launch->err;
+    TRY(launch->err);
+    return expand_env_values(launch);
 }
 
 /* ---- starting -------------------------------------------------------------------------------- */
@@ -578,7 +625,7 @@ static enum err open_inherited_sockets(struct launch_context *launch)
     if (it->lifecycle.runs_once || it->manifest.listen != MANIFEST_LISTEN_INHERIT) {
         return ERR_OK;
     }
-    for (size_t i = 0; i < count_instance_ports(it); i++) {
+    for (size_t i = 0; i < supervised_count_ports(it); i++) {
         const struct net_addr addr = net_addr_with_port(&it->supervisor->host, it->ports[i].number);
         struct shim_inherited_socket *socket = &launch->sockets[i];
         TRY(net_listen(&addr, false, &socket->fd, launch->note));
@@ -645,6 +692,7 @@ static struct shim_spec build_shim_spec(struct launch_context *launch)
         .node_memory = it->supervisor->cfg.memory,
         .writable = list_writable_dirs(launch),
         .network_slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].node_port : 0,
+        .hosts_file = it->hosts_file,
         .when = SHIM_NEVER,
         .stop_signal = signals[m->stop.signal],
         .grace = m->stop.grace};
@@ -666,12 +714,9 @@ static void free_launch_context(struct launch_context *launch)
     for (size_t i = 0; i < launch->socket_count; i++) {
         (void)close(launch->sockets[i].fd);
     }
-    for (size_t i = 0; i < launch->count; i++) {
-        const struct shim_env_variable *variable = &get_launch_env_variables(launch)[i];
-        if (variable->form != SHIM_PLAIN) {
-            explicit_bzero((void *)(uintptr_t)variable->value.data, variable->value.len);
-        }
-    }
+    erase_secrets(&launch->variables);
+    erase_secrets(&launch->from_needs);
+    buf_done(&launch->from_needs);
     json_decref(launch->names);
     buf_done(&launch->variables);
     buf_done(&launch->writable);
@@ -707,11 +752,12 @@ void supervised_launch(struct supervised_instance *it)
     launch->note = &note;
     launch->names = json_object();
     buf_init(&launch->variables, SIZE_MAX);
+    buf_init(&launch->from_needs, SIZE_MAX);
     arena_init(&launch->texts, 4096, SIZE_MAX);
     const enum err err = start_shim(launch);
     free_launch_context(launch);
     if (err != ERR_OK) {
-        retry_launch_or_give_up(it, err, &note);
+        supervised_retry_or_give_up(it, err, &note);
         return;
     }
     /* limits the restart rate if the instance's shims keep dying */

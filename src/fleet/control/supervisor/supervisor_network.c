@@ -8,12 +8,19 @@
 #include "level/level.h"
 #include "manifest/manifest_network.h"
 #include "mem/mem.h"
+#include "network/router.h"
+#include "shim/spawner.h"
+#include "text/text.h"
 
 #include <limits.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #define WORKER_AFTER CLK_S(5)
+
+enum {
+    SLOT_CLASSES = 16
+};
 
 /* ---- stable ports ---------------------------------------------------------------------------- */
 
@@ -86,7 +93,7 @@ void supervisor_stable_ports_load(struct supervisor *s)
     buf_init(&file, s->network->stable_ports.max);
     enum err err = file_read(path, &file, NULL);
     for (struct reader r = reader_of(buf_bytes(&file)); err == ERR_OK && reader_left(&r) > 0;) {
-        const struct bytes name = read_blob(&r, MANIFEST_NAME_MAX);
+        const struct bytes name = read_blob(&r, NETWORK_PORT_NAME_MAX);
         const uint16_t number = read_u16(&r);
         err = number != 0 ? add_stable_port(s, name, ports_reserve_after_restart(number))
                           : ERR_CORRUPT;
@@ -113,32 +120,64 @@ void supervisor_stable_ports_prune(struct supervisor *s)
     }
 }
 
+static struct bytes name_of_call_port(const struct supervised_instance *it, struct bytes service,
+                                      bool is_url, char dest[NETWORK_PORT_NAME_MAX + 1])
+{
+    const bool is_own = it->memo.has_own_call_ports;
+    (void)snprintf(dest, NETWORK_PORT_NAME_MAX + 1, "%.*s%s%s%s",
+                   BYTES_PRINT(text_truncate(service, MANIFEST_NAME_MAX)), is_own ? " " : "",
+                   is_own ? it->key.name : "", is_url ? NETWORK_URL_SUFFIX : "");
+    return bytes_of_str(dest);
+}
+
+struct service_relay_port *supervised_call_port(const struct supervised_instance *it,
+                                                struct bytes service, bool is_url)
+{
+    char name[NETWORK_PORT_NAME_MAX + 1];
+    return (is_url && !it->memo.has_own_call_ports) || manifest_validate_name(service) != NULL
+               ? NULL
+               : supervisor_stable_port_find(it->supervisor,
+                                             name_of_call_port(it, service, is_url, name));
+}
+
+static enum err allocate_call_port(struct supervised_instance *it, struct bytes service,
+                                   bool is_url, struct err_note *note)
+{
+    char name[NETWORK_PORT_NAME_MAX + 1];
+    struct net_addr loopback;
+    struct allocated_port port;
+    if (supervised_call_port(it, service, is_url) != NULL) {
+        return ERR_OK;
+    }
+    CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), 0, &loopback));
+    TRY(ports_allocate(&it->supervisor->ports, &loopback, &port, note));
+    if (add_stable_port(it->supervisor, name_of_call_port(it, service, is_url, name), port) !=
+        ERR_OK) {
+        return err_note_set(note, ERR_FULL,
+                            "the \"needs\" of this node's instances exceed the limit of %d "
+                            "ports: remove some",
+                            NETWORK_STABLE_PORTS_MAX);
+    }
+    return ERR_OK;
+}
+
 /* Makes sure that each service in `needs` has a stable port, and reports whether there is any. */
 static enum err allocate_stable_ports(struct supervised_instance *it, bool *ret_has_any,
                                       struct err_note *note)
 {
     struct supervisor *s = it->supervisor;
-    struct net_addr loopback;
-    CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), 0, &loopback));
     struct buf *links = &s->network->stable_ports;
     const size_t before = links->len;
     enum err err = ERR_OK;
     for (uint32_t i = 0; i < it->manifest.needs.count && err == ERR_OK; i++) {
         const struct bytes name = it->manifest.needs.at[i].name;
-        struct allocated_port port;
         if (manifest_validate_name(name) != NULL) {
             continue; /* a queue or a registry */
         }
         *ret_has_any = true;
-        if (supervisor_stable_port_find(s, name) != NULL) {
-            continue;
-        }
-        err = ports_allocate(&s->ports, &loopback, &port, note);
-        if (err == ERR_OK && add_stable_port(s, name, port) != ERR_OK) {
-            err = err_note_set(note, ERR_FULL,
-                               "the \"needs\" of this node's instances exceed the limit of %d "
-                               "services: remove some",
-                               FLEET_SERVICES_MAX);
+        err = allocate_call_port(it, name, false, note);
+        if (err == ERR_OK && it->memo.has_own_call_ports) {
+            err = allocate_call_port(it, name, true, note);
         }
     }
     if (err == ERR_OK && links->len > before) {
@@ -151,20 +190,57 @@ static enum err allocate_stable_ports(struct supervised_instance *it, bool *ret_
     return err;
 }
 
-/* Gives the node its overlay port, which it keeps, when it gets its first container of a
- * project. */
-static enum err allocate_overlay_port(struct supervised_instance *it, struct err_note *note)
+uint16_t supervisor_keep_port(struct supervisor *s, const char *name, struct err_note *note)
 {
-    struct supervisor *s = it->supervisor;
-    const struct bytes name = BYTES_LITERAL(NETWORK_OVERLAY_LABEL);
+    const struct service_relay_port *kept = supervisor_stable_port_find(s, bytes_of_str(name));
     struct allocated_port port;
-    if (it->manifest.project.len == 0 || supervisor_stable_port_find(s, name) != NULL) {
-        return ERR_OK;
+    if (kept != NULL) {
+        return kept->port.number;
     }
-    TRY(ports_allocate(&s->ports, &s->host, &port, note));
-    TRY(add_stable_port(s, name, port));
+    if (ports_allocate(&s->ports, &s->host, &port, note) != ERR_OK ||
+        add_stable_port(s, bytes_of_str(name), port) != ERR_OK) {
+        return 0;
+    }
     supervisor_schedule_offer(s);
-    return save_stable_ports(s, note);
+    const enum err err = save_stable_ports(s, NULL);
+    (void)err; /* the next server then announces another port */
+    return port.number;
+}
+
+static enum err read_reported_main_port(void *context, const struct fleet_row *row)
+{
+    struct manifest_port port;
+    uint16_t *main = context;
+    const struct bytes ports = row->report.ports;
+    if (manifest_parse_port(bytes_of(ports.data, bytes_find(ports, ',')), &port)) {
+        *main = port.number;
+    }
+    return ERR_OK;
+}
+
+const char *supervisor_non_http_scheme(struct table_txn *txn, struct bytes service)
+{
+    struct fleet_row row;
+    struct manifest manifest;
+    struct arena arena;
+    const char *why = NULL;
+    const char *scheme = NULL;
+    if (fleet_get_row(txn, FLEET_DEPLOYMENT, service, 0, &row) != ERR_OK) {
+        return NULL;
+    }
+    const uint32_t newest =
+        row.deployment.candidate != 0 ? row.deployment.candidate : row.deployment.stable;
+    manifest_arena_init(&arena);
+    if (fleet_get_row(txn, FLEET_RELEASE, service, newest, &row) == ERR_OK &&
+        manifest_load(row.release.manifest, &arena, &manifest, &why) == ERR_OK) {
+        uint16_t port = (uint16_t)manifest.port;
+        if (port != 0 ||
+            fleet_each_row(txn, FLEET_REPORT, service, read_reported_main_port, &port) == ERR_OK) {
+            scheme = manifest_non_http_scheme(&manifest, port);
+        }
+    }
+    arena_done(&arena);
+    return scheme;
 }
 
 /* ---- the ports of a container ---------------------------------------------------------------- */
@@ -244,10 +320,36 @@ void supervised_network_release(struct supervised_instance *it)
     }
     mem_free(it->held);
     it->held = NULL;
-    if (it->memo.mapped_count > 0 || it->manifest.needs.count > 0) {
+    if (it->memo.mapped_count > 0 || it->manifest.needs.count > 0 ||
+        supervised_hosts_file_id(it) != 0) {
         supervisor_schedule_network_plan(it->supervisor);
     }
     it->memo.mapped_count = 0;
+}
+
+static bool is_unused_slot(const void *context, uint16_t slot)
+{
+    return !network_has_slot(((const struct supervisor *)context)->network->foreign_slots, slot);
+}
+
+static bool is_preferred_slot(const void *context, uint16_t slot)
+{
+    const struct supervisor *s = context;
+    return slot % SLOT_CLASSES == node_config(s->controller.node)->id % SLOT_CLASSES &&
+           is_unused_slot(s, slot);
+}
+
+/* A slot is the container's address on every node. Nodes prefer different slots, so that two
+ * of them do not take the same one before either has reported it. */
+static enum err allocate_slot(struct supervisor *s, struct allocated_port *ret_port,
+                              struct err_note *note)
+{
+    enum err err =
+        ports_allocate_matching(&s->ports, &s->host, is_preferred_slot, s, ret_port, note);
+    if (err == ERR_IN_USE) {
+        err = ports_allocate_matching(&s->ports, &s->host, is_unused_slot, s, ret_port, note);
+    }
+    return err == ERR_IN_USE ? ports_allocate(&s->ports, &s->host, ret_port, note) : err;
 }
 
 /* Each shim gets new ports, because another program may have taken those of a lost shim. */
@@ -274,11 +376,14 @@ static enum err allocate_container_ports(struct supervised_instance *it, size_t 
             "feature version 4: upgrade all nodes, then see flotilla members level",
             SUPERVISED_MAPPED_THIRD);
     }
-    TRY(allocate_overlay_port(it, note));
+    if (it->manifest.project.len > 0 && supervisor_keep_port(s, NETWORK_OVERLAY_LABEL, note) == 0) {
+        return ERR_IN_USE;
+    }
     it->held = mem_alloc_array(it->memo.mapped_count, sizeof(*it->held));
     for (size_t i = 0; i < it->memo.mapped_count; i++) {
         struct manifest_port *port = &it->memo.mapped[i];
-        TRY(ports_allocate(&s->ports, &s->host, &it->held[i], note));
+        TRY(i == 0 ? allocate_slot(s, &it->held[i], note)
+                   : ports_allocate(&s->ports, &s->host, &it->held[i], note));
         port->node_port = it->held[i].number;
         if (i < listed) {
             port->number = port->number != 0 ? port->number : port->node_port;
@@ -289,12 +394,27 @@ static enum err allocate_container_ports(struct supervised_instance *it, size_t 
     return ERR_OK;
 }
 
+uint32_t supervised_hosts_file_id(const struct supervised_instance *it)
+{
+    const struct supervisor *s = it->supervisor;
+    const bool has_names = it->memo.has_own_call_ports && it->lifecycle.manifest != NULL &&
+                           !manifest_is_container(&it->manifest) && !it->manifest.site.given &&
+                           spawner_can_mount(s->deps.spawner) && s->network->has_nft;
+    return has_names ? netplan_hosts_file_id(it->manifest.project) : 0;
+}
+
 bool supervised_network_prepare(struct supervised_instance *it, size_t listed)
 {
     struct supervisor_network *network = it->supervisor->network;
     const bool is_container = manifest_is_container(&it->manifest);
     struct err_note note = {{0}};
-    bool needs_router = is_container;
+    if (it->awaited_plan == 0) {
+        it->memo.has_own_call_ports = node_level(it->supervisor->controller.node) >= LEVEL_FIFTH;
+        network->has_nft = router_has_nft();
+    }
+    const bool is_guarded = perimeter_is_required(network->perimeter);
+    bool needs_router =
+        is_container || is_guarded || network->planned == 0 || supervised_hosts_file_id(it) != 0;
     enum err err = allocate_stable_ports(it, &needs_router, &note);
     if (err == ERR_OK && needs_router && it->awaited_plan == 0) {
         err = is_container ? allocate_container_ports(it, listed, &note) : ERR_OK;
@@ -305,10 +425,16 @@ bool supervised_network_prepare(struct supervised_instance *it, size_t listed)
         return false;
     }
     it->awaited_plan = 0;
-    if (err == ERR_OK && is_container && it->manifest.project_names.count > 0) {
+    const char *failure = supervisor_plan_failure(it->supervisor);
+    it->hosts_file = failure[0] == '\0' ? supervised_hosts_file_id(it) : 0;
+    if (err == ERR_OK && is_container && it->manifest.project_names.count > 0 &&
+        network->is_reduced) {
         /* An older router would resolve the project's names to the services of other projects. */
         note = network->rejection;
-        err = note.text[0] != '\0' ? ERR_UNSUPPORTED : ERR_OK;
+        err = ERR_UNSUPPORTED;
+    } else if (err == ERR_OK && is_guarded && failure[0] != '\0') {
+        err = err_note_set(&note, ERR_INCOMPLETE, "waiting for the node's firewall and tunnel: %s",
+                           failure);
     }
     if (err == ERR_OK && !(is_container && network->has_failed)) {
         return true;

@@ -1,27 +1,36 @@
-/* The supervisor's part in networking (ADR 0070): ports, the network plan and the router. */
+/* The supervisor's part in networking (ADR 0175): ports, the network plan and the router. */
 #ifndef SUPERVISOR_SUPERVISOR_NETWORK_H
 #define SUPERVISOR_SUPERVISOR_NETWORK_H
 
 #include "backends/backends.h"
 #include "netplan/netplan.h"
 #include "resolver/resolver.h"
+#include "service_names/service_names.h"
 #include "supervisor/supervisor_priv.h"
 
 /* The node label with the HOST:PORT of the node's overlay link (ADR 0133). It is also the name of
  * that port among the stable ports, and is not a valid name for a service. */
-#define NETWORK_OVERLAY_LABEL "flotilla.overlay"
+#define NETWORK_OVERLAY_LABEL PERIMETER_OWN_PREFIX "overlay"
+#define NETWORK_URL_SUFFIX    " url"
 
 enum {
     NETWORK_PORTS_TEXT_MAX = FLEET_PORTS_TEXT_MAX,
-    NETWORK_HOSTS_MAX = 64
+    NETWORK_HOSTS_MAX = 64,
+    NETWORK_PORT_NAME_MAX = 2 * MANIFEST_NAME_MAX + sizeof(NETWORK_URL_SUFFIX),
+    NETWORK_STABLE_PORTS_MAX = 4 * FLEET_SERVICES_MAX
 };
 
 _Static_assert((int)NETWORK_PORTS_TEXT_MAX <= (int)REGISTRY_META_VALUE_MAX,
                "the registry holds all ports of a container");
 
-/* A port of this node that leads to the service `name`, for the instances that need it. */
+/* A port that this node keeps. Its name is one of these:
+ *
+ *   SERVICE CALLER       $SERVICE_PORT for the instances of CALLER
+ *   SERVICE CALLER url   the port of their $SERVICE_URL
+ *   SERVICE              $SERVICE_PORT for all instances without `has_own_call_ports`
+ *   flotilla.NAME        a port of the node itself */
 struct service_relay_port {
-    char name[MANIFEST_NAME_MAX + 1];
+    char name[NETWORK_PORT_NAME_MAX + 1];
     struct allocated_port port;
     bool is_used;
 };
@@ -30,7 +39,7 @@ struct service_relay_port {
 struct resolved_host {
     struct supervisor *supervisor;
     char name[RESOLVER_HOST_MAX + 1];
-    uint32_t address; /* 0 if unknown */
+    struct net_addr address; /* empty if unknown */
     struct resolver_lookup lookup;
     clk_ns lookup_at; /* CLK_NEVER during a lookup */
 };
@@ -39,9 +48,17 @@ struct resolved_host {
 struct supervisor_network {
     struct supervisor *supervisor;
     struct buf stable_ports; /* array of struct service_relay_port */
+    struct perimeter *perimeter;
     struct resolver *resolver;
     struct resolved_host *hosts; /* NETWORK_HOSTS_MAX of them; allocated with `resolver` */
     bool has_unknown_address; /* true if the last plan omits an instance whose address is unknown */
+
+    bool has_perimeter;        /* true if the node has a firewall or a tunnel */
+    bool has_nft;              /* as of the last start of an instance */
+    bool has_sleeping_service; /* true if the last plan has a port that would wake its service */
+    /* as of the last plan, one bit for each slot of another node's container */
+    uint8_t foreign_slots[(UINT16_MAX + 1) / 8];
+    struct problem_source problem_source;
 
     /* The nodes on other machines, by ID, as of the last plan; see supervisor_is_node_silent. */
     bool is_remote[NODE_ID_MAX + 1];
@@ -68,7 +85,8 @@ struct supervisor_network {
     bool must_repeat; /* true if the router has a warning for its next reply */
     bool has_failed;  /* true if containers cannot be connected */
     struct err_note warning;
-    bool is_reduced; /* true if the newer entries of `plan` have been removed */
+    bool has_older_router; /* true if the router has rejected the entries of feature level 5 */
+    bool is_reduced;       /* true if those of feature level 4 have been removed from `plan` too */
     /* why the router rejected the complete plan; empty once it has accepted a complete plan */
     struct err_note rejection;
     pid_t router_pid;        /* of the connected router; 0 until it has sent a message */
@@ -76,6 +94,47 @@ struct supervisor_network {
     bool has_replaced_router;
     clk_ns replace_at; /* earliest time for checking whether an outdated router is idle */
 };
+
+/* The state while a plan is computed. */
+struct network_plan_builder {
+    struct supervisor *supervisor;
+    struct table_txn *txn; /* for the fleet table */
+    struct table_txn *catalog;
+    struct writer plan;
+    struct buf *published;
+    bool is_fifth_level; /* true if the cluster and the router have feature level 5 */
+    bool has_containers;
+    bool has_callers_by_name; /* containers, or processes with a hosts file */
+    bool has_remote_containers;
+    uint32_t own_address;
+    uint32_t addresses[2 * FLEET_SERVICES_MAX]; /* the virtual addresses that are taken */
+    size_t address_count;
+    struct netplan_projects projects;
+    struct buf written; /* array of uint32_t: the users and hosts files that have an entry */
+    uint8_t own_slots[(UINT16_MAX + 1) / 8];
+    struct netplan_endpoint overlay_links[NODE_ID_MAX + 1]; /* by node ID; 0 if unknown */
+
+    /* The service that is being planned: */
+    struct arena arena;
+    struct manifest manifest;
+    uint16_t call_flags; /* enum netplan_call_flags, for its main port */
+    struct buf backends; /* array of struct service_backend */
+    struct buf ports;    /* array of struct manifest_port */
+    /* for TCP and UDP, the ports that have an entry; all false between services */
+    bool is_planned[2][UINT16_MAX + 1];
+    struct buf targets;
+};
+
+static inline bool network_has_slot(const uint8_t *slots, uint16_t slot)
+{
+    return (slots[slot / 8] >> slot % 8 & 1) != 0;
+}
+
+static inline bool network_plan_is_this_machine(const struct network_plan_builder *p,
+                                                uint32_t address)
+{
+    return address == p->own_address || netplan_is_loopback(address);
+}
 
 /* supervisor_network.c */
 /* Takes the ports that the instance needs, and returns whether the router has opened them. If not,
@@ -95,9 +154,18 @@ struct net_addr supervised_reachable_listener_addr(const struct supervised_insta
 /* Returns the address at which the instance reaches the instance with the HOST:PORT `address`. */
 struct bytes supervised_container_peer_address(struct supervised_instance *it, struct bytes address,
                                                char dest[NET_ADDR_TEXT_MAX]);
-/* Returns the node's stable port for the service `name`, or NULL if it has none. */
+/* Returns the ID of the hosts file that the instance would get; 0 if it would get none. */
+uint32_t supervised_hosts_file_id(const struct supervised_instance *it);
+/* Returns the instance's stable port for `service`, or that of its URL. NULL if it has none. */
+struct service_relay_port *supervised_call_port(const struct supervised_instance *it,
+                                                struct bytes service, bool is_url);
+/* Returns NULL if the node has no such port. */
 struct service_relay_port *supervisor_stable_port_find(const struct supervisor *s,
                                                        struct bytes name);
+/* Returns the node's own port `name`, which is allocated once. Returns 0 if none is free. */
+uint16_t supervisor_keep_port(struct supervisor *s, const char *name, struct err_note *note);
+/* Like manifest_non_http_scheme, for the newest release of a service. */
+const char *supervisor_non_http_scheme(struct table_txn *txn, struct bytes service);
 void supervisor_stable_ports_load(struct supervisor *s);
 /* Gives back the stable ports whose `is_used` is false. */
 void supervisor_stable_ports_prune(struct supervisor *s);
@@ -113,7 +181,28 @@ bool supervisor_is_node_silent(const struct supervisor *s, raft_node_id node);
 /* Returns the IPv4 address of `addr`, or 0 if it has none. */
 uint32_t supervisor_ipv4_of(const struct net_addr *addr);
 
+/* Loads a release into p->manifest. Returns false if there is none. */
+bool network_plan_load_release(struct network_plan_builder *p, struct bytes name, uint32_t number);
+/* Writes an entry with one target, or with none if the target's port is 0. */
+void network_plan_write_entry(struct network_plan_builder *p, struct netplan_entry entry,
+                              struct netplan_endpoint target);
+
+/* supervisor_network_instances.c */
+/* Writes the ports, projects and hosts files of this node's instances. */
+void network_plan_own_instances(struct network_plan_builder *p);
+/* Writes the host names of a service's containers on all nodes, and its replaced instances. */
+ERR_CHECKED enum err network_plan_instances_of(struct network_plan_builder *p,
+                                               const struct fleet_row *deployment);
+enum err supervisor_list_address_conflicts(struct problem_source *source,
+                                           struct problem_list *found);
+
 /* supervisor_router.c */
+/* Returns the address of a node's IP address or host name. It is empty while it is unknown. */
+struct net_addr supervisor_resolve_host(struct supervisor *s, struct bytes name);
+/* Likewise; returns 0 unless the address is known and is an IPv4 address. */
+uint32_t supervisor_resolve_ipv4(struct supervisor *s, struct bytes name);
+/* Returns why the router has not carried out the whole plan's table, or "". */
+const char *supervisor_plan_failure(const struct supervisor *s);
 /* Call after the shims have been opened. */
 void supervisor_network_open(struct supervisor *s);
 /* Counts what still has to close in s->closing. */

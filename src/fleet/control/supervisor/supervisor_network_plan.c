@@ -1,17 +1,17 @@
 /* Computes this node's network plan from its instances, the deployed services and the registry. See
  * supervisor_network.h. */
+#include "level/level.h"
+#include "manifest/manifest_container.h"
 #include "manifest/manifest_network.h"
 #include "manifest/manifest_project.h"
 #include "mem/mem.h"
 #include "member/member.h"
-#include "netplan/netplan_names.h"
 #include "node/node_ext.h"
+#include "service_names/service_names.h"
 #include "setting/setting.h"
 #include "supervisor/supervisor_network.h"
 #include "text/text.h"
 #include "text/url.h"
-
-#define HOST_VALID CLK_S(5) /* time before a node's host name is resolved again */
 
 /* An instance that gets the connections of the service that is being planned. */
 struct service_backend {
@@ -23,38 +23,13 @@ struct service_backend {
     size_t port_count;
 };
 
-struct network_plan_builder {
-    struct supervisor *supervisor;
-    struct table_txn *txn; /* for the fleet table */
-    struct table_txn *catalog;
-    struct writer plan;
-    struct buf *published;
-    bool has_containers;
-    uint32_t own_address;
-    uint32_t addresses[2 * FLEET_SERVICES_MAX]; /* the virtual addresses that are taken */
-    size_t address_count;
-    struct netplan_projects projects;
-    struct netplan_endpoint overlay_links[NODE_ID_MAX + 1]; /* by node ID; 0 if unknown */
-
-    /* The service that is being planned: */
-    struct arena arena;
-    struct manifest manifest;
-    struct buf backends; /* array of struct backend */
-    struct buf ports;    /* array of struct manifest_port */
-    /* for TCP and UDP, the ports whose virtual address is planned; all false between services */
-    bool is_planned[2][UINT16_MAX + 1];
-    struct buf targets;
-};
-
 uint32_t supervisor_ipv4_of(const struct net_addr *addr)
 {
     return addr->sa.any.sa_family == AF_INET ? ntohl(addr->sa.v4.sin_addr.s_addr) : 0;
 }
 
-/* ---- this node's instances ------------------------------------------------------------------- */
-
-static void write_single_target_entry(struct network_plan_builder *p, struct netplan_entry entry,
-                                      struct netplan_endpoint target)
+void network_plan_write_entry(struct network_plan_builder *p, struct netplan_entry entry,
+                              struct netplan_endpoint target)
 {
     struct writer w = writer_of_cleared_buf(&p->targets);
     if (target.port != 0) {
@@ -64,113 +39,7 @@ static void write_single_target_entry(struct network_plan_builder *p, struct net
     netplan_write_entry(&p->plan, &entry);
 }
 
-static struct netplan_endpoint target_of_listener(const struct net_addr *listener)
-{
-    if (listener->len == 0) {
-        return (struct netplan_endpoint){0};
-    }
-    return (struct netplan_endpoint){net_addr_is_any(listener) ? NETPLAN_LOOPBACK
-                                                               : supervisor_ipv4_of(listener),
-                                     net_addr_port(listener)};
-}
-
-/* Lets the container in `slot` reach a listener on the node's loopback address. A process has slot
- * 0 and needs no entry. */
-static void plan_container_loopback_access(struct network_plan_builder *p, uint16_t slot,
-                                           const struct net_addr *listener)
-{
-    const struct netplan_endpoint target = target_of_listener(listener);
-    const struct supervisor_deps *deps = &p->supervisor->deps;
-    const bool identifies = listener != &deps->gateway && listener != &deps->otlp;
-    if (slot != 0 && netplan_is_loopback(target.address)) {
-        const struct netplan_entry entry = {.kind = NETPLAN_FRONTEND,
-                                            .name = bytes_of_str(identifies ? "identified" : ""),
-                                            .address = NETPLAN_GATEWAY,
-                                            .port = target.port,
-                                            .slot = slot};
-        write_single_target_entry(p, entry, target);
-    }
-}
-
-static void plan_instance_ports(struct network_plan_builder *p,
-                                const struct supervised_instance *it)
-{
-    const uint16_t slot = it->memo.mapped_count > 0 ? it->memo.mapped[0].node_port : 0;
-    for (uint32_t i = 0; i < it->memo.mapped_count; i++) {
-        const struct manifest_port *port = &it->memo.mapped[i];
-        const struct netplan_entry entry = {.kind = NETPLAN_HOST_PORT,
-                                            .is_udp = port->is_udp,
-                                            .address = supervisor_ipv4_of(&p->supervisor->host),
-                                            .port = port->node_port,
-                                            .slot = slot,
-                                            .name = it->id};
-        write_single_target_entry(
-            p, entry, (struct netplan_endpoint){NETPLAN_CONTAINERS | slot, port->number});
-        p->has_containers = true;
-    }
-    const struct supervised_instance *primary = supervised_primary(it);
-    const uint16_t source = primary != NULL ? primary->memo.mapped[0].node_port : slot;
-    for (uint32_t i = 0; it->lifecycle.manifest != NULL && i < it->manifest.needs.count; i++) {
-        const struct bytes need = it->manifest.needs.at[i].name;
-        struct service_relay_port *link = supervisor_stable_port_find(p->supervisor, need);
-        if (link != NULL) {
-            link->is_used = true;
-        }
-        plan_container_loopback_access(p, source,
-                                       supervisor_dependency_listener(p->supervisor, need));
-    }
-    plan_container_loopback_access(p, slot, &p->supervisor->deps.otlp);
-    if (it->lifecycle.manifest != NULL) {
-        netplan_write_project_member(&p->plan, &p->projects, &it->manifest, slot);
-    }
-}
-
 /* ---- the instances of a service -------------------------------------------------------------- */
-
-static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
-                             const struct resolver_result *found)
-{
-    struct resolved_host *host = CONTAINER_OF(lookup, struct resolved_host, lookup);
-    const uint32_t address = err == ERR_OK ? supervisor_ipv4_of(&found->addrs[0]) : host->address;
-    host->lookup_at = loop_now(host->supervisor->controller.loop) + HOST_VALID;
-    if (address != host->address) {
-        host->address = address;
-        supervisor_schedule_network_plan(host->supervisor);
-    }
-}
-
-/* Returns the IPv4 address of a node's address or host name, or 0 if that is not known yet. */
-static uint32_t resolve_host_ipv4(struct supervisor *s, struct bytes name)
-{
-    struct supervisor_network *network = s->network;
-    struct net_addr addr;
-    if (net_addr_make(name, 0, &addr) == ERR_OK) {
-        return supervisor_ipv4_of(&addr);
-    }
-    if (!resolver_is_host(name)) {
-        return 0;
-    }
-    if (network->resolver == NULL) {
-        network->resolver = resolver_new(s->controller.loop);
-        network->hosts = mem_alloc_array(NETWORK_HOSTS_MAX, sizeof(*network->hosts));
-    }
-    struct resolved_host *host = network->hosts; /* the one with this name, or else the oldest */
-    for (size_t i = 0; i < NETWORK_HOSTS_MAX && !bytes_eq_str(name, host->name); i++) {
-        struct resolved_host *other = &network->hosts[i];
-        host = bytes_eq_str(name, other->name) || other->lookup_at < host->lookup_at ? other : host;
-    }
-    if (!bytes_eq_str(name, host->name)) {
-        resolver_cancel(&host->lookup);
-        *host = (struct resolved_host){.supervisor = s};
-        CHECK_OK(
-            bytes_to_cstr(text_truncate(name, RESOLVER_HOST_MAX), host->name, sizeof(host->name)));
-    }
-    if (loop_now(s->controller.loop) >= host->lookup_at) {
-        host->lookup_at = CLK_NEVER;
-        resolver_start_lookup(network->resolver, host->name, &host->lookup, on_host_resolved);
-    }
-    return host->address;
-}
 
 static void add_backend_port(struct network_plan_builder *p, struct service_backend *backend,
                              struct manifest_port port)
@@ -184,12 +53,12 @@ static enum err add_backend(void *context, const struct backend_instance *instan
     struct network_plan_builder *p = context;
     struct bytes ports = instance->ports;
     const uint8_t node = (uint8_t)instance->node;
-    struct service_backend backend = {.node = node,
-                                      .at = {instance->host.len > 0
-                                                 ? resolve_host_ipv4(p->supervisor, instance->host)
-                                                 : p->overlay_links[node].address,
-                                             instance->port},
-                                      .first_port = p->ports.len / sizeof(struct manifest_port)};
+    struct service_backend backend = {
+        .node = node,
+        .at = {instance->host.len > 0 ? supervisor_resolve_ipv4(p->supervisor, instance->host)
+                                      : p->overlay_links[node].address,
+               instance->port},
+        .first_port = p->ports.len / sizeof(struct manifest_port)};
     if (backend.at.address == 0) {
         p->supervisor->network->has_unknown_address |= instance->host.len > 0;
         return ERR_OK;
@@ -214,11 +83,6 @@ static struct manifest_port backend_port_at(const struct network_plan_builder *p
     return ((const struct manifest_port *)(const void *)p->ports.data)[index];
 }
 
-static bool is_this_machine(const struct network_plan_builder *p, uint32_t address)
-{
-    return address == p->own_address || netplan_is_loopback(address);
-}
-
 /* Writes an entry whose targets are the port `number` of all backends; 0 selects the registered
  * port. A packet is translated only once on a machine, so the target for a container of this
  * machine is the container itself. */
@@ -228,7 +92,7 @@ static void write_entry_for_backends(struct network_plan_builder *p, struct netp
     struct writer w = writer_of_cleared_buf(&p->targets);
     for (size_t at = 0; at < p->backends.len; at += sizeof(struct service_backend)) {
         const struct service_backend *b = (const void *)(p->backends.data + at);
-        const bool is_near = b->is_container && is_this_machine(p, b->at.address);
+        const bool is_near = b->is_container && network_plan_is_this_machine(p, b->at.address);
         for (size_t i = 0; i < b->port_count; i++) {
             const struct manifest_port port = backend_port_at(p, b->first_port + i);
             if (number == 0 || (port.number == number && port.is_udp == entry.is_udp)) {
@@ -270,7 +134,7 @@ static enum err read_overlay_label(void *context, const struct fleet_row *row)
         uint64_t port = 0;
         if (bytes_has_prefix(label, prefix) && colon < label.len &&
             text_parse_u64(bytes_from(label, colon + 1), &port) == ERR_OK) {
-            const uint32_t address = resolve_host_ipv4(
+            const uint32_t address = supervisor_resolve_ipv4(
                 p->supervisor, bytes_from(bytes_of(label.data, colon), prefix.len));
             p->overlay_links[row->number] = (struct netplan_endpoint){address, (uint16_t)port};
             p->supervisor->network->has_unknown_address |= address == 0;
@@ -279,33 +143,32 @@ static enum err read_overlay_label(void *context, const struct fleet_row *row)
     return ERR_OK;
 }
 
-/* The node needs its link only if it has a container of a project, and a peer on another
- * machine. */
-static enum err plan_overlay(struct network_plan_builder *p)
+/* A container's address works on other nodes once its own node has a link, and has announced it. */
+static void plan_overlay(struct network_plan_builder *p, bool has_remote_nodes)
 {
     struct supervisor *s = p->supervisor;
-    const struct service_relay_port *own =
-        supervisor_stable_port_find(s, BYTES_LITERAL(NETWORK_OVERLAY_LABEL));
     const uint8_t self = (uint8_t)node_config(s->controller.node)->id;
+    const bool needs_link =
+        p->is_fifth_level ? has_remote_nodes && (p->has_containers || p->has_remote_containers)
+                          : p->projects.members.len > 0;
+    const uint16_t own = needs_link ? supervisor_keep_port(s, NETWORK_OVERLAY_LABEL, NULL) : 0;
     bool has_peers = false;
-    TRY(fleet_each_row(p->txn, FLEET_NODE, bytes_of(NULL, 0), read_overlay_label, p));
     for (uint32_t id = 1; id <= NODE_ID_MAX; id++) {
         const struct netplan_endpoint at = p->overlay_links[id];
-        if (id != self && at.address != 0 && at.port != 0 && !is_this_machine(p, at.address)) {
+        if (id != self && at.address != 0 && at.port != 0 &&
+            !network_plan_is_this_machine(p, at.address)) {
             const struct netplan_entry peer = {.kind = NETPLAN_OVERLAY_PEER,
                                                .address = netplan_overlay_range((uint8_t)id)};
-            write_single_target_entry(p, peer, at);
+            network_plan_write_entry(p, peer, at);
             has_peers = true;
         }
     }
-    if (has_peers && own != NULL && p->projects.members.len > 0) {
-        const struct netplan_entry link = {.kind = NETPLAN_OVERLAY_LINK,
-                                           .address = netplan_overlay_range(self),
-                                           .slot = own->port.number};
-        write_single_target_entry(
+    if (has_peers && own != 0) {
+        const struct netplan_entry link = {
+            .kind = NETPLAN_OVERLAY_LINK, .address = netplan_overlay_range(self), .slot = own};
+        network_plan_write_entry(
             p, link, (struct netplan_endpoint){supervisor_ipv4_of(&s->host), link.slot});
     }
-    return ERR_OK;
 }
 
 /* Lets this node's containers of the service's project reach all ports of its containers. */
@@ -315,13 +178,13 @@ static void plan_all_ports(struct network_plan_builder *p, uint32_t address)
                                   .address = address,
                                   .port =
                                       netplan_project_number(&p->projects, p->manifest.project)};
-    if (entry.port == 0) {
+    if (entry.port < NETPLAN_SLOT_MIN) {
         return;
     }
     struct writer w = writer_of_cleared_buf(&p->targets);
     for (size_t at = 0; at < p->backends.len; at += sizeof(struct service_backend)) {
         const struct service_backend *b = (const void *)(p->backends.data + at);
-        const bool is_near = is_this_machine(p, b->at.address);
+        const bool is_near = network_plan_is_this_machine(p, b->at.address);
         if (b->is_container && b->at.port >= NETPLAN_SLOT_MIN &&
             (is_near || p->overlay_links[b->node].address != 0)) {
             const uint32_t range = is_near ? NETPLAN_CONTAINERS : netplan_overlay_range(b->node);
@@ -349,15 +212,47 @@ static uint32_t allocate_virtual_address(struct network_plan_builder *p, struct 
     }
 }
 
-static void plan_virtual_ports(struct network_plan_builder *p, uint32_t address)
+static uint16_t call_flags_of_port(const struct network_plan_builder *p, bool is_udp, bool is_main)
+{
+    return is_udp ? 0 : is_main ? p->call_flags : p->call_flags & (uint16_t)~NETPLAN_HTTP;
+}
+
+static void note_sleeping_service(struct network_plan_builder *p, uint16_t flags)
+{
+    p->supervisor->network->has_sleeping_service |=
+        (flags & NETPLAN_WAKES) != 0 && p->backends.len == 0;
+}
+
+/* A service that has scaled to zero has no ports but those that its file declares. The entry for
+ * all ports comes last, and stands for those of an image. */
+static void plan_waking_ports(struct network_plan_builder *p, struct netplan_entry entry)
+{
+    const bool is_container = manifest_is_container(&p->manifest);
+    entry.slot = p->call_flags;
+    entry.port = (uint16_t)(p->manifest.port != 0 || is_container ? p->manifest.port
+                                                                  : MANIFEST_DEFAULT_PORT);
+    netplan_write_entry(&p->plan, &entry);
+    if (is_container && entry.port != 0) {
+        entry.slot = call_flags_of_port(p, false, false);
+        entry.port = 0;
+        netplan_write_entry(&p->plan, &entry);
+    }
+    note_sleeping_service(p, entry.slot);
+}
+
+static void plan_virtual_ports(struct network_plan_builder *p, struct bytes name, uint32_t address)
 {
     const size_t count = p->ports.len / sizeof(struct manifest_port);
+    struct netplan_entry entry = {.kind = NETPLAN_SERVICE, .address = address, .name = name};
+    if (count == 0 && (p->call_flags & NETPLAN_WAKES) != 0) {
+        plan_waking_ports(p, entry);
+    }
     for (size_t i = 0; i < count; i++) {
         const struct manifest_port port = backend_port_at(p, i);
-        const struct netplan_entry entry = {.kind = NETPLAN_SERVICE,
-                                            .is_udp = port.is_udp,
-                                            .address = address,
-                                            .port = port.number};
+        entry.is_udp = port.is_udp;
+        entry.port = port.number;
+        entry.slot =
+            call_flags_of_port(p, port.is_udp, port.number == backend_port_at(p, 0).number);
         if (!p->is_planned[port.is_udp][port.number]) {
             p->is_planned[port.is_udp][port.number] = true;
             write_entry_for_backends(p, entry, port.number);
@@ -368,44 +263,127 @@ static void plan_virtual_ports(struct network_plan_builder *p, uint32_t address)
     }
 }
 
-static void plan_published_ports(struct network_plan_builder *p, struct bytes name)
-{
-    for (uint32_t i = 0; i < p->manifest.publish.count; i++) {
-        struct manifest_port port;
-        if (manifest_parse_port(p->manifest.publish.at[i].name, &port)) {
-            const uint8_t proxy =
-                port.is_udp ? 0 : manifest_proxy_protocol_version(&p->manifest, port.number);
-            const struct netplan_entry entry = {
-                .kind = proxy != 0 ? NETPLAN_PROXY_RELAY : NETPLAN_RELAY,
-                .slot = proxy,
-                .is_udp = port.is_udp,
-                .address = manifest_is_loopback_port(&p->manifest, port)
-                               ? NETPLAN_LOOPBACK
-                               : p->supervisor->cfg.publish_address,
-                .port = port.node_port != 0 ? port.node_port : port.number,
-                .name = name};
-            write_entry_for_backends(p, entry, port.number);
-            CHECK_OK(buf_printf(p->published, "%s%u/%s", p->published->len > 0 ? "+" : "",
-                                entry.port, port.is_udp ? "udp" : "tcp"));
-        }
-    }
-}
-
-/* Loads a release into p->manifest. Returns false if there is none, or if it is a job. */
-static bool load_release_manifest(struct network_plan_builder *p, struct bytes name,
-                                  uint32_t number)
+bool network_plan_load_release(struct network_plan_builder *p, struct bytes name, uint32_t number)
 {
     struct fleet_row row;
     const char *why = NULL;
     arena_reset(&p->arena);
     return number != 0 && fleet_get_row(p->txn, FLEET_RELEASE, name, number, &row) == ERR_OK &&
-           manifest_load(row.release.manifest, &p->arena, &p->manifest, &why) == ERR_OK &&
-           !p->manifest.job.given;
+           manifest_load(row.release.manifest, &p->arena, &p->manifest, &why) == ERR_OK;
+}
+
+/* Like network_plan_load_release, but also returns false for a job. */
+static bool load_release_manifest(struct network_plan_builder *p, struct bytes name,
+                                  uint32_t number)
+{
+    return network_plan_load_release(p, name, number) && !p->manifest.job.given;
+}
+
+/* The newest release says what the service speaks, and whether it scales to zero. */
+static void read_call_flags(struct network_plan_builder *p, struct bytes name,
+                            const struct fleet_rollout_state *d)
+{
+    p->call_flags = 0;
+    if (p->is_fifth_level &&
+        load_release_manifest(p, name, d->candidate != 0 ? d->candidate : d->stable)) {
+        const uint64_t hold_s = min_u64(p->manifest.scale.hold / CLK_S(1), NETPLAN_HOLD_S_MAX);
+        p->call_flags =
+            (uint16_t)((manifest_declares_http(&p->manifest) ? NETPLAN_HTTP : 0U) |
+                       (p->manifest.scale.min == 0 ? NETPLAN_WAKES | hold_s << NETPLAN_HOLD_SHIFT
+                                                   : 0));
+    }
+}
+
+/* Plans the published ports of a release, except those that `is_planned` has. Appends them to
+ * `planned`, an array of struct manifest_port. */
+static enum err plan_published_ports(struct network_plan_builder *p, struct bytes name,
+                                     uint32_t release, struct buf *planned)
+{
+    if (!load_release_manifest(p, name, release) || p->manifest.publish.count == 0) {
+        return ERR_OK;
+    }
+    TRY(find_backends(p, name, false));
+    for (uint32_t i = 0; i < p->manifest.publish.count; i++) {
+        struct manifest_port port;
+        if (!manifest_parse_port(p->manifest.publish.at[i].name, &port)) {
+            continue;
+        }
+        const uint8_t proxy =
+            port.is_udp ? 0 : manifest_proxy_protocol_version(&p->manifest, port.number);
+        const struct netplan_entry entry = {
+            .kind = proxy != 0 ? NETPLAN_PROXY_RELAY : NETPLAN_RELAY,
+            .slot = proxy | call_flags_of_port(p, port.is_udp, false),
+            .is_udp = port.is_udp,
+            .address = manifest_is_loopback_port(&p->manifest, port)
+                           ? NETPLAN_LOOPBACK
+                           : p->supervisor->cfg.publish_address,
+            .port = port.node_port != 0 ? port.node_port : port.number,
+            .name = name};
+        if (!p->is_planned[port.is_udp][entry.port]) {
+            port.node_port = entry.port;
+            CHECK_OK(buf_append(planned, bytes_of(&port, sizeof(port))));
+            write_entry_for_backends(p, entry, port.number);
+            note_sleeping_service(p, entry.slot);
+            CHECK_OK(buf_printf(p->published, "%s%u/%s", p->published->len > 0 ? "+" : "",
+                                entry.port, port.is_udp ? "udp" : "tcp"));
+        }
+    }
+    return ERR_OK;
+}
+
+static void mark_published_ports(struct network_plan_builder *p, const struct buf *ports,
+                                 bool is_planned)
+{
+    for (size_t at = 0; at < ports->len; at += sizeof(struct manifest_port)) {
+        const struct manifest_port *port = (const void *)(ports->data + at);
+        p->is_planned[port->is_udp][port->node_port] = is_planned;
+    }
+}
+
+struct serving_releases {
+    uint32_t candidate;
+    bool has_candidate;
+    bool has_other;
+};
+
+static enum err note_serving_release(void *context, const struct fleet_row *row)
+{
+    struct serving_releases *serving = context;
+    if (row->instance.role == FLEET_SERVER && row->instance.desired == FLEET_SERVING) {
+        *(row->instance.release == serving->candidate ? &serving->has_candidate
+                                                      : &serving->has_other) = true;
+    }
+    return ERR_OK;
+}
+
+/* A candidate's ports open when it serves. Where both releases have a port, the stable release
+ * decides for as long as it serves too. */
+static enum err plan_all_published_ports(struct network_plan_builder *p,
+                                         const struct fleet_row *row)
+{
+    const struct fleet_rollout_state *d = &row->deployment;
+    struct serving_releases serving = {.candidate = d->candidate};
+    struct buf planned;
+    if (d->candidate != 0) {
+        TRY(fleet_each_row(p->txn, FLEET_INSTANCE, row->name, note_serving_release, &serving));
+    }
+    const uint32_t candidate = serving.has_candidate || d->stable == 0 ? d->candidate : 0;
+    buf_init(&planned, SIZE_MAX);
+    enum err err =
+        plan_published_ports(p, row->name, serving.has_other ? d->stable : candidate, &planned);
+    mark_published_ports(p, &planned, true);
+    if (err == ERR_OK) {
+        err =
+            plan_published_ports(p, row->name, serving.has_other ? candidate : d->stable, &planned);
+    }
+    mark_published_ports(p, &planned, false);
+    buf_done(&planned);
+    return err;
 }
 
 /* Plans the names of p->manifest. `address` is the service's address, and `*in_project` is its
  * address within its project, which the first release that has a project allocates. */
-static void plan_release_names(struct network_plan_builder *p, uint32_t address,
+static void plan_release_names(struct network_plan_builder *p, struct bytes name, uint32_t address,
                                uint32_t *in_project)
 {
     const struct manifest *m = &p->manifest;
@@ -418,7 +396,7 @@ static void plan_release_names(struct network_plan_builder *p, uint32_t address,
     if (*in_project == 0) {
         *in_project = allocate_virtual_address(
             p, netplan_project_key(m->project, manifest_short_name(m), key));
-        plan_virtual_ports(p, *in_project);
+        plan_virtual_ports(p, name, *in_project);
         plan_all_ports(p, *in_project);
     }
     netplan_write_project_names(&p->plan, m, project, *in_project);
@@ -431,61 +409,120 @@ static uint32_t deciding_release(const struct fleet_rollout_state *deployment)
 }
 
 /* The aliases of both the stable release and the candidate count. */
-static enum err plan_service_ports_and_aliases(void *context, const struct fleet_row *row)
+static enum err plan_service_names(struct network_plan_builder *p, const struct fleet_row *row)
 {
-    struct network_plan_builder *p = context;
     const struct fleet_rollout_state *d = &row->deployment;
-    struct service_relay_port *link = supervisor_stable_port_find(p->supervisor, row->name);
-    if (link != NULL) {
-        link->is_used = true;
-    }
+    uint32_t in_project = 0;
     if (p->address_count + 2 > COUNT_OF(p->addresses) ||
-        !load_release_manifest(p, row->name, deciding_release(d)) ||
-        (!p->has_containers && p->manifest.publish.count == 0)) {
+        !load_release_manifest(p, row->name, deciding_release(d))) {
         return ERR_OK;
     }
-    if (p->manifest.publish.count > 0) {
-        TRY(find_backends(p, row->name, false));
-        plan_published_ports(p, row->name);
-    }
-    if (p->has_containers) {
-        TRY(find_backends(p, row->name, true));
-        const uint32_t address = allocate_virtual_address(p, row->name);
-        netplan_write_entry(
-            &p->plan,
-            &(struct netplan_entry){.kind = NETPLAN_NAME, .address = address, .name = row->name});
-        plan_virtual_ports(p, address);
-        plan_all_ports(p, address);
-        uint32_t in_project = 0;
-        plan_release_names(p, address, &in_project);
-        if (d->stable != 0 && load_release_manifest(p, row->name, d->candidate)) {
-            plan_release_names(p, address, &in_project);
-        }
+    TRY(find_backends(p, row->name, true));
+    const uint32_t address = allocate_virtual_address(p, row->name);
+    netplan_write_entry(&p->plan, &(struct netplan_entry){
+                                      .kind = NETPLAN_NAME, .address = address, .name = row->name});
+    plan_virtual_ports(p, row->name, address);
+    plan_all_ports(p, address);
+    plan_release_names(p, row->name, address, &in_project);
+    if (d->stable != 0 && load_release_manifest(p, row->name, d->candidate)) {
+        plan_release_names(p, row->name, address, &in_project);
     }
     return ERR_OK;
 }
 
-static enum err plan_service_relay_port(struct network_plan_builder *p,
-                                        const struct service_relay_port *link)
+static enum err plan_service(void *context, const struct fleet_row *row)
 {
+    struct network_plan_builder *p = context;
+    const size_t before = p->plan.to->len;
+    read_call_flags(p, row->name, &row->deployment);
+    TRY(plan_all_published_ports(p, row));
+    TRY(p->has_callers_by_name ? plan_service_names(p, row) : ERR_OK);
+    const bool has_callers = p->plan.to->len > before || p->has_callers_by_name ||
+                             p->supervisor->network->stable_ports.len > 0;
+    return p->is_fifth_level && has_callers ? network_plan_instances_of(p, row) : ERR_OK;
+}
+
+/* ---- stable ports ---------------------------------------------------------------------------- */
+
+struct stable_port_name {
+    struct bytes service;
+    struct bytes caller; /* empty if all callers share the port */
+    bool is_url;
+};
+
+static struct stable_port_name parse_stable_port_name(const struct service_relay_port *link)
+{
+    const struct manifest_text_pair first =
+        manifest_split_at_separator(bytes_of_str(link->name), ' ');
+    const struct manifest_text_pair second = manifest_split_at_separator(first.second, ' ');
+    return (struct stable_port_name){first.first, second.first, second.second.len > 0};
+}
+
+static bool is_deployed(struct network_plan_builder *p, struct bytes service)
+{
+    struct fleet_row row;
+    return !p->supervisor->removal.is_removed &&
+           fleet_get_row(p->txn, FLEET_DEPLOYMENT, service, 0, &row) == ERR_OK;
+}
+
+static bool is_port_of_node(const struct service_relay_port *link)
+{
+    return bytes_has_prefix(bytes_of_str(link->name), BYTES_LITERAL(PERIMETER_OWN_PREFIX));
+}
+
+/* A port outlasts its caller's instances, so that the next instance gets the same number. */
+static void mark_lasting_stable_ports(struct network_plan_builder *p)
+{
+    const struct buf *links = &p->supervisor->network->stable_ports;
+    for (size_t at = 0; at < links->len; at += sizeof(struct service_relay_port)) {
+        struct service_relay_port *link = (void *)(links->data + at);
+        const struct stable_port_name name = parse_stable_port_name(link);
+        link->is_used =
+            is_port_of_node(link) ||
+            (is_deployed(p, name.service) && (name.caller.len == 0 || is_deployed(p, name.caller)));
+    }
+}
+
+/* Containers bypass the router unless it must see their connections. Those of a URL's port have an
+ * entry for each container. */
+static enum err plan_stable_port(struct network_plan_builder *p,
+                                 const struct service_relay_port *link)
+{
+    const struct stable_port_name name = parse_stable_port_name(link);
     struct netplan_entry entry = {.kind = NETPLAN_RELAY,
                                   .address = NETPLAN_LOOPBACK,
                                   .port = link->port.number,
                                   .name = bytes_of_str(link->name)};
     struct fleet_row row;
-    if (bytes_eq_str(entry.name, NETWORK_OVERLAY_LABEL)) {
-        return ERR_OK;
+    entry.name.len -= name.is_url ? strlen(NETWORK_URL_SUFFIX) : 0;
+    if (fleet_get_row(p->txn, FLEET_DEPLOYMENT, name.service, 0, &row) != ERR_OK) {
+        row.deployment = (struct fleet_rollout_state){0};
     }
-    if (fleet_get_row(p->txn, FLEET_DEPLOYMENT, entry.name, 0, &row) != ERR_OK ||
-        !load_release_manifest(p, entry.name, deciding_release(&row.deployment))) {
+    read_call_flags(p, name.service, &row.deployment);
+    if (!load_release_manifest(p, name.service, deciding_release(&row.deployment))) {
         p->manifest.project.len = 0;
     }
-    TRY(find_backends(p, entry.name, false));
+    entry.slot = p->call_flags | (name.is_url ? NETPLAN_URL : 0);
+    TRY(find_backends(p, name.service, false));
     write_entry_for_backends(p, entry, 0);
-    if (p->has_containers) {
-        entry.kind = NETPLAN_SERVICE;
-        entry.address = NETPLAN_GATEWAY;
+    note_sleeping_service(p, entry.slot);
+    entry.kind = NETPLAN_SERVICE;
+    entry.address = NETPLAN_GATEWAY;
+    if (p->has_containers && entry.slot == 0) {
         write_entry_for_backends(p, entry, 0);
+    } else if (p->has_containers && !name.is_url) {
+        network_plan_write_entry(p, entry, (struct netplan_endpoint){NETPLAN_LOOPBACK, entry.port});
+    }
+    return ERR_OK;
+}
+
+static enum err plan_stable_ports(struct network_plan_builder *p)
+{
+    const struct buf *links = &p->supervisor->network->stable_ports;
+    supervisor_stable_ports_prune(p->supervisor);
+    for (size_t at = 0; at < links->len; at += sizeof(struct service_relay_port)) {
+        const struct service_relay_port *link = (const void *)(links->data + at);
+        TRY(is_port_of_node(link) ? ERR_OK : plan_stable_port(p, link));
     }
     return ERR_OK;
 }
@@ -514,18 +551,18 @@ static enum err plan_remote_node(void *context, const struct member *member)
     }
     const bool is_silent = supervisor_is_node_silent(s, member->node);
     const struct netplan_entry entry = {.kind = NETPLAN_NODE,
-                                        .address = resolve_host_ipv4(s, member_host(member)),
+                                        .address = supervisor_resolve_ipv4(s, member_host(member)),
                                         .port = (uint16_t)member->node,
                                         .slot = is_silent ? NETPLAN_SILENT : 0};
-    const uint32_t peer = resolve_host_ipv4(s, peer_host);
-    if (entry.address == 0 || is_this_machine(p, entry.address)) {
+    const uint32_t peer = supervisor_resolve_ipv4(s, peer_host);
+    if (entry.address == 0 || network_plan_is_this_machine(p, entry.address)) {
         return ERR_OK;
     }
     s->network->is_remote[member->node] = true;
     s->network->is_silent[member->node] = is_silent;
     if (p->has_containers || is_silent) {
         const bool is_usable = peer != 0 && !netplan_is_loopback(peer);
-        write_single_target_entry(
+        network_plan_write_entry(
             p, entry, (struct netplan_endpoint){is_usable ? peer : entry.address, (uint16_t)port});
     }
     return ERR_OK;
@@ -544,37 +581,55 @@ static enum err plan_remote_nodes(struct network_plan_builder *p)
 
 /* ---- the whole plan -------------------------------------------------------------------------- */
 
+/* A router that has rejected the perimeter's entries does not get them again. */
+static enum err plan_perimeter(struct network_plan_builder *p)
+{
+    const struct supervisor *s = p->supervisor;
+    const size_t before = p->plan.to->len;
+    TRY(perimeter_write_plan(s->network->perimeter, p->txn, s->removal.is_removed, &p->plan));
+    s->network->has_perimeter = p->plan.to->len > before;
+    if (s->network->has_older_router) {
+        p->plan.to->len = before;
+    } else if (s->network->has_perimeter || (p->is_fifth_level && before > 0)) {
+        netplan_write_entry(&p->plan, &(struct netplan_entry){.kind = NETPLAN_PORT_RANGE,
+                                                              .port = s->cfg.port_first,
+                                                              .slot = s->cfg.port_last});
+    }
+    return ERR_OK;
+}
+
 static enum err build_network_plan_in_txn(void *context, struct table_txn *txn)
 {
     struct network_plan_builder *p = context;
     struct supervisor *s = p->supervisor;
-    struct service_relay_port *links = (void *)s->network->stable_ports.data;
+    struct supervisor_network *network = s->network;
     uint64_t index = 0;
+    uint32_t level = 0;
     TRY(table_applied(txn, &index));
-    if (index < s->network->index) {
+    if (index < network->index) {
         return ERR_INCOMPLETE;
     }
+    TRY(level_read_active(txn, &level));
     p->txn = txn;
-    s->network->has_unknown_address = false;
-    for (size_t i = 0; i < s->network->stable_ports.len / sizeof(*links); i++) {
-        links[i].is_used = strcmp(links[i].name, NETWORK_OVERLAY_LABEL) == 0;
-    }
-    MAP_FOREACH (node, &s->instances) {
-        plan_instance_ports(p, CONTAINER_OF(node, struct supervised_instance, by_key));
-    }
-    p->own_address = p->has_containers ? resolve_host_ipv4(s, bytes_of_str(s->advertised_host)) : 0;
-    if (p->has_containers) {
-        TRY(plan_overlay(p));
+    p->is_fifth_level = level >= LEVEL_FIFTH && !network->has_older_router;
+    network->has_unknown_address = false;
+    network->has_sleeping_service = false;
+    memset(network->foreign_slots, 0, sizeof(network->foreign_slots));
+    mark_lasting_stable_ports(p);
+    network_plan_own_instances(p);
+    if (p->has_callers_by_name) {
+        p->own_address = supervisor_resolve_ipv4(s, bytes_of_str(s->advertised_host));
+        TRY(fleet_each_row(txn, FLEET_NODE, bytes_of(NULL, 0), read_overlay_label, p));
     }
     if (!s->removal.is_removed) {
-        TRY(fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), plan_service_ports_and_aliases,
-                           p));
+        TRY(fleet_each_row(txn, FLEET_DEPLOYMENT, bytes_of(NULL, 0), plan_service, p));
     }
-    supervisor_stable_ports_prune(s);
-    for (size_t i = 0; i < s->network->stable_ports.len / sizeof(*links); i++) {
-        TRY(plan_service_relay_port(p, &links[i]));
-    }
+    TRY(plan_stable_ports(p));
     TRY(plan_remote_nodes(p));
+    if (p->has_containers || p->has_remote_containers) {
+        plan_overlay(p, memchr(network->is_remote, true, sizeof(network->is_remote)) != NULL);
+    }
+    TRY(plan_perimeter(p));
     return p->plan.err == ERR_OK ? ERR_OK : ERR_TOO_LARGE;
 }
 
@@ -600,11 +655,13 @@ enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to, str
     netplan_projects_init(&p->projects);
     buf_init(&p->backends, SIZE_MAX);
     buf_init(&p->ports, SIZE_MAX);
+    buf_init(&p->written, SIZE_MAX);
     buf_init(&p->targets, SIZE_MAX);
     const enum err err =
         node_peek(s->controller.edge, CATALOG_GROUP, on_catalog_txn_for_network_plan, p);
     buf_done(&p->backends);
     buf_done(&p->ports);
+    buf_done(&p->written);
     buf_done(&p->targets);
     arena_done(&p->arena);
     netplan_projects_done(&p->projects);

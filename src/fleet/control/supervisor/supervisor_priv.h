@@ -4,7 +4,8 @@
  *   supervisor_instance.c       the set of instances; executes the steps that lifecycle.h decides
  *   supervisor_desired_state.c  desired state from the fleet table, when to trust it, leases
  *   supervisor_removal.c        whether this node is still a member
- *   supervisor_launch.c         what a start needs: files, ports, the environment
+ *   supervisor_resources.c      what a start waits for: files, volumes and ports
+ *   supervisor_launch.c         the environment, and the start of the shim
  *   supervisor_telemetry.c      the OTEL_* variables
  *   supervisor_container.c      what a container takes from the service file and from its image
  *   supervisor_image.c          the configuration and the layers of a container's image
@@ -13,8 +14,8 @@
  *   supervisor_static_site.c    the command that serves a static site
  *   supervisor_network.c        the ports of containers, and the stable ports for `needs`
  *   supervisor_network_plan.c   computes the network plan (netplan/netplan.h) from the tables
+ *   supervisor_network_instances.c  the plan's entries for single instances
  *   supervisor_router.c         keeps the router (network/router.h) supplied with the plan
- *   supervisor_ports.c          port allocation
  *   supervisor_shims.c          the shims' status reports, their saved data, and identities
  *   supervisor_eviction.c       reports of instances that were stopped for their disk use
  *   supervisor_probe.c          readiness and liveness probes
@@ -39,11 +40,11 @@
 #include "loop/loop_delay.h"
 #include "manifest/manifest_network.h"
 #include "place/place.h"
+#include "port_allocator/port_allocator.h"
 #include "problem_monitor/problem_monitor.h"
 #include "service_identity/service_identity.h"
 #include "shim/shim.h"
 #include "supervisor/supervisor.h"
-#include "supervisor/supervisor_ports.h"
 #include "tunnel/tunnel.h"
 
 #define SUPERVISOR_RETRY_DELAY    CLK_S(1) /* delay before any failed operation is retried */
@@ -87,6 +88,9 @@ struct instance_saved_state {
     struct manifest_port mapped[SUPERVISED_MAPPED_MAX];
     uint32_t mapped_count;
     bool may_be_worker; /* true for a container whose $PORT is only a default */
+    /* True if the instance has its own stable ports for `needs`. Before feature level 5, all
+     * callers shared one port, and $NAME_URL led to the gateway's listener. */
+    bool has_own_call_ports;
 };
 
 /* The identifying fields of an instance's current or desired entry in the service registry. */
@@ -158,6 +162,7 @@ struct supervised_instance {
     struct earlier_site_release_set *site;
     struct allocated_port ports[MANIFEST_PORTS_MAX];
     struct allocated_port *held; /* the host ports of `memo.mapped`; NULL if there are none */
+    uint32_t hosts_file;         /* for the next start, as in struct shim_spec */
     uint64_t awaited_plan; /* the network plan that must be in effect before the start; 0 if none */
     clk_ns retry_at;       /* earliest time of the next start attempt */
 
@@ -194,6 +199,8 @@ struct supervised_instance {
     struct rate_limiter writes;
     uint64_t published_hash; /* hash of the last record of the process (catalog_process.h) */
     clk_ns publish_at;       /* when that record must be renewed */
+    uint32_t inspected_pid;  /* the process that `is_bound_to_host` describes */
+    bool is_bound_to_host;   /* true if its main port is open at $HOST alone */
 
     /* State of the instance's status report to the cluster: */
     struct list unreported;
@@ -374,10 +381,17 @@ void supervisor_removal_watch(struct supervisor *s);
 void supervisor_removal_start_monitor(struct supervisor *s);
 void supervisor_removal_close(struct supervisor *s);
 
-/* supervisor_launch.c */
+/* supervisor_resources.c */
 void supervised_acquire_resources(struct supervised_instance *it);
-void supervised_launch(struct supervised_instance *it);
 void supervised_release_resources(struct supervised_instance *it);
+size_t supervised_count_ports(const struct supervised_instance *it);
+/* Handles a failed start. A transient error schedules a retry; any other error makes this node give
+ * up on the instance. */
+void supervised_retry_or_give_up(struct supervised_instance *it, enum err err,
+                                 const struct err_note *note);
+
+/* supervisor_launch.c */
+void supervised_launch(struct supervised_instance *it);
 
 /* supervisor_container.c */
 /* Completes `spec` if the instance is a container. The additions are allocated in `arena`. */
@@ -408,6 +422,9 @@ void supervisor_detect_container_runtime(struct supervisor *s);
 bool supervisor_deploy_waits_for_runtime(struct supervisor *s);
 /* Returns whether the instance's anonymous volumes are ready. If not, schedules another attempt. */
 bool supervised_container_prepare_volumes(struct supervised_instance *it);
+/* Returns the host name of a container whose service file sets none. It points into `dest`. */
+struct bytes supervisor_default_hostname(struct bytes service, uint32_t number,
+                                         char dest[FLEET_ID_MAX]);
 /* Returns the host name of a container, which may point into `dest`. */
 struct bytes supervised_container_hostname(const struct supervised_instance *it,
                                            char dest[FLEET_ID_MAX]);

@@ -3,6 +3,7 @@
  *
  * The checks of the prober module start within half a second and keep a fixed interval, whereas
  * these probes start immediately. */
+#include "http1/http1_trace.h"
 #include "lifecycle/lifecycle_worker.h"
 #include "loop/tcp.h"
 #include "mem/mem.h"
@@ -236,8 +237,12 @@ static struct bytes probe_host_header(const struct manifest *m, const struct man
 static void start_network_probe(struct supervised_probe *probe, const struct manifest_probe *given,
                                 enum lifecycle_probe_method kind)
 {
-    static const struct http_field agent = {{(const uint8_t *)"User-Agent", 10},
-                                            {(const uint8_t *)"flotilla-probe", 14}};
+    static const struct http_field FIELDS[] = {
+        {{(const uint8_t *)"User-Agent", 10}, {(const uint8_t *)"flotilla-probe", 14}},
+        {{(const uint8_t *)"traceparent", 11},
+         {(const uint8_t *)HTTP1_PROBE_TRACEPARENT, HTTP1_TRACEPARENT_LEN}},
+        {{(const uint8_t *)"b3", 2},
+         {(const uint8_t *)HTTP1_PROBE_B3, sizeof(HTTP1_PROBE_B3) - 1}}};
     struct supervisor *s = probe->instance->supervisor;
     const struct bytes host = probe_host_header(&probe->instance->manifest, given);
     struct probe_request *request = mem_alloc(sizeof(*request) + given->get.len + 1 + host.len);
@@ -264,8 +269,8 @@ static void start_network_probe(struct supervised_probe *probe, const struct man
                                          .host = bytes_of(host_copy, host.len),
                                          .method = HTTP1_METHOD_GET,
                                          .target = bytes_of_str(request->path),
-                                         .fields = &agent,
-                                         .field_count = 1,
+                                         .fields = FIELDS,
+                                         .field_count = COUNT_OF(FIELDS),
                                          .timeout = given->timeout,
                                          .body_max = 1,
                                          .cut_body = true,

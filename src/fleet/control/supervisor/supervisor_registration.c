@@ -12,6 +12,7 @@
 #include "level/level.h"
 #include "mem/mem.h"
 #include "net/net_machine_names.h"
+#include "network/sockets.h"
 #include "resolver/resolver.h"
 #include "supervisor/supervisor_network.h"
 #include "supervisor/supervisor_priv.h"
@@ -456,6 +457,34 @@ enum catalog_visibility supervised_visibility(const struct supervised_instance *
     return it->callers.is_over_share ? CATALOG_VISIBLE_TO_GATEWAY : CATALOG_VISIBLE_TO_ALL;
 }
 
+struct listener_search {
+    struct net_addr own;
+    bool has_own;
+    bool has_other;
+};
+
+static void note_listener(void *context, const struct listening_socket *socket)
+{
+    struct listener_search *search = context;
+    if (!socket->is_udp && net_addr_port(&socket->addr) == net_addr_port(&search->own)) {
+        *(net_addr_eq(&socket->addr, &search->own) ? &search->has_own : &search->has_other) = true;
+    }
+}
+
+/* Finds out, once for each process, whether it listens at $HOST alone. */
+static void inspect_listeners(struct supervised_instance *it)
+{
+    const struct net_addr *host = &it->supervisor->host;
+    const uint32_t pid = it->shim != NULL ? shim_status(it->shim)->pid : 0;
+    if (it->state == FLEET_READY && it->inspected_pid != pid && it->memo.mapped_count == 0 &&
+        !net_addr_is_any(host) && !net_addr_is_loopback(host)) {
+        struct listener_search search = {.own = net_addr_with_port(host, it->ports[0].number)};
+        sockets_each_listener(note_listener, &search);
+        it->inspected_pid = pid;
+        it->is_bound_to_host = search.has_own && !search.has_other;
+    }
+}
+
 static enum err encode_process(const struct supervised_instance *it,
                                enum catalog_visibility visibility, struct buf *to)
 {
@@ -487,7 +516,17 @@ static enum err encode_process(const struct supervised_instance *it,
     }
     TRY(w.err);
     process.ports = buf_bytes(&ports);
-    return catalog_process_encode(&process, to);
+    struct buf names;
+    buf_init(&names, SIZE_MAX);
+    w = writer_of(&names);
+    write_raw(&w, process.machine_names);
+    if (it->is_bound_to_host) {
+        write_blob(&w, BYTES_LITERAL(CATALOG_PROCESS_BOUND));
+    }
+    process.machine_names = buf_bytes(&names);
+    const enum err err = catalog_process_encode(&process, to);
+    buf_done(&names);
+    return err;
 }
 
 /* True from just before the process starts until it has ended. After a restart of the server, the
@@ -514,6 +553,7 @@ static void publish_process(struct supervised_instance *it, enum catalog_visibil
         return;
     }
     watch_registered_names(s);
+    inspect_listeners(it);
     buf_init(&value, REGISTRATION_BYTES_MAX);
     enum err err = encode_process(it, visibility, &value);
     const uint64_t hash = hash_bytes(s->seed, buf_bytes(&value));
@@ -587,8 +627,10 @@ static enum err encode_registration(const struct supervised_instance *it, struct
     enum err err = registry_pair_add(&instance.meta, &release, &meta);
     err = err == ERR_OK ? add_named_ports(it, &instance, &meta) : err;
     err = err == ERR_OK ? add_health_url(&instance, it->manifest.health.ready.get, &meta) : err;
-    if (err == ERR_OK && it->manifest.protocol != MANIFEST_HTTP1) {
-        const struct registry_pair protocol = {DEPLOYMENT_META_PROTOCOL, BYTES_LITERAL("h2")};
+    if (err == ERR_OK && manifest_declares_http(&it->manifest)) {
+        const struct registry_pair protocol = {
+            DEPLOYMENT_META_PROTOCOL,
+            bytes_of_str(it->manifest.protocol == MANIFEST_H2 ? "h2" : "http")};
         err = registry_pair_add(&instance.meta, &protocol, &meta);
     }
     if (err == ERR_OK && it->memo.mapped_count > 0) {

@@ -92,7 +92,8 @@ static struct fleet_row build_instance_report(const struct supervised_instance *
                        is_v6 ? "]" : "", it->ports[0].number);
         row.report.address = bytes_of_str(texts->address);
     }
-    if (it->shim != NULL && !it->lifecycle.runs_once && can_report_ports(it->supervisor)) {
+    if (it->shim != NULL && (!it->lifecycle.runs_once || it->memo.has_own_call_ports) &&
+        can_report_ports(it->supervisor)) {
         row.report.ports = supervised_ports_text(it, texts->ports);
     }
     if (it->identity.has_token && !fleet_state_is_final(it->state) &&
@@ -276,6 +277,9 @@ static void encode_resource_offer(const struct supervisor *s, struct buf *to)
         (void)snprintf(labels + len, sizeof(labels) - len, "," NETWORK_OVERLAY_LABEL "=%s:%u",
                        s->advertised_host, overlay->port.number);
     }
+    char perimeter[PERIMETER_LABELS_MAX];
+    perimeter_format_labels(s->network->perimeter, perimeter);
+    (void)snprintf(labels + strlen(labels), sizeof(labels) - strlen(labels), "%s", perimeter);
     const struct bytes published = buf_bytes(&s->network->settled_ports);
     if (published.len > 0) {
         const size_t used = strlen(labels);
@@ -319,8 +323,10 @@ static enum err encode_offer_if_changed(void *context, struct table_txn *txn)
     enum err err = fleet_get_row(txn, FLEET_NODE, bytes_of(NULL, 0), node, &row);
     if (err == ERR_NOT_FOUND) {
         uint32_t services = 0;
+        char perimeter[PERIMETER_LABELS_MAX];
+        perimeter_format_labels(s->network->perimeter, perimeter);
         err = fleet_count_services(txn, &services);
-        if (err == ERR_OK && (services > 0 || s->is_offer_requested)) {
+        if (err == ERR_OK && (services > 0 || s->is_offer_requested || perimeter[0] != '\0')) {
             encode_resource_offer(s, &comparison->body);
         }
         return err;

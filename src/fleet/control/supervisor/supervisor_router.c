@@ -4,15 +4,20 @@
 #include "mem/mem.h"
 #include "network/router.h"
 #include "supervisor/supervisor_network.h"
+#include "text/text.h"
 
 #include <errno.h>
 #include <signal.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
+#define OLDER_ROUTER ROUTER_IS_OLDER ": run flotilla upgrade as root"
+
 #define CHECK_EVERY CLK_MS(500) /* interval for noticing that the router has died */
 #define RETRY_EVERY CLK_S(3)    /* interval for repeating a plan that has partly failed */
 #define REPLY_TIME  CLK_S(60)
+#define WAKE_EVERY  CLK_MS(100) /* interval for noticing a connection to a sleeping service */
+#define HOST_VALID  CLK_S(5)    /* time before a node's host name is resolved again */
 #define TABLES_WAIT CLK_MS(5)
 #define IDLE_EVERY  CLK_S(5) /* interval for checking whether an outdated router is idle */
 
@@ -22,6 +27,70 @@ enum {
     PLANNING_PAUSE = 4
 };
 
+/* ---- the addresses of nodes ------------------------------------------------------------------ */
+
+static void on_host_resolved(struct resolver_lookup *lookup, enum err err,
+                             const struct resolver_result *found)
+{
+    struct resolved_host *host = CONTAINER_OF(lookup, struct resolved_host, lookup);
+    host->lookup_at = loop_now(host->supervisor->controller.loop) + HOST_VALID;
+    if (err == ERR_OK &&
+        (host->address.len == 0 || !net_addr_eq(&found->addrs[0], &host->address))) {
+        host->address = found->addrs[0];
+        supervisor_schedule_network_plan(host->supervisor);
+    }
+}
+
+struct net_addr supervisor_resolve_host(struct supervisor *s, struct bytes name)
+{
+    struct supervisor_network *network = s->network;
+    struct net_addr addr;
+    if (net_addr_make(name, 0, &addr) == ERR_OK) {
+        return addr;
+    }
+    if (!resolver_is_host(name)) {
+        return (struct net_addr){0};
+    }
+    if (network->resolver == NULL) {
+        network->resolver = resolver_new(s->controller.loop);
+        network->hosts = mem_alloc_array(NETWORK_HOSTS_MAX, sizeof(*network->hosts));
+    }
+    struct resolved_host *host = network->hosts; /* the one with this name, or else the oldest */
+    for (size_t i = 0; i < NETWORK_HOSTS_MAX && !bytes_eq_str(name, host->name); i++) {
+        struct resolved_host *other = &network->hosts[i];
+        host = bytes_eq_str(name, other->name) || other->lookup_at < host->lookup_at ? other : host;
+    }
+    if (!bytes_eq_str(name, host->name)) {
+        resolver_cancel(&host->lookup);
+        *host = (struct resolved_host){.supervisor = s};
+        CHECK_OK(
+            bytes_to_cstr(text_truncate(name, RESOLVER_HOST_MAX), host->name, sizeof(host->name)));
+    }
+    if (loop_now(s->controller.loop) >= host->lookup_at) {
+        host->lookup_at = CLK_NEVER;
+        resolver_start_lookup(network->resolver, host->name, &host->lookup, on_host_resolved);
+    }
+    return host->address;
+}
+
+uint32_t supervisor_resolve_ipv4(struct supervisor *s, struct bytes name)
+{
+    const struct net_addr addr = supervisor_resolve_host(s, name);
+    return supervisor_ipv4_of(&addr);
+}
+
+/* ---- the router ------------------------------------------------------------------------------ */
+
+/* An older router takes the message with the sockets for an empty part of a plan. */
+static void connect_router(struct supervisor_network *network, bool is_needed)
+{
+    const struct supervisor *s = network->supervisor;
+    network->router = shims_router_connect(s->shims, is_needed);
+    if (network->router >= 0 && s->deps.call_sockets.count > 0) {
+        (void)handover_send_with_fds(network->router, BYTES_LITERAL("\0"), &s->deps.call_sockets);
+    }
+}
+
 static void disconnect_router(struct supervisor_network *network)
 {
     if (network->router >= 0) {
@@ -30,6 +99,16 @@ static void disconnect_router(struct supervisor_network *network)
     network->router = -1;
     network->router_pid = 0;
     network->is_router_outdated = false;
+    network->is_stale = network->is_stale || network->has_older_router;
+    network->has_older_router = false;
+}
+
+const char *supervisor_plan_failure(const struct supervisor *s)
+{
+    const struct supervisor_network *network = s->network;
+    return network->has_failed         ? network->warning.text
+           : network->has_older_router ? OLDER_ROUTER
+                                       : "";
 }
 
 /* Records the outcome of the current plan, and wakes the instances that wait for it. */
@@ -149,14 +228,37 @@ static bool replace_outdated_router(struct supervisor_network *network)
         return false;
     }
     log_event(LOG_ROUTER_REPLACED, "pid=%d", (int)network->router_pid);
-    start_sending_plan(network);
+    if (network->has_older_router) {
+        network->has_older_router = false;
+        network->is_stale = network->must_repeat = true;
+    } else {
+        start_sending_plan(network);
+    }
     return true;
 }
 
-/* An outdated router that carries out the whole plan stays for as long as it relays connections. */
-static void replace_router_if_idle(struct supervisor_network *network, clk_ns now)
+/* True if the node cannot wait for an outdated router to become idle. */
+static bool needs_current_router(const struct supervisor_network *network)
 {
-    if (network->is_router_outdated && !network->is_sending && now >= network->replace_at) {
+    MAP_FOREACH (node, &network->supervisor->instances) {
+        const struct supervised_instance *it =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        if (it->awaited_plan != 0 && it->memo.has_own_call_ports) {
+            return true;
+        }
+    }
+    return network->has_perimeter;
+}
+
+/* An outdated router that serves all running instances stays while it relays connections. */
+static void replace_router_if_due(struct supervisor_network *network, clk_ns now)
+{
+    if (!network->is_router_outdated || network->is_sending) {
+        return;
+    }
+    if (network->has_older_router && needs_current_router(network)) {
+        (void)replace_outdated_router(network);
+    } else if (now >= network->replace_at) {
         network->replace_at = now + IDLE_EVERY;
         if (!router_may_have_connections(buf_bytes(&network->plan))) {
             (void)replace_outdated_router(network);
@@ -164,12 +266,62 @@ static void replace_router_if_idle(struct supervisor_network *network, clk_ns no
     }
 }
 
+/* An older router still carries out the rest of the plan. Returns false if it has no rest. */
+static bool handle_rejection(struct supervisor_network *network)
+{
+    const bool has_fifth_level = netplan_has_kind(buf_bytes(&network->plan), NETPLAN_PORT_RANGE);
+    if ((!has_fifth_level || needs_current_router(network)) && replace_outdated_router(network)) {
+        return true;
+    }
+    if (!network->is_router_outdated) {
+        (void)err_note_set(&network->rejection, ERR_UNSUPPORTED, OLDER_ROUTER);
+    }
+    if (has_fifth_level) {
+        network->has_older_router = network->is_stale = network->must_repeat = true;
+        network->is_sending = false;
+        return true;
+    }
+    network->is_reduced = netplan_remove_newer_entries(&network->plan);
+    if (network->is_reduced) {
+        start_sending_plan(network);
+    }
+    return network->is_reduced;
+}
+
+static void handle_router_message(struct supervisor_network *network, const char *reply, size_t len)
+{
+    struct reader body = reader_of(bytes_of(reply + 1, len - 1));
+    if (reply[0] == ROUTER_ACTIVITY) {
+        while (reader_ok(&body) && reader_left(&body) > 0) {
+            const bool is_waiting = read_u8(&body) != 0;
+            load_report_add_connection(network->supervisor->deps.reporter,
+                                       read_blob(&body, MANIFEST_NAME_MAX), is_waiting);
+        }
+    } else if (reply[0] == ROUTER_TUNNEL_STATE) {
+        perimeter_note_tunnel_state(network->perimeter, &body);
+    } else if (len == 1 && reply[0] == ROUTER_PORT_FAILED) {
+        network->must_repeat = true;
+        network->is_stale = true;
+    } else if (reply[0] < ROUTER_FAILED ||
+               !bytes_has_prefix(bytes_of_str(reply + 1), BYTES_LITERAL(ROUTER_IS_OLDER)) ||
+               !handle_rejection(network)) {
+        network->losses = 0;
+        record_lost_machines(network, bytes_of(reply + 1, len - 1));
+        if (!network->is_reduced && !network->has_older_router) {
+            network->rejection.text[0] = '\0';
+        }
+        record_plan_outcome(network, reply[0] >= ROUTER_FAILED,
+                            reply[1] != '\0' ? reply + 1 : network->rejection.text);
+        if (network->plan.len == 0) {
+            disconnect_router(network);
+        }
+    }
+}
+
 static void exchange_with_router(struct supervisor_network *network)
 {
-    struct supervisor *s = network->supervisor;
-    char reply[ROUTER_REPLY_MAX + 1] = "";
     if (network->is_sending && network->router < 0) {
-        network->router = shims_router_connect(s->shims, network->plan.len > 0);
+        connect_router(network, network->plan.len > 0);
         if (network->router < 0 && network->plan.len == 0) {
             record_plan_outcome(network, false, "");
             return;
@@ -179,40 +331,20 @@ static void exchange_with_router(struct supervisor_network *network)
         resend_plan_or_give_up(network);
         return;
     }
-    if (network->router < 0) {
-        return;
-    }
-    const ssize_t got = receive_from_router(network, reply, sizeof(reply) - 1);
-    const bool is_rejected =
-        got > 0 && reply[0] >= ROUTER_FAILED &&
-        bytes_has_prefix(bytes_of_str(reply + 1), BYTES_LITERAL(ROUTER_IS_OLDER));
-    if (is_rejected && replace_outdated_router(network)) {
-        return;
-    }
-    if (got == 1 && reply[0] == ROUTER_PORT_FAILED) {
-        network->must_repeat = true;
-        network->is_stale = true;
-    } else if (is_rejected && netplan_remove_newer_entries(&network->plan)) {
-        /* An older router still carries out the rest of the plan. */
-        (void)err_note_set(&network->rejection, ERR_UNSUPPORTED,
-                           ROUTER_IS_OLDER ": run flotilla upgrade as root");
-        network->is_reduced = true;
-        start_sending_plan(network);
-    } else if (got > 0) {
-        network->losses = 0;
-        record_lost_machines(network, bytes_of(reply + 1, (size_t)got - 1));
-        if (!network->is_reduced) {
-            network->rejection.text[0] = '\0';
-        }
-        record_plan_outcome(network, reply[0] >= ROUTER_FAILED,
-                            reply[1] != '\0' ? reply + 1 : network->rejection.text);
-        if (network->plan.len == 0) {
+    while (network->router >= 0) {
+        char reply[ROUTER_REPLY_MAX + 1] = "";
+        const ssize_t got = receive_from_router(network, reply, sizeof(reply) - 1);
+        if (got > 0) {
+            handle_router_message(network, reply, (size_t)got);
+        } else if (got < 0 && errno == EAGAIN &&
+                   (!network->is_sending || loop_now(network->supervisor->controller.loop) <=
+                                                network->sent_at + REPLY_TIME)) {
+            return;
+        } else if (network->planned > 0) {
+            resend_plan_or_give_up(network);
+        } else {
             disconnect_router(network);
         }
-    } else if (got == 0 || errno != EAGAIN ||
-               (network->is_sending &&
-                loop_now(s->controller.loop) > network->sent_at + REPLY_TIME)) {
-        resend_plan_or_give_up(network);
     }
 }
 
@@ -271,7 +403,7 @@ static void on_network_timer(struct loop_timer *timer)
     struct loop *loop = network->supervisor->controller.loop;
     const clk_ns now = loop_now(loop);
     exchange_with_router(network);
-    replace_router_if_idle(network, now);
+    replace_router_if_due(network, now);
     const bool has_warning = network->warning.text[0] != '\0';
     if ((has_warning || network->has_unknown_address) && now >= network->plan_at + RETRY_EVERY) {
         network->is_stale = true;
@@ -287,7 +419,8 @@ static void on_network_timer(struct loop_timer *timer)
     } else if (network->is_stale) {
         loop_timer_set(loop, timer, network->plan_at, on_network_timer);
     } else if (network->plan.len > 0 || network->warning.text[0] != '\0') {
-        loop_timer_after(loop, timer, CHECK_EVERY, on_network_timer);
+        loop_timer_after(loop, timer, network->has_sleeping_service ? WAKE_EVERY : CHECK_EVERY,
+                         on_network_timer);
     }
 }
 
@@ -301,9 +434,8 @@ void supervisor_schedule_network_plan(struct supervisor *s)
 
 static bool affects_plan(const struct supervisor_network *network, enum fleet_row_kind kind)
 {
-    return kind == FLEET_DEPLOYMENT || kind == FLEET_SERVICE ||
-           (network->plan.len > 0 &&
-            (kind == FLEET_INSTANCE || kind == FLEET_REPORT || kind == FLEET_NODE));
+    return kind == FLEET_DEPLOYMENT || kind == FLEET_SERVICE || kind == FLEET_NODE ||
+           (network->plan.len > 0 && (kind == FLEET_INSTANCE || kind == FLEET_REPORT));
 }
 
 static void on_routing_changed(struct controller *controller, const struct apply_change *change)
@@ -325,12 +457,95 @@ static void on_routing_changed(struct controller *controller, const struct apply
     }
 }
 
+static void on_cluster_changed(struct controller *controller, const struct apply_change *change)
+{
+    struct supervisor *s = CONTAINER_OF(controller, struct supervisor, controller);
+    if (s->network != NULL) {
+        s->network->index = change->index;
+        supervisor_schedule_network_plan(s);
+    }
+}
+
+/* ---- the perimeter --------------------------------------------------------------------------- */
+
+static struct net_addr resolve_for_perimeter(void *self, struct bytes host)
+{
+    struct supervisor *s = self;
+    const struct net_addr addr = supervisor_resolve_host(s, host);
+    s->network->has_unknown_address |= addr.len == 0;
+    return addr;
+}
+
+static struct bytes read_node_labels(void *self, struct table_txn *txn, uint32_t node)
+{
+    struct fleet_row row;
+    (void)self;
+    return fleet_get_row(txn, FLEET_NODE, bytes_of(NULL, 0), node, &row) == ERR_OK
+               ? row.node.labels
+               : BYTES_LITERAL("");
+}
+
+static uint16_t keep_port_for_perimeter(void *self, const char *name)
+{
+    return supervisor_keep_port(self, name, NULL);
+}
+
+static bool is_assigned_port(void *self, uint16_t port)
+{
+    const struct supervisor *s = self;
+    const struct service_relay_port *links = (const void *)s->network->stable_ports.data;
+    bool is_found = false;
+    for (size_t i = 0; i < s->network->stable_ports.len / sizeof(*links); i++) {
+        is_found = is_found || links[i].port.number == port;
+    }
+    MAP_FOREACH (node, &s->instances) {
+        const struct supervised_instance *it =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        for (size_t i = 0; i < MANIFEST_PORTS_MAX; i++) {
+            is_found = is_found || it->ports[i].number == port;
+        }
+        for (size_t i = 0; i < it->memo.mapped_count; i++) {
+            is_found = is_found || it->memo.mapped[i].node_port == port;
+        }
+    }
+    return is_found;
+}
+
+/* Other programs may run as a user that a service file names, so the cgroup decides if it can. */
+static struct bytes find_service_of_socket(void *self, const struct listening_socket *socket)
+{
+    MAP_FOREACH (node, &((const struct supervisor *)self)->instances) {
+        const struct supervised_instance *it =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        const struct service_origin *origin = &it->identity.origin;
+        if (origin->cgroup != 0 && socket->cgroup != 0 && !netplan_is_service_user(socket->uid)
+                ? origin->cgroup == socket->cgroup
+                : origin->uid != 0 && origin->uid == socket->uid) {
+            return bytes_of_str(it->key.name);
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+static const char *describe_plan_failure(void *self)
+{
+    return supervisor_plan_failure(self);
+}
+
+static void on_perimeter_changed(void *self)
+{
+    supervisor_schedule_network_plan(self);
+    supervisor_schedule_offer(self);
+}
+
+/* ---- opening and closing --------------------------------------------------------------------- */
+
 void supervisor_network_open(struct supervisor *s)
 {
     struct supervisor_network *network = mem_alloc(sizeof(*network));
     network->supervisor = s;
     network->router = -1;
-    buf_init(&network->stable_ports, (FLEET_SERVICES_MAX + 1) * sizeof(struct service_relay_port));
+    buf_init(&network->stable_ports, NETWORK_STABLE_PORTS_MAX * sizeof(struct service_relay_port));
     buf_init(&network->plan, NETPLAN_BYTES_MAX);
     buf_init(&network->planned_ports, SIZE_MAX);
     buf_init(&network->settled_ports, SIZE_MAX);
@@ -347,6 +562,30 @@ void supervisor_network_open(struct supervisor *s)
     controller_watch(&s->controller, 0, TABLE_FLEET, bytes_of(NULL, 0), on_routing_changed);
     controller_watch(&s->controller, CATALOG_GROUP, TABLE_CHECKS, bytes_of(NULL, 0),
                      on_routing_changed);
+    controller_watch(&s->controller, 0, TABLE_MEMBERS, bytes_of(NULL, 0), on_cluster_changed);
+    controller_watch(&s->controller, 0, TABLE_SETTINGS, BYTES_LITERAL("network."),
+                     on_cluster_changed);
+    controller_watch(&s->controller, 0, TABLE_SETTINGS, BYTES_LITERAL("groups.level."),
+                     on_cluster_changed);
+    const struct perimeter_env env = {.self = s,
+                                      .port_first = s->cfg.port_first,
+                                      .port_last = s->cfg.port_last,
+                                      .resolve = resolve_for_perimeter,
+                                      .labels_of = read_node_labels,
+                                      .keep_port = keep_port_for_perimeter,
+                                      .is_assigned_port = is_assigned_port,
+                                      .service_of = find_service_of_socket,
+                                      .plan_failure = describe_plan_failure,
+                                      .on_change = on_perimeter_changed};
+    network->perimeter = perimeter_open(&s->controller, &s->cfg.perimeter, &env);
+    network->problem_source = (struct problem_source){.name = "the addresses of containers",
+                                                      .collect = supervisor_list_address_conflicts};
+    problem_source_register(s->controller.node, &network->problem_source);
+    network->has_nft = router_has_nft();
+    /* A running router should hand its connections to this server's proxy at once. */
+    if (s->shims != NULL) {
+        connect_router(network, false);
+    }
 }
 
 static void on_resolver_closed(void *self)
@@ -368,6 +607,8 @@ void supervisor_network_close(struct supervisor *s)
         s->closing++;
         resolver_close(network->resolver, on_resolver_closed, s);
     }
+    problem_source_remove(s->controller.node, &network->problem_source);
+    perimeter_close(network->perimeter);
     disconnect_router(network);
     loop_timer_cancel(s->controller.loop, &network->timer);
     buf_done(&network->stable_ports);

@@ -55,9 +55,9 @@ static void encode_instance_saved_state(const struct instance_saved_state *memo,
     for (size_t i = MEMO_FIRST_PORTS; i < MANIFEST_PORTS_MAX; i++) {
         write_varint(&w, memo->ports[i]);
     }
-    if (to->len + stop_order.len + sizeof(uint16_t) <= to->max) {
-        write_blob(&w, stop_order);
-    }
+    const bool fits = to->len + stop_order.len + sizeof(uint16_t) + sizeof(uint8_t) <= to->max;
+    write_blob(&w, fits ? stop_order : bytes_of(NULL, 0));
+    write_u8(&w, memo->has_own_call_ports);
     CHECK(w.err == ERR_OK);
 }
 
@@ -99,6 +99,7 @@ static struct instance_saved_state decode_instance_saved_state(struct bytes kept
         memo.ports[MEMO_FIRST_PORTS + i] = (uint16_t)read_varint(&r);
     }
     *ret_stop_order = reader_left(&r) > 0 ? read_blob(&r, SHIM_METADATA_MAX) : bytes_of(NULL, 0);
+    memo.has_own_call_ports = reader_left(&r) > 0 && read_u8(&r) != 0;
     return version == MEMO_VERSION && reader_ok(&r) ? memo : (struct instance_saved_state){0};
 }
 

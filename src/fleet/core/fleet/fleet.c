@@ -349,6 +349,7 @@ enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
     case FLEET_CMD_DEPLOY:
     case FLEET_CMD_DEPLOY_THIRD:
     case FLEET_CMD_DEPLOY_FOURTH:
+    case FLEET_CMD_DEPLOY_FIFTH:
         return fleet_apply_deploy(a, kind, &r);
     case FLEET_CMD_ORDER:
     case FLEET_CMD_RUN:

@@ -39,7 +39,8 @@ enum {
     FLEET_CMD_RUN_LARGE = 0x190c,     /* a RUN whose arguments may exceed FLEET_TEXT_MAX */
     FLEET_CMD_AGAIN_FOURTH = 0x190d,  /* an AGAIN that also restores FLEET_DISCARD rows */
     FLEET_CMD_ANONYMOUS = 0x190e,     /* see fleet_anonymous.h */
-    FLEET_CMD_REPORT_PORTS = 0x190f   /* a REPORT that includes `ports` and `token_hash` */
+    FLEET_CMD_REPORT_PORTS = 0x190f,  /* a REPORT that includes `ports` and `token_hash` */
+    FLEET_CMD_DEPLOY_FIFTH = 0x1910   /* a DEPLOY whose manifest may need feature level 5 */
 };
 
 enum {

@@ -9,12 +9,13 @@
 #include "fleet/fleet_project.h"
 #include "fleet/fleet_rollback.h"
 #include "level/level.h"
+#include "manifest/manifest_network.h"
 #include "manifest/manifest_volume.h"
 
 /* The flags of a DEPLOY command. */
 enum {
     DEPLOY_FORCE = 1,
-    DEPLOY_ADOPT = 2 /* only in FLEET_CMD_DEPLOY_FOURTH */
+    DEPLOY_ADOPT = 2 /* from FLEET_CMD_DEPLOY_FOURTH on */
 };
 
 /* The state of a service, loaded before a command changes it. The slices in its releases are valid
@@ -116,6 +117,10 @@ enum err fleet_adopt_encode(const struct fleet_release *release, bool force, str
 
 uint16_t fleet_deploy_command_kind(struct bytes manifest)
 {
+    if (shape_newer(&MANIFEST_SHAPE, manifest, LEVEL_FOURTH) != NULL ||
+        manifest_has_newer_protocol(manifest)) {
+        return FLEET_CMD_DEPLOY_FIFTH;
+    }
     if (manifest_released_volume_fault(manifest) != NULL) {
         return FLEET_CMD_DEPLOY_FOURTH;
     }
@@ -232,12 +237,12 @@ enum err fleet_apply_deploy(struct apply *a, uint16_t kind, struct reader *r)
 {
     struct fleet_row given = {.kind = FLEET_RELEASE};
     const uint8_t flags = read_u8(r);
-    const int known = kind == FLEET_CMD_DEPLOY_FOURTH ? DEPLOY_FORCE | DEPLOY_ADOPT : DEPLOY_FORCE;
+    const int known = kind >= FLEET_CMD_DEPLOY_FOURTH ? DEPLOY_FORCE | DEPLOY_ADOPT : DEPLOY_FORCE;
     fleet_fields_read(r, &given);
     const uint64_t required_revision = reader_left(r) > 0 ? read_u64(r) : 0;
     if (!apply_body_whole(r) || flags > known || given.release.hash.len != FLEET_HASH_BYTES ||
         given.release.artifact.len % FLEET_HASH_BYTES != 0 ||
-        (kind != FLEET_CMD_DEPLOY_FOURTH && !fleet_release_fits_old_limits(&given.release))) {
+        (kind < FLEET_CMD_DEPLOY_FOURTH && !fleet_release_fits_old_limits(&given.release))) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
     /* Older nodes reject an unknown key, or a value past their limits, with this very result. */

@@ -32,6 +32,7 @@ static const struct machine_kind FLEET[] = {
     {FLEET_CMD_AGAIN_FOURTH, 4, "fleet_again_fourth", fleet_apply, fleet_apply},
     {FLEET_CMD_ANONYMOUS, 4, "fleet_anonymous", fleet_apply, NULL},
     {FLEET_CMD_REPORT_PORTS, 4, "fleet_report_ports", fleet_apply, NULL},
+    {FLEET_CMD_DEPLOY_FIFTH, 5, "fleet_deploy_fifth", admit_deploy, NULL},
 };
 
 static const struct machine_kind SECRETS[] = {

@@ -75,10 +75,12 @@ enum manifest_listen_mode {
     MANIFEST_LISTEN_NONE     /* a background worker: has no port and is not in the registry */
 };
 
-/* The HTTP version that the service speaks on $PORT. */
+/* What the service speaks on $PORT. */
 enum manifest_protocol {
-    MANIFEST_HTTP1,
-    MANIFEST_H2
+    MANIFEST_HTTP1, /* the default, which declares nothing; the gateway then uses HTTP/1.1 */
+    MANIFEST_H2,
+    MANIFEST_HTTP, /* this value and the next need feature level 5 */
+    MANIFEST_TCP
 };
 
 enum manifest_restart_policy {
@@ -408,6 +410,7 @@ struct manifest {
     bool sidecar_waits; /* true if a sidecar starts once that service passes its probe */
     /* set by the node if the deployer may not register the name; not part of a release's hash */
     bool withhold_registration;
+    bool expand_env; /* set by the node if `env` has references (manifest_env.h) */
     struct manifest_volume_group volume_group;
     /* the DNS names of the services in the same file, as "SERVICE" or "ALIAS:SERVICE" */
     struct shape_list project_names;
@@ -422,6 +425,12 @@ extern const struct shape MANIFEST_SHAPE;
 static inline bool manifest_is_container(const struct manifest *manifest)
 {
     return manifest->image.len > 0 || manifest->build.given;
+}
+
+/* True if the service has declared HTTP of any version, so that calls to it pass the proxy. */
+static inline bool manifest_declares_http(const struct manifest *manifest)
+{
+    return manifest->protocol == MANIFEST_H2 || manifest->protocol == MANIFEST_HTTP;
 }
 
 /* Initializes an arena for manifest_load. The schema bounds the size of a manifest, so the arena

@@ -179,3 +179,41 @@ const char *manifest_validate_network(const struct manifest *m)
     }
     return NULL;
 }
+
+/* ---- protocols ------------------------------------------------------------------------------- */
+
+bool manifest_has_newer_protocol(struct bytes fields)
+{
+    struct reader r = reader_of(fields);
+    struct bytes value;
+    for (const struct shape_field *field; shape_next(&MANIFEST_SHAPE, &r, &field, &value);) {
+        if (field->at == offsetof(struct manifest, protocol)) {
+            struct reader number = reader_of(value);
+            return read_varint(&number) > MANIFEST_H2;
+        }
+    }
+    return false;
+}
+
+const char *manifest_non_http_scheme(const struct manifest *manifest, uint16_t port)
+{
+    static const struct {
+        uint16_t port;
+        const char *scheme;
+    } WELL_KNOWN[] = {{1433, "sqlserver"}, {1521, "tcp"},       {1883, "mqtt"},     {2181, "tcp"},
+                      {3306, "mysql"},     {4222, "nats"},      {5432, "postgres"}, {5672, "amqp"},
+                      {6379, "redis"},     {7687, "bolt"},      {9042, "tcp"},      {9092, "tcp"},
+                      {11211, "tcp"},      {26257, "postgres"}, {27017, "mongodb"}};
+
+    const bool is_tcp = manifest->protocol == MANIFEST_TCP;
+    if (!is_tcp && (manifest_declares_http(manifest) || manifest->route.count > 0 ||
+                    manifest->site.given || manifest->health.ready.get.len > 0)) {
+        return NULL;
+    }
+    for (size_t i = 0; i < COUNT_OF(WELL_KNOWN); i++) {
+        if (WELL_KNOWN[i].port == port) {
+            return WELL_KNOWN[i].scheme;
+        }
+    }
+    return is_tcp ? "tcp" : NULL;
+}

@@ -194,7 +194,7 @@ static const char *const LISTEN_NAMES[] = {"port", "inherit", "none", NULL};
 static const char *const WHEN_NAMES[] = {"always", "on-failure", "never", NULL};
 static const char *const SIGNAL_NAMES[] = {"SIGTERM", "SIGINT",  "SIGQUIT", "SIGHUP",
                                            "SIGUSR1", "SIGUSR2", NULL};
-static const char *const PROTOCOL_NAMES[] = {"http1", "h2", NULL};
+static const char *const PROTOCOL_NAMES[] = {"http1", "h2", "http", "tcp", NULL};
 static const char *const INIT_NAMES[] = {"true", "false", "auto", NULL};
 static const char *const PRIVILEGE_NAMES[] = {"auto", "true", "false", NULL};
 static const char *const ORDER_NAMES[] = {"start-first", "stop-first", "auto", NULL};
@@ -501,6 +501,7 @@ static const struct shape_field FIELDS[] = {
     {FOURTH(, include, 152, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = WORD_MAX, .fault = validate_no_nul},
     {FOURTH(, private_paths, 153, TEXTS), .items = ROUTE_PRIVATE_PATHS_MAX, .fault = route_private_path_fault},
     {FOURTH(, withhold_registration, 170, FLAG)},
+    {FIELD(, expand_env, 171, FLAG), .level = LEVEL_FIFTH},
     {FOURTH(, volume_group, 200, PART), .part = &VOLUME_GROUP,
      .given = offsetof(struct manifest, volume_group.given)},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,

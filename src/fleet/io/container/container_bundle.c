@@ -178,22 +178,35 @@ static bool make_directory(const char *path, mode_t mode)
     return mkdir(path, mode) == 0 || errno == EEXIST;
 }
 
+/* Writes the names that have an address of their own, or else those that lead to `own`. */
+static enum err write_host_names(const struct container *container, const char *own, struct buf *to)
+{
+    for (struct bytes list = container->spec->hosts, word;
+         container_next_list_item(&list, &word);) {
+        struct manifest_text_pair pair = manifest_split_at_separator(word, ':');
+        if ((pair.second.len == 0) != (own != NULL)) {
+            continue;
+        }
+        if (bytes_eq_str(pair.second, MANIFEST_HOST_GATEWAY)) {
+            pair.second = BYTES_LITERAL(VETH_GATEWAY_TEXT);
+        } else if (own != NULL) {
+            pair.second = bytes_of_str(own);
+        }
+        TRY(buf_printf(to, "%.*s\t%.*s\n", BYTES_PRINT(pair.second), BYTES_PRINT(pair.first)));
+    }
+    return ERR_OK;
+}
+
+/* The host name is the first name of the container's address. A program that announces the name of
+ * its address would otherwise announce that of its service. */
 static enum err write_hosts(const struct container *container, struct buf *to)
 {
     char address[VETH_ADDRESS_MAX];
     veth_address_text(container->network_slot, address);
     TRY(buf_printf(to, "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n"));
-    for (struct bytes list = container->spec->hosts, word;
-         container_next_list_item(&list, &word);) {
-        struct manifest_text_pair pair = manifest_split_at_separator(word, ':');
-        if (bytes_eq_str(pair.second, MANIFEST_HOST_GATEWAY)) {
-            pair.second = BYTES_LITERAL(VETH_GATEWAY_TEXT);
-        } else if (pair.second.len == 0) {
-            pair.second = bytes_of_str(address);
-        }
-        TRY(buf_printf(to, "%.*s\t%.*s\n", BYTES_PRINT(pair.second), BYTES_PRINT(pair.first)));
-    }
-    return buf_printf(to, "%s\t%.*s\n", address, BYTES_PRINT(container->spec->hostname));
+    TRY(write_host_names(container, NULL, to));
+    TRY(buf_printf(to, "%s\t%.*s\n", address, BYTES_PRINT(container->spec->hostname)));
+    return write_host_names(container, address, to);
 }
 
 static enum err write_hostname(const struct container *container, struct buf *to)

@@ -81,6 +81,9 @@ enum err container_monitor_prepare(struct instance_context *context,
     size_t count = 0;
     for (const struct shim_env_variable *each = spec->variables;
          each < spec->variables + spec->variable_count; each++) {
+        if (each->form == SHIM_MASK) {
+            continue;
+        }
         if (each->form != SHIM_FILE) {
             variables[count++] = launch_format_variable(each->name, "", each->value);
             continue;

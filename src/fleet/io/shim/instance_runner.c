@@ -601,6 +601,7 @@ static void stop_run_at_once(struct instance_runner *runner, enum shim_exit_caus
 static clk_ns check_disk_and_memory_guards(struct instance_runner *runner, clk_ns now)
 {
     struct err_note note;
+    mount_namespace_restore_hosts_file(&runner->context);
     if (disk_guard_step(&runner->disk, &runner->context, &runner->eviction) != ERR_OK) {
         stop_run_at_once(runner, SHIM_NOT_ENDED);
     } else if (now >= runner->memory_check_at &&

@@ -227,13 +227,15 @@ static bool set_up_environment(const struct instance_context *context, bool is_m
     /* setenv would search the whole environment for each variable. */
     char **variables = mem_alloc_array(context->spec.variable_count + 1, sizeof(*variables));
     bool ok = true;
-    for (size_t i = 0; i < context->spec.variable_count; i++) {
+    for (size_t i = 0, count = 0; i < context->spec.variable_count; i++) {
         const struct shim_env_variable *variable = &context->spec.variables[i];
         char file[PATH_MAX];
         instance_secret_file_path(context, i, file, sizeof(file));
         const struct bytes value =
             variable->form == SHIM_FILE ? bytes_of_str(file) : variable->value;
-        variables[i] = launch_format_variable(variable->name, "", value);
+        if (variable->form != SHIM_MASK) {
+            variables[count++] = launch_format_variable(variable->name, "", value);
+        }
     }
     environ = variables;
     for (size_t i = 0; i < COUNT_OF(first); i++) {

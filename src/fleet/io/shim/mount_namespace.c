@@ -12,12 +12,14 @@
 #include "shim/runner_priv.h"
 
 #include "mem/mem.h"
+#include "netplan/netplan.h"
 #include "writable/writable.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <grp.h>
 #include <sched.h>
+#include <stdio.h>
 #include <sys/mount.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
@@ -146,6 +148,31 @@ static size_t clone_writable_mounts(const struct instance_context *context,
     return count;
 }
 
+/* Opens the router's hosts file, unless the server's user has put something else in its place. */
+static int open_hosts_file(uint32_t id)
+{
+    char name[sizeof(NETPLAN_HOSTS_FORMAT) + 8];
+    struct stat home;
+    struct stat status;
+    (void)snprintf(name, sizeof(name), NETPLAN_HOSTS_FORMAT, id);
+    int fd = id != 0 ? open(name, O_PATH | O_NOFOLLOW | O_CLOEXEC) : -1;
+    if (fd >= 0 && (fstat(fd, &status) != 0 || stat(".", &home) != 0 || !S_ISREG(status.st_mode) ||
+                    status.st_uid != home.st_uid)) {
+        wire_close_fd(&fd);
+    }
+    return fd;
+}
+
+static void mount_hosts_file(int tree)
+{
+    struct mount_attr attr = {.attr_set = MOUNT_ATTR_RDONLY | MOUNT_ATTR_NOSUID | MOUNT_ATTR_NODEV,
+                              .propagation = MS_PRIVATE};
+    if (tree >= 0) {
+        (void)mount_setattr(tree, "", AT_EMPTY_PATH, &attr, sizeof(attr));
+        (void)mount_over(tree, open("/etc/hosts", O_PATH | O_CLOEXEC));
+    }
+}
+
 /* Creates the instance's mount namespace. Runs in a child that exits afterwards, so descriptors
  * need not be closed. */
 static bool build_mount_namespace(const struct instance_context *context,
@@ -158,12 +185,15 @@ static bool build_mount_namespace(const struct instance_context *context,
                 : -1;
     struct detached_mount *mounts = NULL;
     const size_t mount_count = clone_writable_mounts(context, &mounts);
+    const int hosts =
+        context->has_hosts_file ? clone_mount(BYTES_LITERAL(""), context->hosts_file).tree : -1;
     if (unshare(CLONE_NEWNS) != 0 || mount(NULL, "/", NULL, MS_REC | MS_SLAVE, NULL) != 0) {
         return false;
     }
     if (context->user.is_allocated) {
         service_user_add_to_passwd(context);
     }
+    mount_hosts_file(hosts);
     int root = open("/", STEP_FLAGS);
     int space = open("/proc/self/ns/mnt", O_RDONLY | O_CLOEXEC);
     *ret_mount_fds = (struct wire_passed_fds){{space, root, has_dir ? tree : root}, MOUNT_FDS};
@@ -270,7 +300,10 @@ enum err mount_namespace_prepare(struct instance_context *context, struct err_no
         return err_note_set(note, ERR_BAD_INPUT, "writable directories need a release's files");
     }
     context->private_dir = -1;
-    if (geteuid() == 0 && (spec->dir.len > 0 || spec->private_tmp || context->user.is_allocated)) {
+    context->hosts_file = open_hosts_file(spec->hosts_file);
+    context->has_hosts_file = context->hosts_file >= 0;
+    if (geteuid() == 0 && (spec->dir.len > 0 || spec->private_tmp || context->user.is_allocated ||
+                           context->has_hosts_file)) {
         if (spec->writable.len > 0) {
             TRY(create_private_workdir_copy(context, false, note));
         }
@@ -300,4 +333,27 @@ bool mount_namespace_enter(const struct instance_context *context)
      * from the server's root; hence the chroot. */
     return unshare(CLONE_FS) == 0 && setns(fds[MOUNT_FD_NAMESPACE], CLONE_NEWNS) == 0 &&
            fchdir(fds[MOUNT_FD_ROOT]) == 0 && chroot(".") == 0 && fchdir(fds[MOUNT_FD_DIR]) == 0;
+}
+
+void mount_namespace_restore_hosts_file(struct instance_context *context)
+{
+    struct stat wanted;
+    struct stat seen;
+    if (!context->has_hosts_file || context->mount_fds.count != MOUNT_FDS ||
+        fstat(context->hosts_file, &wanted) != 0 ||
+        fstatat(context->mount_fds.fds[MOUNT_FD_ROOT], "etc/hosts", &seen, 0) != 0 ||
+        (seen.st_dev == wanted.st_dev && seen.st_ino == wanted.st_ino) ||
+        memcmp(&seen.st_ctim, &context->hosts_replaced_at, sizeof(seen.st_ctim)) == 0) {
+        return;
+    }
+    context->hosts_replaced_at = seen.st_ctim; /* a mount that fails is not tried again */
+    const pid_t child = fork();
+    if (child == 0) {
+        const int tree = clone_mount(BYTES_LITERAL(""), context->hosts_file).tree;
+        mount_hosts_file(mount_namespace_enter(context) ? tree : -1);
+        _exit(0);
+    }
+    if (child > 0) {
+        (void)waitpid(child, NULL, 0);
+    }
 }

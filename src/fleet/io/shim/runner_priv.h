@@ -92,6 +92,9 @@ struct instance_context {
     struct container container; /* valid if the spec has a container */
     int init; /* pidfd of process 1 of the container's latest run; -1 before the first run */
     struct volume_attachment *volumes; /* in the order of the spec's volumes */
+    bool has_hosts_file;
+    int hosts_file; /* the router's file that is mounted as /etc/hosts */
+    struct timespec hosts_replaced_at;
 };
 
 /* A command's process, and its process group. */
@@ -231,6 +234,9 @@ ERR_CHECKED enum err mount_namespace_prepare(struct instance_context *context,
 /* Creates the instance's mount namespace and stores it in `context->mount_fds`. Returns false if
  * this process lacks the privileges for that. */
 bool mount_namespace_create(struct instance_context *context);
+/* Mounts the hosts file again if the machine's /etc/hosts was replaced, which removes the mounts on
+ * it in all namespaces. */
+void mount_namespace_restore_hosts_file(struct instance_context *context);
 /* Moves the calling child process into the instance's mount namespace and working directory.
  * Returns false and sets errno on failure. */
 bool mount_namespace_enter(const struct instance_context *context);

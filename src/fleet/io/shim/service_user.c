@@ -9,6 +9,7 @@
 #include "crc/crc32c.h"
 #include "file/file.h"
 #include "mem/mem.h"
+#include "netplan/netplan.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -26,8 +27,6 @@
 enum {
     /* Allocated user IDs start above the ranges of subuid(5) and of systemd's containers
      * (https://systemd.io/UIDS-GIDS). */
-    ID_FIRST = 0x70000000,
-    ID_COUNT = 0x1000000,
     ID_TRIES = 64,
     DATABASE_BYTES_MAX = 64 * 1024 * 1024
 };
@@ -65,7 +64,7 @@ enum err service_user_allocate(struct instance_user *ret_user, uid_t owner, stru
     const uint32_t hash = crc32c(0, service.data, service.len);
     enum err err = ERR_IN_USE;
     for (uint32_t i = 0; i < ID_TRIES && err == ERR_IN_USE; i++) {
-        const uid_t id = ID_FIRST + (hash + i) % ID_COUNT;
+        const uid_t id = NETPLAN_USERS_FIRST + (hash + i) % NETPLAN_USERS_COUNT;
         err = reserve_user_id(id, holder);
         if (err == ERR_OK) {
             *ret_user = (struct instance_user){
@@ -75,6 +74,11 @@ enum err service_user_allocate(struct instance_user *ret_user, uid_t owner, stru
     }
     return err_note_set(note, err, "cannot reserve a user ID in " USERS_DIR ": %s",
                         err == ERR_IO ? strerrordesc_np(errno) : "no free ID was found");
+}
+
+uint32_t shim_usual_user_id(struct bytes service)
+{
+    return NETPLAN_USERS_FIRST + crc32c(0, service.data, service.len) % NETPLAN_USERS_COUNT;
 }
 
 /* Bind-mounts over the file `database` (/etc/passwd or /etc/group) a copy that has `line`
@@ -123,7 +127,7 @@ static enum wire_dedicated_user_support test_dedicated_user_setup(void)
     if (!mount_namespace_create(&context) || !mount_namespace_enter(&context)) {
         return WIRE_ISOLATION_NO_MOUNTS;
     }
-    const uid_t id = ID_FIRST;
+    const uid_t id = NETPLAN_USERS_FIRST;
     return setgroups(0, NULL) == 0 && setresgid(id, id, id) == 0 && setresuid(id, id, id) == 0
                ? WIRE_ISOLATION_WORKS
                : WIRE_ISOLATION_NO_IDS;

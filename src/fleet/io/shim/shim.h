@@ -53,7 +53,8 @@ enum shim_variable_kind {
     SHIM_PLAIN,
     SHIM_SECRET, /* the value is masked in all output */
     /* also masked; the variable holds the path of an in-memory file that contains the value */
-    SHIM_FILE
+    SHIM_FILE,
+    SHIM_MASK /* only masked; an earlier spawner also sets the variable */
 };
 
 struct shim_env_variable {
@@ -140,7 +141,12 @@ struct shim_spec {
     uint64_t disk_reserve; /* the node's reserve in bytes (disk_budget.h); 0 for the default */
     /* memory in bytes for all of the node's instances together; 0 for cgroup_memory_for_services */
     uint64_t node_memory;
+    /* ID of the router's hosts file that a process sees as /etc/hosts; 0 for the machine's own */
+    uint32_t hosts_file;
 };
+
+/* Returns the ID that the dedicated user of `service` has unless another service had it first. */
+uint32_t shim_usual_user_id(struct bytes service);
 
 /* The state of a shim's instance. These values, like those of enum shim_exit_cause, are exchanged
  * between different versions of Flotilla and must not change. */

@@ -167,6 +167,12 @@ void spawner_done(struct spawner *spawner)
     spawner->child = 0;
 }
 
+bool spawner_can_mount(const struct spawner *spawner)
+{
+    return spawner_has_root(spawner) && (spawner->isolation == WIRE_ISOLATION_WORKS ||
+                                         spawner->isolation == WIRE_ISOLATION_NO_IDS);
+}
+
 const char *spawner_explain_no_isolation(const struct spawner *spawner)
 {
     if (geteuid() == 0) {

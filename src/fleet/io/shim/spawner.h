@@ -60,6 +60,8 @@ const char *spawner_explain_no_isolation(const struct spawner *spawner);
 
 /* Returns whether the spawner can run containers, provided that their programs are installed. */
 enum place_container_support spawner_container_support(const struct spawner *spawner);
+/* True if the spawner runs as root, and can give instances their own mounts. */
+bool spawner_can_mount(const struct spawner *spawner);
 bool spawner_has_root(const struct spawner *spawner);
 /* True if the server was started as root, but its spawner with root privileges is gone. */
 bool spawner_has_lost_root(const struct spawner *spawner);

@@ -74,6 +74,8 @@ static const struct wire_message_field FIELDS[] = {
     SPEC(container.allows_file_capabilities), SPEC(container.allows_new_privileges),
     SPEC(container.has_open_stdin),
     SPEC_TEXT(container.permissions), SPEC_TEXT(container.secrets),
+
+    SPEC(hosts_file),
 };
 /* clang-format on */
 

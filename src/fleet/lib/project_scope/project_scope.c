@@ -2,6 +2,7 @@
  * project_scope.h. */
 #include "project_scope/project_scope.h"
 
+#include "manifest/manifest_env.h"
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
 #include "project_scope/project_scope_priv.h"
@@ -188,6 +189,28 @@ static bool is_project_secret(const struct conversion *c, struct bytes value)
            (has_secret(c, bytes_of_str(path)) || !has_secret(c, reference.path));
 }
 
+/* Writes a value in which each ${secret:NAME} of the project's own secrets has the full path. */
+static void write_value_with_references(struct conversion *c, struct bytes value)
+{
+    struct buf text;
+    buf_init(&text, SIZE_MAX);
+    struct writer w = writer_of(&text);
+    struct bytes rest = value;
+    for (struct manifest_env_part part; manifest_env_next_part(c->manifest, &rest, &part);) {
+        if (part.kind == MANIFEST_ENV_SECRET && is_project_secret(c, part.text)) {
+            const size_t path_at = (size_t)(part.text.data - value.data) + MANIFEST_SECRET.len;
+            write_raw(&w, bytes_of(value.data, path_at));
+            write_raw(&w, c->label);
+            write_u8(&w, '/');
+            value = bytes_from(value, path_at);
+        }
+    }
+    write_raw(&w, value);
+    check_allocated(w.err == ERR_OK);
+    write_blob(&c->row, buf_bytes(&text));
+    buf_done(&text);
+}
+
 static void write_variables(struct conversion *c, const struct shape_list *variables)
 {
     for (uint32_t i = 0; i < variables->count; i++) {
@@ -196,7 +219,7 @@ static void write_variables(struct conversion *c, const struct shape_list *varia
         if (is_project_secret(c, value)) {
             write_qualified_blob(c, MANIFEST_SECRET, '/', bytes_from(value, MANIFEST_SECRET.len));
         } else {
-            write_blob(&c->row, value);
+            write_value_with_references(c, value);
         }
     }
 }

@@ -75,4 +75,16 @@ ERR_CHECKED enum err api_fleet_render_anonymous_volumes(const struct api_fleet_r
 ERR_CHECKED enum err api_fleet_render_anonymous_fields(const struct api_fleet_render_params *page,
                                                        const struct manifest *manifest);
 
+/* State of one write to the fleet. Allocated by web_op_new. */
+struct fleet_write_request {
+    struct web_write write; /* must be the first member */
+    struct bytes name;
+    /* JSON field for the number in the result, such as "release"; NULL to omit it */
+    const char *result_field;
+    uint32_t before;                     /* for a deploy: the newest release before the write */
+    const struct deploy_request *deploy; /* NULL for other writes */
+};
+
+void api_fleet_respond_to_write(struct web_write *write, const struct node_result *result);
+
 #endif

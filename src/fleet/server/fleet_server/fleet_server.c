@@ -25,11 +25,14 @@ enum {
 
 static void set_defaults(void *settings)
 {
-    *(struct fleet_settings *)settings = (struct fleet_settings){.on = "on",
-                                                                 .ports = "20000-29999",
-                                                                 .run_as = "off",
-                                                                 .publish_address = "127.0.0.1",
-                                                                 .runtime = CONTAINER_RUNTIME};
+    *(struct fleet_settings *)settings =
+        (struct fleet_settings){.on = "on",
+                                .ports = "20000-29999",
+                                .run_as = "off",
+                                .publish_address = "127.0.0.1",
+                                .firewall = "off",
+                                .firewall_clients = "/etc/flotilla/service-clients",
+                                .runtime = CONTAINER_RUNTIME};
 }
 
 static bool is_valid_label_part(struct bytes word)
@@ -96,6 +99,20 @@ static enum err parse_port_range(const char *ports, struct supervisor_cfg *cfg, 
     return ERR_OK;
 }
 
+static enum err parse_firewall(const struct fleet_settings *given, struct perimeter_cfg *cfg,
+                               struct planner *p)
+{
+    cfg->clients_path = given->firewall_clients;
+    if (strcmp(given->firewall, "all-ports") == 0) {
+        cfg->firewall = PERIMETER_ALL_PORTS;
+    } else if (strcmp(given->firewall, "service-ports") == 0) {
+        cfg->firewall = PERIMETER_SERVICE_PORTS;
+    } else if (!text_is_off(bytes_of_str(given->firewall))) {
+        return PLANNER_REJECT(p, "--firewall: expected all-ports, service-ports or off");
+    }
+    return ERR_OK;
+}
+
 static enum err resolve_fleet_settings(const void *settings, void *dest, struct planner *p)
 {
     const struct fleet_settings *given = settings;
@@ -132,6 +149,7 @@ static enum err resolve_fleet_settings(const void *settings, void *dest, struct 
     }
     cfg->publish_address = ntohl(published.sa.v4.sin_addr.s_addr);
     TRY(parse_port_range(given->ports, cfg, p));
+    TRY(parse_firewall(given, &cfg->perimeter, p));
     return given->labels != NULL ? parse_node_labels(given->labels, cfg->labels, p) : ERR_OK;
 }
 
@@ -199,6 +217,9 @@ static enum err start_supervisor(void *state, struct err_note *note)
     deps->container_gap = &self->container_gap;
     deps->isolation_gap = &self->isolation_gap;
     deps->is_node_removed = &self->is_node_removed;
+    deps->call_sockets = self->gateway->gateway != NULL
+                             ? gateway_call_sockets(self->gateway->gateway)
+                             : (struct handover_sockets){0};
     deps->naming_path = self->gateway->naming_path;
     return supervisor_start(self->cluster->node, &self->plan->cfg, deps, &self->supervisor);
 }
@@ -223,6 +244,8 @@ static const struct flag FLAGS[] = {
     {"fleet-cpu", FLAG_NUMBER, "CORES", "Cores available for the limits of deployed services; 0 means all (default 0)", AT(cpu)},
     {"fleet-ports", FLAG_TEXT, "FIRST-LAST", "Port range for deployed instances (default 20000-29999)", AT(ports)},
     {"publish-address", FLAG_TEXT, "IP", "IPv4 address on which the published ports of services listen; 0.0.0.0 for all (default 127.0.0.1)", AT(publish_address)},
+    {"firewall", FLAG_TEXT, "MODE", "Close ports to all but the cluster's nodes: service-ports for --fleet-ports, all-ports for every port of a deployed process; requires starting the server as root (default off)", AT(firewall)},
+    {"firewall-clients", FLAG_TEXT, "FILE", "File with further addresses and networks that pass the firewall, one on each line (default /etc/flotilla/service-clients)", AT(firewall_clients)},
     {"container-runtime", FLAG_TEXT, "PROGRAM", "Start containers with this program, which must accept the command line of runc (default runc)", AT(runtime)},
 };
 

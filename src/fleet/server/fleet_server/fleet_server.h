@@ -14,6 +14,8 @@ struct fleet_settings {
     const char *labels; /* "NAME=VALUE,..."; NULL if not set */
     const char *ports;  /* port range, as "FIRST-LAST" */
     const char *publish_address;
+    const char *firewall;
+    const char *firewall_clients;
     uint64_t memory;     /* MiB; 0 to use whatever the machine can spare */
     uint64_t cpu;        /* number of cores; 0 for all cores */
     const char *run_as;  /* comma-separated users that services may run as, or "off" */

@@ -12,7 +12,7 @@ struct node_edge;
 
 /* The metadata key under which an instance's registry entry holds its release number. */
 #define DEPLOYMENT_META_RELEASE BYTES_LITERAL("flotilla-release")
-/* The metadata key that is present, with the value "h2", if an instance speaks HTTP/2. It belongs
+/* The metadata key of an instance that has declared HTTP. Its value is "h2" or "http". It belongs
  * to the instance, so a rollout can change the protocol. */
 #define DEPLOYMENT_META_PROTOCOL BYTES_LITERAL("flotilla-protocol")
 /* The metadata key that only containers have. Its value lists their ports, the registered port

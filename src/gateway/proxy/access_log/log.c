@@ -193,7 +193,8 @@ static bool is_logged(const struct gw_exchange *ex)
 {
     bool failed = ex->reason != NULL || gw_exchange_outcome(ex) >= 500;
     uint32_t share = ex->traffic != NULL ? ex->traffic->policy.logged : 1000;
-    return failed || ex->sampled || ex->lot < share;
+    /* The services report their own direct calls. The proxy's span is not their parent. */
+    return failed || (!ex->is_direct && (ex->sampled || ex->lot < share));
 }
 
 void gw_log_exchange(const struct gw_exchange *ex)

@@ -11,7 +11,9 @@
 #include "exchange/interim.h"
 #include "exchange/tcp.h"
 #include "exchange/tunnel.h"
+#include "handover/handover.h"
 #include "mem/mem.h"
+#include "net/fd_share.h"
 #include "net/net_set.h"
 #include "net/proxy.h"
 #include "proxy_headers/forwarded.h"
@@ -56,6 +58,8 @@ static void client_on_closed(struct conn *net)
     gw_let_go(edge, &client->ahead);
     list_remove(&client->link);
     gw_identity_unref(client->peer.certificate);
+    edge->call_count -= client->peer.call != NULL;
+    mem_free(client->peer.call);
     pool_put(&edge->client_pool, client);
     edge->client_count--;
     metric_gauge_set(&edge->metrics.clients, (int64_t)edge->client_count);
@@ -297,6 +301,10 @@ static clk_ns write_deadline(const struct gw_client *client)
 
 static clk_ns client_deadline(const struct gw_client *client)
 {
+    if (gw_peer_calls_directly(&client->peer) && client->state != GW_PROXY &&
+        client->state != GW_LINGER) {
+        return CLK_NEVER;
+    }
     clk_ns read = read_deadline(client);
     clk_ns write = write_deadline(client);
     return write < read ? write : read;
@@ -462,7 +470,9 @@ static size_t read_head(struct gw_client *client, struct bytes data)
     struct gateway_edge *edge = client->edge;
     if (client->request.partial == NULL) {
         client->since = loop_now(edge->loop);
-        http1_head_init_request(&edge->head, &edge->limits.http1);
+        http1_head_init_request(&edge->head, gw_peer_calls_directly(&client->peer)
+                                                 ? &edge->grpc_limits
+                                                 : &edge->limits.http1);
     }
     struct gw_found found;
     enum err err = gw_head_next(edge, &client->request.partial, data, &found);
@@ -475,6 +485,9 @@ static size_t read_head(struct gw_client *client, struct bytes data)
     struct bytes all = partial != NULL ? buf_bytes(&partial->bytes) : data;
     if (err == ERR_BAD_INPUT && !client->has_http1_request && gw_http2_is_preface(all)) {
         client_set_state(client, GW_HTTP2);
+        if (client->peer.call != NULL) {
+            client->peer.call->is_http2 = true;
+        }
         client->http2 = gw_http2_new(client);
         gw_http2_feed(client->http2, all);
     } else if (err == ERR_OK) {
@@ -671,18 +684,17 @@ void gw_client_schedule_io(struct gw_client *client)
 }
 
 /* Returns NULL if the connection was closed because there are too many. */
-static struct gw_client *client_new(struct gateway_edge *edge, int fd, bool by_tls, bool is_public)
+static struct gw_client *client_alloc(struct gateway_edge *edge, int fd, bool is_call)
 {
-    size_t max = edge->limits.clients_max;
-    struct gw_client *client =
-        edge->client_count < max + GW_OVER_CLIENTS ? pool_get(&edge->client_pool) : NULL;
+    const size_t max = edge->limits.clients_max;
+    const size_t count = is_call ? edge->call_count : edge->client_count - edge->call_count;
+    struct gw_client *client = count < max + GW_OVER_CLIENTS ? pool_get(&edge->client_pool) : NULL;
     if (client == NULL) {
         (void)close(fd);
         return NULL;
     }
     *client = (struct gw_client){.edge = edge,
-                                 .is_public = is_public,
-                                 .peer = {.busy = edge->client_count >= max, .by_tls = by_tls},
+                                 .peer = {.busy = count >= max},
                                  .request = {.protocol = &HTTP1,
                                              .edge = edge,
                                              .peer = &client->peer,
@@ -691,7 +703,26 @@ static struct gw_client *client_new(struct gateway_edge *edge, int fd, bool by_t
     buf_init(&client->ahead, GW_AHEAD_MAX);
     list_push_back(&edge->clients, &client->link);
     edge->client_count++;
+    edge->call_count += is_call;
     metric_gauge_set(&edge->metrics.clients, (int64_t)edge->client_count);
+    return client;
+}
+
+static void client_start(struct gw_client *client, enum gw_client_state state)
+{
+    client_set_state(client, state);
+    conn_recv_start(&client->net, client_on_recv);
+    client_arm_timer(client);
+}
+
+static struct gw_client *client_new(struct gateway_edge *edge, int fd, bool by_tls, bool is_public)
+{
+    struct gw_client *client = client_alloc(edge, fd, false);
+    if (client == NULL) {
+        return NULL;
+    }
+    client->is_public = is_public;
+    client->peer.by_tls = by_tls;
     struct net_addr addr = {0};
     bool known = net_peer_addr(fd, &addr) == ERR_OK;
     bool has_preface = known && net_set_has(&edge->proxies, &addr);
@@ -703,10 +734,32 @@ static struct gw_client *client_new(struct gateway_edge *edge, int fd, bool by_t
         client->peer.hides_client = true;
     }
     client->peer.ends_tls = net_set_has(&edge->tls_proxies, &addr);
-    client_set_state(client, has_preface ? GW_PREFACE : GW_HEAD);
-    conn_recv_start(&client->net, client_on_recv);
-    client_arm_timer(client);
+    client_start(client, has_preface ? GW_PREFACE : GW_HEAD);
     return client;
+}
+
+void gateway_edge_accept_call(struct gateway_edge *edge, const struct handover *handover)
+{
+    struct net_addr addr;
+    CHECK_OK(net_addr_make(BYTES_LITERAL("127.0.0.1"), 0, &addr));
+    if (edge->call_count >= edge->limits.clients_max + GW_OVER_CLIENTS ||
+        !tcp_charge_next_open(edge->loop, fd_share_of(&addr), handover->fd)) {
+        (void)close(handover->fd);
+        return;
+    }
+    struct gw_client *client = client_alloc(edge, handover->fd, true);
+    CHECK(client != NULL);
+    struct gw_call *call = mem_alloc(sizeof(*call) + handover->service.len + handover->caller.len);
+    call->is_direct = !handover->is_by_url;
+    call->service = bytes_of(call->names, handover->service.len);
+    call->caller = bytes_of(call->names + handover->service.len, handover->caller.len);
+    bytes_copy(call->names, handover->service);
+    bytes_copy(call->names + handover->service.len, handover->caller);
+    client->peer.call = call;
+    client->peer.inside = true;
+    (void)net_ip_format(&addr, client->peer.ip);
+    conn_open(&client->net, edge->loop, handover->fd, NULL);
+    client_start(client, GW_HEAD);
 }
 
 void gw_client_open(struct gateway_edge *edge, int fd, bool by_tls, bool is_public)

@@ -31,6 +31,9 @@ static clk_ns stream_deadline(const struct gw_http2_stream *stream)
     if (stream->timed_out) {
         return CLK_NEVER; /* already timed out; the connection decides how the stream ends */
     }
+    if (stream->request.exchange == NULL && gw_peer_calls_directly(stream->request.peer)) {
+        return CLK_NEVER;
+    }
     clk_ns timeout = stream->request.grpc ? edge->limits.tunnel_timeout : edge->limits.body_timeout;
     return stream->head != NULL               ? stream->request.since + edge->header_timeout
            : stream->request.exchange != NULL ? gw_exchange_deadline(stream->request.exchange)
@@ -583,7 +586,10 @@ void gw_stream_start_exchange(struct gw_http2_stream *stream)
     enum err err = write_http1_head(stream, text);
     enum http1_reason reason = (enum http1_reason)parts->reason;
     stream->head = NULL;
-    http1_head_init_request(head, stream->request.grpc ? &edge->grpc_limits : &edge->limits.http1);
+    http1_head_init_request(head,
+                            stream->request.grpc || gw_peer_calls_directly(stream->request.peer)
+                                ? &edge->grpc_limits
+                                : &edge->limits.http1);
     if (reason != HTTP1_REASON_NONE) {
         gw_on_bad_request(&stream->request, GATEWAY_REASON_MALFORMED, reason);
     } else if (err == ERR_OK && http1_head_parse(head, text->data, text->len) == ERR_OK) {
@@ -602,7 +608,9 @@ struct gw_http2_stream *gw_stream_new(struct gw_http2_session *http2, int32_t id
 {
     struct gateway_edge *edge = http2->edge;
     struct gw_client *client = http2->client;
-    if (edge->stream_count >= edge->limits.clients_max) {
+    /* Public clients cannot use up the streams of calls between services. */
+    if (edge->stream_count >=
+        (size_t)edge->limits.clients_max * (client->peer.call != NULL ? 2 : 1)) {
         return NULL;
     }
     struct gw_http2_stream *stream = gw_h2_alloc(edge, sizeof(*stream));

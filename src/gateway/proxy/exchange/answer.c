@@ -47,7 +47,9 @@ static enum err next_head(struct gw_exchange *ex, struct bytes data, struct gw_f
 {
     if (ex->partial == NULL) {
         const struct http1_asked asked = {.head = ex->head_only, .upgrade = ex->upgrade};
-        http1_head_init_response(&ex->edge->head, &ex->edge->limits.http1, asked);
+        http1_head_init_response(&ex->edge->head,
+                                 ex->is_direct ? &ex->edge->grpc_limits : &ex->edge->limits.http1,
+                                 asked);
     }
     return gw_head_next(ex->edge, &ex->partial, data, ret_found);
 }
@@ -56,7 +58,8 @@ static void take_head(struct gw_exchange *ex, struct gw_flow *flow, const struct
 {
     const struct http1_head *head = found->head;
     struct gw_downstream *client = ex->downstream;
-    http1_body_init(&ex->answer, head, ex->grpc ? &ex->edge->grpc_limits : &ex->edge->limits.http1);
+    http1_body_init(&ex->answer, head,
+                    ex->grpc || ex->is_direct ? &ex->edge->grpc_limits : &ex->edge->limits.http1);
     bool unbounded = head->framing == HTTP1_FRAMING_CHUNKED || head->framing == HTTP1_FRAMING_CLOSE;
     ex->status = head->status;
     ex->answered = loop_now(ex->edge->loop);

@@ -103,7 +103,8 @@ static void open_connection(struct gw_exchange *ex)
 /* A WebSocket needs an HTTP/1.1 connection of its own. */
 static bool is_multiplexed(const struct gw_exchange *ex)
 {
-    const bool needs_h2 = ex->endpoint->speaks_h2 || (ex->grpc && ex->endpoint->accepts_grpc);
+    const bool needs_h2 = ex->endpoint->speaks_h2 || (ex->grpc && ex->endpoint->accepts_grpc) ||
+                          (ex->is_direct && ex->downstream->peer->call->is_http2);
     return (policy_of(ex)->protocol != POLICY_HTTP1 || needs_h2) && !ex->upgrade;
 }
 

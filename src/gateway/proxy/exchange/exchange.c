@@ -50,7 +50,8 @@ static struct gw_exchange *exchange_new(struct gw_downstream *downstream)
                                .since = downstream->since,
                                .grpc = downstream->grpc,
                                .ip = bytes_of_str(downstream->peer->ip),
-                               .inside = downstream->peer->inside};
+                               .inside = downstream->peer->inside,
+                               .is_direct = gw_peer_calls_directly(downstream->peer)};
     ex->progress = loop_now(edge->loop);
     downstream->exchange = ex;
     return ex;
@@ -259,7 +260,7 @@ static void route_and_enter(struct gw_exchange *ex, const struct http1_head *hea
         gw_exchange_refuse(ex, GATEWAY_REASON_OVERLOAD, NULL);
     } else {
         gw_stick_note(ex, head, data);
-        if (ex->chunked_request) {
+        if (ex->chunked_request && !ex->is_direct) {
             gw_buffer_decide(ex, head, data);
         }
         gw_exchange_enter(ex);
@@ -282,7 +283,7 @@ void gw_on_request(struct gw_downstream *downstream, const struct http1_head *he
 {
     struct gw_exchange *ex = exchange_new(downstream);
     http1_body_init(&downstream->body, head,
-                    ex->grpc ? &ex->edge->grpc_limits : &ex->edge->limits.http1);
+                    ex->grpc || ex->is_direct ? &ex->edge->grpc_limits : &ex->edge->limits.http1);
     if (head->framing == HTTP1_FRAMING_CHUNKED) {
         http1_body_keep_trailers(&downstream->body);
     }

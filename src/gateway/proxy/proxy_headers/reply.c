@@ -109,7 +109,9 @@ void gw_answer_build(struct gw_exchange *ex, struct gw_flow *flow, const struct 
     struct http1_field_set drop;
     put_status(&pen, head->status, http1_span_bytes(head->phrase, data));
     http1_hop_fields(head, data, &drop);
-    http1_field_set_add_name(&drop, head, HTTP1_HEADER_X_REQUEST_ID);
+    if (!ex->is_direct) {
+        http1_field_set_add_name(&drop, head, HTTP1_HEADER_X_REQUEST_ID);
+    }
     /* What this gateway has done, nobody else can say: not even another one behind it. */
     http1_field_set_add_name(&drop, head, HTTP1_HEADER_X_FLOTILLA_REASON);
     http1_field_set_add_name(&drop, head, HTTP1_HEADER_X_BREAKER);
@@ -123,7 +125,7 @@ void gw_answer_build(struct gw_exchange *ex, struct gw_flow *flow, const struct 
         !pen_is_changed(changes, BYTES_LITERAL("Date"))) {
         pen_line(&pen, BYTES_LITERAL("Date: "), gw_edge_date(ex->edge));
     }
-    if (!pen_is_changed(changes, BYTES_LITERAL("X-Request-Id"))) {
+    if (!ex->is_direct && !pen_is_changed(changes, BYTES_LITERAL("X-Request-Id"))) {
         pen_line(&pen, BYTES_LITERAL("X-Request-Id: "), ex->request_id);
     }
     /* RFC 9110 section 7.6.3: a proxy says so in answers, too. */

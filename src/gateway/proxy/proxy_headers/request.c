@@ -59,6 +59,10 @@ static void request_drops(const struct gw_exchange *ex, const struct http1_head 
     };
 
     http1_hop_fields(head, data, drop);
+    if (ex->is_direct) {
+        http1_field_set_add_name(drop, head, HTTP1_HEADER_HOST);
+        return;
+    }
     gw_forwarded_drop(ex, head, drop);
     gw_identity_drop(ex, head, data, drop);
     if (ex->match.rule != NULL && ex->edge->has_guards) {
@@ -92,7 +96,7 @@ enum http1_reason gw_request_path(struct gw_exchange *ex, const struct http1_hea
     }
     struct bytes path = http1_span_bytes(head->path, data);
     enum http1_reason reason = HTTP1_REASON_NONE;
-    if (!http1_path_is_normal(path)) {
+    if ((!ex->is_direct || path.len == 0) && !http1_path_is_normal(path)) {
         struct gateway_edge *edge = ex->edge;
         size_t len = 0;
         /* What is escaped becomes longer: the first line stays within its limit. */
@@ -215,7 +219,7 @@ enum err gw_request_build(struct gw_exchange *ex, const struct http1_head *head,
     struct http1_field_set drop;
     put_start_line(ex, &pen, head, data);
     request_drops(ex, head, data, &drop);
-    if (ex->trace_is_ours) {
+    if (ex->trace_is_ours && !ex->is_direct) {
         http1_field_set_add_name(&drop, head, HTTP1_HEADER_TRACESTATE);
     }
     pen_drop_changed(changes, head, data, &drop);
@@ -227,9 +231,11 @@ enum err gw_request_build(struct gw_exchange *ex, const struct http1_head *head,
         http1_field_set_add_name(&drop, head, HTTP1_HEADER_MAX_FORWARDS);
     }
     pen_fields(&pen, head, data, &drop);
-    gw_forwarded_put(ex, &pen, head, data, changes);
-    put_own(ex, &pen, head, changes);
-    gw_identity_put(ex, &pen, changes);
+    if (!ex->is_direct) {
+        gw_forwarded_put(ex, &pen, head, data, changes);
+        put_own(ex, &pen, head, changes);
+        gw_identity_put(ex, &pen, changes);
+    }
     put_framing(ex, &pen, head, data);
     pen_changes(&pen, changes);
     pen_put(&pen, HTTP1_CRLF);

@@ -19,6 +19,17 @@ struct gw_identity;
 struct gw_partial;
 struct tls;
 
+/* What the router has said about a connection from one service to another (ADR 0175). */
+struct gw_call {
+    /* The caller has used the service's name or port, and expects the service itself. Its requests
+     * therefore pass unchanged and without timeouts. False for $NAME_URL. */
+    bool is_direct;
+    bool is_http2;
+    struct bytes service;
+    struct bytes caller;
+    uint8_t names[];
+};
+
 /* Properties of the peer of a client connection, shared by all requests on that connection. */
 struct gw_peer {
     bool busy;                /* the connection exceeds `clients_max` */
@@ -31,8 +42,14 @@ struct gw_peer {
     bool identified;          /* `certificate` has been looked up */
     struct gw_identity *certificate; /* the verified client certificate, or NULL */
     const struct tls *session;       /* set together with `identified` */
+    struct gw_call *call;            /* NULL if a listener has accepted the connection */
     char ip[NET_IP_TEXT_MAX];
 };
+
+static inline bool gw_peer_calls_directly(const struct gw_peer *peer)
+{
+    return peer->call != NULL && peer->call->is_direct;
+}
 
 /* The operations that an exchange needs from the client's protocol (HTTP/1 or HTTP/2). */
 struct gw_client_protocol_ops {

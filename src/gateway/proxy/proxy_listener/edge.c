@@ -84,7 +84,8 @@ struct gateway_edge *gateway_edge_new(const struct gateway_edge_cfg *cfg)
     list_init(&edge->telling);
     list_init(&edge->hearing);
     list_init(&edge->counting);
-    size_t clients = (size_t)edge->limits.clients_max + GW_OVER_CLIENTS;
+    /* The clients of listeners and the calls between services each have that limit. */
+    size_t clients = 2 * ((size_t)edge->limits.clients_max + GW_OVER_CLIENTS);
     pool_init(&edge->client_pool, sizeof(struct gw_client), clients, POOL_CACHED_MAX);
     pool_init(&edge->exchange_pool, sizeof(struct gw_exchange), 2 * clients, POOL_CACHED_MAX);
     pool_init(&edge->upstream_pool, sizeof(struct gw_upstream), edge->limits.upstreams_all_max,
@@ -247,9 +248,19 @@ static void edge_on_secure_closed(struct tcp_listener *listener)
 static void drain_over(struct loop_timer *timer)
 {
     struct gateway_edge *edge = CONTAINER_OF(timer, struct gateway_edge, drain);
-    LIST_FOREACH_SAFE (link, after, &edge->clients) {
-        gw_client_stop(CONTAINER_OF(link, struct gw_client, link));
+    edge->patient = false;
+    LIST_FOREACH_ENTRY_SAFE (struct gw_client, client, &edge->clients, link) {
+        if (edge->awaits_calls && client->peer.call != NULL) {
+            gw_client_close_idle(client);
+        } else {
+            gw_client_stop(client);
+        }
     }
+}
+
+void gateway_edge_await_calls(struct gateway_edge *edge)
+{
+    edge->awaits_calls = true;
 }
 
 static void begin_stop(struct gateway_edge *edge, clk_ns patience, void (*on_stopped)(void *self),

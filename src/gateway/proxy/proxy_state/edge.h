@@ -25,6 +25,7 @@
 struct gateway_edge;
 struct gateway_log;
 struct gateway_series;
+struct handover;
 struct metrics_set;
 struct tls_context;
 struct traffic_table;
@@ -112,6 +113,8 @@ ERR_CHECKED enum err gateway_edge_listen_public(struct gateway_edge *edge,
 ERR_CHECKED enum err gateway_edge_listen_tls(struct gateway_edge *edge, const struct net_addr *addr,
                                              struct tls_context *tls, bool reuse_port,
                                              struct err_note *note);
+/* Takes over a connection from one service to another, which the router has accepted. */
+void gateway_edge_accept_call(struct gateway_edge *edge, const struct handover *handover);
 /* Returns the address to which the plain listener is bound. */
 struct net_addr gateway_edge_addr(const struct gateway_edge *edge);
 
@@ -124,6 +127,9 @@ void gateway_edge_stop(struct gateway_edge *edge, void (*on_stopped)(void *self)
  * remaining connections are closed. */
 void gateway_edge_retire(struct gateway_edge *edge, clk_ns patience, void (*on_stopped)(void *self),
                          void *self);
+/* Exempts the calls between services that are in progress from `patience`. Call it before
+ * gateway_edge_retire. */
+void gateway_edge_await_calls(struct gateway_edge *edge);
 
 /* --- tables --- */
 

@@ -207,6 +207,7 @@ struct gw_exchange {
     bool http10;
     bool ip_unknown; /* `ip` may be a proxy's address, so it must not decide on access */
     bool inside;     /* the client may address services by name */
+    bool is_direct;  /* see struct gw_call */
     bool by_tls;     /* the client used HTTPS */
     bool proxied;    /* the client uses the gateway as a forward proxy: it sent an absolute URL */
     bool head_only;  /* the method is HEAD */

@@ -105,6 +105,7 @@ struct gateway_edge {
     struct list idle;
     struct list multiplexes; /* HTTP/2 connections to instances */
     size_t client_count;
+    size_t call_count; /* the clients that are calls between services; they have their own limit */
     size_t stream_count; /* open HTTP/2 streams */
     size_t upstream_count;
     size_t idle_count;
@@ -116,7 +117,7 @@ struct gateway_edge {
     struct pool h2_blocks[4]; /* memory for HTTP/2 sessions, by size; see proxy_io/h2.c */
     /* kept with its buffers for the next request, or NULL */
     struct gw_http2_request_head *h2_spare_head;
-    /* `limits.http1` for gRPC calls, whose metadata keys may contain underscores */
+    /* `limits.http1` for gRPC calls and direct calls, whose header names may contain underscores */
     struct http1_limits grpc_limits;
     size_t outs;
     size_t outs_peak;
@@ -146,8 +147,9 @@ struct gateway_edge {
     bool secure_open;
     bool is_public; /* see gateway_edge_cfg */
     bool stopping;
-    bool learning; /* the tables are still incomplete after startup */
-    bool patient;  /* stopping, but idle clients may stay for a while */
+    bool learning;     /* the tables are still incomplete after startup */
+    bool patient;      /* stopping, but idle clients may stay for a while */
+    bool awaits_calls; /* stopping, but calls between services may take as long as they need */
     uint8_t date[HTTP1_DATE_LEN];
     uint64_t date_s;
     struct gateway_voice voice; /* broadcasts to other edge threads; disabled if `say` is NULL */

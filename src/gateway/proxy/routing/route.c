@@ -401,9 +401,32 @@ static void follow_claimed_proto(const struct gw_exchange *ex, struct gw_asked *
     }
 }
 
+/* Nothing in the request can lead a call to another service than that of its connection. */
+static bool route_call(struct gw_exchange *ex, const struct gw_call *call)
+{
+    struct gw_service *service = find_service(ex->edge, call->service);
+    ex->table = ex->edge->table;
+    ex->table->refs++;
+    if (service == NULL) {
+        note_name(ex, call->service);
+        gw_exchange_refuse(ex, GATEWAY_REASON_NO_SERVICE, NULL);
+        return false;
+    }
+    ex->caller = gw_caller_number(service, call->caller);
+    gw_route_to(ex, service, service->traffic);
+    if (call->is_direct) {
+        ex->timeout = ex->try_timeout = ex->idle_timeout = CLK_NEVER;
+        ex->tunnel_timeout = ex->body_timeout = CLK_NEVER;
+    }
+    return true;
+}
+
 bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data)
 {
     const struct gw_peer *peer = ex->downstream->peer;
+    if (peer->call != NULL) {
+        return route_call(ex, peer->call);
+    }
     struct gw_asked asked = {.head = head,
                              .data = data,
                              .path = ex->path,

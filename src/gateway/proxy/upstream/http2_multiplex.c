@@ -269,6 +269,7 @@ static void on_connect(struct conn *net, enum err err)
         return;
     }
     loop_timer_after(mux->edge->loop, &mux->timer, SETTINGS_TIMEOUT, on_connection_timer);
+    gw_upstream_detect_dead_peer(net, mux->endpoint);
     conn_recv_start(net, on_recv);
     gw_multiplex_schedule_io(mux);
 }

@@ -92,6 +92,13 @@ void gw_upstream_on_sent(struct tcp_send_req *req, enum err err)
     gw_out_sent(out);
 }
 
+void gw_upstream_detect_dead_peer(const struct conn *net, const struct gw_endpoint *endpoint)
+{
+    if (endpoint->release != 0) {
+        net_set_keepalive(net->tcp.fd, GW_KEEPALIVE_S);
+    }
+}
+
 static void upstream_on_connect(struct conn *net, enum err err)
 {
     struct gw_upstream *upstream = CONTAINER_OF(net, struct gw_upstream, net);
@@ -100,6 +107,7 @@ static void upstream_on_connect(struct conn *net, enum err err)
         return; /* the request was broken off meanwhile; it is being closed */
     }
     if (err == ERR_OK) {
+        gw_upstream_detect_dead_peer(net, upstream->endpoint);
         conn_recv_start(net, upstream_on_recv);
     }
     gw_on_connected(ex, err);

@@ -72,4 +72,12 @@ static inline struct conn *gw_upstream_conn(struct gw_upstream *upstream)
     return upstream->is_stream ? NULL : &upstream->net;
 }
 
+enum {
+    GW_KEEPALIVE_S = 60
+};
+
+/* Turns on TCP keep-alive for a new connection to a deployed instance, because a direct call has no
+ * timeout that would end it if the instance's machine were lost. */
+void gw_upstream_detect_dead_peer(const struct conn *net, const struct gw_endpoint *endpoint);
+
 #endif

@@ -26,7 +26,10 @@ struct gateway {
     uint32_t count;
     _Atomic uint32_t running; /* proxies that have not stopped, and what is held */
     clk_ns patience;          /* with idle clients at the end; 0: none */
+    bool awaits_calls;
     clk_ns await_until;
+    struct handover_sockets edge_sockets;
+    struct handover_sockets router_sockets;
     sem_t answers;
     void (*on_stopped)(void *self);
     void *on_stopped_self;
@@ -115,6 +118,7 @@ static void listen_edge(void *self)
     }
     if (mount->err == ERR_OK) {
         gateway_edge_listen_tcp(mount->proxy, &gateway->ports);
+        gateway_calls_start(mount, gateway->edge_sockets.fds[node_edge_number(mount->edge)]);
     }
     (void)sem_post(&gateway->answers);
 }
@@ -183,7 +187,11 @@ static void stop_edge(void *self)
 {
     struct gateway_mount *mount = self;
     const struct gateway *gateway = mount->gateway;
+    gateway_calls_stop(mount);
     leave_node(mount);
+    if (gateway->awaits_calls) {
+        gateway_edge_await_calls(mount->proxy);
+    }
     if (gateway->patience > 0) {
         gateway_edge_retire(mount->proxy, gateway->patience, edge_stopped, mount);
     } else {
@@ -288,6 +296,10 @@ enum err gateway_start(struct node *node, const struct gateway_cfg *cfg,
     int rc = sem_init(&gateway->answers, 0, 0);
     CHECK(rc == 0);
     enum err err = cfg->addr.len > 0 ? net_settle(&gateway->cfg.addr, note) : ERR_OK;
+    if (err == ERR_OK) {
+        err = gateway_calls_create_sockets(gateway->count, &gateway->edge_sockets,
+                                           &gateway->router_sockets, note);
+    }
     if (err != ERR_OK) {
         gateway_free(gateway);
         return err_note_wrap(note, err, "gateway");
@@ -310,6 +322,11 @@ enum err gateway_start(struct node *node, const struct gateway_cfg *cfg,
 struct net_addr gateway_addr(const struct gateway *gateway)
 {
     return gateway->cfg.addr;
+}
+
+struct handover_sockets gateway_call_sockets(const struct gateway *gateway)
+{
+    return gateway->router_sockets;
 }
 
 void gateway_mount_web(struct gateway *gateway, struct web *web)
@@ -360,11 +377,12 @@ void gateway_let_go(struct gateway *gateway)
     wait_for(gateway, gateway->count + 1);
 }
 
-void gateway_retire(struct gateway *gateway, clk_ns patience, void (*on_stopped)(void *self),
-                    void *self)
+void gateway_retire(struct gateway *gateway, clk_ns patience, bool awaits_calls,
+                    void (*on_stopped)(void *self), void *self)
 {
     CHECK(patience > 0);
     gateway->patience = patience;
+    gateway->awaits_calls = awaits_calls;
     gateway_stop(gateway, on_stopped, self);
 }
 
@@ -376,6 +394,8 @@ void gateway_free(struct gateway *gateway)
     for (uint32_t i = 0; i < gateway->count; i++) {
         gateway_edge_free(gateway->mounts[i].proxy);
     }
+    handover_close_fds(&gateway->edge_sockets);
+    handover_close_fds(&gateway->router_sockets);
     gateway_certificates_keep(&gateway->traffic.certificates, NULL);
     gateway_series_free(gateway->series);
     gateway_log_free(gateway->log);

@@ -11,6 +11,7 @@
 #include "certificate_orders/certificate_orders.h"
 #include "deployment_source/deployment_source.h"
 #include "deployment_source/secret_source.h"
+#include "handover/handover.h"
 #include "proxy_state/edge.h"
 #include "proxy_state/ports.h"
 
@@ -47,6 +48,10 @@ struct gateway_cfg {
     struct bytes naming_path;
 };
 
+/* Returns the sockets through which the router hands over calls between services. They stay open
+ * until gateway_free. */
+struct handover_sockets gateway_call_sockets(const struct gateway *gateway);
+
 /* Starts listening on every edge thread and registers the gateway's metrics; call it before the
  * metrics are first printed. It blocks until the edge threads have responded, so do not call it on
  * an edge thread. On failure everything is released, `note` gives the address and the cause, and
@@ -72,9 +77,9 @@ void gateway_stop(struct gateway *gateway, void (*on_stopped)(void *self), void 
 void gateway_let_go(struct gateway *gateway);
 /* Stops the gateway after another process has taken over its address; use it instead of
  * gateway_stop. No client finds its connection unexpectedly closed until the grace period
- * `patience` (> 0) has passed. See gateway_edge_retire. */
-void gateway_retire(struct gateway *gateway, clk_ns patience, void (*on_stopped)(void *self),
-                    void *self);
+ * `patience` (> 0) has passed. See gateway_edge_retire and gateway_edge_await_calls. */
+void gateway_retire(struct gateway *gateway, clk_ns patience, bool awaits_calls,
+                    void (*on_stopped)(void *self), void *self);
 /* Frees the gateway. Call it after `on_stopped` has run and the node's metrics have been printed
  * for the last time. Accepts NULL. */
 void gateway_free(struct gateway *gateway);

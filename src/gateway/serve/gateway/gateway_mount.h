@@ -40,7 +40,19 @@ struct gateway_mount {
     clk_ns heard;
     struct loop_timer await; /* timer used by gateway_await_held */
     struct deployment_follower deployments;
+    /* State for receiving calls between services; see gateway_calls.c. */
+    struct loop_watch call_watch;
+    int call_socket;
+    bool takes_calls;
 };
+
+/* Creates `count` socket pairs. The caller closes them, also after a failure. */
+ERR_CHECKED enum err gateway_calls_create_sockets(uint32_t count,
+                                                  struct handover_sockets *ret_edges,
+                                                  struct handover_sockets *ret_router,
+                                                  struct err_note *note);
+void gateway_calls_start(struct gateway_mount *mount, int socket);
+void gateway_calls_stop(struct gateway_mount *mount);
 
 /* Loads the service tables and keeps them current from now on. Call it on the edge thread. Returns
  * ERR_FULL if there are too many watches; gateway_tables_leave must be called even then. */

@@ -72,15 +72,17 @@ static enum err fail_unless_heartbeat(void *context, const struct registry_check
     return ERR_OK;
 }
 
-/* Finds out whether the instance is a deployed container that is critical only because its node is
- * silent. Such a container keeps running if merely the server is stopped (ADR 0133). */
+/* Finds out whether the instance is deployed, and is critical only because its node is silent. A
+ * container, or a process that has declared HTTP, must stay reachable if merely the server is
+ * stopped (ADR 0133). */
 static enum err find_unmonitored(struct table_txn *txn, const struct registry_instance *instance,
                                  bool *ret_is_unmonitored)
 {
     bool is_silent = false;
     enum err err = ERR_OK;
     if (instance->origin == REGISTRY_ORIGIN_FLEET &&
-        instance_meta_get(instance, DEPLOYMENT_META_PORTS).len > 0) {
+        (instance_meta_get(instance, DEPLOYMENT_META_PORTS).len > 0 ||
+         instance_meta_get(instance, DEPLOYMENT_META_PROTOCOL).len > 0)) {
         err = registry_instance_checks(txn, instance, fail_unless_heartbeat, &is_silent);
     }
     *ret_is_unmonitored = err == ERR_OK && is_silent;

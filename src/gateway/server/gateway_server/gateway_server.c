@@ -178,8 +178,8 @@ static void stop_gateway(void *state)
 {
     struct gateway_server *self = state;
     if (self->patience > 0) {
-        gateway_retire(self->gateway, self->patience, cluster_server_wake_main_thread,
-                       self->cluster);
+        gateway_retire(self->gateway, self->patience, self->awaits_calls,
+                       cluster_server_wake_main_thread, self->cluster);
     } else {
         gateway_stop(self->gateway, cluster_server_wake_main_thread, self->cluster);
     }

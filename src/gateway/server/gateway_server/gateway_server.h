@@ -39,6 +39,7 @@ struct gateway_server {
     struct gateway *gateway;
     char naming_path[24]; /* "/.KEY/", the path prefix for addressing services by name */
     clk_ns patience;      /* how long to wait for clients when stopping; 0 for no wait */
+    bool awaits_calls;    /* calls between services may outlast `patience` */
 };
 
 extern const struct subsystem GATEWAY_SUBSYSTEM;

@@ -5,6 +5,7 @@
  *   timer --> fetching --> waiting --> converting (worker thread) --> storing --> end
  *                             ^----------------------------------------+ */
 #include "http/http_client.h"
+#include "http1/http1_trace.h"
 #include "metrics_export/metrics_export.h"
 #include "node/node_ext.h"
 #include "promtext/promtext.h"
@@ -51,7 +52,7 @@ struct scrape_run {
     clk_ns deadline;
     uint32_t redirects;
     char url[URL_FETCH_URL_MAX + 1]; /* of the current request */
-    struct http_field fields[4];
+    struct http_field fields[6];
     char timeout_text[24];
     struct url_fetch_overrides overrides;
     struct url_fetch fetch;
@@ -395,6 +396,8 @@ static void prepare_request(struct scrape_run *run)
         {BYTES_LITERAL("User-Agent"), BYTES_LITERAL("flotilla")},
         {BYTES_LITERAL("Accept"), BYTES_LITERAL("text/plain;version=0.0.4, */*;q=0.1")},
         {BYTES_LITERAL("X-Prometheus-Scrape-Timeout-Seconds"), bytes_of_str(run->timeout_text)},
+        {BYTES_LITERAL("traceparent"), BYTES_LITERAL(HTTP1_PROBE_TRACEPARENT)},
+        {BYTES_LITERAL("b3"), BYTES_LITERAL(HTTP1_PROBE_B3)},
         {BYTES_LITERAL("Authorization"), job->authorization}};
     memcpy(run->fields, fields, sizeof(fields));
     run->overrides = (struct url_fetch_overrides){

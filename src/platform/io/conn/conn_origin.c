@@ -69,8 +69,8 @@ static enum err decode_response(const uint8_t *data, size_t len, struct conn_ori
     return ERR_OK;
 }
 
-static enum err query_socket(const struct net_addr *from, const struct net_addr *to,
-                             struct conn_origin *ret_origin)
+enum err conn_origin_of_socket(const struct net_addr *from, const struct net_addr *to,
+                               struct conn_origin *ret_origin)
 {
     struct {
         struct nlmsghdr head;
@@ -115,7 +115,7 @@ enum err conn_find_origin(const struct conn *conn, struct conn_origin *ret_origi
     if (conn_peer_addr(conn, &peer) != ERR_OK || conn_local_addr(conn, &here) != ERR_OK) {
         return ERR_CLOSED;
     }
-    const enum err err = query_socket(&peer, &here, ret_origin);
+    const enum err err = conn_origin_of_socket(&peer, &here, ret_origin);
     /* After a reset, the peer's socket is gone, and another one may have taken its port. */
     return is_connected(conn->tcp.fd) ? err : ERR_CLOSED;
 }

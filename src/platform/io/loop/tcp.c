@@ -48,6 +48,12 @@ void tcp_open(struct tcp_conn *conn, struct loop *loop, int fd)
     loop->ops->tcp_attach(conn);
 }
 
+bool tcp_charge_next_open(struct loop *loop, struct fd_share *share, int fd)
+{
+    loop->accepted_share = fd_share_take(share, fd) ? share : NULL;
+    return loop->accepted_share != NULL;
+}
+
 void tcp_open_unix(struct tcp_conn *conn, struct loop *loop, int fd)
 {
     tcp_open(conn, loop, fd);

@@ -93,6 +93,9 @@ void tcp_connect(struct tcp_conn *conn, struct loop *loop, const struct net_addr
  * fails with ERR_FULL if the quota is used up. Use this for connections made on behalf of clients;
  * other connections use the reserved descriptors. */
 void tcp_charge_next_connect(struct loop *loop, struct fd_share *share);
+/* Charges a connection that no listener has accepted to `share`. The caller must pass `fd` to
+ * tcp_open at once, or close it if the result is false. */
+bool tcp_charge_next_open(struct loop *loop, struct fd_share *share, int fd);
 
 /* Starts or resumes receiving, or replaces the callback. on_recv gets:
  *   ERR_OK with bytes      data (from 1 byte to recv_chunk_size)

@@ -90,7 +90,7 @@ bool reach_is_local_addr(const struct net_addr *addr)
     return true;
 }
 
-static bool is_private_address(const struct net_addr *addr)
+bool reach_is_private_addr(const struct net_addr *addr)
 {
     struct ip_set networks = {NULL, 0};
     struct err_note unused;
@@ -102,7 +102,7 @@ static bool is_private_address(const struct net_addr *addr)
 
 bool reach_is_not_private_to_public(const struct net_addr *former, const struct net_addr *addr)
 {
-    return former->len == 0 || !is_private_address(former) || is_private_address(addr);
+    return former->len == 0 || !reach_is_private_addr(former) || reach_is_private_addr(addr);
 }
 
 enum err reach_find(const char *host, uint16_t port, clk_ns timeout, struct reach *ret_reach,

@@ -27,6 +27,8 @@ ERR_CHECKED enum err reach_find(const char *host, uint16_t port, clk_ns timeout,
 
 /* True if `addr` is an address of this machine, or is 0.0.0.0 or ::. Does not block. */
 bool reach_is_local_addr(const struct net_addr *addr);
+/* True for a loopback address, or one in REACH_PRIVATE_NETWORKS. */
+bool reach_is_private_addr(const struct net_addr *addr);
 /* True if a node that has lost the address `former` (which may be empty) may use `addr` instead. A
  * VPN outage must not move the node from a private address to a public one. */
 bool reach_is_not_private_to_public(const struct net_addr *former, const struct net_addr *addr);

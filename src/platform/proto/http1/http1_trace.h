@@ -17,6 +17,12 @@
  * belong to requests that the gateway has counted. */
 #define HTTP1_GATEWAY_SPAN_PREFIX "f107"
 
+/* The headers with which probes and scrapes ask a service not to trace them. The span store drops
+ * this trace, for services that record it anyway. B3 is the header of Zipkin's libraries. */
+#define HTTP1_PROBE_TRACE_ID    "f107f107f107f107f107f107f107f107"
+#define HTTP1_PROBE_TRACEPARENT "00-" HTTP1_PROBE_TRACE_ID "-0000000000000001-00"
+#define HTTP1_PROBE_B3          HTTP1_PROBE_TRACE_ID "-0000000000000001-0"
+
 enum {
     HTTP1_TRACE_ID_LEN = 32, /* hexadecimal digits */
     HTTP1_TRACE_PARENT_LEN = 16,

@@ -171,6 +171,13 @@ static const struct setting_info infos[SETTING_COUNT] = {
             .min = 2000,
             .max = 86400000,
         },
+    [SETTING_ENCRYPTION] =
+        {
+            .name = SETTING_OF_NETWORK "encryption",
+            .help = "1: service traffic moves into the WireGuard tunnel once all nodes have tested "
+                    "it; 2: it has moved; 0: off.",
+            .max = 2,
+        },
     [SETTING_FLEET_REBALANCE] =
         {
             .name = "fleet.rebalance",

@@ -25,6 +25,8 @@ enum {
 
 /* Settings with this prefix describe the cluster rather than its data, so a restore keeps them. */
 #define SETTING_OF_CLUSTER "groups."
+/* The same holds for this prefix, whose settings need feature level 5. */
+#define SETTING_OF_NETWORK "network."
 
 enum setting_id {
     SETTING_TOMBSTONES_MAX,    /* number of tombstones above which a batch is reaped */
@@ -53,6 +55,7 @@ enum setting_id {
     /* the instances of a node that is unreachable for this long are rescheduled */
     SETTING_FLEET_LOST_MS,
     SETTING_FLEET_REBALANCE, /* 1 moves instances between nodes to even out their distribution */
+    SETTING_ENCRYPTION,      /* enum perimeter_encryption */
     SETTING_COUNT
 };
 

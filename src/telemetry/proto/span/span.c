@@ -1,6 +1,7 @@
 /* Validates spans and writes them to batches. See span.h. */
 #include "span/span.h"
 
+#include "http1/http1_trace.h"
 #include "text/text.h"
 
 static const char *const KIND_NAMES[SPAN_KINDS] = {"",       "internal", "server",
@@ -127,6 +128,9 @@ void span_write(struct batch_writer *writer, const struct span *span)
                                {SPAN_ID, span_id_text(span->id, ids[1])},
                                {SPAN_STATUS, bytes_of_str(STATUS_NAMES[span->status])},
                                {SPAN_TRACE_ID, span_id_text(span->trace_id, ids[2])}};
+    if (bytes_eq_str(metadata[COUNT_OF(metadata) - 1].value, HTTP1_PROBE_TRACE_ID)) {
+        return;
+    }
     batch_add_line(writer, (int64_t)span->start_us * 1000, span->text, metadata,
                    COUNT_OF(metadata));
 }

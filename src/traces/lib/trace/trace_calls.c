@@ -16,6 +16,7 @@
 enum {
     FLAG_SERVER = 1,
     FLAG_FAILED = 2,
+    FLAG_CLIENT = 4,
     SERVICE_NAME_MAX = 256, /* longer names are cut */
     WRITTEN_BYTES_MAX = BATCH_BYTES_MAX / 2
 };
@@ -26,6 +27,8 @@ struct remembered_span {
     char *uninstrumented_server;
     char *counted_client; /* the client of the call that was counted for this span */
     bool is_counted_as_inferred;
+    bool is_counted_as_failed;
+    bool is_client;
     bool has_failed;
     uint8_t bucket;
     int64_t start;
@@ -106,6 +109,7 @@ void trace_calls_summarize(struct trace_call_table *table, struct bytes service,
     write_u8(to,
              (uint8_t)(TRACE_CALLS_BUCKETS_PER_DOUBLING * log2((double)max_u64(duration_us, 1))));
     write_u8(to, (uint8_t)((bytes_eq_str(kind, "server") ? FLAG_SERVER : 0) |
+                           (bytes_eq_str(kind, "client") ? FLAG_CLIENT : 0) |
                            (has_failed ? FLAG_FAILED : 0)));
     write_blob(to, text_truncate(service, SERVICE_NAME_MAX));
     write_blob(to, text_truncate(server, SERVICE_NAME_MAX));
@@ -240,38 +244,56 @@ static void forget_entry(struct trace_call_table *table, struct span_id_entry *e
     mem_free(entry);
 }
 
-/* Returns the service of the span's parent, as trace_build_span_trees would find it, or NULL. */
-static const char *parent_service(const struct trace_call_table *table,
-                                  const struct span_id_entry *entry,
-                                  const struct remembered_span *span)
+/* Returns the span's parent, as trace_build_span_trees would find it, or NULL. */
+static const struct remembered_span *find_parent(const struct trace_call_table *table,
+                                                 const struct span_id_entry *entry,
+                                                 const struct remembered_span *span)
 {
     if (span == &entry->server && entry->other.service != NULL) {
-        return entry->other.service;
+        return &entry->other;
     }
     const struct span_id_entry *parent =
         span->parent_key != 0 ? find_entry(table, span->parent_key) : NULL;
     if (parent == NULL) {
         return NULL;
     }
-    return parent->server.service != NULL ? parent->server.service : parent->other.service;
+    return parent->server.service != NULL  ? &parent->server
+           : parent->other.service != NULL ? &parent->other
+                                           : NULL;
 }
 
+static void add_counted_call(struct trace_call_table *table, const struct remembered_span *span,
+                             int64_t calls)
+{
+    struct remembered_span call = *span;
+    call.has_failed = span->is_counted_as_failed;
+    add_count(table, &call, span->counted_client, false, calls);
+}
+
+/* A call has failed if either side says so. A parent that is not a client span describes more than
+ * this call, so its status does not count. */
 static void recount_call_of_span(struct trace_call_table *table, const struct span_id_entry *entry,
                                  struct remembered_span *span)
 {
-    const char *client = span->service != NULL ? parent_service(table, entry, span) : NULL;
-    if (client == NULL ||
-        (span->counted_client != NULL && strcmp(client, span->counted_client) == 0)) {
+    const struct remembered_span *parent =
+        span->service != NULL ? find_parent(table, entry, span) : NULL;
+    if (parent == NULL) {
         return;
     }
+    const bool has_failed = span->has_failed || (parent->is_client && parent->has_failed);
     if (span->counted_client != NULL) {
-        add_count(table, span, span->counted_client, false, -1);
+        if (strcmp(parent->service, span->counted_client) == 0 &&
+            has_failed == span->is_counted_as_failed) {
+            return;
+        }
+        add_counted_call(table, span, -1);
         mem_free(span->counted_client);
         span->counted_client = NULL;
     }
-    if (strcmp(client, span->service) != 0) {
-        add_count(table, span, client, false, 1);
-        span->counted_client = mem_strdup(client);
+    if (strcmp(parent->service, span->service) != 0) {
+        span->counted_client = mem_strdup(parent->service);
+        span->is_counted_as_failed = has_failed;
+        add_counted_call(table, span, 1);
     }
 }
 
@@ -309,6 +331,7 @@ static void add_summary(struct trace_call_table *table, struct reader *from, clk
     const struct bytes service = read_blob(from, SERVICE_NAME_MAX);
     const struct bytes server = read_blob(from, SERVICE_NAME_MAX);
     arrived.has_failed = (flags & FLAG_FAILED) != 0;
+    arrived.is_client = (flags & FLAG_CLIENT) != 0;
     if (!reader_ok(from)) {
         return;
     }

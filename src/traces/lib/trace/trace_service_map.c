@@ -133,12 +133,15 @@ static void collect_calls(struct trace_lookup *lookup, struct buf *calls)
         if (span->parent != NULL && !bytes_eq(span->parent->service, span->service)) {
             call.edge.client = span->parent->service;
             call.edge.server = span->service;
+            call.edge.errors = span->is_error || (span->parent->is_error &&
+                                                  bytes_eq_str(span->parent->kind, "client"));
             (void)trace_array_append(lookup, calls, &call, sizeof(call));
         }
         if (span->first_child == NULL && bytes_eq_str(span->kind, "client") &&
             !lookup->request.as_jaeger) {
             call.edge.client = span->service;
             call.edge.server = trace_uninstrumented_server(span->text, lookup->scan_buffer);
+            call.edge.errors = span->is_error;
             call.edge.is_inferred = true;
             (void)(call.edge.server.len > 0 &&
                    trace_array_append(lookup, calls, &call, sizeof(call)));

@@ -23,11 +23,13 @@ struct expected_edge {
 
 static struct buf samples;
 
-static void add_span(struct trace_call_table *table, struct test_span span, clk_ns now)
+static void add_span_with_status(struct trace_call_table *table, struct test_span span,
+                                 const char *status, clk_ns now)
 {
     struct label fields[] = {{SPAN_TRACE_ID, BYTES_LITERAL("t")},
                              {SPAN_ID, bytes_of_str(span.id)},
                              {SPAN_PARENT_ID, bytes_of_str(span.parent)},
+                             {SPAN_STATUS, bytes_of_str(status)},
                              {SPAN_KIND, bytes_of_str(span.kind)}};
     struct buf metadata;
     struct buf summary;
@@ -40,6 +42,11 @@ static void add_span(struct trace_call_table *table, struct test_span span, clk_
     trace_call_table_add(table, buf_bytes(&summary), now);
     buf_done(&metadata);
     buf_done(&summary);
+}
+
+static void add_span(struct trace_call_table *table, struct test_span span, clk_ns now)
+{
+    add_span_with_status(table, span, "", now);
 }
 
 static void write_samples(struct trace_call_table *table)
@@ -72,6 +79,28 @@ static int64_t count_calls(const struct expected_edge *edge)
         }
     }
     return (int64_t)sum;
+}
+
+static void a_call_has_failed_if_its_client_span_says_so(void **state)
+{
+    (void)state;
+    static const char *const KINDS[] = {"server", "client"}; /* of the failed parent */
+    for (size_t i = 0; i < 2 * COUNT_OF(KINDS); i++) {
+        struct trace_call_table *table = trace_call_table_new((struct hash_seed){1, 2});
+        const struct test_span callee = {"api", "2", "1", "server", "{}"};
+        buf_init(&samples, BATCH_BYTES_MAX);
+        if (i >= COUNT_OF(KINDS)) {
+            add_span(table, callee, 0);
+        }
+        add_span_with_status(table, (struct test_span){"web", "1", "", KINDS[i % 2], "{}"}, "error",
+                             0);
+        add_span(table, callee, 0);
+        write_samples(table);
+        assert_int_equal(count_calls(NULL), 1);
+        assert_int_equal(memmem(samples.data, samples.len, "true", 4) != NULL, i % 2);
+        trace_call_table_free(table);
+        buf_done(&samples);
+    }
 }
 
 static void calls_count_once_in_every_order_of_arrival(void **state)
@@ -150,6 +179,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(calls_count_once_in_every_order_of_arrival),
+        cmocka_unit_test(a_call_has_failed_if_its_client_span_says_so),
         cmocka_unit_test(spans_that_are_forgotten_early_are_counted),
         cmocka_unit_test(calls_beyond_the_unwritten_counts_are_counted_as_lost),
     };

@@ -1,0 +1,303 @@
+/* Writes the entries of the plan that concern single instances. See supervisor_network.h. */
+#include "supervisor/supervisor_network.h"
+#include "text/text.h"
+#include "text/url.h"
+
+/* ---- this node's instances ------------------------------------------------------------------- */
+
+static struct netplan_endpoint target_of_listener(const struct net_addr *listener)
+{
+    if (listener->len == 0) {
+        return (struct netplan_endpoint){0};
+    }
+    return (struct netplan_endpoint){net_addr_is_any(listener) ? NETPLAN_LOOPBACK
+                                                               : supervisor_ipv4_of(listener),
+                                     net_addr_port(listener)};
+}
+
+/* Lets the container in `slot` reach a listener on the node's loopback address. A process has slot
+ * 0 and needs no entry. */
+static void plan_container_loopback_access(struct network_plan_builder *p, uint16_t slot,
+                                           const struct net_addr *listener)
+{
+    const struct netplan_endpoint target = target_of_listener(listener);
+    const struct supervisor_deps *deps = &p->supervisor->deps;
+    const bool identifies = listener != &deps->gateway && listener != &deps->otlp;
+    if (slot != 0 && netplan_is_loopback(target.address)) {
+        const struct netplan_entry entry = {.kind = NETPLAN_FRONTEND,
+                                            .name = bytes_of_str(identifies ? "identified" : ""),
+                                            .address = NETPLAN_GATEWAY,
+                                            .port = target.port,
+                                            .slot = slot};
+        network_plan_write_entry(p, entry, target);
+    }
+}
+
+static void plan_needs(struct network_plan_builder *p, const struct supervised_instance *it,
+                       uint16_t slot)
+{
+    for (uint32_t i = 0; it->lifecycle.manifest != NULL && i < it->manifest.needs.count; i++) {
+        const struct bytes need = it->manifest.needs.at[i].name;
+        struct service_relay_port *direct = supervised_call_port(it, need, false);
+        struct service_relay_port *by_url = supervised_call_port(it, need, true);
+        if (direct != NULL) {
+            direct->is_used = true;
+        }
+        if (by_url == NULL) {
+            plan_container_loopback_access(p, slot,
+                                           supervisor_dependency_listener(p->supervisor, need));
+            continue;
+        }
+        by_url->is_used = true;
+        const struct netplan_entry entry = {.kind = NETPLAN_FRONTEND,
+                                            .address = NETPLAN_GATEWAY,
+                                            .port = by_url->port.number,
+                                            .slot = slot};
+        if (slot != 0) {
+            network_plan_write_entry(p, entry,
+                                     (struct netplan_endpoint){NETPLAN_LOOPBACK, entry.port});
+        }
+    }
+}
+
+static void plan_container(struct network_plan_builder *p, const struct supervised_instance *it)
+{
+    const uint16_t slot = it->memo.mapped[0].node_port;
+    for (uint32_t i = 0; i < it->memo.mapped_count; i++) {
+        const struct manifest_port *port = &it->memo.mapped[i];
+        const struct netplan_entry entry = {.kind = NETPLAN_HOST_PORT,
+                                            .is_udp = port->is_udp,
+                                            .address = supervisor_ipv4_of(&p->supervisor->host),
+                                            .port = port->node_port,
+                                            .slot = slot,
+                                            .name = it->id};
+        network_plan_write_entry(
+            p, entry, (struct netplan_endpoint){NETPLAN_CONTAINERS | slot, port->number});
+    }
+    p->has_containers = p->has_callers_by_name = true;
+    p->own_slots[slot / 8] |= (uint8_t)(1U << slot % 8);
+    plan_container_loopback_access(p, slot, &p->supervisor->deps.otlp);
+    if (it->lifecycle.manifest != NULL) {
+        netplan_write_project_member(&p->plan, &p->projects, &it->manifest, slot);
+    }
+    if (p->is_fifth_level) {
+        netplan_write_entry(&p->plan, &(struct netplan_entry){.kind = NETPLAN_CALLER,
+                                                              .slot = slot,
+                                                              .name = bytes_of_str(it->key.name)});
+    }
+}
+
+/* Many instances share a user or a hosts file, whose ID is the entry's address. */
+static void write_entry_once(struct network_plan_builder *p, const struct netplan_entry *entry)
+{
+    const uint32_t *written = (const void *)p->written.data;
+    for (size_t i = 0; i < p->written.len / sizeof(*written); i++) {
+        if (written[i] == entry->address) {
+            return;
+        }
+    }
+    CHECK_OK(buf_append(&p->written, bytes_of(&entry->address, sizeof(entry->address))));
+    netplan_write_entry(&p->plan, entry);
+}
+
+/* Only a service's own user shows who is calling. */
+static void plan_process(struct network_plan_builder *p, const struct supervised_instance *it)
+{
+    const struct bytes service = bytes_of_str(it->key.name);
+    const uint32_t user = it->identity.origin.uid;
+    struct netplan_entry hosts = {.kind = NETPLAN_HOSTS_FILE,
+                                  .address = supervised_hosts_file_id(it)};
+    if (!p->is_fifth_level || hosts.address == 0) {
+        return;
+    }
+    p->has_callers_by_name = true;
+    netplan_write_project_member(&p->plan, &p->projects, &it->manifest, 0);
+    hosts.port = netplan_project_number(&p->projects, it->manifest.project);
+    write_entry_once(p, &hosts);
+    if (it->manifest.user.len == 0) {
+        write_entry_once(p, &(struct netplan_entry){.kind = NETPLAN_CALLER,
+                                                    .address = netplan_is_service_user(user)
+                                                                   ? user
+                                                                   : shim_usual_user_id(service),
+                                                    .name = service});
+    }
+}
+
+void network_plan_own_instances(struct network_plan_builder *p)
+{
+    MAP_FOREACH (node, &p->supervisor->instances) {
+        const struct supervised_instance *it =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        const struct supervised_instance *primary = supervised_primary(it);
+        const struct instance_saved_state *memo = primary != NULL ? &primary->memo : &it->memo;
+        if (it->memo.mapped_count > 0) {
+            plan_container(p, it);
+        }
+        plan_needs(p, it, memo->mapped_count > 0 ? memo->mapped[0].node_port : 0);
+    }
+    MAP_FOREACH (node, &p->supervisor->instances) {
+        plan_process(p, CONTAINER_OF(node, struct supervised_instance, by_key));
+    }
+}
+
+/* ---- the instances of all nodes -------------------------------------------------------------- */
+
+struct instance_walk {
+    struct network_plan_builder *builder;
+    const struct fleet_rollout_state *deployment;
+    uint32_t loaded; /* the release that is in the builder's manifest; 0 if none is */
+};
+
+/* A running instance, as its node has reported it. */
+struct reported_instance {
+    const struct fleet_row *row;
+    struct fleet_instance_report report;
+    uint32_t address; /* of its node; 0 if unknown */
+    uint16_t slot;    /* 0 for a process */
+};
+
+static void write_host_name(struct instance_walk *walk, const struct reported_instance *instance)
+{
+    struct network_plan_builder *p = walk->builder;
+    const struct fleet_row *row = instance->row;
+    const uint16_t project = netplan_project_number(&p->projects, p->manifest.project);
+    const bool is_near = network_plan_is_this_machine(p, instance->address);
+    struct anonymous_volumes inherited = {0};
+    char text[FLEET_ID_MAX];
+    anonymous_volumes_read_host(&inherited, p->txn, row->name, row->number);
+    struct netplan_entry entry = {
+        .kind = NETPLAN_CONTAINER,
+        .address = is_near ? 0 : netplan_overlay_range((uint8_t)row->instance.node),
+        .port =
+            p->manifest.project.len > 0 && project < NETPLAN_SLOT_MIN ? NETPLAN_FOREIGN : project,
+        .slot = instance->slot,
+        .name = p->manifest.container.hostname.len > 0
+                    ? text_truncate(p->manifest.container.hostname, NETPLAN_NAME_MAX)
+                    : supervisor_default_hostname(
+                          row->name, inherited.host != 0 ? inherited.host : row->number, text)};
+    netplan_write_entry(&p->plan, &entry);
+    p->has_remote_containers |= !is_near;
+    if (project != 0) {
+        /* "shop-db-1" is also a name of the service "db", which outlasts a single instance. */
+        entry.kind = NETPLAN_PROJECT_NAME;
+        entry.address = NETPLAN_CONTAINERS | instance->slot;
+        entry.port = walk->deployment->count > 1 ? NETPLAN_RANK_DECLARED : NETPLAN_RANK_LAST;
+        entry.slot = project;
+        netplan_write_entry(&p->plan, &entry);
+    }
+}
+
+/* Of several containers with one slot, this node's own counts, or else the first. */
+static void plan_container_address(struct instance_walk *walk,
+                                   const struct reported_instance *instance)
+{
+    struct network_plan_builder *p = walk->builder;
+    struct supervisor_network *network = p->supervisor->network;
+    const uint16_t slot = instance->slot;
+    if (instance->row->instance.node != node_config(p->supervisor->controller.node)->id) {
+        const bool is_taken =
+            network_has_slot(p->own_slots, slot) || network_has_slot(network->foreign_slots, slot);
+        network->foreign_slots[slot / 8] |= (uint8_t)(1U << slot % 8);
+        if (is_taken || instance->address == 0) {
+            return;
+        }
+    }
+    if (p->has_callers_by_name && p->manifest.sidecar_of.len == 0) {
+        write_host_name(walk, instance);
+    }
+}
+
+static void plan_replaced_instance(struct network_plan_builder *p,
+                                   const struct reported_instance *instance)
+{
+    const uint64_t drain_s = min_u64(p->manifest.stop.drain / CLK_S(1), UINT16_MAX);
+    struct writer w = writer_of_cleared_buf(&p->targets);
+    struct bytes ports = instance->report.ports;
+    char host[NODE_HOST_PORT_MAX];
+    uint16_t number = 0;
+    if (instance->slot != 0) {
+        netplan_write_target(&w, (struct netplan_endpoint){NETPLAN_CONTAINERS | instance->slot, 0});
+        netplan_write_target(
+            &w,
+            (struct netplan_endpoint){
+                netplan_overlay_range((uint8_t)instance->row->instance.node) | instance->slot, 0});
+    } else if (text_parse_host_port(instance->report.address, host, sizeof(host), &number) ==
+               ERR_OK) {
+        netplan_write_target(&w, (struct netplan_endpoint){instance->address, number});
+    }
+    for (struct bytes text; text_next_item(&ports, &text);) {
+        struct manifest_port port;
+        if (manifest_parse_port(text, &port)) {
+            netplan_write_target(&w, (struct netplan_endpoint){instance->address, port.node_port});
+        }
+    }
+    netplan_write_entry(&p->plan, &(struct netplan_entry){.kind = NETPLAN_REPLACED,
+                                                          .port = (uint16_t)drain_s,
+                                                          .targets = buf_bytes(&p->targets)});
+}
+
+static enum err plan_reported_instance(void *context, const struct fleet_row *row)
+{
+    struct instance_walk *walk = context;
+    struct network_plan_builder *p = walk->builder;
+    struct fleet_row reported = {.report = {.state = FLEET_ENDED}};
+    uint64_t slot = 0;
+    TRY(err_ignore(fleet_get_row(p->txn, FLEET_REPORT, row->name, row->number, &reported),
+                   ERR_NOT_FOUND));
+    const struct bytes ports = reported.report.ports;
+    const bool is_container =
+        text_parse_u64(bytes_of(ports.data, bytes_find(ports, ':')), &slot) == ERR_OK &&
+        slot >= NETPLAN_SLOT_MIN && slot <= UINT16_MAX;
+    const bool is_replaced = row->instance.role == FLEET_SERVER &&
+                             row->instance.desired == FLEET_HIDDEN &&
+                             row->instance.release != walk->deployment->candidate;
+    if (fleet_state_is_final(reported.report.state) || !(is_container || is_replaced)) {
+        return ERR_OK;
+    }
+    if (walk->loaded != row->instance.release) {
+        walk->loaded = network_plan_load_release(p, row->name, row->instance.release)
+                           ? row->instance.release
+                           : 0;
+    }
+    const bool is_own = row->instance.node == node_config(p->supervisor->controller.node)->id;
+    const struct bytes host = is_own ? bytes_of_str(p->supervisor->advertised_host)
+                                     : text_host_of(reported.report.address);
+    const struct reported_instance instance = {
+        .row = row,
+        .report = reported.report,
+        .address = host.len > 0 ? supervisor_resolve_ipv4(p->supervisor, host)
+                                : p->overlay_links[(uint8_t)row->instance.node].address,
+        .slot = is_container ? (uint16_t)slot : 0};
+    if (walk->loaded != 0 && is_container) {
+        plan_container_address(walk, &instance);
+    }
+    if (walk->loaded != 0 && is_replaced) {
+        plan_replaced_instance(p, &instance);
+    }
+    return ERR_OK;
+}
+
+enum err network_plan_instances_of(struct network_plan_builder *p,
+                                   const struct fleet_row *deployment)
+{
+    struct instance_walk walk = {.builder = p, .deployment = &deployment->deployment};
+    return fleet_each_row(p->txn, FLEET_INSTANCE, deployment->name, plan_reported_instance, &walk);
+}
+
+enum err supervisor_list_address_conflicts(struct problem_source *source,
+                                           struct problem_list *found)
+{
+    const struct supervisor_network *network =
+        CONTAINER_OF(source, struct supervisor_network, problem_source);
+    MAP_FOREACH (node, &network->supervisor->instances) {
+        const struct supervised_instance *it =
+            CONTAINER_OF(node, struct supervised_instance, by_key);
+        if (it->memo.mapped_count > 0 && it->manifest.sidecar_of.len == 0 &&
+            network_has_slot(network->foreign_slots, it->memo.mapped[0].node_port)) {
+            problem_add(found, &(struct problem){.code = PROBLEM_ADDRESS_CONFLICT,
+                                                 .subject = bytes_of_str(it->key.name),
+                                                 .part = it->id});
+        }
+    }
+    return ERR_OK;
+}

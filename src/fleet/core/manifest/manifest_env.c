@@ -1,0 +1,109 @@
+/* Finds the references within a value of `env`. See manifest_env.h. */
+#include "manifest/manifest_env.h"
+
+#include "manifest/manifest_project.h"
+#include "text/text.h"
+
+enum {
+    REFERENCE_MAX = 512 /* more than the name of any variable or secret */
+};
+
+/* True if `name` is `service` in upper case, with "_" for punctuation, and then a suffix. */
+static bool is_variable_of_service(struct bytes service, struct bytes name)
+{
+    const struct bytes suffix = bytes_from(name, min_u64(service.len, name.len));
+    bool is_match = bytes_eq_str(suffix, "_HOST") || bytes_eq_str(suffix, "_PORT") ||
+                    bytes_eq_str(suffix, "_URL");
+    for (size_t i = 0; is_match && i < service.len; i++) {
+        const uint8_t c = service.data[i];
+        const bool stays = (c >= 'A' && c <= 'Z') || text_is_digit(c);
+        is_match = name.data[i] == (c >= 'a' && c <= 'z' ? c - 'a' + 'A' : stays ? c : '_');
+    }
+    return is_match;
+}
+
+static bool is_variable_of_listener(struct bytes name)
+{
+    static const char *const NAMES[] = {"QUEUE_URL",     "NATS_URL",    "EUREKA_URL",
+                                        "EUREKA_ADDR",   "CONSUL_ADDR", "CONSUL_HTTP_ADDR",
+                                        "ZOOKEEPER_ADDR"};
+    for (size_t i = 0; i < COUNT_OF(NAMES); i++) {
+        if (bytes_eq_str(name, NAMES[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool manifest_env_is_from_needs(const struct manifest *manifest, struct bytes name)
+{
+    for (uint32_t i = 0; i < manifest->needs.count; i++) {
+        const struct bytes need = manifest->needs.at[i].name;
+        if (bytes_find(need, ':') < need.len
+                ? is_variable_of_listener(name)
+                : is_variable_of_service(need, name) ||
+                      is_variable_of_service(manifest_strip_project(manifest->project, need),
+                                             name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns the reference with which `text` begins, or a part of the kind MANIFEST_ENV_LITERAL. */
+static struct manifest_env_part parse_reference(const struct manifest *manifest, struct bytes text)
+{
+    struct manifest_env_part part = {.kind = MANIFEST_ENV_LITERAL};
+    text.len = min_u64(text.len, REFERENCE_MAX);
+    if (!bytes_has_prefix(text, BYTES_LITERAL("${")) || bytes_find(text, '}') == text.len) {
+        return part;
+    }
+    part.text = bytes_from(bytes_of(text.data, bytes_find(text, '}')), 2);
+    if (bytes_has_prefix(part.text, MANIFEST_SECRET)) {
+        part.kind = MANIFEST_ENV_SECRET;
+    } else if (manifest_env_is_from_needs(manifest, part.text)) {
+        part.kind = MANIFEST_ENV_VARIABLE;
+    }
+    return part;
+}
+
+bool manifest_env_next_part(const struct manifest *manifest, struct bytes *rest,
+                            struct manifest_env_part *ret_part)
+{
+    if (rest->len == 0) {
+        return false;
+    }
+    const size_t escape = bytes_has_prefix(*rest, BYTES_LITERAL("$$")) ? 1 : 0;
+    struct manifest_env_part part = parse_reference(manifest, bytes_from(*rest, escape));
+    size_t len = escape + part.text.len + strlen("${}");
+    if (part.kind == MANIFEST_ENV_LITERAL) {
+        len = 1 + bytes_find(bytes_from(*rest, 1), '$');
+        part.text = bytes_of(rest->data, len);
+    } else if (escape > 0) {
+        part = (struct manifest_env_part){MANIFEST_ENV_ESCAPED, bytes_of(rest->data + 1, len - 1)};
+    }
+    *rest = bytes_from(*rest, len);
+    *ret_part = part;
+    return true;
+}
+
+bool manifest_env_value_has(const struct manifest *manifest, struct bytes value,
+                            enum manifest_env_kind kind)
+{
+    for (struct manifest_env_part part; manifest_env_next_part(manifest, &value, &part);) {
+        if (part.kind >= kind) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool manifest_env_has(const struct manifest *manifest, enum manifest_env_kind kind)
+{
+    for (uint32_t i = 0; i < manifest->env.count; i++) {
+        if (manifest_env_value_has(manifest, manifest->env.at[i].text, kind)) {
+            return true;
+        }
+    }
+    return false;
+}

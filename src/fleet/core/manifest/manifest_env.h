@@ -1,0 +1,35 @@
+/* Finds the references within a value of `env`: ${NAME} for a variable that an entry of `needs`
+ * sets, and ${secret:PATH}. A second "$" before a reference makes it literal. All other text is
+ * literal as it stands, because applications expand their own placeholders (ADR 0175).
+ *
+ * These functions ignore `expand_env`. The values of a release without that flag are literal. */
+#ifndef MANIFEST_MANIFEST_ENV_H
+#define MANIFEST_MANIFEST_ENV_H
+
+#include "manifest/manifest.h"
+
+enum manifest_env_kind {
+    MANIFEST_ENV_LITERAL,
+    MANIFEST_ENV_ESCAPED, /* a reference that is passed literally */
+    MANIFEST_ENV_VARIABLE,
+    MANIFEST_ENV_SECRET
+};
+
+struct manifest_env_part {
+    enum manifest_env_kind kind;
+    /* A slice of the value: the text to pass, the variable's name, or "secret:PATH". */
+    struct bytes text;
+};
+
+/* Removes the first part from `*rest`. Returns false if `*rest` is empty. */
+bool manifest_env_next_part(const struct manifest *manifest, struct bytes *rest,
+                            struct manifest_env_part *ret_part);
+/* True if the value has a part of `kind`, or of a later kind of the enum. */
+bool manifest_env_value_has(const struct manifest *manifest, struct bytes value,
+                            enum manifest_env_kind kind);
+/* Likewise, for any value of `env`. */
+bool manifest_env_has(const struct manifest *manifest, enum manifest_env_kind kind);
+/* True if `needs` may set the variable `name`. */
+bool manifest_env_is_from_needs(const struct manifest *manifest, struct bytes name);
+
+#endif

@@ -1,3 +1,0 @@
-io_sources += files('client_address.c', 'forwarding.c', 'host_filter.c', 'host_tool.c', 'netlink.c',
-  'overlay.c', 'router.c', 'router_dns.c', 'router_firewall.c', 'router_relay.c', 'router_reset.c',
-  'router_upgrade.c', 'veth.c')

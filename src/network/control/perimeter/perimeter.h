@@ -1,0 +1,80 @@
+/* Decides what protects the traffic of a node's services from the outside: the firewall, and the
+ * tunnel to the other machines (ADR 0175). Both follow the cluster's membership.
+ *
+ * The perimeter adds its entries to the node's network plan, and lists what does not work as
+ * problems. All functions run on the controller thread. */
+#ifndef PERIMETER_PERIMETER_H
+#define PERIMETER_PERIMETER_H
+
+#include "controller/controller.h"
+#include "network/sockets.h"
+
+/* Begins the names of the node's labels, and of the ports that it keeps for itself. */
+#define PERIMETER_OWN_PREFIX "flotilla."
+
+enum {
+    PERIMETER_LABELS_MAX = 1152 /* with the terminating zero */
+};
+
+/* The values of SETTING_ENCRYPTION. */
+enum perimeter_encryption {
+    PERIMETER_CLEAR,
+    PERIMETER_TESTING, /* the nodes move to the next value when every pair has passed the test */
+    PERIMETER_ENCRYPTED
+};
+
+enum perimeter_firewall {
+    PERIMETER_FIREWALL_OFF,
+    PERIMETER_SERVICE_PORTS, /* the port range of instances is closed */
+    PERIMETER_ALL_PORTS      /* so are the other ports at which processes listen */
+};
+
+struct perimeter_cfg {
+    enum perimeter_firewall firewall;
+    const char *clients_path; /* a file with further addresses that pass the firewall */
+};
+
+/* What the perimeter needs from the owner of the node's instances. */
+struct perimeter_env {
+    void *self;
+    uint16_t port_first;
+    uint16_t port_last;
+    /* Returns an empty address while it is unknown, and has the plan computed again later. */
+    struct net_addr (*resolve)(void *self, struct bytes host);
+    /* Returns the comma-separated labels that a node has announced. */
+    struct bytes (*labels_of)(void *self, struct table_txn *txn, uint32_t node);
+    /* Returns the port of the range that the node keeps under `name`, or 0 if none is free. */
+    uint16_t (*keep_port)(void *self, const char *name);
+    /* True if an instance or the node itself has been given this port. */
+    bool (*is_assigned_port)(void *self, uint16_t port);
+    /* Returns the name of the service whose process has the socket, or an empty slice. */
+    struct bytes (*service_of)(void *self, const struct listening_socket *socket);
+    /* Returns why the router has not carried out the last plan, or "". */
+    const char *(*plan_failure)(void *self);
+    /* The plan or the labels have changed. */
+    void (*on_change)(void *self);
+};
+
+struct perimeter;
+
+/* `cfg` and `env` are copied. */
+struct perimeter *perimeter_open(struct controller *controller, const struct perimeter_cfg *cfg,
+                                 const struct perimeter_env *env);
+void perimeter_close(struct perimeter *perimeter);
+
+/* Appends the entries of the firewall and of the tunnel, if the node has any. A node that has been
+ * removed from its cluster has no tunnel. Returns the errors of the tables. */
+ERR_CHECKED enum err perimeter_write_plan(struct perimeter *perimeter, struct table_txn *txn,
+                                          bool is_removed, struct writer *plan);
+/* True if instances must not start before the plan is in effect. */
+bool perimeter_is_required(const struct perimeter *perimeter);
+/* Reads the body of the router's message ROUTER_TUNNEL_STATE. */
+void perimeter_note_tunnel_state(struct perimeter *perimeter, struct reader *message);
+/* Writes the labels that the node must announce, each after a comma. */
+void perimeter_format_labels(const struct perimeter *perimeter, char dest[PERIMETER_LABELS_MAX]);
+/* True if a node with these labels has tested its tunnel to `node`. */
+bool perimeter_labels_reach(struct bytes labels, uint8_t node);
+/* True if the label is one of those of perimeter_format_labels. */
+bool perimeter_is_own_label(struct bytes label);
+
+#endif

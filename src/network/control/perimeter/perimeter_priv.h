@@ -1,0 +1,67 @@
+/* Private declarations of the perimeter module.
+ *
+ *   perimeter.c           its life, and the list of members
+ *   perimeter_firewall.c  the allowed clients, and the ports at which programs listen
+ *   perimeter_tunnel.c    keys and peers, and the switch to encryption */
+#ifndef PERIMETER_PERIMETER_PRIV_H
+#define PERIMETER_PERIMETER_PRIV_H
+
+#include "netplan/netplan.h"
+#include "network/router.h"
+#include "perimeter/perimeter.h"
+#include "problem_monitor/problem_monitor.h"
+
+enum {
+    PERIMETER_NAME_MAX = 256
+};
+
+/* A member as of the last plan. An address is empty while it is unknown. */
+struct perimeter_member {
+    char name[PERIMETER_NAME_MAX];
+    struct net_addr host; /* where its instances listen */
+    struct net_addr peer; /* where its Raft listener is */
+    struct netplan_tunnel_end tunnel;
+};
+
+struct perimeter {
+    struct controller *controller;
+    struct perimeter_cfg cfg;
+    struct perimeter_env env;
+    struct problem_source problem_source;
+    struct buf members; /* array of struct perimeter_member */
+
+    struct buf firewall_entries; /* for the clients' file and the listeners, as of the last scan */
+    struct buf exposed_ports;    /* {service blob | port u16 | is_udp u8} ... */
+    struct err_note clients_failure;
+    clk_ns scan_at; /* 0 before the first scan */
+
+    enum perimeter_encryption encryption;
+    bool has_peers;
+    bool has_key;
+    uint8_t private_key[NETPLAN_KEY_BYTES];
+    struct netplan_tunnel_end announced; /* this node's end, with its public key */
+    struct err_note setup_failure;       /* why the plan has no tunnel */
+    struct err_note router_failure;
+    uint8_t paths[UINT8_MAX + 1]; /* enum router_path_state, by node ID */
+    struct loop_timer switch_timer;
+    struct node_proposal switch_proposal;
+    bool is_switching;
+};
+
+#define PERIMETER_MEMBERS_FOREACH(member, perimeter)                                               \
+    for (struct perimeter_member *member = (void *)(perimeter)->members.data;                      \
+         member != NULL &&                                                                         \
+         (uint8_t *)member < (perimeter)->members.data + (perimeter)->members.len;                 \
+         member++)
+
+/* perimeter_firewall.c */
+void perimeter_write_firewall(struct perimeter *perimeter, struct writer *plan);
+/* Also scans the machine's listeners if that is due. */
+void perimeter_list_firewall_problems(struct perimeter *perimeter, struct problem_list *found);
+
+/* perimeter_tunnel.c */
+void perimeter_write_tunnel(struct perimeter *perimeter, struct table_txn *txn,
+                            struct writer *plan);
+void perimeter_list_tunnel_problems(const struct perimeter *perimeter, struct problem_list *found);
+
+#endif

@@ -1,0 +1,136 @@
+/* Decides which address a name has for the instances of a project, and responds to DNS queries. */
+#include "dnsmsg/dnsmsg.h"
+#include "netplan/netplan_priv.h"
+
+#include <stdio.h>
+
+enum {
+    NAME_TTL_S = 5 /* short, because an alias can move to another service */
+};
+
+/* These follow the ranks within a project. */
+enum {
+    RANK_SERVICE = NETPLAN_RANK_LAST + 1,
+    RANK_ALIAS,
+    RANK_UNIQUE_ALIAS, /* from here on, a name that has several addresses has none */
+    RANK_HOST_NAME
+};
+
+struct netplan_name_choice netplan_name_offer(const struct netplan_entry *entry, uint16_t project)
+{
+    const bool is_single_label = bytes_find(entry->name, '.') == entry->name.len;
+    struct netplan_name_choice offer = {NETPLAN_NO_RANK, entry->address};
+    if (entry->kind == NETPLAN_PROJECT_NAME && project != 0 && entry->slot == project) {
+        offer.rank = entry->port;
+    } else if (entry->kind == NETPLAN_NAME) {
+        offer.rank = RANK_SERVICE;
+    } else if (entry->kind == NETPLAN_ALIAS && entry->port != NETPLAN_IF_UNIQUE) {
+        offer.rank = RANK_ALIAS;
+    } else if (entry->kind == NETPLAN_ALIAS && is_single_label) {
+        offer.rank = RANK_UNIQUE_ALIAS;
+    } else if (entry->kind == NETPLAN_CONTAINER && is_single_label && entry->name.len > 0) {
+        offer = (struct netplan_name_choice){RANK_HOST_NAME, NETPLAN_CONTAINERS | entry->slot};
+    }
+    return offer;
+}
+
+void netplan_name_consider(struct netplan_name_choice *choice, struct netplan_name_choice offer)
+{
+    if (offer.rank < choice->rank) {
+        *choice = offer;
+    } else if (offer.rank == choice->rank && offer.rank >= RANK_UNIQUE_ALIAS &&
+               offer.address != choice->address) {
+        choice->address = 0;
+    }
+}
+
+/* ---- DNS ------------------------------------------------------------------------------------- */
+
+static bool has_dns_name(const struct netplan_entry *entry, const struct dnsmsg_name *wanted)
+{
+    struct dnsmsg_name name;
+    return dnsmsg_name_from_text(entry->name, &name) &&
+           bytes_eq_nocase(dnsmsg_name_bytes(&name), dnsmsg_name_bytes(wanted));
+}
+
+/* Returns the number of the project of the container at `source`, or 0 if it has none. */
+static uint16_t find_project_of(struct bytes plan, uint32_t source)
+{
+    struct reader r = reader_of(plan);
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        if (entry.kind == NETPLAN_PROJECT_MEMBER && source == (NETPLAN_CONTAINERS | entry.slot)) {
+            return entry.port;
+        }
+    }
+    return 0;
+}
+
+/* Returns the address of the name, or 0 if the plan does not have the name. */
+static uint32_t resolve_name(struct bytes plan, uint32_t source, const struct dnsmsg_name *wanted)
+{
+    const uint16_t project = find_project_of(plan, source);
+    struct netplan_name_choice choice = {NETPLAN_NO_RANK, 0};
+    struct reader r = reader_of(plan);
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        const struct netplan_name_choice offer = netplan_name_offer(&entry, project);
+        if (offer.rank != NETPLAN_NO_RANK && has_dns_name(&entry, wanted)) {
+            netplan_name_consider(&choice, offer);
+        }
+    }
+    return choice.address;
+}
+
+/* Finds the host name of the container whose address `wanted` spells under in-addr.arpa. */
+static bool resolve_address(struct bytes plan, const struct dnsmsg_name *wanted,
+                            struct dnsmsg_name *ret_name)
+{
+    struct reader r = reader_of(plan);
+    for (struct netplan_entry entry; netplan_read_entry(&r, &entry);) {
+        char text[sizeof("255.255.213.10.in-addr.arpa")];
+        if (entry.kind != NETPLAN_CONTAINER || entry.name.len == 0) {
+            continue;
+        }
+        (void)snprintf(text, sizeof(text), "%u.%u.213.10.in-addr.arpa", entry.slot & 255U,
+                       entry.slot / 256U);
+        if (has_dns_name(&(struct netplan_entry){.name = bytes_of_str(text)}, wanted)) {
+            return dnsmsg_name_from_text(entry.name, ret_name);
+        }
+    }
+    return false;
+}
+
+size_t netplan_build_dns_response(struct bytes plan, uint32_t source, struct bytes query,
+                                  bool must_respond, uint8_t *dest)
+{
+    struct dnsmsg_query parsed;
+    struct dnsmsg_writer w;
+    struct dnsmsg_name host_name;
+    enum dnsmsg_rcode code = DNSMSG_NOERROR;
+    uint8_t data[sizeof(uint32_t)];
+    if (!dnsmsg_read_query(query, &parsed, &code) || code != DNSMSG_NOERROR) {
+        return 0;
+    }
+    const struct dnsmsg_name *wanted = &parsed.question.name;
+    const bool is_pointer =
+        parsed.question.type == DNSMSG_PTR && resolve_address(plan, wanted, &host_name);
+    const uint32_t address = resolve_name(plan, source, wanted);
+    const bool is_known = is_pointer || address != 0;
+    if (!is_known && !must_respond) {
+        return 0;
+    }
+    dnsmsg_write_begin(&w, dest, DNSMSG_PLAIN_MAX, &parsed);
+    if (is_pointer || (address != 0 &&
+                       (parsed.question.type == DNSMSG_A || parsed.question.type == DNSMSG_ANY))) {
+        put_u32_be(data, address);
+        (void)dnsmsg_write_record(&w, &(struct dnsmsg_record_to_write){
+                                          .type = is_pointer ? DNSMSG_PTR : DNSMSG_A,
+                                          .ttl_s = NAME_TTL_S,
+                                          .owner_at = DNSMSG_HEADER,
+                                          .owner = dnsmsg_name_bytes(wanted),
+                                          .before = is_pointer ? dnsmsg_name_bytes(&host_name)
+                                                               : bytes_of(data, sizeof(data))});
+    }
+    const struct dnsmsg_response_rcode_and_flags end = {
+        .flags = DNSMSG_QR | DNSMSG_RA, .code = is_known ? DNSMSG_NOERROR : DNSMSG_SERVFAIL};
+    return dnsmsg_write_end(&w, &end);
+}

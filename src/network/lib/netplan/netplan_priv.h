@@ -1,0 +1,32 @@
+/* Private declarations of the netplan module.
+ *
+ *   netplan.c            the encoding of plans
+ *   netplan_names.c      which address a name has, and DNS responses
+ *   netplan_hosts.c      the hosts files of processes
+ *   netplan_rules.c      the nftables table
+ *   netplan_perimeter.c  the firewall and the tunnel */
+#ifndef NETPLAN_NETPLAN_PRIV_H
+#define NETPLAN_NETPLAN_PRIV_H
+
+#include "netplan/netplan.h"
+
+enum {
+    NETPLAN_TUNNEL_END_BYTES = NETPLAN_KEY_BYTES + 2 * sizeof(uint16_t),
+    NETPLAN_NO_RANK = UINT16_MAX
+};
+
+/* The best of the entries for one name that have been considered so far. */
+struct netplan_name_choice {
+    uint32_t rank; /* initially NETPLAN_NO_RANK */
+    uint32_t address;
+};
+
+/* Returns the choice that `entry` offers to the instances of `project`. A lower rank is better. */
+struct netplan_name_choice netplan_name_offer(const struct netplan_entry *entry, uint16_t project);
+/* The address becomes 0 if the name is ambiguous. */
+void netplan_name_consider(struct netplan_name_choice *choice, struct netplan_name_choice offer);
+
+/* Appends the chains of the firewall and of the tunnel to the node's table. */
+ERR_CHECKED enum err netplan_write_perimeter_chains(struct bytes plan, struct buf *to);
+
+#endif

@@ -1,0 +1,4 @@
+# Unit tests of network. tests/unit/meson.build describes the table.
+rows = [
+  {'layer': 'lib', 'names': ['netplan']},
+]

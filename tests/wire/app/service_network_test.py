@@ -1,0 +1,287 @@
+#!/usr/bin/env python3
+"""Calls between services on three machines with only public addresses, as `flotilla cluster up` leaves them (ADR 0175).
+
+The cases are one story, in this order. The first one deploys the services that the others use.
+
+service_network_test.py FLOTILLA [CASE...]: prints TAP. Needs root. Standard library only.
+"""
+
+import contextlib
+import pathlib
+import signal
+import socket
+import subprocess
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from typing import Any
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import images  # noqa: E402
+import limits  # noqa: E402
+from assertions import equal, has  # noqa: E402
+from fleet_rig import AT_ONCE  # noqa: E402
+from production import DOMAIN, VISITOR, Machine, Production, run_cases  # noqa: E402
+from rig import check, wait_until  # noqa: E402
+
+SERVICE = pathlib.Path(__file__).resolve().parents[2] / "lib/calling_service.py"
+COOKIE = "session=kept-from-eavesdroppers"
+QUICK_STOP = {"delay": "0s", "drain": "1s", "grace": "1s"}
+# Calls api until its input ends, over one lasting connection and over new ones. Prints the failures and the number of calls.
+LOAD = """
+import http.client, select, sys
+lasting, calls = http.client.HTTPConnection("api", 80, timeout=30), 0
+print("started", flush=True)
+while not select.select([0], [], [], 0.01)[0]:
+    for connection in lasting, http.client.HTTPConnection("api", 80, timeout=30):
+        calls += 1
+        try:
+            connection.request("POST", "/count", b"abc")
+            assert connection.getresponse().read() == b"3\\n"
+        except Exception as failure:
+            print(repr(failure))
+            connection.close()
+print(calls > 2)
+"""
+# Prints the instance at the other end of one connection to lines, and then whether it is closed within some seconds.
+HOLD = """
+import socket, sys
+connection = socket.create_connection(("lines", 7000), 60)
+print(connection.recv(99).decode(), end="", flush=True)
+connection.settimeout(int(sys.argv[1]))
+try:
+    print("closed" if not connection.recv(1) else "data")
+except OSError as failure:
+    print("open" if isinstance(failure, TimeoutError) else "closed")
+"""
+site = Production(3, private_network=False)
+
+
+def deploy(name: str, *flags: str, expected: int = 0, **keys: Any) -> str:
+    keys = {"run": f"exec python3 -ES {SERVICE.name}", "stop": QUICK_STOP, **keys}
+    return site.deploy(name, *flags, files={SERVICE.name: SERVICE.read_text()}, expected=expected, **keys)
+
+
+def on(number: int) -> dict[str, list[str]]:
+    return {"require": [f"node=n{number}"]}
+
+
+def in_web(script: str, expected: int | None = 0) -> str:
+    return site.flotilla("exec", "web", "--", "sh", "-c", script, expected=expected).strip()
+
+
+def instances(name: str) -> list[Any]:
+    return [one for one in site.machines[0].api(f"/v1/fleet/services/{name}")["instances"] if one["alive"]]
+
+
+@contextlib.contextmanager
+def python_in_web(script: str, *args: object) -> Iterator[subprocess.Popen[str]]:
+    """The script joins the instance without the server, which the test may stop. It has the instance's user and view of names."""
+    pid = instances("web")[0]["pid"]
+    user = site.machines[0].run("stat", "--format=%u", f"/proc/{pid}").strip()
+    command = site.machines[0].command("nsenter", "--mount", "--target", pid, "--setuid", user, "python3", "-c", script, *args)
+    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:
+        yield process
+
+
+def first_line(process: subprocess.Popen[str]) -> str:
+    assert process.stdout
+    return process.stdout.readline().strip()
+
+
+@contextlib.contextmanager
+def no_call_fails() -> Iterator[None]:
+    with python_in_web(LOAD) as load:
+        equal(first_line(load), "started")
+        yield
+        equal(load.communicate(timeout=60)[0], "True\n")
+
+
+def problems() -> set[str]:
+    return {problem["code"] for problem in site.machines[0].api("/v1/flotilla/problems")["problems"]}
+
+
+def capture_visits() -> bytes:
+    """Returns what the machines send to each other while a visitor's requests pass from each gateway through web to api."""
+    with tempfile.NamedTemporaryFile() as file:
+        with subprocess.Popen(["tcpdump", "--immediate-mode", "-U", "-i", "public", "-w", "-", f"not host {VISITOR}"], stdout=file,
+                              stderr=subprocess.PIPE, text=True) as tcpdump:
+            assert tcpdump.stderr
+            has(tcpdump.stderr.readline(), "listening on")
+            for machine in site.machines * 3:
+                answer = site.visit(f"https://{DOMAIN}/call/api/who", machine, headers={"Cookie": COOKIE})
+                has(answer.text(), "api-")
+            wait_until("the capture has packets", lambda: pathlib.Path(file.name).stat().st_size > 5000, 30)
+            tcpdump.send_signal(signal.SIGINT)
+        return pathlib.Path(file.name).read_bytes()
+
+
+def names_work_in_processes_jobs_release_commands_and_exec() -> None:
+    deploy("api", protocol="http", port=80, scale=3)
+    deploy("web", needs=["api"], route=f"{DOMAIN}/*", place=on(1), env={"ALSO": "9099"}, release="curl --fail --max-time 20 http://api/who")
+    for machine in site.machines:
+        wait_until(f"{machine} has a certificate", lambda: site.certificate_serial(DOMAIN, machine), 120, 0.2)
+    has(site.visit(f"https://{DOMAIN}/call/api/who").text(), "api-")
+    has(in_web("curl -sS http://api/who"), "api-")
+    has(in_web("curl -sS --max-time 20 http://api:81/who", 7), "Couldn't connect")
+    site.deploy("report", job={}, place=on(3), run="curl -sS http://api/who")
+    has(site.flotilla("job", "run", "report"), "api-")
+
+
+def each_request_to_an_http_service_passes_the_proxy() -> None:
+    for address in "http://api", "http://$API_HOST:$API_PORT", "$API_URL":
+        equal(len(set(in_web(f'curl -sS "{address}/who?[1-30]"').split())), 3)
+    equal(in_web("curl -sS -H 'Host: tenant.example' http://api/host"), "tenant.example")
+    equal(in_web("head -c 120000000 /dev/zero | curl -sS --data-binary @- http://api/count"), "120000000")
+    has(in_web('curl -sS --path-as-is "$API_URL/../web/who"'), "path_traversal")
+    with python_in_web('import socket; s = socket.create_connection(("api", 80), 30); f = s.makefile()\n'
+                       's.sendall(b"GET /upgrade HTTP/1.1\\r\\nHost: api\\r\\nConnection: upgrade\\r\\nUpgrade: websocket\\r\\n\\r\\n")\n'
+                       'while f.readline().strip(): pass\ns.sendall(b"echoed\\n"); print(f.readline())') as client:
+        equal(first_line(client), "echoed")
+    wait_until("the map has the edge", lambda: any(line.split()[:2] == ["web", "api"] for line in site.flotilla("map").splitlines()), 90, 1)
+
+
+def a_reload_loses_no_request_and_a_crash_leaves_tcp() -> None:
+    with no_call_fails():
+        for machine in site.machines:
+            machine.run("systemctl", "reload", "flotilla")
+    site.wait_healthy()
+    first = site.machines[0]
+    with python_in_web('import sys, urllib.request; sys.stdin.read(); print(urllib.request.urlopen("http://api/who", timeout=30).read())') as client:
+        first.write("/run/systemd/system/flotilla.service.d/stay-down.conf", "[Service]\nRestart=no\n")
+        first.sh("systemctl daemon-reload; kill -KILL $(cat /var/lib/flotilla/flotilla.pid)")
+        has(client.communicate(timeout=60)[0], "api-")
+    first.sh("rm /run/systemd/system/flotilla.service.d/stay-down.conf; systemctl daemon-reload; systemctl start flotilla")
+    site.wait_healthy()
+    wait_until("the proxy is back", lambda: len(set(in_web('curl -sS "http://api/who?[1-30]"', None).split())) == 3, 60, 0.2)
+
+
+def env_refers_to_needs_and_secrets() -> None:
+    site.flotilla("secret", "set", "db/password", given="correct-horse")
+    deploy("lines", protocol="tcp", port=7000, env={"LINES": "1"}, place=on(2), scale={"min": 0, "max": 1, "idle": "3s", "window": "3s"})
+    env = {"DSN": "db://app:${secret:db/password}@${LINES_HOST}:${LINES_PORT}/x", "ESCAPED": "$${LINES_HOST}", "SPRING": "${server.port:80} $$ ${HOME}"}
+    site.deploy("report", job={}, needs=["lines"], env=env, run='echo "$DSN" | tr o 0; echo "$DSN"; echo "$DSN" | cut -d @ -f 1; '
+                'echo "$ESCAPED $SPRING $LINES_URL"; env | grep -c MASK || true')
+    output = site.flotilla("job", "run", "report")
+    has(output, "db://app:c0rrect-h0rse@127.0.0.1:2", "${LINES_HOST} ${server.port:80} $$ ${HOME} tcp://127.0.0.1:2")
+    shown = output + site.flotilla("releases", "report", "--json") + site.machines[0].request("GET", "/v1/fleet/services/report").text()
+    check("correct-horse" not in shown, shown)
+    for machine in site.machines:
+        machine.run("grep", "-rqF", "correct-horse", "--devices=skip", "/var/lib/flotilla", expected=1)
+
+
+def a_tcp_connection_wakes_a_service_and_keeps_it_running() -> None:
+    wait_until("lines has scaled to zero", lambda: not instances("lines"), 90, 0.3)
+    with python_in_web(HOLD, 10) as client:
+        has(first_line(client), "lines-")
+        equal(first_line(client), "open")
+
+
+def connections_to_a_replaced_instance_are_closed() -> None:
+    keys: dict[str, Any] = {"protocol": "tcp", "port": 7000, "place": on(2)}
+    deploy("lines", env={"LINES": "1"}, **keys)
+    with python_in_web(HOLD, 60) as client:
+        old = first_line(client)
+        deploy("lines", "--no-watch", env={"LINES": "2"}, rollout={**AT_ONCE, "watch": "10m"}, publish=["17000:7000"], **keys)
+        equal(first_line(client), "closed")
+    check(old in [one["id"] for one in instances("lines")], "the old instance is no standby, so its own end has closed the connection")
+    has(site.machines[2].sh("timeout 20 head -n 1 </dev/tcp/127.0.0.1/17000"), "lines-")
+    site.flotilla("remove", "lines", "--yes")
+
+
+def containers_form_a_redis_cluster_under_their_own_host_names() -> None:
+    with tempfile.TemporaryDirectory() as directory:
+        image = images.write(pathlib.Path(directory) / "image", [images.busybox(), images.program("redis-server", "redis-cli")])
+        site.deploy("redis", image=f"oci:{image.directory}:latest", project="shop", port=6379, scale=3, stop=QUICK_STOP,
+                    run="exec redis-server --cluster-enabled yes --protected-mode no --dir /tmp")
+    members = instances("redis")
+    equal(len({one["node"] for one in members}), 3)
+    names = " ".join(f"{one['id']}:6379" for one in members)
+
+    def in_redis(script: str) -> str:
+        return site.flotilla("exec", members[0]["id"], "--", "sh", "-c", script, expected=None)
+
+    wait_until("all members respond", lambda: in_redis(f"for n in {names}; do redis-cli -h ${{n%:*}} ping; done").count("PONG") == 3, 60, 0.3)
+    has(in_redis(f"redis-cli --cluster create {names} --cluster-yes"), "All 16384 slots covered")
+    wait_until("every key can be written", lambda: in_redis("for k in a b c d; do redis-cli -c set $k 1; done").count("OK") == 4, 60, 0.3)
+    equal(in_redis("grep $(hostname -i) /etc/hosts").split()[1], members[0]["id"])
+    has(in_web(f"redis-cli -h {members[1]['id']} ping; redis-cli -h redis ping"), "PONG\nPONG")
+    has(in_redis("wget -qO- http://api/who"), "api-")
+
+
+def an_undeclared_port_is_closed() -> None:
+    first = site.machines[0]
+    site.machines[1].sh(f"timeout 20 bash -c ': </dev/tcp/{first.public}/9099'")
+    with contextlib.suppress(TimeoutError), socket.create_connection((first.public, 9099), 0.5):
+        check(False, "the visitor has connected")
+    first.run("flotilla", "cluster", "configure", "firewall", "service-ports")
+    wait_until("the port is reported", lambda: "port_exposed" in problems(), 60, 0.5)
+    socket.create_connection((first.public, 9099), 30).close()
+    first.run("flotilla", "cluster", "configure", "firewall", "all-ports")
+
+
+def a_long_list_of_clients_passes_the_firewall() -> None:
+    first, most = site.machines[0], limits.value("FIREWALL_CLIENTS_MAX")
+    first.write("/etc/flotilla/service-clients", f"{VISITOR} # ".ljust(most, "x"))
+    socket.create_connection((first.public, 9099), 30).close()
+    first.write("/etc/flotilla/service-clients", f"{VISITOR} # ".ljust(most + 1, "x"))
+    wait_until("the file is reported", lambda: "firewall_failed" in problems(), 60, 0.5)
+    first.run("rm", "/etc/flotilla/service-clients")
+
+
+def a_capture_between_the_machines_has_no_clear_text() -> None:
+    captured = capture_visits()
+    check(COOKIE.encode() not in captured and b"HTTP/1.1" not in captured, "the capture has clear text")
+
+
+def drop(machine: Machine, source: Machine, match: str) -> None:
+    machine.run("nft", "-f", "-", given=f"table inet fault {{ chain in {{ type filter hook prerouting priority -400; "
+                                        f"ip saddr {source.public} meta l4proto udp {match} drop; }}; }}")
+
+
+def a_broken_tunnel_is_a_problem_and_nothing_falls_back_to_clear_text() -> None:
+    first, second, third = site.machines
+    drop(second, first, "")
+    drop(third, first, "meta length > 1400")
+    wait_until("both problems are listed", lambda: {"tunnel_blocked", "tunnel_mtu"} <= problems(), 90, 0.5)
+    target = next(one["address"] for one in instances("api") if one["address"].startswith(second.public))
+    first.run("curl", "--max-time", 1, f"http://{target}/who", expected=28)
+    for machine in second, third:
+        machine.run("nft", "delete table inet fault")
+    first.run("systemctl", "stop", "flotilla-wireguard")
+    first.run("curl", "--max-time", 1, f"http://{target}/who", expected=7)
+    first.run("systemctl", "start", "flotilla-wireguard")
+    wait_until("the tunnel works again", lambda: "api-" in first.run("curl", "--max-time", 1, f"http://{target}/who", expected=None), 60, 0.2)
+
+
+def an_unencrypted_cluster_switches_without_an_outage() -> None:
+    site.flotilla("settings", "set", "network.encryption", 0)
+    wait_until("clear text is a problem", lambda: "clear_text" in problems(), 90, 0.5)
+    check(COOKIE.encode() in capture_visits(), "the capture cannot see clear text")
+    drop(site.machines[1], site.machines[0], "")
+    with no_call_fails():
+        has(site.cluster_up("--encrypt", "--no-firewall-check", "--timeout", "3s", expected=1), "from root@m1 to root@m2 does not work")
+        site.machines[1].run("nft", "delete table inet fault")
+        site.cluster_up("--encrypt", "--no-firewall-check")
+        time.sleep(1)  # calls after the switch count too
+    a_capture_between_the_machines_has_no_clear_text()
+
+
+def calls_continue_with_a_machine_down_and_after_its_return() -> None:
+    third = site.machines[2]
+    third.power_off()
+    has(in_web('curl -sS --fail --max-time 60 "http://api/who?[1-9]"'), "api-")
+    third.boot()
+    site.wait_healthy()
+    wait_until("its gateway reaches web", lambda: site.visit(f"https://{DOMAIN}/call/api/who", third).status == 200, 90, 0.5)
+
+
+if __name__ == "__main__":
+    sys.exit(run_cases(site, [
+        names_work_in_processes_jobs_release_commands_and_exec, each_request_to_an_http_service_passes_the_proxy,
+        a_reload_loses_no_request_and_a_crash_leaves_tcp, env_refers_to_needs_and_secrets,
+        a_tcp_connection_wakes_a_service_and_keeps_it_running, connections_to_a_replaced_instance_are_closed,
+        containers_form_a_redis_cluster_under_their_own_host_names, an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
+        a_capture_between_the_machines_has_no_clear_text, a_broken_tunnel_is_a_problem_and_nothing_falls_back_to_clear_text,
+        an_unencrypted_cluster_switches_without_an_outage, calls_continue_with_a_machine_down_and_after_its_return]))
