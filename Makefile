@@ -24,8 +24,8 @@ DESTDIR ?=
 PREFIX ?= /usr/local
 MESON_BUILD = build/build.ninja
 
-.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
-	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tutorial check-restore check-spring check-frameworks check-compose check-patroni check-arm64 install clean format pages pictures bench-console gates check-fresh help
+.PHONY: all run test coverage test-firewalls test-shop instruction-baseline bench bench-general bench-raft bench-zookeeper bench-queue bench-queue-memory bench-logs bench-search bench-metrics bench-mixed bench-traces bench-fleet bench-containers bench-https nats-stories witness-nats witness-natscli bench-grpc bench-calls witness-grpc witness-logcli witness-jaeger witness-moving bench-registry bench-consul consul-stories bench-dns witness-dns witness-agent witness-login witness-logql witness-rules witness-otel witness-promql witness-oidc witness-oauth2-proxy bench-auth witness-dubbo bench-failover bench-delay bench-restart bench-restore bench-blocks bench-waiting bench-removals bench-groups bench-scale bench-stack witness sim sim-sanitized sim-mutants explore \
+	fuzz guard-property witness-spellings explore-mutants chaos chaos-gateway chaos-zookeeper chaos-registry chaos-queue chaos-logs chaos-fleet chaos-containers chaos-problems chaos-healthy chaos-mutants bench-checks deb static package-build check-released check-package check-package-wire check-cluster-up check-tunnel check-tutorial check-restore check-spring check-frameworks check-compose check-patroni check-arm64 install clean format pages pictures bench-console gates check-fresh help
 
 all: $(MESON_BUILD)
 	ninja -C build
@@ -49,6 +49,7 @@ Packaging and maintenance:
   check-released        Build every released version, and run the tests that need one
   check-package         Install, upgrade (from BEFORE=HEAD~1) and purge the package; DEBIAN=13, VM=1 for qemu
   check-package-wire    Run the wire tests against the package's optimized binary
+  check-tunnel          Test the tunnel with the WireGuard of Debian's kernel, in qemu
   check-cluster-up      Run cluster up and cluster upgrade on machines with systemd and sshd
   check-tutorial        Run the README's five commands and the tutorial on fresh machines; STORY=readme, upgrade or tutorial
   check-restore         Destroy the shop's three machines, and restore it on three new ones
@@ -121,6 +122,7 @@ Benchmarks:
   bench-fleet           Measure deployment, rollback, wake-up and 1,000 supervised processes (3 minutes)
   bench-gateway         Compare plain proxying, and HTTPS with HTTP/2 and a JWT, with nginx, HAProxy and Caddy
   bench-groups          Measure the cost of 4,000 idle data groups
+  bench-calls           Compare calls between services with HAProxy, and measure the tunnel's cost (needs root)
   bench-grpc            Compare unary gRPC calls per CPU second with nginx and HAProxy
   bench-https           Compare the time to the first HTTPS response with Caddy
   bench-logs            Push and search GB=10 of logs (10 minutes; needs a fifth of that size on disk)
@@ -303,6 +305,11 @@ bench-gateway: $(MESON_BUILD)
 	bench/gateway --only nodes,jwt
 
 .PHONY: bench-gateway
+
+bench-calls: $(MESON_BUILD)
+	tools/bootstrap --test --bench
+	ninja -C build flotilla
+	bench/calls build/flotilla
 
 bench-grpc: $(MESON_BUILD)
 	tools/bootstrap --test --bench
@@ -567,6 +574,9 @@ check-package-wire: package-build
 
 check-package:
 	tests/package/check $(if $(VM),--vm) "$$(tools/deb '' $(BEFORE))" "$$(tools/deb)"
+
+check-tunnel:
+	tests/package/check --tunnel "$$(tools/deb)"
 
 check-cluster-up:
 	tests/package/cluster_up.py "$$(tools/deb)" "$$(tools/deb '' $(RELEASE))" $(STORY)

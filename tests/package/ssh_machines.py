@@ -17,6 +17,7 @@ from rig import check  # noqa: E402
 TOOL = pathlib.Path(__file__).resolve().parent / "machine"
 LAPTOP = 9
 RUNTIMES = ("python3-venv", "default-jre-headless", "nodejs")
+TUNNEL = ("wireguard-tools", "wireguard-go")
 
 
 class Machine:
@@ -54,7 +55,7 @@ class Site:
 
     def __enter__(self):
         fields = subprocess.check_output(["dpkg-deb", "--show", "--showformat=${Depends}, ${Recommends}", self.package], text=True)
-        self.tool("fetch", *(item.split()[0] for item in fields.split(",")), *RUNTIMES)
+        self.tool("fetch", *(item.split()[0] for item in fields.split(",")), *RUNTIMES, *TUNNEL)
         try:
             self.laptop = self.machines[LAPTOP] = Machine(self, LAPTOP)
             self.laptop.install(self.package)
