@@ -36,7 +36,8 @@ def has_only(*machines: Machine) -> None:
         is_member = machine in machines
         check((machine.destination in str(context)) == (f"//{machine.name}:" in str(context)) == is_member, f"{machine} in the context")
         for other in machines:
-            check((f"saddr {machine.private} " in other.run("nft", "list", "ruleset")) == is_member, f"{machine} in the firewall of {other}")
+            wait_until(f"the firewall of {other} is right about {machine}",
+                       lambda: (f"saddr {machine.private} " in other.run("nft", "list", "ruleset")) == is_member)
 
 
 def a_single_node_moves_to_the_network_in_which_its_cluster_grows() -> None:

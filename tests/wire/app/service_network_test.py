@@ -3,7 +3,7 @@
 
 The cases are one story, in this order. The first one deploys the services that the others use.
 
-service_network_test.py FLOTILLA [CASE...]: prints TAP. Needs root. Standard library only.
+service_network_test.py FLOTILLA [CASE...]: prints TAP. Needs root, tcpdump, Redis and grpcio.
 """
 
 import contextlib
@@ -54,6 +54,26 @@ try:
     print("closed" if not connection.recv(1) else "data")
 except OSError as failure:
     print("open" if isinstance(failure, TimeoutError) else "closed")
+"""
+# Sends a request in two pieces that switches to the protocol in the argument, and prints what the service then echoes.
+UPGRADE = """
+import socket, sys, time
+connection = socket.create_connection(("api", 80), 30)
+lines = connection.makefile()
+for piece in "GET /upgrade HTTP/1.1\\r\\nHost: api\\r\\n", f"Connection: upgrade\\r\\nUpgrade: {sys.argv[1]}\\r\\n\\r\\n":
+    connection.sendall(piece.encode())
+    time.sleep(0.1)
+while lines.readline().strip():
+    pass
+connection.sendall(b"echoed\\n")
+print(lines.readline())
+"""
+GRPC_LOAD = """
+import contextlib, grpc, select
+call = grpc.insecure_channel("echo:50051").unary_unary("/test.Echo/Who")
+while not select.select([0], [], [], 0.01)[0]:
+    with contextlib.suppress(grpc.RpcError):
+        call(b"", timeout=30)
 """
 site = Production(3, private_network=False)
 
@@ -119,7 +139,7 @@ def capture_visits() -> bytes:
 
 def names_work_in_processes_jobs_release_commands_and_exec() -> None:
     deploy("api", protocol="http", port=80, scale=3)
-    deploy("web", needs=["api"], route=f"{DOMAIN}/*", place=on(1), env={"ALSO": "9099"}, release="curl --fail --max-time 20 http://api/who")
+    deploy("web", protocol="http", needs=["api"], route=f"{DOMAIN}/*", place=on(1), env={"ALSO": "9099"}, release="curl --fail --max-time 20 http://api/who")
     for machine in site.machines:
         wait_until(f"{machine} has a certificate", lambda: site.certificate_serial(DOMAIN, machine), 120, 0.2)
     has(site.visit(f"https://{DOMAIN}/call/api/who").text(), "api-")
@@ -135,11 +155,25 @@ def each_request_to_an_http_service_passes_the_proxy() -> None:
     equal(in_web("curl -sS -H 'Host: tenant.example' http://api/host"), "tenant.example")
     equal(in_web("head -c 120000000 /dev/zero | curl -sS --data-binary @- http://api/count"), "120000000")
     has(in_web('curl -sS --path-as-is "$API_URL/../web/who"'), "path_traversal")
-    with python_in_web('import socket; s = socket.create_connection(("api", 80), 30); f = s.makefile()\n'
-                       's.sendall(b"GET /upgrade HTTP/1.1\\r\\nHost: api\\r\\nConnection: upgrade\\r\\nUpgrade: websocket\\r\\n\\r\\n")\n'
-                       'while f.readline().strip(): pass\ns.sendall(b"echoed\\n"); print(f.readline())') as client:
-        equal(first_line(client), "echoed")
+    equal(in_web("curl -sS http://api/host --next -H \"X-Large: $(head -c 60000 /dev/zero | tr '\\0' x)\" http://api/host"), "api\napi")
+    equal(in_web("curl -sS --no-progress-meter --parallel --parallel-immediate --parallel-max 300 $(yes http://web:8080/together | head -n 300) | grep -c web-"), "300")
+    for protocol in "websocket", "tcp":
+        with python_in_web(UPGRADE, protocol) as client:
+            equal(first_line(client), "echoed")
     wait_until("the map has the edge", lambda: any(line.split()[:2] == ["web", "api"] for line in site.flotilla("map").splitlines()), 90, 1)
+
+
+def a_method_that_an_internal_grpc_release_lacks_rolls_it_back() -> None:
+    def release(rename: str, expected: int, **rollout: Any) -> str:
+        return site.deploy("echo", protocol="h2", port=50051, run="exec python3 server.py", stop=QUICK_STOP, expected=expected,
+                           files={"server.py": SERVICE.with_name("grpc_service.py").read_text().replace('"Who"', rename)},
+                           rollout={**AT_ONCE, **rollout})
+
+    release('"Who"', 0)
+    with python_in_web(GRPC_LOAD) as load:
+        has(release('"Renamed"', 1, steps=["50% for 60s"]), "responses were errors")
+        load.communicate(timeout=60)
+    site.flotilla("remove", "echo", "--yes")
 
 
 def a_reload_loses_no_request_and_a_crash_leaves_tcp() -> None:
@@ -260,12 +294,30 @@ def an_unencrypted_cluster_switches_without_an_outage() -> None:
     wait_until("clear text is a problem", lambda: "clear_text" in problems(), 90, 0.5)
     check(COOKIE.encode() in capture_visits(), "the capture cannot see clear text")
     drop(site.machines[1], site.machines[0], "")
+    site.machines[2].run("nft", "-f", "-", given='table inet wall { chain in { type filter hook input priority 0; policy drop; iifname { "lo", "eth0" } accept; }; }')
     with no_call_fails():
         has(site.cluster_up("--encrypt", "--no-firewall-check", "--timeout", "3s", expected=1), "from root@m1 to root@m2 does not work")
         site.machines[1].run("nft", "delete table inet fault")
         site.cluster_up("--encrypt", "--no-firewall-check")
         time.sleep(1)  # calls after the switch count too
     a_capture_between_the_machines_has_no_clear_text()
+    for one in instances("api"):
+        has(site.machines[0].run("curl", "--max-time", 30, f"http://{one['address']}/who"), one["id"])
+
+
+def the_tunnel_outlasts_a_reload_while_a_members_name_does_not_resolve() -> None:
+    first = site.machines[0]
+    site.dns.names["one.example"] = [first.public]
+    first.run("flotilla", "cluster", "configure", "advertise", "one.example")
+    wait_until("the address is saved", lambda: "one.example" in first.run("cat", "/var/lib/flotilla/member-addresses", expected=None), 60, 0.2)
+    link = first.run("cat", "/sys/class/net/flotilla-wg/ifindex")
+    del site.dns.names["one.example"]
+    first.run("systemctl", "reload", "flotilla")
+    site.wait_healthy()
+    site.dns.names["one.example"] = [first.public]
+    site.deploy("report", job={}, place=on(1), run="true")
+    site.flotilla("job", "run", "report")  # waits for the new server's plan
+    equal(first.run("cat", "/sys/class/net/flotilla-wg/ifindex"), link)
 
 
 def calls_continue_with_a_machine_down_and_after_its_return() -> None:
@@ -280,8 +332,9 @@ def calls_continue_with_a_machine_down_and_after_its_return() -> None:
 if __name__ == "__main__":
     sys.exit(run_cases(site, [
         names_work_in_processes_jobs_release_commands_and_exec, each_request_to_an_http_service_passes_the_proxy,
-        a_reload_loses_no_request_and_a_crash_leaves_tcp, env_refers_to_needs_and_secrets,
+        a_method_that_an_internal_grpc_release_lacks_rolls_it_back, a_reload_loses_no_request_and_a_crash_leaves_tcp, env_refers_to_needs_and_secrets,
         a_tcp_connection_wakes_a_service_and_keeps_it_running, connections_to_a_replaced_instance_are_closed,
         containers_form_a_redis_cluster_under_their_own_host_names, an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
         a_capture_between_the_machines_has_no_clear_text, a_broken_tunnel_is_a_problem_and_nothing_falls_back_to_clear_text,
-        an_unencrypted_cluster_switches_without_an_outage, calls_continue_with_a_machine_down_and_after_its_return]))
+        an_unencrypted_cluster_switches_without_an_outage, calls_continue_with_a_machine_down_and_after_its_return,
+        the_tunnel_outlasts_a_reload_while_a_members_name_does_not_resolve]))

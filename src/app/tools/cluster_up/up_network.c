@@ -45,13 +45,16 @@ static bool has_old_firewall(const struct up_machine *machine)
 }
 
 /* An earlier version would reject the setting, so the old firewall stays while that can return. */
-static bool keeps_old_firewall(struct up *up, struct up_machine *machine)
+static bool uses_old_firewall(struct up *up, const struct up_machine *machine)
 {
-    if (!has_old_firewall(machine) || !has_firewall_setting(machine)) {
-        return has_old_firewall(machine);
+    UP_MACHINES_FOREACH(other, up)
+    {
+        if (has_old_firewall(other) && has_firewall_setting(machine)) {
+            up_read_status(up, other);
+            return client_number(json_object_get(other->status, "level"), "level") < LEVEL_FIFTH;
+        }
     }
-    up_read_status(up, machine);
-    return client_number(json_object_get(machine->status, "level"), "level") < LEVEL_FIFTH;
+    return !has_firewall_setting(machine);
 }
 
 static int copy_old_firewall(struct up *up, struct up_machine *machine)
@@ -83,11 +86,8 @@ static const char *choose_firewall_mode(const struct up *up)
 
 int up_close_service_ports(struct up *up, struct up_machine *machine)
 {
-    if (keeps_old_firewall(up, machine)) {
-        return CLIENT_OK;
-    }
-    if (!has_firewall_setting(machine)) {
-        return copy_old_firewall(up, machine);
+    if (uses_old_firewall(up, machine)) {
+        return has_old_firewall(machine) ? CLIENT_OK : copy_old_firewall(up, machine);
     }
     const char *mode = up_has(machine->node, "firewall", "off") ? choose_firewall_mode(up) : "";
     return up_do(up, machine, "set up the firewall", SSH_ARGS("close_service_ports", mode),

@@ -204,8 +204,9 @@ static void add_service_variables(struct launch_context *launch, struct table_tx
     const struct service_relay_port *direct = supervised_call_port(it, need, false);
     const struct service_relay_port *by_url = supervised_call_port(it, need, true);
     const uint32_t host = it->memo.mapped_count > 0 ? NETPLAN_GATEWAY : NETPLAN_LOOPBACK;
-    const char *scheme = direct != NULL ? supervisor_non_http_scheme(txn, need) : NULL;
-    if (scheme != NULL || by_url != NULL) {
+    const char *scheme =
+        direct != NULL && by_url != NULL ? supervisor_non_http_scheme(txn, need) : NULL;
+    if (by_url != NULL) {
         add_formatted_variable(launch, "%.*s_URL=%s://" NETPLAN_IP ":%u", BYTES_PRINT(name),
                                scheme != NULL ? scheme : "http", NETPLAN_IP_PRINT(host),
                                (scheme != NULL ? direct : by_url)->port.number);

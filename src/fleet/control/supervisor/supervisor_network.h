@@ -172,7 +172,8 @@ void supervisor_stable_ports_prune(struct supervisor *s);
 
 /* supervisor_network_plan.c */
 /* Appends the node's plan to `to`, and the value of ROUTER_PORTS_LABEL to `published`. Errors:
- * ERR_TOO_LARGE; any other error means that the tables are not ready yet. */
+ * ERR_TOO_LARGE; ERR_DENIED as for perimeter_write_plan; any other error means that the tables are
+ * not ready yet. */
 ERR_CHECKED enum err supervisor_build_network_plan(struct supervisor *s, struct buf *to,
                                                    struct buf *published);
 /* True if the node has been silent for so long that the router should probe its machine. The probes

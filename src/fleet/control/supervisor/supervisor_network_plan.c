@@ -228,9 +228,9 @@ static void note_sleeping_service(struct network_plan_builder *p, uint16_t flags
 static void plan_waking_ports(struct network_plan_builder *p, struct netplan_entry entry)
 {
     const bool is_container = manifest_is_container(&p->manifest);
-    entry.slot = p->call_flags;
     entry.port = (uint16_t)(p->manifest.port != 0 || is_container ? p->manifest.port
                                                                   : MANIFEST_DEFAULT_PORT);
+    entry.slot = call_flags_of_port(p, false, entry.port != 0);
     netplan_write_entry(&p->plan, &entry);
     if (is_container && entry.port != 0) {
         entry.slot = call_flags_of_port(p, false, false);

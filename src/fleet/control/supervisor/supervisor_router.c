@@ -312,7 +312,7 @@ static void handle_router_message(struct supervisor_network *network, const char
         }
         record_plan_outcome(network, reply[0] >= ROUTER_FAILED,
                             reply[1] != '\0' ? reply + 1 : network->rejection.text);
-        if (network->plan.len == 0) {
+        if (network->plan.len == 0 && !network->has_older_router) {
             disconnect_router(network);
         }
     }
@@ -358,7 +358,9 @@ static void compute_plan(struct supervisor_network *network, bool must_send)
     network->is_stale = false; /* reading the tables may deliver further changes */
     const enum err err = supervisor_build_network_plan(network->supervisor, &plan, &ports);
     const clk_ns ended = loop_clock();
-    network->plan_at = ended + (err == ERR_OK ? (ended - began) * PLANNING_PAUSE : TABLES_WAIT);
+    network->plan_at = ended + (err == ERR_OK       ? (ended - began) * PLANNING_PAUSE
+                                : err == ERR_DENIED ? CHECK_EVERY
+                                                    : TABLES_WAIT);
     if (err != ERR_OK && err != ERR_TOO_LARGE) {
         network->is_stale = true;
         buf_done(&plan);

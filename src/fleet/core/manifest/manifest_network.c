@@ -200,10 +200,10 @@ const char *manifest_non_http_scheme(const struct manifest *manifest, uint16_t p
     static const struct {
         uint16_t port;
         const char *scheme;
-    } WELL_KNOWN[] = {{1433, "sqlserver"}, {1521, "tcp"},       {1883, "mqtt"},     {2181, "tcp"},
-                      {3306, "mysql"},     {4222, "nats"},      {5432, "postgres"}, {5672, "amqp"},
-                      {6379, "redis"},     {7687, "bolt"},      {9042, "tcp"},      {9092, "tcp"},
-                      {11211, "tcp"},      {26257, "postgres"}, {27017, "mongodb"}};
+    } WELL_KNOWN[] = {{1433, "sqlserver"}, {1521, "tcp"},     {1883, "mqtt"},     {2181, "tcp"},
+                      {3306, "mysql"},     {4222, "nats"},    {5432, "postgres"}, {5672, "amqp"},
+                      {6379, "redis"},     {7687, "bolt"},    {9042, "tcp"},      {11211, "tcp"},
+                      {26257, "postgres"}, {27017, "mongodb"}};
 
     const bool is_tcp = manifest->protocol == MANIFEST_TCP;
     if (!is_tcp && (manifest_declares_http(manifest) || manifest->route.count > 0 ||

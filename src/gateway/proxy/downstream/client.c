@@ -490,6 +490,14 @@ static size_t read_head(struct gw_client *client, struct bytes data)
         }
         client->http2 = gw_http2_new(client);
         gw_http2_feed(client->http2, all);
+    } else if (gw_peer_calls_directly(&client->peer) &&
+               (err == ERR_OK ? gw_tcp_is_needed_for(found.head, found.data)
+                              : err == ERR_BAD_INPUT) &&
+               (partial == NULL ||
+                (client->ahead.len == 0 && gw_hold(edge, &client->ahead, all) == ERR_OK))) {
+        /* The service may accept what the proxy does not, so it gets the same bytes. */
+        used = partial != NULL ? data.len : 0;
+        gw_on_tcp_call(enter_proxy_state(client));
     } else if (err == ERR_OK) {
         used = found.used;
         gw_on_request(enter_proxy_state(client), found.head, found.data);

@@ -33,6 +33,8 @@
 #include "upstream/service.h"
 #include "upstream/upstream.h"
 
+#define ABANDONED_CALL_TIME CLK_S(30)
+
 enum {
     KNOCKS_MAX = 16 /* about 1.7 s */
 };
@@ -89,7 +91,9 @@ static void send_head(struct gw_exchange *ex)
 
 static void open_connection(struct gw_exchange *ex)
 {
-    if (ex->endpoint->open_count - ex->endpoint->idle_count >= ex->edge->limits.upstreams_max) {
+    if (!ex->is_direct &&
+        ex->endpoint->open_count - ex->endpoint->idle_count >=
+            (uint64_t)ex->edge->limits.upstreams_max + ex->endpoint->direct_calls) {
         gw_exchange_refuse(ex, GATEWAY_REASON_OVERLOAD,
                            "too many connections to the instance are open");
     } else if (ex->edge->upstream_count >= ex->edge->limits.upstreams_all_max) {
@@ -519,6 +523,13 @@ static bool is_sending(const struct gw_exchange *ex)
     return gw_downstream_unsent(ex->downstream) > 0 || gw_upstream_unsent(ex->upstream) > 0;
 }
 
+/* A caller that has given up looks like one that has only closed its side, and a direct call has no
+ * timeout that would end it. */
+static bool may_be_abandoned(const struct gw_exchange *ex)
+{
+    return ex->is_direct && ex->downstream->ended;
+}
+
 static clk_ns phase_deadline(const struct gw_exchange *ex)
 {
     if (ex->tunnel) {
@@ -540,6 +551,9 @@ static clk_ns phase_deadline(const struct gw_exchange *ex)
     case GW_CONNECTING:
         return last_moment(ex); /* connecting has its own timer */
     case GW_WAITING:
+        if (may_be_abandoned(ex)) {
+            return ex->progress + ABANDONED_CALL_TIME;
+        }
         if (gw_interim_deadline(ex) != CLK_NEVER) { /* no body is due until 100 is said */
             return earlier(gw_interim_deadline(ex), last_moment(ex));
         }
@@ -646,6 +660,12 @@ void gw_on_time(struct gw_exchange *ex)
         gw_exchange_fail(ex, GATEWAY_REASON_CONNECT_TIMEOUT, NULL);
         break;
     case GW_WAITING:
+        if (may_be_abandoned(ex)) {
+            struct gw_downstream *client = ex->downstream;
+            gw_exchange_abort(ex, GATEWAY_REASON_CLIENT_CLOSED);
+            gw_downstream_abort(client);
+            break;
+        }
         if (gw_interim_deadline(ex) != CLK_NEVER && loop_now(ex->edge->loop) < last_moment(ex)) {
             break; /* gw_interim_settle says it */
         }

@@ -71,7 +71,7 @@ void gw_exchange_free(struct gw_exchange *ex)
     ex->downstream->keepalive_timeout =
         ex->traffic != NULL ? gw_keepalive_of(edge, &ex->traffic->policy) : edge->keepalive_timeout;
     gw_keep_done(ex);
-    if (ex->port != NULL) {
+    if (ex->tcp) {
         gw_tcp_end(ex);
     }
     gw_endpoint_leave(ex);
@@ -244,6 +244,11 @@ static void note_head(struct gw_exchange *ex, const struct http1_head *head, con
 void gw_on_tcp(struct gw_downstream *downstream, uint16_t number)
 {
     gw_tcp_begin(exchange_new(downstream), number);
+}
+
+void gw_on_tcp_call(struct gw_downstream *downstream)
+{
+    gw_tcp_begin_call(exchange_new(downstream));
 }
 
 static void route_and_enter(struct gw_exchange *ex, const struct http1_head *head,

@@ -79,7 +79,7 @@ uint16_t gw_grpc_verdict(const struct gw_exchange *ex, uint16_t status)
     if (ex->has_grpc_status) {
         /* Otherwise any client could open the breakers by setting short deadlines. */
         const bool is_clients = ex->grpc_status == GRPC_DEADLINE_EXCEEDED && gw_grpc_is_expired(ex);
-        return is_clients ? 0 : grpc_status_to_http(ex->grpc_status);
+        return is_clients ? 0 : gw_exchange_outcome(ex);
     }
     /* A stream may last for hours, and a breaker cannot wait that long for its probe. */
     const bool is_probe = ex->service_pass.probe || ex->endpoint_pass.probe;

@@ -55,16 +55,47 @@ static enum gateway_reason tcp_client_rejection_reason(const struct gw_exchange 
                                                                         : GATEWAY_REASON_NONE;
 }
 
-void gw_tcp_begin(struct gw_exchange *ex, uint16_t number)
+static void mark_as_tcp(struct gw_exchange *ex)
 {
-    struct gateway_edge *edge = ex->edge;
-    struct gw_tcp_port *port = gw_port_find(edge, number);
     ex->tcp = true;
     ex->upgrade = true;    /* balanced like a WebSocket, which stays with its instance */
     ex->idempotent = true; /* connecting has no effect, so it may probe a breaker */
     ex->method = BYTES_LITERAL("TCP");
     ex->downstream->body.done = true; /* the client's bytes wait until the tunnel opens */
     gw_ids_make(ex);
+}
+
+/* Some clients ask for h2c or for TLS in every first request, and continue without. */
+static bool asks_for_other_protocol(const struct http1_head *head, const uint8_t *data)
+{
+    if (head->upgrade != HTTP1_UPGRADE_OTHER) {
+        return false;
+    }
+    const struct bytes value =
+        http1_span_bytes(http1_head_field(head, HTTP1_HEADER_UPGRADE)->value, data);
+    return !bytes_eq_nocase(value, BYTES_LITERAL("h2c")) &&
+           !bytes_has_prefix(value, BYTES_LITERAL("TLS/"));
+}
+
+bool gw_tcp_is_needed_for(const struct http1_head *head, const uint8_t *data)
+{
+    return head->target_form == HTTP1_TARGET_ABSOLUTE ||
+           head->target_form == HTTP1_TARGET_AUTHORITY || asks_for_other_protocol(head, data);
+}
+
+void gw_tcp_begin_call(struct gw_exchange *ex)
+{
+    mark_as_tcp(ex);
+    if (gw_route_call(ex)) {
+        gw_exchange_enter(ex);
+    }
+}
+
+void gw_tcp_begin(struct gw_exchange *ex, uint16_t number)
+{
+    struct gateway_edge *edge = ex->edge;
+    struct gw_tcp_port *port = gw_port_find(edge, number);
+    mark_as_tcp(ex);
     if (port == NULL || !port->wanted) {
         gw_exchange_refuse(ex, GATEWAY_REASON_NO_ROUTE, NULL);
         return;
@@ -128,5 +159,7 @@ void gw_tcp_end(struct gw_exchange *ex)
         ex->endpoint->load.in_flight--;
         ex->endpoint->streams--;
     }
-    adjust_connection_count(ex->port, -1);
+    if (ex->port != NULL) {
+        adjust_connection_count(ex->port, -1);
+    }
 }

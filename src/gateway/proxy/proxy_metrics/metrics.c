@@ -122,7 +122,7 @@ static void look_at_instances(const struct gw_service *service, clk_ns now)
 /* Includes long-lived responses other than WebSockets, as the gauges of the instances do. */
 static int64_t in_flight_of(const struct gw_service *service)
 {
-    int64_t count = service->bulkhead.in_flight;
+    int64_t count = service->bulkhead.in_flight + service->direct_calls;
     for (size_t i = 0; i < service->count; i++) {
         count += CONTAINER_OF(service->endpoints[i], struct gw_endpoint, load)->streams;
     }

@@ -248,6 +248,10 @@ struct gw_exchange {
  * failed. */
 static inline uint16_t gw_exchange_outcome(const struct gw_exchange *ex)
 {
+    /* Any visitor can call an unknown method, but another service has lost one that it needs. */
+    if (ex->has_grpc_status && ex->is_direct && ex->grpc_status == GRPC_UNIMPLEMENTED) {
+        return 500;
+    }
     return ex->has_grpc_status ? grpc_status_to_http(ex->grpc_status) : ex->status;
 }
 

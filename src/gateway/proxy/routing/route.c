@@ -401,9 +401,9 @@ static void follow_claimed_proto(const struct gw_exchange *ex, struct gw_asked *
     }
 }
 
-/* Nothing in the request can lead a call to another service than that of its connection. */
-static bool route_call(struct gw_exchange *ex, const struct gw_call *call)
+bool gw_route_call(struct gw_exchange *ex)
 {
+    const struct gw_call *call = ex->downstream->peer->call;
     struct gw_service *service = find_service(ex->edge, call->service);
     ex->table = ex->edge->table;
     ex->table->refs++;
@@ -425,7 +425,7 @@ bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8
 {
     const struct gw_peer *peer = ex->downstream->peer;
     if (peer->call != NULL) {
-        return route_call(ex, peer->call);
+        return gw_route_call(ex);
     }
     struct gw_asked asked = {.head = head,
                              .data = data,

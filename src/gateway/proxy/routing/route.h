@@ -63,6 +63,9 @@ struct gw_decision gw_decide(struct gateway_edge *edge, const struct gw_asked *a
  * the normalized path. Returns false if the gateway has handled the request here, for example with
  * a redirect or a rejection. */
 bool gw_route(struct gw_exchange *ex, const struct http1_head *head, const uint8_t *data);
+/* Likewise for a call between services. Nothing in its request can lead it to another service than
+ * that of its connection. */
+bool gw_route_call(struct gw_exchange *ex);
 /* Returns the service whose circuit breaker guards the requests that `rule` sends to `service`.
  * `rule` belongs to the newest routing table, or is NULL. */
 struct gw_service *gw_judge_of(const struct gateway_edge *edge, const struct traffic_rule *rule,

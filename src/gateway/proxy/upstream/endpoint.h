@@ -20,6 +20,7 @@ struct gw_endpoint {
     /* Long-lived responses included in `load.in_flight`. They count for load balancing but not
      * toward limits. */
     uint32_t streams;
+    uint32_t direct_calls; /* likewise for those of struct gw_call that are not among `streams` */
     uint32_t idle_count;
     uint32_t streams_max;    /* the instance's last known limit of streams per connection, or 0 */
     struct list multiplexes; /* HTTP/2 connections that accept new streams */

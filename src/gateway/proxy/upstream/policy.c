@@ -38,7 +38,8 @@ static clk_ns now_of(const struct gw_exchange *ex)
 
 static bool has_room(const struct gw_service *service, const struct gw_endpoint *endpoint)
 {
-    return endpoint->load.in_flight - endpoint->streams < service->limits.endpoint_in_flight;
+    return endpoint->load.in_flight - endpoint->streams - endpoint->direct_calls <
+           service->limits.endpoint_in_flight;
 }
 
 /* Whether an instance could take one more. When there is none at all nobody need wait for it. */
@@ -111,8 +112,10 @@ enum gw_entry gw_service_enter(struct gw_exchange *ex)
     if (!breaker_may_pass(&ex->judge->breaker.own, gw_judge_cfg(ex), now, ex->idempotent)) {
         return GW_SHUT;
     }
-    switch (bulkhead_enter(&service->bulkhead, &service->limits, service_has_room(service),
-                           &ex->wait)) {
+    service->direct_calls += ex->is_direct;
+    switch (ex->is_direct ? BULKHEAD_ENTERED
+                          : bulkhead_enter(&service->bulkhead, &service->limits,
+                                           service_has_room(service), &ex->wait)) {
     case BULKHEAD_ENTERED:
         ex->entered = true;
         ex->service_pass = breaker_enter(&ex->judge->breaker.own);
@@ -160,6 +163,16 @@ void gw_service_wake(struct gw_service *service)
     }
 }
 
+static void release_slot(const struct gw_exchange *ex)
+{
+    if (ex->is_direct) {
+        ex->service->direct_calls--;
+    } else {
+        bulkhead_leave(&ex->service->bulkhead);
+        gw_service_wake(ex->service);
+    }
+}
+
 void gw_service_step_out(struct gw_exchange *ex)
 {
     struct gw_service *service = ex->service;
@@ -167,8 +180,7 @@ void gw_service_step_out(struct gw_exchange *ex)
     if (ex->entered) {
         ex->entered = false;
         service->completed_at = now_of(ex);
-        bulkhead_leave(&service->bulkhead);
-        gw_service_wake(service);
+        release_slot(ex);
     } else if (ex->long_lived) {
         ex->long_lived = false;
         service->long_lived--;
@@ -202,8 +214,8 @@ void gw_service_release(struct gw_exchange *ex)
     } else {
         ex->endpoint->streams++;
     }
-    bulkhead_leave(&ex->service->bulkhead);
-    gw_service_wake(ex->service);
+    ex->endpoint->direct_calls -= ex->is_direct;
+    release_slot(ex);
 }
 
 /* --- results --- */
@@ -362,6 +374,7 @@ struct choice {
     const struct gw_service *service;
     const struct gw_endpoint *excluded;
     bool panic;
+    bool is_direct;
 };
 
 /* Whatever its breaker says. */
@@ -369,7 +382,8 @@ static bool can_take(const void *context, struct balance_node *node)
 {
     const struct choice *choice = context;
     const struct gw_endpoint *endpoint = endpoint_of(node);
-    return !endpoint->down && endpoint != choice->excluded && has_room(choice->service, endpoint);
+    return !endpoint->down && endpoint != choice->excluded &&
+           (choice->is_direct || has_room(choice->service, endpoint));
 }
 
 static bool may_get(const void *context, struct balance_node *node)
@@ -506,7 +520,8 @@ static struct gw_endpoint *find_next_address(const struct gw_exchange *ex)
 {
     const struct gw_service *service = ex->service;
     const struct gw_endpoint *failed = ex->endpoint;
-    const struct choice choice = {.service = service, .excluded = failed, .panic = true};
+    const struct choice choice = {
+        .service = service, .excluded = failed, .panic = true, .is_direct = ex->is_direct};
     struct gw_endpoint *next = NULL;
     size_t others = 0;
     if (failed == NULL || failed->gone || failed->host.len == 0) {
@@ -531,7 +546,8 @@ bool gw_endpoint_has_next_address(const struct gw_exchange *ex)
 static struct gw_endpoint *find_of_other_release(const struct gw_exchange *ex)
 {
     const struct gw_service *service = ex->service;
-    const struct choice choice = {.service = service, .excluded = ex->endpoint};
+    const struct choice choice = {
+        .service = service, .excluded = ex->endpoint, .is_direct = ex->is_direct};
     const size_t start = ex->endpoint != NULL ? ex->endpoint->at : 0;
     for (size_t i = 0; i < service->count; i++) {
         struct balance_node *node = service->endpoints[(start + i) % service->count];
@@ -545,7 +561,8 @@ static struct gw_endpoint *find_of_other_release(const struct gw_exchange *ex)
 static struct gw_endpoint *find_endpoint(struct gw_exchange *ex)
 {
     struct gw_service *service = ex->service;
-    struct choice choice = {.service = service, .excluded = ex->endpoint};
+    struct choice choice = {
+        .service = service, .excluded = ex->endpoint, .is_direct = ex->is_direct};
     struct balance_ask ask = {.cfg = &ex->traffic->policy.balance,
                               .nodes = service->endpoints,
                               .count = service->count,
@@ -585,6 +602,7 @@ enum gateway_reason gw_endpoint_choose(struct gw_exchange *ex)
     }
     endpoint->refs++;
     endpoint->load.in_flight++;
+    endpoint->direct_calls += ex->is_direct;
     gw_endpoint_leave(ex);
     ex->endpoint = endpoint;
     if (ex->meter != NULL) {
@@ -641,6 +659,7 @@ void gw_endpoint_leave(struct gw_exchange *ex)
     breaker_leave(&endpoint->breaker.own, &ex->endpoint_pass);
     endpoint->load.in_flight -= ex->tunnel ? 0 : 1;
     endpoint->streams -= ex->long_lived && !ex->tunnel ? 1 : 0;
+    endpoint->direct_calls -= ex->is_direct && !ex->long_lived;
     ex->endpoint = NULL;
     gw_endpoint_unref(endpoint);
     gw_service_wake(ex->service);

@@ -31,10 +31,11 @@ struct gw_service {
     struct limit_cfg limits; /* this edge thread's part of the policy's limits */
     bool has_default_limits; /* the policy overrides none of the limits */
     uint32_t long_lived;     /* open responses that no longer count toward the concurrency limit */
-    uint32_t queue_peak;     /* greatest queue length since the queue was last empty */
-    clk_ns completed_at;     /* when an admitted request last ended */
-    clk_ns sampled_until;    /* end of the second that `sampled` counts */
-    uint32_t sampled;        /* new traces that were sampled in that second */
+    uint32_t direct_calls; /* other requests of a struct gw_call that is direct; they never count */
+    uint32_t queue_peak;   /* greatest queue length since the queue was last empty */
+    clk_ns completed_at;   /* when an admitted request last ended */
+    clk_ns sampled_until;  /* end of the second that `sampled` counts */
+    uint32_t sampled;      /* new traces that were sampled in that second */
     struct gw_breaker breaker;
     struct retry_budget budget;
     struct bulkhead bulkhead;

@@ -1,6 +1,8 @@
 /* Opens and closes the perimeter, and lists the members that it protects. See perimeter.h. */
 #include "perimeter/perimeter.h"
 
+#include "file/file.h"
+#include "file/file_replace.h"
 #include "mem/mem.h"
 #include "member/member.h"
 #include "perimeter/perimeter_priv.h"
@@ -8,18 +10,78 @@
 #include "text/text.h"
 #include "text/url.h"
 
+#include <limits.h>
 #include <stdio.h>
+
+/* The end of a member's removal is not announced as a change of the member table. */
+#define LEAVE_CHECK_EVERY CLK_MS(250)
+
+enum {
+    ADDRESSES_BYTES_MAX = 1024 * 1024
+};
+
+static void on_leave_timer(struct loop_timer *timer)
+{
+    const struct perimeter *perimeter = CONTAINER_OF(timer, struct perimeter, leave_timer);
+    perimeter->env.on_change(perimeter->env.self);
+}
+
+static void addresses_path(const struct perimeter *perimeter, char dest[PATH_MAX])
+{
+    (void)snprintf(dest, PATH_MAX, "%.4000s/member-addresses",
+                   node_config(perimeter->controller->node)->data_dir);
+}
+
+/* A host name that does not resolve keeps its last address, also after a restart. The member would
+ * otherwise drop out of the firewall and the tunnel. */
+static struct net_addr resolve_host(struct perimeter *perimeter, struct bytes host)
+{
+    struct net_addr addr;
+    char text[NET_IP_TEXT_MAX];
+    if (net_addr_make(host, 0, &addr) == ERR_OK) {
+        return addr;
+    }
+    addr = perimeter->env.resolve(perimeter->env.self, host);
+    struct reader r = reader_of(buf_bytes(&perimeter->saved_addresses));
+    while (addr.len == 0 && reader_ok(&r) && reader_left(&r) > 0) {
+        const bool is_match = bytes_eq(read_blob(&r, PERIMETER_NAME_MAX), host);
+        const struct bytes saved = read_blob(&r, sizeof(text));
+        if (!is_match || net_addr_make(saved, 0, &addr) != ERR_OK) {
+            addr.len = 0;
+        }
+    }
+    if (addr.len > 0) {
+        struct writer w = writer_of(&perimeter->addresses);
+        write_blob(&w, host);
+        write_blob(&w, bytes_of_str(net_ip_format(&addr, text)));
+    }
+    return addr;
+}
+
+static void save_addresses(struct perimeter *perimeter)
+{
+    char path[PATH_MAX];
+    if (!bytes_eq(buf_bytes(&perimeter->addresses), buf_bytes(&perimeter->saved_addresses))) {
+        buf_clear(&perimeter->saved_addresses);
+        CHECK_OK(buf_append(&perimeter->saved_addresses, buf_bytes(&perimeter->addresses)));
+        addresses_path(perimeter, path);
+        const enum err err =
+            file_replace(path, buf_bytes(&perimeter->addresses),
+                         (struct file_options){.durability = FILE_NOT_SYNCED, .mode = 0600}, NULL);
+        (void)err; /* the next server then waits for its resolver */
+    }
+}
 
 static enum err add_member(void *context, const struct member *member)
 {
     struct perimeter *perimeter = context;
-    const struct perimeter_env *env = &perimeter->env;
-    if (member->state == MEMBER_LEFT && member->role == RAFT_NOT_A_MEMBER) {
-        return ERR_OK;
+    if (member->state == MEMBER_LEFT) {
+        loop_timer_after_if_unset(perimeter->controller->loop, &perimeter->leave_timer,
+                                  LEAVE_CHECK_EVERY, on_leave_timer);
     }
     struct perimeter_member added = {
-        .host = env->resolve(env->self, member_host(member)),
-        .peer = env->resolve(env->self, text_host_of(member->peer_address)),
+        .host = resolve_host(perimeter, member_host(member)),
+        .peer = resolve_host(perimeter, text_host_of(member->peer_address)),
         .tunnel = {.node = (uint8_t)member->node}};
     char host[PERIMETER_NAME_MAX];
     if (text_parse_host_port(member->peer_address, host, sizeof(host), &added.tunnel.peer_port) !=
@@ -41,14 +103,18 @@ enum err perimeter_write_plan(struct perimeter *perimeter, struct table_txn *txn
     TRY(setting_u64(txn, SETTING_ENCRYPTION, &encryption));
     perimeter->encryption = is_removed ? PERIMETER_CLEAR : (enum perimeter_encryption)encryption;
     buf_clear(&perimeter->members);
+    buf_clear(&perimeter->addresses);
     TRY(member_each(txn, add_member, perimeter));
+    save_addresses(perimeter);
     perimeter_write_firewall(perimeter, plan);
     perimeter_write_tunnel(perimeter, txn, plan);
     perimeter_format_labels(perimeter, after);
     if (strcmp(before, after) != 0) {
         perimeter->env.on_change(perimeter->env.self);
     }
-    return ERR_OK;
+    return perimeter->encryption == PERIMETER_ENCRYPTED && perimeter->setup_failure.text[0] != '\0'
+               ? ERR_DENIED
+               : ERR_OK;
 }
 
 bool perimeter_is_required(const struct perimeter *perimeter)
@@ -75,6 +141,13 @@ struct perimeter *perimeter_open(struct controller *controller, const struct per
     perimeter->problem_source =
         (struct problem_source){.name = "the service network", .collect = collect_problems};
     buf_init(&perimeter->members, SIZE_MAX);
+    buf_init(&perimeter->addresses, ADDRESSES_BYTES_MAX);
+    buf_init(&perimeter->saved_addresses, ADDRESSES_BYTES_MAX);
+    char path[PATH_MAX];
+    addresses_path(perimeter, path);
+    if (file_read(path, &perimeter->saved_addresses, NULL) != ERR_OK) {
+        buf_clear(&perimeter->saved_addresses);
+    }
     buf_init(&perimeter->firewall_entries, SIZE_MAX);
     buf_init(&perimeter->exposed_ports, SIZE_MAX);
     problem_source_register(controller->node, &perimeter->problem_source);
@@ -85,10 +158,13 @@ void perimeter_close(struct perimeter *perimeter)
 {
     problem_source_remove(perimeter->controller->node, &perimeter->problem_source);
     loop_timer_cancel(perimeter->controller->loop, &perimeter->switch_timer);
+    loop_timer_cancel(perimeter->controller->loop, &perimeter->leave_timer);
     if (perimeter->is_switching) {
         node_propose_cancel(perimeter->controller->edge, &perimeter->switch_proposal);
     }
     buf_done(&perimeter->members);
+    buf_done(&perimeter->addresses);
+    buf_done(&perimeter->saved_addresses);
     buf_done(&perimeter->firewall_entries);
     buf_done(&perimeter->exposed_ports);
     explicit_bzero(perimeter->private_key, sizeof(perimeter->private_key));

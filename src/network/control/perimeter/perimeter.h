@@ -63,7 +63,8 @@ struct perimeter *perimeter_open(struct controller *controller, const struct per
 void perimeter_close(struct perimeter *perimeter);
 
 /* Appends the entries of the firewall and of the tunnel, if the node has any. A node that has been
- * removed from its cluster has no tunnel. Returns the errors of the tables. */
+ * removed from its cluster has no tunnel. Errors: those of the tables, and ERR_DENIED if the
+ * plan must not be used, because it lacks a tunnel that the cluster requires. */
 ERR_CHECKED enum err perimeter_write_plan(struct perimeter *perimeter, struct table_txn *txn,
                                           bool is_removed, struct writer *plan);
 /* True if instances must not start before the plan is in effect. */

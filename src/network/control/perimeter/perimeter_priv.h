@@ -29,6 +29,9 @@ struct perimeter {
     struct perimeter_env env;
     struct problem_source problem_source;
     struct buf members; /* array of struct perimeter_member */
+    struct loop_timer leave_timer;
+    struct buf addresses;       /* of the members' host names: {name blob | address blob} ... */
+    struct buf saved_addresses; /* the same as of the last plan, and as in their file */
 
     struct buf firewall_entries; /* for the clients' file and the listeners, as of the last scan */
     struct buf exposed_ports;    /* {service blob | port u16 | is_udp u8} ... */

@@ -60,10 +60,12 @@ static bool update_iptables_rules(const struct host_filter *filter, const char *
     char links[NAME_BYTES + 1];
     (void)snprintf(links, sizeof(links), "%s+", filter->links);
     const char *const mark = MARK_MATCH;
-    const char *const rules[][8] = {{"FORWARD", "-i", links},
-                                    {"FORWARD", "-o", links, "-m", "mark", "--mark", mark},
-                                    {"INPUT", "-i", links, "-m", "mark", "--mark", mark},
-                                    {"INPUT", "-p", "udp", "-m", "mark", "--mark", mark}};
+    const char *const rules[][8] = {
+        {"FORWARD", "-i", links},
+        {"FORWARD", "-o", links, "-m", "mark", "--mark", mark},
+        {"INPUT", "-i", links, "-m", "mark", "--mark", mark},
+        {"INPUT", "-i", NETPLAN_TUNNEL_LINK_NAME, "-m", "mark", "--mark", mark},
+        {"INPUT", "-p", "udp", "-m", "mark", "--mark", mark}};
     bool ok = true;
     for (size_t i = 0; i < COUNT_OF(rules); i++) {
         const char *argv[20] = {program,         "-w", "2",       "-j",
@@ -201,6 +203,12 @@ static enum err write_nft_insertions(const struct host_filter *filter, const cha
 {
     TRY(buf_printf(to, "insert rule %s iifname \"%s*\" %s accept comment \"%s\"\n", place,
                    filter->links, is_forward ? "" : NFT_MARKED, filter->comment));
+    if (!is_forward) {
+        TRY(buf_printf(to,
+                       "insert rule %s iifname \"" NETPLAN_TUNNEL_LINK_NAME "\" " NFT_MARKED
+                       " accept comment \"%s\"\n",
+                       place, filter->comment));
+    }
     TRY(is_forward ? buf_printf(to, "insert rule %s oifname \"%s*\"", place, filter->links)
                    : buf_printf(to, "insert rule %s meta l4proto udp", place));
     return buf_printf(to, " " NFT_MARKED " accept comment \"%s\"\n", filter->comment);

@@ -116,8 +116,8 @@ static enum err write_active_tunnel_chains(const struct tunnel *t, struct buf *t
     const struct netplan_entry *range = &t->range;
     TRY(buf_printf(to,
                    "chain from_peer {\nct direction reply accept\nudp dport %u accept\n"
-                   "meta l4proto { tcp, udp } th dport %u-%u drop\n}\n",
-                   t->own.port, range->port, range->slot));
+                   "tcp dport %u accept\nmeta l4proto { tcp, udp } th dport %u-%u drop\n}\n",
+                   t->own.port, t->own.peer_port, range->port, range->slot));
     TRY(buf_printf(to,
                    "chain to_peer {\ntcp sport %u accept\nudp sport %u accept\n"
                    "meta l4proto { tcp, udp } th dport %u-%u drop\n"
@@ -126,6 +126,11 @@ static enum err write_active_tunnel_chains(const struct tunnel *t, struct buf *t
                    t->own.peer_port, t->own.port, range->port, range->slot, range->port,
                    range->slot, NETPLAN_USERS_FIRST,
                    NETPLAN_USERS_FIRST + NETPLAN_USERS_COUNT - 1));
+    /* Another firewall may allow these packets only on the machine's real interface. */
+    TRY(buf_printf(to,
+                   "chain tunnel_marks {\niifname " LINK " ct state established,related " SET_MARK
+                   "iifname " LINK " meta l4proto { tcp, udp } th dport %u-%u " SET_MARK "}\n",
+                   range->port, range->slot));
     return buf_printf(to,
                       "chain tunnel_input {\niifname " LINK " meta l4proto { tcp, udp } "
                       "th dport != %u-%u ct mark set ct mark | " REPLY_MARK "\n}\n"
@@ -155,9 +160,7 @@ static enum err write_tunnel_chains(struct bytes plan, const struct tunnel *t, s
                        " tcp dport %u accept\n%s daddr %s oifname != " LINK " jump to_peer\n}\n",
                        family, peer.address, family, peer.address, peer.peer_port, family,
                        peer.address));
-        TRY(buf_printf(to,
-                       "chain tunnel_marks {\n%s saddr %s udp dport { %u, %u } "
-                       "meta mark set meta mark | " NETPLAN_MARK "\n}\n",
+        TRY(buf_printf(to, "chain tunnel_marks {\n%s saddr %s udp dport { %u, %u } " SET_MARK "}\n",
                        family, peer.address, t->own.port, t->own.probe_port));
     }
     return t->own.is_active ? write_active_tunnel_chains(t, to) : ERR_OK;

@@ -10,6 +10,8 @@
 
 #include "netplan/netplan.h"
 
+#define SET_MARK "meta mark set meta mark | " NETPLAN_MARK " accept\n"
+
 enum {
     NETPLAN_TUNNEL_END_BYTES = NETPLAN_KEY_BYTES + 2 * sizeof(uint16_t),
     NETPLAN_NO_RANK = UINT16_MAX

@@ -4,8 +4,6 @@
  * Source: nft(8) of nftables 1.0.6. */
 #include "netplan/netplan_priv.h"
 
-#define SET_MARK "meta mark set meta mark | " NETPLAN_MARK " accept\n"
-
 /* The part of the table that is the same for all plans. $links matches the node's own links.
  *
  * The links have route_localnet set, so that 127.0.0.1:PORT can lead to a container. The chain
