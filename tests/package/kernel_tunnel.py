@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The tunnel with the kernel's WireGuard, between two machines in namespaces. `tests/package/check --tunnel` runs it in qemu.
+"""The tunnel with the kernel's WireGuard, between machines in namespaces. `tests/package/check --tunnel` runs it in qemu.
 
 kernel_tunnel.py FLOTILLA: prints TAP. Needs root, nft, wg, curl, and a kernel with WireGuard. Standard library only.
 """
@@ -45,7 +45,7 @@ def capture_call(caller: machines.Machine) -> bytes:
 
 
 def a_running_cluster_switches_to_the_kernels_wireguard() -> None:
-    with machines.Machines(2, founders=2) as cluster:
+    with machines.Machines(3) as cluster:
         root, first = pathlib.Path(cluster.root), cluster.all[0]
         root.chmod(0o755)
         (root / "page").write_text(PAGE)

@@ -10,6 +10,7 @@ import sys
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import released  # noqa: E402
 import rig  # noqa: E402
+from assertions import has  # noqa: E402
 from machines import PROGRAM  # noqa: E402
 from production import Machine, Production, run_cases  # noqa: E402
 from rig import check, wait_until  # noqa: E402
@@ -64,9 +65,33 @@ def an_upgrade_from_a_shell_keeps_the_spawner_in_the_sandbox() -> None:
     check("INVOCATION_ID=" in machine.sh(f"tr '\\0' '\\n' </proc/{spawner}/environ"), "systemd has not started the spawner")
 
 
+def a_machine_that_joins_before_the_feature_version_rises_gets_the_old_firewall() -> None:
+    spare = site.add_machine()
+    site.cluster_up(*site.machines, "--no-firewall-check")
+    spare.sh("systemctl is-active flotilla-firewall && ! grep '^firewall' /etc/flotilla/flotilla.yaml")
+    has(spare.run("nft", "list", "table", "inet", "flotilla-firewall"), f"saddr {site.machines[0].private} ")
+    has(site.cluster_up("--encrypt", "--no-firewall-check", expected=1), "requires feature version 5")
+
+
+def the_cluster_switches_to_the_tunnel_and_its_own_firewall_without_a_restart() -> None:
+    before = instance_pids()
+    site.flotilla("members", "level", "--raise")
+    wait_until("all nodes have the version", lambda: all(machine.status()["level"]["level"] >= 5 for machine in site.machines))
+    site.cluster_up("--encrypt", "--no-firewall-check")
+    for machine in site.machines:
+        machine.sh("! systemctl is-active flotilla-firewall && grep '^firewall: .*service-ports' /etc/flotilla/flotilla.yaml")
+        check("flotilla-firewall" not in machine.run("nft", "list", "tables"), f"{machine} has the old rules")
+    for instance in site.leader().api("/v1/fleet/services/shop")["instances"]:
+        output = site.flotilla("exec", instance["id"], "--", "sh", "-c", 'curl -sS "$STORE_URL/" "http://$STORE_HOST:$STORE_PORT/"')
+        check(output.count("store-") == 2, output)
+    check(instance_pids() == before, "an instance has restarted")
+
+
 if __name__ == "__main__":
     if (old := released.program(released.LATEST)) is None:
         sys.exit(rig.skip_all(released.why_missing()))
     site = Production(program=old)
     sys.exit(run_cases(site, [services_keep_running_and_only_their_shims_stay_old, new_instances_are_isolated_and_have_new_shims,
-                              an_upgrade_from_a_shell_keeps_the_spawner_in_the_sandbox]))
+                              an_upgrade_from_a_shell_keeps_the_spawner_in_the_sandbox,
+                              a_machine_that_joins_before_the_feature_version_rises_gets_the_old_firewall,
+                              the_cluster_switches_to_the_tunnel_and_its_own_firewall_without_a_restart]))

@@ -176,6 +176,13 @@ def a_method_that_an_internal_grpc_release_lacks_rolls_it_back() -> None:
     site.flotilla("remove", "echo", "--yes")
 
 
+def a_registration_is_listed_at_the_address_where_its_process_listens() -> None:
+    body = '{"Name": "storefront", "Address": "127.0.0.1", "Port": %s}' % instances("web")[0]["address"].rpartition(":")[2]
+    first = site.machines[0]
+    first.run("curl", "--fail", "-X", "PUT", "-H", f"X-Consul-Token: {site.context()['token']}", "-d", body, "127.0.0.1:8500/v1/agent/service/register")
+    wait_until("the address is corrected", lambda: [one["Service"]["Address"] for one in first.api("/v1/health/service/storefront")] == [first.public])
+
+
 def a_reload_loses_no_request_and_a_crash_leaves_tcp() -> None:
     with no_call_fails():
         for machine in site.machines:
@@ -332,7 +339,8 @@ def calls_continue_with_a_machine_down_and_after_its_return() -> None:
 if __name__ == "__main__":
     sys.exit(run_cases(site, [
         names_work_in_processes_jobs_release_commands_and_exec, each_request_to_an_http_service_passes_the_proxy,
-        a_method_that_an_internal_grpc_release_lacks_rolls_it_back, a_reload_loses_no_request_and_a_crash_leaves_tcp, env_refers_to_needs_and_secrets,
+        a_method_that_an_internal_grpc_release_lacks_rolls_it_back, a_registration_is_listed_at_the_address_where_its_process_listens,
+        a_reload_loses_no_request_and_a_crash_leaves_tcp, env_refers_to_needs_and_secrets,
         a_tcp_connection_wakes_a_service_and_keeps_it_running, connections_to_a_replaced_instance_are_closed,
         containers_form_a_redis_cluster_under_their_own_host_names, an_undeclared_port_is_closed, a_long_list_of_clients_passes_the_firewall,
         a_capture_between_the_machines_has_no_clear_text, a_broken_tunnel_is_a_problem_and_nothing_falls_back_to_clear_text,

@@ -154,6 +154,12 @@ def a_bad_span_costs_only_itself() -> None:
     equal(len(spans("partial")), 5)
 
 
+def the_trace_of_a_probe_is_not_stored() -> None:
+    answer = post("otlp_http", "/v1/traces", otlp_json("probed", 2, traceId="f107" * 8))
+    check(answer.status == 200 and "rejectedSpans" not in answer.text(), answer.text())
+    equal(len(spans("probed")), 1)
+
+
 def oversized_and_malformed_requests_are_rejected_clearly() -> None:
     bomb = gzip.compress(b" " * (17 << 20))
     for listener, path in (("otlp_http", "/v1/traces"), ("zipkin", "/api/v2/spans")):
@@ -318,7 +324,7 @@ def with_acls_sending_and_reading_need_their_permissions() -> None:
     equal([rig.ask(FLEET.nodes[0].http, "GET", target, headers={"Authorization": secret}).status for secret in (sends, reads)], [403, 200])
 
 
-CASES = [only_a_selector_that_names_spans_sees_them, the_receivers_serve_no_queries, a_bad_span_costs_only_itself,
+CASES = [only_a_selector_that_names_spans_sees_them, the_receivers_serve_no_queries, a_bad_span_costs_only_itself, the_trace_of_a_probe_is_not_stored,
          oversized_and_malformed_requests_are_rejected_clearly, the_node_sdk_exports_by_every_protocol,
          too_many_instances_harm_no_other_sender, acknowledged_spans_survive_the_crash_of_any_node,
          the_variables_of_a_service_win_over_the_defaults, a_spring_service_keeps_its_own_collector_and_metadata,

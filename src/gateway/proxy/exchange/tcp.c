@@ -66,7 +66,7 @@ static void mark_as_tcp(struct gw_exchange *ex)
 }
 
 /* Some clients ask for h2c or for TLS in every first request, and continue without. */
-static bool asks_for_other_protocol(const struct http1_head *head, const uint8_t *data)
+static bool requests_other_protocol(const struct http1_head *head, const uint8_t *data)
 {
     if (head->upgrade != HTTP1_UPGRADE_OTHER) {
         return false;
@@ -80,7 +80,7 @@ static bool asks_for_other_protocol(const struct http1_head *head, const uint8_t
 bool gw_tcp_is_needed_for(const struct http1_head *head, const uint8_t *data)
 {
     return head->target_form == HTTP1_TARGET_ABSOLUTE ||
-           head->target_form == HTTP1_TARGET_AUTHORITY || asks_for_other_protocol(head, data);
+           head->target_form == HTTP1_TARGET_AUTHORITY || requests_other_protocol(head, data);
 }
 
 void gw_tcp_begin_call(struct gw_exchange *ex)

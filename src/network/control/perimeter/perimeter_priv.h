@@ -52,10 +52,10 @@ struct perimeter {
 };
 
 #define PERIMETER_MEMBERS_FOREACH(member, perimeter)                                               \
-    for (struct perimeter_member *member = (void *)(perimeter)->members.data;                      \
-         member != NULL &&                                                                         \
-         (uint8_t *)member < (perimeter)->members.data + (perimeter)->members.len;                 \
-         member++)
+    for (struct perimeter_member * (member) = (void *)(perimeter)->members.data;                   \
+         (member) != NULL &&                                                                       \
+         (uint8_t *)(member) < (perimeter)->members.data + (perimeter)->members.len;               \
+         (member)++)
 
 /* perimeter_firewall.c */
 void perimeter_write_firewall(struct perimeter *perimeter, struct writer *plan);
