@@ -19,6 +19,8 @@ from rig import check, wait_until  # noqa: E402
 
 OWNER = 1  # the server's user
 ALL_PROTOCOLS = socket.htons(3)
+UNUSED_PROTOCOL = 0x88B5  # IEEE 802 reserves it for experiments
+SO_RCVBUFFORCE = 33
 PAGE = "kept from eavesdroppers\n" * 20000
 LIMIT_S = 300
 
@@ -32,16 +34,18 @@ def deploy(machine: machines.Machine, name: str, node: int, **keys: object) -> N
 def capture_call(caller: machines.Machine) -> bytes:
     """Returns the packets that pass between the machines during a call."""
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, ALL_PROTOCOLS) as tap:
+        tap.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 64 << 20)
         tap.bind(("v2", 0))
         tap.setblocking(False)
         page = caller.on(machines.PROGRAM, "exec", "caller", "--secret-file", caller.home.parent / "secret", "--", "curl", "-sS", "http://pages/page")
         check(page == PAGE, page[:200])
-        packets = b""
+        tap.bind(("v2", UNUSED_PROTOCOL))  # ends the capture: emulated nodes send faster than this loop reads
+        packets = bytearray()
         with contextlib.suppress(BlockingIOError):
             while True:
                 packets += tap.recv(65536)
     check(len(packets) > 10000, "the call has not passed between the machines")
-    return packets
+    return bytes(packets)
 
 
 def a_running_cluster_switches_to_the_kernels_wireguard() -> None:
