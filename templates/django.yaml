@@ -12,6 +12,7 @@ ignore: [.env, '.env.*', '*.sqlite3', '*.sqlite3-*'{{ignore}}]
 {{?volume}}# The SQLite database and uploaded files. A volume ties the service to one instance on one node.
 volumes: ['{{volume}}:.flotilla/data']
 generate_secrets: [{{secret}}]
+private_tmp: true
 env:
   PYTHONPATH: .flotilla{{sources}}
   PYTHONUNBUFFERED: '1'

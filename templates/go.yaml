@@ -7,5 +7,6 @@ gitignore: true
 include: [.flotilla]
 ignore: [.env, '.env.*']
 private_paths: {{private_paths}}
+private_tmp: true
 env:
   GIN_MODE: release

@@ -7,5 +7,6 @@ run: . .flotilla/env.sh && HOSTNAME=$HOST node server.js
 dir: .flotilla/build/app
 ignore: [.env, '.env.*']
 writable: [.next]
+private_tmp: true
 env:
   NODE_ENV: production

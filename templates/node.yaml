@@ -9,5 +9,6 @@ gitignore: true
 # Add any other directory that your build writes.
 include: {{include}}
 ignore: [.env, '.env.*', .npmrc, node_modules/.cache]
+private_tmp: true
 env:
   NODE_ENV: production

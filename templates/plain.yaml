@@ -7,4 +7,5 @@ dir: .
 gitignore: true
 include: {{include}}
 ignore: [.env, '.env.*'{{ignore}}]
+private_tmp: true
 # env: {LOG_LEVEL: info}

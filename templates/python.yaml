@@ -7,6 +7,7 @@ dir: .
 gitignore: true
 include: [.flotilla]
 ignore: [.env, '.env.*'{{ignore}}]
+private_tmp: true
 env:
   PYTHONPATH: .flotilla
   PYTHONUNBUFFERED: '1'

@@ -10,6 +10,7 @@ run: >-
 # Only the JAR is uploaded. Instances run in a read-only copy.
 dir: .flotilla/build
 private_paths: {{private_paths}}
+private_tmp: true
 env:
   # Trust the gateway's forwarding headers.
   SERVER_FORWARDHEADERSSTRATEGY: native

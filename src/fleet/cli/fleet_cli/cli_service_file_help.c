@@ -88,6 +88,7 @@ static const char *const KEYS[][2] = {
     {"tags", "Tags in the service registry"},
     {"meta", "Metadata in the service registry, such as {zone: a}"},
     {"sidecar_of", "Service whose network and localhost the instances share"},
+    {"private_tmp", "Give each process its own /tmp, which is in memory"},
     {"expand_env", "Replace the references in env; the node sets this key"},
     {"withhold_registration", "Deny the service's own registration; the node sets this key"},
     {"sidecar_waits", "Start the sidecar only once the instance beside it passes its readiness probe"},

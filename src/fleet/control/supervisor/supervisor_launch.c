@@ -681,7 +681,7 @@ static struct shim_spec build_shim_spec(struct launch_context *launch)
         .user = m->user,
         .service = bytes_of_str(it->memo.has_own_user ? it->key.name : ""),
         .dir = bytes_of_str(it->dir != NULL ? it->dir : ""),
-        .private_tmp = m->user.len > 0,
+        .private_tmp = m->user.len > 0 || (m->private_tmp && it->memo.has_own_user),
         .variables = get_launch_env_variables(launch),
         .variable_count = launch->count,
         .sockets = launch->sockets,

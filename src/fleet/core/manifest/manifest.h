@@ -361,6 +361,7 @@ struct manifest {
     /* User to run as. If empty, the service's own user where the node can isolate services,
      * otherwise the server's user. */
     struct bytes user;
+    bool private_tmp;        /* true if an isolated process gets its own /tmp */
     uint8_t listen;          /* enum manifest_listen_mode */
     struct shape_list ports; /* names of additional ports: "admin" becomes $PORT_ADMIN */
     struct shape_list tags;

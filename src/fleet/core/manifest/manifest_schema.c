@@ -502,6 +502,7 @@ static const struct shape_field FIELDS[] = {
     {FOURTH(, private_paths, 153, TEXTS), .items = ROUTE_PRIVATE_PATHS_MAX, .fault = route_private_path_fault},
     {FOURTH(, withhold_registration, 170, FLAG)},
     {FIELD(, expand_env, 171, FLAG), .level = LEVEL_FIFTH},
+    {FIELD(, private_tmp, 172, FLAG), .level = LEVEL_FIFTH},
     {FOURTH(, volume_group, 200, PART), .part = &VOLUME_GROUP,
      .given = offsetof(struct manifest, volume_group.given)},
     {THIRD(, timezone_rules, MANIFEST_RULES_FIELD, TEXT), .most = TIMEZONE_RULES_MAX,
