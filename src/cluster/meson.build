@@ -15,6 +15,7 @@ modules = [
   'node/ap_store_queue',
   'node/cluster_clock',
   'node/commit_file',
+  'node/audit',
   'node/denials',
   'node/node',
   'node/node_hooks',

@@ -199,6 +199,9 @@
       "The cluster secret file was reloaded. Connections that use a removed secret are closed.")   \
     X(LOG_SECRET_UNUSABLE, "secret_unusable", ERROR,                                               \
       "The cluster secret file could not be reloaded. The previous secrets stay in effect.")       \
+    X(LOG_AUDIT, "audit", INFO,                                                                    \
+      "A client of this node made an administrative change, took a backup or ran `exec`. The "     \
+      "event names the request, the token, its description and the client's address.")             \
     X(LOG_ACCESS_CHANGED, "access_changed", INFO,                                                  \
       "A token, policy or role was changed, or ACLs were enabled or disabled. The event names "    \
       "the client and its address.")                                                               \

@@ -176,8 +176,6 @@ def enabling_acls_keeps_open_connections_and_limits_them_to_the_needs() -> None:
         for subject in (">", "orders.>", "_INBOX.>", "_INBOX.*.*", "$JS.API.>"):
             check(not may_subscribe(queue, subject), subject)
         check("error" in queue.api("STREAM.UPDATE.ORDERS", {"name": "ORDERS", "sources": [{"name": "OTHER"}]}), "it reads another stream")
-        nats_rig.api(queue, "STREAM.UPDATE.ORDERS", {"name": "ORDERS", "subjects": ["orders.*.new", "_INBOX.*.x"]})
-        check(not may_subscribe(queue, "_INBOX.*.x"), "its stream's subjects give it the inboxes of others")
 
         created = [znodes.call("create", path, b"", jute.OPEN, 0).error for path in ("/apps", "/apps/shop", "/apps/shop/a", "/apps/shops")]
         check(created == [0, 0, 0, NO_AUTH] and znodes.call("delete", "/apps", -1).error == NO_AUTH, created)
@@ -188,6 +186,25 @@ def enabling_acls_keeps_open_connections_and_limits_them_to_the_needs() -> None:
     for name, status in ("shop", 200), ("billing", 403):
         check(rig.ask(shop.http, "PUT", "/v1/agent/service/register", json.dumps({"Name": name, "ID": "own"})).status == status, name)
     check("SHOP" in rig.ask(shop.eureka, "GET", "/eureka/apps").text(), "Eureka lists nothing")
+
+
+def a_stream_in_needs_leads_to_no_other_subject() -> None:
+    stream = {"name": "ORDERS", "subjects": ["orders.*.new"]}
+    with nats_rig.Link(shop.nats) as queue, nats_rig.Link(site.nats, auth_token=site.root_token) as admin:
+        for subject, request, body in (("login.>", "STREAM.UPDATE.ORDERS", {**stream, "subjects": ["orders.*.new", "login.>"]}),
+                                       ("_INBOX.*.x", "STREAM.UPDATE.ORDERS", {**stream, "subjects": ["_INBOX.*.x"]}),
+                                       ("login.>", "STREAM.CREATE.ORDERS-dead", {"name": "ORDERS-dead", "subjects": ["login.>"]}),
+                                       ("login.>", "STREAM.RESTORE.ORDERS-dead", {"config": {"name": "ORDERS-dead", "subjects": ["login.>"]}}),
+                                       ("pay.>", "STREAM.UPDATE.ORDERS", {**stream, "republish": {"src": "orders.>", "dest": "pay.>"}}),
+                                       ("pay.now", "CONSUMER.CREATE.ORDERS", {"stream_name": "ORDERS", "config": {"deliver_subject": "pay.now"}})):
+            response = queue.api(request, body)
+            check(f'"subject:{subject}"' in response.get("error", {}).get("description", ""), response)
+        queue.send("PUB $JS.API.CONSUMER.MSG.NEXT.ORDERS.c pay.now 1\r\n1\r\n")
+        check(any("Permissions Violation" in str(line) for line in queue.flush()), "it pulls messages to another subject")
+        nats_rig.api(queue, "STREAM.UPDATE.ORDERS", {**stream, "subjects": ["orders.*.new", "orders.eu.late", "prices.set"]})
+        given = {**stream, "subjects": ["orders.*.new", "sales.>"], "republish": {"src": "sales.>", "dest": "seen.>"}}
+        nats_rig.api(admin, "STREAM.UPDATE.ORDERS", given)
+        nats_rig.api(queue, "STREAM.UPDATE.ORDERS", {**given, "max_msgs": 1000})
 
 
 def other_local_clients_and_the_gateway_stay_anonymous() -> None:
@@ -301,7 +318,7 @@ if __name__ == "__main__":
     site = Site(3)
     with site.fleet:
         sys.exit(run_cases([dependencies_name_the_service_or_the_connection,
-                            enabling_acls_keeps_open_connections_and_limits_them_to_the_needs,
+                            enabling_acls_keeps_open_connections_and_limits_them_to_the_needs, a_stream_in_needs_leads_to_no_other_subject,
                             other_local_clients_and_the_gateway_stay_anonymous, the_token_works_on_every_node_and_is_shown_nowhere,
                             the_first_request_after_a_start_is_recognized, a_token_of_the_service_file_wins,
                             the_token_reaches_no_client_with_its_own_settings,

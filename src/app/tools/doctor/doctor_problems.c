@@ -2,6 +2,7 @@
 #include "doctor/doctor_priv.h"
 
 #include "client/client.h"
+#include "cluster_cli/cluster_cli.h"
 #include "json_in/json_in.h"
 #include "text/text.h"
 
@@ -93,28 +94,59 @@ void doctor_find_status_problems(const json_t *status, struct doctor_server_prob
     }
 }
 
+static bool has_policy(const json_t *token, const char *name)
+{
+    JSON_IN_FOREACH (policy, json_object_get(token, "Policies")) {
+        if (strcmp(client_text(policy, "Name"), name) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Only a caller that may list tokens learns of these. */
+static void find_unlimited_deploy_tokens(const struct client *client,
+                                         struct doctor_server_problem_list *problems)
+{
+    json_t *tokens = client_try_get_json(client, "/v1/acl/tokens");
+    JSON_IN_FOREACH (token, tokens) {
+        if (!has_policy(token, CLI_POLICY_DEPLOY) || has_policy(token, CLI_POLICY_NO_HOST_USER)) {
+            continue;
+        }
+        const char *id = client_text(token, "AccessorID");
+        json_t *row = json_pack(
+            "{ss ss so ss so}", "code", "deploy_token_is_admin", "subject", id, "summary",
+            json_sprintf("The deploy token %s (%s) amounts to an administrator's", id,
+                         client_text(token, "Description")),
+            "cause", "It can run services as the node's user, which reads the cluster secret.",
+            "next_step",
+            json_sprintf("Export a new context with \"flotilla context export --access deploy\", "
+                         "and then run \"flotilla access token rm %s\".",
+                         id));
+        copy_problem(row, false, problems);
+        json_decref(row);
+    }
+    json_decref(tokens);
+}
+
 void doctor_fetch_server_problems(const struct net_addr *api,
                                   struct doctor_server_problem_list *problems)
 {
     struct client client;
-    struct http_reply reply;
-    struct err_note note = {{0}};
     char addr[NET_ADDR_TEXT_MAX];
-    json_t *list = NULL;
     if (api != NULL && net_addr_is_any(api)) {
         (void)snprintf(addr, sizeof(addr), "127.0.0.1:%u", net_addr_port(api));
     } else if (api != NULL) {
         (void)net_addr_format(api, addr);
     }
     if (client_open(&client, "flotilla doctor", api != NULL ? addr : NULL, PROBLEMS_TIMEOUT_S) !=
-            CLIENT_OK ||
-        client_try(&client, HTTP1_METHOD_GET, BYTES_LITERAL("/v1/flotilla/problems"),
-                   bytes_of(NULL, 0), &reply, &note) != ERR_OK) {
+        CLIENT_OK) {
         return;
     }
-    if (reply.status == 200 && client_parse(buf_bytes(&reply.body), &list) == ERR_OK) {
+    json_t *list = client_try_get_json(&client, "/v1/flotilla/problems");
+    if (list != NULL) {
         copy_problem_list(list, problems);
+        find_unlimited_deploy_tokens(&client, problems);
     }
     json_decref(list);
-    http_reply_done(&reply);
 }

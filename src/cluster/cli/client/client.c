@@ -692,3 +692,19 @@ uint64_t client_number(const json_t *object, const char *key)
     json_int_t number = json_integer_value(json_object_get(object, key));
     return number < 0 ? 0 : (uint64_t)number;
 }
+
+json_t *client_try_get_json(const struct client *client, const char *target)
+{
+    struct http_reply reply;
+    struct err_note note = {{0}};
+    json_t *answer = NULL;
+    if (client_try(client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0), &reply,
+                   &note) != ERR_OK) {
+        return NULL;
+    }
+    if (reply.status == 200 && client_parse(buf_bytes(&reply.body), &answer) != ERR_OK) {
+        answer = NULL;
+    }
+    http_reply_done(&reply);
+    return answer;
+}

@@ -150,6 +150,8 @@ int client_ask_json(const struct client *client, enum http1_method method, struc
                     struct bytes body, json_t **ret_json);
 /* Calls client_ask_json with the method GET. */
 int client_json(const struct client *client, struct bytes target, json_t **ret_json);
+/* Returns the JSON of a GET request, or NULL after any failure. Prints nothing. */
+json_t *client_try_get_json(const struct client *client, const char *target);
 /* Parses JSON text into a tree. Returns ERR_BAD_INPUT if the text is invalid. */
 ERR_CHECKED enum err client_parse(struct bytes text, json_t **ret_json);
 

@@ -3,6 +3,7 @@
 #include "file/file.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
+#include "level/level.h"
 #include "systemd_unit/systemd_unit.h"
 #include "text/text.h"
 
@@ -308,8 +309,48 @@ static const struct access_preset PRESETS[] = {
                      "agent_prefix \"\" { policy = \"read\" }\n"
                      "key_prefix \"\" { policy = \"read\" }\n"
                      "znode_prefix \"\" { policy = \"read\" }\n"},
-    {"deploy", "context-deploy", RULES_OF_STATUS "fleet = \"write\"\n"},
+    {"deploy", CLI_POLICY_DEPLOY, RULES_OF_STATUS "fleet = \"write\"\n"},
     {"admin", "global-management", NULL}};
+
+/* A second policy, because the tokens that earlier versions exported have the first one too. */
+static const struct access_preset NO_HOST_USER = {"deploy", CLI_POLICY_NO_HOST_USER,
+                                                  "host_user_prefix \"\" { policy = \"deny\" }\n"};
+
+static void warn_of_admin_access(const struct client *client, const char *node, const char *why)
+{
+    (void)client_fail(client, CLIENT_OK,
+                      "warning: this context can read the cluster secret%s%s, and so amounts to "
+                      "--access admin: %s",
+                      node[0] != '\0' ? " on " : "", node, why);
+}
+
+/* Warns wherever a deploy context reaches the node's user. Sets `*ret_has_rule` if the cluster
+ * supports NO_HOST_USER. */
+static int review_deploy_access(const struct client *client, bool *ret_has_rule)
+{
+    json_t *status = NULL;
+    json_t *nodes = NULL;
+    cli_await_feature_level(client);
+    CLIENT_TRY(client_json(client, BYTES_LITERAL("/v1/flotilla/status"), &status));
+    *ret_has_rule = client_number(json_object_get(status, "level"), "level") >= LEVEL_FIFTH;
+    if (!*ret_has_rule) {
+        warn_of_admin_access(client, "", "upgrade all nodes, and then export it again");
+    } else if (client_text(status, "not_isolated")[0] != '\0') {
+        warn_of_admin_access(client, client_text(json_object_get(status, "node"), "name"),
+                             client_text(status, "not_isolated"));
+    } else {
+        nodes = client_try_get_json(client, "/v1/fleet/nodes");
+        JSON_IN_FOREACH (node, json_object_get(nodes, "nodes")) {
+            if (client_text(node, "not_isolated")[0] != '\0') {
+                warn_of_admin_access(client, client_text(node, "name"),
+                                     client_text(node, "not_isolated"));
+            }
+        }
+    }
+    json_decref(nodes);
+    json_decref(status);
+    return CLIENT_OK;
+}
 
 static int create_missing_policy(const struct cli_work *work, const struct access_preset *preset)
 {
@@ -384,13 +425,20 @@ static int create_token(const struct cli_work *work, const struct access_preset 
     const size_t count = options.policies.count;
     options.note = options.note != NULL ? options.note : "Exported context";
     if (preset != NULL) {
-        CLIENT_TRY(create_missing_policy(work, preset));
-        const char **policies = arena_alloc(work->call->arena, (count + 1) * sizeof(*policies));
-        check_allocated(policies != NULL);
-        for (size_t i = 0; i <= count; i++) {
-            policies[i] = i < count ? options.policies.at[i] : preset->policy;
+        bool is_limited = false;
+        if (strcmp(preset->name, NO_HOST_USER.name) == 0) {
+            CLIENT_TRY(review_deploy_access(&work->client, &is_limited));
         }
-        options.policies = (struct flag_texts){policies, count + 1};
+        CLIENT_TRY(create_missing_policy(work, preset));
+        CLIENT_TRY(is_limited ? create_missing_policy(work, &NO_HOST_USER) : CLIENT_OK);
+        const char **policies = arena_alloc(work->call->arena, (count + 2) * sizeof(*policies));
+        check_allocated(policies != NULL);
+        for (size_t i = 0; i < count; i++) {
+            policies[i] = options.policies.at[i];
+        }
+        policies[count] = preset->policy;
+        policies[count + 1] = NO_HOST_USER.policy;
+        options.policies = (struct flag_texts){policies, count + (is_limited ? 2 : 1)};
     }
     return cli_access_create_token(&work->client, &options, ret_token);
 }
@@ -473,6 +521,7 @@ static const struct cli_command COMMANDS[] = {
      "Prints one line with the current context's addresses and CA, and a new token. --access is:\n"
      "  read-only   View status, deployments, routes, logs, metrics, keys and znodes.\n"
      "  deploy      Deploy and control services, set their secrets, run exec, and read logs.\n"
+     "              The token cannot deploy a service that has the key user.\n"
      "  admin       Do everything, including managing tokens and backups.\n"
      "Standard error shows a second line, which downloads the client from the cluster with curl.\n",
      "  flotilla context export --access deploy --ttl 90d --note CI\n"

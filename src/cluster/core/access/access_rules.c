@@ -41,6 +41,7 @@ static const struct {
     [ACCESS_SESSION] = {"session", true, true},
     [ACCESS_SUBJECT] = {"subject", true, false},
     [ACCESS_ZNODE] = {"znode", true, false},
+    [ACCESS_HOST_USER] = {"host_user", true, false},
 };
 
 static const char *const levels[] = {

@@ -39,6 +39,9 @@ enum access_resource {
     ACCESS_SESSION,
     ACCESS_SUBJECT,
     ACCESS_ZNODE,
+    /* A machine's user, as in a service file's `user`. Only `deny` has an effect. Needs feature
+     * level 5. */
+    ACCESS_HOST_USER,
     ACCESS_RESOURCES
 };
 

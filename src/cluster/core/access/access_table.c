@@ -438,11 +438,13 @@ static enum err add_token(void *context, const struct access_object *object)
 {
     struct access_table *table = context;
     struct compiled_token *token = arena_alloc(&table->arena, sizeof(*token));
-    if (token == NULL) {
+    const uint8_t *description = arena_dup(&table->arena, object->description);
+    if (token == NULL || description == NULL) {
         return ERR_FULL;
     }
     *token = (struct compiled_token){
         .holder = {.table = table, .id = object->id, .expires_ms = object->expires_ms}};
+    token->holder.description = bytes_of(description, object->description.len);
     access_id_text(&object->id, token->holder.text);
     memcpy(token->secret, object->secret, sizeof(token->secret));
     map_insert(&table->by_secret, &token->by_secret, hash_id(token->secret));
@@ -681,6 +683,20 @@ bool access_has_explicit_deny_rule(const struct access_holder *who, enum access_
                                    struct bytes name)
 {
     return who->service.len == 0 && access_level_from_policies(who, resource, name) == ACCESS_DENY;
+}
+
+bool access_denies_any_name(const struct access_holder *who, enum access_resource resource)
+{
+    for (uint32_t i = 0; i < who->policy_count; i++) {
+        const struct access_policy *policy = who->policies[i];
+        for (uint32_t k = 0; k < policy->count; k++) {
+            if (policy->entries[k].resource == resource &&
+                policy->entries[k].level == ACCESS_DENY) {
+                return true;
+            }
+        }
+    }
+    return false;
 }
 
 /* True if every rule of `policy` for names under `prefix` gives the caller the access `need`. */

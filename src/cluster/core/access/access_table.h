@@ -24,6 +24,7 @@ enum {
 struct access_holder {
     char text[ACCESS_ID_TEXT]; /* the token's id as text, used as the principal of its requests */
     struct access_id id;
+    struct bytes description;
     clk_ms expires_ms; /* 0 if the token never expires */
     /* For a deployed service, its name and its needs (access_needs.h); otherwise empty. A service
      * is allowed what these grant, and also whatever the anonymous token is allowed. */
@@ -79,6 +80,8 @@ bool access_may(const struct access_holder *who, enum access_resource resource,
 /* True if the rule that applies to this name is an explicit deny; false if no rule applies. */
 bool access_has_explicit_deny_rule(const struct access_holder *who, enum access_resource resource,
                                    struct bytes name);
+/* False if access_has_explicit_deny_rule is false for every name. */
+bool access_denies_any_name(const struct access_holder *who, enum access_resource resource);
 /* True if the caller has the access `need` to every name that starts with `prefix`. */
 bool access_allows_whole_prefix(const struct access_holder *who, enum access_resource resource,
                                 enum access_level need, struct bytes prefix);

@@ -10,6 +10,7 @@
  *
  * Changes are wishes in the log of the meta group; control/groups makes them true. */
 #include "api/api_describe.h"
+#include "audit/audit.h"
 #include "cluster_api/cluster_api.h"
 #include "group/group.h"
 #include "text/text.h"
@@ -142,12 +143,16 @@ void api_group(const struct web_ask *ask)
         bool writes =
             ask->http->method == HTTP1_METHOD_PUT || ask->http->method == HTTP1_METHOD_DELETE;
         struct web_ask key = *ask;
+        audit_omit_request(ask->http);
         key.rest = bytes_from(path, sizeof("/kv/") - 1);
         if (!web_refuse_access(&key, ACCESS_KEY, writes ? ACCESS_WRITE : ACCESS_READ, key.rest)) {
             ask->frontend->web->api->group_kv(&key, (raft_group_id)id);
         }
     } else if (bytes_eq_str(path, "/snapshot")) {
         if (!web_refuse_access(ask, ACCESS_ACL, ACCESS_WRITE, (struct bytes){NULL, 0})) {
+            if (web_flag(ask, "offset")) {
+                audit_omit_request(ask->http);
+            }
             api_group_snapshot(ask, (raft_group_id)id);
         }
     } else if (path.len > 0) {

@@ -1,6 +1,7 @@
 /* Identifies the caller of an HTTP request, and checks its permissions against the route. */
 #include "web/web_access.h"
 
+#include "audit/audit.h"
 #include "clk/clk_now.h"
 #include "http/http_query.h"
 #include "http/http_request_conn.h"
@@ -308,6 +309,38 @@ bool web_checks_instances(const struct web_ask *request)
            (begin_probe(request, false, &probe) && probe.strict.service.len > 0);
 }
 
+/* ---- recording administrative requests ------------------------------------------------------- */
+
+/* False for queries, and for the data that applications write. The change history has the keys and
+ * registrations among that data. */
+static bool is_administrative_change(const struct web_ask *request)
+{
+    const struct web_route *route = request->route;
+    const enum access_resource resource = route->resource;
+    const bool is_data = resource == ACCESS_KEY || resource == ACCESS_SERVICE ||
+                         resource == ACCESS_SESSION || resource == ACCESS_NODE ||
+                         resource == ACCESS_EVENT;
+    return !is_read_request(request) && route->verb != WEB_READS && route->verb != WEB_LISTS &&
+           resource != ACCESS_LOGS_INTAKE &&
+           (!is_data || bytes_has_prefix(request->http->path, BYTES_LITERAL("/v1/flotilla/")));
+}
+
+static void start_audit_record(const struct web_ask *request)
+{
+    struct http_request *http = request->http;
+    struct audit_caller caller = audit_caller_of(web_caller(http), http_request_peer(http));
+    /* The ID in the path of a query or of a legacy token works as a secret. */
+    const bool hides_path = request->route->resource == ACCESS_QUERY ||
+                            bytes_has_prefix(http->path, BYTES_LITERAL("/v1/acl/"));
+    if (web_has_offsite_token(http)) {
+        caller.name = BYTES_LITERAL("off-site backup");
+    } else if (caller.name.len == 0 && web_has_node_key_or_cluster_secret(request)) {
+        caller.name = BYTES_LITERAL("cluster owner");
+    }
+    audit_observe_request(http, &caller,
+                          hides_path ? bytes_of_str(request->route->path) : http->path);
+}
+
 /* ---- permission checks ----------------------------------------------------------------------- */
 
 static bool has_permission(const struct web_ask *request, enum access_resource resource,
@@ -402,6 +435,8 @@ bool web_refuse_access(const struct web_ask *request, enum access_resource resou
     record_check(request, &wanted, is_denied);
     if (is_denied) {
         deny_permission(request, &wanted);
+    } else if (resource == ACCESS_ACL && need == ACCESS_WRITE && request->route != NULL) {
+        start_audit_record(request); /* a backup is a read that requires this permission */
     }
     return is_denied;
 }
@@ -612,6 +647,9 @@ static bool refuse_before_body(const struct web_ask *request)
 static void run_handler_or_read_body(const struct web_ask *request)
 {
     if (!request->http->head_only) {
+        if (is_administrative_change(request)) {
+            start_audit_record(request);
+        }
         request->route->handle(request);
     } else if (!refuse_before_body(request)) {
         http_request_read_body(request->http);

@@ -9,6 +9,7 @@
 #include "access/access_template.h"
 #include "clk/clk_now.h"
 #include "json_in/json_in.h"
+#include "level/level.h"
 #include "log/log.h"
 #include "process/process.h"
 #include "text/text.h"
@@ -128,6 +129,7 @@ bool consul_acl_parse_or_generate_id(const struct web_ask *request, const char *
 /* ---- request bodies -------------------------------------------------------------------------- */
 
 struct acl_request_body {
+    bool has_host_user_rule;
     json_t *root;
     struct access_object object;
     struct buf grants;
@@ -279,17 +281,17 @@ static enum err decode_grants(struct acl_request_body *body)
     return ERR_OK;
 }
 
-static enum err accept_any_rule(void *context, const struct access_rule *rule)
+static enum err note_rule_of_fifth_level(void *context, const struct access_rule *rule)
 {
-    (void)context;
-    (void)rule;
+    struct acl_request_body *body = context;
+    body->has_host_user_rule = body->has_host_user_rule || rule->resource == ACCESS_HOST_USER;
     return ERR_OK;
 }
 
 static enum err validate_policy_rules(struct acl_request_body *body, struct arena *arena)
 {
     enum err err =
-        access_rules_parse(body->object.rules, arena, accept_any_rule, NULL, &body->note);
+        access_rules_parse(body->object.rules, arena, note_rule_of_fifth_level, body, &body->note);
     return err == ERR_UNSUPPORTED ? ERR_BAD_INPUT : err;
 }
 
@@ -355,6 +357,11 @@ static bool parse_acl_body_or_reject(const struct web_ask *request, enum access_
     }
     if (err == ERR_OK && kind == ACCESS_TOKEN) {
         err = consul_check_unsupported(body->root, UNSUPPORTED_IN_TOKEN, &body->note);
+    }
+    /* An older node would ignore the rule, and so allow what it denies. */
+    if (err == ERR_OK && body->has_host_user_rule &&
+        node_level(request->frontend->web->node) < LEVEL_FIFTH) {
+        err = err_note_set(&body->note, ERR_UNSUPPORTED, "a rule for host_user: " WEB_NOT_YET);
     }
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "Request decode failed: %s",

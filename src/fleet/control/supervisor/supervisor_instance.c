@@ -16,18 +16,9 @@ enum {
 
 bool supervised_key_parse(struct bytes id, struct supervised_instance_key *ret_key)
 {
-    size_t digits = id.len;
-    uint64_t number = 0;
-    while (digits > 0 && id.data[digits - 1] != '-') {
-        digits--;
-    }
-    if (digits < 2 || text_parse_u64(bytes_from(id, digits), &number) != ERR_OK ||
-        number > UINT32_MAX) {
-        return false;
-    }
-    ret_key->number = (uint32_t)number;
-    return bytes_to_cstr(bytes_of(id.data, digits - 1), ret_key->name, sizeof(ret_key->name)) ==
-           ERR_OK;
+    struct bytes name;
+    return fleet_instance_id_parse(id, &name, &ret_key->number) &&
+           bytes_to_cstr(name, ret_key->name, sizeof(ret_key->name)) == ERR_OK;
 }
 
 static uint64_t hash_instance_key(const struct supervisor *s,

@@ -386,6 +386,8 @@ const char *fleet_role_name(uint32_t role, uint32_t task);
 /* Writes the instance's ID, such as "shop-12", into `dest` and returns it. The ID is used in the
  * registry, in logs and in messages. */
 struct bytes fleet_instance_id(struct bytes name, uint32_t number, char dest[FLEET_ID_MAX]);
+/* Splits an instance's ID. The name is borrowed from `id`. Returns false if the ID is invalid. */
+bool fleet_instance_id_parse(struct bytes id, struct bytes *ret_name, uint32_t *ret_number);
 
 /* ---- reading --------------------------------------------------------------------------------- */
 

@@ -249,3 +249,19 @@ void fleet_row_read(struct reader *r, struct fleet_row *ret_row)
     }
     fleet_fields_read(r, ret_row);
 }
+
+bool fleet_instance_id_parse(struct bytes id, struct bytes *ret_name, uint32_t *ret_number)
+{
+    size_t digits = id.len;
+    uint64_t number = 0;
+    while (digits > 0 && id.data[digits - 1] != '-') {
+        digits--;
+    }
+    if (digits < 2 || text_parse_u64(bytes_from(id, digits), &number) != ERR_OK ||
+        number > UINT32_MAX) {
+        return false;
+    }
+    *ret_name = bytes_of(id.data, digits - 1);
+    *ret_number = (uint32_t)number;
+    return true;
+}

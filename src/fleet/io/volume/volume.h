@@ -21,7 +21,8 @@
 #include <sys/types.h>
 
 enum {
-    VOLUME_DIRECTORY_MAX = 81 /* size of "NAME-ID", including the terminating zero */
+    VOLUME_ID_SUFFIX_BYTES = 17, /* the "-ID" at the end of a directory's name */
+    VOLUME_DIRECTORY_MAX = 81    /* size of "NAME-ID", including the terminating zero */
 };
 
 /* Writes the name of a volume's directory to `dest`, and returns it. */

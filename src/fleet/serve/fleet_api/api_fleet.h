@@ -53,6 +53,20 @@ void api_fleet_service_action(const struct web_ask *request, struct bytes name,
 /* Removes the first segment from `*path` and returns it. */
 struct bytes api_fleet_pop_segment(struct bytes *path);
 
+/* ---- api_fleet_guard.c ----------------------------------------------------------------------- */
+
+/* Each function returns true if it has ended the request, or will run its handler again later. */
+
+/* Guards an action on the service. With `runs_input`, the service runs what the caller sends. */
+bool api_fleet_guard_service(const struct web_ask *request, struct bytes name, bool runs_input);
+/* Guards `exec` in the instance with this ID. */
+bool api_fleet_guard_instance(const struct web_ask *request, struct bytes id);
+bool api_fleet_guard_volume(const struct web_ask *request, struct bytes name);
+bool api_fleet_guard_secret(const struct web_ask *request, struct bytes path);
+/* Guards a new release with its loaded manifest. Call it after a consistent read. */
+bool api_fleet_guard_release(const struct web_ask *request, const struct fleet_release *release,
+                             const struct manifest *manifest);
+
 /* ---- api_fleet_rejection.c ------------------------------------------------------------------- */
 
 #define API_FLEET_NO_SUCH_SERVICE "no such service or job"

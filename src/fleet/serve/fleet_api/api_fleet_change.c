@@ -285,6 +285,9 @@ void api_fleet_service_action(const struct web_ask *request, struct bytes name, 
                           action.len > 0 ? "POST" : "GET,HEAD,DELETE");
         return;
     }
+    if (api_fleet_guard_service(request, name, found->verb == FLEET_RUN_JOB)) {
+        return;
+    }
     struct err_note note = {{0}};
     struct service_action order = {.name = name, .result_field = found->result_field};
     struct buf arguments;

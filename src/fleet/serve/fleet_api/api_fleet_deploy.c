@@ -4,6 +4,7 @@
 #include "api/api_look.h"
 #include "artifact/artifact.h"
 #include "artifact_sync/artifact_sync.h"
+#include "audit/audit.h"
 #include "catalog/catalog.h"
 #include "fleet_api/api_fleet.h"
 #include "level/level.h"
@@ -379,8 +380,10 @@ static enum err check_feature_level(const struct deploy_request *self, uint32_t 
     }
     if (kind == FLEET_CMD_DEPLOY_FIFTH && level < LEVEL_FIFTH) {
         return err_note_set(note, ERR_UNSUPPORTED, "%s: " WEB_NOT_YET,
-                            self->manifest.expand_env ? "${secret:PATH} in \"env\""
-                                                      : "\"protocol\" with the value http or tcp");
+                            self->manifest.private_tmp ? "\"private_tmp\""
+                            : self->manifest.expand_env
+                                ? "${secret:PATH} in \"env\""
+                                : "\"protocol\" with the value http or tcp");
     }
     TRY(kind == FLEET_CMD_DEPLOY_FOURTH ? shape_check_level(&MANIFEST_SHAPE, fields, level, note)
                                         : ERR_OK);
@@ -413,13 +416,16 @@ static void propose_release(struct api_look *read_job)
                           "a token is not enough for a cluster's first deployment: " WEB_AS_OWNER);
         return;
     }
-    if (reject_forbidden_service_name(self) || reject_forbidden_need(self)) {
+    if (reject_forbidden_service_name(self) || reject_forbidden_need(self) ||
+        api_fleet_guard_release(request, &self->release, &self->manifest)) {
         return;
     }
     if (self->dry) {
+        audit_omit_request(request->http);
         respond_to_dry_run(self);
         return;
     }
+    audit_set_detail(request->http, self->manifest.name);
     if (must_withhold_registration(self) &&
         put_manifest_flag(self, offsetof(struct manifest, withhold_registration), true) != ERR_OK) {
         web_refuse(request->frontend, request->http, ERR_TOO_LARGE, NULL);

@@ -360,6 +360,9 @@ void api_secret_set_or_remove(const struct web_ask *request)
         reject_forbidden_backup_secret(request)) {
         return;
     }
+    if (api_fleet_guard_secret(request, request->rest)) {
+        return;
+    }
     if (!secret_store_path_is_valid(request->rest)) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, SECRET_STORE_PATH_RULE);
     } else if (request->http->method == HTTP1_METHOD_DELETE) {

@@ -8,11 +8,14 @@
  *   DELETE /v1/fleet/tunnels/NODE/ID             closes the tunnel
  *
  * A client that disconnects during any of these requests closes the tunnel. */
+#include "audit/audit.h"
 #include "fleet_api/api_fleet.h"
 #include "node/node_ext.h"
 #include "process/process.h"
+#include "shim/exec.h"
 #include "text/text.h"
 #include "tunnel/tunnel.h"
+#include "volume/volume.h"
 #include "web/web_owner.h"
 
 #define TUNNEL_ID_MASK ((UINT64_C(1) << 53) - 1) /* IDs are exact as JSON numbers */
@@ -169,6 +172,28 @@ static void reject_unsent_request(const struct forwarded_tunnel_request *own, en
                own->node, why);
 }
 
+/* Guards what the tunnel leads to. Returns true if the request must not be forwarded now. */
+static bool guard_tunnel_target(const struct web_ask *request, struct bytes kind)
+{
+    const struct bytes argument = request->http->body;
+    if (bytes_eq_str(kind, EXEC_TUNNEL_KIND)) {
+        struct reader r = reader_of(argument);
+        const struct bytes id = read_blob(&r, FLEET_ID_MAX);
+        audit_set_detail(request->http, id);
+        return api_fleet_guard_instance(request, id);
+    }
+    if (!bytes_eq_str(kind, "volume")) {
+        return false;
+    }
+    /* The argument is "ACTION NAME-ID". */
+    const struct bytes directory =
+        bytes_from(argument, min_u64(bytes_find(argument, ' ') + 1, argument.len));
+    audit_set_detail(request->http, argument);
+    return directory.len > VOLUME_ID_SUFFIX_BYTES &&
+           api_fleet_guard_volume(request,
+                                  bytes_of(directory.data, directory.len - VOLUME_ID_SUFFIX_BYTES));
+}
+
 void api_tunnel_forward(const struct web_ask *request)
 {
     struct forwarded_tunnel_request *own =
@@ -185,6 +210,11 @@ void api_tunnel_forward(const struct web_ask *request)
     if (own->verb == TUNNEL_OPEN && !web_may_bring_services(request)) {
         web_refuse_status(request->frontend, request->http, 403, "may_not_deploy",
                           "nothing has been deployed yet: " WEB_AS_OWNER);
+        return;
+    }
+    if (own->verb != TUNNEL_OPEN) {
+        audit_omit_request(request->http);
+    } else if (guard_tunnel_target(request, kind)) {
         return;
     }
     const size_t max = own->verb == TUNNEL_WRITE ? TUNNEL_PIECE_MAX : TUNNEL_REQUEST_MAX;

@@ -137,6 +137,9 @@ static void propose_volume_command(const struct web_ask *request, enum fleet_vol
 static void remove_anonymous_volume(const struct web_ask *request, struct bytes service,
                                     uint64_t id)
 {
+    if (api_fleet_guard_service(request, service, false)) {
+        return;
+    }
     if (node_level(request->frontend->web->node) < LEVEL_FOURTH) {
         web_refuse(request->frontend, request->http, ERR_UNSUPPORTED, WEB_NOT_YET);
         return;
@@ -177,7 +180,7 @@ void api_volume_change(const struct web_ask *request)
                    "expected ?node=ID&directory=%.*s-ID, with 16 hexadecimal digits as the "
                    "directory's ID",
                    BYTES_PRINT(name));
-    } else {
+    } else if (!api_fleet_guard_volume(request, name)) {
         propose_volume_command(request, verb, name, directory);
     }
 }

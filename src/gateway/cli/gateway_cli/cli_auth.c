@@ -129,7 +129,7 @@ static bool involves_route(const json_t *warning, const char *id)
 
 void cli_warn_of_route_guards(const struct client *client, const char *id)
 {
-    json_t *response = cli_gateway_try_get(client, "/v1/flotilla/gateway?warnings");
+    json_t *response = client_try_get_json(client, "/v1/flotilla/gateway?warnings");
     JSON_IN_FOREACH (warning, json_object_get(response, "auth_warnings")) {
         if (involves_route(warning, id)) {
             print_auth_warning(client, warning);

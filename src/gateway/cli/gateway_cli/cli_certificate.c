@@ -21,23 +21,6 @@ enum {
     DNS_POLL_MS = 100
 };
 
-/* Returns the JSON response to a GET, or NULL without printing an error. The caller owns it. */
-json_t *cli_gateway_try_get(const struct client *client, const char *target)
-{
-    struct http_reply reply;
-    struct err_note note = {{0}};
-    json_t *answer = NULL;
-    if (client_try(client, HTTP1_METHOD_GET, bytes_of_str(target), bytes_of(NULL, 0), &reply,
-                   &note) != ERR_OK) {
-        return NULL;
-    }
-    if (reply.status == 200 && client_parse(buf_bytes(&reply.body), &answer) != ERR_OK) {
-        answer = NULL;
-    }
-    http_reply_done(&reply);
-    return answer;
-}
-
 /* ---- hosts without a certificate ------------------------------------------------------------- */
 
 struct missing_certificate_check {
@@ -60,7 +43,7 @@ static bool has_stored_certificate(const struct missing_certificate_check *check
 
 static void read_stored_certificates(struct missing_certificate_check *check)
 {
-    json_t *stored = cli_gateway_try_get(check->client, CERTIFICATES "?stale");
+    json_t *stored = client_try_get_json(check->client, CERTIFICATES "?stale");
     JSON_IN_FOREACH (row, json_object_get(stored, "certificates")) {
         const char *name = client_text(row, "name");
         const bool is_by_dns =
@@ -153,7 +136,7 @@ static void warn_if_default_cert_missing(const struct missing_certificate_check 
 
 static void warn_of_routes_without_certificate(struct missing_certificate_check *check)
 {
-    json_t *all = cli_gateway_try_get(check->client, "/v1/flotilla/routes?stale");
+    json_t *all = client_try_get_json(check->client, "/v1/flotilla/routes?stale");
     JSON_IN_FOREACH (route, json_object_get(all, "routes")) {
         if (strcmp(client_text(route, "scheme"), "http") != 0) {
             warn_if_hosts_get_no_certificate(check, json_object_get(route, "match"));
@@ -164,7 +147,7 @@ static void warn_of_routes_without_certificate(struct missing_certificate_check 
 
 void cli_warn_of_certificates(const struct client *client, const json_t *match)
 {
-    json_t *gateway = cli_gateway_try_get(client, "/v1/flotilla/gateway?stale");
+    json_t *gateway = client_try_get_json(client, "/v1/flotilla/gateway?stale");
     const json_t *section = json_object_get(json_object_get(gateway, "defaults"), "certificates");
     const struct bytes directory = bytes_of_str(client_text(section, "directory"));
     const bool has_acme = directory.len > 0 || client_text(section, "email")[0] != '\0';
@@ -249,7 +232,7 @@ static enum err add_certificate_summary(const json_t *rows, struct buf *to)
 
 enum err cli_certificates_add_status(const struct client *client, struct buf *to)
 {
-    json_t *answer = cli_gateway_try_get(client, CERTIFICATES "?stale");
+    json_t *answer = client_try_get_json(client, CERTIFICATES "?stale");
     const json_t *rows = json_object_get(answer, "certificates");
     const enum err err = json_array_size(rows) > 0 ? add_certificate_summary(rows, to) : ERR_OK;
     json_decref(answer);

@@ -457,7 +457,7 @@ int cli_route_rm(const struct cli_call *call)
     if (code != CLIENT_OK) {
         return code;
     }
-    json_t *old = cli_gateway_try_get(&work.client, target);
+    json_t *old = client_try_get_json(&work.client, target);
     code = client_do(&work.client, HTTP1_METHOD_DELETE, bytes_of_str(target), NO_BODY);
     if (code == CLIENT_OK) {
         warn_of_unprotected(&work, old);

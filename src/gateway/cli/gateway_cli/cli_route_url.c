@@ -28,8 +28,8 @@ static const char *const CHALLENGE_CAUSES[][2] = {
 
 void cli_route_urls_open(struct cli_route_urls *urls, const struct client *client)
 {
-    json_t *status = cli_gateway_try_get(client, "/v1/flotilla/status");
-    json_t *gateway = cli_gateway_try_get(client, "/v1/flotilla/gateway?stale");
+    json_t *status = client_try_get_json(client, "/v1/flotilla/status");
+    json_t *gateway = client_try_get_json(client, "/v1/flotilla/gateway?stale");
     const json_t *node = json_object_get(status, "node");
     const json_t *section = json_object_get(json_object_get(gateway, "defaults"), "certificates");
     const struct bytes directory = bytes_of_str(client_text(section, "directory"));
@@ -60,7 +60,7 @@ static json_t *fetch_certificate(const struct client *client, struct bytes host)
 {
     uint8_t text[CERTIFICATE_NAME_MAX];
     const struct bytes wildcard = certificate_wildcard_of(host, text);
-    json_t *answer = cli_gateway_try_get(client, "/v1/flotilla/certificates?stale");
+    json_t *answer = client_try_get_json(client, "/v1/flotilla/certificates?stale");
     const json_t *rows = json_object_get(answer, "certificates");
     json_t *best = NULL;
     for (size_t i = 0; i < json_array_size(rows) && !is_usable(best); i++) {

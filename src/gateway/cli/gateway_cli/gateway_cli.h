@@ -47,8 +47,6 @@ void cli_warn_of_auth(const struct cli_work *work, const json_t *answer);
 void cli_warn_of_weakened(const struct cli_work *work, const json_t *answer);
 /* Prints the warnings of the stored configuration that involve the route with this ID. */
 void cli_warn_of_route_guards(const struct client *client, const char *id);
-/* Returns the JSON of a GET request, or NULL after any failure. Prints nothing. */
-json_t *cli_gateway_try_get(const struct client *client, const char *target);
 /* Warns if `service` is not registered or, unless `instance` is "", if it has no such instance. A
  * route or breaker override may be created before its service exists, but a mistyped name is more
  * likely. `what` is the noun for the message: "override" or "route". */

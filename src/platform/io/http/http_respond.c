@@ -200,10 +200,20 @@ static bool end_without_connection(struct http_exchange *exchange)
     return false;
 }
 
+static void notify_observer(struct http_request *request, uint16_t status)
+{
+    struct http_observer *observer = request->observer;
+    request->observer = NULL;
+    if (observer != NULL) {
+        observer->on_response(observer, status);
+    }
+}
+
 void http_respond(struct http_request *request, const struct http_answer *answer)
 {
     struct http_exchange *exchange = http_exchange_of(request);
     CHECK(!exchange->streaming);
+    notify_observer(request, answer->status);
     if (exchange->call != NULL) {
         http_grpc_respond(exchange, answer);
         return;
@@ -225,6 +235,7 @@ void http_respond_lent(struct http_request *request, const struct http_answer *a
 {
     struct http_exchange *exchange = http_exchange_of(request);
     CHECK(!exchange->streaming && answer->body.len == 0);
+    notify_observer(request, answer->status);
     loan->request = request;
     loan->sends = NULL;
     exchange->loan = loan;
@@ -268,6 +279,7 @@ void http_refuse(struct http_exchange *exchange, uint16_t status, const char *re
 void http_request_cancel(struct http_request *request)
 {
     struct http_exchange *exchange = http_exchange_of(request);
+    notify_observer(request, 0);
     if (exchange->call != NULL) {
         http_grpc_cancel(exchange);
         return;
@@ -408,6 +420,7 @@ void http_respond_begin(struct http_request *request, const struct http_answer *
 {
     struct http_exchange *exchange = http_exchange_of(request);
     CHECK(answer->body.len == 0);
+    notify_observer(request, answer->status);
     if (!stream_begin(exchange)) {
         return;
     }

@@ -72,8 +72,14 @@ struct http_field {
     struct bytes value;
 };
 
-/* A complete request. The handler may set only `also`, `user` and `on_gone`. The slices are valid
- * until the request is ended. */
+/* Learns how a request ends. */
+struct http_observer {
+    /* Called once, before the response is sent. `status` is 0 if there is no response. */
+    void (*on_response)(struct http_observer *observer, uint16_t status);
+};
+
+/* A complete request. The handler may set only `also`, `observer`, `user` and `on_gone`. The slices
+ * are valid until the request is ended. */
 struct http_request {
     struct http_server *server;
     /* The parsed head; its spans are offsets into head_data. Handle HEAD requests like GET. */
@@ -95,7 +101,8 @@ struct http_request {
 
     /* a header that the handler wants added to any response; unused if the name is empty */
     struct http_field also;
-    void *user; /* for the handler's use; initially NULL */
+    struct http_observer *observer; /* may be NULL */
+    void *user;                     /* for the handler's use; initially NULL */
     /* A handler that responds later sets this callback during on_request. It is called once, from
      * the loop, when the client has reset the connection or finished sending, or when the server is
      * closed. A half-closed client still receives the response. The handler must still end the

@@ -406,6 +406,13 @@ bool broker_publisher_may_publish(struct broker *broker, struct bytes subject)
     return client->may_publish == NULL || client->may_publish(client, subject);
 }
 
+bool broker_publisher_may_claim(struct broker *broker, struct bytes filter)
+{
+    struct broker_client *client = broker->publisher;
+    CHECK(client != NULL);
+    return client->may_claim == NULL || client->may_claim(client, filter);
+}
+
 void broker_report_stream_use(struct broker *broker, uint64_t id, struct bytes stream,
                               bool is_consumer)
 {

@@ -65,6 +65,8 @@ struct broker_client {
     /* Permission check used by broker_publisher_may_publish. NULL allows publishing to any
      * subject. */
     bool (*may_publish)(struct broker_client *client, struct bytes subject);
+    /* Permission check used by broker_publisher_may_claim. NULL allows every filter. */
+    bool (*may_claim)(struct broker_client *client, struct bytes filter);
     /* Called by broker_report_stream_use. May be NULL. */
     void (*on_stream_use)(struct broker_client *client, uint64_t id, struct bytes stream,
                           bool is_consumer);
@@ -105,6 +107,8 @@ void broker_remove_from_wait_list(struct broker_client *client);
 /* True if the publisher of the current message is also allowed to publish to `subject`. Call it
  * only inside deliver() of a local subscription. */
 bool broker_publisher_may_publish(struct broker *broker, struct bytes subject);
+/* True if that publisher may make the server store or send the subjects of `filter`. */
+bool broker_publisher_may_claim(struct broker *broker, struct bytes filter);
 
 /* Reports to the publisher of the current message, if there is one, that the message writes to or
  * pulls from the stream with this ID and name. */

@@ -5,7 +5,11 @@
  * subjects. Flotilla's API extensions must not bypass such rules. So a request that names a subject
  * to store a message under needs permission to publish to that subject, and a request that sets up
  * a stream or consumer needs permission to create it. A mirror or source needs permission to get
- * the messages of its origin. */
+ * the messages of its origin.
+ *
+ * A deployed service administers the streams in its `needs`, and must not reach other subjects
+ * through them. So it can name only subjects that it may use anyway, or that the stream's name
+ * implies. */
 #include "jetstream_api/js_api.h"
 #include "jetstream_api/js_consumer.h"
 #include "jetstream_api/js_replay_import.h"
@@ -79,6 +83,95 @@ static bool may_read_mirror_and_sources(const struct js_request *request)
     return may;
 }
 
+/* True for mail.> and the stream MAIL, and for the subjects of a bucket, of an object store or of
+ * dead letters. */
+static bool is_named_after_stream(struct bytes filter, struct bytes stream)
+{
+    static const struct {
+        const char *first_token;
+        const char *prefix; /* of the stream's name, before the second token */
+        const char *suffix;
+    } FORMS[] = {{"$KV", "KV_", ""}, {"$O", "OBJ_", ""}, {"$DEAD", "", "-dead"}};
+
+    struct bytes first = BYTES_LITERAL("");
+    struct bytes second = BYTES_LITERAL("");
+    (void)subject_next_token(&filter, &first);
+    (void)subject_next_token(&filter, &second);
+    for (size_t i = 0; i < COUNT_OF(FORMS); i++) {
+        if (bytes_eq_str(first, FORMS[i].first_token)) {
+            char name[JS_NAME_MAX + 2];
+            (void)snprintf(name, sizeof(name), "%s%.*s%s", FORMS[i].prefix, BYTES_PRINT(second),
+                           FORMS[i].suffix);
+            return subject_is_literal(second) && bytes_eq_str(stream, name);
+        }
+    }
+    return bytes_eq_nocase(first, stream) && !bytes_has_prefix(first, BYTES_LITERAL("$")) &&
+           !bytes_eq_str(first, "_INBOX");
+}
+
+/* Also true for an invalid filter, because no such configuration is accepted. */
+static bool may_claim(const struct js_request *request, struct bytes filter)
+{
+    const struct js_cached_stream *stream = js_stream_by_name(request->edge, request->stream_name);
+    struct bytes subjects = stream != NULL ? stream->config.subjects : bytes_of(NULL, 0);
+    if (!subject_is_filter(filter) || broker_publisher_may_claim(request->edge->broker, filter)) {
+        return true;
+    }
+    for (struct bytes stored; stream_filters_next(&subjects, &stored);) {
+        if (bytes_eq(filter, stored)) {
+            return true;
+        }
+    }
+    return is_named_after_stream(filter, request->stream_name);
+}
+
+/* Returns the subjects to which the configuration republishes, unless the stream does so
+ * already. */
+static struct bytes find_new_republish_filter(const struct js_request *request,
+                                              const json_t *config, uint8_t dest[JS_MAPPING_MAX])
+{
+    const struct js_cached_stream *stream = js_stream_by_name(request->edge, request->stream_name);
+    struct js_subject_mapping mapping = {.from = {NULL, 0}};
+    bool ok = true;
+    js_read_mapping_fields(json_object_get(config, "republish"), &mapping, &ok);
+    if (mapping.from.len == 0 || !js_mapping_is_valid(&mapping, true) ||
+        (stream != NULL && bytes_eq(mapping.from, stream->extra.republish.from) &&
+         bytes_eq(mapping.to, stream->extra.republish.to))) {
+        return BYTES_LITERAL("");
+    }
+    return js_mapping_output_filter(&mapping, dest);
+}
+
+/* Checks the subjects in the body of a request about a stream, a consumer or a backup. */
+static bool reject_unclaimed_subject(const struct js_request *request)
+{
+    uint8_t republished[JS_MAPPING_MAX];
+    json_t *root = js_body_parse(request->msg.data);
+    const bool is_nested = request->route->handle == js_on_stream_restore ||
+                           request->route->handle == js_consumer_on_create ||
+                           request->route->handle == js_consumer_on_create_durable;
+    const json_t *config = is_nested ? json_object_get(root, "config") : root;
+    const json_t *subjects = json_object_get(config, "subjects");
+    struct bytes filter = json_in_text(json_object_get(config, "deliver_subject"));
+    bool may = may_claim(request, filter);
+    if (may) {
+        filter = find_new_republish_filter(request, config, republished);
+        may = may_claim(request, filter);
+    }
+    for (size_t i = 0; may && i < json_array_size(subjects); i++) {
+        filter = json_in_text(json_array_get(subjects, i));
+        may = may_claim(request, filter);
+    }
+    if (!may) {
+        js_reject(request, JS_ERR_BAD_REQUEST,
+                  "permissions violation: the service may not use these subjects; add "
+                  "\"subject:%.*s\" to \"needs\" in its service file",
+                  BYTES_PRINT(filter));
+    }
+    json_decref(root);
+    return !may;
+}
+
 /* Returns a description of the permission that the client lacks, or NULL if it lacks none. */
 static const char *find_missing_permission(const struct js_request *request)
 {
@@ -110,6 +203,11 @@ bool js_reject_if_forbidden(const struct js_request *request)
     if (missing != NULL) {
         js_reject(request, JS_ERR_BAD_REQUEST, "permissions violation: the client may not %s",
                   missing);
+        return true;
     }
-    return missing != NULL;
+    void (*handle)(const struct js_request *request) = request->route->handle;
+    return (handle == js_on_stream_create || handle == js_on_stream_update ||
+            handle == js_on_stream_restore || handle == js_on_stream_snapshot ||
+            handle == js_consumer_on_create || handle == js_consumer_on_create_durable) &&
+           reject_unclaimed_subject(request);
 }

@@ -66,8 +66,7 @@ static struct user_by_certificate_lookup identify_by_certificate(const struct na
     return found;
 }
 
-/* True if the client has come through the HTTP API's relay, or its address is unknown. */
-static bool is_relayed(const struct nats_conn *conn)
+bool nats_conn_is_relayed(const struct nats_conn *conn)
 {
     char ip[NET_IP_TEXT_MAX];
     return conn->stats.peer.len == 0 ||
@@ -94,7 +93,8 @@ static const struct nats_user *find_user_by_credentials(const struct nats_conn *
                    : NULL;
     }
     if (credentials->user.len == 0 && credentials->token.len == 0) {
-        return credentials->password.len == 0 && !is_relayed(conn) ? users->default_user : NULL;
+        return credentials->password.len == 0 && !nats_conn_is_relayed(conn) ? users->default_user
+                                                                             : NULL;
     }
     user = find_user_by_name(
         users, credentials->token.len > 0 ? bytes_of(NULL, 0) : credentials->user, false);
@@ -113,7 +113,7 @@ static bool is_forbidden_remote_client(const struct nats_conn *conn)
     const struct net_addr *peer = &conn->stats.peer;
     struct net_addr here;
     if (!node_config(conn->edge->nats->node)->http_closed || cfg->verifies ||
-        (!is_relayed(conn) && net_addr_is_loopback(peer))) {
+        (!nats_conn_is_relayed(conn) && net_addr_is_loopback(peer))) {
         return false;
     }
     if (peer->len == 0 || conn_local_addr(&conn->net, &here) != ERR_OK) {

@@ -306,6 +306,11 @@ static bool client_may_publish(struct broker_client *client, struct bytes subjec
     return conn->identity.publishes_all || nats_may_publish(conn, subject);
 }
 
+static bool client_may_claim(struct broker_client *client, struct bytes filter)
+{
+    return nats_may_claim(CONTAINER_OF(client, struct nats_conn, client), filter);
+}
+
 static void on_broker_resume(struct broker_client *client)
 {
     nats_conn_resume(CONTAINER_OF(client, struct nats_conn, client));
@@ -516,6 +521,7 @@ void nats_conn_open(struct nats_thread_state *edge, int fd, bool is_websocket)
     conn->edge = edge;
     conn->client.resume = on_broker_resume;
     conn->client.may_publish = client_may_publish;
+    conn->client.may_claim = client_may_claim;
     conn->client.on_stream_use = nats_on_stream_use;
     conn->verbose = conn->pedantic = conn->is_stopped = true;
     conn->is_over_limit = others >= edge->limits->clients_max;

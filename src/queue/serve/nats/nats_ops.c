@@ -218,6 +218,16 @@ static void unsubscribe_client(struct nats_conn *conn, const struct natsmsg_op *
 
 /* ---- publishing ------------------------------------------------------------------------------ */
 
+/* JetStream sends messages of a stream to the reply subject. */
+static bool has_forbidden_reply(const struct nats_conn *conn, const struct natsmsg_op *op)
+{
+    return (op->reply.len > RESERVED_REPLY.len && op->reply.data[0] == '$' &&
+            bytes_has_prefix(op->reply, RESERVED_REPLY)) ||
+           (op->subject.data[0] == '$' && op->reply.len > 0 &&
+            bytes_has_prefix(op->subject, BYTES_LITERAL("$JS.API.")) &&
+            !nats_may_claim(conn, op->reply));
+}
+
 /* Runs the rarely needed checks on a publish. Returns false if the message is rejected. */
 static bool validate_publish(struct nats_conn *conn, const struct natsmsg_op *op)
 {
@@ -240,8 +250,7 @@ static bool validate_publish(struct nats_conn *conn, const struct natsmsg_op *op
     if (!conn->identity.is_settled) {
         nats_predict_denial(conn, ACCESS_WRITE, op->subject);
     }
-    if (op->reply.len > RESERVED_REPLY.len && op->reply.data[0] == '$' &&
-        bytes_has_prefix(op->reply, RESERVED_REPLY)) {
+    if (has_forbidden_reply(conn, op)) {
         nats_send_error(
             conn, buf_bytes(begin_permission_error(conn, "Publish with Reply of ", op->reply).to));
         return false;
@@ -293,6 +302,9 @@ static void publish_message(struct nats_conn *conn, struct natsmsg_op *op)
     metric_add(&edge->metrics.in_bytes, op->headers.len + op->data.len);
     if (!validate_publish(conn, op)) {
         return;
+    }
+    if (op->subject.data[0] == '$') {
+        nats_audit_api_request(conn, op->subject);
     }
     const struct broker_msg msg = {
         .subject = op->subject, .reply = op->reply, .headers = op->headers, .data = op->data};

@@ -5,6 +5,7 @@
  * granted temporary permission to reply to the requests that they receive; otherwise every service
  * would need access to all inboxes. A token's rules do not apply in the system account. */
 #include "access/access_needs.h"
+#include "audit/audit.h"
 #include "map/map_hashed.h"
 #include "nats/nats_priv.h"
 #include "stream/stream.h"
@@ -254,6 +255,33 @@ enum nats_subscribe_access_extent nats_may_subscribe(const struct nats_conn *con
     return conn->identity.has_token && !conn->stats.is_system
                ? subscribe_access_of_token(conn, nats_conn_acl_token(conn), filter)
                : NATS_ACCESS_ALL;
+}
+
+bool nats_may_claim(const struct nats_conn *conn, struct bytes filter)
+{
+    const struct access_holder *holder =
+        conn->identity.publishes_all ? NULL : nats_conn_acl_token(conn);
+    return holder == NULL || holder->service.len == 0 ||
+           (subscribe_access_of_token(conn, holder, filter) == NATS_ACCESS_ALL &&
+            token_may_publish(conn, holder, filter));
+}
+
+/* ---- recording administrative requests ------------------------------------------------------- */
+
+void nats_audit_api_request(struct nats_conn *conn, struct bytes subject)
+{
+    static const char *const ACTIONS[] = {"CREATE.",   "UPDATE.",  "DELETE.",    "PURGE.",
+                                          "SNAPSHOT.", "RESTORE.", "MSG.DELETE."};
+    const struct bytes prefix = BYTES_LITERAL("$JS.API.STREAM.");
+    for (size_t i = 0; i < COUNT_OF(ACTIONS) && bytes_has_prefix(subject, prefix); i++) {
+        if (bytes_has_prefix(bytes_from(subject, prefix.len), bytes_of_str(ACTIONS[i]))) {
+            struct audit_caller caller = audit_caller_of(
+                nats_conn_acl_token(conn),
+                nats_conn_is_relayed(conn) ? (struct net_addr){.len = 0} : conn->stats.peer);
+            caller.name = conn->identity.user != NULL ? conn->identity.user->name : caller.name;
+            audit_record(&caller, BYTES_LITERAL("NATS"), subject);
+        }
+    }
 }
 
 /* ---- recording denials ----------------------------------------------------------------------- */

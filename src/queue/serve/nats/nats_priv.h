@@ -502,6 +502,13 @@ bool nats_may_publish_to_all_subjects(const struct nats_conn *conn);
 /* True if the client may publish to `subject`. If a temporary reply permission allows it, the call
  * uses up one permitted reply. */
 bool nats_may_publish(struct nats_conn *conn, struct bytes subject);
+/* False if the client is a deployed service that may not both publish and subscribe to all of
+ * `filter`. As in nats-server, other clients can point a stream at any subject. */
+bool nats_may_claim(const struct nats_conn *conn, struct bytes filter);
+/* True if the client has come through the HTTP API's relay, or its address is unknown. */
+bool nats_conn_is_relayed(const struct nats_conn *conn);
+/* Records a permitted publish to the JetStream API if it administers a stream (audit.h). */
+void nats_audit_api_request(struct nats_conn *conn, struct bytes subject);
 /* Records an allowed operation if the default policy deny would reject it. `level` is ACCESS_WRITE
  * for a publish, ACCESS_READ for a subscription, and ACCESS_NONE for the connection itself. */
 void nats_predict_denial(struct nats_conn *conn, enum access_level level, struct bytes subject);

@@ -1,0 +1,299 @@
+/* Applies the rules that narrow fleet = "write" (ADR 0176).
+ *
+ * A release is protected from a token if a rule denies its service or its `user`. The token can
+ * then neither run programs in it, nor read, change or take over its volumes and secrets. A service
+ * that a rule denies cannot be controlled in any way. */
+#include "fleet/fleet_project.h"
+#include "fleet_api/api_fleet.h"
+#include "manifest/manifest_volume.h"
+#include "secret_store/secret_store.h"
+
+#define ALL_NAMES BYTES_LITERAL("")
+
+/* The volumes and secrets of one release. */
+struct release_data {
+    struct manifest manifest;
+    struct bytes pins; /* as in fleet_release.secrets */
+};
+
+/* One check. Its slices of rows are valid only inside the read. */
+struct guard {
+    const struct access_holder *caller;
+    struct table_txn *txn;
+    struct arena arena;
+    /* What the request concerns. */
+    struct bytes service;
+    uint32_t instance;
+    bool runs_input;
+    struct bytes volume;
+    struct bytes secret;
+    const struct release_data *wanted;
+    struct release_data granted; /* the newest release of the service that `wanted` is for */
+    struct err_note denial;
+};
+
+/* ---- rules ----------------------------------------------------------------------------------- */
+
+static bool has_manifest_field(struct bytes manifest, size_t offset, struct bytes *ret_value)
+{
+    const struct shape_field *field = MANIFEST_SHAPE.fields;
+    while (field->at != offset) {
+        field++;
+    }
+    return shape_find(&MANIFEST_SHAPE, manifest, field, ret_value);
+}
+
+/* A job or worker that may not register its name has only the name in common with the rule. */
+static bool is_service_denied(const struct guard *guard, struct bytes name)
+{
+    struct fleet_membership service;
+    struct bytes flag;
+    return access_has_explicit_deny_rule(guard->caller, ACCESS_SERVICE, name) &&
+           (fleet_get_membership(guard->txn, name, &service) != ERR_OK ||
+            !has_manifest_field(service.manifest, offsetof(struct manifest, withhold_registration),
+                                &flag));
+}
+
+static bool has_denied_user(const struct guard *guard, struct bytes manifest,
+                            struct bytes *ret_user)
+{
+    return has_manifest_field(manifest, offsetof(struct manifest, user), ret_user) &&
+           ret_user->len > 0 &&
+           access_has_explicit_deny_rule(guard->caller, ACCESS_HOST_USER, *ret_user);
+}
+
+static enum err check_service(struct guard *guard, struct bytes name)
+{
+    return is_service_denied(guard, name)
+               ? err_note_set(&guard->denial, ERR_DENIED, "the service %.*s", BYTES_PRINT(name))
+               : ERR_OK;
+}
+
+static enum err check_user(struct guard *guard, struct bytes name, struct bytes manifest)
+{
+    struct bytes user;
+    return has_denied_user(guard, manifest, &user)
+               ? err_note_set(&guard->denial, ERR_DENIED,
+                              "the host_user %.*s, which the key \"user\" of %.*s names",
+                              BYTES_PRINT(user), BYTES_PRINT(name))
+               : ERR_OK;
+}
+
+/* ---- services and instances ------------------------------------------------------------------ */
+
+static enum err check_user_of_current_release(void *context, const struct fleet_row *row)
+{
+    return row->release.phase <= FLEET_STABLE
+               ? check_user(context, row->name, row->release.manifest)
+               : ERR_OK;
+}
+
+static enum err check_action(void *context, struct table_txn *txn)
+{
+    struct guard *guard = context;
+    guard->txn = txn;
+    TRY(check_service(guard, guard->service));
+    return guard->runs_input ? fleet_each_row(txn, FLEET_RELEASE, guard->service,
+                                              check_user_of_current_release, guard)
+                             : ERR_OK;
+}
+
+static enum err check_exec(void *context, struct table_txn *txn)
+{
+    struct guard *guard = context;
+    struct fleet_row row;
+    guard->txn = txn;
+    TRY(check_service(guard, guard->service));
+    TRY(fleet_get_row(txn, FLEET_INSTANCE, guard->service, guard->instance, &row));
+    TRY(fleet_get_row(txn, FLEET_RELEASE, guard->service, row.instance.release, &row));
+    return check_user(guard, guard->service, row.release.manifest);
+}
+
+/* ---- volumes and secrets --------------------------------------------------------------------- */
+
+static bool has_volume(const struct release_data *release, struct bytes name)
+{
+    for (uint32_t i = 0; i < release->manifest.volumes.count; i++) {
+        if (bytes_eq(manifest_volume_at(&release->manifest, i).name, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool has_secret(const struct release_data *release, struct bytes path)
+{
+    return secret_store_pinned_version(release->pins, path) != 0;
+}
+
+/* Returns the volume of `other` that the request would reach, or an empty slice. */
+static struct bytes find_common_volume(const struct guard *guard, const struct release_data *other)
+{
+    for (uint32_t i = 0; i < other->manifest.volumes.count; i++) {
+        const struct bytes name = manifest_volume_at(&other->manifest, i).name;
+        if (guard->wanted != NULL
+                ? has_volume(guard->wanted, name) && !has_volume(&guard->granted, name)
+                : bytes_eq(name, guard->volume)) {
+            return name;
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+/* Likewise, for a secret. */
+static struct bytes find_common_secret(const struct guard *guard, const struct release_data *other)
+{
+    for (struct reader pins = reader_of(other->pins); reader_ok(&pins) && reader_left(&pins) > 0;) {
+        const struct bytes path = read_blob(&pins, SECRET_STORE_PATH_MAX);
+        (void)read_varint(&pins);
+        if (guard->wanted != NULL
+                ? has_secret(guard->wanted, path) && !has_secret(&guard->granted, path)
+                : bytes_eq(path, guard->secret)) {
+            return path;
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+static enum err load_release_data(struct guard *guard, const struct fleet_release *release,
+                                  struct release_data *ret_data)
+{
+    const char *reason = NULL;
+    ret_data->pins = release->secrets;
+    return manifest_load(release->manifest, &guard->arena, &ret_data->manifest, &reason);
+}
+
+static enum err check_data_of_release(void *context, const struct fleet_row *row)
+{
+    struct guard *guard = context;
+    struct release_data other;
+    struct bytes user;
+    if (!is_service_denied(guard, row->name) &&
+        (row->release.phase > FLEET_STABLE ||
+         !has_denied_user(guard, row->release.manifest, &user))) {
+        return ERR_OK;
+    }
+    TRY(load_release_data(guard, &row->release, &other));
+    const struct bytes volume = find_common_volume(guard, &other);
+    const struct bytes common = volume.len > 0 ? volume : find_common_secret(guard, &other);
+    if (common.len == 0) {
+        return ERR_OK;
+    }
+    if (check_service(guard, row->name) == ERR_OK) {
+        (void)check_user(guard, row->name, row->release.manifest);
+    }
+    const struct err_note rule = guard->denial;
+    return err_note_set(&guard->denial, ERR_DENIED, "%s, and that service uses the %s %.*s",
+                        rule.text, volume.len > 0 ? "volume" : "secret", BYTES_PRINT(common));
+}
+
+static enum err check_data(void *context, struct table_txn *txn)
+{
+    struct guard *guard = context;
+    struct fleet_row namesake;
+    guard->txn = txn;
+    /* An anonymous volume has the name of its service. */
+    if (guard->volume.len > 0 &&
+        fleet_get_row(txn, FLEET_SERVICE, guard->volume, 0, &namesake) == ERR_OK) {
+        TRY(check_service(guard, guard->volume));
+    }
+    return fleet_each_row(txn, FLEET_RELEASE, ALL_NAMES, check_data_of_release, guard);
+}
+
+/* A service keeps the volumes, the secrets and the neighbor that its newest release has. */
+static enum err check_release(void *context, struct table_txn *txn)
+{
+    struct guard *guard = context;
+    const struct manifest *m = &guard->wanted->manifest;
+    struct fleet_row row;
+    guard->txn = txn;
+    const enum err err = fleet_get_row(txn, FLEET_SERVICE, m->name, 0, &row);
+    TRY(err_ignore(err, ERR_NOT_FOUND));
+    if (err == ERR_OK) {
+        TRY(check_service(guard, m->name));
+        TRY(fleet_get_row(txn, FLEET_RELEASE, m->name, row.service.last_release, &row));
+        TRY(load_release_data(guard, &row.release, &guard->granted));
+    }
+    if (m->user.len > 0 &&
+        access_has_explicit_deny_rule(guard->caller, ACCESS_HOST_USER, m->user)) {
+        return err_note_set(&guard->denial, ERR_DENIED,
+                            "the host_user %.*s: remove the key \"user\", so that the service gets "
+                            "a user of its own",
+                            BYTES_PRINT(m->user));
+    }
+    if (m->sidecar_of.len > 0 && !bytes_eq(m->sidecar_of, guard->granted.manifest.sidecar_of)) {
+        TRY(check_service(guard, m->sidecar_of));
+    }
+    return m->volumes.count + guard->wanted->pins.len > 0 ? check_data(guard, txn) : ERR_OK;
+}
+
+/* ---- requests -------------------------------------------------------------------------------- */
+
+static bool is_restricted(const struct web_ask *request)
+{
+    const struct access_holder *caller = web_caller(request->http);
+    return caller != NULL && (access_denies_any_name(caller, ACCESS_SERVICE) ||
+                              access_denies_any_name(caller, ACCESS_HOST_USER));
+}
+
+static bool reject_unless_passed(const struct web_ask *request, struct guard *guard,
+                                 node_peek_fn *check)
+{
+    if (!is_restricted(request)) {
+        return false;
+    }
+    guard->caller = web_caller(request->http);
+    manifest_arena_init(&guard->arena);
+    const enum err err = node_peek(request->frontend->web->edge, 0, check, guard);
+    arena_done(&guard->arena);
+    if (err == ERR_DENIED) {
+        web_refuse(request->frontend, request->http, err,
+                   "Permission denied: a rule of the token with AccessorID '%s' denies %s",
+                   guard->caller->text, guard->denial.text);
+    } else if (err != ERR_OK) {
+        web_refuse(request->frontend, request->http, err,
+                   err == ERR_NOT_FOUND ? "no such instance or release" : NULL);
+    }
+    return err != ERR_OK;
+}
+
+/* Another node may have deployed a protected release a moment ago. */
+static bool catch_up_or_reject(const struct web_ask *request, struct guard *guard,
+                               node_peek_fn *check)
+{
+    if (!request->caught_up && is_restricted(request)) {
+        web_catch_up(request);
+        return true;
+    }
+    return reject_unless_passed(request, guard, check);
+}
+
+bool api_fleet_guard_service(const struct web_ask *request, struct bytes name, bool runs_input)
+{
+    return catch_up_or_reject(request, &(struct guard){.service = name, .runs_input = runs_input},
+                              check_action);
+}
+
+bool api_fleet_guard_instance(const struct web_ask *request, struct bytes id)
+{
+    struct guard guard = {.service = id};
+    (void)fleet_instance_id_parse(id, &guard.service, &guard.instance);
+    return reject_unless_passed(request, &guard, check_exec);
+}
+
+bool api_fleet_guard_volume(const struct web_ask *request, struct bytes name)
+{
+    return catch_up_or_reject(request, &(struct guard){.volume = name}, check_data);
+}
+
+bool api_fleet_guard_secret(const struct web_ask *request, struct bytes path)
+{
+    return catch_up_or_reject(request, &(struct guard){.secret = path}, check_data);
+}
+
+bool api_fleet_guard_release(const struct web_ask *request, const struct fleet_release *release,
+                             const struct manifest *manifest)
+{
+    const struct release_data wanted = {*manifest, release->secrets};
+    return reject_unless_passed(request, &(struct guard){.wanted = &wanted}, check_release);
+}
