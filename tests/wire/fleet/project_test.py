@@ -130,9 +130,10 @@ def a_running_project_is_adopted_and_a_namesake_with_other_data_is_not() -> None
     check(members("forum") == {"store": "forum-store", "front": "forum-front"}, members("forum"))
 
     new = {"store": old["store"], "front": {**JOB, "env": {"V": "2"}}, "mail": JOB}
-    expect(deploy("wiki", new, code=1), '"wiki-files"', "external_volumes")
+    expect(deploy("wiki", new, "--only", "store", code=1), '"wiki-files"', "external_volumes")
     new["store"] = {**old["store"], "external_volumes": "wiki-files"}
-    deploy("wiki", new, "--check")
+    expect(deploy("wiki", new, code=1), "--adopt front")
+    deploy("wiki", new, "--check", "--adopt", "front")
     expect(deploy("wiki", new, "--only", "store"), "store: adopted into the project wiki")
     expect(deploy("wiki", new, code=1), "--adopt front")
     deploy("wiki", new, "--adopt", "front")
@@ -148,8 +149,44 @@ def without_evidence_the_user_decides_about_adoption() -> None:
     deploy("east", {"cache": JOB, "own": JOB}, "--adopt", "none")
     deploy("west", {"cache": JOB, "mailer": JOB}, "--adopt", "cache")
     check(members("east")["cache"] == "east-cache" and members("west") == {"cache": "cache", "mailer": "west-mailer"}, flotilla("ps"))
-    deploy("post", {"mailer": {**JOB, "run": "echo mail"}})
+    expect(deploy("post", {"mailer": {**JOB, "run": "echo mail"}}, code=1), "separate copy", "--adopt mailer")
+    deploy("post", {"mailer": {**JOB, "run": "echo mail"}}, "--adopt", "mailer")
     check(members("post") == {"mailer": "mailer"}, members("post"))
+
+
+def a_new_project_gets_its_own_generated_secrets() -> None:
+    signer = {**JOB, "generate_secrets": ["app/sign", "salt"], "env": {"KEY": "secret:app/sign", "URL": "x:${secret:salt}@y"}}
+    deploy("", {"signer": signer})
+    deploy("copy", {"signer": signer}, "--adopt", "none", "--check")
+    expect(deploy("copy", {"signer": signer}, "--adopt", "none"), "generated the secret copy/app/sign", "does not use the existing secret app/sign")
+    check("generated" not in deploy("copy", {"signer": signer, "verifier": {**JOB, "files": {"KEY": "secret:app/sign"}}}), "a secret is replaced")
+    check(stored_file("copy-signer")["env"]["KEY"] == "secret:copy/app/sign", stored_file("copy-signer"))
+    expect(flotilla("secret", "rm", "copy/salt", "--yes", code=1), "copy-signer")
+    check(stored_file("verifier")["files"] == {"KEY": "secret:copy/app/sign"}, stored_file("verifier"))
+    for flags in ("--adopt", "signer"), ():
+        output = deploy("first", {"signer": signer}, *flags)
+        expect(output, "uses the secret app/sign, which is outside its project", "uses the secret salt")
+        check("generated" not in output, "a running service lost its secrets")
+
+
+def a_project_that_kept_its_volumes_keeps_its_generated_secrets() -> None:
+    holder = {"volumes": "rows", "env": {"KEY": "secret:sql/password"}}
+    flotilla("secret", "set", "sql/password", given="x")
+    deploy("kept", {"holder": worker(**holder)})
+    flotilla("remove", "-p", "kept")
+    wait_until("the service is removed", lambda: not members("kept"))
+    deploy("kept", {"holder": worker(**holder, generate_secrets="sql/password")})
+    check(stored_file("holder")["env"] == holder["env"], stored_file("holder"))
+
+
+def deploy_names_what_a_project_takes_from_outside() -> None:
+    deploy("live", {"ledger": worker(volumes="rows")})
+    flotilla("secret", "set", "shared-key", given="x")
+    output = deploy("trial", {"reader": {**JOB, "needs": ["ledger", "later", "helper", "queue:MAIL"], "env": {"KEY": "secret:shared-key"},
+                                         "volumes": "live-rows", "external_volumes": "live-rows"}, "helper": JOB})
+    expect(output, "uses the service ledger, which belongs to the project live", "the service later, which is outside its project",
+           "queue:MAIL", "the secret shared-key", "the volume live-rows")
+    check("the service helper" not in output, output)
 
 
 def a_project_whose_database_was_replaced_is_not_duplicated() -> None:
@@ -211,6 +248,8 @@ def services_that_left_the_file_are_reported_or_removed() -> None:
 CASES = [each_project_has_its_own_services_volumes_and_secrets, commands_take_a_project_and_refuse_an_ambiguous_name,
          projects_that_race_for_a_long_name_each_get_a_service, a_running_project_is_adopted_and_a_namesake_with_other_data_is_not,
          without_evidence_the_user_decides_about_adoption, a_project_whose_database_was_replaced_is_not_duplicated,
+         a_new_project_gets_its_own_generated_secrets, a_project_that_kept_its_volumes_keeps_its_generated_secrets,
+         deploy_names_what_a_project_takes_from_outside,
          projects_share_volumes_and_ports_only_on_purpose, another_application_cannot_take_a_project_by_its_name,
          an_external_volume_must_exist, services_that_left_the_file_are_reported_or_removed]
 

@@ -82,6 +82,10 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
 
 /* For a file with a project, fetches `d->deployed` and decides which services are adopted. */
 int cli_deploy_prepare_project(struct deploy_command *d);
+/* True if the cluster has a volume of the project, but none of its services. */
+bool cli_deploy_has_only_volumes(const struct deploy_command *d);
+/* Appends the newest service files of the project's services, and of those that it adopts. */
+int cli_deploy_fetch_running_files(const struct deploy_command *d, json_t *files);
 /* Sets `s->name` from a node's response to the posted service. */
 void cli_deploy_learn_name(const struct deploy_command *d, struct deploy_service_definition *s,
                            const json_t *answer);
@@ -111,11 +115,13 @@ int cli_deploy_prepare_volumes(struct deploy_command *d);
 void cli_deploy_resolve_order(struct deploy_service_definition *s,
                               const struct image_config *image);
 
-/* ---- cli_service_secrets.c ------------------------------------------------------------------- */
+/* ---- cli_deploy_sharing.c -------------------------------------------------------------------- */
 
-/* Creates the secrets of `generate_secrets` that do not exist. With --check, removes the references
- * to them from `s->json` instead, so that a node accepts the service. */
-int cli_deploy_generate_secrets(struct deploy_service_definition *s);
+/* Creates the secrets of `generate_secrets` that do not exist, and points the chosen services to
+ * their project's own secrets. With --check, removes the references to generated secrets from
+ * `s->json` instead, so that a node accepts the service. Warns about each thing that a project's
+ * service takes from outside the project. Call it after cli_deploy_prepare_project. */
+int cli_deploy_resolve_sharing(struct deploy_command *d);
 
 /* ---- cli_deploy_network.c -------------------------------------------------------------------- */
 

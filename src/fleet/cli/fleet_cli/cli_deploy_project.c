@@ -2,8 +2,9 @@
  * learning their cluster-wide names, and finding services that the file no longer has.
  *
  * Nothing records which file a service without a project came from. A namesake is such a service
- * with the name of a service in the file. The CLI adopts a namesake only on evidence, leaves it
- * alone on evidence against, and otherwise lets the user decide. See docs/adr/0129-projects.md. */
+ * with the name of a service in the file. The CLI adopts a namesake only if that uses the project's
+ * data, leaves it alone on evidence against, and otherwise lets the user decide. See
+ * docs/adr/0129-projects.md. */
 #include "fleet_cli/cli_deploy.h"
 #include "fleet_cli/cli_volume.h"
 #include "json_in/json_in.h"
@@ -229,17 +230,9 @@ static size_t count_members(const struct deploy_command *d, bool only_adopted)
     return count;
 }
 
-/* True if the project runs without its name: its data is in use, or the project is new and the
- * whole file is running. */
-static bool is_project_running(const struct deploy_command *d, const size_t counts[LIKENESSES])
-{
-    return counts[HAS_OWN_DATA] > 0 ||
-           (count_members(d, false) == 0 && counts[SAME_DEFINITION] == d->count);
-}
-
-/* True if the cluster has a volume of the project, but none of its services. Either the user has
- * restored that volume, or the project ran until another one replaced its database. */
-static bool has_only_volumes(const struct deploy_command *d)
+/* Either the user has restored or kept that volume, or the project ran until another one replaced
+ * its database. */
+bool cli_deploy_has_only_volumes(const struct deploy_command *d)
 {
     if (count_members(d, false) > 0) {
         return false;
@@ -255,16 +248,15 @@ static bool has_only_volumes(const struct deploy_command *d)
     return found;
 }
 
-/* Returns the least likeness at which a namesake may belong to a project that is not known to
- * run. */
+/* Returns the least likeness at which a namesake may belong to the project. */
 static enum likeness find_least_doubtful(const struct deploy_command *d,
                                          const size_t counts[LIKENESSES])
 {
-    /* An earlier deployment may have adopted only a part, or the file has gained a service. */
-    if (count_members(d, true) > 0) {
+    /* The project has run without its name, and only a part of it is known. */
+    if (counts[HAS_OWN_DATA] > 0 || count_members(d, true) > 0) {
         return OTHER_PROGRAM;
     }
-    if (counts[SAME_PROGRAM] + counts[SAME_DEFINITION] > 0 && has_only_volumes(d)) {
+    if (counts[SAME_PROGRAM] + counts[SAME_DEFINITION] > 0 && cli_deploy_has_only_volumes(d)) {
         return SAME_PROGRAM;
     }
     if (counts[HAS_FOREIGN_DATA] > 0) {
@@ -281,13 +273,11 @@ static int adopt_on_evidence(struct deploy_command *d, enum likeness *likenesses
         CLIENT_TRY(compare_with_namesake(d, &d->services[i], &likenesses[i]));
         counts[likenesses[i]]++;
     }
-    const bool is_running = is_project_running(d, counts);
     const enum likeness least_doubtful = find_least_doubtful(d, counts);
     for (size_t i = 0; i < d->count; i++) {
         struct deploy_service_definition *s = &d->services[i];
-        s->adopts = is_running && likenesses[i] >= SAME_PROGRAM;
-        if (s->is_chosen &&
-            (is_running ? likenesses[i] == OTHER_PROGRAM : likenesses[i] >= least_doubtful)) {
+        s->adopts = likenesses[i] == HAS_OWN_DATA;
+        if (s->is_chosen && !s->adopts && likenesses[i] >= least_doubtful) {
             CLI_WRITE(undecided, "%s%s", undecided->to->len > 0 ? "," : "", s->name);
         }
     }
@@ -321,23 +311,15 @@ static int choose_adoptions(struct deploy_command *d)
     struct writer undecided = writer_of(&names);
     int code = adopt_on_evidence(d, likenesses, &undecided);
     if (code == CLIENT_OK && list != NULL) {
-        for (size_t i = 0; i < d->count; i++) {
-            d->services[i].adopts = likenesses[i] == HAS_OWN_DATA;
-        }
         code = adopt_by_flag(d, list);
     } else if (code == CLIENT_OK && names.len > 0) {
         (void)client_fail(&d->work->client, CLIENT_FAILED,
                           "nothing was deployed, because these services run without a project, "
                           "and may or may not belong to %.*s: %.*s",
                           BYTES_PRINT(project_of(d)), BYTES_PRINT(buf_bytes(&names)));
-        for (size_t i = 0; i < d->count; i++) {
-            if (d->services[i].adopts) {
-                CLI_WRITE(&undecided, ",%s", d->services[i].name);
-            }
-        }
         code = client_next(CLIENT_FAILED,
-                           "deploy with --adopt %.*s to replace them, and leave out those that "
-                           "belong to something else (--adopt none leaves out all)",
+                           "to run a separate copy beside them, deploy with --adopt none; to "
+                           "replace them, deploy with --adopt %.*s or a part of that list",
                            BYTES_PRINT(buf_bytes(&names)));
     }
     buf_done(&names);
@@ -498,6 +480,24 @@ int cli_deploy_prepare_project(struct deploy_command *d)
     CLIENT_TRY(reject_other_application(d));
     CLIENT_TRY(reject_reference_to_omitted_service(d));
     return choose_adoptions(d);
+}
+
+int cli_deploy_fetch_running_files(const struct deploy_command *d, json_t *files)
+{
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        bool is_own = bytes_eq_str(project_of(d), client_text(service, "project"));
+        for (size_t i = 0; i < d->count && !is_own; i++) {
+            is_own = d->services[i].adopts &&
+                     bytes_eq_str(d->services[i].manifest.name, client_text(service, "name"));
+        }
+        if (is_own) {
+            json_t *release = NULL;
+            CLIENT_TRY(fetch_newest_release(d, service, &release));
+            (void)json_array_append(files, json_object_get(release, "file"));
+            json_decref(release);
+        }
+    }
+    return CLIENT_OK;
 }
 
 /* ---- names ----------------------------------------------------------------------------------- */

@@ -73,9 +73,9 @@ static int print_and_validate_services(struct deploy_command *d)
         }
     }
     CLIENT_TRY(cli_deploy_prepare_project(d));
+    CLIENT_TRY(cli_deploy_resolve_sharing(d));
     for (size_t i = 0; i < d->count && is_reachable; i++) {
         if (d->services[i].is_chosen) {
-            CLIENT_TRY(cli_deploy_generate_secrets(&d->services[i]));
             CLIENT_TRY(validate_service_on_node(d, &d->services[i], &is_reachable));
         }
     }
@@ -233,9 +233,9 @@ static int upload_service_image_and_files(const struct deploy_command *d,
 static int deploy_services(struct deploy_command *d)
 {
     CLIENT_TRY(cli_deploy_prepare_project(d));
+    CLIENT_TRY(cli_deploy_resolve_sharing(d));
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
-            CLIENT_TRY(cli_deploy_generate_secrets(&d->services[i]));
             CLIENT_TRY(precheck_service_on_node(d, &d->services[i]));
         }
     }

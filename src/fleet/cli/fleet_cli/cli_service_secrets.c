@@ -1,17 +1,14 @@
 /* Implements `flotilla secret set`, `list` and `remove`, which manage the secrets of deployed
- * services, and the key `generate_secrets`. */
+ * services. */
 #include "file/file.h"
 #include "file/password_prompt.h"
-#include "fleet_cli/cli_deploy.h"
+#include "fleet_cli/fleet_cli.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
-#include "process/process.h"
 #include "secret_store/secret_store.h"
 
 #include <stdio.h>
 #include <unistd.h>
-
-#define SECRETS "/v1/fleet/secrets"
 
 /* Reads the secret's value from a file, a terminal prompt or standard input. If standard input is a
  * single line, its line ending is removed, as a shell would do. */
@@ -69,7 +66,7 @@ static int print_secret_set_result(const struct cli_work *work, const json_t *an
 static int build_secret_url_path(const struct cli_work *work, char *target)
 {
     return secret_store_path_is_valid(bytes_of_str(work->words.at[0]))
-               ? cli_target(work, SECRETS "/", work->words.at[0], "", target)
+               ? cli_target(work, CLI_FLEET_SECRETS "/", work->words.at[0], "", target)
                : cli_usage(work->call, SECRET_STORE_PATH_RULE);
 }
 
@@ -131,59 +128,5 @@ static int print_secrets(const struct cli_work *work, const json_t *secrets)
 
 int cli_secret_list(const struct cli_work *work)
 {
-    return cli_show(work, SECRETS, "secrets", print_secrets);
-}
-
-/* ---- generate_secrets ------------------------------------------------------------------------ */
-
-static void remove_secret_references(json_t *variables, struct bytes path)
-{
-    for (void *at = json_object_iter(variables); at != NULL;) {
-        const char *name = json_object_iter_key(at);
-        struct secret_reference reference;
-        at = json_object_iter_next(variables, at);
-        if (secret_store_parse_reference(bytes_of_str(client_text(variables, name)), &reference) &&
-            bytes_eq(reference.path, path)) {
-            (void)json_object_del(variables, name);
-        }
-    }
-}
-
-static int generate_missing_secret(const struct cli_work *work, struct bytes path)
-{
-    json_t *answer = NULL;
-    bool exists = false;
-    CLIENT_TRY(client_json(&work->client, BYTES_LITERAL(SECRETS), &answer));
-    JSON_IN_FOREACH (secret, json_object_get(answer, "secrets")) {
-        exists = exists || bytes_eq_str(path, client_text(secret, "path"));
-    }
-    json_decref(answer);
-    if (exists) {
-        return CLIENT_OK;
-    }
-    char target[CLIENT_TARGET_MAX];
-    uint64_t parts[4];
-    char value[16 * COUNT_OF(parts) + 1];
-    process_random(parts, sizeof(parts));
-    for (size_t i = 0; i < COUNT_OF(parts); i++) {
-        text_hex64(parts[i], value + 16 * i);
-    }
-    (void)snprintf(target, sizeof(target), SECRETS "/%.*s", BYTES_PRINT(path));
-    CLIENT_TRY(
-        client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target), bytes_of_str(value)));
-    cli_fleet_print(work, "generated the secret %.*s", BYTES_PRINT(path));
-    return CLIENT_OK;
-}
-
-int cli_deploy_generate_secrets(struct deploy_service_definition *s)
-{
-    for (const struct doc *at = s->generated_secrets; at != NULL; at = at->next) {
-        if (s->options.check) {
-            remove_secret_references(json_object_get(s->json, "env"), at->text);
-            remove_secret_references(json_object_get(s->json, "files"), at->text);
-        } else {
-            CLIENT_TRY(generate_missing_secret(&s->work, at->text));
-        }
-    }
-    return CLIENT_OK;
+    return cli_show(work, CLI_FLEET_SECRETS, "secrets", print_secrets);
 }

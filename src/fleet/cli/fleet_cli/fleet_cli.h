@@ -48,6 +48,7 @@ static inline struct fleet_cli_options *fleet_options(const struct cli_work *wor
 
 #define CLI_FLEET_FILE     "flotilla.yaml"
 #define CLI_FLEET_SERVICES "/v1/fleet/services"
+#define CLI_FLEET_SECRETS  "/v1/fleet/secrets"
 #define CLI_FLEET_NODES    "/v1/fleet/nodes"
 
 enum {
