@@ -199,8 +199,11 @@ def a_stream_in_needs_leads_to_no_other_subject() -> None:
                                        ("pay.now", "CONSUMER.CREATE.ORDERS", {"stream_name": "ORDERS", "config": {"deliver_subject": "pay.now"}})):
             response = queue.api(request, body)
             check(f'"subject:{subject}"' in response.get("error", {}).get("description", ""), response)
-        queue.send("PUB $JS.API.CONSUMER.MSG.NEXT.ORDERS.c pay.now 1\r\n1\r\n")
-        check(any("Permissions Violation" in str(line) for line in queue.flush()), "it pulls messages to another subject")
+        for subject in "$JS.API.CONSUMER.MSG.NEXT.ORDERS.c", "$JS.ACK.ORDERS.c.1.1.1.1.0":
+            queue.send(f"PUB {subject} pay.now 4\r\n+NXT\r\n")
+            check(any("Permissions Violation" in str(line) for line in queue.flush()), f"{subject} pulls messages to another subject")
+        response = rig.ask(shop.http, "POST", "/v1/flotilla/queues/ORDERS-dead", json.dumps({"name": "ORDERS-dead", "subjects": ["login.>"]}))
+        check("subject:login.>" in response.text(), response.text())
         nats_rig.api(queue, "STREAM.UPDATE.ORDERS", {**stream, "subjects": ["orders.*.new", "orders.eu.late", "prices.set"]})
         given = {**stream, "subjects": ["orders.*.new", "sales.>"], "republish": {"src": "sales.>", "dest": "seen.>"}}
         nats_rig.api(admin, "STREAM.UPDATE.ORDERS", given)

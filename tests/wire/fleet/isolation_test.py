@@ -100,6 +100,11 @@ def a_service_reads_nothing_of_the_node_or_of_another_service() -> str | None:
         output = flotilla(node, "job", "run", str(fleet.root / "spy/flotilla.yaml"))
         check("I am flotilla-spy:flotilla-spy with ***" in output and "open:" not in output, output)
 
+        mark = f"tmp/{fleet.root.name}.mark"
+        first, second = (pathlib.Path(f"/proc/{deploy(fleet, name, 'private_tmp: true')[0]}/root") for name in ("first", "second"))
+        (first / mark).touch()
+        check(not (second / mark).exists() and not pathlib.Path("/", mark).exists(), "services with private_tmp share /tmp")
+
         _, output = deploy(fleet, "limited", DISK_LIMIT)
         check(UNMEASURED not in output, output)
         trusted, output = deploy(fleet, "trusted", f"user: {OWNER.pw_name}\n{DISK_LIMIT}")

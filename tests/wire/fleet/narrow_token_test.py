@@ -43,7 +43,7 @@ class Site:
         address = f"http://127.0.0.1:{self.fleet.any().http}"
         self.run("context", "add", "site", "--addr", address)
         self.run("secret", "set", "billing/db", given="the password")
-        self.deploy("billing", {**WORKER, "volumes": "books", "env": {"DB": "secret:billing/db"}})
+        self.deploy("billing", {**WORKER, "volumes": "books", "env": {"DB": "secret:billing/db", "PLAIN": "plain value"}})
         self.run("access", "init", "--save", "root.token")
         self.run("context", "add", "site", "--addr", address, "--token-file", "root.token")
 
@@ -58,6 +58,9 @@ def expect_denial(output: str, *parts: str) -> None:
 def a_denied_service_keeps_its_instances_volumes_and_secrets() -> None:
     site.run("access", "policy", "put", "shop-ci", DENIES_BILLING)
     context = site.export("--policy", "shop-ci")["context"]
+    token = json.loads(site.run("access", "token", "add", "--policy", "shop-ci", "--json"))["SecretID"]
+    release = rig.ask(site.fleet.any().http, "GET", "/v1/fleet/services/billing/releases/1", None, {"X-Consul-Token": token}).text()
+    check("PLAIN" in release and "plain value" not in release, release)
     for command in ("stop billing", "start billing", "restart billing", "scale billing 1", "promote billing", "remove billing --yes",
                     "exec billing -- printenv DB", "volume backup books - --force", "volume rm books --yes", "secret set billing/db",
                     "secret rm billing/db --yes"):
@@ -80,6 +83,8 @@ def the_same_token_controls_other_services_and_keeps_what_they_were_given() -> N
     site.deploy("report", {**report, "run": "exec sleep 601"}, context)
     check("own" in site.run("exec", "report", "--", "printenv", "KEY", context=context), "exec is denied")
     site.run("volume", "backup", "reports", "reports.tar", "--force", context=context)
+    site.deploy("report", {**report, "env": {}})
+    expect_denial(site.run("rollback", "report", context=context, code=1), "the secret billing/db")
     site.run("remove", "report", "--yes", context=context)
 
 
@@ -93,7 +98,9 @@ def a_deploy_context_does_not_reach_a_user_of_the_machine() -> None:
     for command in "exec agent -- true", "job run chore -- argument", "secret set agent/config":
         expect_denial(site.run(*command.split(), context=context, code=None, given="y"), f"host_user {user}")
     site.run("restart", "agent", context=context)
+    expect_denial(site.deploy("agent", {**WORKER, "files": {"CONFIG": "secret:agent/config"}}, context, 1), "the secret agent/config")
     site.deploy("agent", WORKER, context)
+    expect_denial(site.run("rollback", "agent", context=context, code=1), f"host_user {user}")
     site.run("exec", "agent", "--", "true", context=context)
 
 

@@ -172,10 +172,10 @@ def a_new_project_gets_its_own_generated_secrets() -> None:
 def a_project_that_kept_its_volumes_keeps_its_generated_secrets() -> None:
     holder = {"volumes": "rows", "env": {"KEY": "secret:sql/password"}}
     flotilla("secret", "set", "sql/password", given="x")
-    deploy("kept", {"holder": worker(**holder)})
-    flotilla("remove", "-p", "kept")
-    wait_until("the service is removed", lambda: not members("kept"))
-    deploy("kept", {"holder": worker(**holder, generate_secrets="sql/password")})
+    deploy("kept", {"holder": worker(**holder), "other": JOB})
+    flotilla("remove", "kept/holder")
+    wait_until("the service is removed", lambda: list(members("kept")) == ["other"])
+    deploy("kept", {"holder": worker(**holder, generate_secrets="sql/password"), "other": JOB})
     check(stored_file("holder")["env"] == holder["env"], stored_file("holder"))
 
 

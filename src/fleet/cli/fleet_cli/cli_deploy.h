@@ -82,8 +82,8 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
 
 /* For a file with a project, fetches `d->deployed` and decides which services are adopted. */
 int cli_deploy_prepare_project(struct deploy_command *d);
-/* True if the cluster has a volume of the project, but none of its services. */
-bool cli_deploy_has_only_volumes(const struct deploy_command *d);
+/* Finds out whether a volume of the file exists that no service uses. */
+int cli_deploy_find_idle_volume(const struct deploy_command *d, bool *ret_exists);
 /* Appends the newest service files of the project's services, and of those that it adopts. */
 int cli_deploy_fetch_running_files(const struct deploy_command *d, json_t *files);
 /* Sets `s->name` from a node's response to the posted service. */

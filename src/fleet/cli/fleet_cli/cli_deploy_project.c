@@ -230,9 +230,9 @@ static size_t count_members(const struct deploy_command *d, bool only_adopted)
     return count;
 }
 
-/* Either the user has restored or kept that volume, or the project ran until another one replaced
- * its database. */
-bool cli_deploy_has_only_volumes(const struct deploy_command *d)
+/* True if the cluster has a volume of the project, but none of its services. Either the user has
+ * restored that volume, or the project ran until another one replaced its database. */
+static bool has_only_volumes(const struct deploy_command *d)
 {
     if (count_members(d, false) > 0) {
         return false;
@@ -256,7 +256,7 @@ static enum likeness find_least_doubtful(const struct deploy_command *d,
     if (counts[HAS_OWN_DATA] > 0 || count_members(d, true) > 0) {
         return OTHER_PROGRAM;
     }
-    if (counts[SAME_PROGRAM] + counts[SAME_DEFINITION] > 0 && cli_deploy_has_only_volumes(d)) {
+    if (counts[SAME_PROGRAM] + counts[SAME_DEFINITION] > 0 && has_only_volumes(d)) {
         return SAME_PROGRAM;
     }
     if (counts[HAS_FOREIGN_DATA] > 0) {
@@ -480,6 +480,20 @@ int cli_deploy_prepare_project(struct deploy_command *d)
     CLIENT_TRY(reject_other_application(d));
     CLIENT_TRY(reject_reference_to_omitted_service(d));
     return choose_adoptions(d);
+}
+
+int cli_deploy_find_idle_volume(const struct deploy_command *d, bool *ret_exists)
+{
+    json_t *answer = NULL;
+    CLIENT_TRY(cli_fleet_get(&d->work->client, CLI_VOLUMES, &answer));
+    *ret_exists = false;
+    JSON_IN_FOREACH (volume, json_object_get(answer, "volumes")) {
+        *ret_exists =
+            *ret_exists || (json_array_size(json_object_get(volume, "services")) == 0 &&
+                            file_uses_volume(d, bytes_of_str(client_text(volume, "name"))));
+    }
+    json_decref(answer);
+    return CLIENT_OK;
 }
 
 int cli_deploy_fetch_running_files(const struct deploy_command *d, json_t *files)

@@ -26,7 +26,7 @@ struct secret_scope {
     json_t *stored;
     json_t *generated; /* named in a `generate_secrets` of the file */
     json_t *in_use;    /* by the project's running services */
-    bool has_only_volumes;
+    bool has_idle_volume;
     char label_text[MANIFEST_NAME_MAX];
 };
 
@@ -96,7 +96,7 @@ static struct bytes resolve_path(const struct secret_scope *scope, struct bytes 
         return path;
     }
     /* A database in a volume that outlived the services still expects its password. */
-    const bool may_protect_data = scope->has_only_volumes && has_path(scope->stored, path);
+    const bool may_protect_data = scope->has_idle_volume && has_path(scope->stored, path);
     return is_stored || (has_path(scope->generated, path) && !may_protect_data) ? own : path;
 }
 
@@ -203,8 +203,8 @@ static int fetch_secret_state(struct secret_scope *scope)
         add_referenced_paths(scope, file, scope->in_use);
     }
     json_decref(files);
-    scope->has_only_volumes = cli_deploy_has_only_volumes(d);
-    return code;
+    CLIENT_TRY(code);
+    return cli_deploy_find_idle_volume(d, &scope->has_idle_volume);
 }
 
 /* ---- things from outside the project --------------------------------------------------------- */

@@ -111,7 +111,10 @@ static void start_rendering_page(struct web_read *read, const struct node_snapsh
         self->page.usage = ((const struct fleet_api *)api_context(request))->usage;
         self->page.instances = web_flag(request, "instances");
         (void)web_param(request, "project", &self->page.project);
-        self->page.may_deploy = web_may_deploy(request);
+        const struct access_holder *caller = web_caller(request->http);
+        self->page.may_deploy = web_may_deploy(request) &&
+                                (caller == NULL || !access_has_explicit_deny_rule(
+                                                       caller, ACCESS_SERVICE, self->page.name));
         web_json_begin(request, &self->out);
         self->job.ask = *request;
         /* the edge thread has already waited for the requested consistency */

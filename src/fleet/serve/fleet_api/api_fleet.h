@@ -59,6 +59,8 @@ struct bytes api_fleet_pop_segment(struct bytes *path);
 
 /* Guards an action on the service. With `runs_input`, the service runs what the caller sends. */
 bool api_fleet_guard_service(const struct web_ask *request, struct bytes name, bool runs_input);
+/* Guards the release that a rollback with this number restores. */
+bool api_fleet_guard_rollback(const struct web_ask *request, struct bytes name, uint32_t number);
 /* Guards `exec` in the instance with this ID. */
 bool api_fleet_guard_instance(const struct web_ask *request, struct bytes id);
 bool api_fleet_guard_volume(const struct web_ask *request, struct bytes name);

@@ -304,7 +304,7 @@ void api_fleet_service_action(const struct web_ask *request, struct bytes name, 
         propose_service_action(request, &order);
     } else if (!request->caught_up) {
         web_catch_up(request); /* the rollback's target depends on the newest releases */
-    } else {
+    } else if (!api_fleet_guard_rollback(request, name, order.number)) {
         begin_fleet_rollback(request, &order);
     }
     buf_done(&arguments);

@@ -4,6 +4,7 @@
  * then neither run programs in it, nor read, change or take over its volumes and secrets. A service
  * that a rule denies cannot be controlled in any way. */
 #include "fleet/fleet_project.h"
+#include "fleet/fleet_rollback.h"
 #include "fleet_api/api_fleet.h"
 #include "manifest/manifest_volume.h"
 #include "secret_store/secret_store.h"
@@ -23,7 +24,7 @@ struct guard {
     struct arena arena;
     /* What the request concerns. */
     struct bytes service;
-    uint32_t instance;
+    uint32_t number; /* of an instance, or of the release that a rollback asks for */
     bool runs_input;
     struct bytes volume;
     struct bytes secret;
@@ -104,7 +105,7 @@ static enum err check_exec(void *context, struct table_txn *txn)
     struct fleet_row row;
     guard->txn = txn;
     TRY(check_service(guard, guard->service));
-    TRY(fleet_get_row(txn, FLEET_INSTANCE, guard->service, guard->instance, &row));
+    TRY(fleet_get_row(txn, FLEET_INSTANCE, guard->service, guard->number, &row));
     TRY(fleet_get_row(txn, FLEET_RELEASE, guard->service, row.instance.release, &row));
     return check_user(guard, guard->service, row.release.manifest);
 }
@@ -200,11 +201,13 @@ static enum err check_data(void *context, struct table_txn *txn)
     return fleet_each_row(txn, FLEET_RELEASE, ALL_NAMES, check_data_of_release, guard);
 }
 
-/* A service keeps the volumes, the secrets and the neighbor that its newest release has. */
+/* A service keeps the volumes, the secrets and the neighbor that its newest release has, unless
+ * that release has a denied user. */
 static enum err check_release(void *context, struct table_txn *txn)
 {
     struct guard *guard = context;
     const struct manifest *m = &guard->wanted->manifest;
+    struct bytes user;
     struct fleet_row row;
     guard->txn = txn;
     const enum err err = fleet_get_row(txn, FLEET_SERVICE, m->name, 0, &row);
@@ -212,7 +215,9 @@ static enum err check_release(void *context, struct table_txn *txn)
     if (err == ERR_OK) {
         TRY(check_service(guard, m->name));
         TRY(fleet_get_row(txn, FLEET_RELEASE, m->name, row.service.last_release, &row));
-        TRY(load_release_data(guard, &row.release, &guard->granted));
+        if (!has_denied_user(guard, row.release.manifest, &user)) {
+            TRY(load_release_data(guard, &row.release, &guard->granted));
+        }
     }
     if (m->user.len > 0 &&
         access_has_explicit_deny_rule(guard->caller, ACCESS_HOST_USER, m->user)) {
@@ -225,6 +230,23 @@ static enum err check_release(void *context, struct table_txn *txn)
         TRY(check_service(guard, m->sidecar_of));
     }
     return m->volumes.count + guard->wanted->pins.len > 0 ? check_data(guard, txn) : ERR_OK;
+}
+
+/* A rollback that only ends a rollout, or that will be rejected, brings nothing back. */
+static enum err check_rollback(void *context, struct table_txn *txn)
+{
+    struct guard *guard = context;
+    struct release_data wanted;
+    struct fleet_row row;
+    const enum err err = fleet_find_rollback_target(txn, guard->service, guard->number, &row);
+    if (err != ERR_OK || row.release.phase == FLEET_STABLE) {
+        return err_ignore(err, ERR_NOT_FOUND);
+    }
+    TRY(load_release_data(guard, &row.release, &wanted));
+    guard->wanted = &wanted;
+    const enum err result = check_release(guard, txn);
+    guard->wanted = NULL;
+    return result;
 }
 
 /* ---- requests -------------------------------------------------------------------------------- */
@@ -274,10 +296,16 @@ bool api_fleet_guard_service(const struct web_ask *request, struct bytes name, b
                               check_action);
 }
 
+bool api_fleet_guard_rollback(const struct web_ask *request, struct bytes name, uint32_t number)
+{
+    return catch_up_or_reject(request, &(struct guard){.service = name, .number = number},
+                              check_rollback);
+}
+
 bool api_fleet_guard_instance(const struct web_ask *request, struct bytes id)
 {
     struct guard guard = {.service = id};
-    (void)fleet_instance_id_parse(id, &guard.service, &guard.instance);
+    (void)fleet_instance_id_parse(id, &guard.service, &guard.number);
     return reject_unless_passed(request, &guard, check_exec);
 }
 

@@ -136,6 +136,14 @@ static bool http_caller_may_publish(struct broker_client *client, struct bytes s
     return web_may(&call->request, ACCESS_SUBJECT, ACCESS_WRITE, subject);
 }
 
+static bool http_caller_may_claim(struct broker_client *client, struct bytes filter)
+{
+    const struct js_web_api_call *call = CONTAINER_OF(client, struct js_web_api_call, client);
+    const struct access_holder *who = web_caller(call->request.http);
+    return who == NULL || who->service.len == 0 ||
+           access_may(who, ACCESS_SUBJECT, ACCESS_WRITE, filter);
+}
+
 /* Does nothing. This client sends one message and waits for the response, so it never needs to be
  * paused. */
 static void ignore_broker_resume(struct broker_client *client)
@@ -156,7 +164,8 @@ void *js_web_call_new(const struct web_ask *request, size_t size)
     call->op.for_client_only = true;
     call->until = loop_now(request->frontend->web->loop) + CALL_TIME;
     call->client = (struct broker_client){.resume = ignore_broker_resume,
-                                          .may_publish = http_caller_may_publish};
+                                          .may_publish = http_caller_may_publish,
+                                          .may_claim = http_caller_may_claim};
     call->sub = (struct broker_sub){.deliver = on_inbox_message, .client = &call->client};
     buf_init(&call->headers, CALL_BUFFER_MAX);
     buf_init(&call->data, CALL_BUFFER_MAX);

@@ -1,5 +1,6 @@
 /* Serves the HTTP queue API's requests to peek at, replay, publish and purge messages, and to
  * create streams. */
+#include "audit/audit.h"
 #include "jetstream_http/js_web.h"
 #include "natsmsg/natsmsg_dead_letter.h"
 #include "natsmsg/natsmsg_header.h"
@@ -294,6 +295,7 @@ static const char *validate_publish_subject(const struct js_cached_stream *strea
 
 void js_web_publish(const struct web_ask *request, struct bytes name)
 {
+    audit_omit_request(request->http);
     struct js_msg msg = {.data = request->http->body};
     struct bytes id = {NULL, 0};
     if (!web_params_parse_text(request, "subject", STREAM_SUBJECT_MAX, &msg.subject) ||

@@ -224,7 +224,7 @@ static bool has_forbidden_reply(const struct nats_conn *conn, const struct natsm
     return (op->reply.len > RESERVED_REPLY.len && op->reply.data[0] == '$' &&
             bytes_has_prefix(op->reply, RESERVED_REPLY)) ||
            (op->subject.data[0] == '$' && op->reply.len > 0 &&
-            bytes_has_prefix(op->subject, BYTES_LITERAL("$JS.API.")) &&
+            bytes_has_prefix(op->subject, BYTES_LITERAL("$JS.")) &&
             !nats_may_claim(conn, op->reply));
 }
 

@@ -270,14 +270,25 @@ bool nats_may_claim(const struct nats_conn *conn, struct bytes filter)
 
 void nats_audit_api_request(struct nats_conn *conn, struct bytes subject)
 {
-    static const char *const ACTIONS[] = {"CREATE.",   "UPDATE.",  "DELETE.",    "PURGE.",
-                                          "SNAPSHOT.", "RESTORE.", "MSG.DELETE."};
+    /* A deployed service may delete messages as a part of its work. */
+    static const struct {
+        const char *name;
+        bool is_routine_for_services;
+    } ACTIONS[] = {{"CREATE.", false},   {"UPDATE.", false},  {"DELETE.", false},
+                   {"SNAPSHOT.", false}, {"RESTORE.", false}, {"PURGE.", true},
+                   {"MSG.DELETE.", true}};
+
     const struct bytes prefix = BYTES_LITERAL("$JS.API.STREAM.");
-    for (size_t i = 0; i < COUNT_OF(ACTIONS) && bytes_has_prefix(subject, prefix); i++) {
-        if (bytes_has_prefix(bytes_from(subject, prefix.len), bytes_of_str(ACTIONS[i]))) {
-            struct audit_caller caller = audit_caller_of(
-                nats_conn_acl_token(conn),
-                nats_conn_is_relayed(conn) ? (struct net_addr){.len = 0} : conn->stats.peer);
+    if (!bytes_has_prefix(subject, prefix)) {
+        return;
+    }
+    const struct access_holder *holder = nats_conn_acl_token(conn);
+    for (size_t i = 0; i < COUNT_OF(ACTIONS); i++) {
+        if (bytes_has_prefix(bytes_from(subject, prefix.len), bytes_of_str(ACTIONS[i].name)) &&
+            !(ACTIONS[i].is_routine_for_services && holder != NULL && holder->service.len > 0)) {
+            struct audit_caller caller =
+                audit_caller_of(holder, nats_conn_is_relayed(conn) ? (struct net_addr){.len = 0}
+                                                                   : conn->stats.peer);
             caller.name = conn->identity.user != NULL ? conn->identity.user->name : caller.name;
             audit_record(&caller, BYTES_LITERAL("NATS"), subject);
         }
