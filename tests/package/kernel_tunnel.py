@@ -25,10 +25,12 @@ PAGE = "kept from eavesdroppers\n" * 20000
 LIMIT_S = 300
 
 
-def deploy(machine: machines.Machine, name: str, node: int, **keys: object) -> None:
+def deploy(cluster: machines.Machines, name: str, node: int, **keys: object) -> None:
+    machine = cluster.all[0]
     file = machine.home / "flotilla.yaml"
     file.write_text(json.dumps({"name": name, "rollout": AT_ONCE, "place": {"require": f"node=n{node}"}, **keys}))
-    machine.on(machines.PROGRAM, "deploy", file, "--secret-file", machine.home.parent / "secret")
+    machine.on(machines.PROGRAM, "deploy", file, "--detach", "--secret-file", machine.home.parent / "secret")
+    wait_until(f"{name} runs", lambda: any(f"release service={name} release=1 phase=stable" in one.log() for one in cluster.all), LIMIT_S, 1)
 
 
 def capture_call(caller: machines.Machine) -> bytes:
@@ -61,8 +63,8 @@ def a_running_cluster_switches_to_the_kernels_wireguard() -> None:
         try:
             cluster.found()
             wait_until("the cluster has its feature version", lambda: "5 of" in first.on(machines.PROGRAM, "members", "level"), LIMIT_S, 1)
-            deploy(first, "pages", 2, protocol="http", port=80, run=f"exec python3 -m http.server --bind $HOST --directory {root} $PORT")
-            deploy(first, "caller", 1, listen="none", run="exec sleep 3000")
+            deploy(cluster, "pages", 2, protocol="http", port=80, run=f"exec python3 -m http.server --bind $HOST --directory {root} $PORT")
+            deploy(cluster, "caller", 1, listen="none", run="exec sleep 3000")
             check(b"eavesdroppers" in capture_call(first), "the capture cannot see clear text")
             first.on(machines.PROGRAM, "settings", "set", "network.encryption", 1)
             for machine in cluster.all:

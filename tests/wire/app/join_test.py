@@ -189,7 +189,8 @@ def a_used_node_is_kept_and_a_join_that_was_cut_short_goes_on():
     kept = list(last.data.glob("aside*"))
     check(len(kept) == 1 and set(os.listdir(kept[0])) == had, f"all of the node is kept: {kept} {had}")
     check("kv_put" in last.sh(f"flotilla wal dump --data /var/lib/flotilla/{kept[0].name}"), "as a data directory")
-    check(not any(path.is_socket() for path in (kept[0] / "shims").rglob("*")), "its services have ended")
+    check(not any(path.is_socket() and path.name != "router.socket" for path in (kept[0] / "shims").rglob("*")), "its services have ended")
+    last.sh(f"flock --timeout 30 /var/lib/flotilla/{kept[0].name}/shims/router.lock echo its router has ended")
 
 
 def the_doctor_works_without_root_and_without_a_server():

@@ -44,10 +44,10 @@ class Site:
         check(done.returncode == 0, f"{args}: {done.stdout} {done.stderr}")
         return done.stdout + done.stderr
 
-    def upgrade(self) -> str:
+    def upgrade(self, level: str = "--raise") -> str:
         output = self.flotilla("upgrade", "--data", self.node.directory)
         wait_until("the node has reported its version", lambda: (self.node.status() or {}).get("level", {}).get("known") == released.NEWEST)
-        self.flotilla("members", "level", "--raise")
+        self.flotilla("members", "level", level)
         return output
 
     def instance(self, name: str, **keys: object) -> pathlib.Path:
@@ -130,7 +130,7 @@ def the_router_is_replaced_when_its_connections_have_ended() -> str | None:
         variables = dict(text.split("=", 1) for text in (site.instance("shop", **IDLE, needs=["store"]) / "environ").read_text().split("\0") if text)
         with contextlib.closing(http.client.HTTPConnection(variables["STORE_HOST"], int(variables["STORE_PORT"]), timeout=30)) as connection:
             check(get(connection) == 200, "the router does not relay")
-            site.upgrade()
+            site.upgrade("--keep")  # from feature version 5, an instance that starts needs the new router at once
             site.instance("till", **IDLE, needs=["store"])  # starts only after the new server has heard from the router
             check(get(connection) == 200 and site.binaries("flotilla-router") == {old.resolve()}, "the connection was not kept")
             connection.close()

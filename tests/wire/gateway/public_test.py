@@ -74,8 +74,8 @@ def get(one, port, target="/", headers=SHOP, method="GET"):
 
 
 def naming_url(one):
-    """The URL that a deployed service gets for `private`."""
-    (one.home / "job.yaml").write_text("name: caller\nrun: echo $PRIVATE_URL\nneeds: private\njob: {}\n")
+    """The URL that a deployed service gets for `private`, a comma, and the page that the service reads there."""
+    (one.home / "job.yaml").write_text("name: caller\nrun: echo $PRIVATE_URL,$(curl -s $PRIVATE_URL)\nneeds: private\njob: {}\n")
     one.on(PROGRAM, "deploy", one.home / "job.yaml")
     one.on(PROGRAM, "job", "run", "caller", expected=None)
     return wait_until("the job prints the URL", lambda: next(
@@ -87,13 +87,12 @@ def outside_clients_reach_only_routed_services():
         check(f"Uid:\t{OWNER}\t" in pathlib.Path(f"/proc/{one.server.pid}/status").read_text(), "the server has dropped root")
         wait_until("the route is served", lambda: get(one, 80) == "site")
         url = naming_url(one)
-        check(url.startswith("http://127.0.0.1:8080/.") and one.on("curl", "-s", url) == "private", url)
+        check(url.startswith("http://127.0.0.1:") and url.endswith(",private"), url)
         check(one.request("GET", "/", port=8080, headers=["Host: private"]).body == b"private", "local callers use names")
-        path = url.removeprefix("http://127.0.0.1:8080")
         for port in (80, 443):
             check(get(one, port) == "site", f"the site is served on port {port}")
             check(get(one, port, headers={**SHOP, "X-Service": "private"}) == "site", "X-Service is ignored")
-            for target, headers in (("/", {"X-Service": "private"}), ("/", {"Host": "private"}), (path, {}), ("http://private/", {}),
+            for target, headers in (("/", {"X-Service": "private"}), ("/", {"Host": "private"}), ("http://private/", {}),
                                     ("http://127.0.0.1:9001/", {}), ("/", {"Host": "private", "X-Forwarded-For": "127.0.0.1"}),
                                     ("/v1/flotilla/status", {}), ("/v1/flotilla/top", {}), ("/metrics", {}), ("/ui/", {})):
                 check((got := get(one, port, target, headers)) == "no_route", f"{port} {target} {headers}: {got}")
