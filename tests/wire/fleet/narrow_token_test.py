@@ -5,6 +5,7 @@ import json
 import pathlib
 import subprocess
 import sys
+from collections.abc import Mapping
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import crashes  # noqa: E402
@@ -23,7 +24,7 @@ class Site:
 
     def __init__(self) -> None:
         (self.nats,) = rig.free_ports(1)
-        self.fleet = Fleet(sys.argv[1], 1, lambda number: {"secret_file": self.fleet.root / "secret", "nats": f"127.0.0.1:{self.nats}"})
+        self.fleet: Fleet = Fleet(sys.argv[1], 1, lambda number: {"secret_file": self.fleet.root / "secret", "nats": f"127.0.0.1:{self.nats}"})
         subprocess.run([PROGRAM, "secret", "new", self.fleet.root / "secret"], check=True, capture_output=True)
 
     def run(self, *args: object, context: str = "", code: int | None = 0, given: str = "") -> str:
@@ -32,7 +33,7 @@ class Site:
         check(code in (None, done.returncode), f"{args} exited with {done.returncode}:\n{done.stdout}{done.stderr}")
         return done.stdout if "--json" in args else done.stdout + done.stderr
 
-    def deploy(self, name: str, keys: dict, context: str = "", code: int = 0) -> str:
+    def deploy(self, name: str, keys: Mapping[str, object], context: str = "", code: int = 0) -> str:
         (self.fleet.root / "flotilla.yaml").write_text(json.dumps({"name": name, **keys}))
         return self.run("deploy", "flotilla.yaml", context=context, code=code)
 
