@@ -14,8 +14,11 @@
 
 /* systemd-networkd deletes the rules and routes that it does not know, except those of the
  * kernel. */
-#define EXEMPT_RULE   "rule add pref 2130 protocol kernel goto 2132 "
-#define TUNNEL_RULE   "rule add pref 2131 protocol kernel lookup " NETPLAN_TUNNEL_TABLE " "
+#define EXEMPT_RULE "rule add pref 2130 protocol kernel goto 2132 "
+#define TUNNEL_RULE "rule add pref 2131 protocol kernel lookup " NETPLAN_TUNNEL_TABLE " "
+/* ip(8) looks up the names of protocols in /etc/protocols, which a minimal system lacks. */
+#define TCP           "ipproto 6"
+#define UDP           "ipproto 17"
 #define ROUTE_OPTIONS " table " NETPLAN_TUNNEL_TABLE " proto kernel"
 
 /* Returns nft's name for the protocol of an address. */
@@ -203,17 +206,17 @@ enum err netplan_write_wireguard_conf(struct bytes plan, struct buf *to)
  * one, and must find the machine's real interface, or else ARP would fail. */
 static enum err write_service_rules(const struct tunnel *t, uint32_t owner, struct buf *to)
 {
-    static const char *const SELECTORS[] = {"tcp dport", "tcp sport", "udp dport", "udp sport"};
+    static const char *const SELECTORS[] = {TCP " dport", TCP " sport", UDP " dport", UDP " sport"};
     for (size_t i = 0; i < COUNT_OF(SELECTORS); i++) {
-        TRY(buf_printf(to, TUNNEL_RULE "ipproto %s %u-%u\n", SELECTORS[i], t->range.port,
+        TRY(buf_printf(to, TUNNEL_RULE "%s %u-%u\n", SELECTORS[i], t->range.port,
                        (unsigned)min_u64(t->range.slot, UINT16_MAX - 1)));
     }
     TRY(strcmp(t->family, "ip") == 0 ? buf_printf(to, TUNNEL_RULE "from 10.213.0.0/16\n") : ERR_OK);
-    return buf_printf(
-        to,
-        TUNNEL_RULE "uidrange %u-%u\n" TUNNEL_RULE "ipproto tcp uidrange %u-%u\n" TUNNEL_RULE
-                    "fwmark " REPLY_MARK "/" REPLY_MARK "\n",
-        NETPLAN_USERS_FIRST, NETPLAN_USERS_FIRST + NETPLAN_USERS_COUNT - 1, owner, owner);
+    return buf_printf(to,
+                      TUNNEL_RULE "uidrange %u-%u\n" TUNNEL_RULE TCP " uidrange %u-%u\n" TUNNEL_RULE
+                                  "fwmark " REPLY_MARK "/" REPLY_MARK "\n",
+                      NETPLAN_USERS_FIRST, NETPLAN_USERS_FIRST + NETPLAN_USERS_COUNT - 1, owner,
+                      owner);
 }
 
 enum err netplan_write_routing_rules(struct bytes plan, uint32_t owner, struct buf *to)
@@ -224,16 +227,16 @@ enum err netplan_write_routing_rules(struct bytes plan, uint32_t owner, struct b
         return ERR_OK;
     }
     TRY(buf_printf(to,
-                   "rule add pref 2132 protocol kernel nop\n" EXEMPT_RULE
-                   "iif lo ipproto udp sport %u\n" EXEMPT_RULE
-                   "iif lo ipproto tcp sport %u\n" EXEMPT_RULE "iif lo ipproto tcp dport %u\n",
+                   "rule add pref 2132 protocol kernel nop\n" EXEMPT_RULE "iif lo " UDP
+                   " sport %u\n" EXEMPT_RULE "iif lo " TCP " sport %u\n" EXEMPT_RULE "iif lo " TCP
+                   " dport %u\n",
                    t.own.port, t.own.peer_port, t.own.peer_port));
     for (struct netplan_tunnel_end peer; next_peer(&r, &peer);) {
         if (peer.peer_port != t.own.peer_port) {
-            TRY(buf_printf(to, EXEMPT_RULE "iif lo ipproto tcp dport %u\n", peer.peer_port));
+            TRY(buf_printf(to, EXEMPT_RULE "iif lo " TCP " dport %u\n", peer.peer_port));
         }
     }
-    TRY(buf_printf(to, TUNNEL_RULE "ipproto udp sport %u\n", t.own.probe_port));
+    TRY(buf_printf(to, TUNNEL_RULE UDP " sport %u\n", t.own.probe_port));
     return t.own.is_active ? write_service_rules(&t, owner, to) : ERR_OK;
 }
 
