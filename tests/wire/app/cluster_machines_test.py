@@ -74,7 +74,8 @@ def a_running_machine_is_replaced_with_its_volume() -> None:
     has_only(m(1), m(2), m(4))
     has(m(4).sh("cat /var/lib/flotilla-services/volumes/*/data-*/data/starts"), starts)
     check(m(1).run("cat", "/etc/flotilla/service-clients") == "192.0.2.0/28\n", "only the old machine's other address is closed")
-    m(3).sh("! systemctl is-active flotilla && ! systemctl is-enabled flotilla && ! pgrep flotilla")
+    m(3).sh("! systemctl is-active flotilla && ! systemctl is-enabled flotilla && ! pgrep -f 'flotilla[-]shim|^sleep 600'")
+    wait_until("the router and the monitor of m3 follow the last instance", lambda: not m(3).run("pgrep", "flotilla", expected=None))
     has(site.flotilla("cluster", "replace", "root@m3", "root@m4", "--no-firewall-check"), TOLERANT)
 
 
