@@ -1,5 +1,6 @@
 /* Passes the directory of deployed instances to the edges, and matches connections against it.
  *
+ * The directory begins with the number of members and their fields.
  * An entry of the directory is: hash | service blob | needs blob | the origin's fields. */
 #include "token_cache/token_cache_service.h"
 
@@ -44,6 +45,8 @@ struct service_cache {
     struct buf directory;
     struct access_service_token *tokens;
     size_t token_count;
+    struct access_member *members;
+    size_t member_count;
     struct local_instance *locals;
     size_t local_count;
     uint64_t shims; /* a digest of the shims in `locals` */
@@ -66,6 +69,34 @@ static struct {
                .caches = {&published.caches, &published.caches}};
 
 /* ---- publishing ------------------------------------------------------------------------------ */
+
+void service_directory_write_members(struct writer *w, struct access_members members)
+{
+    write_varint(w, members.count);
+    for (size_t i = 0; i < members.count; i++) {
+        write_blob(w, members.at[i].name);
+        write_blob(w, members.at[i].short_name);
+        write_blob(w, members.at[i].project);
+        write_blob(w, members.at[i].offered_to);
+        write_u8(w, members.at[i].is_isolated);
+    }
+}
+
+/* Returns the rest of the directory, which has the entries. */
+static struct bytes read_members(struct service_cache *cache)
+{
+    struct reader r = reader_of(buf_bytes(&cache->directory));
+    cache->member_count = read_varint(&r);
+    cache->members = mem_alloc_array(cache->member_count + 1, sizeof(*cache->members));
+    for (size_t i = 0; i < cache->member_count; i++) {
+        cache->members[i].name = read_blob(&r, SIZE_MAX);
+        cache->members[i].short_name = read_blob(&r, SIZE_MAX);
+        cache->members[i].project = read_blob(&r, SIZE_MAX);
+        cache->members[i].offered_to = read_blob(&r, SIZE_MAX);
+        cache->members[i].is_isolated = read_u8(&r) != 0;
+    }
+    return read_raw(&r, reader_left(&r));
+}
 
 void service_directory_write(struct writer *w, const struct service_directory_entry *entry)
 {
@@ -136,7 +167,8 @@ static void free_directory(struct service_cache *cache)
     buf_done(&cache->directory);
     mem_free(cache->tokens);
     mem_free(cache->locals);
-    cache->token_count = cache->local_count = 0;
+    mem_free(cache->members);
+    cache->token_count = cache->local_count = cache->member_count = 0;
     cache->shims = 0;
 }
 
@@ -160,7 +192,7 @@ static int compare_hashes(const void *a, const void *b)
 
 static void index_directory(struct service_cache *cache)
 {
-    const struct bytes all = buf_bytes(&cache->directory);
+    const struct bytes all = read_members(cache);
     struct service_directory_entry entry;
     size_t count = 0;
     for (struct reader r = reader_of(all); read_entry(&r, &entry);) {
@@ -205,7 +237,8 @@ bool service_cache_refresh(struct service_cache *cache)
 void service_cache_attach(struct service_cache *cache, struct access_table *table)
 {
     if (table != NULL) {
-        access_table_set_services(table, cache->tokens, cache->token_count);
+        access_table_set_services(table, cache->tokens, cache->token_count,
+                                  (struct access_members){cache->members, cache->member_count});
     }
 }
 

@@ -58,6 +58,8 @@ struct service_directory_entry {
     struct service_origin origin;
 };
 
+/* Begins a directory with its members, which are sorted by name. */
+void service_directory_write_members(struct writer *w, struct access_members members);
 /* Appends an entry to a directory. If a connection fits several entries, the first counts. */
 void service_directory_write(struct writer *w, const struct service_directory_entry *entry);
 /* Replaces the directory with a copy of `directory`, which is pending until `pending_until` on

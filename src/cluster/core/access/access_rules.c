@@ -42,6 +42,7 @@ static const struct {
     [ACCESS_SUBJECT] = {"subject", true, false},
     [ACCESS_ZNODE] = {"znode", true, false},
     [ACCESS_HOST_USER] = {"host_user", true, false},
+    [ACCESS_PROJECT] = {"project", true, false},
 };
 
 static const char *const levels[] = {

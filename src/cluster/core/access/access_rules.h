@@ -42,6 +42,9 @@ enum access_resource {
     /* A machine's user, as in a service file's `user`. Only `deny` has an effect. Needs feature
      * level 5. */
     ACCESS_HOST_USER,
+    /* The services of a project, with their data and telemetry. The default policy never allows it.
+     * Needs feature level 5. */
+    ACCESS_PROJECT,
     ACCESS_RESOURCES
 };
 

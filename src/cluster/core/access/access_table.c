@@ -78,6 +78,7 @@ struct access_table {
     const struct access_holder *anonymous;
     const struct access_service_token *services; /* borrowed */
     size_t service_count;
+    struct access_members members; /* borrowed */
 };
 
 const struct access_table ACCESS_OFF = {.state = {.on = false}};
@@ -517,8 +518,9 @@ void access_table_free(struct access_table *table)
 /* ---- deployed services ----------------------------------------------------------------------- */
 
 void access_table_set_services(struct access_table *table, struct access_service_token *tokens,
-                               size_t count)
+                               size_t count, struct access_members members)
 {
+    table->members = members;
     table->services = tokens;
     table->service_count = count;
     for (size_t i = 0; i < count; i++) {
@@ -526,9 +528,15 @@ void access_table_set_services(struct access_table *table, struct access_service
         memcpy(holder->id.bytes, tokens[i].hash, ACCESS_ID_BYTES);
         access_id_text(&holder->id, holder->text);
         holder->table = table;
+        holder->member = access_find_member(members, holder->service);
         holder->policies = table->anonymous != NULL ? table->anonymous->policies : NULL;
         holder->policy_count = table->anonymous != NULL ? table->anonymous->policy_count : 0;
     }
+}
+
+struct access_members access_members_known_to(const struct access_holder *who)
+{
+    return who->table->members;
 }
 
 /* Finds the service whose hash begins with `key`, which is a whole hash or an ID. */
@@ -561,14 +569,15 @@ bool access_is_on(const struct access_table *table)
 
 bool access_allows_rest(const struct access_holder *who)
 {
-    return who->table->state.allow;
+    return who->table->state.allow && !who->denies_rest;
 }
 
 struct access_holder access_under_default_deny(const struct access_holder *who)
 {
     struct access_holder strict =
         who != NULL ? *who : (struct access_holder){.id = ACCESS_ANONYMOUS};
-    strict.table = &ACCESS_OFF; /* a check reads only the default policy from the table */
+    strict.table = strict.table != NULL ? strict.table : &ACCESS_OFF;
+    strict.denies_rest = true;
     return strict;
 }
 
@@ -654,7 +663,7 @@ static bool level_suffices(const struct access_holder *who, enum access_resource
                            enum access_level need, enum access_level has)
 {
     if (has == ACCESS_NONE) {
-        return who->table->state.allow && resource != ACCESS_ACL &&
+        return access_allows_rest(who) && resource != ACCESS_ACL && resource != ACCESS_PROJECT &&
                (resource != ACCESS_FLEET || need < ACCESS_WRITE);
     }
     return has != ACCESS_DENY && has >= need;

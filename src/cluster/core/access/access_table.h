@@ -11,6 +11,7 @@
 #ifndef ACCESS_ACCESS_TABLE_H
 #define ACCESS_ACCESS_TABLE_H
 
+#include "access/access_project.h"
 #include "access/access_rules.h"
 
 struct access_table;
@@ -30,10 +31,12 @@ struct access_holder {
      * is allowed what these grant, and also whatever the anonymous token is allowed. */
     struct bytes service;
     struct bytes needs;
+    const struct access_member *member; /* that service; NULL for a token, or if it was removed */
     /* Private. */
     const struct access_table *table;
     const struct access_policy **policies;
     uint32_t policy_count;
+    bool denies_rest; /* ignores a default policy of allow */
 };
 
 /* The token of a deployed instance. Its ID is the beginning of `hash`. */
@@ -98,9 +101,11 @@ bool access_may_write_any_name(const struct access_holder *who, enum access_reso
 
 /* Replaces the table's deployed services with `count` tokens, which are sorted by `hash`. The table
  * completes their holders, of which the caller sets `service` and `needs`. It borrows the array
- * until the next call. */
+ * and `members` until the next call. */
 void access_table_set_services(struct access_table *table, struct access_service_token *tokens,
-                               size_t count);
+                               size_t count, struct access_members members);
+/* Returns the names that belong to deployed services, also while access control is disabled. */
+struct access_members access_members_known_to(const struct access_holder *who);
 
 /* Locks the table down: enables access control and denies everything that no rule allows. Only the
  * table's owner may call this, before the table is used for checks. If `table` is NULL, creates a

@@ -1,2 +1,2 @@
-core_sources += files('access.c', 'access_apply.c', 'access_needs.c', 'access_read_only.c',
-  'access_rules.c', 'access_table.c', 'access_template.c')
+core_sources += files('access.c', 'access_apply.c', 'access_needs.c', 'access_project.c',
+  'access_read_only.c', 'access_rules.c', 'access_table.c', 'access_template.c')

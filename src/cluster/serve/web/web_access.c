@@ -455,14 +455,29 @@ bool web_refuse_access_below(const struct web_ask *request, enum access_resource
 
 /* ---- the permission that a route requires ---------------------------------------------------- */
 
+static enum access_level level_of_route(const struct web_ask *request)
+{
+    const enum web_route_access verb = request->route->verb;
+    return verb == WEB_READS || (verb == WEB_BY_METHOD && is_read_request(request)) ? ACCESS_READ
+                                                                                    : ACCESS_WRITE;
+}
+
+bool web_is_confined_to_projects(const struct web_ask *request)
+{
+    const struct web_route *route = request->route;
+    const struct access_holder *who =
+        (route->methods & WEB_BY_PROJECT) != 0 ? web_caller(request->http) : NULL;
+    const enum access_level need = level_of_route(request);
+    return who != NULL && !has_permission(request, route->resource, need, BYTES_LITERAL("")) &&
+           access_allows_part_of_prefix(who, ACCESS_PROJECT, need, BYTES_LITERAL(""));
+}
+
 static bool reject_if_route_not_permitted(const struct web_ask *request)
 {
     const struct web_route *route = request->route;
-    enum access_level need =
-        route->verb == WEB_READS || (route->verb == WEB_BY_METHOD && is_read_request(request))
-            ? ACCESS_READ
-            : ACCESS_WRITE;
-    if (route->verb == WEB_LISTS || route->verb == WEB_ASKS || route->verb == WEB_OPEN) {
+    const enum access_level need = level_of_route(request);
+    if (route->verb == WEB_LISTS || route->verb == WEB_ASKS || route->verb == WEB_OPEN ||
+        web_is_confined_to_projects(request)) {
         return false;
     }
     if (route->resource == ACCESS_AGENT || route->resource == ACCESS_NODE) {

@@ -54,6 +54,9 @@ static inline bool web_may_deploy(const struct web_ask *request)
     return web_may(request, ACCESS_FLEET, ACCESS_WRITE, bytes_of(NULL, 0));
 }
 
+/* True if only its `project` rules have admitted the caller to a WEB_BY_PROJECT route. */
+bool web_is_confined_to_projects(const struct web_ask *request);
+
 /* Like web_may, but requires the permission for every name that begins with `prefix`. */
 bool web_allows_whole_prefix(const struct web_ask *request, enum access_resource resource,
                              enum access_level need, struct bytes prefix);

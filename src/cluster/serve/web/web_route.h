@@ -17,7 +17,10 @@ enum {
     WEB_PUT = 2,
     WEB_POST = 4,
     WEB_DELETE = 8,
-    WEB_STREAMED = 16 /* not a method: marks the route for web_route_streams */
+    WEB_STREAMED = 16, /* not a method: marks the route for web_route_streams */
+    /* Not a method: also admits a token that has the permission only for some projects. The handler
+     * must then confine itself to those; see web_is_confined_to_projects. */
+    WEB_BY_PROJECT = 32
 };
 
 /* struct web_ask is a request as it is passed to a route's handler. Its byte slices are borrowed

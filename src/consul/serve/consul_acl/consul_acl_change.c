@@ -129,7 +129,7 @@ bool consul_acl_parse_or_generate_id(const struct web_ask *request, const char *
 /* ---- request bodies -------------------------------------------------------------------------- */
 
 struct acl_request_body {
-    bool has_host_user_rule;
+    bool has_newer_rule;
     json_t *root;
     struct access_object object;
     struct buf grants;
@@ -284,7 +284,7 @@ static enum err decode_grants(struct acl_request_body *body)
 static enum err note_rule_of_fifth_level(void *context, const struct access_rule *rule)
 {
     struct acl_request_body *body = context;
-    body->has_host_user_rule = body->has_host_user_rule || rule->resource == ACCESS_HOST_USER;
+    body->has_newer_rule = body->has_newer_rule || rule->resource >= ACCESS_HOST_USER;
     return ERR_OK;
 }
 
@@ -359,9 +359,10 @@ static bool parse_acl_body_or_reject(const struct web_ask *request, enum access_
         err = consul_check_unsupported(body->root, UNSUPPORTED_IN_TOKEN, &body->note);
     }
     /* An older node would ignore the rule, and so allow what it denies. */
-    if (err == ERR_OK && body->has_host_user_rule &&
+    if (err == ERR_OK && body->has_newer_rule &&
         node_level(request->frontend->web->node) < LEVEL_FIFTH) {
-        err = err_note_set(&body->note, ERR_UNSUPPORTED, "a rule for host_user: " WEB_NOT_YET);
+        err = err_note_set(&body->note, ERR_UNSUPPORTED,
+                           "a rule for host_user or project: " WEB_NOT_YET);
     }
     if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err, "Request decode failed: %s",

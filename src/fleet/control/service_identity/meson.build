@@ -1,1 +1,1 @@
-control_sources += files('service_identity.c')
+control_sources += files('service_identity.c', 'service_identity_members.c')

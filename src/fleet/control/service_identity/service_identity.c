@@ -171,6 +171,9 @@ enum err service_identity_publish(struct table_txn *txn, uint32_t node,
     struct directory_builder b = {.txn = txn, .node = node, .directory = writer_of(&directory)};
     buf_init(&b.needs, SIZE_MAX);
     arena_init(&b.arena, ARENA_CHUNK, SIZE_MAX);
+    struct access_members names;
+    enum err err = service_identity_list_members(txn, &b.arena, &names);
+    service_directory_write_members(&b.directory, names);
     qsort(members, count, sizeof(*members), compare_members);
     for (size_t first = 0, end = 1; first < count; end++) {
         if (end == count || shared_origin(&members[end]) != shared_origin(&members[first])) {
@@ -178,8 +181,9 @@ enum err service_identity_publish(struct table_txn *txn, uint32_t node,
             first = end;
         }
     }
-    const enum err err =
-        fleet_each_row(txn, FLEET_REPORT, bytes_of(NULL, 0), write_reported_token, &b);
+    if (err == ERR_OK) {
+        err = fleet_each_row(txn, FLEET_REPORT, bytes_of(NULL, 0), write_reported_token, &b);
+    }
     if (err == ERR_OK) {
         token_cache_publish_services(buf_bytes(&directory), pending_until);
     }

@@ -32,6 +32,11 @@ struct service_identity_member {
     const struct service_identity *identity;
 };
 
+/* Lists the names that belong to deployed services, in `arena`, which must have no limit. A
+ * service's newest release decides. Errors: ERR_CORRUPT, ERR_IO. */
+ERR_CHECKED enum err service_identity_list_members(struct table_txn *txn, struct arena *arena,
+                                                   struct access_members *ret_members);
+
 /* Publishes the tokens of `members` and those in the other nodes' reports. `members` is reordered.
  * Errors: ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err service_identity_publish(struct table_txn *txn, uint32_t node,

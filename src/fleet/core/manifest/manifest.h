@@ -407,8 +407,12 @@ struct manifest {
     struct bytes project;               /* empty if the service belongs to none */
     struct bytes short_name;            /* the name within the project; empty if it is `name` */
     struct shape_list external_volumes; /* volumes that do not belong to the project */
-    struct bytes sidecar_of;            /* the service whose network the instances share */
-    bool sidecar_waits; /* true if a sidecar starts once that service passes its probe */
+    bool isolated; /* true if the project shares only what is offered (ADR 0177) */
+    /* the end of `project`, if the CLI has derived the project from another one; otherwise empty */
+    struct bytes environment;
+    struct shape_list offer; /* what other projects may use; see manifest_offers */
+    struct bytes sidecar_of; /* the service whose network the instances share */
+    bool sidecar_waits;      /* true if a sidecar starts once that service passes its probe */
     /* set by the node if the deployer may not register the name; not part of a release's hash */
     bool withhold_registration;
     bool expand_env; /* set by the node if `env` has references (manifest_env.h) */

@@ -1,6 +1,7 @@
 /* Validates the project keys of a service file, and converts names. See manifest_project.h. */
 #include "manifest/manifest_project.h"
 
+#include "access/access_project.h"
 #include "text/text.h"
 
 struct bytes manifest_project_label(struct bytes project, char dest[MANIFEST_NAME_MAX])
@@ -61,12 +62,74 @@ const char *manifest_validate_project_name(struct bytes text)
                 "begin with a letter or a digit";
 }
 
+struct bytes manifest_base_project(const struct manifest *manifest)
+{
+    const size_t suffix = manifest->environment.len + (manifest->environment.len > 0);
+    return bytes_of(manifest->project.data, manifest->project.len - suffix);
+}
+
 const char *manifest_validate_project(const struct manifest *manifest)
 {
-    return manifest->project.len == 0 &&
-                   manifest->short_name.len + manifest->external_volumes.count > 0
-               ? "\"short_name\" and \"external_volumes\" need \"project\""
-               : NULL;
+    const struct bytes project = manifest->project;
+    const struct bytes environment = manifest->environment;
+    if (project.len == 0 && manifest->short_name.len + manifest->external_volumes.count > 0) {
+        return "\"short_name\" and \"external_volumes\" need \"project\"";
+    }
+    if (project.len == 0 && manifest->isolated) {
+        return "\"isolated\" needs \"project\"";
+    }
+    if (environment.len > 0 &&
+        (!manifest->isolated || project.len < environment.len + 2 ||
+         project.data[project.len - environment.len - 1] != '-' ||
+         !bytes_eq(bytes_from(project, project.len - environment.len), environment))) {
+        return "\"environment\" is set by flotilla deploy --env: remove it from the file";
+    }
+    return NULL;
+}
+
+struct manifest_offer manifest_parse_offer(struct bytes entry)
+{
+    const struct bytes thing = bytes_of(entry.data, bytes_find(entry, ' '));
+    const struct bytes rest = text_trim(bytes_from(entry, thing.len));
+    const size_t colon = bytes_find(thing, ':');
+    const bool has_to = bytes_has_prefix(rest, BYTES_LITERAL("to "));
+    return (struct manifest_offer){bytes_of(thing.data, colon),
+                                   bytes_from(thing, min_u64(colon + 1, thing.len)),
+                                   has_to ? text_trim(bytes_from(rest, 3)) : BYTES_LITERAL("")};
+}
+
+const char *manifest_validate_offer(struct bytes text)
+{
+    static const char *const KINDS[] = {"secret",  "volume", "host", "queue",
+                                        "subject", "key",    "znode"};
+    const struct manifest_offer offer = manifest_parse_offer(text);
+    struct bytes fixed = offer.projects;
+    fixed.len -= fixed.len > 0 && fixed.data[fixed.len - 1] == '*';
+    bool is_known = bytes_eq(offer.kind, MANIFEST_OFFER_SERVICE) && offer.name.len == 0;
+    for (size_t i = 0; i < COUNT_OF(KINDS); i++) {
+        is_known = is_known || (bytes_eq_str(offer.kind, KINDS[i]) && offer.name.len > 0);
+    }
+    if (!is_known) {
+        return "an offer must begin with service, secret:PATH, volume:NAME, host:NAME, "
+               "queue:STREAM, subject:SUBJECT, key:PREFIX or znode:PATH";
+    }
+    return bytes_eq_str(offer.projects, "*") || manifest_validate_project_name(fixed) == NULL
+               ? NULL
+               : "expected one project after \"to\", as in \"service to shop-staging\", "
+                 "\"service to shop-*\" or \"service to *\"";
+}
+
+bool manifest_offers(const struct manifest *manifest, struct bytes kind, struct bytes name,
+                     struct bytes project)
+{
+    for (uint32_t i = 0; i < manifest->offer.count; i++) {
+        const struct manifest_offer offer = manifest_parse_offer(manifest->offer.at[i].name);
+        if (bytes_eq(offer.kind, kind) && bytes_eq(offer.name, name) &&
+            access_project_matches(offer.projects, project)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 static bool is_host_variable(struct bytes name)

@@ -34,6 +34,25 @@ struct bytes manifest_short_need(const struct manifest *manifest, struct bytes n
 void manifest_find_service_hosts(const struct manifest *manifest, const struct shape_item *variable,
                                  void (*found)(void *self, struct bytes service), void *self);
 
+/* Returns the project of which the manifest's project is an environment, or that project itself. */
+struct bytes manifest_base_project(const struct manifest *manifest);
+
+/* The thing that stands for the service itself in `offer`. */
+#define MANIFEST_OFFER_SERVICE BYTES_LITERAL("service")
+
+/* An entry of `offer`, which is written as "THING to PROJECTS". */
+struct manifest_offer {
+    struct bytes kind; /* "service", "secret", "volume", "host", or that of an entry of `needs` */
+    struct bytes name; /* follows the kind and a colon; empty for the service */
+    struct bytes projects; /* a pattern for access_project_matches */
+};
+
+struct manifest_offer manifest_parse_offer(struct bytes entry);
+/* True if the file offers the thing to `project`. The name must be as the file has it. */
+bool manifest_offers(const struct manifest *manifest, struct bytes kind, struct bytes name,
+                     struct bytes project);
+
+shape_fault_fn manifest_validate_offer;
 /* Return a message that says why a project's name, or the project keys together, are invalid;
  * otherwise NULL. */
 shape_fault_fn manifest_validate_project_name;

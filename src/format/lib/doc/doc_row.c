@@ -9,7 +9,7 @@
 
 enum {
     HINT_MAX = 128,
-    NAMES_MAX = 64,
+    NAMES_MAX = 128,
     RANGE_TEXT_MAX = 128
 };
 
