@@ -8,6 +8,7 @@ rows = {
   'wire_deploy_files': {'timeout': 400},
   'wire_deploy_output': {'timeout': 400},
   'wire_direct_callers': {},
+  'wire_environment': {},
   'wire_exec': {'tags': ['released'], 'timeout': 400},
   'wire_fleet': {'tags': ['smoke']},
   'wire_release_analysis': {'tags': ['smoke']},

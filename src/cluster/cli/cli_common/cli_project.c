@@ -5,7 +5,8 @@
 #include "json_in/json_in.h"
 
 enum {
-    CHOICES_BYTES_MAX = 1024
+    CHOICES_BYTES_MAX = 1024,
+    LABEL_MAX = 63
 };
 
 static const char *keep_text(const struct cli_work *work, struct bytes text)
@@ -176,4 +177,33 @@ int cli_select_services(const struct cli_work *work, const char *project, const 
     }
     json_decref(answer);
     return code;
+}
+
+/* ---- environments ---------------------------------------------------------------------------- */
+
+bool cli_is_derived_environment(const char *env)
+{
+    return env != NULL && strcmp(env, "production") != 0;
+}
+
+/* Branch names are not converted automatically, because two branches could get the same name. */
+int cli_check_environment_name(const struct cli_work *work, const char *flag, const char *name)
+{
+    char label[LABEL_MAX + 1];
+    size_t len = 0;
+    for (const char *at = name; at != NULL && *at != '\0' && len < LABEL_MAX; at++) {
+        const char c = (char)(*at >= 'A' && *at <= 'Z' ? *at - 'A' + 'a' : *at);
+        label[len] = (char)((c >= 'a' && c <= 'z') || (c >= '0' && c <= '9') ? c : '-');
+        len += len > 0 || label[0] != '-';
+    }
+    while (len > 0 && label[len - 1] == '-') {
+        len--;
+    }
+    label[len] = '\0';
+    if (name == NULL || (len > 0 && strcmp(name, label) == 0)) {
+        return CLIENT_OK;
+    }
+    return cli_usage(work->call,
+                     "%s: \"%.70s\" cannot name an environment: use a-z, 0-9 and -, as in %s %s",
+                     flag, name, flag, len > 0 ? label : "staging");
 }

@@ -34,4 +34,10 @@ struct cli_selection {
 int cli_select_services(const struct cli_work *work, const char *project, const char *argument,
                         bool stale, struct cli_selection *ret_selection);
 
+/* True if `env`, the value of --env or NULL, selects a project that is derived from another. The
+ * environment "production" is that other project itself. */
+bool cli_is_derived_environment(const char *env);
+/* Reports a usage error if `name`, the value of `flag` or NULL, cannot name an environment. */
+int cli_check_environment_name(const struct cli_work *work, const char *flag, const char *name);
+
 #endif

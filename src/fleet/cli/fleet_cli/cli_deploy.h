@@ -45,7 +45,9 @@ struct deploy_command {
     struct arena arena;
     struct deploy_service_definition *services;
     size_t count;
-    bool is_several;  /* the file has the key `services` */
+    struct doc_services base; /* the file without the overrides of an environment */
+    const struct doc *block;  /* the environment's overrides; NULL if there are none */
+    bool is_several;          /* the file has the key `services` */
     json_t *deployed; /* for a project: the cluster's services before the command; otherwise NULL */
     /* the `prepare` commands that ran last, and the architectures that they were given */
     struct shape_list prepared;
@@ -67,6 +69,17 @@ int cli_deploy_request_body(const struct deploy_command *d,
                             const struct deploy_service_definition *s, struct buf *to);
 /* Prints the chosen services with all defaults, as a service file. */
 int cli_deploy_print_resolved_file(const struct deploy_command *d);
+
+/* ---- cli_deploy_environment.c ---------------------------------------------------------------- */
+
+static inline bool cli_deploy_is_environment(const struct deploy_command *d)
+{
+    return d->services->manifest.environment.len > 0;
+}
+
+/* For an environment: fails if its name looks like a typo, or if it would inherit something that
+ * only one project can have. Warns of inherited variables that lead to production. */
+int cli_deploy_review_environment(const struct deploy_command *d);
 
 /* ---- cli_deploy_image.c ---------------------------------------------------------------------- */
 
@@ -96,6 +109,10 @@ int cli_deploy_confirm_name(const struct deploy_command *d, struct deploy_servic
 /* Gives the file's new services their cluster-wide names in `needs` and `sidecar_of`. */
 void cli_deploy_name_siblings(const struct deploy_command *d,
                               const struct deploy_service_definition *s);
+/* Like cli_deploy_request_body, for a dry run. The file's new services have no cluster-wide names
+ * yet, so the body refers to them as PROJECT-NAME, and not to another project's namesakes. */
+int cli_deploy_dry_run_body(const struct deploy_command *d,
+                            const struct deploy_service_definition *s, struct buf *to);
 /* Warns of the project's services that are not in the file, or removes them. */
 int cli_deploy_handle_orphans(const struct deploy_command *d);
 
@@ -151,9 +168,9 @@ void cli_deploy_warn_of_shared_users(const struct deploy_command *d);
 
 /* ---- cli_deploy_release.c -------------------------------------------------------------------- */
 
-/* Posts the service with the query parameters `query`. The caller owns `*ret_answer`. */
+/* Posts the service with its artifact, or as a dry run. The caller owns `*ret_answer`. */
 int cli_deploy_post(const struct deploy_command *d, const struct deploy_service_definition *s,
-                    const char *query, json_t **ret_answer);
+                    bool is_dry_run, json_t **ret_answer);
 /* Creates a release of each chosen service, in the order that `after` gives, and shows the progress
  * of the rollouts. */
 int cli_deploy_release(struct deploy_command *d);

@@ -1,5 +1,6 @@
 /* Reads the service file of `flotilla deploy`, and resolves each service to the JSON object that a
  * node receives. */
+#include "cli_common/cli_project.h"
 #include "file/file.h"
 #include "fleet_cli/cli_deploy.h"
 #include "json_in/json_in.h"
@@ -13,7 +14,6 @@
 #include <unistd.h>
 
 enum {
-    DEPLOY_TREE_MAX = 1024 * 1024 * 1024,
     DEPLOY_PRINTED_MAX = 1024 * 1024 * 1024
 };
 
@@ -129,6 +129,14 @@ static int merge_env_files(struct deploy_command *d, struct deploy_service_defin
             manifest_variable_needs_container(bytes_of_str(name))) {
             code = client_fail(&s->work.client, CLIENT_FAILED,
                                "env_file sets %s: " MANIFEST_VARIABLE_RULE, name);
+        }
+    }
+    for (void *at = json_object_iter(variables); at != NULL;) {
+        const char *name = json_object_iter_key(at);
+        at = json_object_iter_next(variables, at);
+        /* The environment has set the variable in `env`, or has removed it. */
+        if (doc_environment_find_variable(d->block, s->manifest.name, bytes_of_str(name)) != NULL) {
+            (void)json_object_del(variables, name);
         }
     }
     (void)json_object_update(variables, json_object_get(s->json, "env"));
@@ -254,7 +262,9 @@ static int check_time_zone(struct deploy_command *d, const struct deploy_service
 static int read_service_file(struct deploy_command *d, const char *given,
                              struct doc_services *ret_file)
 {
+    const char *env = fleet_options(d->work)->env;
     struct err_note note = {{0}};
+    CLIENT_TRY(cli_check_environment_name(d->work, "--env", env));
     int len = snprintf(d->path, sizeof(d->path), "%s/" CLI_FLEET_FILE, given);
     if (len >= (int)sizeof(d->path) || access(d->path, F_OK) != 0) {
         (void)snprintf(d->path, sizeof(d->path), "%s", given);
@@ -262,7 +272,12 @@ static int read_service_file(struct deploy_command *d, const char *given,
     enum err err = strcmp(given, "-") == 0 ? file_read_fd(STDIN_FILENO, &d->text, &note)
                                            : file_read(d->path, &d->text, &note);
     if (err == ERR_OK) {
-        err = doc_services(buf_bytes(&d->text), &d->arena, ret_file, &note);
+        err = doc_services(buf_bytes(&d->text), &d->arena, &d->base, &note);
+        *ret_file = d->base;
+    }
+    if (err == ERR_OK && cli_is_derived_environment(env)) {
+        err = doc_services_of_environment(buf_bytes(&d->text), bytes_of_str(env), &d->arena,
+                                          ret_file, &note);
     }
     text_hide_controls((uint8_t *)note.text, strlen(note.text));
     if (err == ERR_OK) {
@@ -282,10 +297,11 @@ int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const
     struct doc_services file = {.count = 0};
     d->work = work;
     buf_init(&d->text, DEPLOY_FILE_MAX);
-    arena_init(&d->arena, MANIFEST_CHUNK_BYTES, DEPLOY_TREE_MAX);
+    arena_init(&d->arena, MANIFEST_CHUNK_BYTES, DOC_SERVICES_TREE_MAX);
     CLIENT_TRY(read_service_file(d, given, &file));
     d->services = mem_alloc_array(file.count, sizeof(*d->services));
     d->count = file.count;
+    d->block = file.block;
     d->is_several = file.is_several;
     for (size_t i = 0; i < file.count; i++) {
         init_service_definition(d, &file.at[i], &d->services[i]);

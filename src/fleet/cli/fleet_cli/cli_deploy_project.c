@@ -44,7 +44,7 @@ static const json_t *find_member(const struct deploy_command *d, struct bytes sh
 static const json_t *find_namesake(const struct deploy_command *d, const struct manifest *m)
 {
     JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
-        if (bytes_eq_str(m->name, client_text(service, "name")) &&
+        if (bytes_eq_str(m->name, client_text(service, "name")) && !cli_deploy_is_environment(d) &&
             json_object_get(service, "project") == NULL &&
             !cli_fleet_field_is(service, "state", "removing")) {
             return find_member(d, manifest_short_name(m)) == NULL ? service : NULL;
@@ -376,7 +376,8 @@ static int list_doubtful_replacements(const struct deploy_command *d, struct wri
 static int reject_other_application(const struct deploy_command *d)
 {
     const char *list = fleet_options(d->work)->adopt;
-    if ((list != NULL && strcmp(list, "none") != 0) || !exchanges_services(d)) {
+    if ((list != NULL && strcmp(list, "none") != 0) || cli_deploy_is_environment(d) ||
+        !exchanges_services(d)) {
         return CLIENT_OK;
     }
     struct buf names;
@@ -425,7 +426,8 @@ static int reject_reference_to_omitted_service(const struct deploy_command *d)
     for (size_t i = 0; i < d->count; i++) {
         const struct deploy_service_definition *omitted = &d->services[i];
         const struct bytes name = manifest_short_name(&omitted->manifest);
-        if (omitted->is_chosen || !is_name_of_other_project(d, name)) {
+        if (omitted->is_chosen || cli_deploy_is_environment(d) ||
+            !is_name_of_other_project(d, name)) {
             continue;
         }
         for (size_t k = 0; k < d->count; k++) {
@@ -461,6 +463,10 @@ int cli_deploy_prepare_project(struct deploy_command *d)
     if (options->remove_orphans && !d->is_several) {
         return cli_usage(d->work->call, "--remove-orphans needs a file that lists all services of "
                                         "the project under \"services\"");
+    }
+    if (options->adopt != NULL && cli_deploy_is_environment(d)) {
+        return cli_usage(d->work->call, "--adopt cannot be used with --env: an environment "
+                                        "replaces no other services");
     }
     if (project_of(d).len == 0) {
         return options->adopt != NULL || options->remove_orphans
@@ -524,7 +530,8 @@ void cli_deploy_learn_name(const struct deploy_command *d, struct deploy_service
         strcmp(name, s->name) == 0) {
         return;
     }
-    if (find_member(d, manifest_short_name(&s->manifest)) == NULL) {
+    if (find_member(d, manifest_short_name(&s->manifest)) == NULL &&
+        !cli_deploy_is_environment(d)) {
         cli_fleet_print(&s->work,
                         "%s: the name is taken, so this service is %s outside its project", s->name,
                         name);
@@ -548,30 +555,54 @@ int cli_deploy_confirm_name(const struct deploy_command *d, struct deploy_servic
 }
 
 /* A node resolves the names of deployed services itself. */
-static void name_future_sibling(const struct deploy_command *d, json_t *reference)
+static void name_future_sibling(const struct deploy_command *d, json_t *reference, bool is_dry_run)
 {
     for (size_t i = 0; i < d->count; i++) {
         struct deploy_service_definition *other = &d->services[i];
         const struct bytes short_name = manifest_short_name(&other->manifest);
         if (bytes_eq(json_in_text(reference), short_name) && find_member(d, short_name) == NULL) {
-            check_allocated(json_string_set(reference, other->name) == 0);
-            other->is_referred_to = true;
+            char label[MANIFEST_NAME_MAX];
+            char guess[MANIFEST_NAME_MAX + 1];
+            const bool is_unknown =
+                is_dry_run || (!other->is_chosen && cli_deploy_is_environment(d));
+            const bool fits = snprintf(guess, sizeof(guess), "%.*s-%.*s",
+                                       BYTES_PRINT(manifest_project_label(project_of(d), label)),
+                                       BYTES_PRINT(short_name)) < (int)sizeof(guess);
+            check_allocated(json_string_set(reference, is_unknown && fits ? guess : other->name) ==
+                            0);
+            other->is_referred_to = other->is_referred_to || !is_dry_run;
             return;
         }
     }
 }
 
-void cli_deploy_name_siblings(const struct deploy_command *d,
-                              const struct deploy_service_definition *s)
+static void name_siblings(const struct deploy_command *d, const json_t *file, bool is_dry_run)
 {
-    const json_t *needs = json_object_get(s->json, "needs");
+    const json_t *needs = json_object_get(file, "needs");
     if (project_of(d).len == 0) {
         return;
     }
     for (size_t i = 0; i < json_array_size(needs); i++) {
-        name_future_sibling(d, json_array_get(needs, i));
+        name_future_sibling(d, json_array_get(needs, i), is_dry_run);
     }
-    name_future_sibling(d, json_object_get(s->json, "sidecar_of"));
+    name_future_sibling(d, json_object_get(file, "sidecar_of"), is_dry_run);
+}
+
+void cli_deploy_name_siblings(const struct deploy_command *d,
+                              const struct deploy_service_definition *s)
+{
+    name_siblings(d, s->json, false);
+}
+
+int cli_deploy_dry_run_body(const struct deploy_command *d,
+                            const struct deploy_service_definition *s, struct buf *to)
+{
+    struct deploy_service_definition copy = *s;
+    copy.json = json_deep_copy(s->json);
+    name_siblings(d, copy.json, true);
+    const int code = cli_deploy_request_body(d, &copy, to);
+    json_decref(copy.json);
+    return code;
 }
 
 /* ---- services that the file no longer has ---------------------------------------------------- */

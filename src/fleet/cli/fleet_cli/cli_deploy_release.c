@@ -49,14 +49,15 @@ struct multi_service_deploy_state {
 };
 
 int cli_deploy_post(const struct deploy_command *d, const struct deploy_service_definition *s,
-                    const char *query, json_t **ret_answer)
+                    bool is_dry_run, json_t **ret_answer)
 {
     char target[2 * CLI_FLEET_PATH_MAX];
     struct buf body;
     (void)snprintf(target, sizeof(target), "/v1/fleet/deploy?force=%d%s%s", s->options.force,
-                   s->adopts ? "&adopt" : "", query);
+                   s->adopts ? "&adopt" : "", is_dry_run ? "&dry-run" : s->query);
     buf_init(&body, DEPLOY_FILE_MAX);
-    int code = cli_deploy_request_body(d, s, &body);
+    int code =
+        is_dry_run ? cli_deploy_dry_run_body(d, s, &body) : cli_deploy_request_body(d, s, &body);
     if (code == CLIENT_OK) {
         code = client_ask_json(&s->work.client, HTTP1_METHOD_POST, bytes_of_str(target),
                                buf_bytes(&body), ret_answer);
@@ -84,7 +85,7 @@ static int create_release(const struct deploy_command *d, struct deploy_service_
                           json_t **ret_answer)
 {
     cli_deploy_name_siblings(d, s);
-    CLIENT_TRY(cli_deploy_post(d, s, s->query, ret_answer));
+    CLIENT_TRY(cli_deploy_post(d, s, false, ret_answer));
     CLIENT_TRY(cli_deploy_confirm_name(d, s, *ret_answer));
     cli_fleet_print(&s->work, "%s: %srelease %u", s->name,
                     cli_fleet_field_is_truthy(*ret_answer, "new") ? "" : "no changes since ",

@@ -1,8 +1,9 @@
 /* Decides which secrets the services of a file use, generates the missing ones, and names what a
  * project takes from outside itself. See docs/guides/projects.md.
  *
- * For the path PATH in a project's file, the project's own secret is PROJECT/PATH. A project that
- * runs keeps the secrets that it has. */
+ * For the path PATH in a project's file, the project's own secret is PROJECT/PATH. An environment
+ * also drops the name of its base project from the beginning of PATH. A project that runs keeps the
+ * secrets that it has. */
 #include "access/access_needs.h"
 #include "fleet_cli/cli_deploy.h"
 #include "json_in/json_in.h"
@@ -85,11 +86,21 @@ static bool is_outside_project(const struct secret_scope *scope, struct bytes pa
 static struct bytes resolve_path(const struct secret_scope *scope, struct bytes path,
                                  char dest[OWN_PATH_MAX])
 {
-    (void)snprintf(dest, OWN_PATH_MAX, "%.*s/%.*s", BYTES_PRINT(scope->label), BYTES_PRINT(path));
+    const bool is_environment = cli_deploy_is_environment(scope->d);
+    const size_t base_len = manifest_base_project(&scope->d->services->manifest).len;
+    const bool has_base = is_environment && scope->label.len > 0 &&
+                          bytes_find(path, '/') == base_len && path.len > base_len &&
+                          bytes_has_prefix(path, bytes_of(scope->label.data, base_len));
+    (void)snprintf(dest, OWN_PATH_MAX, "%.*s/%.*s", BYTES_PRINT(scope->label),
+                   BYTES_PRINT(bytes_from(path, has_base ? base_len + 1 : 0)));
     const struct bytes own = bytes_of_str(dest);
     const bool is_stored = has_path(scope->stored, own);
     if (!is_outside_project(scope, path) || !secret_store_path_is_valid(own)) {
         return path;
+    }
+    /* A node makes all other choices for an isolated project. */
+    if (is_environment || (scope->d->services->manifest.isolated && is_stored)) {
+        return has_path(scope->generated, path) ? own : path;
     }
     /* A node prefers the project's secret for every path without a slash. */
     if (has_path(scope->in_use, path) && !(is_stored && bytes_find(path, '/') == path.len)) {
@@ -170,7 +181,8 @@ static int generate_missing_secret(const struct secret_scope *scope, const struc
         client_do(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target), bytes_of_str(value)));
     add_path(scope->stored, path);
     cli_fleet_print(work, "generated the secret %.*s", BYTES_PRINT(path));
-    if (path.len > written.len && has_path(scope->stored, written)) {
+    if (path.len > written.len && has_path(scope->stored, written) &&
+        !cli_deploy_is_environment(scope->d)) {
         (void)client_fail(&work->client, CLIENT_OK,
                           "warning: the project does not use the existing secret %.*s; for the "
                           "same value, run flotilla secret set %.*s",
@@ -298,7 +310,7 @@ static int resolve_services(struct secret_scope *scope)
         for (size_t i = 0; s->is_chosen && i < COUNT_OF(KEYS_WITH_SECRETS); i++) {
             resolve_variables(scope, s, json_object_get(s->json, KEYS_WITH_SECRETS[i]));
         }
-        if (s->is_chosen && scope->label.len > 0) {
+        if (s->is_chosen && scope->label.len > 0 && !s->manifest.isolated) {
             warn_of_outside_things(scope, s);
         }
     }

@@ -31,7 +31,7 @@ static int validate_service_on_node(const struct deploy_command *d,
     const char *target = s->adopts ? "/v1/fleet/deploy?dry-run&adopt" : "/v1/fleet/deploy?dry-run";
     struct buf body;
     buf_init(&body, DEPLOY_FILE_MAX);
-    int code = cli_deploy_request_body(d, s, &body);
+    int code = cli_deploy_dry_run_body(d, s, &body);
     if (code == CLIENT_OK && client_try(&s->work.client, HTTP1_METHOD_POST, bytes_of_str(target),
                                         buf_bytes(&body), &reply, &note) != ERR_OK) {
         *is_reachable = false;
@@ -87,10 +87,10 @@ static int precheck_service_on_node(const struct deploy_command *d,
 {
     json_t *answer = NULL;
     CLIENT_TRY(check_node_supports_service_keys(s));
-    const bool is_only_step = !d->is_several &&
+    const bool is_only_step = !d->is_several && !s->manifest.isolated &&
                               s->manifest.dir.len + s->manifest.prepare.count == 0 &&
                               !manifest_is_container(&s->manifest);
-    const int code = is_only_step ? CLIENT_OK : cli_deploy_post(d, s, "&dry-run", &answer);
+    const int code = is_only_step ? CLIENT_OK : cli_deploy_post(d, s, true, &answer);
     cli_deploy_learn_name(d, s, answer);
     json_decref(answer);
     return code;
@@ -292,6 +292,7 @@ static void print_service_urls(const struct deploy_command *d)
 
 static int deploy_loaded_file(struct deploy_command *d)
 {
+    CLIENT_TRY(cli_deploy_review_environment(d));
     for (size_t i = 0; i < d->count; i++) {
         if (d->services[i].is_chosen) {
             cli_deploy_warn_of_settings(d, &d->services[i]);

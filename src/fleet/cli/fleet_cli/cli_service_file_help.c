@@ -273,8 +273,12 @@ static void write_help_for_all_keys(struct writer *w)
                        "Secrets that deploy sets to a random value if they do not exist");
     cli_write_help_row(w, "env_file: [FILE, ...]", KEY_COLUMN,
                        "Files with NAME=VALUE lines to add to env; env takes precedence");
-    cli_write_help_row(w, "services: {NAME: {...}, ...}", KEY_COLUMN,
-                       "Several services in one file; only project may stand beside it");
+    cli_write_help_row(
+        w, "services: {NAME: {...}, ...}", KEY_COLUMN,
+        "Several services in one file; project and isolated then go at the top level");
+    cli_write_help_row(w, "environments: {NAME: {...}, ...}", KEY_COLUMN,
+                       "Overrides for flotilla deploy --env NAME: keys for every service, "
+                       "services: {NAME: {...}} and exclude: [NAME, ...]");
     cli_write_help_row(w, "after: [NAME, ...]", KEY_COLUMN,
                        "Services of the file that must be ready first; a job named here is run and "
                        "must succeed");

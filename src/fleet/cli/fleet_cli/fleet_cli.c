@@ -40,6 +40,7 @@ static const struct flag FLAGS_INIT[] = {
 static const struct flag FLAGS_DEPLOY[] = {
     {"check", FLAG_SWITCH, NULL, "Validate the file and print it with all defaults; a reachable node also checks your permissions",
      AT(check)},
+    {"env", FLAG_TEXT, "NAME", "Deploy the file as the isolated project PROJECT-NAME, with its overrides under \"environments\"", AT(env)},
     {"only", FLAG_LIST, "NAME,...", "Deploy only these services of the file, without waiting for the others", AT(only)},
     {"adopt", FLAG_LIST, "NAME,...|none", "Confirm that these running services belong to the file's project, and replace them", AT(adopt)},
     {"remove-orphans", FLAG_SWITCH, NULL, "Remove the project's services that are not in the file", AT(remove_orphans)},
@@ -88,6 +89,7 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla deploy\n"
      "  flotilla deploy shop/flotilla.yaml --no-watch\n"
      "  flotilla deploy --only web,worker\n"
+     "  flotilla deploy --env staging\n"
      "  flotilla deploy --check\n",
      FLAGS_OF(FLAGS_DEPLOY), CLI_PRIVILEGED_ACTION(cli_fleet_deploy, 0, 1)},
     {"ps", "[SERVICE|PROJECT]", "List deployed services, their instances and node capacity", "",

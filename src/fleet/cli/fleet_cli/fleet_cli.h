@@ -21,6 +21,8 @@ struct fleet_cli_options {
     const char *file;
     const char *only;
     const char *project;
+    const char *env;
+    const char *from_env;
     const char *adopt;
     const char *insecure_registries;
     const char *registry_certs;
@@ -31,6 +33,7 @@ struct fleet_cli_options {
     bool check;
     bool force;
     bool remove_orphans;
+    bool volumes;
     bool detach;
     bool no_watch;
     bool no_tty;

@@ -23,7 +23,7 @@ static const struct other_tool_key {
     {NULL, "resources, limits, memory, mem_limit, cpu, cpus", "use \"limit\", as in limit: {cpu: 0.5, memory: 256MiB}"},
     {NULL, "containers", "use \"image\", as in image: postgres:16"},
     {NULL, "environment, envs, variables", "use \"env\", as in env: {LOG_LEVEL: info}"},
-    {NULL, "services, after, env_file, generate_secrets", "only flotilla deploy resolves this key; the API takes one service, with \"name\" and \"run\" at the top level"},
+    {NULL, "services, environments, after, env_file, generate_secrets", "only flotilla deploy resolves this key; the API takes one service, with \"name\" and \"run\" at the top level"},
     {NULL, "secrets", "use \"env\" or \"files\", as in env: {DB_PASSWORD: secret:shop/db}"},
     {NULL, "ingress, host, hosts, domain, domains", "use \"route\", as in route: shop.example.com"},
     {NULL, "healthcheck, health_check, check, checks, readinessProbe", "use \"health\", as in health: /ready"},
@@ -55,7 +55,10 @@ static const struct doc *find_other_tool_key(const struct doc *root,
          at = at->next) {
         struct bytes rest = bytes_of_str(key->names);
         for (struct bytes name; text_next_item(&rest, &name);) {
-            if (text_same_name(at->name->text, name)) {
+            /* `deploy --env` sets "environment" to a name, together with "isolated". */
+            const bool is_own = bytes_eq_str(name, "environment") && at->kind == DOC_TEXT &&
+                                doc_find(map, "isolated") != NULL;
+            if (text_same_name(at->name->text, name) && !is_own) {
                 return at->name;
             }
         }

@@ -1,4 +1,4 @@
-/* Declares the steps of parsing a service file that doc_manifest_keys.c implements. */
+/* Declares the steps of parsing a service file that the files of this module share. */
 #ifndef SERVICE_FILE_DOC_MANIFEST_PRIV_H
 #define SERVICE_FILE_DOC_MANIFEST_PRIV_H
 
@@ -16,5 +16,7 @@ ERR_CHECKED enum err doc_manifest_rename_window_key(struct doc *root, struct are
 ERR_CHECKED enum err doc_manifest_from_tree(struct doc *root, struct arena *arena,
                                             struct bytes *ret_fields, struct manifest *ret_manifest,
                                             struct err_note *note);
+/* Returns ERR_BAD_INPUT with a note that quotes the text of `at`, and gives its position. */
+enum err doc_reject_key(const struct doc *at, struct err_note *note, const char *why);
 
 #endif

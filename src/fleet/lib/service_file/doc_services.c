@@ -14,7 +14,12 @@ enum {
     CYCLE_TEXT_MAX = 160
 };
 
-static enum err reject_service_key(const struct doc *at, struct err_note *note, const char *why)
+struct service_list {
+    struct doc *services;
+    const struct doc *excluded; /* the first service that the environment leaves out, or NULL */
+};
+
+enum err doc_reject_key(const struct doc *at, struct err_note *note, const char *why)
 {
     (void)err_note_set(note, ERR_BAD_INPUT, "\"%.*s\": %s",
                        BYTES_PRINT(text_truncate(at->text, SHOWN_MAX)), why);
@@ -44,7 +49,7 @@ static enum err extract_string_list(struct doc *map, const char *key, const stru
     const struct doc *value = remove_mapping_key(map, key);
     const struct doc *again = doc_find(map, key);
     if (again != NULL) {
-        return reject_service_key(again->name, note, "the key is set twice");
+        return doc_reject_key(again->name, note, "the key is set twice");
     }
     const struct doc *first = value != NULL && value->kind == DOC_LIST ? value->first : value;
     if (value != NULL && value->kind == DOC_TEXT && value->text.len == 0) {
@@ -67,8 +72,7 @@ static enum err set_service_key(struct doc *service, const char *key, const stru
 {
     const struct doc *given = doc_find(service, key);
     if (given != NULL) {
-        return bytes_eq(given->text, value->text) ? ERR_OK
-                                                  : reject_service_key(given, note, conflict);
+        return bytes_eq(given->text, value->text) ? ERR_OK : doc_reject_key(given, note, conflict);
     }
     struct doc *pair = arena_alloc(arena, 2 * sizeof(*pair));
     if (pair == NULL) {
@@ -83,13 +87,18 @@ static enum err set_service_key(struct doc *service, const char *key, const stru
     return ERR_OK;
 }
 
-/* Marks the service `name` of the mapping `services` in `after`. `item` locates an error. */
-static enum err mark_dependency(const struct doc *services, const struct doc *item,
+/* Marks the service `name` of the list in `after`. `item` locates an error. */
+static enum err mark_dependency(const struct service_list *list, const struct doc *item,
                                 struct bytes name, bool *after, struct err_note *note)
 {
     struct bytes similar = BYTES_LITERAL("");
     size_t index = 0;
-    for (const struct doc *at = services->first; at != NULL; at = at->next, index++) {
+    for (const struct doc *at = list->excluded; at != NULL; at = at->next) {
+        if (bytes_eq(at->name->text, name)) {
+            return ERR_OK;
+        }
+    }
+    for (const struct doc *at = list->services->first; at != NULL; at = at->next, index++) {
         if (bytes_eq(at->name->text, name)) {
             after[index] = true;
             return ERR_OK;
@@ -103,9 +112,10 @@ static enum err mark_dependency(const struct doc *services, const struct doc *it
     return doc_refuse(item, note);
 }
 
-/* Reads one service. `services` is the mapping that lists it, or NULL if it is the whole file. */
-static enum err read_one_service(const struct doc *services, struct doc *map, struct arena *arena,
-                                 struct doc_service *service, struct err_note *note)
+/* Reads one service. `services` is NULL if the service is the whole file. */
+static enum err read_one_service(const struct service_list *services, struct doc *map,
+                                 struct arena *arena, struct doc_service *service,
+                                 struct err_note *note)
 {
     const struct doc *after = NULL;
     const uint32_t keys = map->count;
@@ -114,15 +124,15 @@ static enum err read_one_service(const struct doc *services, struct doc *map, st
     TRY(extract_string_list(map, "generate_secrets", &service->generated_secrets, note));
     for (const struct doc *at = service->generated_secrets; at != NULL; at = at->next) {
         if (!secret_store_path_is_valid(at->text)) {
-            return reject_service_key(at, note, SECRET_STORE_PATH_RULE);
+            return doc_reject_key(at, note, SECRET_STORE_PATH_RULE);
         }
     }
     TRY(extract_string_list(map, "after", &after, note));
     service->is_plain = services == NULL && map->count == keys && !map->is_expanded;
     if (after != NULL && services == NULL) {
-        return reject_service_key(after, note,
-                                  "\"after\" orders the services of one file: list them all under "
-                                  "\"services\"");
+        return doc_reject_key(after, note,
+                              "\"after\" orders the services of one file: list them all under "
+                              "\"services\"");
     }
     for (; after != NULL; after = after->next) {
         struct bytes rest = after->text;
@@ -158,7 +168,7 @@ static enum err check_service_list(const struct doc *services, struct err_note *
             }
         }
         if (fault != NULL) {
-            return reject_service_key(at->name, note, fault);
+            return doc_reject_key(at->name, note, fault);
         }
     }
     return ERR_OK;
@@ -220,12 +230,12 @@ static enum err check_no_cycle(const struct doc_services *file, const struct doc
     return doc_refuse(index->name, note);
 }
 
-static enum err read_service_list(struct doc *services, struct arena *arena,
+static enum err read_service_list(const struct service_list *list, struct arena *arena,
                                   struct doc_services *file, struct err_note *note)
 {
     size_t index = 0;
-    for (struct doc *at = services->first; at != NULL; at = at->next) {
-        const enum err err = read_one_service(services, at, arena, &file->at[index++], note);
+    for (struct doc *at = list->services->first; at != NULL; at = at->next) {
+        const enum err err = read_one_service(list, at, arena, &file->at[index++], note);
         if (err != ERR_OK && !bytes_has_prefix(bytes_of_str(note->text), BYTES_LITERAL("line "))) {
             (void)doc_refuse(at->name, note);
         }
@@ -233,16 +243,26 @@ static enum err read_service_list(struct doc *services, struct arena *arena,
             return err_note_wrap(note, err, "service %.*s", BYTES_PRINT(at->name->text));
         }
     }
-    return check_no_cycle(file, services, note);
+    return check_no_cycle(file, list->services, note);
 }
 
-/* Gives every service the file's top-level `project`, which may be NULL. */
-static enum err set_project(struct doc *services, const struct doc *project, struct arena *arena,
-                            struct err_note *note)
+/* Gives every service the file's top-level `project` and `isolated`. */
+static enum err share_top_level_keys(struct doc *root, struct doc *services, struct arena *arena,
+                                     struct err_note *note)
 {
+    const struct doc *project = remove_mapping_key(root, "project");
+    const struct doc *isolated = remove_mapping_key(root, "isolated");
     const char *fault = project != NULL ? manifest_validate_project_name(project->text) : NULL;
+    if (root->first != NULL) {
+        return doc_reject_key(
+            root->first->name, note,
+            "\"services\", \"project\", \"isolated\" and \"environments\" must be "
+            "the only top-level keys; to convert a Compose file, run flotilla "
+            "import compose");
+    }
+    TRY(check_service_list(services, note));
     if (fault != NULL) {
-        return reject_service_key(project, note, fault);
+        return doc_reject_key(project, note, fault);
     }
     for (struct doc *at = services->first; at != NULL; at = at->next) {
         const struct doc *own = doc_find(at, "project");
@@ -251,40 +271,100 @@ static enum err set_project(struct doc *services, const struct doc *project, str
                                 "the file has another project: remove the service's \"project\"",
                                 arena, note));
         } else if (own != NULL) {
-            return reject_service_key(own->name, note,
-                                      "a file has one project: move the key to the top level");
+            return doc_reject_key(own->name, note,
+                                  "a file has one project: move the key to the top level");
+        }
+        if (isolated != NULL) {
+            TRY(set_service_key(
+                at, "isolated", isolated,
+                "the top level has another value: remove the service's \"isolated\"", arena, note));
         }
     }
     return ERR_OK;
 }
 
-enum err doc_services(struct bytes text, struct arena *arena, struct doc_services *ret_services,
-                      struct err_note *note)
+/* `services` is NULL if `root` is the file's only service. */
+static enum err apply_environment(struct doc_environment *environment, struct doc *root,
+                                  struct doc *services, struct arena *arena, struct err_note *note)
+{
+    struct doc alone = {.kind = DOC_MAP, .first = root, .count = 1};
+    root->name = doc_find(root, "name");
+    return doc_environment_apply(environment, services != NULL ? services : &alone, arena, note);
+}
+
+/* `name` is empty for the file without overrides. `pattern` selects the block. */
+static enum err read_services(struct bytes text, struct bytes name, struct bytes pattern,
+                              struct arena *arena, struct doc_services *ret_services,
+                              struct err_note *note)
 {
     struct doc *root = NULL;
     TRY(doc_written_parse(text, arena, &root, note));
+    const struct doc *environments = remove_mapping_key(root, "environments");
     struct doc *services = remove_mapping_key(root, "services");
-    const struct doc *project = services != NULL ? remove_mapping_key(root, "project") : NULL;
-    if (services != NULL && root->first != NULL) {
-        return reject_service_key(root->first->name, note,
-                                  "\"services\" and \"project\" must be the only top-level keys; "
-                                  "to convert a Compose file, run flotilla import compose");
-    }
-    if (services != NULL) {
-        TRY(check_service_list(services, note));
-        TRY(set_project(services, project, arena, note));
+    struct doc_environment environment = {.name = name};
+    TRY(environments != NULL ? doc_environment_check_blocks(environments, note) : ERR_OK);
+    TRY(services != NULL ? share_top_level_keys(root, services, arena, note) : ERR_OK);
+    if (name.len > 0) {
+        environment.block = doc_environment_find_block(environments, pattern);
+        TRY(apply_environment(&environment, root, services, arena, note));
     }
     struct doc_services file = {.count = services != NULL ? services->count : 1,
-                                .is_several = services != NULL};
+                                .is_several = services != NULL,
+                                .environments = environments,
+                                .block = environment.block};
     file.at = arena_alloc(arena, file.count * sizeof(*file.at));
     if (file.at == NULL) {
         return err_note_set(note, ERR_TOO_LARGE, "the file is too large");
     }
     if (services != NULL) {
-        TRY(read_service_list(services, arena, &file, note));
+        TRY(read_service_list(&(struct service_list){services, environment.excluded.first}, arena,
+                              &file, note));
     } else {
         TRY(read_one_service(NULL, root, arena, file.at, note));
+        file.at->is_plain = file.at->is_plain && environments == NULL && name.len == 0;
     }
     *ret_services = file;
     return ERR_OK;
+}
+
+/* Reads the file as an environment with this block would. A star counts as "1". */
+static enum err check_block(struct bytes text, const struct doc *key, struct err_note *note)
+{
+    char name[MANIFEST_NAME_MAX + 1] = "";
+    const struct bytes pattern = key->text;
+    struct doc_services file;
+    struct arena arena;
+    if (bytes_to_cstr(pattern, name, sizeof(name)) == ERR_OK && pattern.len > 0 &&
+        name[pattern.len - 1] == '*') {
+        name[pattern.len - 1] = '1';
+    }
+    if (manifest_validate_name(bytes_of_str(name)) != NULL) {
+        return doc_reject_key(key, note,
+                              "expected an environment's name of a-z, 0-9 and -, or a pattern such "
+                              "as \"pr-*\"");
+    }
+    arena_init(&arena, MANIFEST_CHUNK_BYTES, DOC_SERVICES_TREE_MAX);
+    const enum err err = read_services(text, bytes_of_str(name), pattern, &arena, &file, note);
+    arena_done(&arena);
+    return err != ERR_OK ? err_note_wrap(note, err, "environment %.*s", BYTES_PRINT(pattern))
+                         : ERR_OK;
+}
+
+enum err doc_services(struct bytes text, struct arena *arena, struct doc_services *ret_services,
+                      struct err_note *note)
+{
+    struct doc_services file;
+    TRY(read_services(text, BYTES_LITERAL(""), BYTES_LITERAL(""), arena, &file, note));
+    for (const struct doc *at = file.environments != NULL ? file.environments->first : NULL;
+         at != NULL; at = at->next) {
+        TRY(check_block(text, at->name, note));
+    }
+    *ret_services = file;
+    return ERR_OK;
+}
+
+enum err doc_services_of_environment(struct bytes text, struct bytes name, struct arena *arena,
+                                     struct doc_services *ret_services, struct err_note *note)
+{
+    return read_services(text, name, name, arena, ret_services, note);
 }

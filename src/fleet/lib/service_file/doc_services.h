@@ -1,15 +1,17 @@
 /* Parses the file that `flotilla deploy` reads: one service, or several under the key `services`.
  *
- * The keys `services`, `after`, `env_file` and `generate_secrets` exist only in this file. The CLI
- * resolves them, and nodes never see them. */
+ * The keys `services`, `environments`, `after`, `env_file` and `generate_secrets` exist only in
+ * this file. The CLI resolves them, and nodes never see them. */
 #ifndef SERVICE_FILE_DOC_SERVICES_H
 #define SERVICE_FILE_DOC_SERVICES_H
 
+#include "service_file/doc_environment.h"
 #include "service_file/doc_manifest.h"
 
 enum {
     /* Limit (count): The services in one service file or Compose project. */
-    DOC_SERVICES_MAX = 1024
+    DOC_SERVICES_MAX = 1024,
+    DOC_SERVICES_TREE_MAX = 1024 * 1024 * 1024 /* enough for an arena that holds a parsed file */
 };
 
 struct doc_service {
@@ -26,7 +28,9 @@ struct doc_service {
 struct doc_services {
     struct doc_service *at; /* in the order of the file */
     size_t count;
-    bool is_several; /* the file has the key `services`, even if with one service */
+    bool is_several;                /* the file has the key `services`, even if with one service */
+    const struct doc *environments; /* the value of that key, or NULL */
+    const struct doc *block;        /* the block of `environments` that was applied, or NULL */
 };
 
 /* Parses and validates all services of the file. The result points into the arena. The order that
@@ -34,5 +38,10 @@ struct doc_services {
  * column 5: ...", or ERR_TOO_LARGE. */
 ERR_CHECKED enum err doc_services(struct bytes text, struct arena *arena,
                                   struct doc_services *ret_services, struct err_note *note);
+/* Like doc_services, for a file that it has accepted, as the environment `name` runs it. */
+ERR_CHECKED enum err doc_services_of_environment(struct bytes text, struct bytes name,
+                                                 struct arena *arena,
+                                                 struct doc_services *ret_services,
+                                                 struct err_note *note);
 
 #endif

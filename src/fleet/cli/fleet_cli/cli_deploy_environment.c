@@ -1,0 +1,336 @@
+/* Reviews what an environment inherits from its service file, before `flotilla deploy --env`
+ * builds or changes anything. A node checks the same things against the running services, but
+ * rejects one at a time and does not know the file. See docs/guides/environments.md. */
+#include "access/access_needs.h"
+#include "cli_common/cli_project.h"
+#include "fleet_cli/cli_deploy.h"
+#include "json_in/json_in.h"
+#include "manifest/manifest_project.h"
+
+#include <stdio.h>
+
+/* ---- the name -------------------------------------------------------------------------------- */
+
+static int check_name_without_block(const struct deploy_command *d)
+{
+    const struct bytes name = d->services->manifest.environment;
+    const struct doc *first = d->base.environments != NULL ? d->base.environments->first : NULL;
+    struct bytes similar = BYTES_LITERAL("production");
+    bool is_typo = bytes_eq_str(name, "prod") || text_resembles(name, similar);
+    for (const struct doc *at = first; at != NULL && !is_typo; at = at->next) {
+        similar = at->name->text;
+        is_typo = text_resembles(name, similar);
+    }
+    if (is_typo) {
+        (void)client_fail(&d->work->client, CLIENT_FAILED,
+                          "%s has no environment \"%.*s\": did you mean \"%.*s\"?", d->path,
+                          BYTES_PRINT(name), BYTES_PRINT(similar));
+        return client_next(CLIENT_FAILED,
+                           "for a separate environment of this name, add \"%.*s: {}\" under "
+                           "\"environments\"",
+                           BYTES_PRINT(name));
+    }
+    return first == NULL ? CLIENT_OK
+                         : client_fail(&d->work->client, CLIENT_OK,
+                                       "warning: no block under \"environments\" matches %.*s, so "
+                                       "it gets production's settings",
+                                       BYTES_PRINT(name));
+}
+
+/* ---- things that only one project can have --------------------------------------------------- */
+
+struct review {
+    const struct deploy_command *d;
+    const struct deploy_service_definition *s;
+    json_t *fix; /* the keys that the service must override, with suggested values */
+};
+
+static bool inherits(const struct review *r, const char *key)
+{
+    return doc_environment_find_override(r->d->block, r->s->manifest.name, key) == NULL;
+}
+
+static bool is_offered(const struct review *r, struct bytes kind, struct bytes name)
+{
+    for (size_t i = 0; i < r->d->base.count; i++) {
+        if (manifest_offers(&r->d->base.at[i].manifest, kind, name, r->s->manifest.project)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void review_route(const struct review *r)
+{
+    json_t *patterns = json_array();
+    JSON_IN_FOREACH (entry, json_object_get(r->s->json, "route")) {
+        const char *match = json_string_value(entry);
+        const int wildcard = strncmp(match, "*.", 2) == 0 ? 2 : 0;
+        (void)json_array_append_new(patterns, match[0] == '/'
+                                                  ? json_sprintf("${project}.localhost%s", match)
+                                                  : json_sprintf("%.*s${environment}.%s", wildcard,
+                                                                 match, match + wildcard));
+    }
+    if (json_array_size(patterns) > 0 && inherits(r, "route")) {
+        (void)json_object_set(r->fix, "route", patterns);
+    }
+    json_decref(patterns);
+}
+
+static void review_ports(const struct review *r)
+{
+    static const char *const KEYS[] = {"publish", "loopback_ports", "proxy_protocol"};
+    for (size_t i = 0; i < COUNT_OF(KEYS) && inherits(r, "publish"); i++) {
+        if (json_array_size(json_object_get(r->s->json, KEYS[i])) > 0) {
+            (void)json_object_set_new(r->fix, KEYS[i], json_array());
+        }
+    }
+}
+
+static void review_volumes(const struct review *r)
+{
+    const struct manifest *m = &r->s->manifest;
+    json_t *offered = json_array();
+    json_t *seed = json_object();
+    JSON_IN_FOREACH (name, json_object_get(r->s->json, "external_volumes")) {
+        if (is_offered(r, BYTES_LITERAL("volume"), json_in_text(name))) {
+            (void)json_array_append_new(offered, json_deep_copy(name));
+            continue;
+        }
+        for (uint32_t i = 0; i < m->seed.count; i++) {
+            if (bytes_eq(m->seed.at[i].name, json_in_text(name)) &&
+                bytes_eq_str(m->seed.at[i].text, "external")) {
+                (void)json_object_set_new(seed, json_string_value(name), json_null());
+            }
+        }
+    }
+    if (json_array_size(offered) < m->external_volumes.count && inherits(r, "external_volumes")) {
+        (void)json_object_set(r->fix, "external_volumes", offered);
+        (void)json_object_set(r->fix, "seed", json_object_size(seed) > 0 ? seed : NULL);
+    }
+    json_decref(offered);
+    json_decref(seed);
+}
+
+static void review_scaling(const struct review *r)
+{
+    const struct bytes queue = r->s->manifest.scale.on.queue;
+    const struct doc *scale =
+        doc_environment_find_override(r->d->block, r->s->manifest.name, "scale");
+    const struct doc *on = scale != NULL ? doc_find(scale, "on") : NULL;
+    if (queue.len > 0 && (on == NULL || doc_find(on, "queue") == NULL) &&
+        !is_offered(r, BYTES_LITERAL("queue"), bytes_of(queue.data, bytes_find(queue, '/')))) {
+        (void)json_object_set_new(r->fix, "scale",
+                                  json_pack("{s{so}}", "on", "queue",
+                                            json_sprintf("${project}_%.*s", BYTES_PRINT(queue))));
+    }
+}
+
+/* Returns what precedes a name of this kind in a project's own names, or NULL if all projects can
+ * use the same name. */
+static const char *own_prefix(enum access_need_kind kind)
+{
+    return kind == ACCESS_NEED_QUEUE     ? "${project}_"
+           : kind == ACCESS_NEED_SUBJECT ? "${project}."
+           : kind == ACCESS_NEED_KEY     ? "${project}/"
+           : kind == ACCESS_NEED_ZNODE   ? "/${project}"
+                                         : NULL;
+}
+
+/* Returns the entry of `needs` that the environment can have in place of `entry`. */
+static json_t *suggest_need(const struct review *r, struct bytes entry)
+{
+    const struct access_need need = access_need_parse(entry);
+    const struct bytes kind = bytes_of(entry.data, bytes_find(entry, ':'));
+    if (bytes_eq_str(entry, "registry:zookeeper")) {
+        (void)json_object_set_new(
+            r->fix, "env",
+            json_pack("{ss}", "SPRING_CLOUD_ZOOKEEPER_DISCOVERY_ROOT", "/${project}/services"));
+        return json_string("znode:/${project}");
+    }
+    if (own_prefix(need.kind) == NULL || is_offered(r, kind, need.name)) {
+        return json_sprintf("%.*s", BYTES_PRINT(entry));
+    }
+    const bool is_root = need.kind == ACCESS_NEED_ZNODE && need.name.len == 1;
+    return json_sprintf("%.*s:%s%.*s", BYTES_PRINT(kind), own_prefix(need.kind),
+                        BYTES_PRINT(bytes_from(entry, kind.len + 1 + is_root)));
+}
+
+static void review_needs(const struct review *r)
+{
+    const json_t *written = json_object_get(r->s->json, "needs");
+    if (written == NULL || !inherits(r, "needs")) {
+        return;
+    }
+    json_t *needs = json_array();
+    JSON_IN_FOREACH (entry, written) {
+        (void)json_array_append_new(needs, suggest_need(r, json_in_text(entry)));
+    }
+    if (!json_equal(needs, written)) {
+        (void)json_object_set(r->fix, "needs", needs);
+    }
+    json_decref(needs);
+}
+
+/* Writes the keys as YAML, below the service's name if the file lists services. */
+static void write_fix(const struct review *r, struct writer *w)
+{
+    if (r->d->is_several && json_object_size(r->fix) > 0) {
+        CLI_WRITE(w, "%s      %s:\n", w->to->len == 0 ? "    services:\n" : "", r->s->name);
+    }
+    for (void *at = json_object_iter(r->fix); at != NULL; at = json_object_iter_next(r->fix, at)) {
+        CLI_WRITE(w, "%*s%s: ", r->d->is_several ? 8 : 4, "", json_object_iter_key(at));
+        w->err = w->err == ERR_OK ? json_in_write(json_object_iter_value(at), w->to) : w->err;
+        write_u8(w, '\n');
+    }
+}
+
+static int reject_clashes(const struct deploy_command *d)
+{
+    const struct manifest *m = &d->services->manifest;
+    bool renames = false;
+    struct buf text;
+    buf_init(&text, SIZE_MAX);
+    struct writer w = writer_of(&text);
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        const struct review r = {d, s, json_object()};
+        if (s->is_chosen) {
+            review_route(&r);
+            review_ports(&r);
+            review_volumes(&r);
+            review_scaling(&r);
+            review_needs(&r);
+        }
+        renames = renames || json_object_get(r.fix, "needs") != NULL;
+        write_fix(&r, &w);
+        json_decref(r.fix);
+    }
+    const int code = text.len > 0 ? CLIENT_FAILED : CLIENT_OK;
+    if (code != CLIENT_OK) {
+        (void)client_fail(&d->work->client, code,
+                          "nothing was deployed, because %.*s would inherit host names, ports or "
+                          "data that belong to %.*s",
+                          BYTES_PRINT(m->project), BYTES_PRINT(manifest_base_project(m)));
+        (void)client_next(
+            code, "add these overrides to %s%s:\nenvironments:\n  \"%.*s\":\n%.*s", d->path,
+            renames ? ", and pass the new names in \"needs\" to the application in variables" : "",
+            BYTES_PRINT(d->block != NULL ? d->block->name->text : m->environment),
+            (int)text.len - 1, (const char *)text.data);
+    }
+    buf_done(&text);
+    return code;
+}
+
+/* ---- warnings -------------------------------------------------------------------------------- */
+
+static bool is_host_character(char c)
+{
+    return text_is_digit((uint8_t)c) || (c >= 'a' && c <= 'z') || c == '-' || c == '.';
+}
+
+/* Returns the host of one of production's routes that `value` contains; empty if there is none. */
+static struct bytes find_public_host(const struct doc_services *base, const char *value)
+{
+    for (size_t i = 0; i < base->count; i++) {
+        const struct shape_list *route = &base->at[i].manifest.route;
+        for (uint32_t k = 0; k < route->count; k++) {
+            const struct bytes match = route->at[k].name;
+            const struct bytes host = bytes_of(match.data, bytes_find(match, '/'));
+            const char *at =
+                host.len > 0 ? memmem(value, strlen(value), host.data, host.len) : NULL;
+            if (at != NULL && (at == value || !is_host_character(at[-1])) &&
+                !is_host_character(at[host.len])) {
+                return host;
+            }
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
+/* Returns the host of a database URL, unless it is local or a name without a dot, as those of
+ * services are. */
+static struct bytes find_database_host(const char *value)
+{
+    static const char *const SCHEMES[] = {"postgres", "mysql", "mariadb",   "mongodb",   "redis",
+                                          "amqp",     "jdbc:", "sqlserver", "clickhouse"};
+    const char *host = strstr(value, "://");
+    bool is_database = false;
+    for (size_t i = 0; i < COUNT_OF(SCHEMES); i++) {
+        is_database = is_database || strncmp(value, SCHEMES[i], strlen(SCHEMES[i])) == 0;
+    }
+    if (!is_database || host == NULL) {
+        return BYTES_LITERAL("");
+    }
+    host = strrchr(host, '@') != NULL ? strrchr(host, '@') + 1 : host + strlen("://");
+    struct bytes name = bytes_of(host, 0);
+    while (is_host_character(host[name.len])) {
+        name.len++;
+    }
+    return bytes_find(name, '.') < name.len && strncmp(host, "127.", strlen("127.")) != 0
+               ? name
+               : BYTES_LITERAL("");
+}
+
+static void warn_of_inherited_variables(const struct deploy_command *d,
+                                        const struct deploy_service_definition *s)
+{
+    json_t *env = json_object_get(s->json, "env");
+    for (void *at = json_object_iter(env); at != NULL; at = json_object_iter_next(env, at)) {
+        const char *name = json_object_iter_key(at);
+        const struct bytes public_host = find_public_host(&d->base, client_text(env, name));
+        const struct bytes host =
+            public_host.len > 0 ? public_host : find_database_host(client_text(env, name));
+        bool is_inherited =
+            doc_environment_find_override(d->block, s->manifest.name, "env_file") == NULL;
+        for (size_t i = 0; i < d->base.count && host.len > 0; i++) {
+            const struct manifest *base = &d->base.at[i].manifest;
+            for (uint32_t k = 0; k < base->env.count && bytes_eq(base->name, s->manifest.name);
+                 k++) {
+                is_inherited = is_inherited || bytes_eq_str(base->env.at[k].name, name);
+            }
+        }
+        if (host.len > 0 && is_inherited &&
+            doc_environment_find_variable(d->block, s->manifest.name, bytes_of_str(name)) == NULL) {
+            (void)client_fail(
+                &s->work.client, CLIENT_OK,
+                "warning: env.%s is inherited, and names production's %s %.*s; set it "
+                "under \"environments\"",
+                name, public_host.len > 0 ? "host" : "database", BYTES_PRINT(host));
+        }
+    }
+}
+
+static void warn_of_disabled_acls(const struct deploy_command *d)
+{
+    bool has_data = false;
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        for (uint32_t i = 0; s->is_chosen && i < s->manifest.needs.count; i++) {
+            has_data |= own_prefix(access_need_parse(s->manifest.needs.at[i].name).kind) != NULL;
+        }
+    }
+    json_t *status = has_data ? cli_fleet_try_get(&d->work->client, "/v1/flotilla/status") : NULL;
+    if (json_is_false(json_object_get(status, "asks_for_tokens"))) {
+        (void)client_fail(
+            &d->work->client, CLIENT_OK,
+            "warning: ACLs are disabled, so an application that ignores its variables "
+            "can still use production's streams, subjects, keys and znodes; see "
+            "flotilla help access");
+    }
+    json_decref(status);
+}
+
+int cli_deploy_review_environment(const struct deploy_command *d)
+{
+    if (!cli_is_derived_environment(fleet_options(d->work)->env)) {
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(d->block == NULL ? check_name_without_block(d) : CLIENT_OK);
+    CLIENT_TRY(reject_clashes(d));
+    for (const struct deploy_service_definition *s = d->services; s < d->services + d->count; s++) {
+        if (s->is_chosen) {
+            warn_of_inherited_variables(d, s);
+        }
+    }
+    warn_of_disabled_acls(d);
+    return CLIENT_OK;
+}
