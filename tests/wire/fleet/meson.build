@@ -32,6 +32,7 @@ rows = {
   'wire_rollouts': {},
   'wire_router': {'timeout': 600},
   'wire_self_registration': {},
+  'wire_separation': {},
   'wire_service_file': {'tags': ['smoke']},
   'wire_shared_volumes': {'timeout': 400},
   'wire_shipping': {'timeout': 400},

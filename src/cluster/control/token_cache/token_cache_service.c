@@ -15,8 +15,8 @@
 #include <stdlib.h>
 #include <unistd.h>
 
-/* Without ACLs, searches of /proc only serve predictions. Each step then has to be earned by this
- * much time, which keeps them near 1% of a thread. */
+/* Without ACLs and isolation, searches of /proc only serve predictions. Each step then has to
+ * be earned by this much time, which keeps them near 1% of a thread. */
 #define SEARCH_STEP_PRICE CLK_US(500)
 #define SEARCH_CREDIT_MAX CLK_S(60)
 
@@ -47,6 +47,7 @@ struct service_cache {
     size_t token_count;
     struct access_member *members;
     size_t member_count;
+    bool has_isolated;
     struct local_instance *locals;
     size_t local_count;
     uint64_t shims; /* a digest of the shims in `locals` */
@@ -94,6 +95,7 @@ static struct bytes read_members(struct service_cache *cache)
         cache->members[i].project = read_blob(&r, SIZE_MAX);
         cache->members[i].offered_to = read_blob(&r, SIZE_MAX);
         cache->members[i].is_isolated = read_u8(&r) != 0;
+        cache->has_isolated = cache->has_isolated || cache->members[i].is_isolated;
     }
     return read_raw(&r, reader_left(&r));
 }
@@ -170,6 +172,7 @@ static void free_directory(struct service_cache *cache)
     mem_free(cache->members);
     cache->token_count = cache->local_count = cache->member_count = 0;
     cache->shims = 0;
+    cache->has_isolated = false;
 }
 
 void service_cache_free(struct service_cache *cache)
@@ -257,10 +260,17 @@ bool service_cache_is_pending(const struct service_cache *cache)
     return cache != NULL && is_pending(cache);
 }
 
+/* False if the identities of services only serve to predict denials. */
+static bool enforces_identities(struct node_edge *edge, const struct service_cache *cache)
+{
+    return cache->has_isolated || access_is_on(token_cache_table_unconfirmed(edge));
+}
+
 bool token_cache_services_are_pending(struct node_edge *edge)
 {
     const struct service_cache *cache = token_cache_services(edge);
-    return cache != NULL && access_is_on(token_cache_table_unconfirmed(edge)) && is_pending(cache);
+    return cache != NULL && (cache->version == 0 || enforces_identities(edge, cache)) &&
+           is_pending(cache);
 }
 
 static void on_wait_timer(struct loop_timer *timer)
@@ -307,14 +317,14 @@ static bool may_have_opened(const struct service_origin *origin, const struct co
 
 /* Sets known->shim for a socket of this process's user. Returns false if the search is put off. */
 static bool search_shims(struct service_cache *cache, const struct conn_origin *socket,
-                         struct known_connection *known, bool has_acls)
+                         struct known_connection *known, bool is_enforced)
 {
     const clk_ns now = loop_now(cache->loop);
     uint64_t steps = 0;
     if (known->shim != 0 || known->searched_shims == cache->shims) {
         return true;
     }
-    if (!has_acls && now < cache->searches_paid_at) {
+    if (!is_enforced && now < cache->searches_paid_at) {
         return false;
     }
     for (size_t i = 0; i < cache->local_count && known->shim == 0; i++) {
@@ -326,7 +336,7 @@ static bool search_shims(struct service_cache *cache, const struct conn_origin *
     }
     known->searched_shims = cache->shims;
     const clk_ns from = max_u64(cache->searches_paid_at, now - min_u64(now, SEARCH_CREDIT_MAX));
-    cache->searches_paid_at = has_acls ? 0 : from + steps * SEARCH_STEP_PRICE;
+    cache->searches_paid_at = is_enforced ? 0 : from + steps * SEARCH_STEP_PRICE;
     return true;
 }
 
@@ -387,7 +397,7 @@ const struct access_holder *token_cache_service_of_connection(struct node_edge *
         return NULL;
     }
     if (err == ERR_OK && socket.uid == geteuid() &&
-        !search_shims(cache, &socket, known, access_is_on(token_cache_table_unconfirmed(edge)))) {
+        !search_shims(cache, &socket, known, enforces_identities(edge, cache))) {
         return NULL;
     }
     known->version = cache->version;
@@ -406,6 +416,25 @@ const struct access_holder *token_cache_service_by_secret(struct node_edge *edge
     const struct access_service_token *token =
         bsearch(hash, cache->tokens, cache->token_count, sizeof(*cache->tokens), compare_hashes);
     return token != NULL ? &token->holder : NULL;
+}
+
+bool token_cache_has_isolated_service(struct node_edge *edge)
+{
+    const struct service_cache *cache = token_cache_services(edge);
+    return cache != NULL && cache->has_isolated;
+}
+
+const struct access_holder *token_cache_service_for_isolation(struct node_edge *edge,
+                                                              const struct conn *conn,
+                                                              const uint8_t *hash)
+{
+    if (!token_cache_has_isolated_service(edge)) {
+        return NULL;
+    }
+    const struct access_holder *who =
+        hash != NULL ? token_cache_service_by_secret(edge, hash) : NULL;
+    who = who != NULL ? who : token_cache_service_of_connection(edge, conn);
+    return who != NULL && who->table != NULL ? who : NULL;
 }
 
 void token_cache_record_lookup(struct node_edge *edge, const struct conn *conn,

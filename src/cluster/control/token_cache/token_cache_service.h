@@ -24,13 +24,21 @@ const struct access_holder *token_cache_service_of_connection(struct node_edge *
  * lifetime, and also exists while ACLs are disabled. */
 const struct access_holder *token_cache_service_by_secret(struct node_edge *edge,
                                                           const uint8_t hash[ACCESS_HASH_BYTES]);
+bool token_cache_has_isolated_service(struct node_edge *edge);
+/* For isolation while ACLs are disabled: returns the deployed service whose token has this hash, or
+ * else the one that has opened the connection. `hash` may be NULL. Returns NULL at once if the
+ * cluster has no isolated service. */
+const struct access_holder *token_cache_service_for_isolation(struct node_edge *edge,
+                                                              const struct conn *conn,
+                                                              const uint8_t *hash);
 /* If a deployed service has opened the connection, records for the service map that it has listed
  * the instances of `service`. */
 void token_cache_record_lookup(struct node_edge *edge, const struct conn *conn,
                                struct bytes service);
 
-/* True if ACLs are enabled and the directory may lack an instance that runs already, as just after
- * a start of the server or of an instance. A client that is not recognized should then wait. */
+/* True if ACLs are enabled or a service may be isolated, and the directory may lack an instance
+ * that runs already, as just after a start of the server or of an instance. A client that is not
+ * recognized should then wait. */
 bool token_cache_services_are_pending(struct node_edge *edge);
 /* Calls `wait->done` with ERR_OK once the directory is no longer pending, within a few seconds.
  * Call it only if token_cache_services_are_pending, and cancel it with token_cache_cancel_wait.

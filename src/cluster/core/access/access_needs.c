@@ -3,6 +3,8 @@
 
 #define READ_ONLY   BYTES_LITERAL(":ro")
 #define DEAD_SUFFIX BYTES_LITERAL("-dead")
+/* Spring Cloud reads the configuration of this name for every application. */
+#define ALL_APPLICATIONS BYTES_LITERAL("application")
 
 static const char *const KIND_PREFIXES[] = {
     [ACCESS_NEED_SERVICE] = "",         [ACCESS_NEED_REGISTRY] = "registry:",
@@ -198,9 +200,8 @@ static bool is_granted_to_every_service(struct bytes service, const struct acces
                bytes_eq_nocase(wanted->name, service);
     }
     if (wanted->resource == ACCESS_KEY || wanted->resource == ACCESS_ZNODE) {
-        return wanted->level < ACCESS_WRITE &&
-               (is_configuration_of(service, wanted) ||
-                is_configuration_of(BYTES_LITERAL("application"), wanted));
+        return wanted->level < ACCESS_WRITE && (is_configuration_of(service, wanted) ||
+                                                is_configuration_of(ALL_APPLICATIONS, wanted));
     }
     /* Consul's lists omit the instances on nodes that the caller cannot read. */
     return (wanted->resource == ACCESS_NODE && wanted->level == ACCESS_READ) ||
@@ -256,7 +257,7 @@ static bool need_covers_name(const struct access_need *need, const struct access
     return false;
 }
 
-bool access_needs_allow(struct bytes service, struct bytes needs, const struct access_rule *wanted)
+static bool is_granted_by_entry(struct bytes needs, const struct access_rule *wanted)
 {
     for (struct access_need need; access_needs_next(&needs, &need);) {
         if (need_concerns(&need, wanted->resource, wanted->level) &&
@@ -264,7 +265,19 @@ bool access_needs_allow(struct bytes service, struct bytes needs, const struct a
             return true;
         }
     }
-    return is_granted_to_every_service(service, wanted);
+    return false;
+}
+
+bool access_needs_allow(struct bytes service, struct bytes needs, const struct access_rule *wanted)
+{
+    return is_granted_by_entry(needs, wanted) || is_granted_to_every_service(service, wanted);
+}
+
+bool access_needs_allow_isolated(struct bytes service, struct bytes needs,
+                                 const struct access_rule *wanted)
+{
+    return is_granted_by_entry(needs, wanted) || (is_granted_to_every_service(service, wanted) &&
+                                                  !is_configuration_of(ALL_APPLICATIONS, wanted));
 }
 
 bool access_needs_allow_any_name(struct bytes needs, enum access_resource resource,

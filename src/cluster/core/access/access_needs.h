@@ -49,6 +49,10 @@ bool access_needs_next(struct bytes *needs, struct access_need *ret_need);
 /* True if the service with this list of needs has the permission `wanted`. If `wanted` is a prefix
  * rule, the service must have the permission for every name with that prefix. */
 bool access_needs_allow(struct bytes service, struct bytes needs, const struct access_rule *wanted);
+/* Likewise, for an isolated service, which lacks config/application. The caller checks whether a
+ * service in `wanted` is separated. */
+bool access_needs_allow_isolated(struct bytes service, struct bytes needs,
+                                 const struct access_rule *wanted);
 /* True if the service has the access `level` to at least one name of the resource. */
 bool access_needs_allow_any_name(struct bytes needs, enum access_resource resource,
                                  enum access_level level);

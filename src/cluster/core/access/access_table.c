@@ -6,13 +6,13 @@
  * name with that prefix also has that prefix. */
 #include "access/access_table.h"
 
+#include "access/access_isolation.h"
 #include "access/access_needs.h"
 #include "access/access_read_only.h"
 #include "access/access_template.h"
 #include "check/check.h"
 #include "list/list.h"
 #include "map/map.h"
-#include "text/text.h"
 
 #include <stdlib.h>
 
@@ -82,49 +82,6 @@ struct access_table {
 };
 
 const struct access_table ACCESS_OFF = {.state = {.on = false}};
-
-/* ---- ids as text ----------------------------------------------------------------------------- */
-
-static bool uuid_has_dash_before(size_t byte)
-{
-    return byte == 4 || byte == 6 || byte == 8 || byte == 10;
-}
-
-void access_id_text(const struct access_id *id, char dest[ACCESS_ID_TEXT])
-{
-    static const char digits[] = "0123456789abcdef";
-    char *at = dest;
-    for (size_t i = 0; i < sizeof(id->bytes); i++) {
-        if (uuid_has_dash_before(i)) {
-            *at++ = '-';
-        }
-        *at++ = digits[id->bytes[i] >> 4];
-        *at++ = digits[id->bytes[i] & 15];
-    }
-    *at = '\0';
-}
-
-bool access_id_parse(struct bytes text, struct access_id *ret_id)
-{
-    struct access_id id = {{0}};
-    const uint8_t *at = text.data;
-    if (text.len != ACCESS_ID_TEXT - 1) {
-        return false;
-    }
-    for (size_t i = 0; i < sizeof(id.bytes); i++) {
-        if (uuid_has_dash_before(i) && *at++ != '-') {
-            return false;
-        }
-        int high = text_hex_digit(*at++);
-        int low = text_hex_digit(*at++);
-        if (high < 0 || low < 0) {
-            return false;
-        }
-        id.bytes[i] = (uint8_t)(high << 4 | low);
-    }
-    *ret_id = id;
-    return true;
-}
 
 /* ---- sorted rules ---------------------------------------------------------------------------- */
 
@@ -529,8 +486,10 @@ void access_table_set_services(struct access_table *table, struct access_service
         access_id_text(&holder->id, holder->text);
         holder->table = table;
         holder->member = access_find_member(members, holder->service);
-        holder->policies = table->anonymous != NULL ? table->anonymous->policies : NULL;
-        holder->policy_count = table->anonymous != NULL ? table->anonymous->policy_count : 0;
+        holder->denies_rest = access_is_isolated(holder);
+        const bool inherits = table->anonymous != NULL && !holder->denies_rest;
+        holder->policies = inherits ? table->anonymous->policies : NULL;
+        holder->policy_count = inherits ? table->anonymous->policy_count : 0;
     }
 }
 
@@ -681,11 +640,25 @@ static enum access_level access_level_from_policies(const struct access_holder *
     return best.level;
 }
 
+static bool may_read_project_of_service(const struct access_holder *who, struct bytes service)
+{
+    const struct access_member *member = access_find_member(who->table->members, service);
+    return member != NULL && member->project.len > 0 &&
+           level_suffices(who, ACCESS_PROJECT, ACCESS_READ,
+                          access_level_from_policies(who, ACCESS_PROJECT, member->project));
+}
+
 bool access_may(const struct access_holder *who, enum access_resource resource,
                 enum access_level need, struct bytes name)
 {
-    return needs_allow(who, &(struct access_rule){resource, need, false, name}) ||
-           level_suffices(who, resource, need, access_level_from_policies(who, resource, name));
+    const struct access_rule wanted = {resource, need, false, name};
+    if (access_isolation_denies(who, &wanted)) {
+        return false;
+    }
+    const enum access_level has = access_level_from_policies(who, resource, name);
+    return needs_allow(who, &wanted) || level_suffices(who, resource, need, has) ||
+           (resource == ACCESS_SERVICE && need == ACCESS_READ && has == ACCESS_NONE &&
+            may_read_project_of_service(who, name));
 }
 
 bool access_has_explicit_deny_rule(const struct access_holder *who, enum access_resource resource,
@@ -744,6 +717,9 @@ bool access_allows_whole_prefix(const struct access_holder *who, enum access_res
 {
     const struct access_rule about = {resource, need, true, prefix};
     struct best_rule_match best = {0, ACCESS_NONE};
+    if (access_isolation_denies(who, &about)) {
+        return false;
+    }
     if (needs_allow(who, &about)) {
         return true;
     }

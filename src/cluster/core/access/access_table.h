@@ -28,7 +28,7 @@ struct access_holder {
     struct bytes description;
     clk_ms expires_ms; /* 0 if the token never expires */
     /* For a deployed service, its name and its needs (access_needs.h); otherwise empty. A service
-     * is allowed what these grant, and also whatever the anonymous token is allowed. */
+     * is allowed what these grant and, unless it is isolated, what the anonymous token is. */
     struct bytes service;
     struct bytes needs;
     const struct access_member *member; /* that service; NULL for a token, or if it was removed */

@@ -1,6 +1,7 @@
 /* Keeps the table of denied requests, and words the remedy for each of them. */
 #include "denials/denials.h"
 
+#include "access/access_isolation.h"
 #include "map/map.h"
 #include "mutex/mutex.h"
 #include "text/text.h"
@@ -31,6 +32,12 @@ bool denial_is_granted(const struct access_holder *who, const struct access_rule
     if (is_for_any_name(wanted)) {
         return wanted->level == ACCESS_WRITE ? access_may_write_any_name(who, wanted->resource)
                                              : access_allows_any_name(who, wanted->resource);
+    }
+    /* Isolation only shortens the list of all services, and hides configuration silently. */
+    if ((wanted->resource == ACCESS_SERVICE && wanted->is_prefix &&
+         access_needs_allow(who->service, who->needs, wanted)) ||
+        access_isolation_hides_configuration(who, wanted)) {
+        return true;
     }
     return wanted->is_prefix
                ? access_allows_whole_prefix(who, wanted->resource, wanted->level, wanted->name)
@@ -74,11 +81,23 @@ void denial_format_hint(const struct access_holder *who, const struct access_rul
                         char dest[DENIAL_REMEDY_MAX])
 {
     char need[ACCESS_NEED_MAX + 1];
+    struct access_rule in_project = *wanted;
+    bool needs_offer = false;
     dest[0] = '\0';
-    if (who != NULL && who->service.len > 0 && suggest_need(wanted, need)) {
+    if (who == NULL || who->service.len == 0) {
+        return;
+    }
+    if (wanted->resource == ACCESS_SERVICE) {
+        const struct access_members members = access_members_known_to(who);
+        in_project.name = access_name_in_project(who, wanted->name);
+        needs_offer = wanted->level == ACCESS_READ && !wanted->is_prefix &&
+                      access_are_separated(who->member, access_find_member(members, wanted->name));
+    }
+    if (suggest_need(&in_project, need)) {
         (void)snprintf(dest, DENIAL_REMEDY_MAX,
-                       " - add \"%s\" to \"needs\" in the service file of %.*s", need,
-                       BYTES_PRINT(who->service));
+                       " - add \"%s\" to \"needs\" in the service file of %.*s%s", need,
+                       BYTES_PRINT(who->service),
+                       needs_offer ? "; the other service's file must also offer it" : "");
     }
 }
 

@@ -1,6 +1,7 @@
 /* Identifies the caller of an HTTP request, and checks its permissions against the route. */
 #include "web/web_access.h"
 
+#include "access/access_isolation.h"
 #include "audit/audit.h"
 #include "clk/clk_now.h"
 #include "http/http_query.h"
@@ -198,6 +199,25 @@ static bool requires_tokens(const struct web *web)
     return table == NULL || access_is_on(table);
 }
 
+const struct access_holder *web_calling_service(const struct http_request *request)
+{
+    const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
+    if (requires_tokens(web)) {
+        const struct access_holder *who = web_caller(request);
+        return who != NULL && who->service.len > 0 ? who : NULL;
+    }
+    if (!token_cache_has_isolated_service(web->edge)) {
+        return NULL;
+    }
+    const struct bytes secret = web_request_token_secret(request);
+    uint8_t hash[ACCESS_HASH_BYTES];
+    if (secret.len > 0) {
+        token_cache_hash_secret(secret, hash);
+    }
+    return token_cache_service_for_isolation(web->edge, http_request_conn(request),
+                                             secret.len > 0 ? hash : NULL);
+}
+
 bool web_asks(const struct web_ask *request)
 {
     return requires_tokens(request->frontend->web);
@@ -343,12 +363,23 @@ static void start_audit_record(const struct web_ask *request)
 
 /* ---- permission checks ----------------------------------------------------------------------- */
 
+/* While ACLs are disabled, isolation covers only the resources that `needs` can grant. */
+static bool is_denied_without_acls(const struct web_ask *request, const struct access_rule *wanted)
+{
+    const enum access_resource resource = wanted->resource;
+    return (resource == ACCESS_SERVICE || resource == ACCESS_KEY || resource == ACCESS_SUBJECT ||
+            resource == ACCESS_ZNODE) &&
+           access_isolation_denies(web_calling_service(request->http), wanted);
+}
+
 static bool has_permission(const struct web_ask *request, enum access_resource resource,
                            enum access_level need, struct bytes name)
 {
     if (!requires_tokens(request->frontend->web)) {
-        return resource != ACCESS_FLEET || need < ACCESS_WRITE ||
-               web_has_node_key_or_cluster_secret(request);
+        return resource == ACCESS_FLEET && need >= ACCESS_WRITE
+                   ? web_has_node_key_or_cluster_secret(request)
+                   : !is_denied_without_acls(request,
+                                             &(struct access_rule){resource, need, false, name});
     }
     const struct access_holder *who = web_caller(request->http);
     return (who != NULL && access_may(who, resource, need, name)) ||
@@ -380,7 +411,8 @@ bool web_allows_whole_prefix(const struct web_ask *request, enum access_resource
                              enum access_level need, struct bytes prefix)
 {
     if (!requires_tokens(request->frontend->web)) {
-        return true;
+        return !is_denied_without_acls(request,
+                                       &(struct access_rule){resource, need, true, prefix});
     }
     const struct access_holder *who = web_caller(request->http);
     return (who != NULL && access_allows_whole_prefix(who, resource, need, prefix)) ||
@@ -406,7 +438,7 @@ bool web_send_basic_auth_challenge(const struct web_ask *request)
 static void deny_permission(const struct web_ask *request, const struct access_rule *wanted)
 {
     const struct bytes name = wanted->name;
-    if (!web_asks(request)) {
+    if (!web_asks(request) && wanted->resource == ACCESS_FLEET) {
         web_refuse_status(request->frontend, request->http, 403, "may_not_deploy",
                           "this operation runs code on the nodes: " WEB_AS_OWNER
                           ", or with a token that has fleet = write");
@@ -415,7 +447,8 @@ static void deny_permission(const struct web_ask *request, const struct access_r
     if (web_send_basic_auth_challenge(request)) {
         return;
     }
-    const struct access_holder *who = web_caller(request->http);
+    const struct access_holder *who =
+        web_asks(request) ? web_caller(request->http) : web_calling_service(request->http);
     const char *quote = name.len > 0 ? "\"" : "";
     char hint[DENIAL_REMEDY_MAX];
     denial_format_hint(who, wanted, hint);
@@ -545,7 +578,9 @@ static void on_caught_up(struct token_cache_catch_up_wait *wait, enum err err)
     }
 }
 
-void web_catch_up(const struct web_ask *request)
+static void admit_after(const struct web_ask *request,
+                        void (*await)(struct node_edge *edge,
+                                      struct token_cache_catch_up_wait *wait))
 {
     struct request_awaiting_acl_sync *waiting =
         web_op_new(request->frontend, request->http, sizeof(*waiting));
@@ -557,7 +592,12 @@ void web_catch_up(const struct web_ask *request)
     waiting->op.cancel = cancel_catch_up;
     waiting->op.for_client_only = true;
     web_op_begin(&waiting->op);
-    token_cache_catch_up_with_leader(request->frontend->web->edge, &waiting->wait);
+    await(request->frontend->web->edge, &waiting->wait);
+}
+
+void web_catch_up(const struct web_ask *request)
+{
+    admit_after(request, token_cache_catch_up_with_leader);
 }
 
 static void set_has_certificate_flag(void *self, enum tls_name kind, struct bytes name)
@@ -695,6 +735,16 @@ static bool may_be_starting_service(const struct web_ask *request, const struct 
     return may_be;
 }
 
+/* Likewise while ACLs are disabled. An isolated instance would otherwise get another project's
+ * services or configuration. */
+static bool must_await_isolation(const struct web_ask *request)
+{
+    const enum access_resource resource = request->route->resource;
+    return (resource == ACCESS_SERVICE || resource == ACCESS_KEY) && !request->caught_up &&
+           token_cache_services_are_pending(request->frontend->web->edge) && !web_asks(request) &&
+           web_calling_service(request->http) == NULL;
+}
+
 void web_admit(const struct web_ask *request)
 {
     const struct access_table *table = token_cache_acl_table(request->frontend->web->edge);
@@ -706,8 +756,11 @@ void web_admit(const struct web_ask *request)
         run_handler_or_read_body(request);
         return;
     }
-    if (table != NULL && (!access_is_on(table) ||
-                          (is_open && token_cache_unmet(request->frontend->web->edge) != NULL))) {
+    if (!is_open && must_await_isolation(request)) {
+        admit_after(request, token_cache_await_services);
+    } else if (table != NULL &&
+               (!access_is_on(table) ||
+                (is_open && token_cache_unmet(request->frontend->web->edge) != NULL))) {
         /* Without ACLs, the route's check rejects only deployments, and records the rest. */
         if (!web_refuse_remote_caller(request) && !reject_if_route_not_permitted(request)) {
             record_unchecked_route(request);

@@ -12,7 +12,8 @@
  * gets a 401 challenge.
  *
  * When ACLs are disabled, every caller may do everything except write ACCESS_FLEET, which requires
- * the cluster secret or this node's key (token_cache.h). */
+ * the cluster secret or this node's key (token_cache.h). Isolation still limits which services,
+ * keys, subjects and znodes a deployed service may use. */
 #ifndef WEB_WEB_ACCESS_H
 #define WEB_WEB_ACCESS_H
 
@@ -79,6 +80,9 @@ bool web_refuse_remote_caller(const struct web_ask *request);
 /* Returns the caller's token holder, or NULL if ACLs are disabled or the token is unknown. The
  * result is valid until the end of this event loop iteration. */
 const struct access_holder *web_caller(const struct http_request *request);
+/* Returns the deployed service that has sent the request, or NULL, for access_isolation.h. Also
+ * works while ACLs are disabled. The result is valid as long as that of web_caller. */
+const struct access_holder *web_calling_service(const struct http_request *request);
 /* Returns the token secret as the client sent it, or an empty slice if there is none. The result is
  * borrowed from the request. */
 struct bytes web_request_token_secret(const struct http_request *request);

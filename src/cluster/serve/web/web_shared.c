@@ -135,7 +135,8 @@ void web_bodies_close(struct web *web)
 static struct bytes build_cache_key(const struct web_ask *request, bool takes_gzip)
 {
     struct web *web = request->frontend->web;
-    const struct access_holder *who = web_caller(request->http);
+    const struct access_holder *who =
+        web_asks(request) ? web_caller(request->http) : web_calling_service(request->http);
     struct bytes query = request->http->query.text;
     struct http_param param;
     struct writer w = writer_of_cleared_buf(&web->body_key);

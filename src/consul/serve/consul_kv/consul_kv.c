@@ -3,6 +3,7 @@
  * Source: Consul's HTTP API, "KV Store". Ours: readers for whom other values were released
  * (core/shared_config) see these, unless they ask ?general. */
 #include "consul_kv/consul_kv.h"
+#include "access/access_isolation.h"
 #include "check/check.h"
 #include "config_release/config_release.h"
 #include "consul_kv/consul_kv_missing.h"
@@ -361,6 +362,12 @@ static bool refuse_reader(struct web_ask *ask)
     struct bytes tidy = tidy_of(ask->rest, ask->http->arena);
     if (tidy.data != NULL) {
         ask->rest = tidy;
+    }
+    if (access_isolation_hides_configuration(
+            web_calling_service(ask->http),
+            &(struct access_rule){ACCESS_KEY, ACCESS_READ, false, ask->rest})) {
+        http_respond(ask->http, &(struct http_answer){.status = 404});
+        return true;
     }
     return web_refuse_access(ask, ACCESS_KEY, ACCESS_READ, ask->rest);
 }

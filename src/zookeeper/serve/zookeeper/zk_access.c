@@ -5,6 +5,7 @@
  * password of a digest user (add_auth) or SASL user, or presents a certificate whose name is bound
  * to a token. The user name is ignored. The ACLs of znodes still apply in addition to these
  * checks, except below the discovery roots (zk_discovery.c). */
+#include "access/access_isolation.h"
 #include "catalog/instance_access.h"
 #include "clk/clk_now.h"
 #include "token_cache/token_cache_service.h"
@@ -42,16 +43,19 @@ void zk_token_named(struct zk_conn *conn, struct bytes name)
 }
 
 /* Returns the client's token. Without a valid one, returns that of the deployed service that has
- * connected, or else the anonymous token. Returns NULL if ACLs are disabled. */
+ * connected, or else the anonymous token. While ACLs are disabled, returns only an isolated
+ * service, and otherwise NULL. */
 static const struct access_holder *client_token(const struct zk_conn *conn)
 {
     const struct access_table *table = token_cache_table_unconfirmed(conn->edge->node);
     const struct access_holder *who = NULL;
+    const uint8_t *hash = conn->ids != NULL && conn->ids->has_token ? conn->ids->token : NULL;
     if (!access_is_on(table)) {
-        return NULL;
+        who = token_cache_service_for_isolation(conn->edge->node, &conn->net, hash);
+        return access_is_isolated(who) ? who : NULL;
     }
-    if (conn->ids != NULL && conn->ids->has_token) {
-        who = access_by_secret(table, conn->ids->token, clk_cluster_ms());
+    if (hash != NULL) {
+        who = access_by_secret(table, hash, clk_cluster_ms());
     }
     if (who == NULL) {
         who = token_cache_service_of_connection(conn->edge->node, &conn->net);
@@ -88,8 +92,9 @@ struct bytes zk_principal(const struct zk_conn *conn)
 
 static bool may_see(const struct zk_conn *conn, const struct access_holder *who, struct bytes path)
 {
-    return access_may(who, ACCESS_ZNODE, ACCESS_READ, path) ||
-           zk_discovery_may_see(&conn->edge->roots, who, path);
+    return !zk_discovery_is_hidden(&conn->edge->roots, who, path) &&
+           (access_may(who, ACCESS_ZNODE, ACCESS_READ, path) ||
+            zk_discovery_may_see(&conn->edge->roots, who, path));
 }
 
 bool zk_may_see(const struct zk_conn *conn, struct bytes path)
@@ -104,7 +109,8 @@ bool zk_lists_only_own_services(const struct zk_read *read)
     const struct access_holder *who = client_token(read->conn);
     return who != NULL &&
            bytes_eq(read->request->path, bytes_of(roots->instances, roots->instances_len)) &&
-           !access_may(who, ACCESS_ZNODE, ACCESS_READ, read->request->path);
+           (access_is_isolated(who) ||
+            !access_may(who, ACCESS_ZNODE, ACCESS_READ, read->request->path));
 }
 
 bool zk_may_see_service(const struct zk_conn *conn, struct bytes name)
@@ -212,23 +218,36 @@ static bool may_read(const struct zk_read *read, const struct access_holder *who
     const struct jute_request *request = read->request;
     const bool is_recursive =
         request->op == JUTE_ADD_WATCH && request->number == JUTE_WATCH_RECURSIVE;
+    if (zk_discovery_is_hidden(&read->conn->edge->roots, who, request->path)) {
+        return false;
+    }
     return (is_recursive ? access_allows_whole_prefix(who, ACCESS_ZNODE, ACCESS_READ, request->path)
                          : access_may(who, ACCESS_ZNODE, ACCESS_READ, request->path)) ||
            zk_discovery_may_read(&read->conn->edge->roots, who, read->txn, request);
 }
 
-bool zk_may_read(const struct zk_read *read)
+static bool is_hidden_configuration(const struct access_holder *who, struct bytes path)
+{
+    return access_isolation_hides_configuration(
+        who, &(struct access_rule){ACCESS_ZNODE, ACCESS_READ, false, path});
+}
+
+enum jute_error zk_authorize_read(const struct zk_read *read)
 {
     if (!is_single_path_read(read->request)) {
-        return true;
+        return JUTE_OK;
     }
     const struct access_holder *who = client_token(read->conn);
+    /* A watch does no harm, because zk_may_see withholds its events. */
+    if (is_hidden_configuration(who, read->request->path)) {
+        return read->request->op == JUTE_ADD_WATCH ? JUTE_OK : JUTE_NO_NODE;
+    }
     const bool may = who == NULL || may_read(read, who);
     struct denial_probe probe;
     if (begin_probe(read->conn, !may, &probe) && !may_read(read, &probe.strict)) {
         record_denial(read->conn, &probe, ACCESS_READ, read->request->path);
     }
-    return may;
+    return may ? JUTE_OK : JUTE_NO_AUTH;
 }
 
 struct znode_write_permission_check {
@@ -296,5 +315,6 @@ bool zk_may_write(struct zk_conn *conn, const struct jute_request *request)
 
 bool zk_may_rewatch(struct zk_conn *conn, struct bytes path)
 {
-    return check_and_record(conn, &(struct jute_request){.path = path}, true);
+    return !is_hidden_configuration(client_token(conn), path) &&
+           check_and_record(conn, &(struct jute_request){.path = path}, true);
 }

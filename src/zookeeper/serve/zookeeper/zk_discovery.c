@@ -8,6 +8,7 @@
  *
  * Neither rule applies to the anonymous token. A deployed service may also test for and create the
  * ancestors of the znodes in its `needs`, as clients do before they use a path. */
+#include "access/access_isolation.h"
 #include "access/access_needs.h"
 #include "catalog/instance.h"
 #include "missed_lookups/missed_lookups.h"
@@ -88,6 +89,14 @@ static struct discovery_path classify_path(const struct zk_discovery_roots *root
     const struct bytes id = bytes_from(rest, service.len + 1);
     return (struct discovery_path){bytes_find(id, '/') == id.len ? PATH_INSTANCE : PATH_UNRELATED,
                                    service};
+}
+
+bool zk_discovery_is_hidden(const struct zk_discovery_roots *roots, const struct access_holder *who,
+                            struct bytes path)
+{
+    const struct discovery_path at = classify_path(roots, path);
+    return access_is_isolated(who) && at.level >= PATH_SERVICE &&
+           !access_may(who, ACCESS_SERVICE, ACCESS_READ, at.service);
 }
 
 static bool may_inherit_from_services(const struct access_holder *who, struct bytes path)

@@ -472,6 +472,10 @@ ERR_CHECKED enum err zk_discovery_roots_read(struct table_txn *txn,
 /* Returns whether the token `who` replaces the ACL of the znode at `path`. `who` may be NULL. */
 bool zk_discovery_token_decides(const struct zk_discovery_roots *roots,
                                 const struct access_holder *who, struct bytes path);
+/* True if the path belongs to a service that an isolated client may not discover. No `znode` entry
+ * of its needs overrides this. */
+bool zk_discovery_is_hidden(const struct zk_discovery_roots *roots, const struct access_holder *who,
+                            struct bytes path);
 /* These functions return whether the token's permissions for services allow the client to see a
  * znode's name and events, to make a read request, or to make a change. */
 bool zk_discovery_may_see(const struct zk_discovery_roots *roots, const struct access_holder *who,
@@ -504,9 +508,10 @@ void zk_log_write_limits(struct zk_conn *conn, const struct jute_request *reques
                          struct bytes acl);
 
 /* These functions return whether the client's ACL token permits the request.
- * They always return true if ACLs are disabled. Defined in zk_access.c. */
+ * While ACLs are disabled, they limit only isolated services. Defined in zk_access.c. */
 bool zk_may_write(struct zk_conn *conn, const struct jute_request *request);
-bool zk_may_read(const struct zk_read *read);
+/* Returns JUTE_OK, or the error with which to respond. */
+enum jute_error zk_authorize_read(const struct zk_read *read);
 /* Records an idle client without a token as one that the default policy deny would lock out. */
 void zk_note_idle_client(struct zk_conn *conn);
 /* Applies to the name of a znode and to its events, but not to its data. */

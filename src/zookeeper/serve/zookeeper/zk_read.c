@@ -218,8 +218,9 @@ static enum jute_error read_ids(struct zk_read *read, struct writer *w)
 
 enum jute_error zk_read(struct zk_read *read, struct writer *w)
 {
-    if (!zk_may_read(read)) {
-        return JUTE_NO_AUTH;
+    const enum jute_error denial = zk_authorize_read(read);
+    if (denial != JUTE_OK) {
+        return denial;
     }
     zk_discovery_note_lookup(read);
     switch (read->request->op) {

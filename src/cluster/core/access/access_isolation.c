@@ -1,0 +1,103 @@
+/* Applies isolation to the permissions and the names of a deployed service. */
+#include "access/access_isolation.h"
+
+#include "access/access_needs.h"
+
+static bool needs_name_service(struct bytes needs, struct bytes service)
+{
+    for (struct access_need need; access_needs_next(&needs, &need);) {
+        if (need.kind == ACCESS_NEED_SERVICE && bytes_eq_nocase(need.name, service)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* `callee` is NULL for a name that no deployed service has. A service of the caller's project hides
+ * a separated service that has the same name. */
+static bool is_out_of_reach(const struct access_holder *who, const struct access_member *callee,
+                            enum access_level level)
+{
+    const struct bytes project = who->member != NULL ? who->member->project : BYTES_LITERAL("");
+    return access_are_separated(who->member, callee) &&
+           (callee == NULL || level != ACCESS_READ || !access_is_offered(callee, project) ||
+            !needs_name_service(who->needs, callee->name) ||
+            !bytes_eq(access_cluster_name(who, callee->name), callee->name));
+}
+
+static bool includes_service_out_of_reach(const struct access_holder *who,
+                                          const struct access_rule *wanted)
+{
+    const struct access_members members = access_members_known_to(who);
+    if (!wanted->is_prefix) {
+        return is_out_of_reach(who, access_find_member(members, wanted->name), wanted->level);
+    }
+    bool found = access_is_isolated(who);
+    for (size_t i = 0; i < members.count && !found; i++) {
+        const struct bytes name = members.at[i].name;
+        found = bytes_eq_nocase(bytes_of(name.data, min_u64(name.len, wanted->name.len)),
+                                wanted->name) &&
+                is_out_of_reach(who, &members.at[i], wanted->level);
+    }
+    return found;
+}
+
+static bool is_shared_configuration(const struct access_rule *wanted)
+{
+    return wanted->level < ACCESS_WRITE &&
+           (wanted->resource == ACCESS_KEY
+                ? bytes_has_prefix(wanted->name, BYTES_LITERAL("config/"))
+                : wanted->resource == ACCESS_ZNODE &&
+                      bytes_has_prefix(wanted->name, BYTES_LITERAL("/config/")));
+}
+
+bool access_isolation_denies(const struct access_holder *who, const struct access_rule *wanted)
+{
+    if (who == NULL || who->service.len == 0) {
+        return false;
+    }
+    return (wanted->resource == ACCESS_SERVICE && includes_service_out_of_reach(who, wanted)) ||
+           (access_is_isolated(who) &&
+            !access_needs_allow_isolated(who->service, who->needs, wanted));
+}
+
+bool access_isolation_hides_configuration(const struct access_holder *who,
+                                          const struct access_rule *wanted)
+{
+    return is_shared_configuration(wanted) && access_isolation_denies(who, wanted);
+}
+
+bool access_translates_names(const struct access_holder *who)
+{
+    if (!access_is_isolated(who)) {
+        return false;
+    }
+    const struct access_members members = access_members_known_to(who);
+    for (size_t i = 0; i < members.count; i++) {
+        if (bytes_eq(members.at[i].project, who->member->project) &&
+            !bytes_eq(members.at[i].name, members.at[i].short_name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+struct bytes access_cluster_name(const struct access_holder *who, struct bytes name)
+{
+    const struct access_member *own =
+        access_is_isolated(who)
+            ? access_find_short_name(access_members_known_to(who), who->member->project, name)
+            : NULL;
+    return own != NULL && !bytes_eq(own->name, own->short_name) ? own->name : name;
+}
+
+struct bytes access_name_in_project(const struct access_holder *who, struct bytes name)
+{
+    const struct access_member *own =
+        access_is_isolated(who) ? access_find_member(access_members_known_to(who), name) : NULL;
+    /* If two of the project's names have one short name, only the first is translated. */
+    return own != NULL && bytes_eq(access_cluster_name(who, own->short_name), own->name) &&
+                   !bytes_eq(own->name, own->short_name)
+               ? own->short_name
+               : name;
+}
