@@ -5,13 +5,13 @@ import json
 import pathlib
 import subprocess
 import sys
-from collections.abc import Mapping
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import crashes  # noqa: E402
 import rig  # noqa: E402
-from fleet_rig import AT_ONCE, Fleet  # noqa: E402
+from fleet_rig import AT_ONCE  # noqa: E402
 from rig import check, run_cases, wait_until  # noqa: E402
+from secured_node import SecuredNode  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 WORKER = {"run": "exec sleep 600", "listen": "none", "rollout": AT_ONCE}
@@ -19,37 +19,14 @@ JOB = {"run": "true", "job": {}}
 DENIES_BILLING = 'fleet = "write"  service "billing" { policy = "deny" }'
 
 
-class Site:
-    """One node with ACLs, whose administrator has a context."""
+def secure() -> None:
+    site.run("secret", "set", "billing/db", given="the password")
+    site.deploy("billing", {**WORKER, "volumes": "books", "env": {"DB": "secret:billing/db", "PLAIN": "plain value"}})
+    site.enable_acls()
 
-    def __init__(self) -> None:
-        (self.nats,) = rig.free_ports(1)
-        self.fleet: Fleet = Fleet(sys.argv[1], 1, lambda number: {"secret_file": self.fleet.root / "secret", "nats": f"127.0.0.1:{self.nats}"})
-        subprocess.run([PROGRAM, "secret", "new", self.fleet.root / "secret"], check=True, capture_output=True)
 
-    def run(self, *args: object, context: str = "", code: int | None = 0, given: str = "") -> str:
-        env = {**crashes.environment(), "XDG_CONFIG_HOME": str(self.fleet.root / "config"), **({"FLOTILLA_CONTEXT": context} if context else {})}
-        done = subprocess.run([PROGRAM, *map(str, args)], input=given, capture_output=True, text=True, timeout=180, env=env, cwd=self.fleet.root, check=False)
-        check(code in (None, done.returncode), f"{args} exited with {done.returncode}:\n{done.stdout}{done.stderr}")
-        return done.stdout if "--json" in args else done.stdout + done.stderr
-
-    def deploy(self, name: str, keys: Mapping[str, object], context: str = "", code: int = 0) -> str:
-        (self.fleet.root / "flotilla.yaml").write_text(json.dumps({"name": name, **keys}))
-        return self.run("deploy", "flotilla.yaml", context=context, code=code)
-
-    def export(self, *args: str) -> dict[str, str]:
-        return dict(json.loads(self.run("context", "export", *args, "--json")))
-
-    def secure(self) -> None:
-        address = f"http://127.0.0.1:{self.fleet.any().http}"
-        self.run("context", "add", "site", "--addr", address)
-        self.run("secret", "set", "billing/db", given="the password")
-        self.deploy("billing", {**WORKER, "volumes": "books", "env": {"DB": "secret:billing/db", "PLAIN": "plain value"}})
-        self.run("access", "init", "--save", "root.token")
-        self.run("context", "add", "site", "--addr", address, "--token-file", "root.token")
-
-    def audit(self, token_id: str) -> list[str]:
-        return [line for line in self.fleet.any().log().splitlines() if f" audit who={token_id} " in line]
+def audit(token_id: str) -> list[str]:
+    return [line for line in site.fleet.any().log().splitlines() if f" audit who={token_id} " in line]
 
 
 def expect_denial(output: str, *parts: str) -> None:
@@ -124,8 +101,8 @@ def administrative_requests_are_recorded_with_the_name_of_their_token() -> None:
                             ("volume backup books books.tar --force", 'detail="backup books-')):
         site.run(*command.split(), context=exported["context"], given="hidden")
         wait_until(f"{command} is recorded", lambda target=target: any(
-            target in line and "Ana's laptop" in line for line in site.audit(exported["token_id"])))
-    check(not any("hidden" in line for line in site.audit(exported["token_id"])), "a body is recorded")
+            target in line and "Ana's laptop" in line for line in audit(exported["token_id"])))
+    check(not any("hidden" in line for line in audit(exported["token_id"])), "a body is recorded")
 
 
 def reads_application_data_and_rejected_requests_are_not_recorded() -> None:
@@ -133,7 +110,7 @@ def reads_application_data_and_rejected_requests_are_not_recorded() -> None:
     (site.fleet.root / "flotilla.yaml").write_text(json.dumps({"name": "checked", **JOB}))
     for command in "ps", "logs billing", "kv put a 1", "deploy --check", "stop missing", "deploy":
         site.run(*command.split(), context=exported["context"], code=None)
-    lines = wait_until("the deployment is recorded", lambda: site.audit(exported["token_id"]))
+    lines = wait_until("the deployment is recorded", lambda: audit(exported["token_id"]))
     check(len(lines) == 1 and "from=127.0.0.1 status=200" in lines[0] and "detail=checked" in lines[0], lines)
 
 
@@ -142,7 +119,7 @@ CASES = [a_denied_service_keeps_its_instances_volumes_and_secrets, the_same_toke
          administrative_requests_are_recorded_with_the_name_of_their_token, reads_application_data_and_rejected_requests_are_not_recorded]
 
 if __name__ == "__main__":
-    site = Site()
-    with site.fleet:
-        site.secure()
+    site = SecuredNode(PROGRAM)
+    with site:
+        secure()
         sys.exit(run_cases([case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]))

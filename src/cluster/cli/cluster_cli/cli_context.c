@@ -1,4 +1,6 @@
 /* Implements `flotilla context`, which manages the saved contexts. */
+#include "access/access.h"
+#include "access/access_project.h"
 #include "cluster_cli/cluster_cli.h"
 #include "file/file.h"
 #include "grid/grid.h"
@@ -289,6 +291,10 @@ static int import_context(const struct cli_work *work)
 
 /* ---- exporting ------------------------------------------------------------------------------- */
 
+enum {
+    PROJECT_PATTERN_MAX = 64
+};
+
 /* A value of --access. Its policy is created when it is first needed, and may be edited later. */
 struct access_preset {
     const char *name;
@@ -417,29 +423,97 @@ static int print_exported(const struct cli_work *work, struct context context, c
     return code;
 }
 
+/* The value of --project is a name, or the beginning of names and a star. */
+static bool is_project_pattern(const char *text)
+{
+    const size_t len = strspn(text, "abcdefghijklmnopqrstuvwxyz0123456789-_");
+    return len > 0 && len < PROJECT_PATTERN_MAX && strchr("-_", text[0]) == NULL &&
+           (text[len] == '\0' || strcmp(text + len, "*") == 0);
+}
+
+/* A project's secrets are below its name with hyphens for underscores, so that gets a rule too. */
+static int create_project_policy(const struct cli_work *work, const char *access,
+                                 const char *pattern, const char **ret_name)
+{
+    const int len = (int)strcspn(pattern, "*");
+    const char *resource = pattern[len] == '*' ? "project_prefix" : "project";
+    const char *level = strcmp(access, "deploy") == 0 ? "write" : "read";
+    char *name = arena_alloc(work->call->arena, ACCESS_NAME_MAX);
+    char label[PROJECT_PATTERN_MAX] = "";
+    char rules[4 * PROJECT_PATTERN_MAX];
+    check_allocated(name != NULL);
+    (void)snprintf(name, ACCESS_NAME_MAX, "context-%s-%s-%.*s", access, resource, len, pattern);
+    for (int i = 0; i < len; i++) {
+        label[i] = (char)(pattern[i] == '_' ? '-' : pattern[i]);
+    }
+    const int used =
+        snprintf(rules, sizeof(rules), "%s \"%s\" { policy = \"%s\" }\n", resource, label, level);
+    if (strchr(pattern, '_') != NULL) {
+        (void)snprintf(rules + used, sizeof(rules) - (size_t)used,
+                       "%s \"%.*s\" { policy = \"%s\" }\n", resource, len, pattern, level);
+    }
+    *ret_name = name;
+    return create_missing_policy(work, &(struct access_preset){access, name, rules});
+}
+
+static void warn_if_not_isolated(const struct client *client, const struct flag_texts *projects)
+{
+    json_t *list = client_try_get_json(client, "/v1/fleet/services");
+    JSON_IN_FOREACH (service, json_object_get(list, "services")) {
+        const struct bytes project = bytes_of_str(client_text(service, "project"));
+        for (size_t i = 0; i < projects->count; i++) {
+            if (access_project_matches(bytes_of_str(projects->at[i]), project) &&
+                !json_is_true(json_object_get(service, "isolated"))) {
+                (void)client_fail(
+                    client, CLIENT_OK,
+                    "warning: with exec, this context reaches whatever the service %s "
+                    "reaches in other projects: deploy it with \"isolated: true\"",
+                    client_text(service, "name"));
+            }
+        }
+    }
+    json_decref(list);
+}
+
+/* Creates the policies of --access, and appends their names to `policies`. */
+static int add_preset_policies(const struct cli_work *work, const struct access_preset *preset,
+                               struct flag_texts *policies)
+{
+    const struct flag_texts *projects = &cluster_options(work)->projects;
+    const bool deploys = strcmp(preset->name, NO_HOST_USER.name) == 0;
+    bool is_limited = false;
+    CLIENT_TRY(deploys ? review_deploy_access(&work->client, &is_limited) : CLIENT_OK);
+    for (size_t i = 0; i < projects->count; i++) {
+        CLIENT_TRY(create_project_policy(work, preset->name, projects->at[i],
+                                         &policies->at[policies->count++]));
+    }
+    if (projects->count == 0) {
+        CLIENT_TRY(create_missing_policy(work, preset));
+        policies->at[policies->count++] = preset->policy;
+    } else if (deploys) {
+        warn_if_not_isolated(&work->client, projects);
+    }
+    if (is_limited) {
+        CLIENT_TRY(create_missing_policy(work, &NO_HOST_USER));
+        policies->at[policies->count++] = NO_HOST_USER.policy;
+    }
+    return CLIENT_OK;
+}
+
 /* Creates the new context's token. `preset` may be NULL. */
 static int create_token(const struct cli_work *work, const struct access_preset *preset,
                         json_t **ret_token)
 {
     struct cluster_cli_options options = *cluster_options(work);
-    const size_t count = options.policies.count;
+    const struct flag_texts given = options.policies;
     options.note = options.note != NULL ? options.note : "Exported context";
-    if (preset != NULL) {
-        bool is_limited = false;
-        if (strcmp(preset->name, NO_HOST_USER.name) == 0) {
-            CLIENT_TRY(review_deploy_access(&work->client, &is_limited));
-        }
-        CLIENT_TRY(create_missing_policy(work, preset));
-        CLIENT_TRY(is_limited ? create_missing_policy(work, &NO_HOST_USER) : CLIENT_OK);
-        const char **policies = arena_alloc(work->call->arena, (count + 2) * sizeof(*policies));
-        check_allocated(policies != NULL);
-        for (size_t i = 0; i < count; i++) {
-            policies[i] = options.policies.at[i];
-        }
-        policies[count] = preset->policy;
-        policies[count + 1] = NO_HOST_USER.policy;
-        options.policies = (struct flag_texts){policies, count + (is_limited ? 2 : 1)};
+    options.policies.at = arena_alloc(
+        work->call->arena, (given.count + options.projects.count + 2) * sizeof(*given.at));
+    check_allocated(options.policies.at != NULL);
+    for (size_t i = 0; i < given.count; i++) {
+        options.policies.at[i] = given.at[i];
     }
+    CLIENT_TRY(preset != NULL ? add_preset_policies(work, preset, &options.policies) : CLIENT_OK);
     return cli_access_create_token(&work->client, &options, ret_token);
 }
 
@@ -453,6 +527,13 @@ static int export_context(const struct cli_work *work)
     if (preset == NULL &&
         (options->access != NULL || options->policies.count + options->roles.count == 0)) {
         return cli_usage(work->call, "specify --access read-only, deploy or admin, or --policy");
+    }
+    for (size_t i = 0; i < options->projects.count; i++) {
+        if (preset == NULL || preset->rules == NULL ||
+            !is_project_pattern(options->projects.at[i])) {
+            return cli_usage(work->call, "--project needs --access read-only or deploy, and a name "
+                                         "such as shop-staging or 'shop-pr-*'");
+        }
     }
     if (client_context_name(&work->client) == NULL) {
         return client_next(client_fail(&work->client, CLIENT_FAILED, "no context is in use"),
@@ -494,6 +575,7 @@ static const struct flag FLAGS_IMPORT[] = {
     FLAG_JSON};
 static const struct flag FLAGS_EXPORT[] = {
     {"access", FLAG_TEXT, "read-only|deploy|admin", "Permissions of the new token", AT(access)},
+    {"project", FLAG_TEXTS, "NAME", "Limit --access to this project; a final * matches several; can be repeated", AT(projects)},
     {"policy", FLAG_TEXTS, "NAME", "Attach this policy; can be repeated", AT(policies)},
     {"role", FLAG_TEXTS, "NAME", "Attach this role; can be repeated", AT(roles)},
     {"ttl", FLAG_TEXT, "TIME", "Expire the token after this time, such as 90d", AT(ttl)},
@@ -523,8 +605,10 @@ static const struct cli_command COMMANDS[] = {
      "  deploy      Deploy and control services, set their secrets, run exec, and read logs.\n"
      "              The token cannot deploy a service that has the key user.\n"
      "  admin       Do everything, including managing tokens and backups.\n"
+     "With --project, the token reaches only that project's services, secrets, volumes and logs.\n"
      "Standard error shows a second line, which downloads the client from the cluster with curl.\n",
      "  flotilla context export --access deploy --ttl 90d --note CI\n"
+     "  flotilla context export --access deploy --project shop-staging --project 'shop-pr-*'\n"
      "  flotilla context export --access read-only --note Ana > ana.context\n",
      FLAGS_OF(FLAGS_EXPORT), CLI_ACTION(export_context, 0, 0)},
     {"context import", "[FILE]", "Save and select an exported context",

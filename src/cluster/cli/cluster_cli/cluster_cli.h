@@ -26,6 +26,7 @@ struct cluster_cli_options {
     const char *access;
     const char *name;
     struct flag_texts policies;
+    struct flag_texts projects;
     struct flag_texts roles;
     struct flag_texts services;
     struct flag_texts nodes;

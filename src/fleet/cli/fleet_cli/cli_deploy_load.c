@@ -181,10 +181,12 @@ static json_t *list_project_names(const struct deploy_command *d, struct bytes p
     return names;
 }
 
-/* Lets a container of a project resolve the services of its file before they are deployed. */
+/* Lets a container of a project resolve the services of its file before they are deployed. The
+ * node also learns which entries of `needs` do not mean another project's service. */
 static void add_project_names(const struct deploy_command *d, struct deploy_service_definition *s)
 {
-    if (!d->is_several || s->manifest.project.len == 0 || !manifest_is_container(&s->manifest)) {
+    if (!d->is_several || s->manifest.project.len == 0 ||
+        (!manifest_is_container(&s->manifest) && s->manifest.needs.count == 0)) {
         return;
     }
     json_t *names = list_project_names(d, s->manifest.project);

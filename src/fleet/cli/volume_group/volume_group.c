@@ -17,6 +17,7 @@ const char *volume_group_cluster_name(const struct manifest *manifest, struct by
                          manifest_strip_project(manifest->project, name).len < name.len;
     const struct bytes prefix =
         is_kept ? BYTES_LITERAL("") : manifest_project_label(manifest->project, label);
+    name = is_kept ? name : manifest_strip_project(manifest_base_project(manifest), name);
     (void)snprintf(dest, VOLUME_GROUP_NAME_MAX, "%.*s%s%.*s", BYTES_PRINT(prefix),
                    is_kept ? "" : "-", BYTES_PRINT(name));
     return dest;

@@ -19,6 +19,7 @@
 struct seed_copy {
     const struct volume_seed_file *file;
     const struct client *client;
+    struct bytes project;
     char name[VOLUME_GROUP_NAME_MAX];
     char source[PATH_MAX]; /* as the file has it, for messages */
     char *path;
@@ -43,9 +44,9 @@ static int check_volume_has_data(struct seed_copy *c, bool *ret_has_data)
 
 static int post_action(const struct seed_copy *c, const char *action)
 {
-    char target[VOLUME_GROUP_NAME_MAX + VOLUME_DIRECTORY_MAX + 64];
-    (void)snprintf(target, sizeof(target), VOLUMES "/%s/%s?node=%u&directory=%s", c->name, action,
-                   c->node, c->directory);
+    char target[2 * VOLUME_GROUP_NAME_MAX + VOLUME_DIRECTORY_MAX + 64];
+    (void)snprintf(target, sizeof(target), VOLUMES "/%s/%s?node=%u&directory=%s&project=%.*s",
+                   c->name, action, c->node, c->directory, BYTES_PRINT(c->project));
     return client_do(c->client, HTTP1_METHOD_POST, bytes_of_str(target), bytes_of(NULL, 0));
 }
 
@@ -191,7 +192,8 @@ static bool is_used_by_chosen_service(const struct volume_seed_file *file, const
 static int seed_entry(const struct volume_seed_file *file, const struct manifest *manifest,
                       const struct shape_item *entry, json_t *done)
 {
-    struct seed_copy c = {.file = file, .client = &file->work->client, .dir = -1};
+    struct seed_copy c = {
+        .file = file, .client = &file->work->client, .project = manifest->project, .dir = -1};
     if (json_object_get(done, volume_group_cluster_name(manifest, entry->name, c.name)) != NULL ||
         !is_used_by_chosen_service(file, c.name)) {
         return CLIENT_OK;

@@ -545,7 +545,7 @@ static void on_fleet_change(struct controller *controller, const struct apply_ch
     struct fleet_row row;
     deployer->notified_index = change->index;
     if (deployer->analysis == NULL || !fleet_key_decode(change->key, &row) ||
-        row.kind == FLEET_NODE || row.kind == FLEET_VOLUME) {
+        row.kind == FLEET_NODE || row.kind == FLEET_VOLUME || row.kind == FLEET_OWNER) {
         schedule_evaluation_of_all(deployer, 0);
         return;
     }

@@ -286,16 +286,17 @@ uint32_t fleet_restore_required_level(struct bytes key, struct bytes value)
         return fleet_job_run_command_kind(row.arguments) == FLEET_CMD_RUN ? LEVEL_THIRD
                                                                           : LEVEL_FOURTH;
     }
-    if (row.kind == FLEET_ANONYMOUS) {
-        return LEVEL_FOURTH;
+    if (row.kind == FLEET_ANONYMOUS || row.kind == FLEET_OWNER) {
+        return row.kind == FLEET_OWNER ? LEVEL_FIFTH : LEVEL_FOURTH;
     }
     if (row.kind != FLEET_RELEASE) {
         return row.kind == FLEET_VOLUME || row.kind == FLEET_DISCARD ? LEVEL_THIRD : LEVEL_SECOND;
     }
     const uint16_t kind = fleet_deploy_command_kind(row.release.manifest);
-    return kind == FLEET_CMD_DEPLOY         ? LEVEL_SECOND
-           : kind == FLEET_CMD_DEPLOY_THIRD ? LEVEL_THIRD
-                                            : LEVEL_FOURTH;
+    return kind == FLEET_CMD_DEPLOY          ? LEVEL_SECOND
+           : kind == FLEET_CMD_DEPLOY_THIRD  ? LEVEL_THIRD
+           : kind == FLEET_CMD_DEPLOY_FOURTH ? LEVEL_FOURTH
+                                             : LEVEL_FIFTH;
 }
 
 /* Restores one row from a backup. Log indices in the row are adjusted, because a backup from
@@ -368,7 +369,8 @@ enum err fleet_apply(struct apply *a, uint16_t kind, struct bytes body)
     case FLEET_CMD_AGAIN_FOURTH:
         return apply_restored_row(a, kind, &r);
     case FLEET_CMD_VOLUME:
-        return fleet_apply_volume(a, &r);
+    case FLEET_CMD_VOLUME_OF_PROJECT:
+        return fleet_apply_volume(a, kind, &r);
     case FLEET_CMD_ANONYMOUS:
         return fleet_apply_anonymous(a, &r);
     default:

@@ -40,7 +40,8 @@ enum {
     FLEET_CMD_AGAIN_FOURTH = 0x190d,  /* an AGAIN that also restores FLEET_DISCARD rows */
     FLEET_CMD_ANONYMOUS = 0x190e,     /* see fleet_anonymous.h */
     FLEET_CMD_REPORT_PORTS = 0x190f,  /* a REPORT that includes `ports` and `token_hash` */
-    FLEET_CMD_DEPLOY_FIFTH = 0x1910   /* a DEPLOY whose manifest may need feature level 5 */
+    FLEET_CMD_DEPLOY_FIFTH = 0x1910,  /* a DEPLOY whose manifest may need feature level 5 */
+    FLEET_CMD_VOLUME_OF_PROJECT = 0x1911 /* a VOLUME that also gives a new volume its owner */
 };
 
 enum {
@@ -76,6 +77,7 @@ enum fleet_row_kind {
     /* The following kinds need feature level 3, and are named after a volume: */
     FLEET_VOLUME = 'u',
     FLEET_DISCARD = 'w',
+    FLEET_OWNER = 'o',    /* needs feature level 5 */
     FLEET_ANONYMOUS = 'y' /* named after a service; needs feature level 4 */
 };
 
@@ -368,6 +370,7 @@ struct fleet_row {
         struct fleet_volume volume;
         struct fleet_volume_directory discard; /* a directory that its node is to delete */
         struct fleet_anonymous_set anonymous;
+        struct bytes owner; /* the project to which a volume belongs, also without services */
     };
 };
 

@@ -10,6 +10,7 @@
 #include "fleet/fleet_rollback.h"
 #include "level/level.h"
 #include "manifest/manifest_network.h"
+#include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
 
 /* The flags of a DEPLOY command. */
@@ -217,6 +218,12 @@ static enum err deploy_release(struct apply *a, struct loaded_service *w,
         return apply_refuse_about(a, err, "another deployment has taken the name", manifest.name);
     }
     TRY(err);
+    for (uint32_t i = 0; manifest.isolated && i < manifest.volumes.count; i++) {
+        const struct bytes volume = manifest_volume_at(&manifest, i).name;
+        if (!manifest_is_volume_external(&manifest, volume)) {
+            TRY(fleet_claim_volume(a, volume, manifest.project));
+        }
+    }
     err = load_service(a->txn, manifest.name, w);
     if (w->required_revision > 0 &&
         (err == ERR_NOT_FOUND ||

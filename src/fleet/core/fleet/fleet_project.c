@@ -17,8 +17,14 @@ static enum err read_release_project(void *context, const struct fleet_row *row)
     struct bytes name = {NULL, 0};
     struct bytes value;
     struct reader r = reader_of(row->release.manifest);
+    scan->found.is_isolated = false;
+    scan->found.environment = BYTES_LITERAL("");
     while (shape_next(&MANIFEST_SHAPE, &r, &field, &value)) {
-        if (field->at == offsetof(struct manifest, project)) {
+        if (field->at == offsetof(struct manifest, isolated)) {
+            scan->found.is_isolated = value.len > 0 && value.data[0] != 0;
+        } else if (field->at == offsetof(struct manifest, environment)) {
+            scan->found.environment = value;
+        } else if (field->at == offsetof(struct manifest, project)) {
             project = value;
         } else if (field->at == offsetof(struct manifest, name) ||
                    field->at == offsetof(struct manifest, short_name)) {

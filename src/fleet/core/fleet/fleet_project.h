@@ -10,10 +10,12 @@
 
 /* The slices are borrowed from the transaction. */
 struct fleet_membership {
-    struct bytes project;    /* empty if the service belongs to none */
-    struct bytes short_name; /* the name within the project; empty without a project */
-    bool is_adopted;         /* the service has a project, and a release without one */
-    struct bytes manifest;   /* of the newest release */
+    struct bytes project;     /* empty if the service belongs to none */
+    struct bytes short_name;  /* the name within the project; empty without a project */
+    bool is_adopted;          /* the service has a project, and a release without one */
+    struct bytes manifest;    /* of the newest release */
+    bool is_isolated;         /* that release has `isolated` */
+    struct bytes environment; /* that release's; empty if it has none */
 };
 
 /* Errors: ERR_NOT_FOUND if there is no service with the cluster-wide `name`, ERR_CORRUPT,

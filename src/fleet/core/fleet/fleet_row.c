@@ -88,6 +88,7 @@ static const struct fleet_column VOLUME[] = {
     NUMBER(volume.next.id), NUMBER(volume.created_ms),
 };
 static const struct fleet_column DISCARD[] = {NUMBER(discard.node), NUMBER(discard.id)};
+static const struct fleet_column OWNER[] = {COLUMN(owner, MANIFEST_NAME_MAX)};
 static const struct fleet_column ANONYMOUS[] = {
     NUMBER(anonymous.node), NUMBER(anonymous.id), NUMBER(anonymous.holder), NUMBER(anonymous.host),
     NUMBER(anonymous.detached_ms), NUMBER(anonymous.is_stranded),
@@ -112,6 +113,7 @@ static const struct row_layout {
     {FLEET_ARGUMENTS, true, COLUMNS(ARGUMENTS)},
     {FLEET_VOLUME, false, COLUMNS(VOLUME)},
     {FLEET_DISCARD, true, COLUMNS(DISCARD)},
+    {FLEET_OWNER, false, COLUMNS(OWNER)},
     {FLEET_ANONYMOUS, true, COLUMNS(ANONYMOUS)},
 };
 

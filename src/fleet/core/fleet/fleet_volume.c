@@ -1,9 +1,12 @@
 /* Encodes and applies the commands for volumes. See fleet_volume.h.
  *
- * The command body is: version u8 = 1 | verb u8 | name blob | node u32 | directory ID u64 */
+ * The command body is: version u8 = 1 | verb u8 | name blob | node u32 | directory ID u64
+ * In VOLUME_OF_PROJECT, a blob with the project follows. */
 #include "fleet/fleet_volume.h"
 
 #include "fleet/fleet_priv.h"
+#include "fleet/fleet_project.h"
+#include "manifest/manifest_project.h"
 
 /* ---- the services that use a volume ---------------------------------------------------------- */
 
@@ -107,6 +110,35 @@ static enum err require_volume_unused(struct apply *a, struct bytes name, bool *
                                     search.found);
 }
 
+/* ---- owners ---------------------------------------------------------------------------------- */
+
+enum err fleet_claim_volume(struct apply *a, struct bytes name, struct bytes project)
+{
+    struct fleet_row row;
+    enum err err = fleet_get_row(a->txn, FLEET_VOLUME, name, 0, &row);
+    err = err == ERR_OK ? fleet_get_row(a->txn, FLEET_OWNER, name, 0, &row) : err;
+    return err == ERR_NOT_FOUND
+               ? fleet_store_row(a, &(struct fleet_row){FLEET_OWNER, name, .owner = project})
+               : err;
+}
+
+enum err fleet_get_volume_owner(struct table_txn *txn, struct bytes name, struct bytes user,
+                                struct bytes *ret_project)
+{
+    struct fleet_row row;
+    struct fleet_membership membership = {.project = BYTES_LITERAL("")};
+    enum err err = fleet_get_row(txn, FLEET_VOLUME, name, 0, &row);
+    err = err == ERR_OK ? fleet_get_row(txn, FLEET_OWNER, name, 0, &row) : err;
+    if (err != ERR_NOT_FOUND) {
+        *ret_project = err == ERR_OK ? row.owner : BYTES_LITERAL("");
+        return err;
+    }
+    err = user.len > 0 ? fleet_get_membership(txn, user, &membership) : ERR_OK;
+    const bool is_own = manifest_strip_project(membership.project, name).len < name.len;
+    *ret_project = is_own ? membership.project : BYTES_LITERAL("");
+    return err_ignore(err, ERR_NOT_FOUND);
+}
+
 /* ---- commands -------------------------------------------------------------------------------- */
 
 enum err fleet_volume_encode(enum fleet_volume_operation operation, struct bytes name,
@@ -196,7 +228,11 @@ static enum err replace_volume_directory(struct apply *a, struct fleet_row *row,
     TRY(fleet_totals_add(a, 1, 0));
     row->volume.home = next;
     row->volume.next = (struct fleet_volume_directory){0};
-    return next.id == 0 ? fleet_delete_row(a, FLEET_VOLUME, row->name, 0) : fleet_store_row(a, row);
+    if (next.id != 0) {
+        return fleet_store_row(a, row);
+    }
+    TRY(fleet_delete_row(a, FLEET_OWNER, row->name, 0));
+    return fleet_delete_row(a, FLEET_VOLUME, row->name, 0);
 }
 
 static enum err commit_volume_copy(struct apply *a, struct fleet_row *row)
@@ -270,7 +306,7 @@ static enum err apply_volume_operation(struct apply *a, enum fleet_volume_operat
     return fleet_delete_row(a, FLEET_DISCARD, row->name, directory_deletion_row_number(given.id));
 }
 
-enum err fleet_apply_volume(struct apply *a, struct reader *r)
+enum err fleet_apply_volume(struct apply *a, uint16_t kind, struct reader *r)
 {
     struct fleet_row row;
     struct fleet_volume_directory given;
@@ -278,13 +314,19 @@ enum err fleet_apply_volume(struct apply *a, struct reader *r)
     const struct bytes name = read_blob(r, MANIFEST_NAME_MAX);
     given.node = read_u32(r);
     given.id = read_u64(r);
+    const struct bytes project =
+        kind == FLEET_CMD_VOLUME ? BYTES_LITERAL("") : read_blob(r, MANIFEST_NAME_MAX);
     if (!apply_body_whole(r) || operation > FLEET_VOLUME_DELETED ||
         manifest_validate_name(name) != NULL ||
         (operation != FLEET_VOLUME_REMOVE && (given.node == 0 || given.id == 0))) {
         return apply_refuse(a, ERR_BAD_INPUT, FLEET_MALFORMED);
     }
     /* The row of a volume that does not exist is all zeros. */
-    TRY(err_ignore(fleet_get_row(a->txn, FLEET_VOLUME, name, 0, &row), ERR_NOT_FOUND));
+    const enum err err = fleet_get_row(a->txn, FLEET_VOLUME, name, 0, &row);
+    if (err == ERR_NOT_FOUND && project.len > 0) {
+        TRY(fleet_claim_volume(a, name, project));
+    }
+    TRY(err_ignore(err, ERR_NOT_FOUND));
     return apply_volume_operation(a, operation, &row, given);
 }
 

@@ -17,7 +17,7 @@
 #include "manifest/manifest_volume.h"
 
 enum {
-    FLEET_VOLUME_COMMAND_MAX = MANIFEST_NAME_MAX + 32
+    FLEET_VOLUME_COMMAND_MAX = 2 * MANIFEST_NAME_MAX + 32
 };
 
 enum fleet_volume_operation {
@@ -47,7 +47,7 @@ fleet_volume_directory_for(const struct manifest *manifest, struct bytes name,
 }
 
 /* Encodes a VOLUME command. The command may be rejected with ERR_BAD_INPUT, ERR_NOT_FOUND,
- * ERR_IN_USE or ERR_CONFLICT. */
+ * ERR_IN_USE or ERR_CONFLICT. Append a blob with the project for VOLUME_OF_PROJECT. */
 ERR_CHECKED enum err fleet_volume_encode(enum fleet_volume_operation operation, struct bytes name,
                                          struct fleet_volume_directory directory, struct buf *to);
 /* Appends to a section of a plan that an instance on `node` is given the volume `name`. */
@@ -60,6 +60,13 @@ ERR_CHECKED enum err fleet_keep_volumes_on_restore(struct apply *a, bool spares_
 /* The `keep_pending` hook. Keeps the pending deletions of the cluster and of the snapshot, except
  * those of directories that a volume has in either of them. */
 ERR_CHECKED enum err fleet_keep_deletions_on_restore(struct apply *a);
+
+/* Reads the project to which a volume belongs, or an empty slice. A name does not tell, because
+ * "shop-" also begins the volumes of shop-staging. A volume without a FLEET_OWNER row belongs to
+ * the project of `user`, a service that uses it, if it is named after that project. `user` may be
+ * empty. Errors: ERR_CORRUPT, ERR_IO. */
+ERR_CHECKED enum err fleet_get_volume_owner(struct table_txn *txn, struct bytes name,
+                                            struct bytes user, struct bytes *ret_project);
 
 /* A service's claim on a volume, through one release. */
 struct fleet_service_volume_claim {

@@ -62,6 +62,16 @@ const char *manifest_validate_project_name(struct bytes text)
                 "begin with a letter or a digit";
 }
 
+bool manifest_row_has(struct bytes row, size_t offset, struct bytes *ret_value)
+{
+    const struct shape_field *field = MANIFEST_SHAPE.fields;
+    struct bytes value;
+    while (field->at != offset) {
+        field++;
+    }
+    return shape_find(&MANIFEST_SHAPE, row, field, ret_value != NULL ? ret_value : &value);
+}
+
 struct bytes manifest_base_project(const struct manifest *manifest)
 {
     const size_t suffix = manifest->environment.len + (manifest->environment.len > 0);

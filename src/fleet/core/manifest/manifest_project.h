@@ -37,6 +37,10 @@ void manifest_find_service_hosts(const struct manifest *manifest, const struct s
 /* Returns the project of which the manifest's project is an environment, or that project itself. */
 struct bytes manifest_base_project(const struct manifest *manifest);
 
+/* True if the encoded manifest sets the field at `offset` of struct manifest. `ret_value` may be
+ * NULL. */
+bool manifest_row_has(struct bytes row, size_t offset, struct bytes *ret_value);
+
 /* The thing that stands for the service itself in `offer`. */
 #define MANIFEST_OFFER_SERVICE BYTES_LITERAL("service")
 

@@ -1,1 +1,2 @@
-lib_sources += files('project_scope.c', 'project_scope_conflicts.c')
+lib_sources += files('project_boundary.c', 'project_claims.c', 'project_scope.c',
+  'project_scope_conflicts.c')

@@ -2,6 +2,7 @@
  * project_scope.h. */
 #include "project_scope/project_scope.h"
 
+#include "access/access_needs.h"
 #include "manifest/manifest_env.h"
 #include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
@@ -29,10 +30,24 @@ struct conversion {
     struct bytes name;      /* the service's cluster-wide name */
     struct bytes lookalike; /* another project with the same label; empty if there is none */
     struct buf members;     /* array of struct project_member */
-    struct writer row;      /* the converted manifest */
+    /* True if the project takes no free cluster-wide name, which its production may want later. */
+    bool always_qualifies;
+    struct project_claims claims; /* collected only for an isolated project */
+    struct writer row;            /* the converted manifest */
     char label_text[MANIFEST_NAME_MAX];
     char name_text[QUALIFIED_MAX];
 };
+
+/* Writes one blob: `head`, the project's label, `separator` and `tail`. */
+static void write_qualified_blob(struct conversion *c, struct bytes head, char separator,
+                                 struct bytes tail)
+{
+    write_varint(&c->row, head.len + c->label.len + 1 + tail.len);
+    write_raw(&c->row, head);
+    write_raw(&c->row, c->label);
+    write_u8(&c->row, (uint8_t)separator);
+    write_raw(&c->row, tail);
+}
 
 /* ---- services -------------------------------------------------------------------------------- */
 
@@ -89,6 +104,11 @@ static struct bytes format_qualified_name(struct conversion *c, unsigned attempt
     return bytes_of_str(c->name_text);
 }
 
+static bool is_qualified(const struct conversion *c, struct bytes name)
+{
+    return manifest_strip_project(c->manifest->project, name).len < name.len;
+}
+
 static enum err choose_name(struct conversion *c, bool adopts)
 {
     TRY(fleet_each_row(c->txn, FLEET_SERVICE, BYTES_LITERAL(""), collect_member, c));
@@ -99,7 +119,9 @@ static enum err choose_name(struct conversion *c, bool adopts)
                             BYTES_PRINT(c->manifest->project), BYTES_PRINT(c->lookalike));
     }
     c->name = find_member(c, manifest_short_name(c->manifest));
-    for (unsigned attempt = 0; c->name.len == 0; attempt++) {
+    const bool may_keep_name = !c->always_qualifies || bytes_eq(c->manifest->name, c->label) ||
+                               is_qualified(c, c->manifest->name);
+    for (unsigned attempt = may_keep_name ? 0 : 1; c->name.len == 0; attempt++) {
         struct fleet_membership owner;
         const struct bytes name =
             attempt == 0 ? c->manifest->name : format_qualified_name(c, attempt);
@@ -119,46 +141,80 @@ static struct bytes convert_service_name(const struct conversion *c, struct byte
     return member.len > 0 ? member : name;
 }
 
+static bool is_in_same_file(const struct manifest *m, struct bytes name)
+{
+    for (uint32_t i = 0; i < m->project_names.count; i++) {
+        if (bytes_eq(m->project_names.at[i].name, name)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* True if an isolated project's service that is not deployed yet will be named PROJECT-NAME. A name
+ * that is taken, and is not in the same file, stays for the boundary check. */
+static bool will_be_qualified(const struct conversion *c, struct bytes name)
+{
+    struct fleet_row row;
+    if (!c->manifest->isolated || is_qualified(c, name) || bytes_eq(name, c->label) ||
+        find_member(c, name).len > 0 || bytes_eq(name, manifest_short_name(c->manifest))) {
+        return false;
+    }
+    return fleet_get_row(c->txn, FLEET_SERVICE, name, 0, &row) == ERR_OK
+               ? is_in_same_file(c->manifest, name)
+               : c->always_qualifies;
+}
+
+static void write_registered_name(struct conversion *c, struct bytes entry, struct bytes name)
+{
+    const struct project_claim claim = {.kind = PROJECT_CLAIM_REGISTER, .name = name};
+    if (c->always_qualifies && !is_qualified(c, name) &&
+        project_claims_find_own(&c->claims, &claim) == NULL) {
+        write_qualified_blob(c, bytes_of(entry.data, entry.len - name.len), '-', name);
+    } else {
+        write_blob(&c->row, entry);
+    }
+}
+
 /* A node derives variables such as DB_URL by removing the project from the stored name. */
 static enum err write_needs(struct conversion *c)
 {
     const struct manifest *m = c->manifest;
     for (uint32_t i = 0; i < m->needs.count; i++) {
-        const struct bytes need = m->needs.at[i].name;
-        const struct bytes name = convert_service_name(c, need);
-        if (!bytes_eq(name, need) && !bytes_eq(manifest_strip_project(m->project, name), need)) {
+        const struct bytes entry = m->needs.at[i].name;
+        const struct access_need need = access_need_parse(entry);
+        const struct bytes name = convert_service_name(c, entry);
+        if (need.kind == ACCESS_NEED_REGISTER) {
+            write_registered_name(c, entry, need.name);
+        } else if (need.kind == ACCESS_NEED_SERVICE && will_be_qualified(c, entry)) {
+            write_qualified_blob(c, BYTES_LITERAL(""), '-', entry);
+        } else if (bytes_eq(name, entry) ||
+                   bytes_eq(manifest_strip_project(m->project, name), entry)) {
+            write_blob(&c->row, name);
+        } else {
             return err_note_set(c->note, ERR_BAD_INPUT,
                                 "needs: replace \"%.*s\" with its cluster-wide name \"%.*s\"",
-                                BYTES_PRINT(need), BYTES_PRINT(name));
+                                BYTES_PRINT(entry), BYTES_PRINT(name));
         }
-        write_blob(&c->row, name);
     }
     return ERR_OK;
 }
 
 /* ---- volumes and secrets --------------------------------------------------------------------- */
 
-/* Writes one blob: `head`, the project's label, `separator` and `tail`. */
-static void write_qualified_blob(struct conversion *c, struct bytes head, char separator,
-                                 struct bytes tail)
-{
-    write_varint(&c->row, head.len + c->label.len + 1 + tail.len);
-    write_raw(&c->row, head);
-    write_raw(&c->row, c->label);
-    write_u8(&c->row, (uint8_t)separator);
-    write_raw(&c->row, tail);
-}
-
 static enum err write_volumes(struct conversion *c)
 {
     const struct manifest *m = c->manifest;
     for (uint32_t i = 0; i < m->volumes.count; i++) {
         const struct bytes name = manifest_volume_at(m, i).name;
-        if (manifest_is_volume_external(m, name) ||
-            manifest_strip_project(m->project, name).len < name.len) {
+        /* In the environment shop-staging, the file's shop-data becomes shop-staging-data. */
+        const size_t skipped =
+            name.len - manifest_strip_project(manifest_base_project(m), name).len;
+        if (manifest_is_volume_external(m, name) || is_qualified(c, name)) {
             write_blob(&c->row, m->volumes.at[i].name);
-        } else if (c->label.len + 1 + name.len <= MANIFEST_NAME_MAX) {
-            write_qualified_blob(c, BYTES_LITERAL(""), '-', m->volumes.at[i].name);
+        } else if (c->label.len + 1 + name.len - skipped <= MANIFEST_NAME_MAX) {
+            write_qualified_blob(c, BYTES_LITERAL(""), '-',
+                                 bytes_from(m->volumes.at[i].name, skipped));
         } else {
             return err_note_set(c->note, ERR_BAD_INPUT,
                                 "with the project's name, the name of the volume \"%.*s\" exceeds "
@@ -175,18 +231,31 @@ static bool has_secret(const struct conversion *c, struct bytes path)
     return secret_store_get(c->txn, (struct secret_reference){path, 0}, &secret) != ERR_NOT_FOUND;
 }
 
-static bool is_project_secret(const struct conversion *c, struct bytes value)
+/* Returns true if the reference `value` means a secret of the project. `*ret_tail` is then the part
+ * of `value` that follows the project's label and a slash. */
+static bool is_project_secret(const struct conversion *c, struct bytes value,
+                              struct bytes *ret_tail)
 {
-    char path[MANIFEST_NAME_MAX + SECRET_STORE_PATH_MAX + 2];
+    char text[MANIFEST_NAME_MAX + SECRET_STORE_PATH_MAX + 2];
     struct secret_reference reference;
-    if (!secret_store_parse_reference(value, &reference) ||
-        bytes_find(reference.path, '/') < reference.path.len) {
+    if (!secret_store_parse_reference(value, &reference)) {
         return false;
     }
-    (void)snprintf(path, sizeof(path), "%.*s/%.*s", BYTES_PRINT(c->label),
-                   BYTES_PRINT(reference.path));
-    return secret_store_path_is_valid(bytes_of_str(path)) &&
-           (has_secret(c, bytes_of_str(path)) || !has_secret(c, reference.path));
+    const struct project_claim written = {.kind = PROJECT_CLAIM_SECRET, .name = reference.path};
+    const struct bytes base = manifest_base_project(c->manifest);
+    const size_t skipped = project_claim_is_named_after(&written, base) ? base.len + 1 : 0;
+    (void)snprintf(text, sizeof(text), "%.*s/%.*s", BYTES_PRINT(c->label),
+                   BYTES_PRINT(bytes_from(reference.path, skipped)));
+    const struct bytes own = bytes_of_str(text);
+    *ret_tail = bytes_from(value, MANIFEST_SECRET.len + skipped);
+    if (!c->manifest->isolated) {
+        return bytes_find(reference.path, '/') == reference.path.len &&
+               secret_store_path_is_valid(own) &&
+               (has_secret(c, own) || !has_secret(c, reference.path));
+    }
+    return !project_claim_is_named_after(&written, c->manifest->project) &&
+           (has_secret(c, own) || !(project_claims_find_own(&c->claims, &written) != NULL ||
+                                    project_claims_has_offer(&c->claims, &written)));
 }
 
 /* Writes a value in which each ${secret:NAME} of the project's own secrets has the full path. */
@@ -196,13 +265,14 @@ static void write_value_with_references(struct conversion *c, struct bytes value
     buf_init(&text, SIZE_MAX);
     struct writer w = writer_of(&text);
     struct bytes rest = value;
+    struct bytes tail;
     for (struct manifest_env_part part; manifest_env_next_part(c->manifest, &rest, &part);) {
-        if (part.kind == MANIFEST_ENV_SECRET && is_project_secret(c, part.text)) {
-            const size_t path_at = (size_t)(part.text.data - value.data) + MANIFEST_SECRET.len;
-            write_raw(&w, bytes_of(value.data, path_at));
+        if (part.kind == MANIFEST_ENV_SECRET && is_project_secret(c, part.text, &tail)) {
+            write_raw(&w, bytes_of(value.data,
+                                   (size_t)(part.text.data - value.data) + MANIFEST_SECRET.len));
             write_raw(&w, c->label);
             write_u8(&w, '/');
-            value = bytes_from(value, path_at);
+            value = bytes_from(value, (size_t)(tail.data - value.data));
         }
     }
     write_raw(&w, value);
@@ -215,9 +285,10 @@ static void write_variables(struct conversion *c, const struct shape_list *varia
 {
     for (uint32_t i = 0; i < variables->count; i++) {
         const struct bytes value = variables->at[i].text;
+        struct bytes tail;
         write_blob(&c->row, variables->at[i].name);
-        if (is_project_secret(c, value)) {
-            write_qualified_blob(c, MANIFEST_SECRET, '/', bytes_from(value, MANIFEST_SECRET.len));
+        if (is_project_secret(c, value, &tail)) {
+            write_qualified_blob(c, MANIFEST_SECRET, '/', tail);
         } else {
             write_value_with_references(c, value);
         }
@@ -234,6 +305,10 @@ static enum err write_value(struct conversion *c, const struct shape_field *fiel
         write_raw(&c->row, c->name);
         break;
     case offsetof(struct manifest, sidecar_of):
+        if (will_be_qualified(c, value)) {
+            write_raw(&c->row, c->label);
+            write_u8(&c->row, '-');
+        }
         write_raw(&c->row, convert_service_name(c, value));
         break;
     case offsetof(struct manifest, env):
@@ -275,6 +350,8 @@ static enum err convert(struct conversion *c, bool adopts, struct arena *arena, 
 {
     const char *reason = NULL;
     TRY(choose_name(c, adopts));
+    TRY(c->manifest->isolated ? project_claims_collect(c->txn, c->manifest, c->name, &c->claims)
+                              : ERR_OK);
     TRY(write_row(c, *row));
     *row = bytes_of(arena_dup(arena, buf_bytes(c->row.to)), c->row.to->len);
     if (row->data == NULL) {
@@ -302,11 +379,33 @@ static enum err reject_name_of_project_service(struct table_txn *txn, struct byt
                         BYTES_PRINT(name), BYTES_PRINT(owner.project));
 }
 
-enum err project_scope_apply(struct table_txn *txn, bool adopts, struct arena *arena,
-                             struct bytes *row, struct manifest *manifest, struct err_note *note)
+struct isolation_search {
+    struct table_txn *txn;
+    struct bytes project;
+};
+
+static enum err stop_at_isolated_member(void *context, const struct fleet_row *row)
+{
+    const struct isolation_search *search = context;
+    struct fleet_membership membership;
+    TRY(fleet_get_membership(search->txn, row->name, &membership));
+    return membership.is_isolated && bytes_eq(membership.project, search->project) ? ERR_EXISTS
+                                                                                   : ERR_OK;
+}
+
+enum err project_scope_find_isolated(struct table_txn *txn, struct bytes project)
+{
+    return fleet_each_row(txn, FLEET_SERVICE, BYTES_LITERAL(""), stop_at_isolated_member,
+                          &(struct isolation_search){txn, project});
+}
+
+enum err project_scope_apply(struct table_txn *txn, struct project_scope_options options,
+                             struct arena *arena, struct bytes *row, struct manifest *manifest,
+                             struct err_note *note)
 {
     if (manifest->project.len == 0) {
-        return reject_name_of_project_service(txn, manifest->name, note);
+        TRY(reject_name_of_project_service(txn, manifest->name, note));
+        return project_scope_check_boundary(txn, manifest, options.is_confined, note);
     }
     const struct manifest written = *manifest;
     struct buf converted;
@@ -314,9 +413,14 @@ enum err project_scope_apply(struct table_txn *txn, bool adopts, struct arena *a
     struct conversion c = {
         .txn = txn, .manifest = &written, .note = note, .row = writer_of(&converted)};
     c.label = manifest_project_label(written.project, c.label_text);
+    c.always_qualifies = written.environment.len > 0 || options.is_confined;
     buf_init(&c.members, FLEET_SERVICES_MAX * sizeof(struct project_member));
-    const enum err err = convert(&c, adopts, arena, row, manifest);
+    const enum err err = convert(&c, options.adopts && !c.always_qualifies, arena, row, manifest);
+    if (c.claims.txn != NULL) {
+        project_claims_free(&c.claims);
+    }
     buf_done(&c.members);
     buf_done(&converted);
-    return err;
+    TRY(err);
+    return project_scope_check_boundary(txn, manifest, options.is_confined, note);
 }

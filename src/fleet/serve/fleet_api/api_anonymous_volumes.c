@@ -114,6 +114,9 @@ static enum err render_set(void *context, const struct fleet_row *row)
     struct anonymous_render_context *all = context;
     struct set_summary summary = {.row = row,
                                   .member = {.name = BYTES_LITERAL(""), .state = MEMBER_LEFT}};
+    if (!api_fleet_page_shows_service(all->page, row->name)) {
+        return ERR_OK;
+    }
     TRY(summarize_set(all, &summary));
     for (struct fleet_anonymous_volume volume = {0};
          fleet_anonymous_next(&row->anonymous, &volume);) {

@@ -168,6 +168,9 @@ void api_artifact_get_patch_base_index(const struct web_ask *request)
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT, "%s", fault);
         return;
     }
+    if (api_fleet_guard_service(request, request->rest, false)) {
+        return;
+    }
     struct frame_index_request *self = web_op_new(request->frontend, request->http, sizeof(*self));
     if (self != NULL) {
         self->artifacts = api->artifacts;

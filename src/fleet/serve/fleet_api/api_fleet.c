@@ -14,6 +14,7 @@
 #include "fleet_api/api_fleet.h"
 
 #include "api/api_look.h"
+#include "fleet/fleet_project.h"
 #include "text/text.h"
 #include "token_cache/token_cache.h"
 
@@ -38,6 +39,9 @@ static enum err write_fleet_page(struct api_look *read_job, struct table_txn *tx
     json_out_object(&self->out);
     json_out_field_u64(&self->out, "index", self->index);
     TRY(err);
+    if (self->page.name.len > 0 && !api_fleet_page_shows_service(&self->page, self->page.name)) {
+        return ERR_NOT_FOUND;
+    }
     TRY(self->show(&self->page));
     json_out_object_end(&self->out);
     return ERR_OK;
@@ -99,22 +103,98 @@ static api_fleet_render_fn *find_page_renderer(const struct web_ask *request,
                                           : NULL;
 }
 
+bool api_fleet_page_shows_project(const struct api_fleet_render_params *page, struct bytes project)
+{
+    for (struct reader r = reader_of(page->projects); reader_left(&r) > 0;) {
+        if (bytes_eq(read_blob(&r, MANIFEST_NAME_MAX), project)) {
+            return true;
+        }
+    }
+    return !page->is_confined;
+}
+
+bool api_fleet_page_shows_service(const struct api_fleet_render_params *page, struct bytes name)
+{
+    struct fleet_membership service;
+    return !page->is_confined || (fleet_get_membership(page->txn, name, &service) == ERR_OK &&
+                                  api_fleet_page_shows_project(page, service.project));
+}
+
+struct readable_projects {
+    const struct web_ask *request;
+    struct table_txn *txn;
+    struct api_fleet_render_params *page;
+    struct buf names;
+};
+
+static enum err add_readable_project(void *context, const struct fleet_row *row)
+{
+    struct readable_projects *all = context;
+    struct fleet_membership of = {.project =
+                                      row->kind == FLEET_OWNER ? row->owner : BYTES_LITERAL("")};
+    struct writer w = writer_of(&all->names);
+    TRY(row->kind == FLEET_SERVICE ? fleet_get_membership(all->txn, row->name, &of) : ERR_OK);
+    if (!api_fleet_is_project_denied(all->request, of.project, ACCESS_READ) &&
+        !api_fleet_page_shows_project(all->page, of.project)) {
+        write_blob(&w, of.project);
+        all->page->projects = buf_bytes(&all->names);
+    }
+    return w.err;
+}
+
+/* Tells the page what the caller may see, because the worker thread cannot read the token. */
+static enum err apply_caller_to_page(const struct web_ask *request, struct table_txn *txn,
+                                     struct api_fleet_render_params *page)
+{
+    const struct access_holder *caller = web_caller(request->http);
+    struct readable_projects all = {.request = request, .txn = txn, .page = page};
+    struct fleet_membership service = {.project = BYTES_LITERAL("")};
+    TRY(page->name.len > 0
+            ? err_ignore(fleet_get_membership(txn, page->name, &service), ERR_NOT_FOUND)
+            : ERR_OK);
+    const bool is_denied =
+        caller != NULL &&
+        (page->name.len > 0
+             ? access_has_explicit_deny_rule(caller, ACCESS_SERVICE, page->name) ||
+                   (service.project.len > 0 &&
+                    access_has_explicit_deny_rule(caller, ACCESS_PROJECT, service.project))
+             : access_denies_any_name(caller, ACCESS_SERVICE) ||
+                   access_denies_any_name(caller, ACCESS_PROJECT));
+    const bool has_project = caller != NULL && service.project.len > 0 &&
+                             access_may(caller, ACCESS_PROJECT, ACCESS_WRITE, service.project);
+    page->may_deploy = (has_project || web_may_deploy(request)) && !is_denied;
+    page->hides_artifacts = is_denied;
+    page->is_confined = web_is_confined_to_projects(request);
+    if (!page->is_confined) {
+        return ERR_OK;
+    }
+    buf_init(&all.names, SIZE_MAX);
+    enum err err =
+        fleet_each_row(txn, FLEET_SERVICE, BYTES_LITERAL(""), add_readable_project, &all);
+    err = err == ERR_OK
+              ? fleet_each_row(txn, FLEET_OWNER, BYTES_LITERAL(""), add_readable_project, &all)
+              : err;
+    page->projects.data = arena_dup(request->http->arena, buf_bytes(&all.names));
+    buf_done(&all.names);
+    return page->projects.data != NULL ? err : ERR_FULL;
+}
+
 static void start_rendering_page(struct web_read *read, const struct node_snapshot *snapshot,
                                  uint64_t index)
 {
     const struct web_ask *request = read->ask;
     struct fleet_read_request *self = web_op_new(request->frontend, request->http, sizeof(*self));
-    (void)snapshot;
     (void)index;
     if (self != NULL) {
         self->show = find_page_renderer(request, &self->page);
         self->page.usage = ((const struct fleet_api *)api_context(request))->usage;
         self->page.instances = web_flag(request, "instances");
         (void)web_param(request, "project", &self->page.project);
-        const struct access_holder *caller = web_caller(request->http);
-        self->page.may_deploy = web_may_deploy(request) &&
-                                (caller == NULL || !access_has_explicit_deny_rule(
-                                                       caller, ACCESS_SERVICE, self->page.name));
+        const enum err err = apply_caller_to_page(request, snapshot->txn, &self->page);
+        if (err != ERR_OK) {
+            web_refuse(request->frontend, request->http, err, NULL);
+            return;
+        }
         web_json_begin(request, &self->out);
         self->job.ask = *request;
         /* the edge thread has already waited for the requested consistency */

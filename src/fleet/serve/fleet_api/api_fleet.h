@@ -12,13 +12,21 @@ struct api_fleet_render_params {
     struct table_txn *txn;
     struct json_out *out;
     struct load_report *usage;
-    struct bytes name;    /* the service's name */
-    struct bytes project; /* if not empty, a list of services has only this project's */
-    uint32_t number;      /* the number of the release or job run */
-    uint32_t against;     /* a release with which hidden values are compared; 0 for none */
-    bool instances;       /* include the instances when listing services */
-    bool may_deploy;      /* the caller may deploy, so environment values are shown */
+    struct bytes name;     /* the service's name */
+    struct bytes project;  /* if not empty, a list of services has only this project's */
+    uint32_t number;       /* the number of the release or job run */
+    uint32_t against;      /* a release with which hidden values are compared; 0 for none */
+    bool instances;        /* include the instances when listing services */
+    bool is_confined;      /* the page shows only what belongs to `projects` */
+    struct bytes projects; /* the names of those that the caller may read, as blobs */
+    bool hides_artifacts;  /* whoever knows the hash of an artifact can deploy and so read it */
+    bool may_deploy;       /* the caller may deploy, so environment values are shown */
 };
+
+/* True if the page may show what belongs to the project, whose name may be empty. */
+bool api_fleet_page_shows_project(const struct api_fleet_render_params *page, struct bytes project);
+/* Likewise, for a service. */
+bool api_fleet_page_shows_service(const struct api_fleet_render_params *page, struct bytes name);
 
 /* A function that writes its fields into the JSON object that is open in `page->out`. */
 typedef enum err api_fleet_render_fn(const struct api_fleet_render_params *page);
@@ -55,6 +63,17 @@ struct bytes api_fleet_pop_segment(struct bytes *path);
 
 /* ---- api_fleet_guard.c ----------------------------------------------------------------------- */
 
+/* True if the rules of the caller's token keep it from the project at this level. The project may
+ * be empty. */
+bool api_fleet_is_project_denied(const struct web_ask *request, struct bytes project,
+                                 enum access_level level);
+/* Likewise, for write access to a service. */
+bool api_fleet_is_service_denied(const struct web_ask *request, struct table_txn *txn,
+                                 struct bytes name);
+/* Returns the project of a new volume: the one in ?project, or else the first one after which the
+ * volume is named and to which a confined caller may write. The result may be empty. */
+struct bytes api_fleet_project_of_new_volume(const struct web_ask *request, struct bytes name);
+
 /* Each function returns true if it has ended the request, or will run its handler again later. */
 
 /* Guards an action on the service. With `runs_input`, the service runs what the caller sends. */
@@ -65,6 +84,8 @@ bool api_fleet_guard_rollback(const struct web_ask *request, struct bytes name, 
 bool api_fleet_guard_instance(const struct web_ask *request, struct bytes id);
 bool api_fleet_guard_volume(const struct web_ask *request, struct bytes name);
 bool api_fleet_guard_secret(const struct web_ask *request, struct bytes path);
+/* Guards the project of a service file, which may be empty, before the rest of the file. */
+bool api_fleet_guard_project(const struct web_ask *request, struct bytes project);
 /* Guards a new release with its loaded manifest. Call it after a consistent read. */
 bool api_fleet_guard_release(const struct web_ask *request, const struct fleet_release *release,
                              const struct manifest *manifest);

@@ -10,6 +10,7 @@
 #include "level/level.h"
 #include "manifest/manifest_env.h"
 #include "manifest/manifest_network.h"
+#include "manifest/manifest_project.h"
 #include "manifest/manifest_show.h"
 #include "manifest/manifest_volume.h"
 #include "project_scope/project_scope.h"
@@ -33,8 +34,10 @@ enum {
 struct deploy_request {
     struct api_look job; /* must be the first member, because it begins with struct web_op */
     bool dry;
-    bool adopts;
-    unsigned attempt; /* 0 at first */
+    struct project_scope_options scope;
+    bool is_parsed;
+    struct bytes project; /* of the file, once it is parsed */
+    unsigned attempt;     /* 0 at first */
     enum admit_who admitted;
     struct artifact_hash artifact;
     struct fleet_release release;
@@ -160,6 +163,23 @@ static enum err decide_env_expansion(struct deploy_request *self)
                              self->manifest.expand_env);
 }
 
+/* A file without the key keeps its project isolated. A confined deployer has no choice. */
+static enum err decide_isolation(struct deploy_request *self, struct table_txn *txn)
+{
+    struct manifest *m = &self->manifest;
+    if (m->project.len == 0 || m->isolated) {
+        return ERR_OK;
+    }
+    const enum err err =
+        self->scope.is_confined ? ERR_EXISTS
+        : manifest_row_has(self->release.manifest, offsetof(struct manifest, isolated), NULL)
+            ? ERR_OK
+            : project_scope_find_isolated(txn, m->project);
+    TRY(err_ignore(err, ERR_EXISTS));
+    m->isolated = err == ERR_EXISTS;
+    return put_manifest_flag(self, offsetof(struct manifest, isolated), m->isolated);
+}
+
 /* Each list of ports has its own limit in the schema, but a container's limit covers them all. */
 static enum err check_port_count(const struct manifest *m, struct err_note *note)
 {
@@ -190,8 +210,11 @@ static enum err parse_and_validate_service_file(struct api_look *read_job, struc
     struct http_request *http = read_job->ask.http;
     struct fleet_row row;
     TRY(parse_service_file(self, &read_job->note));
-    TRY(project_scope_apply(txn, self->adopts, http->arena, &self->release.manifest,
-                            &self->manifest, &read_job->note));
+    self->is_parsed = true;
+    self->project = self->manifest.project;
+    TRY(decide_isolation(self, txn));
+    TRY(project_scope_apply(txn, self->scope, http->arena, &self->release.manifest, &self->manifest,
+                            &read_job->note));
     const struct manifest *m = &self->manifest;
     TRY(decide_env_expansion(self));
     TRY(check_port_count(m, &read_job->note));
@@ -403,6 +426,9 @@ static void propose_release(struct api_look *read_job)
 {
     struct deploy_request *self = CONTAINER_OF(read_job, struct deploy_request, job);
     const struct web_ask *request = &read_job->ask;
+    if (self->is_parsed && api_fleet_guard_project(request, self->project)) {
+        return;
+    }
     if (read_job->err != ERR_OK) {
         web_refuse(request->frontend, request->http, read_job->err, "%s",
                    read_job->note.text[0] != '\0' ? read_job->note.text : err_text(read_job->err));
@@ -418,7 +444,9 @@ static void propose_release(struct api_look *read_job)
                           "a token is not enough for a cluster's first deployment: " WEB_AS_OWNER);
         return;
     }
-    if (reject_forbidden_service_name(self) || reject_forbidden_need(self) ||
+    /* project_scope has checked the needs of a confined deployer. */
+    if (reject_forbidden_service_name(self) ||
+        (!self->scope.is_confined && reject_forbidden_need(self)) ||
         api_fleet_guard_release(request, &self->release, &self->manifest)) {
         return;
     }
@@ -447,7 +475,7 @@ static void propose_release(struct api_look *read_job)
         enum err err = admit_encode(self->admitted, &body);
         if (err == ERR_OK) {
             const bool force = web_flag(request, "force");
-            err = self->adopts && self->manifest.project.len > 0
+            err = self->scope.adopts && self->manifest.project.len > 0
                       ? fleet_adopt_encode(&self->release, force, &body)
                       : fleet_deploy_encode(&self->release, force, &body);
         }
@@ -473,7 +501,8 @@ static void start_deploy(const struct web_ask *request, unsigned attempt)
         }
     }
     self->dry = web_flag(request, "dry-run");
-    self->adopts = web_flag(request, "adopt");
+    self->scope.is_confined = web_is_confined_to_projects(request);
+    self->scope.adopts = web_flag(request, "adopt") && !self->scope.is_confined;
     self->attempt = attempt;
     self->admitted = web_admitted_as(request);
     self->job.ask = *request;

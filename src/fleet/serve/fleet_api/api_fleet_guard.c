@@ -2,11 +2,18 @@
  *
  * A release is protected from a token if a rule denies its service or its `user`. The token can
  * then neither run programs in it, nor read, change or take over its volumes and secrets. A service
- * that a rule denies cannot be controlled in any way. */
+ * that a rule denies cannot be controlled in any way.
+ *
+ * A token that is confined to some projects (ADR 0177) is denied every other service, every volume
+ * and secret outside those projects, and every `user`. */
+#include "access/access_needs.h"
 #include "fleet/fleet_project.h"
 #include "fleet/fleet_rollback.h"
+#include "fleet/fleet_volume.h"
 #include "fleet_api/api_fleet.h"
+#include "manifest/manifest_project.h"
 #include "manifest/manifest_volume.h"
+#include "project_scope/project_scope.h"
 #include "secret_store/secret_store.h"
 
 #define ALL_NAMES BYTES_LITERAL("")
@@ -19,7 +26,9 @@ struct release_data {
 
 /* One check. Its slices of rows are valid only inside the read. */
 struct guard {
+    const struct web_ask *request;
     const struct access_holder *caller;
+    bool is_confined;
     struct table_txn *txn;
     struct arena arena;
     /* What the request concerns. */
@@ -28,6 +37,9 @@ struct guard {
     bool runs_input;
     struct bytes volume;
     struct bytes secret;
+    bool creates_volume;
+    struct bytes owner; /* a project */
+    bool has_isolated_owner;
     const struct release_data *wanted;
     struct release_data granted; /* the newest release of the service that `wanted` is for */
     struct err_note denial;
@@ -35,38 +47,60 @@ struct guard {
 
 /* ---- rules ----------------------------------------------------------------------------------- */
 
-static bool has_manifest_field(struct bytes manifest, size_t offset, struct bytes *ret_value)
+bool api_fleet_is_project_denied(const struct web_ask *request, struct bytes project,
+                                 enum access_level level)
 {
-    const struct shape_field *field = MANIFEST_SHAPE.fields;
-    while (field->at != offset) {
-        field++;
+    const struct access_holder *caller = web_caller(request->http);
+    if (web_is_confined_to_projects(request)) {
+        return project.len == 0 || !access_may(caller, ACCESS_PROJECT, level, project);
     }
-    return shape_find(&MANIFEST_SHAPE, manifest, field, ret_value);
+    return caller != NULL && project.len > 0 &&
+           access_has_explicit_deny_rule(caller, ACCESS_PROJECT, project);
 }
 
-/* A job or worker that may not register its name has only the name in common with the rule. */
+/* A job or worker that may not register its name has only the name in common with a rule. */
+bool api_fleet_is_service_denied(const struct web_ask *request, struct table_txn *txn,
+                                 struct bytes name)
+{
+    const struct access_holder *caller = web_caller(request->http);
+    struct fleet_membership service = {.project = BYTES_LITERAL("")};
+    const bool exists = fleet_get_membership(txn, name, &service) == ERR_OK;
+    return api_fleet_is_project_denied(request, service.project, ACCESS_WRITE) ||
+           (caller != NULL && access_has_explicit_deny_rule(caller, ACCESS_SERVICE, name) &&
+            (!exists || !manifest_row_has(service.manifest,
+                                          offsetof(struct manifest, withhold_registration), NULL)));
+}
+
 static bool is_service_denied(const struct guard *guard, struct bytes name)
 {
-    struct fleet_membership service;
-    struct bytes flag;
-    return access_has_explicit_deny_rule(guard->caller, ACCESS_SERVICE, name) &&
-           (fleet_get_membership(guard->txn, name, &service) != ERR_OK ||
-            !has_manifest_field(service.manifest, offsetof(struct manifest, withhold_registration),
-                                &flag));
+    return api_fleet_is_service_denied(guard->request, guard->txn, name);
+}
+
+static bool is_user_denied(const struct guard *guard, struct bytes user)
+{
+    return user.len > 0 && (guard->is_confined ||
+                            access_has_explicit_deny_rule(guard->caller, ACCESS_HOST_USER, user));
 }
 
 static bool has_denied_user(const struct guard *guard, struct bytes manifest,
                             struct bytes *ret_user)
 {
-    return has_manifest_field(manifest, offsetof(struct manifest, user), ret_user) &&
-           ret_user->len > 0 &&
-           access_has_explicit_deny_rule(guard->caller, ACCESS_HOST_USER, *ret_user);
+    return manifest_row_has(manifest, offsetof(struct manifest, user), ret_user) &&
+           is_user_denied(guard, *ret_user);
 }
 
 static enum err check_service(struct guard *guard, struct bytes name)
 {
     return is_service_denied(guard, name)
                ? err_note_set(&guard->denial, ERR_DENIED, "the service %.*s", BYTES_PRINT(name))
+               : ERR_OK;
+}
+
+static enum err check_project(struct guard *guard, struct bytes project, const char *kind,
+                              struct bytes name)
+{
+    return api_fleet_is_project_denied(guard->request, project, ACCESS_WRITE)
+               ? err_note_set(&guard->denial, ERR_DENIED, "the %s %.*s", kind, BYTES_PRINT(name))
                : ERR_OK;
 }
 
@@ -127,6 +161,16 @@ static bool has_secret(const struct release_data *release, struct bytes path)
     return secret_store_pinned_version(release->pins, path) != 0;
 }
 
+static bool has_need(const struct release_data *release, struct bytes entry)
+{
+    for (uint32_t i = 0; i < release->manifest.needs.count; i++) {
+        if (bytes_eq_nocase(release->manifest.needs.at[i].name, entry)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Returns the volume of `other` that the request would reach, or an empty slice. */
 static struct bytes find_common_volume(const struct guard *guard, const struct release_data *other)
 {
@@ -156,6 +200,20 @@ static struct bytes find_common_secret(const struct guard *guard, const struct r
     return BYTES_LITERAL("");
 }
 
+/* Likewise, for a stream. The other entries of `needs` require a permission of their own. */
+static struct bytes find_common_stream(const struct guard *guard, const struct release_data *other)
+{
+    const struct shape_list *needs = &other->manifest.needs;
+    for (uint32_t i = 0; guard->wanted != NULL && i < needs->count; i++) {
+        const struct bytes entry = needs->at[i].name;
+        if (bytes_has_prefix(entry, MANIFEST_QUEUE) && has_need(guard->wanted, entry) &&
+            !has_need(&guard->granted, entry)) {
+            return bytes_from(entry, MANIFEST_QUEUE.len);
+        }
+    }
+    return BYTES_LITERAL("");
+}
+
 static enum err load_release_data(struct guard *guard, const struct fleet_release *release,
                                   struct release_data *ret_data)
 {
@@ -169,15 +227,20 @@ static enum err check_data_of_release(void *context, const struct fleet_row *row
     struct guard *guard = context;
     struct release_data other;
     struct bytes user;
-    if (!is_service_denied(guard, row->name) &&
-        (row->release.phase > FLEET_STABLE ||
-         !has_denied_user(guard, row->release.manifest, &user))) {
+    const bool is_denied = is_service_denied(guard, row->name);
+    if (!is_denied && (row->release.phase > FLEET_STABLE ||
+                       !has_denied_user(guard, row->release.manifest, &user))) {
         return ERR_OK;
     }
     TRY(load_release_data(guard, &row->release, &other));
+    /* What the two projects share has been offered: project_scope has checked that. */
+    if (guard->is_confined && is_denied && (other.manifest.isolated || guard->has_isolated_owner)) {
+        return ERR_OK;
+    }
     const struct bytes volume = find_common_volume(guard, &other);
-    const struct bytes common = volume.len > 0 ? volume : find_common_secret(guard, &other);
-    if (common.len == 0) {
+    const struct bytes secret = find_common_secret(guard, &other);
+    const struct bytes stream = is_denied ? find_common_stream(guard, &other) : BYTES_LITERAL("");
+    if (volume.len + secret.len + stream.len == 0) {
         return ERR_OK;
     }
     if (check_service(guard, row->name) == ERR_OK) {
@@ -185,20 +248,80 @@ static enum err check_data_of_release(void *context, const struct fleet_row *row
     }
     const struct err_note rule = guard->denial;
     return err_note_set(&guard->denial, ERR_DENIED, "%s, and that service uses the %s %.*s",
-                        rule.text, volume.len > 0 ? "volume" : "secret", BYTES_PRINT(common));
+                        rule.text,
+                        volume.len > 0   ? "volume"
+                        : secret.len > 0 ? "secret"
+                                         : "stream",
+                        BYTES_PRINT(volume.len > 0   ? volume
+                                    : secret.len > 0 ? secret
+                                                     : stream));
 }
 
-static enum err check_data(void *context, struct table_txn *txn)
+struct bytes api_fleet_project_of_new_volume(const struct web_ask *request, struct bytes name)
+{
+    struct bytes project = BYTES_LITERAL("");
+    if (web_param(request, "project", &project)) {
+        const bool fits = manifest_validate_project_name(project) == NULL &&
+                          manifest_strip_project(project, name).len < name.len;
+        return fits ? project : BYTES_LITERAL("");
+    }
+    for (size_t len = 1; len < name.len && web_is_confined_to_projects(request); len++) {
+        if (name.data[len] == '-' &&
+            !api_fleet_is_project_denied(request, bytes_of(name.data, len), ACCESS_WRITE)) {
+            return bytes_of(name.data, len);
+        }
+    }
+    return project;
+}
+
+static enum err find_owner_among_users(void *context, const struct fleet_service_volume_claim *user)
 {
     struct guard *guard = context;
-    struct fleet_row namesake;
+    return guard->owner.len == 0 && bytes_eq(user->volume, guard->volume)
+               ? fleet_get_volume_owner(guard->txn, user->volume, user->service, &guard->owner)
+               : ERR_OK;
+}
+
+static enum err check_volume(void *context, struct table_txn *txn)
+{
+    struct guard *guard = context;
+    struct fleet_row row;
     guard->txn = txn;
     /* An anonymous volume has the name of its service. */
-    if (guard->volume.len > 0 &&
-        fleet_get_row(txn, FLEET_SERVICE, guard->volume, 0, &namesake) == ERR_OK) {
-        TRY(check_service(guard, guard->volume));
+    const bool is_service = fleet_get_row(txn, FLEET_SERVICE, guard->volume, 0, &row) == ERR_OK;
+    TRY(is_service ? check_service(guard, guard->volume) : ERR_OK);
+    TRY(fleet_get_volume_owner(txn, guard->volume, BYTES_LITERAL(""), &guard->owner));
+    guard->has_isolated_owner = guard->owner.len > 0;
+    TRY(fleet_each_volume_user(txn, find_owner_among_users, guard));
+    const bool is_new = fleet_get_row(txn, FLEET_VOLUME, guard->volume, 0, &row) == ERR_NOT_FOUND;
+    if (is_new && guard->owner.len == 0 && guard->creates_volume) {
+        guard->owner = api_fleet_project_of_new_volume(guard->request, guard->volume);
+    }
+    if (!is_new || !is_service || guard->creates_volume) {
+        TRY(check_project(guard, guard->owner, "volume", guard->volume));
     }
     return fleet_each_row(txn, FLEET_RELEASE, ALL_NAMES, check_data_of_release, guard);
+}
+
+static enum err check_secret(void *context, struct table_txn *txn)
+{
+    struct guard *guard = context;
+    const size_t slash = bytes_find(guard->secret, '/');
+    const struct bytes project =
+        bytes_of(guard->secret.data, slash < guard->secret.len ? slash : 0);
+    guard->txn = txn;
+    TRY(check_project(guard, project, "secret", guard->secret));
+    guard->has_isolated_owner = project_scope_find_isolated(txn, project) == ERR_EXISTS;
+    return fleet_each_row(txn, FLEET_RELEASE, ALL_NAMES, check_data_of_release, guard);
+}
+
+static enum err check_project_of_file(void *context, struct table_txn *txn)
+{
+    struct guard *guard = context;
+    (void)txn;
+    return guard->owner.len > 0 ? check_project(guard, guard->owner, "project", guard->owner)
+                                : check_project(guard, guard->owner, "services without the key",
+                                                BYTES_LITERAL("\"project\""));
 }
 
 /* A service keeps the volumes, the secrets and the neighbor that its newest release has, unless
@@ -219,17 +342,18 @@ static enum err check_release(void *context, struct table_txn *txn)
             TRY(load_release_data(guard, &row.release, &guard->granted));
         }
     }
-    if (m->user.len > 0 &&
-        access_has_explicit_deny_rule(guard->caller, ACCESS_HOST_USER, m->user)) {
+    if (is_user_denied(guard, m->user)) {
         return err_note_set(&guard->denial, ERR_DENIED,
                             "the host_user %.*s: remove the key \"user\", so that the service gets "
                             "a user of its own",
                             BYTES_PRINT(m->user));
     }
-    if (m->sidecar_of.len > 0 && !bytes_eq(m->sidecar_of, guard->granted.manifest.sidecar_of)) {
+    if (m->sidecar_of.len > 0 && !bytes_eq(m->sidecar_of, guard->granted.manifest.sidecar_of) &&
+        !guard->is_confined) {
         TRY(check_service(guard, m->sidecar_of));
     }
-    return m->volumes.count + guard->wanted->pins.len > 0 ? check_data(guard, txn) : ERR_OK;
+    guard->has_isolated_owner = m->isolated;
+    return fleet_each_row(txn, FLEET_RELEASE, ALL_NAMES, check_data_of_release, guard);
 }
 
 /* A rollback that only ends a rollout, or that will be rejected, brings nothing back. */
@@ -243,6 +367,16 @@ static enum err check_rollback(void *context, struct table_txn *txn)
         return err_ignore(err, ERR_NOT_FOUND);
     }
     TRY(load_release_data(guard, &row.release, &wanted));
+    if (guard->is_confined) {
+        struct fleet_membership service;
+        struct err_note why = {"it is not isolated"};
+        TRY(fleet_get_membership(txn, guard->service, &service));
+        if (wanted.manifest.isolated
+                ? project_scope_check_boundary(txn, &wanted.manifest, true, &why) != ERR_OK
+                : service.is_isolated) {
+            return err_note_set(&guard->denial, ERR_DENIED, "release %u: %s", row.number, why.text);
+        }
+    }
     guard->wanted = &wanted;
     const enum err result = check_release(guard, txn);
     guard->wanted = NULL;
@@ -254,7 +388,9 @@ static enum err check_rollback(void *context, struct table_txn *txn)
 static bool is_restricted(const struct web_ask *request)
 {
     const struct access_holder *caller = web_caller(request->http);
-    return caller != NULL && (access_denies_any_name(caller, ACCESS_SERVICE) ||
+    return caller != NULL && (web_is_confined_to_projects(request) ||
+                              access_denies_any_name(caller, ACCESS_PROJECT) ||
+                              access_denies_any_name(caller, ACCESS_SERVICE) ||
                               access_denies_any_name(caller, ACCESS_HOST_USER));
 }
 
@@ -264,14 +400,17 @@ static bool reject_unless_passed(const struct web_ask *request, struct guard *gu
     if (!is_restricted(request)) {
         return false;
     }
+    guard->request = request;
     guard->caller = web_caller(request->http);
+    guard->is_confined = web_is_confined_to_projects(request);
     manifest_arena_init(&guard->arena);
     const enum err err = node_peek(request->frontend->web->edge, 0, check, guard);
     arena_done(&guard->arena);
     if (err == ERR_DENIED) {
         web_refuse(request->frontend, request->http, err,
-                   "Permission denied: a rule of the token with AccessorID '%s' denies %s",
-                   guard->caller->text, guard->denial.text);
+                   "Permission denied: %s the token with AccessorID '%s' %s %s",
+                   guard->is_confined ? "the projects of" : "a rule of", guard->caller->text,
+                   guard->is_confined ? "do not include" : "denies", guard->denial.text);
     } else if (err != ERR_OK) {
         web_refuse(request->frontend, request->http, err,
                    err == ERR_NOT_FOUND ? "no such instance or release" : NULL);
@@ -311,12 +450,20 @@ bool api_fleet_guard_instance(const struct web_ask *request, struct bytes id)
 
 bool api_fleet_guard_volume(const struct web_ask *request, struct bytes name)
 {
-    return catch_up_or_reject(request, &(struct guard){.volume = name}, check_data);
+    const bool creates =
+        request->route->handle == api_volume_change && request->http->method == HTTP1_METHOD_POST;
+    return catch_up_or_reject(request, &(struct guard){.volume = name, .creates_volume = creates},
+                              check_volume);
 }
 
 bool api_fleet_guard_secret(const struct web_ask *request, struct bytes path)
 {
-    return catch_up_or_reject(request, &(struct guard){.secret = path}, check_data);
+    return catch_up_or_reject(request, &(struct guard){.secret = path}, check_secret);
+}
+
+bool api_fleet_guard_project(const struct web_ask *request, struct bytes project)
+{
+    return reject_unless_passed(request, &(struct guard){.owner = project}, check_project_of_file);
 }
 
 bool api_fleet_guard_release(const struct web_ask *request, const struct fleet_release *release,

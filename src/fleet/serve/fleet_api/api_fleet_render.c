@@ -196,7 +196,7 @@ static enum err add_instance_to_state_counts(void *context, const struct fleet_r
 /* ---- releases and runs ----------------------------------------------------------------------- */
 
 /* Writes the fields `image` and `image_id` if the release runs a container. */
-static void render_release_image(struct json_out *out, struct bytes manifest)
+static void render_release_image(struct json_out *out, struct bytes manifest, bool hides_id)
 {
     const struct shape_field *field = NULL;
     struct bytes value;
@@ -204,14 +204,16 @@ static void render_release_image(struct json_out *out, struct bytes manifest)
         struct reader blobs = reader_of(value);
         if (field->at == offsetof(struct manifest, image)) {
             json_out_field_bytes(out, "image", value);
-        } else if (field->at == offsetof(struct manifest, image_blobs)) {
+        } else if (field->at == offsetof(struct manifest, image_blobs) && !hides_id) {
             json_out_field_bytes(out, "image_id", read_blob(&blobs, value.len));
         }
     }
 }
 
-static void render_release_fields(struct json_out *out, const struct fleet_row *row)
+static void render_release_fields(const struct api_fleet_render_params *page,
+                                  const struct fleet_row *row)
 {
+    struct json_out *out = page->out;
     const struct fleet_release *release = &row->release;
     json_out_field_u64(out, "number", row->number);
     json_out_field_str(out, "phase", FLEET_PHASE_NAMES[release->phase]);
@@ -222,8 +224,9 @@ static void render_release_fields(struct json_out *out, const struct fleet_row *
     json_out_field_bytes(out, "who", release->who);
     render_fleet_time(out, "made", release->created_ms);
     render_fleet_hash(out, "hash", release->hash);
-    render_fleet_hash(out, "artifact", release->artifact);
-    render_release_image(out, release->manifest);
+    render_fleet_hash(out, "artifact",
+                      page->hides_artifacts ? BYTES_LITERAL("") : release->artifact);
+    render_release_image(out, release->manifest, page->hides_artifacts);
 }
 
 static void render_run_fields(struct json_out *out, const struct fleet_row *row)
@@ -241,10 +244,11 @@ static void render_run_fields(struct json_out *out, const struct fleet_row *row)
 
 static enum err render_release_or_run(void *context, const struct fleet_row *row)
 {
-    struct json_out *out = ((const struct render_context *)context)->page.out;
+    const struct api_fleet_render_params *page = &((const struct render_context *)context)->page;
+    struct json_out *out = page->out;
     json_out_object(out);
     if (row->kind == FLEET_RELEASE) {
-        render_release_fields(out, row);
+        render_release_fields(page, row);
     } else {
         render_run_fields(out, row);
     }
@@ -362,6 +366,8 @@ static enum err render_membership(const struct render_context *s, struct bytes n
         json_out_field_bytes(s->page.out, "project", membership.project);
         json_out_field_bytes(s->page.out, "short_name", membership.short_name);
         json_out_field_bool(s->page.out, "adopted", membership.is_adopted);
+        json_out_field_bool(s->page.out, "isolated", membership.is_isolated);
+        json_out_field_bytes(s->page.out, "environment", membership.environment);
     }
     return ERR_OK;
 }
@@ -452,6 +458,9 @@ static enum err render_service_summary(struct render_context *s, const struct fl
 static enum err render_listed_service(void *context, const struct fleet_row *row)
 {
     struct render_context *s = context;
+    if (!api_fleet_page_shows_service(&s->page, row->name)) {
+        return ERR_OK;
+    }
     if (s->page.project.len > 0) {
         struct fleet_membership membership;
         TRY(fleet_get_membership(s->page.txn, row->name, &membership));
@@ -576,7 +585,8 @@ enum err api_fleet_render_release(const struct api_fleet_render_params *page)
     load_manifest_to_render(&other, &other_row.release);
     init_render_context(&s, page);
     load_manifest_to_render(&s, &row.release);
-    render_release_fields(page->out, &row);
+    s.manifest.image_blobs.count = page->hides_artifacts ? 0 : s.manifest.image_blobs.count;
+    render_release_fields(page, &row);
     json_out_key(page->out, "file");
     const enum err err = render_service_file(&s, &other.manifest);
     arena_done(&other.arena);

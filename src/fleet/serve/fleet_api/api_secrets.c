@@ -5,9 +5,11 @@
  *                                    services that follow the secret, one after the other
  *   DELETE /v1/fleet/secrets/PATH */
 #include "clk/clk_now.h"
+#include "fleet/fleet_project.h"
 #include "fleet_api/api_fleet.h"
 #include "level/level.h"
 #include "log/log.h"
+#include "project_scope/project_scope.h"
 #include "secret_manager/secret_manager.h"
 #include "text/text.h"
 #include "web/web_access.h"
@@ -24,6 +26,7 @@ static struct secret_manager *secret_manager_of(const struct web_ask *request)
 /* ---- listing --------------------------------------------------------------------------------- */
 
 struct secret_listing {
+    const struct web_ask *request;
     struct secret_manager *secrets;
     struct json_out *out;
     struct bytes path; /* the secret whose JSON object is currently open */
@@ -42,7 +45,14 @@ static enum err render_secret_version(void *context, const struct encrypted_secr
     struct secret_listing *listing = context;
     struct json_out *out = listing->out;
     const char *fault = secret_manager_key_problem(listing->secrets, sealed);
+    const struct bytes path = sealed->name.path;
+    const struct bytes project =
+        bytes_of(path.data, bytes_find(path, '/') < path.len ? bytes_find(path, '/') : 0);
     char made[25];
+    if (web_is_confined_to_projects(listing->request) &&
+        api_fleet_is_project_denied(listing->request, project, ACCESS_READ)) {
+        return ERR_OK;
+    }
     text_utc(clk_meta_date(sealed->created_ms), made);
     if (!bytes_eq(listing->path, sealed->name.path)) {
         close_secret_json_object(listing);
@@ -65,7 +75,8 @@ static enum err render_secret_version(void *context, const struct encrypted_secr
 static enum err render_secrets(struct api_read *read, struct json_out *out,
                                const struct node_snapshot *snapshot, uint64_t index)
 {
-    struct secret_listing listing = {.secrets = secret_manager_of(&read->ask), .out = out};
+    struct secret_listing listing = {
+        .request = &read->ask, .secrets = secret_manager_of(&read->ask), .out = out};
     (void)index;
     json_out_object(out);
     json_out_field_array(out, "secrets");
@@ -223,6 +234,22 @@ static enum err encrypt_and_propose_secret(struct secret_set_request *set)
     return ERR_OK;
 }
 
+/* A service gets no new version of a secret that is no longer offered to it. */
+static enum err check_offers_still_hold(struct table_txn *txn, struct bytes service,
+                                        struct err_note *note)
+{
+    struct fleet_membership membership;
+    struct manifest manifest;
+    struct arena arena;
+    const char *reason = NULL;
+    TRY(fleet_get_membership(txn, service, &membership));
+    manifest_arena_init(&arena);
+    enum err err = manifest_load(membership.manifest, &arena, &manifest, &reason);
+    err = err == ERR_OK ? project_scope_check_boundary(txn, &manifest, false, note) : err;
+    arena_done(&arena);
+    return err;
+}
+
 static enum err redeploy_dependent_service(void *context, const struct fleet_row *row)
 {
     struct secret_set_request *set = context;
@@ -238,6 +265,9 @@ static enum err redeploy_dependent_service(void *context, const struct fleet_row
     if (err == ERR_OK) {
         err = secret_manager_redeploy_encode(set->txn, row->name, set->request.rest, &command,
                                              &kind, &note);
+    }
+    if (err == ERR_OK && command.len > 0) {
+        err = check_offers_still_hold(set->txn, row->name, &note);
     }
     if (err != ERR_OK) {
         add_redeploy_result(set, 0, note.text[0] != '\0' ? note.text : err_text(err));

@@ -183,7 +183,8 @@ static bool guard_tunnel_target(const struct web_ask *request, struct bytes kind
         return api_fleet_guard_instance(request, id);
     }
     if (!bytes_eq_str(kind, "volume")) {
-        return false;
+        return web_is_confined_to_projects(request) &&
+               web_refuse_access(request, ACCESS_FLEET, ACCESS_WRITE, BYTES_LITERAL(""));
     }
     /* The argument is "ACTION NAME-ID". */
     const struct bytes directory =

@@ -1,7 +1,8 @@
 /* Implements the API endpoints for volumes. Their contents travel through tunnels (tunnel.h).
  *
  *   GET    volumes                                  all volumes, with their nodes and services
- *   POST   volumes/NAME/begin, commit, abort        ?node=ID&directory=NAME-ID; see fleet_volume.h
+ *   POST   volumes/NAME/begin, commit, abort        ?node=ID&directory=NAME-ID; see fleet_volume.h.
+ *                                                   ?project=NAME is the owner of a new volume
  *   DELETE volumes/NAME
  *   DELETE volumes/SERVICE/DIRECTORY                an anonymous volume; see fleet_anonymous.h */
 #include "clk/clk_now.h"
@@ -60,6 +61,20 @@ static void render_volume_services(const struct volumes_render_context *all, str
     json_out_array_end(out);
 }
 
+static enum err find_volume_owner(const struct volumes_render_context *all, struct bytes volume,
+                                  struct bytes *ret_project)
+{
+    TRY(fleet_get_volume_owner(all->page->txn, volume, BYTES_LITERAL(""), ret_project));
+    for (size_t at = 0; at < all->users.len && ret_project->len == 0;
+         at += sizeof(struct fleet_service_volume_claim)) {
+        const struct fleet_service_volume_claim *user = volume_user_at(all, at);
+        if (bytes_eq(user->volume, volume)) {
+            TRY(fleet_get_volume_owner(all->page->txn, volume, user->service, ret_project));
+        }
+    }
+    return ERR_OK;
+}
+
 static enum err render_volume(void *context, const struct fleet_row *row)
 {
     const struct volumes_render_context *all = context;
@@ -67,10 +82,18 @@ static enum err render_volume(void *context, const struct fleet_row *row)
     struct json_out *out = all->page->out;
     struct member member;
     char text[VOLUME_DIRECTORY_MAX];
+    struct bytes project;
+    TRY(find_volume_owner(all, row->name, &project));
+    if (!api_fleet_page_shows_project(all->page, project)) {
+        return ERR_OK;
+    }
     enum err err = member_get(all->page->txn, volume->home.node, &member);
     TRY(err_ignore(err, ERR_NOT_FOUND));
     json_out_object(out);
     json_out_field_bytes(out, "name", row->name);
+    if (project.len > 0) {
+        json_out_field_bytes(out, "project", project);
+    }
     json_out_field_u64(out, "node_id", volume->home.node);
     json_out_field_bytes(out, "node", err == ERR_OK ? member.name : BYTES_LITERAL(""));
     json_out_field_str(out, "state",
@@ -129,7 +152,15 @@ static void propose_volume_command(const struct web_ask *request, enum fleet_vol
         write->done = web_answer_index;
         write->refused = api_fleet_reject;
         enum err err = fleet_volume_encode(verb, name, directory, &body);
-        web_write_start(write, err, FLEET_CMD_VOLUME, buf_bytes(&body));
+        const struct bytes project = api_fleet_project_of_new_volume(request, name);
+        const bool has_owner = verb == FLEET_VOLUME_BEGIN && project.len > 0 &&
+                               node_level(request->frontend->web->node) >= LEVEL_FIFTH;
+        struct writer w = {&body, err};
+        if (has_owner) {
+            write_blob(&w, project);
+        }
+        web_write_start(write, w.err, has_owner ? FLEET_CMD_VOLUME_OF_PROJECT : FLEET_CMD_VOLUME,
+                        buf_bytes(&body));
         buf_done(&body);
     }
 }
