@@ -413,6 +413,12 @@ bool broker_publisher_may_claim(struct broker *broker, struct bytes filter)
     return client->may_claim == NULL || client->may_claim(client, filter);
 }
 
+bool broker_publisher_is_isolated(struct broker *broker, struct bytes *ret_needs)
+{
+    struct broker_client *client = broker->publisher;
+    return client != NULL && client->is_isolated != NULL && client->is_isolated(client, ret_needs);
+}
+
 void broker_report_stream_use(struct broker *broker, uint64_t id, struct bytes stream,
                               bool is_consumer)
 {

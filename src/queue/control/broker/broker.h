@@ -67,6 +67,8 @@ struct broker_client {
     bool (*may_publish)(struct broker_client *client, struct bytes subject);
     /* Permission check used by broker_publisher_may_claim. NULL allows every filter. */
     bool (*may_claim)(struct broker_client *client, struct bytes filter);
+    /* Used by broker_publisher_is_isolated. NULL stands for a client that is not isolated. */
+    bool (*is_isolated)(struct broker_client *client, struct bytes *ret_needs);
     /* Called by broker_report_stream_use. May be NULL. */
     void (*on_stream_use)(struct broker_client *client, uint64_t id, struct bytes stream,
                           bool is_consumer);
@@ -109,6 +111,8 @@ void broker_remove_from_wait_list(struct broker_client *client);
 bool broker_publisher_may_publish(struct broker *broker, struct bytes subject);
 /* True if that publisher may make the server store or send the subjects of `filter`. */
 bool broker_publisher_may_claim(struct broker *broker, struct bytes filter);
+/* True if that publisher is an isolated service. Its needs are valid until deliver() returns. */
+bool broker_publisher_is_isolated(struct broker *broker, struct bytes *ret_needs);
 
 /* Reports to the publisher of the current message, if there is one, that the message writes to or
  * pulls from the stream with this ID and name. */

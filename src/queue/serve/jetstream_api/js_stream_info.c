@@ -1,5 +1,6 @@
 /* Handles the JetStream requests that report on streams: STREAM.INFO, STREAM.NAMES, STREAM.LIST and
  * the account's INFO. */
+#include "access/access_needs.h"
 #include "clk/clk_now.h"
 #include "jetstream_api/js_stream_details.h"
 #include "jetstream_api/js_streams.h"
@@ -8,6 +9,8 @@
 #include "jetstream_runtime/js_suspend.h"
 #include "mem/mem.h"
 #include "subject/subject.h"
+
+#include <stdio.h>
 
 enum {
     STREAM_NAMES_PAGE = 1024,
@@ -153,10 +156,37 @@ struct stream_list_page {
     struct js_stream_states_query query;
     struct js_suspended_request *suspended;
     struct bytes subject;
+    const struct js_request *request; /* set only while the streams are selected */
     uint64_t offset;
     uint64_t limit;
     uint64_t total;
 };
+
+/* The request of an isolated service has this `memo`, and the service's needs as its `progress`. */
+enum {
+    LISTS_ONLY_NEEDS = 1
+};
+
+static bool may_list_stream(const struct js_request *request, struct bytes stream)
+{
+    if (request->memo != LISTS_ONLY_NEEDS) {
+        return true;
+    }
+    char subject[JS_NAME_MAX + 32];
+    (void)snprintf(subject, sizeof(subject), "$JS.API.STREAM.INFO.%.*s", BYTES_PRINT(stream));
+    return access_needs_allow(
+        BYTES_LITERAL(""), request->progress,
+        &(struct access_rule){ACCESS_SUBJECT, ACCESS_WRITE, false, bytes_of_str(subject)});
+}
+
+static void await_directory_for_list(const struct js_request *request, js_resume_fn *next)
+{
+    struct js_request limited = *request;
+    if (broker_publisher_is_isolated(request->edge->broker, &limited.progress)) {
+        limited.memo = LISTS_ONLY_NEEDS;
+    }
+    js_await_directory_read(&limited, next);
+}
 
 static enum err add_to_stream_page(void *context, const struct stream_dir_entry *entry)
 {
@@ -167,8 +197,9 @@ static enum err add_to_stream_page(void *context, const struct stream_dir_entry 
     while (!fits && stream_filters_next(&list, &subject)) {
         fits = subject_overlaps(subject, page->subject);
     }
-    if (fits && !entry->deleting && !js_extra_config_decode(&entry->config).is_restoring &&
-        page->total++ >= page->offset && page->query.count < page->limit) {
+    if (fits && !entry->deleting && may_list_stream(page->request, entry->config.name) &&
+        !js_extra_config_decode(&entry->config).is_restoring && page->total++ >= page->offset &&
+        page->query.count < page->limit) {
         page->query.states[page->query.count++].id = entry->id;
     }
     return ERR_OK;
@@ -183,6 +214,7 @@ static bool parse_and_select_stream_page(const struct js_request *request,
     bool ok = root != NULL;
     js_read_uint_field(root, "offset", &page->offset, &ok);
     js_read_string_field(root, "subject", &page->subject, &ok);
+    page->request = request;
     page->query.edge = request->edge;
     page->query.states = mem_alloc_array(page->limit, sizeof(*page->query.states));
     enum err err = ok && page->subject.len <= STREAM_SUBJECT_MAX
@@ -223,7 +255,7 @@ static void respond_stream_names(const struct js_request *request)
 
 void js_on_stream_names(const struct js_request *request)
 {
-    js_await_directory_read(request, respond_stream_names);
+    await_directory_for_list(request, respond_stream_names);
 }
 
 static void start_stream_page_query(const struct js_request *request, struct stream_list_page *page)
@@ -293,7 +325,7 @@ static void query_stream_list(const struct js_request *request)
 
 void js_on_stream_list(const struct js_request *request)
 {
-    js_await_directory_read(request, query_stream_list);
+    await_directory_for_list(request, query_stream_list);
 }
 
 static void respond_account_info(struct js_stream_states_query *query)

@@ -139,9 +139,8 @@ static bool http_caller_may_publish(struct broker_client *client, struct bytes s
 static bool http_caller_may_claim(struct broker_client *client, struct bytes filter)
 {
     const struct js_web_api_call *call = CONTAINER_OF(client, struct js_web_api_call, client);
-    const struct access_holder *who = web_caller(call->request.http);
-    return who == NULL || who->service.len == 0 ||
-           access_may(who, ACCESS_SUBJECT, ACCESS_WRITE, filter);
+    const struct access_holder *who = web_calling_service(call->request.http);
+    return who == NULL || web_may(&call->request, ACCESS_SUBJECT, ACCESS_WRITE, filter);
 }
 
 /* Does nothing. This client sends one message and waits for the response, so it never needs to be

@@ -10,6 +10,7 @@
  * Its token must have `operator` read permission. */
 #include "nats/nats_priv.h"
 
+#include "access/access_isolation.h"
 #include "clk/clk_now.h"
 #include "loop/tcp_relay.h"
 #include "process/process.h"
@@ -140,6 +141,14 @@ static const struct access_holder *find_token_by_credentials(const struct nats_c
     return access_allows_any_name(holder, ACCESS_SUBJECT) ? holder : NULL;
 }
 
+/* An isolated service is limited to its needs even while ACLs are disabled. */
+static const struct access_holder *find_isolated_service(const struct nats_conn *conn)
+{
+    const struct access_holder *holder = token_cache_service_for_isolation(
+        conn->edge->node, &conn->net, conn->identity.has_secret ? conn->identity.secret : NULL);
+    return access_is_isolated(holder) && !has_application_users(conn->edge) ? holder : NULL;
+}
+
 /* Authenticates the client by token, or anonymously if no credentials are required. Returns false
  * if the client is rejected. */
 static bool authenticate_by_token(struct nats_conn *conn)
@@ -147,7 +156,8 @@ static bool authenticate_by_token(struct nats_conn *conn)
     const struct nats_thread_state *edge = conn->edge;
     const struct access_table *table = token_cache_table_unconfirmed(edge->node);
     bool is_on = access_is_on(table);
-    const struct access_holder *holder = is_on ? find_token_by_credentials(conn, table) : NULL;
+    const struct access_holder *holder =
+        is_on ? find_token_by_credentials(conn, table) : find_isolated_service(conn);
     if ((!is_on || token_cache_unmet(edge->node) != NULL) && is_forbidden_remote_client(conn)) {
         return false;
     }
@@ -293,6 +303,15 @@ static void select_account(struct nats_conn *conn, const struct nats_credentials
     conn->stats.is_system = is_system;
 }
 
+/* True if ACLs are disabled, and the client may be an isolated instance that has just started. */
+static bool must_await_isolation(const struct nats_conn *conn)
+{
+    struct node_edge *edge = conn->edge->node;
+    return !conn->is_early && !nats_requires_auth(conn->edge) &&
+           token_cache_has_isolated_service(edge) && token_cache_services_are_pending(edge) &&
+           token_cache_service_of_connection(edge, &conn->net) == NULL;
+}
+
 void nats_login(struct nats_conn *conn, const struct nats_credentials *credentials)
 {
     const struct nats_users *users = conn->edge->users;
@@ -324,6 +343,10 @@ void nats_login(struct nats_conn *conn, const struct nats_credentials *credentia
     if (is_slow) {
         suspend_login(conn);
         nats_verify_bcrypt_password(conn, secret);
+    } else if (identity->user == NULL && must_await_isolation(conn)) {
+        suspend_login(conn);
+        conn->wait.done = on_login_tokens_refreshed;
+        token_cache_await_services(conn->edge->node, &conn->wait);
     } else if (identity->user != NULL ||
                (conn->is_early ? may_have_token : authenticate_by_token(conn))) {
         nats_login_accept_or_deny(conn, true);

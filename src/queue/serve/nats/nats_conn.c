@@ -3,6 +3,7 @@
  * Operations are executed directly in the loop's receive buffer. Input is copied only for an
  * operation that is incomplete at the end of a chunk, and for the rest of a chunk when the
  * connection has to wait. */
+#include "access/access_isolation.h"
 #include "clk/clk_now.h"
 #include "log/log.h"
 #include "nats/nats_priv.h"
@@ -306,6 +307,17 @@ static bool client_may_publish(struct broker_client *client, struct bytes subjec
     return conn->identity.publishes_all || nats_may_publish(conn, subject);
 }
 
+static bool client_is_isolated(struct broker_client *client, struct bytes *ret_needs)
+{
+    const struct access_holder *holder =
+        nats_conn_acl_token(CONTAINER_OF(client, struct nats_conn, client));
+    if (!access_is_isolated(holder)) {
+        return false;
+    }
+    *ret_needs = holder->needs;
+    return true;
+}
+
 static bool client_may_claim(struct broker_client *client, struct bytes filter)
 {
     return nats_may_claim(CONTAINER_OF(client, struct nats_conn, client), filter);
@@ -522,6 +534,7 @@ void nats_conn_open(struct nats_thread_state *edge, int fd, bool is_websocket)
     conn->client.resume = on_broker_resume;
     conn->client.may_publish = client_may_publish;
     conn->client.may_claim = client_may_claim;
+    conn->client.is_isolated = client_is_isolated;
     conn->client.on_stream_use = nats_on_stream_use;
     conn->verbose = conn->pedantic = conn->is_stopped = true;
     conn->is_over_limit = others >= edge->limits->clients_max;

@@ -1,4 +1,5 @@
 /* Executes a NATS client's operations and delivers messages to its subscriptions. */
+#include "access/access_isolation.h"
 #include "nats/nats_priv.h"
 #include "natsmsg/natsmsg_header.h"
 
@@ -218,13 +219,15 @@ static void unsubscribe_client(struct nats_conn *conn, const struct natsmsg_op *
 
 /* ---- publishing ------------------------------------------------------------------------------ */
 
-/* JetStream sends messages of a stream to the reply subject. */
+/* JetStream sends messages of a stream to the reply subject. An isolated service must not make the
+ * server or a responder send anything to another project's subjects. */
 static bool has_forbidden_reply(const struct nats_conn *conn, const struct natsmsg_op *op)
 {
     return (op->reply.len > RESERVED_REPLY.len && op->reply.data[0] == '$' &&
             bytes_has_prefix(op->reply, RESERVED_REPLY)) ||
-           (op->subject.data[0] == '$' && op->reply.len > 0 &&
-            bytes_has_prefix(op->subject, BYTES_LITERAL("$JS.")) &&
+           (op->reply.len > 0 && !conn->identity.publishes_all &&
+            (bytes_has_prefix(op->subject, BYTES_LITERAL("$JS.")) ||
+             access_is_isolated(nats_conn_acl_token(conn))) &&
             !nats_may_claim(conn, op->reply));
 }
 
