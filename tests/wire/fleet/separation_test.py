@@ -52,7 +52,7 @@ def start_both_projects() -> None:
     for key in "config/application/db", "config/orders/db", "config/shop-staging-orders/db":
         check(put(site.node.http, key) == 200, key)
     znodes = connect(site.zk)
-    for path in "/config", "/config/application", "/services", "/services/orders":
+    for path in "/config", "/config/application", "/services", "/services/customers":
         znodes.call("create", path, b"", jute.OPEN, 0)
     znodes.close()
 
@@ -73,7 +73,7 @@ def check_configuration() -> None:
 def check_zookeeper() -> None:
     znodes = connect(staging.zk)
     check(znodes.call("children", "/config/application", False).error == NO_NODE, "staging reads the shared configuration")
-    check(znodes.call("children", "/services/orders", False).error == NO_AUTH, "staging lists production's instances")
+    check(znodes.call("children", "/services/customers", False).error == NO_AUTH, "staging lists production's instances")
     check(znodes.call("create", "/services/billing", b"", jute.OPEN, 0).error == NO_AUTH, "staging creates production's znodes")
     check("'orders'" not in str(znodes.call("children", "/services", False)), "staging lists production's services")
     check(znodes.call("exists", "/", False).error == 0, "Spring's health indicator fails")
@@ -83,7 +83,104 @@ def check_zookeeper() -> None:
     znodes.close()
 
 
-CHECKS = [check_configuration, check_zookeeper]
+def eureka(service: Service, method: str, path: str, body: object = None) -> rig.Answer:
+    return rig.ask(service.eureka, method, "/eureka" + path, None if body is None else json.dumps(body),
+                   {"Accept": "application/json", "Content-Type": "application/json"})
+
+
+def register_with_eureka(service: Service, app: str, port: int, vip: str = "") -> int:
+    return eureka(service, "POST", f"/apps/{app.upper()}", {"instance": {
+        "instanceId": f"host:{app}", "hostName": "127.0.0.1", "app": app.upper(), "ipAddr": "127.0.0.1", "status": "UP",
+        "port": {"$": port, "@enabled": "true"}, "vipAddress": vip or app, "secureVipAddress": app,
+        "dataCenterInfo": {"name": "MyOwn"}}}).status
+
+
+def eureka_ports(service: Service, path: str) -> dict[str, list[int]]:
+    """Returns the ports of each app's instances, after checking their names and the hash code."""
+    listed = eureka(service, "GET", path).json()["applications"]
+    apps = {app["name"]: [one for one in app["instance"] if one["actionType"] != "DELETED"] for app in listed["application"]}
+    for name, instances in apps.items():
+        check(all(one["app"] == one["vipAddress"].upper() == one["secureVipAddress"].upper() == name for one in instances), instances)
+    check(listed["apps__hashcode"] == f"UP_{sum(map(len, apps.values()))}_", listed)
+    return {name: [one["port"]["$"] for one in instances] for name, instances in apps.items() if instances}
+
+
+def check_eureka() -> None:
+    for service in production, staging:
+        check(register_with_eureka(service, "orders", service.http) == 204, "not registered")
+    check(register_with_eureka(staging, "legacy", 1) == 204, "a name in register: is denied")
+    for app, vip in ("billing", ""), ("unknown", ""), ("orders", "billing"):
+        check(register_with_eureka(staging, app, 2, vip) == 403, f"staging registers as {vip or app}")
+    for service, others in (staging, {"LEGACY"}), (production, {"BILLING"}):
+        for path in "/apps", "/apps/delta":
+            apps = eureka_ports(service, path)
+            check(apps.keys() == {"ORDERS", "CUSTOMERS", "MAIL"} | others and apps["ORDERS"] == [service.http], apps)
+        check(eureka_ports(service, "/vips/orders") == {"ORDERS": [service.http]}, "wrong instances of the virtual address")
+        check(eureka(service, "GET", "/apps/ORDERS").json()["application"]["name"] == "ORDERS", "wrong app")
+        for path in "/apps/ORDERS/host:orders", "/instances/host:orders":
+            instance = eureka(service, "GET", path).json()["instance"]
+            check((instance["app"], instance["port"]["$"]) == ("ORDERS", service.http), instance)
+    check(eureka_ports(staging, "/apps")["CUSTOMERS"] != eureka_ports(production, "/apps")["CUSTOMERS"], "they share customers")
+    check(eureka(staging, "GET", "/apps/BILLING").status == 403, "staging finds a service that it lacks")
+    for method, path in ("PUT", ""), ("PUT", "/status?value=OUT_OF_SERVICE"), ("DELETE", "/status?value=UP"), ("DELETE", ""):
+        check(eureka(staging, method, "/apps/ORDERS/host:orders" + path).status == 200, f"{method} {path}")
+        check(eureka_ports(production, "/apps")["ORDERS"] == [production.http], "staging has changed production's instance")
+    check(eureka(staging, "PUT", "/apps/ORDERS/host:orders").status == 404, "the registration has stayed")
+    for service, app in (production, "orders"), (staging, "legacy"):
+        check(eureka(service, "DELETE", f"/apps/{app}/host:{app}").status == 200, app)
+
+
+def check_consul() -> None:
+    """Both register the same ID on one node, as two containers with one port do."""
+    for service in production, staging:
+        registration = {"Name": "orders", "ID": "orders-8080", "Address": "127.0.0.1", "Port": service.http, "Check": {"TTL": "60s"}}
+        for path, body in ("service/register", json.dumps(registration)), ("check/pass/service:orders-8080", None):
+            response = rig.ask(service.http, "PUT", f"/v1/agent/{path}", body)
+            check(response.status == 200, response.text())
+    for service, other in (staging, set()), (production, {"billing"}):
+        check(consul_services(service.http) == {"orders", "customers", "mail"} | other, consul_services(service.http))
+        rows = rig.ask(service.http, "GET", "/v1/health/service/orders?passing").json()
+        check([(row["Service"]["Service"], row["Service"]["Port"]) for row in rows] == [("orders", service.http)], rows)
+        rows = rig.ask(service.http, "GET", "/v1/catalog/service/orders").json()
+        check([(row["ServiceName"], row["ServicePort"]) for row in rows] == [("orders", service.http)], rows)
+        check(rig.ask(service.http, "GET", "/v1/agent/services").json()["orders-8080"]["Port"] == service.http, "wrong instance")
+        ttl = rig.ask(service.http, "GET", "/v1/agent/checks").json()["service:orders-8080"]
+        check((ttl["ServiceID"], ttl["ServiceName"], ttl["Status"]) == ("orders-8080", "orders", "passing"), ttl)
+    check(rig.ask(staging.http, "GET", "/v1/health/service/billing").json() == [], "staging finds a service that it lacks")
+    response = rig.ask(staging.http, "PUT", "/v1/agent/service/register", json.dumps({"Name": "billing"}))
+    check(response.status == 403 and "register:billing" in response.text(), response.text())
+    for service in staging, production:
+        check(rig.ask(service.http, "PUT", "/v1/agent/service/deregister/orders-8080").status == 200, "not deregistered")
+
+
+def check_nats() -> None:
+    own = {"name": "shop-staging_MAIL", "subjects": ["shop-staging.mail.>"]}
+    with nats_rig.Link(production.nats) as other, nats_rig.Link(staging.nats) as link:
+        nats_rig.api(other, "STREAM.CREATE.MAIL", {"name": "MAIL", "subjects": ["mail.>"]})
+        nats_rig.api(link, "STREAM.CREATE.shop-staging_MAIL", own)
+        check("seq" in json.loads(link.request("shop-staging.mail.send", "hello").data), "not stored")
+        check(nats_rig.api(link, "STREAM.NAMES", {})["streams"] == ["shop-staging_MAIL"], "staging lists production's streams")
+        for subject in ("mail.send", "$JS.API.STREAM.LIST", "$JS.API.STREAM.PURGE.MAIL", "$JS.API.STREAM.MSG.GET.MAIL",
+                        "$JS.API.DIRECT.GET.MAIL", "$JS.API.CONSUMER.CREATE.MAIL", "$JS.API.CONSUMER.MSG.NEXT.MAIL.c"):
+            check(not may_publish(link, subject), subject)
+        for subject in "mail.send", ">", "_INBOX.>", "_INBOX.*.*":
+            check(not may_subscribe(link, subject), subject)
+        for change in ({"sources": [{"name": "MAIL"}]}, {"mirror": {"name": "MAIL"}}, {"subjects": ["orders.>"]},
+                       {"republish": {"src": "shop-staging.mail.>", "dest": "mail.>"}}):
+            response = link.api("STREAM.UPDATE.shop-staging_MAIL", {**own, **change})
+            check("permissions violation" in response.get("error", {}).get("description", ""), response)
+        link.send("PUB shop-staging.mail.send mail.send 0\r\n\r\n")
+        check(any("Permissions Violation" in str(line) for line in link.flush()), "an acknowledgement goes to production's stream")
+
+
+def check_no_false_denials() -> None:
+    """Lists and lookups of the project's own services, and of shared configuration, are not reported."""
+    clients = site.must("GET", "/v1/flotilla/access/denials")["clients"]
+    needs = {one["need"] for one in clients if one["service"] and one["protocol"] in ("Consul", "Eureka")}
+    check("register:billing" in needs and not any(need.endswith("orders") or need.startswith(("key:config", "registry:")) for need in needs), needs)
+
+
+CHECKS = [check_configuration, check_eureka, check_consul, check_zookeeper, check_nats, check_no_false_denials]
 
 
 def projects_are_separated_without_acls() -> None:

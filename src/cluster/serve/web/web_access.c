@@ -539,7 +539,9 @@ static void record_unchecked_route(const struct web_ask *request)
         web_note_wanted(request, &wanted);
     } else if (route->verb == WEB_LISTS && route->resource == ACCESS_SERVICE) {
         wanted.is_prefix = request->rest.len == 0 || strstr(route->path, "/state/") != NULL;
-        wanted.name = wanted.is_prefix ? wanted.name : request->rest;
+        wanted.name = wanted.is_prefix
+                          ? wanted.name
+                          : access_cluster_name(web_calling_service(request->http), request->rest);
         web_note_wanted(request, &wanted);
     } else if (route->verb == WEB_LISTS) {
         web_note_wanted(request, &wanted);

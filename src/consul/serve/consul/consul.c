@@ -4,6 +4,7 @@
 #include "consul_acl/consul_acl.h"
 #include "consul_agent/consul_agent.h"
 #include "consul_catalog/consul_catalog.h"
+#include "consul_common/consul_names.h"
 #include "consul_kv/consul_kv.h"
 #include "consul_kv/consul_session.h"
 #include "consul_kv/consul_txn.h"
@@ -12,26 +13,48 @@
 #include "consul_snapshot/consul_snapshot.h"
 
 /* The first that fits wins. */
+/* Defines the handler `name`, which converts the end of an isolated caller's path with `convert`
+ * and then runs consul_`name`. */
+#define WITH_CLUSTER_NAMES(name, convert)                                                          \
+    static void name(const struct web_ask *request)                                                \
+    {                                                                                              \
+        struct web_ask converted = *request;                                                       \
+        converted.rest = convert(request, request->rest);                                          \
+        consul_##name(&converted);                                                                 \
+    }
+
+WITH_CLUSTER_NAMES(health_service, consul_cluster_name)
+WITH_CLUSTER_NAMES(health_checks, consul_cluster_name)
+WITH_CLUSTER_NAMES(catalog_service, consul_cluster_name)
+WITH_CLUSTER_NAMES(agent_health_by_name, consul_cluster_name)
+WITH_CLUSTER_NAMES(check_pass, consul_cluster_id)
+WITH_CLUSTER_NAMES(check_warn, consul_cluster_id)
+WITH_CLUSTER_NAMES(check_fail, consul_cluster_id)
+WITH_CLUSTER_NAMES(check_update, consul_cluster_id)
+WITH_CLUSTER_NAMES(check_deregister, consul_cluster_id)
+WITH_CLUSTER_NAMES(service_deregister, consul_cluster_id)
+WITH_CLUSTER_NAMES(service_maintenance, consul_cluster_id)
+WITH_CLUSTER_NAMES(agent_service, consul_cluster_id)
+WITH_CLUSTER_NAMES(agent_health_by_id, consul_cluster_id)
+
 static const struct web_route routes[] = {
     {"/v1/kv/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_KEY, WEB_ASKS, consul_kv},
-    {"/v1/health/service/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_health_service},
-    {"/v1/health/checks/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_health_checks},
+    {"/v1/health/service/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, health_service},
+    {"/v1/health/checks/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, health_checks},
     {"/v1/health/node/*", WEB_GET, ACCESS_NODE, WEB_LISTS, consul_health_node},
     {"/v1/health/state/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_health_state},
     {"/v1/health/connect/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_empty_list},
     {"/v1/health/ingress/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_empty_list},
-    {"/v1/agent/check/pass/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_check_pass},
-    {"/v1/agent/check/warn/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_check_warn},
-    {"/v1/agent/check/fail/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_check_fail},
-    {"/v1/agent/check/update/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_check_update},
+    {"/v1/agent/check/pass/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, check_pass},
+    {"/v1/agent/check/warn/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, check_warn},
+    {"/v1/agent/check/fail/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, check_fail},
+    {"/v1/agent/check/update/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, check_update},
     {"/v1/agent/check/register", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_check_register},
-    {"/v1/agent/check/deregister/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_check_deregister},
+    {"/v1/agent/check/deregister/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, check_deregister},
     {"/v1/agent/service/register", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, consul_service_register},
-    {"/v1/agent/service/deregister/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS,
-     consul_service_deregister},
-    {"/v1/agent/service/maintenance/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS,
-     consul_service_maintenance},
-    {"/v1/agent/service/*", WEB_GET, ACCESS_SERVICE, WEB_ASKS, consul_agent_service},
+    {"/v1/agent/service/deregister/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, service_deregister},
+    {"/v1/agent/service/maintenance/*", WEB_PUT, ACCESS_SERVICE, WEB_ASKS, service_maintenance},
+    {"/v1/agent/service/*", WEB_GET, ACCESS_SERVICE, WEB_ASKS, agent_service},
     {"/v1/agent/services", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_agent_services},
     {"/v1/agent/checks", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_agent_checks},
     {"/v1/agent/maintenance", WEB_PUT, ACCESS_NODE, WEB_ASKS, consul_node_maintenance},
@@ -41,7 +64,7 @@ static const struct web_route routes[] = {
     {CONSUL_AGENT_CLAIM "*", WEB_GET, ACCESS_NODE, WEB_ASKS, consul_agent_claim},
     {"/v1/agent/version", WEB_GET, ACCESS_AGENT, WEB_READS, consul_agent_version},
     {"/v1/agent/members", WEB_GET, ACCESS_NODE, WEB_LISTS, consul_agent_members},
-    {"/v1/catalog/service/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_catalog_service},
+    {"/v1/catalog/service/*", WEB_GET, ACCESS_SERVICE, WEB_LISTS, catalog_service},
     {"/v1/catalog/services", WEB_GET, ACCESS_SERVICE, WEB_LISTS, consul_catalog_services},
     {"/v1/catalog/nodes", WEB_GET, ACCESS_NODE, WEB_LISTS, consul_catalog_nodes},
     {"/v1/catalog/node/*", WEB_GET, ACCESS_NODE, WEB_LISTS, consul_catalog_node},
@@ -59,9 +82,8 @@ static const struct web_route routes[] = {
     {"/v1/session/info/*", WEB_GET, ACCESS_SESSION, WEB_LISTS, consul_session_info},
     {"/v1/session/node/*", WEB_GET, ACCESS_SESSION, WEB_LISTS, consul_session_node},
     {"/v1/session/list", WEB_GET, ACCESS_SESSION, WEB_LISTS, consul_session_list},
-    {"/v1/agent/health/service/id/*", WEB_GET, ACCESS_SERVICE, WEB_ASKS, consul_agent_health_by_id},
-    {"/v1/agent/health/service/name/*", WEB_GET, ACCESS_SERVICE, WEB_ASKS,
-     consul_agent_health_by_name},
+    {"/v1/agent/health/service/id/*", WEB_GET, ACCESS_SERVICE, WEB_ASKS, agent_health_by_id},
+    {"/v1/agent/health/service/name/*", WEB_GET, ACCESS_SERVICE, WEB_ASKS, agent_health_by_name},
     {"/v1/agent/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, consul_agent_metrics},
     {"/v1/agent/monitor", WEB_GET, ACCESS_AGENT, WEB_READS, consul_agent_monitor},
     {"/v1/agent/host", WEB_GET, ACCESS_OPERATOR, WEB_READS, consul_agent_host},

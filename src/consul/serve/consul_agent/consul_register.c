@@ -2,6 +2,7 @@
 #include "check/check.h"
 #include "consul_agent/consul_agent.h"
 #include "consul_agent/consul_reregister.h"
+#include "consul_common/consul_names.h"
 #include "http/http_query.h"
 #include "level/level.h"
 #include "machine/machine.h"
@@ -249,6 +250,18 @@ static void propose_registration(const struct web_ask *ask,
     buf_done(&body);
 }
 
+static void convert_to_cluster_names(const struct web_ask *ask,
+                                     struct consul_registration *registration)
+{
+    struct registry_instance *instance = &registration->instance;
+    instance->service = consul_cluster_name(ask, instance->service);
+    instance->id = consul_cluster_id(ask, instance->id);
+    for (uint32_t i = 0; i < registration->check_count; i++) {
+        registration->checks[i].id = consul_cluster_id(ask, registration->checks[i].id);
+        registration->checks[i].instance_id = instance->id;
+    }
+}
+
 void consul_service_register(const struct web_ask *ask)
 {
     json_t *root = NULL;
@@ -260,6 +273,7 @@ void consul_service_register(const struct web_ask *ask)
                                                .level = consul_level(ask)};
     enum err err = consul_decode_service(root, &registration, &note);
     if (err == ERR_OK) {
+        convert_to_cluster_names(ask, &registration);
         registration.instance.node = consul_self(ask);
         registration.instance.document = ask->http->body;
         const char *reason = NULL;
@@ -423,7 +437,8 @@ static enum err decode_agent_check(const struct web_ask *ask, const json_t *root
     if (check->name.len == 0) {
         return err_note_set(note, ERR_BAD_INPUT, "Missing check name");
     }
-    check->id = check->id.len == 0 ? check->name : check->id;
+    check->id = consul_cluster_id(ask, check->id.len == 0 ? check->name : check->id);
+    check->instance_id = consul_cluster_id(ask, check->instance_id);
     check->node = consul_self(ask);
     const char *reason = NULL;
     err = registry_check_check(check, consul_level(ask), &reason);

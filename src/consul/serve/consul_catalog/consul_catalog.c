@@ -1,6 +1,7 @@
 /* The Consul door: reads of /v1/catalog. */
 #include "consul_catalog/consul_catalog.h"
 #include "consul_catalog/consul_aggregate.h"
+#include "consul_common/consul_names.h"
 #include "consul_common/consul_rows.h"
 
 void consul_catalog_datacenters(const struct web_ask *ask)
@@ -74,7 +75,7 @@ static void begin_tags_of(struct consul_sums *sums)
     struct service_tags *all = CONTAINER_OF(sums, struct service_tags, sums);
     if (!all->is_there) {
         all->is_there = true;
-        json_out_key_bytes(sums->view->out, sums->name);
+        json_out_key_bytes(sums->view->out, access_name_in_project(sums->view->caller, sums->name));
         json_out_array(sums->view->out);
     }
 }

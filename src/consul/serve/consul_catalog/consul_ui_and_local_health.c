@@ -111,11 +111,13 @@ static enum err respond_local_health(void *context, struct table_txn *txn)
     const struct local_health_request *question = context;
     const struct web_ask *request = question->request;
     struct json_out out;
-    struct local_service_health_writer local = {.view = {.txn = txn,
-                                                         .cfg = consul_cfg(request),
-                                                         .out = &out,
-                                                         .arena = request->http->arena},
-                                                .node = consul_self(request)};
+    struct local_service_health_writer local = {
+        .view = {.txn = txn,
+                 .cfg = consul_cfg(request),
+                 .out = &out,
+                 .arena = request->http->arena,
+                 .caller = web_calling_service(request->http)},
+        .node = consul_self(request)};
     web_json_begin(request, &out);
     enum err err = ERR_OK;
     if (question->by_id) {

@@ -69,6 +69,8 @@ struct consul_view {
     struct arena *arena;
     /* the request, if its caller's permissions may reveal the secrets of checks; otherwise NULL */
     const struct web_ask *request;
+    /* the deployed service whose names the rows use (consul_names.h); may be NULL */
+    const struct access_holder *caller;
 };
 
 /* The standard Consul headers of a response. */

@@ -301,7 +301,7 @@ bool consul_ops_may(const struct consul_ops *ops, struct table_txn *catalog,
 {
     struct permission_check auth = {ops, catalog, op, .need = {ACCESS_NODE, op->node}};
     struct member member;
-    if (!web_asks(ops->ask)) {
+    if (!web_asks(ops->ask) && web_calling_service(ops->ask->http) == NULL) {
         return true;
     }
     enum err err = external_node_any_find(catalog, op->node, &member);

@@ -351,6 +351,7 @@ static enum err render_some(struct consul_read *read, const struct node_snapshot
         .out = out,
         .arena = read->ask.http->arena,
         .request = &read->ask,
+        .caller = web_calling_service(read->ask.http),
     };
     return read->render(read, &view);
 }

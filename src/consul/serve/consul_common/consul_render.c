@@ -4,6 +4,7 @@
 #include "consul_common/consul_check_def.h"
 #include "consul_common/consul_common.h"
 #include "consul_common/consul_mesh.h"
+#include "consul_common/consul_names.h"
 #include "text/text.h"
 
 #include <arpa/inet.h>
@@ -223,14 +224,26 @@ static void write_weights(struct json_out *out, const char *key,
     json_out_object_end(out);
 }
 
-/* What the agent's and the catalog's forms of a service have in common. */
-static void write_service_fields(struct json_out *out, const struct registry_instance *instance)
+static void write_id(struct consul_view *view, const char *field, struct bytes id)
 {
+    uint8_t text[REGISTRY_CHECK_ID_MAX];
+    json_out_field_bytes(view->out, field, consul_id_in_project(view->caller, id, text));
+}
+
+static void write_service_name(struct consul_view *view, const char *field, struct bytes name)
+{
+    json_out_field_bytes(view->out, field, access_name_in_project(view->caller, name));
+}
+
+/* What the agent's and the catalog's forms of a service have in common. */
+static void write_service_fields(struct consul_view *view, const struct registry_instance *instance)
+{
+    struct json_out *out = view->out;
     if (instance->kind.len > 0) {
         json_out_field_bytes(out, "Kind", instance->kind);
     }
-    json_out_field_bytes(out, "ID", instance->id);
-    json_out_field_bytes(out, "Service", instance->service);
+    write_id(view, "ID", instance->id);
+    write_service_name(view, "Service", instance->service);
     write_tags(out, "Tags", instance);
     write_pairs(out, "Meta", instance->meta);
     json_out_field_u64(out, "Port", instance->port);
@@ -243,7 +256,7 @@ static void write_service_fields(struct json_out *out, const struct registry_ins
 void consul_write_agent_service(struct consul_view *view, const struct registry_instance *instance)
 {
     json_out_object(view->out);
-    write_service_fields(view->out, instance);
+    write_service_fields(view, instance);
     consul_write_mesh(view->out, instance, CONSUL_MESH_AGENT);
 }
 
@@ -251,7 +264,7 @@ void consul_write_service(struct consul_view *view, const struct registry_instan
 {
     struct json_out *out = view->out;
     json_out_object(out);
-    write_service_fields(out, instance);
+    write_service_fields(view, instance);
     consul_write_mesh(out, instance, CONSUL_MESH_SERVICE);
     json_out_field_str(out, "PeerName", "");
     write_indices(out, instance->create_index, instance->modify_index);
@@ -265,8 +278,8 @@ void consul_write_catalog_row(struct consul_view *view, const struct member *mem
     json_out_object(out);
     write_node_head(view, member, "NodeMeta");
     json_out_field_bytes(out, "ServiceKind", instance->kind);
-    json_out_field_bytes(out, "ServiceID", instance->id);
-    json_out_field_bytes(out, "ServiceName", instance->service);
+    write_id(view, "ServiceID", instance->id);
+    write_service_name(view, "ServiceName", instance->service);
     write_tags(out, "ServiceTags", instance);
     json_out_field_bytes(out, "ServiceAddress", instance_address_for_callers(instance));
     write_tagged(out, "ServiceTaggedAddresses", instance);
@@ -427,13 +440,13 @@ void consul_write_check_on(struct consul_view *view, const struct registry_check
         registry_is_maintenance(check->id) || bytes_eq(check->id, REGISTRY_NODE_MAINTENANCE);
     json_out_object(out);
     json_out_field_bytes(out, "Node", node_name);
-    json_out_field_bytes(out, "CheckID", check->id);
+    write_id(view, "CheckID", check->id);
     json_out_field_bytes(out, "Name", check->name);
     json_out_field_str(out, "Status", registry_status_name(check->status));
     json_out_field_bytes(out, "Notes", check->notes);
     json_out_field_bytes(out, "Output", check->output);
-    json_out_field_bytes(out, "ServiceID", check->instance_id);
-    json_out_field_bytes(out, "ServiceName", check->service);
+    write_id(view, "ServiceID", check->instance_id);
+    write_service_name(view, "ServiceName", check->service);
     write_tags(out, "ServiceTags", instance);
     json_out_field_str(
         out, "Type", is_maintenance ? "maintenance" : registry_check_type_name(type_shown(check)));

@@ -409,6 +409,12 @@ bool consul_refuse_id(const struct web_ask *request, uint32_t node, struct bytes
     return web_refuse_access(request, read.resource, need, read.name);
 }
 
+/* True if ACLs or isolation may keep the caller from another service's instances. */
+static bool checks_owners(const struct web_ask *request)
+{
+    return web_asks(request) || web_calling_service(request->http) != NULL;
+}
+
 /* A new instance replaces the instance with the same ID on its node, so the caller needs permission
  * for both services. */
 bool consul_refuse_registration(const struct web_ask *request,
@@ -420,7 +426,7 @@ bool consul_refuse_registration(const struct web_ask *request,
         .node = instance->node,
         .id = instance->id};
     struct node_call call = make_catalog_read_options(request);
-    if (!web_asks(request)) {
+    if (!checks_owners(request)) {
         /* This only records a missing permission. */
         return web_refuse_access(request, ACCESS_SERVICE, ACCESS_WRITE, instance->service);
     }
@@ -458,7 +464,7 @@ bool consul_refuse_checks(const struct web_ask *request, uint32_t node, struct b
                           const struct registry_check *checks, uint32_t count)
 {
     struct node_call call = make_catalog_read_options(request);
-    for (uint32_t i = 0; i < count && web_asks(request); i++) {
+    for (uint32_t i = 0; i < count && checks_owners(request); i++) {
         uint8_t text[REGISTRY_CHECK_ID_MAX];
         struct registration_acl_owner_lookup read = {
             .reading = {.done = find_owner_of_replaced_check},
@@ -499,7 +505,7 @@ bool consul_shows_check(const struct consul_read *read, struct table_txn *txn,
                         const struct registry_check *check)
 {
     struct member member;
-    if (!web_asks(&read->ask)) {
+    if (!checks_owners(&read->ask)) {
         return true;
     }
     if (check->instance_id.len > 0) {

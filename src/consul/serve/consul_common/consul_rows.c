@@ -3,6 +3,7 @@
  * Source: Consul's HTTP API, "Filtering" and "Agent Caching". */
 #include "consul_common/consul_rows.h"
 
+#include "consul_common/consul_names.h"
 #include "coordinate_controller/coordinate_controller.h"
 #include "regex/regex.h"
 
@@ -146,7 +147,8 @@ struct consul_row consul_row_begin(struct consul_view *view, const struct bytes 
 {
     struct consul_row row = {.before = *view->out, .from = view->out->to->len};
     if (key != NULL) {
-        json_out_key_bytes(view->out, *key);
+        uint8_t text[REGISTRY_CHECK_ID_MAX];
+        json_out_key_bytes(view->out, consul_id_in_project(view->caller, *key, text));
     }
     row.value_from = view->out->to->len;
     return row;

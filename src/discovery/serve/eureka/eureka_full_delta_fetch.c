@@ -410,9 +410,12 @@ static enum err add_page_to_response(struct eureka_registry_fetch_server *lists,
     if (choice->form == EUREKA_JSON && reader->has_apps) {
         write_u8(&reader->body->text, ',');
     }
+    /* The caller is looked up for each page, because it is valid for one loop iteration only. */
+    const struct access_holder *who = web_calling_service(reader->request.http);
+    reader->choice.renames_for = access_translates_names(who) ? who : NULL;
     if (!reader->app_is_open) {
-        eureka_render_app_begin(&reader->body->text, choice->form, page->app->key,
-                                &page->app->counts);
+        eureka_render_app_begin(&reader->body->text, choice->form,
+                                access_name_in_project(who, page->app->key), &page->app->counts);
     }
     reader->has_apps = reader->app_is_open = true;
     TRY(eureka_page_get_or_render(&lists->view, page, choice, &piece));

@@ -74,9 +74,15 @@ enum err eureka_set_instance_body(const struct web_ask *request,
 {
     enum eureka_format form = eureka_negotiate_format(request->http);
     struct writer w = writer_of(request->http->out);
+    struct eureka_instance shown = *instance;
+    struct buf names;
+    buf_init(&names, EUREKA_DERIVED_MAX);
     buf_clear(w.to);
+    w.err =
+        eureka_rename(&shown, web_calling_service(request->http), access_name_in_project, &names);
     write_raw(&w, form == EUREKA_JSON ? BYTES_LITERAL("{\"instance\":") : BYTES_LITERAL(""));
-    eureka_render_instance(&w, form, instance);
+    eureka_render_instance(&w, form, &shown);
+    buf_done(&names);
     write_raw(&w, form == EUREKA_JSON ? BYTES_LITERAL("}") : BYTES_LITERAL(""));
     if (w.err == ERR_OK) {
         answer->type = EUREKA_TYPES[form];

@@ -20,6 +20,7 @@
 #ifndef EUREKA_EUREKA_INSTANCE_H
 #define EUREKA_EUREKA_INSTANCE_H
 
+#include "access/access_isolation.h"
 #include "registry/registry.h"
 #include "json/json_out.h"
 
@@ -197,6 +198,17 @@ bool eureka_is_allowed_metadata_key(struct bytes key);
  * the name is empty or too long. */
 bool eureka_app_to_service_key(struct bytes app, uint8_t dest[REGISTRY_NAME_MAX],
                                struct bytes *ret_key);
+
+/* ---- eureka_names.c -------------------------------------------------------------------------- */
+
+/* access_cluster_name or access_name_in_project. */
+typedef struct bytes eureka_rename_fn(const struct access_holder *who, struct bytes name);
+
+/* Converts the instance's app name and virtual addresses for the caller `who`, which may be NULL.
+ * The instance then also borrows from `who` and `texts`. Returns ERR_FULL if `texts` is full. */
+ERR_CHECKED enum err eureka_rename(struct eureka_instance *instance,
+                                   const struct access_holder *who, eureka_rename_fn *rename,
+                                   struct buf *texts);
 
 /* ---- eureka_parse.c -------------------------------------------------------------------------- */
 

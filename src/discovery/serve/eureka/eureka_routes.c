@@ -20,7 +20,7 @@ enum {
  * memory. */
 struct path_params {
     struct bytes app; /* the app name as the client spelled it */
-    struct bytes key;
+    struct bytes key; /* the cluster-wide name in lower case */
     struct bytes name;
 };
 
@@ -149,8 +149,14 @@ static void post_instance(const struct web_ask *request, const struct path_param
     if (!eureka_decompressed_request_body(request, &body)) {
         return;
     }
+    struct buf vips;
+    buf_init(&vips, EUREKA_DERIVED_MAX);
     eureka_scratch_init(&scratch);
     enum err err = eureka_parse_registration(body, names->app, &scratch, &instance, &note);
+    if (err == ERR_OK) {
+        err = eureka_rename(&instance, web_calling_service(request->http), access_cluster_name,
+                            &vips);
+    }
     if (err == ERR_OK) {
         struct bytes id = instance.texts[EUREKA_ID];
         change.id = bytes_of(arena_dup(request->http->arena, id), id.len);
@@ -166,6 +172,7 @@ static void post_instance(const struct web_ask *request, const struct path_param
         start_change_and_respond(request, &change);
     }
     eureka_scratch_done(&scratch);
+    buf_done(&vips);
 }
 
 static void delete_instance(const struct web_ask *request, const struct path_params *names)
@@ -354,12 +361,19 @@ static void serve_route(const struct web_ask *request, const struct eureka_route
     if (err == ERR_OK) {
         err = http_percent_decode(names->name, HTTP_PLUS_IS_PLUS, arena, &names->name);
     }
+    const struct access_holder *who = web_calling_service(request->http);
+    if (err == ERR_OK && (row->read_kind == EUREKA_VIPS || row->read_kind == EUREKA_SECURE_VIPS)) {
+        const struct bytes vip = access_cluster_name(who, names->name);
+        names->name = bytes_of(arena_dup(arena, vip), vip.len);
+        err = names->name.data != NULL ? ERR_OK : ERR_FULL;
+    }
+    const struct bytes app = access_cluster_name(who, names->app);
     const char *too_long =
-        registry_name_length_fault(names->app.len, node_level(request->frontend->web->node));
+        registry_name_length_fault(app.len, node_level(request->frontend->web->node));
     if (err != ERR_OK || key == NULL) {
         eureka_respond_error(request, err != ERR_OK ? err : ERR_FULL, NULL);
     } else if (too_long != NULL ||
-               (names->app.len > 0 && !eureka_app_to_service_key(names->app, key, &names->key))) {
+               (app.len > 0 && !eureka_app_to_service_key(app, key, &names->key))) {
         eureka_respond_error(request, ERR_BAD_INPUT, "%s", too_long);
     } else if (row->handle == NULL) {
         eureka_handle_read(request, row->read_kind, names->key, names->name);

@@ -119,14 +119,20 @@ static enum err render_page(struct eureka_registry_cache *view,
                             struct eureka_rendered_fragment **ret_piece)
 {
     struct writer w = writer_of(&view->plain);
+    struct buf names;
+    buf_init(&names, EUREKA_DERIVED_MAX);
     for (uint64_t left = eureka_page_select_entries(page, choice); left != 0; left &= left - 1) {
         struct eureka_instance instance;
         eureka_entry_decode(page->entries[__builtin_ctzll(left)], &instance);
+        if (w.err == ERR_OK) {
+            w.err = eureka_rename(&instance, choice->renames_for, access_name_in_project, &names);
+        }
         if (choice->form == EUREKA_JSON && view->plain.len > 0) {
             write_u8(&w, ',');
         }
         eureka_render_instance(&w, choice->form, &instance);
     }
+    buf_done(&names);
     enum err err = w.err;
     if (err == ERR_OK && choice->deflated) {
         err = deflate_rendered_text(view);
@@ -158,8 +164,9 @@ enum err eureka_page_get_or_render(struct eureka_registry_cache *view,
     if (part == EUREKA_CHANGED && page->in_part[part] == page->in_part[EUREKA_ALL]) {
         part = EUREKA_ALL; /* every entry has changed, so both pieces would be identical */
     }
-    if (choice->vip.len > 0 && (uint32_t)__builtin_popcountll(eureka_page_select_entries(
-                                   page, choice)) < page->in_part[part]) {
+    if (choice->renames_for != NULL ||
+        (choice->vip.len > 0 && (uint32_t)__builtin_popcountll(eureka_page_select_entries(
+                                    page, choice)) < page->in_part[part])) {
         enum err err = render_page(view, page, choice, ret_piece);
         view->orphan_bytes += err == ERR_OK ? (*ret_piece)->len : 0;
         return err;

@@ -174,6 +174,8 @@ struct eureka_render_options {
     bool deflated;
     struct bytes vip; /* if not empty, selects only entries with this virtual address */
     bool secure;      /* if true, `vip` is matched against the secure virtual addresses */
+    /* if not NULL, an isolated service that gets its project's names; such pieces are not cached */
+    const struct access_holder *renames_for;
 };
 
 /* Returns a bit mask of the page's entries that `choice` selects. */

@@ -9,6 +9,7 @@ serve_sources += files(
   'eureka_full_delta_fetch.c',
   'eureka_peer_replication.c',
   'eureka_merged.c',
+  'eureka_names.c',
   'eureka_parse.c',
   'eureka_render.c',
   'eureka_routes.c',
