@@ -6,6 +6,7 @@ modules = [
   'proto/otlp',
   'proto/span',
   'core/segment_placement',
+  'lib/attribution',
   'lib/deletion',
   'lib/histogram_math',
   'lib/logql_pipeline',

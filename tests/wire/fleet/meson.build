@@ -28,6 +28,7 @@ rows = {
   'wire_orphans': {'tags': ['released'], 'timeout': 1200},
   'wire_processes_upgrade': {'tags': ['released'], 'timeout': 600},
   'wire_project': {},
+  'wire_project_telemetry': {},
   'wire_rebalance': {},
   'wire_resources': {'timeout': 600, 'tags': ['unsanitized']},
   'wire_rollouts': {},

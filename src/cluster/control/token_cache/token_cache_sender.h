@@ -2,17 +2,21 @@
  *
  * A key has the form SERVICE.CODE. CODE is derived from the service's name and the node's key file
  * (TOKEN_CACHE_KEY_FILE), so a key is valid only on that node, and stays valid across restarts of
- * the server, which instances outlive. A key grants ACCESS_LOGS_INTAKE and nothing else. */
+ * the server, which instances outlive. A key grants ACCESS_LOGS_INTAKE and nothing else.
+ *
+ * For an isolated service, SERVICE is its name, TOKEN_CACHE_SENDER_PROJECT and its project. Its key
+ * therefore never stands for a service of another project that gets the name later. */
 #ifndef TOKEN_CACHE_TOKEN_CACHE_SENDER_H
 #define TOKEN_CACHE_TOKEN_CACHE_SENDER_H
 
 #include "node/node.h"
 
 /* the header or query parameter that carries a sender key; in lower case, as gRPC requires */
-#define TOKEN_CACHE_SENDER "x-flotilla-sender"
+#define TOKEN_CACHE_SENDER         "x-flotilla-sender"
+#define TOKEN_CACHE_SENDER_PROJECT '~'
 
 enum {
-    TOKEN_CACHE_SENDER_MAX = 128
+    TOKEN_CACHE_SENDER_MAX = 192
 };
 
 /* Writes the sender key of a service, and creates the node's key file if necessary. Returns the

@@ -8,6 +8,7 @@
 #include "map/map.h"
 #include "mem/mem.h"
 #include "token_cache/token_cache_dependencies.h"
+#include "token_cache/token_cache_members.h"
 #include "token_cache/token_cache_priv.h"
 
 #include <pthread.h>
@@ -83,6 +84,43 @@ void service_directory_write_members(struct writer *w, struct access_members mem
     }
 }
 
+static void read_member(struct reader *r, struct access_member *ret_member)
+{
+    ret_member->name = read_blob(r, SIZE_MAX);
+    ret_member->short_name = read_blob(r, SIZE_MAX);
+    ret_member->project = read_blob(r, SIZE_MAX);
+    ret_member->offered_to = read_blob(r, SIZE_MAX);
+    ret_member->is_isolated = read_u8(r) != 0;
+}
+
+struct access_member *token_cache_copy_members(struct arena *arena, size_t *ret_count)
+{
+    (void)pthread_mutex_lock(&published.lock);
+    struct reader r = reader_of(buf_bytes(&published.directory));
+    const size_t count = reader_left(&r) > 0 ? read_varint(&r) : 0;
+    struct bytes fields = bytes_of(r.at, reader_left(&r));
+    struct access_member *members = arena_alloc(arena, (count + 1) * sizeof(*members));
+    check_allocated(members != NULL);
+    for (size_t i = 0; i < count; i++) {
+        read_member(&r, &members[i]);
+    }
+    fields.len -= reader_left(&r);
+    fields.data = count > 0 ? arena_dup(arena, fields) : NULL;
+    (void)pthread_mutex_unlock(&published.lock);
+    check_allocated(count == 0 || fields.data != NULL);
+    r = reader_of(fields);
+    for (size_t i = 0; i < count; i++) {
+        read_member(&r, &members[i]);
+    }
+    *ret_count = count;
+    return members;
+}
+
+bool token_cache_has_members(void)
+{
+    return atomic_load(&published.version) > 0;
+}
+
 /* Returns the rest of the directory, which has the entries. */
 static struct bytes read_members(struct service_cache *cache)
 {
@@ -90,11 +128,7 @@ static struct bytes read_members(struct service_cache *cache)
     cache->member_count = read_varint(&r);
     cache->members = mem_alloc_array(cache->member_count + 1, sizeof(*cache->members));
     for (size_t i = 0; i < cache->member_count; i++) {
-        cache->members[i].name = read_blob(&r, SIZE_MAX);
-        cache->members[i].short_name = read_blob(&r, SIZE_MAX);
-        cache->members[i].project = read_blob(&r, SIZE_MAX);
-        cache->members[i].offered_to = read_blob(&r, SIZE_MAX);
-        cache->members[i].is_isolated = read_u8(&r) != 0;
+        read_member(&r, &cache->members[i]);
         cache->has_isolated = cache->has_isolated || cache->members[i].is_isolated;
     }
     return read_raw(&r, reader_left(&r));

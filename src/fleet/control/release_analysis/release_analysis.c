@@ -5,6 +5,8 @@
 #include "process/process.h"
 #include "release_analysis/release_analysis_priv.h"
 
+#include <stdio.h>
+
 static bool service_has_name(const struct map_node *node, const void *key)
 {
     return bytes_eq(CONTAINER_OF_CONST(node, struct service_analysis_state, node)->name,
@@ -46,6 +48,11 @@ void release_analysis_get_advice(struct release_analysis *analysis,
                                  subject->name.len);
         map_insert(&analysis->services, &service->node, hash_bytes(analysis->seed, service->name));
     }
+    const struct manifest *newest = subject->candidate != NULL && subject->candidate->isolated
+                                        ? subject->candidate
+                                        : subject->leading;
+    (void)snprintf(service->isolated_project, sizeof(service->isolated_project), "%.*s",
+                   BYTES_PRINT(newest->isolated ? newest->project : BYTES_LITERAL("")));
     *ret_advice = (struct rollout_analysis_result){0};
     autoscale_get_advice(service, subject, ret_advice);
     canary_analysis_get_verdict(service, subject, ret_advice);

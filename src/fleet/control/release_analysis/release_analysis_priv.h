@@ -37,7 +37,8 @@ struct release_analysis_periodic_query {
     struct service_analysis_state *service;
     struct list queue_link;
     struct buf text;
-    struct bytes search_text; /* the query string passed to the search; points into `text` */
+    struct buf confined;      /* `text` for an isolated service's own query; otherwise empty */
+    struct bytes search_text; /* the query string passed to the search; one of these two */
     bool runs;
     bool is_complete;        /* true if the last search had a result that was not partial */
     struct err_note problem; /* why a search last had no complete result; may be empty */
@@ -168,8 +169,9 @@ struct service_analysis_state {
     struct release_analysis *analysis;
     struct bytes name;
     uint8_t name_data[MANIFEST_NAME_MAX];
-    struct autoscale_state *autoscale; /* NULL if the service is not autoscaled */
-    struct canary_analysis *canary;    /* NULL if the service has no candidate release */
+    char isolated_project[MANIFEST_NAME_MAX + 1]; /* "" if the service is not isolated */
+    struct autoscale_state *autoscale;            /* NULL if the service is not autoscaled */
+    struct canary_analysis *canary;               /* NULL if the service has no candidate release */
     /* The stable release's response counts in the current and the previous period (two elements);
      * NULL if it has had no responses. */
     struct response_counts *recent;

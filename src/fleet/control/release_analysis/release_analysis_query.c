@@ -1,8 +1,10 @@
 /* Runs the periodic log and metric queries for autoscaling and canary analysis, and limits how many
  * run at once. */
 #include "alert_rules/rule.h"
+#include "attribution/attribution.h"
 #include "log/log.h"
 #include "release_analysis/release_analysis_priv.h"
+#include "token_cache/token_cache_members.h"
 
 /* minimum pause between two runs of a query; the one-second tick rounds it up to 2 s */
 #define QUERY_PAUSE CLK_MS(1500)
@@ -23,6 +25,7 @@ void release_analysis_query_init(struct release_analysis_periodic_query *query,
     *query = (struct release_analysis_periodic_query){.service = service, .done = done};
     list_init(&query->queue_link);
     buf_init(&query->text, QUERY_TEXT_MAX);
+    buf_init(&query->confined, QL_TEXT_MAX);
 }
 
 void release_analysis_query_destroy(struct release_analysis_periodic_query *query)
@@ -31,6 +34,7 @@ void release_analysis_query_destroy(struct release_analysis_periodic_query *quer
     list_remove(&query->queue_link);
     search_cancel(&query->search);
     buf_done(&query->text);
+    buf_done(&query->confined);
 }
 
 bool release_analysis_query_is_due(const struct release_analysis_periodic_query *query)
@@ -90,13 +94,41 @@ void release_analysis_start_queued(struct release_analysis *analysis)
 void release_analysis_query_enqueue(struct release_analysis_periodic_query *query,
                                     struct search search)
 {
-    query->search_text = buf_bytes(&query->text);
+    query->search_text = buf_bytes(query->confined.len > 0 ? &query->confined : &query->text);
     query->search = search;
     query->search.texts = &query->search_text;
     query->search.text_count = 1;
     query->search.time = QUERY_TIME;
     query->search.done = on_search_done;
     list_push_back(&query->service->analysis->queries, &query->queue_link);
+}
+
+/* The query of an isolated service reads only its project's data. */
+static enum err confine_query(struct release_analysis_periodic_query *query,
+                              enum ql_dialect dialect, struct err_note *note)
+{
+    const char *project = query->service->isolated_project;
+    buf_clear(&query->confined);
+    if (project[0] == '\0') {
+        return ERR_OK;
+    }
+    struct arena arena;
+    size_t count = 0;
+    arena_init(&arena, 4096, SIZE_MAX);
+    struct access_member *members = token_cache_copy_members(&arena, &count);
+    struct attribution_scope scope = {.members.at = members, .has_short_names = true};
+    for (size_t i = 0; i < count; i++) {
+        if (bytes_eq_str(members[i].project, project)) {
+            members[scope.members.count++] = members[i];
+        }
+    }
+    const enum err err =
+        scope.members.count > 0
+            ? attribution_confine_query(&scope, buf_bytes(&query->text), dialect, false,
+                                        &query->confined, note)
+            : err_note_set(note, ERR_FULL, "the project's services are not known yet");
+    arena_done(&arena);
+    return err;
 }
 
 void release_analysis_run_metric_if_due(struct release_analysis_periodic_query *query)
@@ -107,10 +139,12 @@ void release_analysis_run_metric_if_due(struct release_analysis_periodic_query *
     const int64_t now = (int64_t)CLK_MS(loop_wall_ms(analyzed_service_loop(query->service)));
     struct search search = {.kind = SEARCH_QUERY, .grid = {now, now, 0}, .limit = 1};
     struct err_note note = {{0}};
-    if (rule_detect_dialect(buf_bytes(&query->text), &search.dialect, &note) == ERR_OK) {
+    enum err err = rule_detect_dialect(buf_bytes(&query->text), &search.dialect, &note);
+    err = err == ERR_OK ? confine_query(query, search.dialect, &note) : ERR_BAD_INPUT;
+    if (err == ERR_OK) {
         release_analysis_query_enqueue(query, search);
     } else {
         query->began = loop_now(analyzed_service_loop(query->service));
-        finish_query(query, ERR_BAD_INPUT, NULL, note.text);
+        finish_query(query, err, NULL, note.text);
     }
 }

@@ -5,6 +5,7 @@
  * rows are therefore used only after the first consistent read. If no quorum responds, the local
  * rows are used as they are. */
 #include "supervisor/supervisor_priv.h"
+#include "supervisor/supervisor_telemetry.h"
 #include "supervisor/supervisor_volume.h"
 
 /* wait for a quorum this long (several elections) before using the local rows */
@@ -81,6 +82,9 @@ static void load_instance_manifest(struct supervised_instance *it, struct table_
     struct supervisor *s = it->supervisor;
     const char *why = "this node cannot read the instance's release";
     struct fleet_row row;
+    if (it->shim != NULL) {
+        supervised_mask_secrets_in_telemetry(it, txn);
+    }
     arena_reset(&it->arena);
     enum err err =
         fleet_get_row(txn, FLEET_RELEASE, bytes_of_str(it->key.name), it->memo.release, &row);

@@ -1,5 +1,6 @@
 /* Maintains the supervisor's set of instances, and executes the steps that the state machine in
  * lifecycle.h decides. */
+#include "ingest/ingest_service.h"
 #include "mem/mem.h"
 #include "supervisor/supervisor_priv.h"
 #include "supervisor/supervisor_static_site.h"
@@ -81,6 +82,7 @@ void supervised_free(struct supervised_instance *it)
     list_remove(&it->registered);
     list_remove(&it->unreported);
     map_remove(&s->instances, &it->by_key);
+    ingest_remove_secrets(it->masked_secrets);
     arena_done(&it->arena);
     mem_free(it->text);
     mem_free(it);

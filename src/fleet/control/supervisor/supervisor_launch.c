@@ -599,6 +599,7 @@ static enum err build_instance_env_variables(void *context, struct table_txn *tx
     TRY(add_manifest_variables(launch, txn, &pins, false));
     TRY(add_manifest_variables(launch, txn, &pins, true));
     TRY(add_role_variables(launch, txn));
+    supervised_mask_secrets_in_telemetry(launch->it, txn);
     if (!it->manifest.container.port_variables) {
         add_image_variables(launch);
     }

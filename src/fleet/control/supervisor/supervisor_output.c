@@ -5,8 +5,10 @@
  * rereads lines which its predecessor has already stored builds identical batches, and the log
  * store deduplicates them. For the same reason, the labels are those from the shim's start, even if
  * a rollback renumbers the instance. */
+#include "attribution/attribution.h"
 #include "clk/clk_now.h"
 #include "ingest/ingest.h"
+#include "lines/owner.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "stack_trace/stack_trace.h"
@@ -48,6 +50,7 @@ struct instance_log_forwarder {
     uint32_t role;
     uint32_t run;
     uint32_t task;
+    char isolated_project[MANIFEST_NAME_MAX + 1];
     struct loop_timer timer;
     struct list batches; /* batches that are being stored, in spool order */
     uint32_t batch_count;
@@ -196,14 +199,15 @@ static bool add_stream_lines_to_batch(struct instance_log_batch *batch,
         output->role == FLEET_TASK ? 3 : 1};
     const bool is_test = output->role == FLEET_GATE || output->role == FLEET_SMOKE;
     struct label labels[] = {
-        {LABEL_SERVICE, service},
+        {LABEL_SERVICE, attribution_unreserved_name(service)},
+        {LABEL_PROJECT, bytes_of_str(output->isolated_project)},
         {BYTES_LITERAL("node"),
          bytes_of_str(node_config(output->supervisor->controller.node)->name)},
         {BYTES_LITERAL("release"), text_u64(output->release, numbers[2])},
         {BYTES_LITERAL("stream"), bytes_of_str(stream == SHIM_STDOUT ? "stdout" : "stderr")},
         {BYTES_LITERAL("test"),
          bytes_of_str(is_test ? fleet_role_name(output->role, output->task) : "")}};
-    batch_begin_stream(&batch->push.writer, labels, COUNT_OF(labels));
+    batch_begin_stream_unsanitized(&batch->push.writer, labels, COUNT_OF(labels));
     return shim_read_output(output->shim, output->sent, write_batch_line, &writing) >= batch->end;
 }
 
@@ -361,6 +365,7 @@ struct instance_log_forwarder *supervised_output_new(struct supervisor *s, struc
                                               .role = memo->role,
                                               .run = memo->run,
                                               .task = memo->task};
+    memcpy(output->isolated_project, memo->isolated_project, sizeof(output->isolated_project));
     list_init(&output->batches);
     list_push_back(&s->outputs, &output->link);
     shim_set_user_data(shim, output);

@@ -91,6 +91,7 @@ struct instance_saved_state {
     /* True if the instance has its own stable ports for `needs`. Before feature level 5, all
      * callers shared one port, and $NAME_URL led to the gateway's listener. */
     bool has_own_call_ports;
+    char isolated_project[MANIFEST_NAME_MAX + 1]; /* "" if the release is not isolated */
 };
 
 /* The identifying fields of an instance's current or desired entry in the service registry. */
@@ -149,6 +150,7 @@ struct supervised_instance {
     struct arena arena; /* memory for `manifest` and `artifact` */
     struct manifest manifest;
     struct bytes artifact;
+    struct ingest_secrets *masked_secrets; /* may be NULL */
 
     /* Resources for starting the instance: */
     struct artifact_sync_unpacked_dir_request files_request;

@@ -7,13 +7,15 @@
  * Memo format: version u8 = 1 | the fields of struct instance_saved_state as varints, with the
  * first 8 ports, the host as a blob, has_own_user, may_be_worker and mapped_count as varints, for
  * each mapped port {number u16 | outer u16 | is_udp u8}, the number of further ports and those
- * ports as varints, and the stop order as a blob. More fields may follow. */
+ * ports as varints, the stop order as a blob, has_own_call_ports u8, and isolated_project as a
+ * blob. More fields may follow. */
 #include "load_report/load_report_usage.h"
 #include "log/log.h"
 #include "mem/mem.h"
 #include "netplan/netplan.h"
 #include "shim/shim_origin.h"
 #include "supervisor/supervisor_priv.h"
+#include "supervisor/supervisor_telemetry.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -55,9 +57,11 @@ static void encode_instance_saved_state(const struct instance_saved_state *memo,
     for (size_t i = MEMO_FIRST_PORTS; i < MANIFEST_PORTS_MAX; i++) {
         write_varint(&w, memo->ports[i]);
     }
-    const bool fits = to->len + stop_order.len + sizeof(uint16_t) + sizeof(uint8_t) <= to->max;
+    const size_t after = sizeof(uint8_t) + sizeof(memo->isolated_project);
+    const bool fits = to->len + stop_order.len + sizeof(uint16_t) + after <= to->max;
     write_blob(&w, fits ? stop_order : bytes_of(NULL, 0));
     write_u8(&w, memo->has_own_call_ports);
+    write_blob(&w, bytes_of_str(memo->isolated_project));
     CHECK(w.err == ERR_OK);
 }
 
@@ -100,6 +104,9 @@ static struct instance_saved_state decode_instance_saved_state(struct bytes kept
     }
     *ret_stop_order = reader_left(&r) > 0 ? read_blob(&r, SHIM_METADATA_MAX) : bytes_of(NULL, 0);
     memo.has_own_call_ports = reader_left(&r) > 0 && read_u8(&r) != 0;
+    if (reader_left(&r) > 0) {
+        bytes_copy((uint8_t *)memo.isolated_project, read_blob(&r, MANIFEST_NAME_MAX));
+    }
     return version == MEMO_VERSION && reader_ok(&r) ? memo : (struct instance_saved_state){0};
 }
 
@@ -151,6 +158,10 @@ static enum err publish_identities(void *context, struct table_txn *txn)
         struct supervised_instance *it = CONTAINER_OF(node, struct supervised_instance, by_key);
         if (it->shim == NULL || it->lifecycle.process >= LIFECYCLE_ENDED) {
             continue;
+        }
+        /* Pushes wait for the first directory, and an adopted instance gets its manifest later. */
+        if (it->masked_secrets == NULL) {
+            supervised_mask_secrets_in_telemetry(it, txn);
         }
         if (it->lifecycle.manifest != NULL && it->identity.has_token) {
             update_origin(it);
@@ -218,6 +229,8 @@ enum err supervised_start_shim(struct supervised_instance *it, const struct shim
     if (it->ports[0].number != 0 && !net_addr_is_any(&s->host)) {
         (void)net_ip_format(&s->host, it->memo.host);
     }
+    (void)snprintf(it->memo.isolated_project, sizeof(it->memo.isolated_project), "%.*s",
+                   BYTES_PRINT(it->manifest.isolated ? it->manifest.project : BYTES_LITERAL("")));
     encode_instance_saved_state(
         &it->memo, stop_order_encode(&it->manifest, spec->volume_count > 0, order), &memo);
     (void)snprintf(name, sizeof(name), "%.*s.%x", BYTES_PRINT(it->id),

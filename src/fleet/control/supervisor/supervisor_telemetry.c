@@ -1,8 +1,12 @@
 /* Chooses the telemetry settings of an instance. See supervisor_telemetry.h. */
 #include "supervisor/supervisor_telemetry.h"
 
+#include "ingest/ingest_service.h"
 #include "level/level_upgrade.h"
+#include "secret_manager/secret_manager.h"
+#include "secret_store/secret_store.h"
 #include "service_file/span_destination.h"
+#include "shim/secret_redaction.h"
 #include "supervisor/supervisor_network.h"
 #include "text/text.h"
 #include "token_cache/token_cache_sender.h"
@@ -133,10 +137,13 @@ static void add_exporter_variables(const struct supervised_instance *it, bool wi
     char text[NET_ADDR_TEXT_MAX];
     const char *addr = net_addr_format(&seen, text);
     char key[TOKEN_CACHE_SENDER_MAX];
+    char owner[TOKEN_CACHE_SENDER_MAX];
+    (void)snprintf(owner, sizeof(owner), "%s%c%.*s", it->key.name,
+                   it->manifest.isolated ? TOKEN_CACHE_SENDER_PROJECT : '\0',
+                   BYTES_PRINT(it->manifest.project));
     /* The key is given even without ACLs, because they may be enabled while the instance runs. An
      * unreadable key file must not keep the instance from starting. */
-    if (token_cache_service_telemetry_key(s->controller.node, bytes_of_str(it->key.name), key) !=
-        ERR_OK) {
+    if (token_cache_service_telemetry_key(s->controller.node, bytes_of_str(owner), key) != ERR_OK) {
         key[0] = '\0';
     }
     add_otel_exporter_variables(addr, key, to);
@@ -198,6 +205,80 @@ void supervised_telemetry_variables(const struct supervised_instance *it,
     if (!settings.has_otlp_endpoint) {
         add_exporter_variables(it, with_spring && !settings.has_span_destination, ret_variables);
     }
+}
+
+static void *create_redactor(const struct bytes *values, size_t count)
+{
+    struct secret_redactor *redactor = mem_alloc(sizeof(*redactor));
+    struct shim_env_variable *variables = mem_alloc_array(count, sizeof(*variables));
+    for (size_t i = 0; i < count; i++) {
+        variables[i] = (struct shim_env_variable){.value = values[i], .form = SHIM_MASK};
+    }
+    redactor_init(redactor, variables, count);
+    mem_free(variables);
+    return redactor;
+}
+
+static bool *find_secrets(const void *redactor, struct bytes text)
+{
+    return redactor_find_secrets(redactor, text);
+}
+
+static void destroy_redactor(void *redactor)
+{
+    redactor_done(redactor);
+    mem_free(redactor);
+}
+
+/* Appends the value of each secret that `pins` names. An instance cannot have started with a secret
+ * that this node cannot decrypt. */
+static void write_pinned_secrets(const struct supervised_instance *it, struct table_txn *txn,
+                                 struct bytes pins, struct writer *to)
+{
+    struct reader from = reader_of(pins);
+    struct buf text = {.max = SIZE_MAX};
+    struct buf value = {.max = SECRET_STORE_VALUE_MAX};
+    struct err_note note;
+    for (struct secret_reference pin; secret_store_read_reference(&from, &pin);) {
+        buf_clear(&text);
+        CHECK_OK(buf_printf(&text, "secret:%.*s#%u", BYTES_PRINT(pin.path), pin.version));
+        if (secret_manager_decrypt(it->supervisor->deps.secrets, txn, NULL, buf_bytes(&text),
+                                   &value, &note) == ERR_OK &&
+            value.len > 0) {
+            write_blob(to, buf_bytes(&value));
+            explicit_bzero(value.data, value.len);
+        }
+        buf_clear(&value);
+    }
+    buf_done(&text);
+    buf_done(&value);
+}
+
+void supervised_mask_secrets_in_telemetry(struct supervised_instance *it, struct table_txn *txn)
+{
+    static const struct ingest_secret_finder FINDER = {create_redactor, find_secrets,
+                                                       destroy_redactor};
+    const struct bytes name = bytes_of_str(it->key.name);
+    struct fleet_row row;
+    struct buf values = {.max = SIZE_MAX};
+    struct writer to = writer_of(&values);
+    if (fleet_get_row(txn, FLEET_RELEASE, name, it->memo.release, &row) == ERR_OK) {
+        write_pinned_secrets(it, txn, row.release.secrets, &to);
+    }
+    struct service_identity identity = {0};
+    char token[ACCESS_ID_TEXT];
+    if (service_identity_derive(&identity, it->supervisor->controller.node, it->id, it->memo.born,
+                                token)) {
+        write_blob(&to, bytes_of_str(token));
+        explicit_bzero(token, sizeof(token));
+    }
+    struct ingest_secrets *previous = it->masked_secrets;
+    it->masked_secrets = ingest_add_secrets(name, buf_bytes(&values), &FINDER);
+    ingest_remove_secrets(previous);
+    if (values.len > 0) {
+        explicit_bzero(values.data, values.len);
+    }
+    buf_done(&values);
 }
 
 enum err supervised_add_file_meta(const struct supervised_instance *it, struct registry_list *meta,

@@ -41,4 +41,8 @@ void supervised_telemetry_variables(const struct supervised_instance *it,
 ERR_CHECKED enum err supervised_add_file_meta(const struct supervised_instance *it,
                                               struct registry_list *meta, struct buf *to);
 
+/* Has the secrets of the instance's release, and its token, masked in the telemetry that its
+ * service sends to this node. Call when the instance starts or has been adopted. */
+void supervised_mask_secrets_in_telemetry(struct supervised_instance *it, struct table_txn *txn);
+
 #endif

@@ -78,6 +78,13 @@ struct bytes manifest_base_project(const struct manifest *manifest)
     return bytes_of(manifest->project.data, manifest->project.len - suffix);
 }
 
+/* With such a key, a node would scrape another service's metrics for this one. */
+static bool is_key_of_scraped_port(struct bytes key)
+{
+    return bytes_eq_str(key, "metrics_port") || bytes_eq_str(key, "management_port") ||
+           bytes_eq_str(key, "prometheus_port") || bytes_eq_str(key, "prometheus.port");
+}
+
 const char *manifest_validate_project(const struct manifest *manifest)
 {
     const struct bytes project = manifest->project;
@@ -93,6 +100,12 @@ const char *manifest_validate_project(const struct manifest *manifest)
          project.data[project.len - environment.len - 1] != '-' ||
          !bytes_eq(bytes_from(project, project.len - environment.len), environment))) {
         return "\"environment\" is set by flotilla deploy --env: remove it from the file";
+    }
+    for (uint32_t i = 0; manifest->isolated && i < manifest->meta.count; i++) {
+        if (is_key_of_scraped_port(manifest->meta.at[i].name)) {
+            return "\"meta\" of an isolated service cannot name the port of its metrics: add "
+                   "\"ports: [metrics]\" instead, and listen on $PORT_METRICS";
+        }
     }
     return NULL;
 }

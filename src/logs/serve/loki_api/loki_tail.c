@@ -8,8 +8,8 @@
 #include "http/http_websocket.h"
 #include "loki_api/loki_api_priv.h"
 #include "tails/tails.h"
+#include "telemetry_http/scope.h"
 #include "text/text.h"
-#include "web/web_access.h"
 #include "websocket/websocket.h"
 
 /* ping interval: proxies close idle connections, and the client may have disappeared */
@@ -28,6 +28,7 @@ enum {
 struct loki_tail_connection {
     struct web_op op; /* must be the first member */
     struct web_ask request;
+    struct telemetry_scope scope;
     struct live_tail tail;
     struct websocket_reader frames;
     struct loop_timer ping;
@@ -120,6 +121,7 @@ static void cancel_tail(struct web_op *op)
     struct loki_tail_connection *tail = CONTAINER_OF(op, struct loki_tail_connection, op);
     loop_timer_cancel(op->frontend->web->loop, &tail->ping);
     tail_close(&tail->tail);
+    telemetry_scope_done(&tail->scope);
 }
 
 /* Sends a WebSocket control frame. The frame is dropped if the client has too much unread data. */
@@ -155,7 +157,7 @@ static void on_tail_writable(struct http_request *request)
 
 static void send_pending_tail_items(struct loki_tail_connection *tail)
 {
-    if (!web_may(&tail->request, ACCESS_LOGS, ACCESS_READ, bytes_of(NULL, 0))) {
+    if (!telemetry_scope_is_readable(&tail->scope, &tail->request)) {
         close_tail_connection(tail, TAIL_CLOSE_POLICY,
                               "denied: the token no longer has permission to read logs");
         return;
@@ -262,9 +264,15 @@ void loki_handle_tail(const struct web_ask *request)
     }
     tail->request = *request;
     tail->tail = requested;
-    enum err err = tail_open(telemetry_frontend_of(request)->cfg->tails,
-                             request->frontend->web->edge, &tail->tail, &params.note);
+    telemetry_scope_init(&tail->scope, request);
+    enum err err = telemetry_scope_confine(&tail->scope, SEARCH_QUERY, QL_DIALECT_LOGQL,
+                                           &tail->tail.query, &params.note);
+    if (err == ERR_OK) {
+        err = tail_open(telemetry_frontend_of(request)->cfg->tails, request->frontend->web->edge,
+                        &tail->tail, &params.note);
+    }
     if (err != ERR_OK) {
+        telemetry_scope_done(&tail->scope);
         telemetry_reject_query(request->frontend, request->http, err, params.note.text);
         return;
     }

@@ -131,7 +131,8 @@ static void on_syslog_datagrams(struct udp_socket *socket, enum err err,
             syslog_predict_denial(frontend, NULL, &peer);
             const bool is_truncated = message.len > SYSLOGMSG_MAX;
             message.len = is_truncated ? SYSLOGMSG_MAX : message.len;
-            syslog_queue_add(frontend, bytes_of_str(host), message, is_truncated);
+            syslog_queue_add(frontend, BYTES_LITERAL(""), bytes_of_str(host), message,
+                             is_truncated);
         }
     }
     syslog_count_and_log_dropped(

@@ -66,7 +66,8 @@ struct syslog {
     uint32_t conn_count;
     struct loop_timer idle_timer;
 
-    /* messages to store, encoded as { arrival time i64 | host blob | message blob } */
+    /* messages to store, encoded as 
+     * { service blob | arrival time i64 | is truncated u8 | host blob | message blob } */
     struct buf queue;
     /* last arrival time assigned; each message gets a distinct time to preserve the order */
     int64_t last_time;
@@ -111,9 +112,9 @@ void syslog_count_denied(struct syslog *frontend, const char *host);
 
 void syslog_queue_init(struct syslog *frontend);
 /* Appends a message to the queue. Call only while the queue holds less than SYSLOG_UDP_QUEUE_LIMIT
- * bytes. */
-void syslog_queue_add(struct syslog *frontend, struct bytes host, struct bytes message,
-                      bool is_truncated);
+ * bytes. `service` is the deployed service that has sent the message, or empty. */
+void syslog_queue_add(struct syslog *frontend, struct bytes service, struct bytes host,
+                      struct bytes message, bool is_truncated);
 /* Schedules work for the end of the event loop iteration: storing queued messages, resuming paused
  * connections, and completing a shutdown once nothing is left to do. */
 void syslog_schedule_processing(struct syslog *frontend);

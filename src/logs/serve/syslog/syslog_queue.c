@@ -3,6 +3,7 @@
  * Only one batch is in flight at a time, so the lines keep their order; the next batch has the
  * messages received meanwhile. A batch that fails in the store is resent, and may then be stored
  * twice. */
+#include "ingest/ingest_service.h"
 #include "syslog/syslog_priv.h"
 
 #define SYSLOG_BUSY_PAUSE   CLK_MS(20)
@@ -16,8 +17,8 @@ enum {
     SYSLOG_QUEUE_KEPT = 64 * 1024
 };
 
-void syslog_queue_add(struct syslog *frontend, struct bytes host, struct bytes message,
-                      bool is_truncated)
+void syslog_queue_add(struct syslog *frontend, struct bytes service, struct bytes host,
+                      struct bytes message, bool is_truncated)
 {
     metric_add(&frontend->counts[SYSLOG_TRUNCATED], is_truncated);
     const int64_t now = (int64_t)CLK_MS(loop_wall_ms(frontend->loop));
@@ -25,6 +26,7 @@ void syslog_queue_add(struct syslog *frontend, struct bytes host, struct bytes m
         now <= frontend->last_time && frontend->last_time - now < (int64_t)CLK_S(1);
     frontend->last_time = is_same_moment ? frontend->last_time + 1 : now;
     struct writer out = writer_of(&frontend->queue);
+    write_blob(&out, service);
     write_u64(&out, (uint64_t)frontend->last_time);
     write_u8(&out, is_truncated);
     write_blob(&out, host);
@@ -69,6 +71,19 @@ static int64_t utc_offset_in_zone(struct bytes zone, int64_t time_s)
     return timezone_period_at(zone, time_s).offset_s;
 }
 
+/* Completes the messages of one sender, which begin at offset `start` of the batch. */
+static void attribute_messages(struct syslog *frontend, struct bytes service, size_t start)
+{
+    struct batch_writer *writer = &frontend->push.writer;
+    if (service.len > 0) {
+        const bool has_acls = access_is_on(token_cache_table_unconfirmed(frontend->edge));
+        ingest_attribute_batch(&(struct ingest_service){.name = service, .has_acls = has_acls},
+                               writer, start);
+    }
+    /* The next sender must not continue the last stream. */
+    batch_begin_encoded_stream(writer, BYTES_LITERAL(""));
+}
+
 static void push_syslog_queue(struct syslog *frontend)
 {
     const struct ingest_sender sender = {.name = BYTES_LITERAL("syslog"), .may_resend = false};
@@ -84,12 +99,21 @@ static void push_syslog_queue(struct syslog *frontend)
         .oldest = (oldest_ms + SYSLOG_EXPIRY_MARGIN_MS) * 1000000,
         .offset_s = frontend->zone_len > 0 ? utc_offset_in_zone : NULL,
         .zone = {frontend->zone, frontend->zone_len}};
+    struct bytes service = BYTES_LITERAL("");
+    size_t start = writer->to->len;
     while (reader_left(&from) > 0 && writer->to->len < SYSLOG_BATCH_LIMIT) {
+        const struct bytes next = read_blob(&from, SIZE_MAX);
+        if (!bytes_eq(next, service)) {
+            attribute_messages(frontend, service, start);
+            service = next;
+            start = writer->to->len;
+        }
         arrival.time = (int64_t)read_u64(&from);
         arrival.is_truncated = read_u8(&from) != 0;
         arrival.host = read_blob(&from, NET_IP_TEXT_MAX);
         syslogmsg_parse_into_batch(read_blob(&from, SYSLOGMSG_MAX), &arrival, writer);
     }
+    attribute_messages(frontend, service, start);
     frontend->sent_bytes = frontend->queue.len - reader_left(&from);
     frontend->sent_count = writer->lines;
     frontend->push.done = on_syslog_batch_stored;

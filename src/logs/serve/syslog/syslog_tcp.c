@@ -3,7 +3,10 @@
  * A connection is either being read, or paused with data that the queue has not accepted. It
  * therefore buffers at most one message plus one read chunk of the event loop. A connection that
  * has ended is kept until all its data is in the queue. */
+#include "clk/clk_now.h"
 #include "syslog/syslog_priv.h"
+#include "token_cache/token_cache_certificate.h"
+#include "token_cache/token_cache_service.h"
 
 #include "loop/inflow.h"
 #include "mem/mem.h"
@@ -49,6 +52,20 @@ static void on_syslog_conn_closed(struct conn *closed)
     syslog_schedule_processing(frontend);
 }
 
+/* Returns the deployed service that has opened the connection, unless it has presented the
+ * certificate of a token. Otherwise returns an empty text. */
+static struct bytes find_sending_service(const struct syslog_conn *conn)
+{
+    struct node_edge *edge = conn->frontend->edge;
+    const struct access_holder *who =
+        conn->in.len > 0 &&
+                token_cache_by_certificate(token_cache_table_unconfirmed(edge),
+                                           conn_tls(&conn->conn), clk_cluster_ms()) == NULL
+            ? token_cache_service_of_connection(edge, &conn->conn)
+            : NULL;
+    return who != NULL ? who->service : BYTES_LITERAL("");
+}
+
 /* Moves a connection's buffered messages into the queue, or drops them if the sender is not
  * authorized. Returns false if the connection has to wait. */
 static bool enqueue_buffered_messages(struct syslog_conn *conn)
@@ -64,6 +81,7 @@ static bool enqueue_buffered_messages(struct syslog_conn *conn)
         syslog_predict_denial(frontend, tls, &conn->peer);
     }
     const struct bytes host = bytes_of_str(conn->host);
+    const struct bytes service = find_sending_service(conn);
     struct bytes rest = buf_bytes(&conn->in);
     struct bytes message;
     bool has_capacity = true;
@@ -76,7 +94,7 @@ static bool enqueue_buffered_messages(struct syslog_conn *conn)
                                          "the node is stopping and has not loaded the ACL tokens");
         } else {
             metric_add(&frontend->counts[tls != NULL ? SYSLOG_BY_TLS : SYSLOG_BY_TCP], 1);
-            syslog_queue_add(frontend, host, message, conn->framer.is_truncated);
+            syslog_queue_add(frontend, service, host, message, conn->framer.is_truncated);
         }
     }
     buf_consume(&conn->in, conn->in.len - rest.len);

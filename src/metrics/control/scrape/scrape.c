@@ -225,6 +225,9 @@ static void list_instance(struct scrape_controller *scrape, const struct scrape_
     struct buf labels;
     list_target(scrape, encode_instance_labels(instance->job, instance->instance, &labels),
                 instance->url, instance->scraper_node, job != NULL ? job : &DEFAULT_JOB);
+    struct tracked_target *target = find_target(scrape, buf_bytes(&labels));
+    target->is_deployed = instance->is_deployed;
+    target->is_isolated = instance->is_isolated;
     buf_done(&labels);
 }
 

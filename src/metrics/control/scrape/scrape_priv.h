@@ -27,6 +27,8 @@ struct tracked_target {
     uint64_t listed; /* the last listing that had this target */
     raft_node_id scraper_node;
     bool is_static;
+    bool is_deployed; /* these two are as in struct scrape_target */
+    bool is_isolated;
     bool is_own; /* this node scrapes the target */
     bool is_gone;
     enum stored_series_lookup_state lookup;

@@ -27,7 +27,7 @@ static struct bytes redirect_base_url(struct bytes url, const struct text_url *p
 }
 
 enum err scrape_resolve_redirect(char url[URL_FETCH_URL_MAX + 1], struct bytes location,
-                                 struct err_note *note)
+                                 bool keeps_port, struct err_note *note)
 {
     struct text_url from;
     struct text_url to;
@@ -53,6 +53,11 @@ enum err scrape_resolve_redirect(char url[URL_FETCH_URL_MAX + 1], struct bytes l
         return err_note_set(note, ERR_DENIED,
                             "a redirect to another host is not followed: register the address "
                             "that serves the metrics");
+    }
+    if (keeps_port && !bytes_eq_nocase(from.authority, to.authority)) {
+        return err_note_set(note, ERR_DENIED,
+                            "an isolated service's redirect to another port is not followed: serve "
+                            "the metrics on the port \"metrics\" in \"ports\"");
     }
     if (from.tls && !to.tls) {
         return err_note_set(note, ERR_DENIED, "a redirect from HTTPS to HTTP is not followed");

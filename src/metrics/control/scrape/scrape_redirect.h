@@ -9,8 +9,9 @@
 #include "url_fetch/url_fetch.h"
 
 /* Replaces `url`, a valid URL, with the place that the header `location` names. Returns ERR_DENIED
- * or ERR_BAD_INPUT, with the reason in `note`, if the redirect must not be followed. */
+ * or ERR_BAD_INPUT, with the reason in `note`, if the redirect must not be followed. `keeps_port`
+ * also denies a redirect to another port. */
 ERR_CHECKED enum err scrape_resolve_redirect(char url[URL_FETCH_URL_MAX + 1], struct bytes location,
-                                             struct err_note *note);
+                                             bool keeps_port, struct err_note *note);
 
 #endif

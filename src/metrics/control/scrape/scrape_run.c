@@ -6,6 +6,7 @@
  *                             ^----------------------------------------+ */
 #include "http/http_client.h"
 #include "http1/http1_trace.h"
+#include "ingest/ingest_service.h"
 #include "metrics_export/metrics_export.h"
 #include "node/node_ext.h"
 #include "promtext/promtext.h"
@@ -44,9 +45,11 @@ struct scrape_run {
     struct scrape_config_file *config; /* keeps `job` alive */
     const struct scrape_job *job;
     enum scrape_run_state state;
-    bool is_scrape; /* otherwise the run stores only markers */
-    int64_t time;   /* of the samples and markers */
-    enum err err;   /* why the scrape has failed */
+    bool is_scrape;   /* otherwise the run stores only markers */
+    bool is_deployed; /* these two are copied from the target, for the worker thread */
+    bool is_isolated;
+    int64_t time; /* of the samples and markers */
+    enum err err; /* why the scrape has failed */
     struct err_note note;
 
     clk_ns deadline;
@@ -79,6 +82,8 @@ static struct scrape_run *new_run(struct tracked_target *target, clk_ms time_ms)
     run->target = target;
     run->config = scrape_config_file_ref(target->config);
     run->job = target->job;
+    run->is_deployed = target->is_deployed;
+    run->is_isolated = target->is_isolated;
     run->time = (int64_t)CLK_MS(time_ms);
     buf_init(&run->page, SCRAPE_PAGE_BYTES_MAX);
     list_init(&run->link);
@@ -127,6 +132,12 @@ static enum err parse_samples(struct scrape_run *run, struct promtext_page *page
                                            .ignores_timestamps = run->job->ignores_timestamps};
     forms.to = batch;
     TRY(promtext_read(page, &target, RUN_BATCH_BYTES, &forms, &run->note));
+    /* With honor_labels, the operator trusts a service that is not isolated. */
+    if (run->is_isolated || (run->is_deployed && !target.honors_labels)) {
+        const struct ingest_service service = {.name = labels_get(target.labels, SCRAPE_LABEL_JOB)};
+        ingest_attribute_batch(&service, &forms, 0);
+        TRY(batch_writer_error(&forms, &run->note));
+    }
     if (forms.refused > 0 && run->rejected == 0 && run->err == ERR_OK) {
         run->note = forms.why;
     }
@@ -367,7 +378,7 @@ static void on_response(struct url_fetch *fetch, enum err err, struct bytes body
         !run->job->ignores_redirects) {
         const struct bytes location = http_fetch_header(fetch->response, BYTES_LITERAL("Location"));
         err = run->redirects++ < REDIRECTS_MAX
-                  ? scrape_resolve_redirect(run->url, location, note)
+                  ? scrape_resolve_redirect(run->url, location, run->is_isolated, note)
                   : err_note_set(note, ERR_TOO_LARGE, "there are more than %d redirects",
                                  REDIRECTS_MAX);
         if (err == ERR_OK) {

@@ -6,6 +6,7 @@
 #include "catalog/instance.h"
 #include "crc/crc32c.h"
 #include "text/text.h"
+#include "token_cache/token_cache_members.h"
 #include "url_fetch/url_fetch.h"
 
 #include <stdio.h>
@@ -29,6 +30,7 @@ struct target_search {
     struct table_txn *txn;
     const struct controller_live_nodes *reachable;
     struct buf *to;
+    struct access_members members;
 };
 
 /* Reads the metrics path, port and scheme from an instance's metadata into `parts`. Returns false
@@ -106,6 +108,23 @@ static enum err add_default_options(struct table_txn *txn, const struct registry
     return err;
 }
 
+/* The node reaches more than an isolated service may. So the address and the ports must be those
+ * that the supervisor has registered. Returns false for an instance that it has not registered. */
+static bool confine_to_own_ports(const struct registry_instance *registered,
+                                 struct registry_instance *merged, struct bytes parts[OPTION_COUNT])
+{
+    const bool is_actuator = bytes_has_prefix(parts[OPTION_PATH], BYTES_LITERAL("/actuator/"));
+    parts[OPTION_PORT] = instance_meta_get(registered, BYTES_LITERAL("metrics_port"));
+    if (parts[OPTION_PORT].len == 0 && is_actuator) {
+        parts[OPTION_PORT] = instance_meta_get(registered, BYTES_LITERAL("management_port"));
+    }
+    parts[OPTION_SCHEME] =
+        bytes_of_str(bytes_eq_str(parts[OPTION_SCHEME], "https") ? "https" : "http");
+    *merged = *registered;
+    merged->meta = (struct registry_list){0};
+    return registered->origin == REGISTRY_ORIGIN_FLEET;
+}
+
 /* Unhealthy instances are scraped too, since their metrics matter most. */
 static enum err add_instance_target(void *context, const struct registry_instance *registered)
 {
@@ -117,7 +136,10 @@ static enum err add_instance_target(void *context, const struct registry_instanc
     TRY(catalog_apply_view(search->txn, &query, &merged, &is_listed));
     char digits[TEXT_U64_MAX];
     struct bytes parts[OPTION_COUNT] = {[OPTION_PATH] = BYTES_LITERAL("/metrics")};
-    if (!is_listed || !read_scrape_options(instance, parts)) {
+    const struct access_member *member = access_find_member(search->members, instance->service);
+    if (!is_listed || !read_scrape_options(instance, parts) ||
+        (member != NULL && member->is_isolated &&
+         !confine_to_own_ports(registered, &merged, parts))) {
         return ERR_OK;
     }
     TRY(add_default_options(search->txn, instance, parts, digits));
@@ -150,6 +172,8 @@ static enum err add_instance_target(void *context, const struct registry_instanc
     write_blob(&to, bytes_of_str(address));
     write_blob(&to, bytes_of_str(scraper_node == search->reachable->self ? url : ""));
     write_u32(&to, scraper_node);
+    write_u8(&to, member != NULL);
+    write_u8(&to, member != NULL && member->is_isolated);
     search->to->len = to.err == ERR_OK ? search->to->len : before;
     return to.err;
 }
@@ -157,8 +181,13 @@ static enum err add_instance_target(void *context, const struct registry_instanc
 enum err scrape_targets_find(struct table_txn *catalog,
                              const struct controller_live_nodes *reachable, struct buf *to)
 {
-    struct target_search search = {catalog, reachable, to};
-    return registry_definitions(catalog, add_instance_target, &search);
+    struct target_search search = {.txn = catalog, .reachable = reachable, .to = to};
+    struct arena arena;
+    arena_init(&arena, 4096, SIZE_MAX);
+    search.members.at = token_cache_copy_members(&arena, &search.members.count);
+    const enum err err = registry_definitions(catalog, add_instance_target, &search);
+    arena_done(&arena);
+    return err;
 }
 
 bool scrape_target_next(struct reader *from, struct scrape_target *ret_target)
@@ -170,5 +199,7 @@ bool scrape_target_next(struct reader *from, struct scrape_target *ret_target)
     ret_target->instance = read_blob(from, reader_left(from));
     ret_target->url = read_blob(from, reader_left(from));
     ret_target->scraper_node = read_u32(from);
+    ret_target->is_deployed = read_u8(from) != 0;
+    ret_target->is_isolated = read_u8(from) != 0;
     return true;
 }

@@ -9,6 +9,8 @@ struct scrape_target {
     struct bytes instance;     /* the instance's address, as HOST:PORT */
     struct bytes url;          /* empty unless this node scrapes the target */
     raft_node_id scraper_node; /* the node that scrapes the target */
+    bool is_deployed;          /* `job` belongs to a deployed service */
+    bool is_isolated;
 };
 
 /* Appends to `to` the targets of all nodes. On ERR_FULL the buffer holds the targets that fit.

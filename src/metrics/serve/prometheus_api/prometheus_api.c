@@ -85,13 +85,13 @@ static const char *write_prometheus_error(struct http_request *request, uint16_t
 /* clang-format off */
 #define PROMETHEUS_AT(root)                                                                        \
     {root "/write", WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, handle_remote_write},                  \
-    QUERY_ROUTE(root "/query", telemetry_handle_query),                                                              \
-    QUERY_ROUTE(root "/query_range", telemetry_handle_query_range),                                                  \
-    QUERY_ROUTE(root "/labels", telemetry_handle_labels),                                                            \
-    QUERY_ROUTE(root "/label/*", telemetry_handle_label_values),                                                     \
-    QUERY_ROUTE(root "/series", telemetry_handle_series),                                                            \
-    QUERY_ROUTE(root "/metadata", respond_empty_metadata),                                                   \
-    QUERY_ROUTE(root "/query_exemplars", respond_empty_exemplars),                                           \
+    PROJECT_QUERY_ROUTE(root "/query", telemetry_handle_query),                                    \
+    PROJECT_QUERY_ROUTE(root "/query_range", telemetry_handle_query_range),                        \
+    PROJECT_QUERY_ROUTE(root "/labels", telemetry_handle_labels),                                  \
+    PROJECT_QUERY_ROUTE(root "/label/*", telemetry_handle_label_values),                           \
+    PROJECT_QUERY_ROUTE(root "/series", telemetry_handle_series),                                  \
+    PROJECT_QUERY_ROUTE(root "/metadata", respond_empty_metadata),                                 \
+    PROJECT_QUERY_ROUTE(root "/query_exemplars", respond_empty_exemplars),                         \
     {root "/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, respond_build_info}
 
 static const struct web_route PROMETHEUS_ROUTES[] = {

@@ -2,6 +2,7 @@
  * ingest_label_limit.h. */
 #include "ingest/ingest_label_limit.h"
 
+#include "lines/owner.h"
 #include "mem/mem.h"
 
 enum {
@@ -184,9 +185,11 @@ void ingest_label_limiter_admit(struct ingest_label_limiter *values, uint64_t se
     while (labels_next(&labels, &label)) {
         CHECK(ret_split->kept_count <= BATCH_LABELS_MAX &&
               ret_split->refused_count <= BATCH_LABELS_MAX);
-        /* Without their marker, spans would turn into log lines. */
-        const enum err err = bytes_eq(label.name, LABEL_SPAN) ? ERR_OK
-                             : of_service != ERR_OK           ? ERR_FULL
+        /* Without their marker, spans would turn into log lines, and a project's data would lose
+         * its owner. */
+        const enum err err = bytes_eq(label.name, LABEL_SPAN) || bytes_eq(label.name, LABEL_PROJECT)
+                                 ? ERR_OK
+                             : of_service != ERR_OK ? ERR_FULL
                              : bytes_eq(label.name, LABEL_SERVICE)
                                  ? ERR_OK
                                  : admit_value(values, usage, scope, &label, INGEST_VALUES_MAX);

@@ -3,6 +3,7 @@
  * The index of each section gives a bitmap of its selected series. Only the series pages with such
  * a series are read, and only the data pages with one of their chunks in the time range. All data
  * is validated even if its checksum is correct, because the block may come from another node. */
+#include "lines/owner.h"
 #include "lines/series_merge.h"
 #include "series_block/series_block_priv.h"
 
@@ -241,14 +242,16 @@ static enum err seek_series(struct block_cursor *self, uint32_t number)
 }
 
 /* Works like seek_series, and returns whether the series may have a sample in the time range. The
- * result is exact if `is_exact` is set. */
+ * result is exact if `is_exact` is set, and false for a series of another owner. */
 static enum err visit_series(struct block_cursor *self, uint32_t number, bool is_exact,
                              bool *ret_is_in_range)
 {
     const struct series_selection *selection = &self->set->selection;
     TRY(seek_series(self, number));
-    *ret_is_in_range = self->at.has_chunk;
-    if (is_exact && self->at.has_chunk && self->at.chunk.oldest < selection->from &&
+    const struct ql_matcher *owners = self->set->selector.owners;
+    *ret_is_in_range = self->at.has_chunk &&
+                       (owners == NULL || owner_matches(owners->value, buf_bytes(&self->labels)));
+    if (is_exact && *ret_is_in_range && self->at.chunk.oldest < selection->from &&
         self->at.chunk.newest > selection->to) {
         struct sample_run run = {0};
         TRY(read_chunk(self, &run));
@@ -330,7 +333,8 @@ static enum err list_block_labels(struct block_cursor *self, const struct label_
     TRY(next_section(self));
     while (self->section.series_count > 0) {
         if (next_selected_number(self) < self->section.series_count) {
-            if (summary->oldest < selection->from || summary->newest > selection->to) {
+            if (summary->oldest < selection->from || summary->newest > selection->to ||
+                self->set->selector.owners != NULL) {
                 TRY(deselect_series_out_of_range(self));
             }
             TRY(index_list_labels(&self->input, &self->section, self->selected, listing));

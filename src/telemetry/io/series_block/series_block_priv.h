@@ -169,6 +169,8 @@ struct label_matcher {
 struct series_selector {
     struct label_matcher *matchers; /* those without a regular expression come first */
     size_t count;
+    /* The first OWNER_MATCHER, or NULL. It is not in `matchers`, so the index does not apply it. */
+    const struct ql_matcher *owners;
 };
 
 /* The selector borrows `matchers`, and must be passed to series_selector_done even on failure. */

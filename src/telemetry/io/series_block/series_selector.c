@@ -1,4 +1,5 @@
 /* Compiles the label matchers of a selector, and tests label values and label sets with them. */
+#include "lines/owner.h"
 #include "regex/regex_go.h"
 #include "series_block/series_block_priv.h"
 
@@ -65,13 +66,16 @@ enum err series_selector_init(struct series_selector *selector, const struct ql_
                               struct err_note *note)
 {
     size_t count = 0;
+    const struct ql_matcher *owners = NULL;
     for (const struct ql_matcher *each = matchers; each != NULL; each = each->next) {
         count++;
+        owners = owners == NULL && bytes_eq_str(each->name, OWNER_MATCHER) ? each : owners;
     }
-    *selector = (struct series_selector){mem_alloc_array(count, sizeof(struct label_matcher)), 0};
+    *selector =
+        (struct series_selector){mem_alloc_array(count, sizeof(struct label_matcher)), 0, owners};
     for (int pass = 0; pass < 2; pass++) {
         for (const struct ql_matcher *each = matchers; each != NULL; each = each->next) {
-            if (has_regex(each) == (pass == 1)) {
+            if (each != owners && has_regex(each) == (pass == 1)) {
                 TRY(compile_matcher(each, &selector->matchers[selector->count++], note));
             }
         }
@@ -111,6 +115,7 @@ enum err series_selector_test(const struct series_selector *selector, struct byt
         const struct label_matcher *matcher = &selector->matchers[i];
         TRY(label_matcher_test(matcher, labels_get(labels, matcher->name), &matches, note));
     }
-    *ret_matches = matches;
+    *ret_matches =
+        matches && (selector->owners == NULL || owner_matches(selector->owners->value, labels));
     return ERR_OK;
 }

@@ -1,6 +1,7 @@
 /* Builds and runs a whole pipeline: matches the stream selector, runs the stages in order, and
  * encodes the output. */
 #include "logql_pipeline/logql_pipeline.h"
+#include "lines/owner.h"
 
 #include "lines/sample.h"
 #include "lines/sender.h"
@@ -28,7 +29,8 @@ struct logql_pipeline {
     bool passes_markers; /* staleness markers pass as values */
     struct selector_matcher *selector;
     size_t selector_count;
-    struct bytes *stream_values; /* the values of the selector's equality matchers */
+    const struct ql_matcher *owners; /* the first OWNER_MATCHER, which is not in `selector` */
+    struct bytes *stream_values;     /* the values of the selector's equality matchers */
     size_t stream_value_count;
     bool is_undecided; /* matching the selector was too expensive for some stream */
     struct pipeline_step *steps;
@@ -63,6 +65,11 @@ static void plan_selector(struct logql_pipeline *pipeline, const struct ql_match
         plan_alloc(plan, count_label_matchers(matchers) * sizeof(struct bytes));
     bool needs_any = matchers == NULL;
     for (; matchers != NULL && plan->err == ERR_OK; matchers = matchers->next) {
+        if (pipeline->owners == NULL && bytes_eq_str(matchers->name, OWNER_MATCHER)) {
+            pipeline->owners = matchers;
+            needs_any = true;
+            continue;
+        }
         struct selector_matcher *each = &pipeline->selector[pipeline->selector_count++];
         each->name = matchers->name;
         each->test = string_matcher_compile(plan, matchers->op, matchers->value);
@@ -258,6 +265,11 @@ static bool stream_signal_type_matches(const struct logql_pipeline *pipeline, st
             labels_get(labels, LABEL_SPAN).len == 0);
 }
 
+static bool has_selected_owner(const struct logql_pipeline *pipeline, struct bytes labels)
+{
+    return pipeline->owners == NULL || owner_matches(pipeline->owners->value, labels);
+}
+
 /* A matcher of a log label with the value LABEL_VALUE_OVERFLOW is left to the stream's lines. */
 static bool selector_matches(struct logql_pipeline *pipeline, struct bytes labels)
 {
@@ -268,7 +280,7 @@ static bool selector_matches(struct logql_pipeline *pipeline, struct bytes label
         matches = (!pipeline->is_promql && bytes_eq(value, LABEL_VALUE_OVERFLOW)) ||
                   string_matcher_matches(&each->test, value, &pipeline->plan.fields);
     }
-    return matches;
+    return matches && has_selected_owner(pipeline, labels);
 }
 
 enum err logql_pipeline_match_stream(struct logql_pipeline *pipeline, struct bytes labels,
@@ -297,7 +309,8 @@ bool logql_pipeline_selects_sender(struct logql_pipeline *pipeline, struct bytes
     const struct label name = sender_from_labels(labels).name;
     bool is_named = false;
     bool matches = stream_signal_type_matches(pipeline, labels) &&
-                   pipeline->is_of_spans == (labels_get(labels, LABEL_SPAN).len > 0);
+                   pipeline->is_of_spans == (labels_get(labels, LABEL_SPAN).len > 0) &&
+                   has_selected_owner(pipeline, labels);
     pipeline->plan.fields.note = NULL;
     pipeline->plan.fields.err = ERR_OK;
     for (size_t i = 0; matches && i < pipeline->selector_count; i++) {

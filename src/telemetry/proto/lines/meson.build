@@ -1,1 +1,2 @@
-proto_sources += files('batch.c', 'batch_truncate.c', 'labels.c', 'sender.c', 'series_merge.c')
+proto_sources += files('batch.c', 'batch_truncate.c', 'labels.c', 'owner.c',
+                       'sender.c', 'series_merge.c')

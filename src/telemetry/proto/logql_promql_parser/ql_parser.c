@@ -664,6 +664,20 @@ enum err ql_parse(struct bytes text, enum ql_dialect dialect, struct arena *aren
     return ql_parse_with_time_source(NULL, text, dialect, arena, ret_query, note);
 }
 
+static struct ql_query parse_whole_query(struct ql_parser *p)
+{
+    struct ql_query query = {.log = try_parse_log_query(p)};
+    if (query.log == NULL) {
+        query.expr = parse_binary_expr(p, 1);
+    }
+    if (p->kind != QL_TOKEN_END) {
+        ql_fail_expected(p, query.log != NULL ? "a stage like |= \"text\" or | json, or the end"
+                                              : "an operator, or the end");
+    }
+    query.has_newer_syntax = p->has_newer_syntax;
+    return query;
+}
+
 enum err ql_parse_with_time_source(const struct ql_clock_and_zone_provider *host, struct bytes text,
                                    enum ql_dialect dialect, struct arena *arena,
                                    struct ql_query *ret_query, struct err_note *note)
@@ -671,19 +685,20 @@ enum err ql_parse_with_time_source(const struct ql_clock_and_zone_provider *host
     struct ql_parser p;
     ql_parser_init(&p, text, dialect, arena, note);
     p.host = host;
-    struct ql_query query = {.log = try_parse_log_query(&p)};
-    if (query.log == NULL) {
-        query.expr = parse_binary_expr(&p, 1);
-    }
-    if (p.kind != QL_TOKEN_END) {
-        ql_fail_expected(&p, query.log != NULL ? "a stage like |= \"text\" or | json, or the end"
-                                               : "an operator, or the end");
-    }
-    query.has_newer_syntax = p.has_newer_syntax;
+    const struct ql_query query = parse_whole_query(&p);
     if (p.err == ERR_OK) {
         *ret_query = query;
     }
     return p.err;
+}
+
+static const struct ql_matcher *parse_whole_selector(struct ql_parser *p)
+{
+    const struct ql_matcher *matchers = ql_parse_matchers(p);
+    if (p->kind != QL_TOKEN_END) {
+        ql_fail_expected(p, "the end of the selector");
+    }
+    return matchers;
 }
 
 enum err ql_parse_selector(struct bytes text, enum ql_dialect dialect, struct arena *arena,
@@ -691,12 +706,31 @@ enum err ql_parse_selector(struct bytes text, enum ql_dialect dialect, struct ar
 {
     struct ql_parser p;
     ql_parser_init(&p, text, dialect, arena, note);
-    const struct ql_matcher *matchers = ql_parse_matchers(&p);
-    if (p.kind != QL_TOKEN_END) {
-        ql_fail_expected(&p, "the end of the selector");
-    }
+    const struct ql_matcher *matchers = parse_whole_selector(&p);
     if (p.err == ERR_OK) {
         *ret_log = (struct ql_log_query){.dialect = dialect, .matchers = matchers};
     }
     return p.err;
+}
+
+enum err ql_rewrite_selectors(const struct ql_rewrite *rewrite, struct bytes text,
+                              enum ql_dialect dialect, struct buf *to, struct err_note *note)
+{
+    struct arena arena;
+    struct ql_parser p;
+    arena_init(&arena, 4096, (size_t)16 * QL_TEXT_MAX);
+    ql_parser_init(&p, text, dialect, &arena, note);
+    p.rewrite = rewrite;
+    p.rewritten = writer_of(to);
+    if (rewrite->is_selector) {
+        (void)parse_whole_selector(&p);
+    } else {
+        (void)parse_whole_query(&p);
+    }
+    arena_done(&arena);
+    TRY(p.err);
+    write_raw(&p.rewritten, bytes_from(text, p.copied));
+    return p.rewritten.err == ERR_OK
+               ? ERR_OK
+               : err_note_set(note, ERR_TOO_LARGE, "the query has too many selectors");
 }

@@ -7,6 +7,7 @@
 #define LOGQL_PROMQL_PARSER_QL_PARSER_PRIV_H
 
 #include "logql_promql_parser/ql_expr.h"
+#include "logql_promql_parser/ql_rewrite.h"
 
 enum ql_token_kind {
     QL_TOKEN_END,
@@ -29,6 +30,10 @@ struct ql_parser {
     size_t at;          /* offset of the current token in `text` */
     unsigned nesting;
     bool has_newer_syntax; /* see struct ql_query */
+    /* For ql_rewrite_selectors: the text before offset `copied` has been written to `rewritten`. */
+    const struct ql_rewrite *rewrite;
+    struct writer rewritten;
+    size_t copied;
 
     /* Dummy nodes that QL_NEW_NODE returns after a failure, instead of NULL. */
     struct {

@@ -79,18 +79,49 @@ static void set_metric_name_matcher(struct ql_matcher *matcher, struct bytes nam
     *matcher = (struct ql_matcher){.name = BYTES_LITERAL("__name__"), .value = name};
 }
 
+/* Replaces the text from offset `start` to `end` in a query that is being rewritten. */
+static void rewrite_text(struct ql_parser *p, size_t start, size_t end, const char *before,
+                         struct bytes text, const char *after)
+{
+    if (p->err == ERR_OK && start >= p->copied) {
+        write_raw(&p->rewritten, bytes_of(p->text.data + p->copied, start - p->copied));
+        write_raw(&p->rewritten, bytes_of_str(before));
+        write_raw(&p->rewritten, text);
+        write_raw(&p->rewritten, bytes_of_str(after));
+        p->copied = end;
+    }
+}
+
+/* Rewrites the matcher that has just been parsed, and that begins at offset `start`. */
+static void rewrite_matcher(struct ql_parser *p, const struct ql_matcher *matcher, size_t start)
+{
+    const struct bytes value = p->rewrite->replace_value(p->rewrite->context, matcher);
+    if (value.len > 0) {
+        rewrite_text(p, start, start, "", matcher->name, matcher->op == QL_EQ ? "=" : "!=");
+        rewrite_text(p, start, p->at, "\"", value, "\"");
+    }
+}
+
 const struct ql_matcher *ql_parse_matchers(struct ql_parser *p)
 {
     const struct ql_matcher *first = NULL;
     const struct ql_matcher **link = &first;
+    const size_t name_end = p->at + p->token.len;
     if (p->dialect == QL_DIALECT_PROMQL && p->kind == QL_TOKEN_NAME) {
         struct ql_matcher *metric = QL_NEW_NODE(p, matcher);
         set_metric_name_matcher(metric, ql_parse_name(p, "the name of a metric"));
         first = metric;
         link = &metric->next;
-        if (!ql_token_is(p, "{")) {
-            return first;
-        }
+    }
+    const bool has_braces = ql_token_is(p, "{");
+    if (p->rewrite != NULL && has_braces) {
+        rewrite_text(p, p->at, p->at + 1, "{", p->rewrite->matcher, ",");
+    } else if (p->rewrite != NULL && first != NULL) {
+        /* A comment may follow the name, so the braces come directly after it. */
+        rewrite_text(p, name_end, name_end, "{", p->rewrite->matcher, "}");
+    }
+    if (first != NULL && !has_braces) {
+        return first;
     }
     if (!ql_accept(p, "{")) {
         ql_fail_expected(p, "a selector like {app=\"web\"}");
@@ -98,11 +129,14 @@ const struct ql_matcher *ql_parse_matchers(struct ql_parser *p)
     for (size_t count = 1; !ql_token_is(p, "}"); count++) {
         check_list_length(p, count);
         bool is_quoted = p->kind == QL_TOKEN_STRING;
+        const size_t start = p->at;
         struct ql_matcher *matcher = parse_label_matcher(p);
         if (matcher->is_bare && is_quoted) {
             set_metric_name_matcher(matcher, matcher->name);
         } else if (matcher->is_bare) {
             ql_fail_expected(p, "=, !=, =~ or !~");
+        } else if (p->rewrite != NULL && matcher->op <= QL_NE) {
+            rewrite_matcher(p, matcher, start);
         }
         *link = matcher;
         link = &matcher->next;

@@ -6,8 +6,10 @@
 #include "crc/crc32c.h"
 #include "decompress/decompress.h"
 #include "grpc/grpc_message.h"
+#include "http/http_request_conn.h"
 #include "ingest/ingest.h"
 #include "ingest/ingest_conflicts.h"
+#include "ingest/ingest_service.h"
 #include "jobs/jobs.h"
 #include "level/level.h"
 #include "loop/inflow.h"
@@ -16,13 +18,19 @@
 #include "span/span.h"
 #include "telemetry_http/telemetry_http.h"
 #include "text/text.h"
+#include "token_cache/token_cache_members.h"
 #include "token_cache/token_cache_sender.h"
+#include "token_cache/token_cache_service.h"
+#include "web/web_access.h"
 
 #include <stdio.h>
 
 /* Time limit for receiving the whole body. Without it, a few slow clients could hold the entire
  * memory budget. */
 #define PUSH_BODY_TIME CLK_S(60)
+/* How long a service's push waits for a starting node to learn of projects and secrets. */
+#define PUSH_MEMBERS_TIME  CLK_S(5)
+#define PUSH_MEMBERS_PAUSE CLK_MS(20)
 #define PUSH_TOO_LARGE                                                                             \
     "the push exceeds 16 MiB as sent, decompressed or decoded: send smaller batches"
 
@@ -47,7 +55,7 @@ struct push_request {
     enum push_state state;
     struct list link; /* link in the edge thread's queue, in PUSH_QUEUED */
     clk_ns until;
-    struct loop_timer pace; /* checks the upload rate while the body is being received */
+    struct loop_timer pace; /* checks the upload rate, and then delays the push if necessary */
     size_t paced_bytes;     /* body length when the `pace` timer was set */
     struct ingest_sender sender;
     size_t reserved;     /* bytes that this push has reserved from `resources->bodies` */
@@ -55,9 +63,11 @@ struct push_request {
 
     /* The worker thread owns the following fields while it decodes the push. */
     struct buf body;
-    enum otlp_signal signal;     /* for OTLP */
-    telemetry_decode_fn *decode; /* for the other APIs */
-    struct span_origin origin;   /* from the query; the texts are in the request */
+    enum otlp_signal signal;       /* for OTLP */
+    telemetry_decode_fn *decode;   /* for the other APIs */
+    struct span_origin origin;     /* from the query; the texts are in the request */
+    struct ingest_service service; /* without a name unless a deployed service has sent the push */
+    char service_name[TOKEN_CACHE_SENDER_MAX];
     bool is_grpc;
     bool is_json;
     bool is_packed;
@@ -92,19 +102,53 @@ static struct bytes query_value(const struct http_request *request, const char *
                : BYTES_LITERAL("");
 }
 
-/* Returns the deployed service that has sent a push, or an empty text. Deployed services share one
- * address and have no token, so their sender keys tell them apart. */
-static struct bytes deployed_sender(const struct web *web, const struct http_request *request)
+/* Returns the deployed service whose sender key a push has. Without a key, its name is empty. */
+static struct ingest_service service_of_sender_key(const struct web *web,
+                                                   const struct http_request *request)
 {
-    struct bytes key = query_value(request, TOKEN_CACHE_SENDER);
-    key = key.len > 0 ? key : http_request_header(request, BYTES_LITERAL(TOKEN_CACHE_SENDER));
-    return token_cache_service_of_telemetry_key(web->node, key);
+    struct bytes owner =
+        token_cache_service_of_telemetry_key(web->node, query_value(request, TOKEN_CACHE_SENDER));
+    if (owner.len == 0) {
+        owner = token_cache_service_of_telemetry_key(
+            web->node, http_request_header(request, BYTES_LITERAL(TOKEN_CACHE_SENDER)));
+    }
+    const size_t end = bytes_find(owner, TOKEN_CACHE_SENDER_PROJECT);
+    return (struct ingest_service){.name = bytes_of(owner.data, end),
+                                   .isolated_project = bytes_from(owner, end + (end < owner.len))};
+}
+
+/* Returns the deployed service whose token a push has or, unless it has an operator's token, whose
+ * connection it uses. Returns NULL for any other sender. */
+static const struct access_holder *find_sending_service(const struct web *web,
+                                                        const struct http_request *request)
+{
+    const struct access_holder *service = web_calling_service(request);
+    const struct access_holder *caller = web_caller(request);
+    const bool is_anonymous =
+        caller == NULL || caller == access_anonymous_token(token_cache_table_nowait(web->edge));
+    return service == NULL && is_anonymous
+               ? token_cache_service_of_connection(web->edge, http_request_conn(request))
+               : service;
+}
+
+static void identify_service(struct push_request *push, const struct web_ask *request)
+{
+    const struct web *web = request->frontend->web;
+    push->service = service_of_sender_key(web, request->http);
+    push->service.has_acls = web_asks(request);
+    const struct access_holder *who =
+        push->service.name.len == 0 ? find_sending_service(web, request->http) : NULL;
+    if (who != NULL) {
+        (void)snprintf(push->service_name, sizeof(push->service_name), "%.*s",
+                       BYTES_PRINT(who->service));
+        push->service.name = bytes_of_str(push->service_name);
+    }
 }
 
 /* Returns the name under which a push is charged. */
 static struct bytes sender_name_for_quota(const struct web *web, struct http_request *request)
 {
-    const struct bytes service = deployed_sender(web, request);
+    const struct bytes service = service_of_sender_key(web, request).name;
     return service.len > 0 ? service : web_registrar(request).principal;
 }
 
@@ -142,7 +186,7 @@ static void report_dropped_data(const struct telemetry_frontend *frontend,
     char ip[NET_IP_TEXT_MAX];
     const struct net_addr peer = http_request_peer(request);
     const struct bytes address = bytes_of_str(net_ip_format(&peer, ip));
-    const struct bytes service = deployed_sender(frontend->frontend.web, request);
+    const struct bytes service = service_of_sender_key(frontend->frontend.web, request).name;
     const struct bytes principal = service.len > 0 ? service : web_call(request).principal;
     char sender[SENDER_TEXT_MAX];
     (void)snprintf(sender, sizeof(sender), "%.*s (%s %.*s)", BYTES_PRINT(address),
@@ -347,6 +391,10 @@ static void run_decode_job(struct job *job)
     if (err == ERR_OK && push->origin.instance.len + push->origin.release.len > 0) {
         err = span_set_origin(push->ingest.writer.to, batch_start, &push->origin);
     }
+    if (err == ERR_OK && push->service.name.len > 0) {
+        ingest_attribute_batch(&push->service, &push->ingest.writer, batch_start);
+        err = batch_writer_error(&push->ingest.writer, &push->note);
+    }
     push->err = err;
     push->histograms = push->ingest.writer.histograms;
     if (push->err == ERR_OK) {
@@ -440,11 +488,21 @@ static void on_upload_rate_check(struct loop_timer *timer)
 }
 
 /* Queues a push whose body is complete. */
-static void queue_received_push(struct push_request *push)
+static void queue_received_push(struct loop_timer *pace)
 {
-    loop_timer_cancel(push->op.frontend->web->loop, &push->pace);
-    push->state = PUSH_QUEUED;
+    struct push_request *push = CONTAINER_OF(pace, struct push_request, pace);
+    struct loop *loop = push->op.frontend->web->loop;
+    loop_timer_cancel(loop, pace);
     push->op.for_client_only = false;
+    if (push->service.name.len > 0 && !token_cache_has_members()) {
+        if (loop_now(loop) + PUSH_BODY_TIME < push->until + PUSH_MEMBERS_TIME) {
+            loop_timer_after(loop, pace, PUSH_MEMBERS_PAUSE, queue_received_push);
+        } else {
+            respond_retry_later(push, ERR_TIMEOUT);
+        }
+        return;
+    }
+    push->state = PUSH_QUEUED;
     list_push_back(&push->resources->decode_queue->waiting, &push->link);
     start_decoding_next_push(push->resources->decode_queue);
 }
@@ -468,7 +526,7 @@ static void on_push_body_chunk(struct http_request *request, struct bytes piece)
     push->reserved += more;
     *push->held += more;
     if (!request->in_pieces) {
-        queue_received_push(push);
+        queue_received_push(&push->pace);
     } else if (loop_now(request->server->loop) < push->until) {
         http_request_take(request, on_push_body_chunk);
     } else {
@@ -542,6 +600,7 @@ static void begin_push(const struct web_ask *web_request, enum otlp_signal signa
         push->origin =
             (struct span_origin){query_value(request, "instance"), query_value(request, "release")};
     }
+    identify_service(push, web_request);
     push->until = loop_now(request->server->loop) + PUSH_BODY_TIME;
     push->sender =
         (struct ingest_sender){.name = sender_name_for_quota(web_request->frontend->web, request),

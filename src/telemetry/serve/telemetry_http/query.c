@@ -6,6 +6,7 @@
 #include "jobs/jobs.h"
 #include "node/node_ext.h"
 #include "telemetry_http/response.h"
+#include "telemetry_http/scope.h"
 #include "telemetry_http/summary.h"
 #include "text/text.h"
 
@@ -327,17 +328,29 @@ static struct query_request *query_request_new(const struct web_ask *request, en
     return query;
 }
 
-static void query_start(struct query_request *query, struct telemetry_param_parser *params)
+static void query_start(const struct web_ask *request, struct query_request *query,
+                        struct telemetry_param_parser *params)
 {
-    query->search.time = (clk_ns)telemetry_param_duration(params, "timeout", 0);
+    struct search *search = &query->search;
+    struct telemetry_scope scope;
+    telemetry_scope_init(&scope, request);
+    search->time = (clk_ns)telemetry_param_duration(params, "timeout", 0);
+    if (scope.is_confined && search->text_count == 0) {
+        query->texts[search->text_count++] = BYTES_LITERAL("{}");
+    }
+    for (size_t i = 0; params->err == ERR_OK && i < search->text_count; i++) {
+        params->err = telemetry_scope_confine(&scope, search->kind, search->dialect,
+                                              &query->texts[i], &params->note);
+    }
     if (params->err != ERR_OK) {
         reject_query(query, params->err, params->note.text);
     } else if (search_start(query->frontend->cfg->searches, query->op.frontend->web->edge,
-                            &query->search) != ERR_OK) {
+                            search) != ERR_OK) {
         reject_query(query, ERR_FULL, "too many queries are in progress: try again");
     } else {
         web_op_begin(&query->op);
     }
+    telemetry_scope_done(&scope);
 }
 
 /* ---- queries --------------------------------------------------------------------------------- */
@@ -374,7 +387,7 @@ void telemetry_handle_query(const struct web_ask *request)
     }
     query->instant = true;
     query->search.grid = (struct metric_eval_step_times){time, time, TELEMETRY_SECOND};
-    query_start(query, &params);
+    query_start(request, query, &params);
 }
 
 static void read_log_query_params(struct query_request *query,
@@ -423,7 +436,7 @@ void telemetry_handle_query_range(const struct web_ask *request)
     } else {
         read_step_param(query, &params);
     }
-    query_start(query, &params);
+    query_start(request, query, &params);
 }
 
 /* ---- streams --------------------------------------------------------------------------------- */
@@ -456,7 +469,7 @@ static void start_stream_search(const struct web_ask *request, enum search_kind 
     search->limit = query->limit < UINT32_MAX ? query->limit : 0;
     search->listing = write == write_query_labels ? SEARCH_LIST_LABELS : SEARCH_LIST_SERIES;
     search->label = name;
-    query_start(query, &params);
+    query_start(request, query, &params);
 }
 
 void telemetry_handle_labels(const struct web_ask *request)
@@ -501,5 +514,5 @@ void telemetry_start_summary_query(const struct web_ask *request,
     query->search.grid = summary->grid;
     query->search.limit = summary->line_limit;
     query->search.backward = true;
-    query_start(query, params);
+    query_start(request, query, params);
 }

@@ -111,6 +111,8 @@ const char *telemetry_write_text_error(struct http_request *request, uint16_t st
 /* clang-format off */
 #define PUSH_ROUTE(path, handle) {path, WEB_POST, ACCESS_LOGS_INTAKE, WEB_WRITES, handle}
 #define QUERY_ROUTE(path, handle) {path, WEB_GET | WEB_POST, ACCESS_LOGS, WEB_READS, handle}
+#define PROJECT_QUERY_ROUTE(path, handle)                                                          \
+    {path, WEB_GET | WEB_POST | WEB_BY_PROJECT, ACCESS_LOGS, WEB_READS, handle}
 /* clang-format on */
 #define ROUTES(rows) .routes = (rows), .route_count = COUNT_OF(rows)
 

@@ -164,10 +164,12 @@ static const char *write_jaeger_error(struct http_request *request, uint16_t sta
 }
 
 static const struct web_route JAEGER_ROUTES[] = {
-    {"/jaeger/api/services", WEB_GET, ACCESS_LOGS, WEB_READS, list_jaeger_services},
-    {"/jaeger/api/services/*", WEB_GET, ACCESS_LOGS, WEB_READS, list_jaeger_operations},
-    {"/jaeger/api/traces", WEB_GET, ACCESS_LOGS, WEB_READS, search_jaeger_traces},
-    {"/jaeger/api/traces/*", WEB_GET, ACCESS_LOGS, WEB_READS, get_jaeger_trace},
+    {"/jaeger/api/services", WEB_GET | WEB_BY_PROJECT, ACCESS_LOGS, WEB_READS,
+     list_jaeger_services},
+    {"/jaeger/api/services/*", WEB_GET | WEB_BY_PROJECT, ACCESS_LOGS, WEB_READS,
+     list_jaeger_operations},
+    {"/jaeger/api/traces", WEB_GET | WEB_BY_PROJECT, ACCESS_LOGS, WEB_READS, search_jaeger_traces},
+    {"/jaeger/api/traces/*", WEB_GET | WEB_BY_PROJECT, ACCESS_LOGS, WEB_READS, get_jaeger_trace},
     {"/jaeger/api/dependencies", WEB_GET, ACCESS_LOGS, WEB_READS, list_jaeger_dependencies},
 };
 

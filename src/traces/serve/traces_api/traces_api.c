@@ -107,8 +107,8 @@ static void get_service_map(const struct web_ask *web_request)
 }
 
 static const struct web_route TRACE_ROUTES[] = {
-    {"/v1/flotilla/traces", WEB_GET, ACCESS_LOGS, WEB_READS, search_traces},
-    {"/v1/flotilla/traces/*", WEB_GET, ACCESS_LOGS, WEB_READS, get_trace},
+    {"/v1/flotilla/traces", WEB_GET | WEB_BY_PROJECT, ACCESS_LOGS, WEB_READS, search_traces},
+    {"/v1/flotilla/traces/*", WEB_GET | WEB_BY_PROJECT, ACCESS_LOGS, WEB_READS, get_trace},
     {"/v1/flotilla/service-map", WEB_GET, ACCESS_LOGS, WEB_READS, get_service_map},
 };
 

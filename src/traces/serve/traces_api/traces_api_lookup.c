@@ -6,12 +6,14 @@
 #include "jobs/jobs.h"
 #include "node/node_ext.h"
 #include "telemetry_http/response.h"
+#include "telemetry_http/scope.h"
 #include "traces_api/traces_api_priv.h"
 
 /* State of one request. Allocated by web_op_new. */
 struct trace_lookup_op {
     struct web_op op; /* must be the first member */
     struct telemetry_frontend *frontend;
+    struct telemetry_scope scope;
     struct search search;
     clk_ns deadline;
     size_t held; /* bytes taken from the budget */
@@ -74,6 +76,7 @@ static void free_trace_lookup(struct trace_lookup_op *lookup_op)
 {
     search_cancel(&lookup_op->search);
     trace_lookup_free(lookup_op->lookup);
+    telemetry_scope_done(&lookup_op->scope);
     telemetry_budget_release(lookup_op->frontend->responses, lookup_op->held);
 }
 
@@ -109,8 +112,12 @@ static void start_next_search(struct trace_lookup_op *lookup_op)
     /* Each query gets a second at least, so that a slow one does not empty the later ones. */
     const clk_ns now = loop_clock();
     search->time = max_u64(lookup_op->deadline, now + CLK_S(1)) - now;
-    if (search_start(lookup_op->frontend->cfg->searches, lookup_op->op.frontend->web->edge,
-                     search) != ERR_OK) {
+    const enum err err = telemetry_scope_confine(&lookup_op->scope, search->kind, search->dialect,
+                                                 &lookup_op->query.text, &lookup_op->note);
+    if (err != ERR_OK) {
+        fail_trace_lookup(lookup_op, err, lookup_op->note.text);
+    } else if (search_start(lookup_op->frontend->cfg->searches, lookup_op->op.frontend->web->edge,
+                            search) != ERR_OK) {
         fail_trace_lookup(lookup_op, ERR_FULL, "too many queries are in progress: try again");
     }
 }
@@ -183,6 +190,7 @@ void traces_api_start_lookup(const struct web_ask *web_request,
         return;
     }
     lookup_op->frontend = telemetry_frontend_of(web_request);
+    telemetry_scope_init(&lookup_op->scope, web_request);
     lookup_op->deadline = loop_clock() + timeout;
     lookup_op->search = (struct search){.texts = &lookup_op->query.text,
                                         .text_count = 1,

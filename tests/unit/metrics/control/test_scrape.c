@@ -30,12 +30,16 @@ static void redirects_stay_on_the_host_and_keep_tls(void **state)
         char url[URL_FETCH_URL_MAX + 1];
         struct err_note note = {""};
         (void)snprintf(url, sizeof(url), "%s", rows[i][0]);
-        if (scrape_resolve_redirect(url, bytes_of_str(rows[i][1]), &note) == ERR_OK) {
+        if (scrape_resolve_redirect(url, bytes_of_str(rows[i][1]), false, &note) == ERR_OK) {
             assert_string_equal(url, rows[i][2]);
         } else if (strstr(note.text, rows[i][2]) == NULL) {
             fail_msg("%s gives %s", rows[i][1], note.text);
         }
     }
+    char url[URL_FETCH_URL_MAX + 1] = "http://a:1/m";
+    struct err_note note = {""};
+    assert_int_equal(scrape_resolve_redirect(url, BYTES_LITERAL("/x"), true, &note), ERR_OK);
+    assert_int_equal(scrape_resolve_redirect(url, BYTES_LITERAL("//a:2"), true, &note), ERR_DENIED);
 }
 
 /* ---- markers --------------------------------------------------------------------------------- */

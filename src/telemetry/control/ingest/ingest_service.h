@@ -1,0 +1,37 @@
+/* Applies attribution.h to the data that a deployed service sends. Any thread may call these
+ * functions. */
+#ifndef INGEST_INGEST_SERVICE_H
+#define INGEST_INGEST_SERVICE_H
+
+#include "lines/batch.h"
+
+/* The deployed service from which data comes. */
+struct ingest_service {
+    struct bytes name;
+    /* Not empty if the sender's credential says that it is isolated in this project. Otherwise the
+     * published members decide. */
+    struct bytes isolated_project;
+    bool has_acls; /* ACLs are enabled */
+};
+
+/* Rewrites the streams that `writer` has written from offset `start` on. */
+void ingest_attribute_batch(const struct ingest_service *service, struct batch_writer *writer,
+                            size_t start);
+
+/* Searches texts for secrets. `find` is as in struct attribution_sender. */
+struct ingest_secret_finder {
+    void *(*create)(const struct bytes *values, size_t count); /* borrows the values */
+    bool *(*find)(const void *finder, struct bytes text);
+    void (*destroy)(void *finder);
+};
+
+struct ingest_secrets;
+
+/* Masks these values in the data of `service` until the result is passed to ingest_remove_secrets.
+ * `values` is a sequence of blobs, and is copied. */
+struct ingest_secrets *ingest_add_secrets(struct bytes service, struct bytes values,
+                                          const struct ingest_secret_finder *finder);
+/* Accepts NULL. */
+void ingest_remove_secrets(struct ingest_secrets *secrets);
+
+#endif

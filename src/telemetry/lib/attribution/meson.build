@@ -1,0 +1,1 @@
+lib_sources += files('attribution_batch.c', 'attribution_query.c')
