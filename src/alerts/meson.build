@@ -1,5 +1,6 @@
 # The modules of alerts: alerting rules, silences and notifications.
 modules = [
+  'core/receiver_secrets',
   'lib/alert_template',
   'lib/notify_schedule',
   'lib/rule_file',

@@ -4,6 +4,7 @@ modules = [
   'proto/request_pack',
   'core/cron',
   'core/hcl',
+  'core/secret_text',
   'core/shape',
   'core/timezone',
   'lib/archive',

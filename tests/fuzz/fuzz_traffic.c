@@ -77,7 +77,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         ask(&txn);
         CHECK(traffic_state(&txn, &first) == ERR_OK);
         buf_clear(&text);
-        CHECK(traffic_show_yaml(&txn, &text) == ERR_OK);
+        CHECK(traffic_show_yaml(&txn, TRAFFIC_VIEW_WHOLE, &text) == ERR_OK);
         CHECK(buf_append(&text, bytes_of("", 1)) == ERR_OK);
         CHECK(traffic_text_apply(&txn, 2, (const char *)text.data, &note) == ERR_OK);
         CHECK(traffic_state(&txn, &second) == ERR_OK);

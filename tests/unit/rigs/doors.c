@@ -78,7 +78,7 @@ static void open_doors(struct edge_call *call)
     cluster_api_mount(&node->web);
     kv_api_mount(&node->web);
     discovery_api_mount(&node->web);
-    gateway_api_mount(&node->web, NULL);
+    gateway_api_mount(&node->web, NULL, NULL);
     logs_api_mount(&node->web, NULL);
     fleet_api_mount(&node->web, &node->fleet_api);
     app_api_mount(&node->web, &node->app_api);

@@ -15,6 +15,7 @@ rows = {
   'wire_fleet_gateway': {'tags': ['smoke']},
   'wire_fleet_limits': {'timeout': 600},
   'wire_fleet_limits_upgrade': {'tags': ['released'], 'timeout': 1200},
+  'wire_hidden_secrets': {},
   'wire_identity': {},
   'wire_image': {'tags': ['released'], 'timeout': 1200},
   'wire_isolation': {'tags': ['released'], 'timeout': 600},

@@ -2,6 +2,7 @@
 #include "alerts_cli/alerts_cli.h"
 #include "grid/grid.h"
 #include "process/process.h"
+#include "secret_text/secret_text.h"
 #include "text/text.h"
 
 #include <stdio.h>
@@ -434,6 +435,12 @@ int cli_receivers_set(const struct cli_work *work)
         buf_init(&credentials[i], ALERT_TEXT_MAX);
         if (code == CLIENT_OK && fields[i].value != NULL) {
             code = read_credential(work, fields[i].value, &credentials[i], &fields[i].value);
+        }
+    }
+    for (size_t i = 0; code == CLIENT_OK && fields[i].key != NULL; i++) {
+        if (fields[i].value != NULL && secret_text_needs_expansion(bytes_of_str(fields[i].value))) {
+            client_find_key(&work->client);
+            break;
         }
     }
     if (code == CLIENT_OK) {

@@ -113,10 +113,11 @@ static bool is_fallback_sender(const struct alert_route *route)
 
 /* Follows changes of the receiver. A new destination is notified of all firing alerts, and new
  * credentials are tried at once. */
-static void update_route(struct alert_route *route, struct receiver *receiver)
+static void update_route(struct alert_route *route, struct table_txn *txn,
+                         struct receiver *receiver)
 {
     struct buf plain;
-    if (alert_rules_decrypt_receiver(route->runtime->rules, receiver, &plain) == NULL) {
+    if (alert_rules_open_receiver(route->runtime->rules, txn, receiver, &plain, NULL)) {
         const uint64_t destination = alert_destination_of(receiver);
         const struct hash_seed seed = {
             hash_bytes((struct hash_seed){0}, receiver->username),
@@ -154,7 +155,7 @@ static enum err update_routes(struct delivery_pass *pass)
             continue;
         }
         TRY(err);
-        update_route(route, &receiver);
+        update_route(route, pass->txn, &receiver);
         pass->sending |= route->is_sender ? route->bit : 0;
         pass->orphaned |= pass->runtime->is_removed && route->failures > 0 ? route->bit : 0;
         if (route->repeat_at_ms != 0 && route->repeat_at_ms <= pass->now_ms &&

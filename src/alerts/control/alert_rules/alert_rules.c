@@ -271,15 +271,16 @@ static void close_rules_controller(struct controller *controller)
 }
 
 enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
-                           struct search_service *searches, struct ingest *ingest,
-                           struct tls_context *trust, struct alert_rules_controller **ret_rules)
+                           const struct alert_rules_cfg *cfg,
+                           struct alert_rules_controller **ret_rules)
 {
     static const struct controller_kind kind = {open_rules_controller, on_rules_resync,
                                                 close_rules_controller};
     struct alert_rules_controller *rules = mem_alloc(sizeof(*rules));
-    rules->searches = searches;
-    rules->ingest = ingest;
-    rules->trust = trust;
+    rules->searches = cfg->searches;
+    rules->ingest = cfg->ingest;
+    rules->trust = cfg->trust;
+    rules->secrets = cfg->secrets;
     secret_box_derive_keys(&rules->keys, ring);
     list_init(&rules->runtimes);
     list_init(&rules->ready);

@@ -21,6 +21,7 @@
 #include "alert_rules/alerts.h"
 #include "alert_rules/receiver.h"
 #include "ingest/ingest.h"
+#include "node_hooks/secret_source.h"
 #include "search/search.h"
 #include "json/json_out.h"
 
@@ -31,12 +32,19 @@ enum {
 struct alert_rules_controller;
 struct tls_context;
 
+/* All pointers are borrowed. */
+struct alert_rules_cfg {
+    struct search_service *searches;
+    struct ingest *ingest;
+    /* the controller thread's TLS context, whose CAs are trusted beside the system's */
+    struct tls_context *trust;
+    const struct secret_source *secrets;
+};
+
 /* Starts evaluating the alerting rules. `ring` holds the cluster secrets, if any, and is copied.
- * `trust` is the controller thread's TLS context, whose CAs are trusted beside the system's.
  * Returns ERR_FULL if the controller cannot be started. */
 ERR_CHECKED enum err alert_rules_start(struct node *node, const struct secret_ring *ring,
-                                       struct search_service *searches, struct ingest *ingest,
-                                       struct tls_context *trust,
+                                       const struct alert_rules_cfg *cfg,
                                        struct alert_rules_controller **ret_rules);
 void alert_rules_stop(struct alert_rules_controller *rules, void (*on_stopped)(void *self),
                       void *self);
@@ -96,6 +104,12 @@ ERR_CHECKED enum err alert_rules_encode_receiver(struct alert_rules_controller *
  * secret_box_wipe_plaintext on `ret_plain`. */
 const char *alert_rules_decrypt_receiver(struct alert_rules_controller *rules,
                                          struct receiver *receiver, struct buf *ret_plain);
+/* Like alert_rules_decrypt_receiver, but also replaces the references to secrets. Returns false,
+ * and sets `note`, if the receiver cannot be used. */
+bool alert_rules_open_receiver(struct alert_rules_controller *rules, struct table_txn *txn,
+                               struct receiver *receiver, struct buf *ret_plain,
+                               struct err_note *note);
+const struct secret_source *alert_rules_secret_source(const struct alert_rules_controller *rules);
 /* Returns a static message if this node cannot decrypt a stored receiver, or if the receiver is not
  * yet encrypted with exactly the node's cluster secrets. Otherwise returns NULL. */
 const char *alert_rules_receiver_key_error(struct alert_rules_controller *rules,

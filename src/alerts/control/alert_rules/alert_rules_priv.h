@@ -107,6 +107,7 @@ struct alert_rules_controller {
     struct search_service *searches;
     struct ingest *ingest;
     struct url_fetcher *fetcher; /* HTTP client; NULL until the first notification */
+    const struct secret_source *secrets;
     struct tls_context *trust;
     struct alert_channel *channels; /* see alert_send_priv.h */
     struct node_reading reading;

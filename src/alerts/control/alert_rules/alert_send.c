@@ -525,15 +525,14 @@ static enum err take_turn(void *context, struct table_txn *txn)
     const enum err found = alert_route_get_receiver(first, txn, &receiver);
     TRY(err_ignore(found, ERR_NOT_FOUND));
     struct buf plain = {0};
-    const char *problem =
-        found == ERR_OK ? alert_rules_decrypt_receiver(turn->channel->rules, &receiver, &plain)
-                        : NULL;
-    if (found == ERR_OK && problem == NULL &&
-        alert_destination_of(&receiver) == turn->channel->destination) {
+    struct err_note problem = {""};
+    const bool is_open = found == ERR_OK && alert_rules_open_receiver(turn->channel->rules, txn,
+                                                                      &receiver, &plain, &problem);
+    if (is_open && alert_destination_of(&receiver) == turn->channel->destination) {
         start_request(turn, &receiver);
     } else {
-        if (problem != NULL) {
-            record_failure(first, problem, false);
+        if (found == ERR_OK && !is_open) {
+            record_failure(first, problem.text, false);
         }
         list_remove(&first->link);
         rule_runtime_notify_soon(first->runtime);

@@ -1,13 +1,15 @@
 /* Maps the items of alerting to settings. See alert_store.h. */
 #include "alert_rules/alert_store.h"
 
+#include "receiver_secrets/receiver_secrets.h"
+
 static const struct {
     char prefix[SETTING_NAME_MAX - ALERT_NAME_MAX + 1];
     const char *noun;
 } ITEMS[] = {
     [ALERT_ITEM_RULE] = {ALERT_STORE_PREFIX "rule.", "rule"},
     [ALERT_ITEM_BUILTIN] = {ALERT_STORE_PREFIX "auto.", "rule"},
-    [ALERT_ITEM_RECEIVER] = {ALERT_STORE_PREFIX "dest.", "receiver"},
+    [ALERT_ITEM_RECEIVER] = {RECEIVER_SETTING_PREFIX, "receiver"},
     [ALERT_ITEM_SILENCE] = {ALERT_STORE_PREFIX "mute.", "silence"},
     [ALERT_ITEM_RECORD] = {ALERT_STORE_PREFIX "open.", "rule"},
     [ALERT_ITEM_JOURNAL] = {ALERT_STORE_PREFIX "alog.", "rule"},

@@ -38,6 +38,30 @@ const char *alert_rules_decrypt_receiver(struct alert_rules_controller *rules,
     return err == ERR_OK ? NULL : err == ERR_DENIED ? foreign : RECEIVER_CORRUPT;
 }
 
+bool alert_rules_open_receiver(struct alert_rules_controller *rules, struct table_txn *txn,
+                               struct receiver *receiver, struct buf *ret_plain,
+                               struct err_note *note)
+{
+    const char *problem = alert_rules_decrypt_receiver(rules, receiver, ret_plain);
+    if (problem != NULL) {
+        (void)err_note_set(note, ERR_CONFLICT, "%s", problem);
+    }
+    if (problem != NULL || !receiver->has_references) {
+        return problem == NULL;
+    }
+    struct buf references = *ret_plain;
+    struct secret_source_read read = {rules->secrets, txn};
+    const enum err err =
+        receiver_expand_secrets(receiver, secret_source_open, &read, ret_plain, note);
+    secret_box_wipe_plaintext(&references);
+    return err == ERR_OK;
+}
+
+const struct secret_source *alert_rules_secret_source(const struct alert_rules_controller *rules)
+{
+    return rules->secrets;
+}
+
 const char *alert_rules_receiver_key_error(struct alert_rules_controller *rules,
                                            const struct receiver *receiver)
 {

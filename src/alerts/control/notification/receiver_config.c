@@ -2,6 +2,7 @@
 #include "notification/receiver_config.h"
 
 #include "notification/receiver_matcher.h"
+#include "receiver_secrets/receiver_secrets.h"
 #include "setting/setting.h"
 #include "smtp/mail_message.h"
 #include "smtp/smtp.h"
@@ -152,6 +153,14 @@ static enum err check_credentials(enum receiver_format format,
     return ERR_OK;
 }
 
+static struct bytes secret_of_format(enum receiver_format format,
+                                     const struct receiver_destination *given)
+{
+    return format == RECEIVER_EMAIL       ? given->password
+           : format == RECEIVER_PAGERDUTY ? given->routing_key
+                                          : given->signing_secret;
+}
+
 enum err receiver_set_destination(struct receiver *receiver,
                                   const struct receiver_destination *given, struct err_note *note)
 {
@@ -173,10 +182,71 @@ enum err receiver_set_destination(struct receiver *receiver,
     receiver->format = format;
     receiver->url = url;
     receiver->username = given->username;
-    receiver->secret = format == RECEIVER_EMAIL       ? given->password
-                       : format == RECEIVER_PAGERDUTY ? given->routing_key
-                                                      : given->signing_secret;
+    receiver->secret = secret_of_format(format, given);
+    receiver->has_references = false;
     return ERR_OK;
+}
+
+bool receiver_destination_has_references(const struct receiver_destination *given)
+{
+    return secret_text_needs_expansion(given->url) ||
+           secret_text_needs_expansion(given->signing_secret) ||
+           secret_text_needs_expansion(given->routing_key) ||
+           secret_text_needs_expansion(given->username) ||
+           secret_text_needs_expansion(given->password);
+}
+
+static enum err set_expanded_destination(struct receiver *receiver,
+                                         struct receiver_destination given,
+                                         secret_text_open_fn *open, void *context,
+                                         struct buf *ret_values, struct err_note *note)
+{
+    struct bytes *texts[] = {&given.url, &given.signing_secret, &given.routing_key, &given.username,
+                             &given.password};
+    buf_init(ret_values, RECEIVER_CREDENTIALS_MAX);
+    CHECK_OK(buf_reserve(ret_values, RECEIVER_CREDENTIALS_MAX)); /* the values must not move */
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        const size_t begin = ret_values->len;
+        TRY(secret_text_expand(*texts[i], open, context, ret_values, note));
+        *texts[i] = bytes_from(buf_bytes(ret_values), begin);
+    }
+    return receiver_set_destination(receiver, &given, note);
+}
+
+enum err receiver_set_destination_with_secrets(struct receiver *receiver,
+                                               const struct receiver_destination *given,
+                                               secret_text_open_fn *open, void *context,
+                                               struct err_note *note)
+{
+    struct buf values;
+    struct receiver expanded = {0};
+    const enum err err = set_expanded_destination(&expanded, *given, open, context, &values, note);
+    secret_box_wipe_plaintext(&values);
+    TRY(err);
+    const struct bytes secret = secret_of_format(expanded.format, given);
+    if (given->url.len > URL_FETCH_URL_MAX ||
+        max_u64(secret.len, given->username.len) > RECEIVER_PASSWORD_MAX) {
+        return err_note_set(note, ERR_BAD_INPUT, "the URL or a credential is too long");
+    }
+    receiver->format = expanded.format;
+    receiver->url = given->url.len > 0 ? given->url : BYTES_LITERAL(RECEIVER_PAGERDUTY_URL);
+    receiver->username = given->username;
+    receiver->secret = secret;
+    receiver->has_references = true;
+    return ERR_OK;
+}
+
+enum err receiver_expand_secrets(struct receiver *receiver, secret_text_open_fn *open,
+                                 void *context, struct buf *ret_values, struct err_note *note)
+{
+    struct receiver_destination given = {.url = receiver->url,
+                                         .format =
+                                             bytes_of_str(RECEIVER_SERVICES[receiver->format].name),
+                                         .username = receiver->username};
+    *(receiver->format == RECEIVER_EMAIL       ? &given.password
+      : receiver->format == RECEIVER_PAGERDUTY ? &given.routing_key
+                                               : &given.signing_secret) = receiver->secret;
+    return set_expanded_destination(receiver, given, open, context, ret_values, note);
 }
 
 static enum err check_address(const char *field, struct bytes address, struct err_note *note)
@@ -248,17 +318,40 @@ static struct secret_box_path_and_version receiver_secret_box_name(const struct 
     return (struct secret_box_path_and_version){receiver->name, UINT32_MAX};
 }
 
+static void write_secret_list(const struct receiver *receiver, struct writer *writer)
+{
+    struct bytes texts[] = {receiver->url, receiver->secret, receiver->username};
+    struct buf list;
+    buf_init(&list, 2 * RECEIVER_CREDENTIALS_MAX);
+    for (size_t i = 0; i < COUNT_OF(texts); i++) {
+        for (struct bytes path; secret_text_next_path(&texts[i], &path);) {
+            CHECK_OK(buf_printf(&list, "${secret:%.*s}", BYTES_PRINT(path)));
+        }
+    }
+    write_blob(writer, buf_bytes(&list));
+    buf_done(&list);
+}
+
+/* Returns what may be shown of the URL. */
+static struct bytes host_to_show(const struct receiver *receiver)
+{
+    const struct bytes url = receiver->url;
+    if (receiver->has_references && secret_text_is_reference(url)) {
+        return url;
+    }
+    struct text_url web = {0};
+    struct smtp_url mail = {0};
+    (void)text_url_split(url, &web);
+    return smtp_url_split(url, &mail) ? mail.authority : web.authority;
+}
+
 void receiver_encode(const struct receiver *receiver, const struct secret_box_keys *keys,
                      struct buf *ret_value)
 {
     const bool encrypts = keys->encrypting > 0;
-    const bool is_fourth = receiver_needs_fourth_level(receiver);
-    struct text_url url = {0};
-    struct smtp_url mail_url = {0};
+    const bool is_fourth = receiver->has_references || receiver_needs_fourth_level(receiver);
     struct buf plain;
     struct buf boxes;
-    (void)text_url_split(receiver->url, &url);
-    const bool is_mail = smtp_url_split(receiver->url, &mail_url);
     buf_init(&plain, RECEIVER_CREDENTIALS_MAX);
     buf_init(&boxes, RECEIVER_BOXES_MAX);
     buf_init(ret_value, SETTING_LARGE_MAX);
@@ -266,7 +359,7 @@ void receiver_encode(const struct receiver *receiver, const struct secret_box_ke
     struct writer writer = writer_of(&plain);
     write_blob(&writer, receiver->url);
     write_blob(&writer, receiver->secret);
-    if (is_mail) {
+    if (receiver->format == RECEIVER_EMAIL) {
         write_blob(&writer, receiver->username);
     }
     CHECK(writer.err == ERR_OK);
@@ -275,9 +368,14 @@ void receiver_encode(const struct receiver *receiver, const struct secret_box_ke
                                     &boxes));
     }
     writer = writer_of(ret_value);
-    write_u8(&writer, is_fourth ? RECEIVER_VERSION_FOURTH : RECEIVER_VERSION_THIRD);
+    if (receiver->has_references) {
+        write_u8(&writer, RECEIVER_VERSION_FIFTH);
+        write_secret_list(receiver, &writer);
+    } else {
+        write_u8(&writer, is_fourth ? RECEIVER_VERSION_FOURTH : RECEIVER_VERSION_THIRD);
+    }
     write_u8(&writer, (uint8_t)receiver->format);
-    write_blob(&writer, is_mail ? mail_url.authority : url.authority);
+    write_blob(&writer, host_to_show(receiver));
     write_u8(&writer, receiver->secret.len > 0 && receiver->format < RECEIVER_EMAIL);
     write_u8(&writer, encrypts);
     write_blob(&writer, buf_bytes(encrypts ? &boxes : &plain));
@@ -322,21 +420,25 @@ bool receiver_decode(struct bytes name, struct bytes value, struct receiver *ret
 {
     struct reader from = reader_of(value);
     const uint8_t version = read_u8(&from);
+    if (version == RECEIVER_VERSION_FIFTH) {
+        (void)read_blob(&from, value.len);
+    }
     const uint8_t format = read_u8(&from);
     struct receiver receiver = {.name = name,
                                 .format = (enum receiver_format)format,
-                                .repeat_ms = RECEIVER_REPEAT_DEFAULT_MS};
+                                .repeat_ms = RECEIVER_REPEAT_DEFAULT_MS,
+                                .has_references = version == RECEIVER_VERSION_FIFTH};
     receiver.host = read_blob(&from, URL_FETCH_URL_MAX);
     receiver.is_signed = read_u8(&from) != 0;
     receiver.is_encrypted = read_u8(&from) != 0;
     receiver.credentials = read_blob(&from, RECEIVER_BOXES_MAX);
-    if (version == RECEIVER_VERSION_FOURTH) {
+    if (version >= RECEIVER_VERSION_FOURTH) {
         receiver.matchers = read_blob(&from, RECEIVER_MATCHERS_MAX);
         receiver.repeat_ms = min_u64(read_varint(&from), REPEAT_MAX_MS);
         receiver.from = read_blob(&from, SETTING_LARGE_MAX);
         receiver.to = read_blob(&from, SETTING_LARGE_MAX);
     }
-    if ((version != RECEIVER_VERSION_THIRD && version != RECEIVER_VERSION_FOURTH) ||
+    if (version < RECEIVER_VERSION_THIRD || version > RECEIVER_VERSION_FIFTH ||
         format >= RECEIVER_FORMAT_COUNT || !reader_ok(&from)) {
         return false;
     }

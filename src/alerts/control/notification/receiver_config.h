@@ -2,16 +2,18 @@
  *
  *   value = 3 | format u8 | host blob | signed u8 | encrypted u8 | credentials blob
  *         | 4 | the same | matchers blob | repeat varint | from blob | to blob
+ *         | 5 | secrets blob (receiver_secrets.h) | the same as after 4
  *   credentials = URL blob | secret blob [| user name blob], in boxes (secret_box.h) if encrypted
  *
  * Version 3 is used whenever it can hold the receiver, so that such receivers work during an
  * upgrade. The URL, the secret and the user name are credentials. Only the URL's host may be
- * shown. */
+ * shown. In version 5, the credentials have references to secrets (secret_text.h). */
 #ifndef NOTIFICATION_RECEIVER_CONFIG_H
 #define NOTIFICATION_RECEIVER_CONFIG_H
 
 #include "notify_schedule/notify_pace.h"
 #include "secret_box/secret_box.h"
+#include "secret_text/secret_text.h"
 
 #define RECEIVER_PAGERDUTY_URL "https://events.pagerduty.com/v2/enqueue"
 
@@ -66,6 +68,7 @@ struct receiver {
     struct bytes url;
     struct bytes secret; /* a signing secret, a routing key or a password; may be empty */
     struct bytes username;
+    bool has_references; /* in these three, until receiver_expand_secrets */
     /* The remaining fields are set only for a stored receiver. */
     struct bytes host;
     bool is_signed;
@@ -91,6 +94,19 @@ struct receiver_destination {
 ERR_CHECKED enum err receiver_set_destination(struct receiver *receiver,
                                               const struct receiver_destination *given,
                                               struct err_note *note);
+/* Like receiver_set_destination, for credentials that may have references. Validates them with the
+ * values of their secrets, and keeps the references. Also returns the errors of `open`. */
+ERR_CHECKED enum err receiver_set_destination_with_secrets(struct receiver *receiver,
+                                                           const struct receiver_destination *given,
+                                                           secret_text_open_fn *open, void *context,
+                                                           struct err_note *note);
+bool receiver_destination_has_references(const struct receiver_destination *given);
+/* Replaces the references in the credentials of a decrypted receiver, and validates the result.
+ * The credentials then borrow from `ret_values`, on which the caller calls
+ * secret_box_wipe_plaintext in any case. Sets `note` on failure. */
+ERR_CHECKED enum err receiver_expand_secrets(struct receiver *receiver, secret_text_open_fn *open,
+                                             void *context, struct buf *ret_values,
+                                             struct err_note *note);
 /* Validates the matchers, the repeat interval and the addresses. */
 ERR_CHECKED enum err receiver_check_options(const struct receiver *receiver, struct err_note *note);
 /* True if only binaries of LEVEL_FOURTH can read the receiver's value. */

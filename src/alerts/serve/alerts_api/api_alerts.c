@@ -9,6 +9,7 @@
 #include "alert_rules/builtin_rules.h"
 #include "alert_rules/silence.h"
 #include "alerts_api/alerts_api.h"
+#include "api/api_secret_use.h"
 #include "clk/clk_now.h"
 #include "level/level.h"
 #include "notification/notification.h"
@@ -99,15 +100,35 @@ void alerts_api_list_alerts(const struct web_ask *request)
     alerts_api_read_rules(request, true, render_alerts);
 }
 
+static enum err set_destination(const struct alert_put_request *put, struct table_txn *txn,
+                                const struct receiver_destination *given, struct receiver *receiver)
+{
+    if (!receiver_destination_has_references(given)) {
+        return receiver_set_destination(receiver, given, put->note);
+    }
+    if (node_level(put->request->frontend->web->node) < LEVEL_FIFTH) {
+        return err_note_set(put->note, ERR_UNSUPPORTED, "secret:PATH in a receiver: " WEB_NOT_YET);
+    }
+    if (!api_may_use_secrets(put->request)) {
+        return err_note_set(
+            put->note, ERR_DENIED,
+            "Permission denied: secret:PATH in a receiver " API_SECRET_USE_REQUIRES);
+    }
+    struct secret_source_read read = {alert_rules_secret_source(api_context(put->request)), txn};
+    const enum err err = receiver_set_destination_with_secrets(receiver, given, secret_source_open,
+                                                               &read, put->note);
+    return err == ERR_OK ? ERR_OK : ERR_BAD_INPUT;
+}
+
 /* Sets the destination from the request, or keeps the stored one if the request has none. The
  * caller calls secret_box_wipe_plaintext on `plain`. */
-static enum err choose_destination(const struct alert_put_request *put,
+static enum err choose_destination(const struct alert_put_request *put, struct table_txn *txn,
                                    const struct receiver_destination *given,
                                    struct receiver *receiver, struct buf *plain)
 {
     const bool has_key = given->routing_key.len > 0;
     if (given->url.len > 0 || (has_key && receiver->format != RECEIVER_PAGERDUTY)) {
-        return receiver_set_destination(receiver, given, put->note);
+        return set_destination(put, txn, given, receiver);
     }
     if (receiver->credentials.len == 0 ||
         given->format.len + given->signing_secret.len + given->username.len + given->password.len >
@@ -122,7 +143,7 @@ static enum err choose_destination(const struct alert_put_request *put,
     }
     const struct receiver_destination with_new_key = {.url = receiver->url,
                                                       .routing_key = given->routing_key};
-    return has_key ? receiver_set_destination(receiver, &with_new_key, put->note) : ERR_OK;
+    return has_key ? set_destination(put, txn, &with_new_key, receiver) : ERR_OK;
 }
 
 static enum err check_and_encode_receiver(const struct alert_put_request *put,
@@ -160,7 +181,7 @@ static enum err encode_put_receiver_command(void *context, struct table_txn *txn
     TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
     TRY(alerts_api_check_item_limit(put, txn, ALERT_ITEM_RECEIVER, RECEIVERS_MAX));
     struct buf plain = {0};
-    enum err err = choose_destination(put, &given, &receiver, &plain);
+    enum err err = choose_destination(put, txn, &given, &receiver, &plain);
     if (receiver.format != RECEIVER_EMAIL) {
         receiver.from.len = receiver.from.data == stored.from.data ? 0 : receiver.from.len;
         receiver.to.len = receiver.to.data == stored.to.data ? 0 : receiver.to.len;
@@ -178,6 +199,13 @@ static enum err encode_put_receiver_command(void *context, struct table_txn *txn
 
 void alerts_api_change_receiver(const struct web_ask *request)
 {
+    /* The secret may have been set through another node a moment ago. */
+    const struct bytes body = request->http->body;
+    if (!request->caught_up && body.len > 0 &&
+        memmem(body.data, body.len, "secret:", strlen("secret:")) != NULL) {
+        web_catch_up(request);
+        return;
+    }
     alerts_api_put_or_delete_item(request, ALERT_ITEM_RECEIVER, encode_put_receiver_command);
 }
 
@@ -252,10 +280,9 @@ static enum err build_test_notification_request(void *context, struct table_txn 
         CHECK(receiver_decode(receiver.name, buf_bytes(&target->stored), &receiver));
     }
     target->format = receiver.format;
-    const char *problem =
-        alert_rules_decrypt_receiver(target->rules, &receiver, &target->credentials);
-    return problem != NULL
-               ? err_note_set(&target->note, ERR_CONFLICT, "%s", problem)
+    return !alert_rules_open_receiver(target->rules, txn, &receiver, &target->credentials,
+                                      &target->note)
+               ? ERR_CONFLICT
                : notification_build_test_request(&receiver, target->console, clk_wall_ms(),
                                                  &target->request, &target->note);
 }

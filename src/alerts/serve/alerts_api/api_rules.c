@@ -201,6 +201,11 @@ static enum err encode_put_rule_command(void *context, struct table_txn *txn)
                                        {"labels", WEB_OBJECT, &given_labels},
                                        {"annotations", WEB_OBJECT, &given_annotations}};
     TRY(web_json_fields_only(put->body, fields, COUNT_OF(fields), put->note));
+    if (secret_text_needs_expansion(rule.webhook)) {
+        return err_note_set(put->note, ERR_BAD_INPUT,
+                            "a rule's webhook cannot refer to a secret: give the URL to flotilla "
+                            "receivers set, and name that receiver in the rule");
+    }
     TRY(check_receiver_exists(txn, rule.receiver, put->note));
     TRY(complete_rule(put, txn, keeps_webhook, language, &rule));
     struct buf labels;

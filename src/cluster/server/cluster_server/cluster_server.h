@@ -5,6 +5,7 @@
 
 #include "cluster_server/certificates.h"
 #include "cluster_server/listeners.h"
+#include "node_hooks/secret_source.h"
 #include "secret/secret.h"
 
 #include <semaphore.h>
@@ -31,6 +32,7 @@ struct cluster_server {
     } on_secret[6];
 
     uint32_t on_secret_count;
+    struct secret_source stored_secrets; /* set when the fleet's component "secrets" starts */
 
     struct node *node;
     struct server_tls_contexts certificates;

@@ -4,7 +4,9 @@
 #include "json_in/json_in.h"
 #include "level/level.h"
 #include "manifest/manifest_env.h"
+#include "registry/registry.h"
 #include "route/route.h"
+#include "secret_text/secret_text.h"
 
 #include <stdio.h>
 #include <sys/stat.h>
@@ -328,6 +330,38 @@ static void warn_of_unknown_needs(const struct deploy_command *d,
     json_decref(known);
 }
 
+/* Warns of each reference in a list or a map whose values are passed literally. */
+static void warn_of_literal_references(const struct client *client, const char *key,
+                                       const struct shape_list *list)
+{
+    for (uint32_t i = 0; i < list->count; i++) {
+        struct bytes text = list->at[i].text.len > 0 ? list->at[i].text : list->at[i].name;
+        struct bytes path;
+        if (secret_text_next_path(&text, &path)) {
+            (void)client_fail(client, CLIENT_OK,
+                              "warning: secret:%.*s in \"%s\" is passed literally; a service gets "
+                              "secrets only through \"env\" and \"files\"",
+                              BYTES_PRINT(path), key);
+        }
+    }
+}
+
+/* Registry clients need the metadata as it is, so it cannot be hidden from viewers. */
+static void warn_of_published_credentials(const struct client *client, const struct manifest *m)
+{
+    static const char ADVICE[] = "is published in the service registry, where every viewer can "
+                                 "read it; keep credentials in \"env\", as secret:PATH";
+    for (uint32_t i = 0; i < m->meta.count; i++) {
+        if (registry_name_is_secret(m->meta.at[i].name)) {
+            (void)client_fail(client, CLIENT_OK, "warning: meta.%.*s %s",
+                              BYTES_PRINT(m->meta.at[i].name), ADVICE);
+        }
+    }
+    if (registry_name_is_secret(bytes_from(m->metrics, bytes_find(m->metrics, '?')))) {
+        (void)client_fail(client, CLIENT_OK, "warning: the query string in \"metrics\" %s", ADVICE);
+    }
+}
+
 void cli_deploy_warn_of_settings(const struct deploy_command *d,
                                  const struct deploy_service_definition *s)
 {
@@ -339,6 +373,10 @@ void cli_deploy_warn_of_settings(const struct deploy_command *d,
         const char *key = json_object_iter_key(at);
         warn_of_variable_reference(s, key, client_text(env, key));
     }
+    warn_of_literal_references(&s->work.client, "container.args", &s->manifest.container.args);
+    warn_of_literal_references(&s->work.client, "build.args", &s->manifest.build.args);
+    warn_of_literal_references(&s->work.client, "meta", &s->manifest.meta);
+    warn_of_published_credentials(&s->work.client, &s->manifest);
     warn_of_unknown_needs(d, s);
     cli_deploy_warn_of_spring_overrides(d, s);
     if (s->drops_scheme) {

@@ -150,6 +150,47 @@ static void hash_release(const struct fleet_release *release, uint8_t hash[FLEET
     buf_done(&manifest);
 }
 
+static enum err pick_newest_unfailed_release(void *context, const struct fleet_row *row)
+{
+    if (row->release.phase <= FLEET_STABLE) {
+        *(struct fleet_release *)context = row->release;
+    }
+    return ERR_OK;
+}
+
+static enum err reject_hidden_values(const struct shape_list *given,
+                                     const struct shape_list *stored, struct err_note *note)
+{
+    for (uint32_t i = 0; i < given->count; i++) {
+        const bool is_hidden = bytes_eq(given->at[i].text, SHAPE_HIDDEN_VARIABLE);
+        for (uint32_t k = 0; is_hidden && k < stored->count; k++) {
+            if (bytes_eq(stored->at[k].name, given->at[i].name) &&
+                !bytes_eq(stored->at[k].text, SHAPE_HIDDEN_VARIABLE)) {
+                return err_note_set(note, ERR_BAD_INPUT,
+                                    "the variable %.*s has the placeholder of a hidden value: "
+                                    "write the value, or read the release with write permission",
+                                    BYTES_PRINT(given->at[i].name));
+            }
+        }
+    }
+    return ERR_OK;
+}
+
+/* "***" is a valid value, unless it would replace a value for which it has been shown. */
+static enum err reject_hidden_variables(struct table_txn *txn, const struct manifest *manifest,
+                                        struct arena *arena, struct err_note *note)
+{
+    struct fleet_release newest = {.repeats = 0};
+    struct manifest stored;
+    const char *reason = NULL;
+    TRY(fleet_each_row(txn, FLEET_RELEASE, manifest->name, pick_newest_unfailed_release, &newest));
+    if (manifest_load(newest.manifest, arena, &stored, &reason) != ERR_OK) {
+        return ERR_OK; /* the service is new */
+    }
+    TRY(reject_hidden_values(&manifest->env, &stored.env, note));
+    return reject_hidden_values(&manifest->build.args, &stored.build.args, note);
+}
+
 enum err secret_manager_pin_versions(struct table_txn *txn, struct arena *arena,
                                      struct fleet_release *release, struct err_note *note)
 {
@@ -167,7 +208,8 @@ enum err secret_manager_pin_versions(struct table_txn *txn, struct arena *arena,
     }
     buf_init(&pins, SHAPE_BYTES_MAX); /* a pin is shorter than its reference in the manifest */
     struct writer w = writer_of(&pins);
-    err = pin_manifest_secrets(txn, &manifest, &w, note);
+    err = reject_hidden_variables(txn, &manifest, &lists, note);
+    err = err == ERR_OK ? pin_manifest_secrets(txn, &manifest, &w, note) : err;
     const uint8_t *kept = arena_dup(arena, buf_bytes(&pins));
     if (err == ERR_OK && kept == NULL) {
         err = err_note_set(note, ERR_FULL, "%s", reason);
@@ -183,14 +225,6 @@ enum err secret_manager_pin_versions(struct table_txn *txn, struct arena *arena,
 }
 
 /* ---- redeploying when a secret changes ------------------------------------------------------- */
-
-static enum err pick_newest_unfailed_release(void *context, const struct fleet_row *row)
-{
-    if (row->release.phase <= FLEET_STABLE) {
-        *(struct fleet_release *)context = row->release;
-    }
-    return ERR_OK;
-}
 
 static bool refers_to_latest_version(struct bytes text, struct bytes path)
 {

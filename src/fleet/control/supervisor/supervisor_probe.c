@@ -105,6 +105,8 @@ static void describe_probe_failure(const struct probe_request *request,
 {
     char addr[NET_ADDR_TEXT_MAX];
     (void)net_addr_format(&request->addr, addr);
+    /* The query string may have a credential, and viewers read this text. */
+    const int path_len = (int)min_u64(strcspn(request->path, "?"), 200);
     if (request->kind == LIFECYCLE_METHOD_GRPC) {
         (void)snprintf(dest, PROBE_MESSAGE_MAX, "%.*s", BYTES_PRINT(request->output));
     } else if (request->result == ERR_REFUSED) {
@@ -114,14 +116,15 @@ static void describe_probe_failure(const struct probe_request *request,
         const struct bytes host =
             request->fetch.host.len > 0 ? request->fetch.host : bytes_of_str(addr);
         (void)snprintf(dest, PROBE_MESSAGE_MAX,
-                       "GET %.200s returned status %u (Host: %.*s; to change it, set the probe's "
+                       "GET %.*s returned status %u (Host: %.*s; to change it, set the probe's "
                        "\"host\")",
-                       request->path, request->fetch.status, BYTES_PRINT(text_truncate(host, 128)));
+                       path_len, request->path, request->fetch.status,
+                       BYTES_PRINT(text_truncate(host, 128)));
     } else if (request->kind == LIFECYCLE_METHOD_GET && request->result == ERR_OK) {
-        (void)snprintf(dest, PROBE_MESSAGE_MAX, "GET %.200s returned status %u", request->path,
-                       request->fetch.status);
+        (void)snprintf(dest, PROBE_MESSAGE_MAX, "GET %.*s returned status %u", path_len,
+                       request->path, request->fetch.status);
     } else if (request->kind == LIFECYCLE_METHOD_GET) {
-        (void)snprintf(dest, PROBE_MESSAGE_MAX, "GET %.200s at %s: %s", request->path, addr,
+        (void)snprintf(dest, PROBE_MESSAGE_MAX, "GET %.*s at %s: %s", path_len, request->path, addr,
                        err_text(request->result));
     } else {
         (void)snprintf(dest, PROBE_MESSAGE_MAX, "cannot connect to %s: %s", addr,

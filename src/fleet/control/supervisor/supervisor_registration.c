@@ -577,9 +577,15 @@ static enum err add_health_url(struct registry_instance *instance, struct bytes 
     const int len = snprintf(url, sizeof(url), "http://%s%.*s%s:%u%.*s", is_v6 ? "[" : "",
                              BYTES_PRINT(instance->address), is_v6 ? "]" : "", instance->port,
                              BYTES_PRINT(path));
-    const struct registry_pair pair = {INSTANCE_META_HEALTH_URL, bytes_of_str(url)};
-    return path.len > 0 && len < (int)sizeof(url) ? registry_pair_add(&instance->meta, &pair, meta)
-                                                  : ERR_OK;
+    struct buf shown;
+    buf_init(&shown, sizeof(url));
+    const struct registry_pair pair = {INSTANCE_META_HEALTH_URL,
+                                       registry_url_shown(bytes_of_str(url), &shown)};
+    const enum err err = path.len > 0 && len < (int)sizeof(url)
+                             ? registry_pair_add(&instance->meta, &pair, meta)
+                             : ERR_OK;
+    buf_done(&shown);
+    return err;
 }
 
 static enum err add_named_ports(const struct supervised_instance *it,

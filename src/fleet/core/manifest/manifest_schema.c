@@ -210,20 +210,22 @@ static const char *const LOW_TRAFFIC_NAMES[] = {"promote", "wait", "rollback", N
     FIELD(part, member, its_number, TIME), .least = (least_ms), .most = LONGEST_MS
 #define TEXT(part, member, its_number, its_max)                                                    \
     FIELD(part, member, its_number, TEXT), .most = (its_max), .fault = validate_no_nul
+#define PRIVATE .privacy = SHAPE_PRIVATE
 #define COMMAND(part, member, its_number)                                                          \
-    TEXT(part, member, its_number, MANIFEST_COMMAND_MAX), .was_most = OLD_COMMAND_MAX
+    TEXT(part, member, its_number, MANIFEST_COMMAND_MAX), .was_most = OLD_COMMAND_MAX, PRIVATE
 #define ITEMS .items = MANIFEST_ITEMS_MAX, .was_items = OLD_ITEMS_MAX
 #define VARIABLES(part, member, its_number)                                                        \
     FIELD(part, member, its_number, MAP), .of = SHAPE_TEXT, .items = MANIFEST_ENV_MAX,             \
         .was_items = OLD_ENV_MAX, .most = MANIFEST_VALUE_MAX, .was_most = OLD_VALUE_MAX,           \
-        .form = SHAPE_CASED, .fault = validate_variable_name, .text_fault = validate_no_nul
+        .form = SHAPE_CASED, .fault = validate_variable_name, .text_fault = validate_no_nul,       \
+        .privacy = SHAPE_PRIVATE_VARIABLE
 #define THIRD(part, member, its_number, its_kind)                                                  \
     FIELD(part, member, its_number, its_kind), .level = LEVEL_THIRD
 #define FOURTH(part, member, its_number, its_kind)                                                 \
     FIELD(part, member, its_number, its_kind), .level = LEVEL_FOURTH
 #define ARG_LIST(part, member, its_number)                                                         \
     THIRD(part, member, its_number, TEXTS), .items = MANIFEST_ARGS_MAX, .was_items = OLD_ARGS_MAX, \
-        .most = MANIFEST_VALUE_MAX, .was_most = OLD_COMMAND_MAX, .fault = validate_no_nul
+        .most = MANIFEST_VALUE_MAX, .was_most = OLD_COMMAND_MAX, .fault = validate_no_nul, PRIVATE
 #define LIST(part, member, its_number, its_fault)                                                  \
     THIRD(part, member, its_number, TEXTS), ITEMS, .most = PATH_BYTES_MAX, .fault = (its_fault)
 
@@ -246,8 +248,8 @@ static const struct shape_field PLACE_FIELDS[] = {
 static const struct shape PLACE = SHAPE_OF(PLACE_FIELDS);
 
 static const struct shape_field PROBE_FIELDS[] = {
-    {FIELD(_probe, get, 1, TEXT), .fault = validate_probe_path},
-    {TEXT(_probe, run, 2, MANIFEST_PROBE_MAX)},
+    {FIELD(_probe, get, 1, TEXT), .fault = validate_probe_path, .privacy = SHAPE_PRIVATE_QUERY},
+    {TEXT(_probe, run, 2, MANIFEST_PROBE_MAX), PRIVATE},
     {FIELD(_probe, notify, 3, FLAG)},
     {TIME(_probe, every, 4, 50)},
     {TIME(_probe, timeout, 5, 10)},
@@ -408,9 +410,9 @@ static const struct shape_field STATIC_FIELDS[] = {
 static const struct shape STATIC = SHAPE_OF(STATIC_FIELDS);
 
 static const struct shape_field BACKUP_FIELDS[] = {
-    {TEXT(_backup, prepare, 1, OLD_COMMAND_MAX)},
-    {TEXT(_backup, dump, 2, OLD_COMMAND_MAX)},
-    {TEXT(_backup, restore, 3, OLD_COMMAND_MAX)},
+    {TEXT(_backup, prepare, 1, OLD_COMMAND_MAX), PRIVATE},
+    {TEXT(_backup, dump, 2, OLD_COMMAND_MAX), PRIVATE},
+    {TEXT(_backup, restore, 3, OLD_COMMAND_MAX), PRIVATE},
     {FIELD(_backup, staged, 4, TEXTS), .items = MANIFEST_VOLUMES_MAX, .most = MANIFEST_NAME_MAX,
      .fault = manifest_validate_name},
 };
@@ -495,7 +497,7 @@ static const struct shape_field FIELDS[] = {
     {FOURTH(, seed, 142, MAP), .of = SHAPE_TEXT, .form = SHAPE_CASED, .items = MANIFEST_VOLUMES_MAX,
      .most = LONG_PATH_MAX, .fault = manifest_validate_name, .text_fault = validate_no_nul},
     {FOURTH(, image_capabilities, 143, FLAG)},
-    {FOURTH(, prepare, 150, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = MANIFEST_COMMAND_MAX,
+    {FOURTH(, prepare, 150, TEXTS), PRIVATE, .items = MANIFEST_ITEMS_MAX, .most = MANIFEST_COMMAND_MAX,
      .fault = validate_no_nul},
     {FOURTH(, gitignore, 151, FLAG)},
     {FOURTH(, include, 152, TEXTS), .items = MANIFEST_ITEMS_MAX, .most = WORD_MAX, .fault = validate_no_nul},

@@ -21,6 +21,29 @@ enum err manifest_show(const struct manifest *manifest, struct json_out *out)
     return out->err;
 }
 
+enum err manifest_show_hidden(const struct manifest *manifest, const struct manifest *other,
+                              struct json_out *out)
+{
+    struct buf rows;
+    struct buf hidden;
+    buf_init(&rows, 2 * (size_t)WHOLE_MAX);
+    buf_init(&hidden, SHAPE_HIDDEN_BYTES_MAX);
+    enum err err = shape_store(&MANIFEST_SHAPE, manifest, &rows);
+    const size_t len = rows.len;
+    err = err == ERR_OK ? shape_store(&MANIFEST_SHAPE, other, &rows) : err;
+    if (err == ERR_OK) {
+        err = shape_hide(&MANIFEST_SHAPE, bytes_of(rows.data, len),
+                         bytes_from(buf_bytes(&rows), len), &hidden);
+    }
+    json_out_object(out);
+    shape_show(&MANIFEST_SHAPE, err == ERR_OK ? buf_bytes(&hidden) : bytes_of(NULL, 0), out);
+    json_out_object_end(out);
+    buf_done(&hidden);
+    buf_done(&rows);
+    TRY(err);
+    return out->err;
+}
+
 static void write_yaml_lines(const struct shape *shape, struct bytes whole, struct bytes given,
                              size_t depth, struct writer *w)
 {

@@ -8,7 +8,9 @@
 #include "secret_store/secret_store.h"
 
 #include "fleet/fleet.h"
+#include "receiver_secrets/receiver_secrets.h"
 #include "text/text.h"
+#include "traffic/traffic_secret.h"
 
 #define SECRET_STORE_MALFORMED "the command about a secret is malformed"
 
@@ -324,6 +326,22 @@ static enum err apply_secret_remove(struct apply *a, struct reader *r)
                                   "a release that is kept names this secret; it goes with its "
                                   "service, or after 20 newer ones",
                                   versions.referenced_by);
+    }
+    /* Only a cluster at feature level 5 has such routes and receivers. */
+    struct bytes route;
+    char receiver[SETTING_NAME_MAX];
+    TRY(traffic_find_route_with_secret(a->txn, path, &route));
+    TRY(receiver_find_with_secret(a->txn, path, receiver));
+    if (route.len > 0) {
+        return apply_refuse_about(a, ERR_CONFLICT,
+                                  "a route refers to this secret; change or remove the route first",
+                                  route);
+    }
+    if (receiver[0] != '\0') {
+        return apply_refuse_about(
+            a, ERR_CONFLICT,
+            "a receiver refers to this secret; change or remove the receiver first",
+            bytes_of_str(receiver));
     }
     return delete_unreferenced_versions(a, &versions, versions.count);
 }

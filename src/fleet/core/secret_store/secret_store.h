@@ -98,7 +98,7 @@ ERR_CHECKED enum err secret_store_each(struct table_txn *txn, struct secret_refe
  * the version is not the next in sequence, or with ERR_FULL or ERR_BAD_INPUT. */
 ERR_CHECKED enum err secret_store_put_encode(const struct encrypted_secret *secret, struct buf *to);
 /* Encodes a command that deletes all versions of a secret. The command is rejected with
- * ERR_NOT_FOUND, or with ERR_CONFLICT if a release references any of the versions. */
+ * ERR_NOT_FOUND, or with ERR_CONFLICT if a release, a route or a receiver refers to the secret. */
 ERR_CHECKED enum err secret_store_remove_encode(struct bytes path, struct buf *to);
 /* Adds one version to a re-encryption command (SECRET_STORE_CMD_ANEW), or starts that command if
  * the buffer is empty. The command replaces the version's ciphertext with `boxes`, provided that

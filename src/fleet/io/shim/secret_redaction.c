@@ -9,6 +9,7 @@
 
 enum {
     PIECE_MIN = 4,
+    URL_PASSWORD_MIN = 9, /* a shorter password, such as "postgres", may be a common word */
     /* a longer line of a secret is split into several search strings */
     PIECE_MAX = SHIM_LINE_MAX / 4,
     ENCODINGS_NESTED_MAX = 2,
@@ -48,6 +49,22 @@ static void add_secret(struct secret_redactor *redactor, struct bytes secret)
     }
 }
 
+/* Adds the password of a secret such as "redis://app:PASSWORD@cache", which clients print alone. */
+static void add_url_password(struct secret_redactor *redactor, struct bytes secret)
+{
+    struct bytes rest = bytes_from(secret, bytes_find(secret, ':'));
+    if (!bytes_has_prefix(rest, BYTES_LITERAL("://"))) {
+        return;
+    }
+    rest = bytes_from(rest, strlen("://"));
+    rest.len = bytes_find(rest, '/');
+    const size_t colon = bytes_find(rest, ':');
+    const size_t at = bytes_find(rest, '@');
+    if (at < rest.len && colon + URL_PASSWORD_MIN < at) {
+        add_secret(redactor, bytes_from(bytes_of(rest.data, at), colon + 1));
+    }
+}
+
 static int compare_pieces(const void *a, const void *b)
 {
     return bytes_cmp(*(const struct bytes *)a, *(const struct bytes *)b);
@@ -84,6 +101,7 @@ void redactor_init(struct secret_redactor *redactor, const struct shim_env_varia
     for (size_t i = 0; i < count; i++) {
         if (variables[i].form != SHIM_PLAIN) {
             add_secret(redactor, variables[i].value);
+            add_url_password(redactor, variables[i].value);
         }
     }
     if (redactor->count > 0) {

@@ -534,42 +534,11 @@ enum err api_fleet_render_service(const struct api_fleet_render_params *page)
     return err;
 }
 
-static bool variable_differs_in_other_env(const struct shape_list *env,
-                                          const struct shape_item *variable)
-{
-    for (uint32_t i = 0; i < env->count; i++) {
-        if (bytes_eq(env->at[i].name, variable->name)) {
-            return !bytes_eq(env->at[i].text, variable->text);
-        }
-    }
-    return false;
-}
-
-/* Replaces the values of variables with "***", and marks those that have another value in `other`.
- * References to secrets stay visible. */
-static enum err redact_variable_values(struct render_context *s, struct shape_list *env,
-                                       const struct shape_list *other)
-{
-    struct shape_item *items = arena_alloc(&s->arena, (env->count + 1) * sizeof(*items));
-    for (uint32_t i = 0; i < env->count && items != NULL; i++) {
-        items[i] = env->at[i];
-        if (!bytes_has_prefix(items[i].text, MANIFEST_SECRET)) {
-            items[i].text = bytes_of_str(
-                variable_differs_in_other_env(other, &items[i]) ? "*** (changed)" : "***");
-        }
-    }
-    env->at = items;
-    return items != NULL ? ERR_OK : ERR_FULL;
-}
-
 /* Writes the loaded manifest. Hidden values are compared with those in `other`. */
 static enum err render_service_file(struct render_context *s, const struct manifest *other)
 {
-    if (!s->page.may_deploy) {
-        TRY(redact_variable_values(s, &s->manifest.env, &other->env));
-        TRY(redact_variable_values(s, &s->manifest.build.args, &other->build.args));
-    }
-    return manifest_show(&s->manifest, s->page.out);
+    return s->page.may_deploy ? manifest_show(&s->manifest, s->page.out)
+                              : manifest_show_hidden(&s->manifest, other, s->page.out);
 }
 
 enum err api_fleet_render_release(const struct api_fleet_render_params *page)

@@ -183,9 +183,8 @@ static void on_cluster_secret_changed(void *self, const struct secret_ring *ring
     secret_manager_set_cluster_secrets(((struct fleet_server *)self)->secret_manager, ring);
 }
 
-static enum err decrypt_secret_for_gateway(void *self, struct table_txn *txn,
-                                           struct bytes reference, struct buf *to,
-                                           struct err_note *note)
+static enum err decrypt_stored_secret(void *self, struct table_txn *txn, struct bytes reference,
+                                      struct buf *to, struct err_note *note)
 {
     return secret_manager_decrypt(self, txn, NULL, reference, to, note);
 }
@@ -196,8 +195,8 @@ static enum err start_secret_manager(void *state, struct err_note *note)
     struct cluster_server *cluster = self->cluster;
     (void)note;
     enum err err = secret_manager_start(cluster->node, &cluster->ring, &self->secret_manager);
-    self->gateway->cfg.secrets =
-        (struct secret_source){self->secret_manager, decrypt_secret_for_gateway};
+    cluster->stored_secrets = (struct secret_source){self->secret_manager, decrypt_stored_secret};
+    self->gateway->cfg.secrets = cluster->stored_secrets;
     cluster->on_secret[cluster->on_secret_count++] =
         (struct cluster_secret_subscriber){on_cluster_secret_changed, self};
     return err;

@@ -39,7 +39,8 @@ enum {
     SHAPE_WAS_BYTES_MAX = 60 * 1024, /* the same below SHAPE_LARGE_LEVEL */
     /* the feature level from which `was_items`, `was_most`, `was_key_bytes` and SHAPE_WAS_BYTES_MAX
      * do not apply */
-    SHAPE_LARGE_LEVEL = 4
+    SHAPE_LARGE_LEVEL = 4,
+    SHAPE_HIDDEN_BYTES_MAX = 8 * SHAPE_BYTES_MAX /* enough for the result of shape_hide */
 };
 
 enum shape_field_type {
@@ -67,6 +68,17 @@ enum shape_letter_case {
     SHAPE_CASED       /* keep the case, and allow map keys that differ only in case */
 };
 
+/* What shape_hide hides of a string, of a list of strings, or of the strings in a map. A value that
+ * is "secret:PATH" is never hidden. */
+enum shape_privacy {
+    SHAPE_PUBLIC,
+    SHAPE_PRIVATE,          /* the value, unless it is the wildcard "*" */
+    SHAPE_PRIVATE_VARIABLE, /* the value; its placeholder is SHAPE_HIDDEN_VARIABLE */
+    SHAPE_PRIVATE_QUERY     /* the query string of a URL or a path */
+};
+
+#define SHAPE_HIDDEN_VARIABLE BYTES_LITERAL("***")
+
 struct shape_item {
     struct bytes name;
     struct bytes text;
@@ -87,10 +99,11 @@ struct shape_field {
     /* if set, the standard name of the field in files and error messages. Files may still use
      * `name`, and output keeps `name`, because older versions know no other. */
     const char *renamed;
-    uint8_t number; /* field number in stored rows; ascending in the table and never reused */
-    uint8_t kind;   /* enum shape_field_type */
-    uint8_t of;     /* for a MAP, the kind of its values: TEXT, COUNT, SHARE or PART */
-    uint8_t form;   /* enum shape_letter_case, applied to strings or to the keys of a MAP */
+    uint8_t number;  /* field number in stored rows; ascending in the table and never reused */
+    uint8_t kind;    /* enum shape_field_type */
+    uint8_t of;      /* for a MAP, the kind of its values: TEXT, COUNT, SHARE or PART */
+    uint8_t form;    /* enum shape_letter_case, applied to strings or to the keys of a MAP */
+    uint8_t privacy; /* enum shape_privacy */
     /* minimum cluster feature level at which a row may have this field; 0 for any level */
     uint8_t level;
     uint32_t at; /* offset of the field in the struct */
@@ -152,6 +165,14 @@ const struct shape_field *shape_newer(const struct shape *shape, struct bytes ro
  * is exceeded, and the feature version that is required. */
 ERR_CHECKED enum err shape_check_level(const struct shape *shape, struct bytes row, uint32_t level,
                                        struct err_note *note);
+/* Appends a copy of a valid row, to be shown, in which placeholders replace the private values. A
+ * placeholder says whether the row `other` has another value there. Returns ERR_FULL if `to` is
+ * full. */
+ERR_CHECKED enum err shape_hide(const struct shape *shape, struct bytes row, struct bytes other,
+                                struct buf *to);
+/* True if `text` ends in a placeholder of shape_hide other than SHAPE_HIDDEN_VARIABLE, which can
+ * also be a real value. */
+bool shape_is_placeholder(struct bytes text);
 /* Returns the name of the field for error messages and hints. */
 const char *shape_standard_name(const struct shape_field *field);
 /* True if `number` is within the field's allowed range. */

@@ -168,13 +168,15 @@ struct text_rules {
     uint8_t form;
     shape_fault_fn *fault;
     uint64_t most; /* 0 for no limit */
+    bool is_private;
 };
 
 /* Returns the rules for the strings of a TEXT or TEXTS field, or for the keys of a MAP. */
 static struct text_rules rules_of(const struct shape_field *field)
 {
     return (struct text_rules){shape_standard_name(field), field->form, field->fault,
-                               field->kind == SHAPE_MAP ? UINT16_MAX : field->most};
+                               field->kind == SHAPE_MAP ? UINT16_MAX : field->most,
+                               field->privacy != SHAPE_PUBLIC};
 }
 
 static enum err put_text(const struct doc *node, struct text_rules rules, struct buf *to,
@@ -182,6 +184,11 @@ static enum err put_text(const struct doc *node, struct text_rules rules, struct
 {
     if (node->kind != DOC_TEXT) {
         return refuse(node, note, "expected a single string");
+    }
+    if (rules.is_private && shape_is_placeholder(node->text)) {
+        return refuse(node, note,
+                      "this is the placeholder of a hidden value: write the value, or read the "
+                      "configuration with write permission");
     }
     if (rules.most > 0 && node->text.len > rules.most) {
         (void)err_note_set(
@@ -363,7 +370,7 @@ static enum err put_pair(const struct shape_field *field, const struct doc *valu
     struct doc text = *value; /* "Origin: null" is a header */
     text.text = value->null.len > 0 ? value->null : value->text;
     const struct text_rules rules = {shape_standard_name(field), SHAPE_AS_IS, field->text_fault,
-                                     field->most};
+                                     field->most, field->privacy != SHAPE_PUBLIC};
     return field->of == SHAPE_TEXT ? put_blob(&text, rules, to, note)
                                    : put_number(field, field->of, value, to, note);
 }

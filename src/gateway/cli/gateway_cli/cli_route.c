@@ -432,6 +432,9 @@ int cli_route_add(const struct cli_call *call)
     }
     const json_t *routes = json_object_get(answer, "routes");
     code = code == CLIENT_OK ? make_route(&work, routes, &body, &route) : code;
+    if (json_is_true(json_object_get(route, "expand_secrets"))) {
+        client_find_key(&work.client);
+    }
     code = code == CLIENT_OK ? put_route(&work, routes, route, buf_bytes(&body)) : code;
     if (code == CLIENT_OK && options->common.json) {
         code = buf_append(&body, BYTES_LITERAL("\n")) == ERR_OK

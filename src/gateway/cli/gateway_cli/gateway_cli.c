@@ -123,7 +123,7 @@ static const struct cli_command COMMANDS[] = {
      "A rollback creates a new version, so a second rollback undoes the first.\n",
      "  flotilla gateway rollback\n"
      "  flotilla gateway rollback 12\n",
-     FLAGS_OF(FLAGS_COMMON), CLI_ACTION(cli_gateway_rollback, 0, 1)},
+     FLAGS_OF(FLAGS_COMMON), CLI_PRIVILEGED_ACTION(cli_gateway_rollback, 0, 1)},
     {"gateway", "", "Print the gateway configuration as YAML", "",
      "  flotilla gateway > gateway.yaml\n",
      FLAGS_OF(FLAGS_READ), .run = cli_gateway},
@@ -155,6 +155,8 @@ static const struct cli_names NAMES[] = {
                       "flotilla route add"
 #define NEXT_ROUTE_REFUSED "see the error with flotilla route ls, then fix it with flotilla "      \
                            "gateway apply -f FILE"
+#define NEXT_SECRET_UNAVAILABLE "find the secret with flotilla route explain, and store it with "  \
+                                "flotilla secret set"
 #define NEXT_NO_SERVICE "list the registered services with flotilla services"
 #define NEXT_NO_ENDPOINT "run flotilla service NAME to see why each instance is out of rotation"
 #define NEXT_HOLD_FULL "retry; in the service file, raise scale.held or set scale.min to 1"

@@ -14,7 +14,7 @@
 #define CERTIFICATE_ORDERS_CERTIFICATE_ORDERS_H
 
 #include "certificate_keys/certificate_keys.h"
-#include "deployment_source/secret_source.h"
+#include "node_hooks/secret_source.h"
 
 struct certificate_order_controller;
 

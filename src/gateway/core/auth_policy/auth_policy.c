@@ -176,7 +176,8 @@ static const char *validate_password(struct bytes text)
 static const char *const SATISFY_NAMES[] = {"all", "any", NULL};
 
 static const struct shape_field ISSUER_FIELDS[] = {
-    {FIELD(issuer, jwks, "jwks", 1, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_url},
+    {FIELD(issuer, jwks, "jwks", 1, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_url,
+     .privacy = SHAPE_PRIVATE_QUERY},
     {FIELD(issuer, audience, "audience", 2, TEXTS), .items = AUTH_VALUES_MAX, .fault = validate_printable},
     {FIELD(issuer, authorities, "ca_pem", 3, TEXT), .most = AUTH_AUTHORITIES_MAX,
      .fault = validate_ca_pem},
@@ -185,7 +186,8 @@ static const struct shape ISSUER = SHAPE_OF(ISSUER_FIELDS);
 
 static const struct shape_field JWT_FIELDS[] = {
     {FIELD(jwt, issuer, "issuer", 1, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_printable},
-    {FIELD(jwt, jwks, "jwks", 2, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_url},
+    {FIELD(jwt, jwks, "jwks", 2, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_url,
+     .privacy = SHAPE_PRIVATE_QUERY},
     {FIELD(jwt, secret, "secret", 3, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_secret_reference},
     {FIELD(jwt, audience, "audience", 4, TEXTS), .items = AUTH_VALUES_MAX, .was_items = 16,
      .fault = validate_printable},
@@ -206,20 +208,23 @@ static const struct shape JWT = SHAPE_OF(JWT_FIELDS);
 static const struct shape_field KEY_FIELDS[] = {
     {FIELD(credentials, header, "header", 1, TEXT), .fault = validate_settable_header},
     {FIELD(credentials, list, "keys", 2, MAP), .of = SHAPE_TEXT, .items = AUTH_CREDENTIALS_MAX,
-     .was_items = 256, .most = AUTH_TEXT_MAX, .fault = validate_subject_name, .text_fault = validate_api_key},
+     .was_items = 256, .most = AUTH_TEXT_MAX, .fault = validate_subject_name, .text_fault = validate_api_key,
+     .privacy = SHAPE_PRIVATE},
 };
 static const struct shape KEY = SHAPE_OF(KEY_FIELDS);
 
 static const struct shape_field BASIC_FIELDS[] = {
     {FIELD(credentials, list, "users", 1, MAP), .of = SHAPE_TEXT, .items = AUTH_CREDENTIALS_MAX,
-     .was_items = 256, .most = AUTH_TEXT_MAX, .fault = validate_subject_name, .text_fault = validate_password},
+     .was_items = 256, .most = AUTH_TEXT_MAX, .fault = validate_subject_name, .text_fault = validate_password,
+     .privacy = SHAPE_PRIVATE},
 };
 static const struct shape BASIC = SHAPE_OF(BASIC_FIELDS);
 
 static const struct shape_field FORWARD_FIELDS[] = {
     {FIELD(forward, service, "service", 1, TEXT), .form = SHAPE_LOWER,
      .fault = route_service_fault, .was_most = ROUTE_WAS_SERVICE_MAX},
-    {FIELD(forward, path, "path", 2, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_path},
+    {FIELD(forward, path, "path", 2, TEXT), .most = AUTH_TEXT_MAX, .fault = validate_path,
+     .privacy = SHAPE_PRIVATE_QUERY},
     {FIELD(forward, headers, "headers", 3, TEXTS), .items = AUTH_HEADERS_MAX, .was_items = 16,
      .fault = validate_settable_header},
     {FIELD(forward, subject, "subject", 4, TEXT), .fault = validate_header_name},

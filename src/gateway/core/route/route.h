@@ -196,6 +196,8 @@ struct route {
     struct shape_list mirror;
     struct route_cors cors;
     bool gzip;
+    /* If false, "secret:PATH" in a header or a parameter is literal text (route_secret.h). */
+    bool expand_secrets;
 
     /* Limits. The service's limits apply unless they are set here. */
     struct limit_rate rate; /* no rate limit if `limit` is 0 */

@@ -174,11 +174,11 @@ static const struct shape_field CHANGE_FIELDS[] = {
     {.name = "set", .number = 1, .kind = SHAPE_MAP, .of = SHAPE_TEXT, .items = ROUTE_ITEMS_MAX,
      .was_items = ROUTE_WAS_ITEMS_MAX, .was_most = ROUTE_WAS_VALUE_MAX,
      .most = ROUTE_VALUE_MAX, .fault = field_fault, .text_fault = value_fault,
-     .at = offsetof(struct route_fields, set)},
+     .privacy = SHAPE_PRIVATE, .at = offsetof(struct route_fields, set)},
     {.name = "add", .number = 2, .kind = SHAPE_MAP, .of = SHAPE_TEXT, .items = ROUTE_ITEMS_MAX,
      .was_items = ROUTE_WAS_ITEMS_MAX, .was_most = ROUTE_WAS_VALUE_MAX,
      .most = ROUTE_VALUE_MAX, .fault = field_fault, .text_fault = value_fault,
-     .at = offsetof(struct route_fields, add)},
+     .privacy = SHAPE_PRIVATE, .at = offsetof(struct route_fields, add)},
     {.name = "remove", .number = 3, .kind = SHAPE_TEXTS, .items = ROUTE_ITEMS_MAX,
      .was_items = ROUTE_WAS_ITEMS_MAX,
      .fault = field_fault, .at = offsetof(struct route_fields, remove)},
@@ -239,7 +239,7 @@ static const struct shape_field RESPOND_FIELDS[] = {
     {.name = "type", .number = 2, .kind = SHAPE_TEXT, .most = ROUTE_VALUE_MAX,
      .fault = value_fault, .at = offsetof(struct route_response, type)},
     {.name = "body", .number = 3, .kind = SHAPE_TEXT, .most = ROUTE_BODY_MAX,
-     .at = offsetof(struct route_response, body)},
+     .privacy = SHAPE_PRIVATE, .at = offsetof(struct route_response, body)},
 };
 static const struct shape RESPOND = SHAPE_OF(RESPOND_FIELDS);
 
@@ -262,10 +262,11 @@ static const struct shape_field FIELDS[] = {
     {.name = "headers", .number = 3, .kind = SHAPE_MAP, .of = SHAPE_TEXT, .items = ROUTE_ITEMS_MAX,
      .was_items = ROUTE_WAS_ITEMS_MAX, .was_most = ROUTE_WAS_VALUE_MAX,
      .most = ROUTE_VALUE_MAX, .fault = token_fault, .text_fault = value_fault,
-     .at = offsetof(struct route, headers)},
+     .privacy = SHAPE_PRIVATE, .at = offsetof(struct route, headers)},
     {.name = "query", .number = 4, .kind = SHAPE_MAP, .of = SHAPE_TEXT, .items = ROUTE_ITEMS_MAX,
      .was_items = ROUTE_WAS_ITEMS_MAX, .was_most = ROUTE_WAS_VALUE_MAX,
-     .most = ROUTE_VALUE_MAX, .fault = parameter_fault, .at = offsetof(struct route, query)},
+     .most = ROUTE_VALUE_MAX, .fault = parameter_fault, .privacy = SHAPE_PRIVATE,
+     .at = offsetof(struct route, query)},
     {.name = "to", .number = 5, .kind = SHAPE_MAP, .of = SHAPE_COUNT, .items = ROUTE_ITEMS_MAX,
      .was_items = ROUTE_WAS_ITEMS_MAX,
      .form = SHAPE_LOWER, .most = 1000000, .alone = 1, .fault = route_service_fault,
@@ -322,6 +323,8 @@ static const struct shape_field FIELDS[] = {
     PRIVATE_PATHS_FIELD,
     {.name = "skip_guards", .number = 41, .level = 5, .kind = SHAPE_SET,
      .names = ROUTE_GUARD_NAMES, .at = offsetof(struct route, skip_guards)},
+    {.name = "expand_secrets", .number = 42, .level = 5, .kind = SHAPE_FLAG,
+     .at = offsetof(struct route, expand_secrets)},
 };
 
 /* clang-format on */

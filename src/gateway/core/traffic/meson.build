@@ -11,6 +11,7 @@ core_sources += files(
   'traffic_plan.c',
   'traffic_read.c',
   'traffic_rule.c',
+  'traffic_secret.c',
   'traffic_show.c',
   'traffic_table.c',
   'traffic_weakening.c',

@@ -4,7 +4,7 @@
 #include "traffic/traffic_show.h"
 
 #include "policy/policy.h"
-#include "route/route.h"
+#include "route/route_secret.h"
 #include "text/text.h"
 #include "traffic/traffic_priv.h"
 
@@ -13,15 +13,38 @@ static const struct shape *shape_of(enum table_id table)
     return table == TABLE_ROUTES ? &ROUTE_SHAPE : &POLICY_SHAPE;
 }
 
+/* Initializes `ret_fields` with the fields as they are shown. A route whose literal values look
+ * like references says so, because a file's routes are expanded by default. */
+static enum err fields_to_show(enum table_id table, struct bytes fields, enum traffic_view view,
+                               struct buf *ret_fields)
+{
+    buf_init(ret_fields, SHAPE_HIDDEN_BYTES_MAX);
+    TRY(view == TRAFFIC_VIEW_HIDDEN ? shape_hide(shape_of(table), fields, fields, ret_fields)
+                                    : buf_append(ret_fields, fields));
+    return table == TABLE_ROUTES && route_has_literal_references(fields)
+               ? route_append_expansion(false, ret_fields)
+               : ERR_OK;
+}
+
 /* ---- JSON ------------------------------------------------------------------------------------ */
 
-void traffic_show_row(enum table_id table, const struct traffic_row *row, struct json_out *out)
+struct json_page {
+    struct json_out *out;
+    enum traffic_view view;
+};
+
+void traffic_show_row(enum table_id table, const struct traffic_row *row, enum traffic_view view,
+                      struct json_out *out)
 {
+    struct buf fields;
+    const enum err err = fields_to_show(table, row->fields, view, &fields);
     json_out_object(out);
     if (table == TABLE_ROUTES) {
         json_out_field_bytes(out, "id", row->key);
     }
-    shape_show(shape_of(table), row->fields, out);
+    shape_show(shape_of(table), err == ERR_OK ? buf_bytes(&fields) : bytes_of(NULL, 0), out);
+    out->err = out->err == ERR_OK ? err : out->err;
+    buf_done(&fields);
     const char *fault = traffic_row_fault(table, row->key, row->fields, TRAFFIC_BODY_NEWEST);
     if (fault != NULL) {
         json_out_field_str(out, "refused", fault);
@@ -30,9 +53,10 @@ void traffic_show_row(enum table_id table, const struct traffic_row *row, struct
 
 static enum err show_route(void *context, const struct traffic_row *row)
 {
-    struct json_out *out = context;
+    const struct json_page *page = context;
+    struct json_out *out = page->out;
     if (!traffic_is_fleets(TABLE_ROUTES, row->key)) {
-        traffic_show_row(TABLE_ROUTES, row, out);
+        traffic_show_row(TABLE_ROUTES, row, page->view, out);
         json_out_object_end(out);
     }
     return ERR_OK;
@@ -40,35 +64,37 @@ static enum err show_route(void *context, const struct traffic_row *row)
 
 static enum err show_service(void *context, const struct traffic_row *row)
 {
-    struct json_out *out = context;
+    const struct json_page *page = context;
+    struct json_out *out = page->out;
     if (!bytes_eq(row->key, POLICY_OF_ALL)) {
         json_out_key_bytes(out, row->key);
-        traffic_show_row(TABLE_POLICIES, row, out);
+        traffic_show_row(TABLE_POLICIES, row, page->view, out);
         json_out_object_end(out);
     }
     return ERR_OK;
 }
 
-enum err traffic_show(struct table_txn *txn, struct json_out *out)
+enum err traffic_show(struct table_txn *txn, enum traffic_view view, struct json_out *out)
 {
+    struct json_page page = {out, view};
     struct traffic_row all;
     json_out_object(out);
     enum err err = traffic_get(txn, TABLE_POLICIES, POLICY_OF_ALL, &all);
     if (err == ERR_OK) {
         json_out_key(out, "defaults");
-        traffic_show_row(TABLE_POLICIES, &all, out);
+        traffic_show_row(TABLE_POLICIES, &all, view, out);
         json_out_object_end(out);
     }
     if (err == ERR_OK || err == ERR_NOT_FOUND) {
         json_out_key(out, "services");
         json_out_object(out);
-        err = traffic_each(txn, TABLE_POLICIES, show_service, out);
+        err = traffic_each(txn, TABLE_POLICIES, show_service, &page);
     }
     if (err == ERR_OK) {
         json_out_object_end(out);
         json_out_key(out, "routes");
         json_out_array(out);
-        err = traffic_each(txn, TABLE_ROUTES, show_route, out);
+        err = traffic_each(txn, TABLE_ROUTES, show_route, &page);
     }
     if (err == ERR_OK) {
         json_out_array_end(out);
@@ -81,6 +107,7 @@ enum err traffic_show(struct table_txn *txn, struct json_out *out)
 
 struct lines {
     struct buf *to;
+    enum traffic_view view;
     enum err err;
     bool begun; /* the part's heading is there */
 };
@@ -108,7 +135,10 @@ static void put_fields(struct lines *lines, enum table_id table, struct bytes fi
 {
     const struct shape_field *field = NULL;
     struct bytes value;
-    struct reader r = reader_of(fields);
+    struct buf shown;
+    const enum err err = fields_to_show(table, fields, lines->view, &shown);
+    lines->err = lines->err == ERR_OK ? err : lines->err;
+    struct reader r = reader_of(buf_bytes(&shown));
     while (shape_next(shape_of(table), &r, &field, &value) && lines->err == ERR_OK) {
         struct json_out out;
         if ((table == TABLE_POLICIES && policy_is_gateway_wide(bytes_of_str(field->name))) !=
@@ -124,6 +154,7 @@ static void put_fields(struct lines *lines, enum table_id table, struct bytes fi
         lines->err = lines->err == ERR_OK ? out.err : lines->err;
         put(lines, BYTES_LITERAL("\n"));
     }
+    buf_done(&shown);
 }
 
 /* A comment: without it the file is what was given. */
@@ -180,10 +211,10 @@ static enum err put_route(void *context, const struct traffic_row *row)
     return lines->err;
 }
 
-enum err traffic_show_yaml(struct table_txn *txn, struct buf *to)
+enum err traffic_show_yaml(struct table_txn *txn, enum traffic_view view, struct buf *to)
 {
     char digits[TEXT_U64_MAX];
-    struct lines lines = {.to = to};
+    struct lines lines = {.to = to, .view = view};
     struct traffic_state state;
     struct traffic_row all;
     enum err err = traffic_state(txn, &state);

@@ -26,6 +26,12 @@ struct named {
     struct named *next; /* by number */
 };
 
+/* A value with secrets, which is overwritten when the table is freed. */
+struct expanded_value {
+    struct expanded_value *next;
+    struct buf text;
+};
+
 struct traffic_table {
     struct arena arena;
     struct traffic_index index;
@@ -46,6 +52,7 @@ struct traffic_table {
     struct policy policy; /* of all */
     struct auth_set auth;
     const struct traffic_refused *refused;
+    struct expanded_value *expanded;
 };
 
 static void *make(struct traffic_table *table, size_t size)
@@ -397,12 +404,60 @@ void traffic_table_open_secrets(struct traffic_table *table, auth_open_fn *open,
     auth_set_open(&table->auth, &table->arena, open, context);
 }
 
+static void expand_list(struct traffic_table *table, struct traffic_rule *rule,
+                        struct shape_list *list, secret_text_open_fn *open, void *context)
+{
+    const bool is_condition = list == &rule->route.headers || list == &rule->route.query;
+    struct shape_item *items = make(table, list->count * sizeof(*items));
+    for (uint32_t i = 0; i < list->count; i++) {
+        items[i] = list->at[i];
+        if (!secret_text_needs_expansion(items[i].text)) {
+            continue;
+        }
+        struct err_note note = {"a condition cannot have a secret that is empty or \"*\""};
+        struct expanded_value *value = make(table, sizeof(*value));
+        value->next = table->expanded;
+        table->expanded = value;
+        buf_init(&value->text, ROUTE_VALUE_MAX);
+        const enum err err = secret_text_expand(items[i].text, open, context, &value->text, &note);
+        items[i].text = buf_bytes(&value->text);
+        if (err != ERR_OK ||
+            (is_condition && (items[i].text.len == 0 || bytes_eq_str(items[i].text, "*")))) {
+            /* The route keeps its requests, so that no broader route gets them. */
+            items[i].text = BYTES_LITERAL("*");
+            rule->secret_fault =
+                (const char *)keep(table, bytes_of(note.text, strlen(note.text) + 1)).data;
+        }
+    }
+    list->at = items;
+}
+
+void traffic_table_expand_secrets(struct traffic_table *table, secret_text_open_fn *open,
+                                  void *context)
+{
+    for (uint32_t i = 0; i < table->rule_count; i++) {
+        struct route *route = &table->rules[i].route;
+        struct shape_list *lists[] = {&route->headers,      &route->query,
+                                      &route->request.set,  &route->request.add,
+                                      &route->response.set, &route->response.add};
+        for (size_t k = 0; route->expand_secrets && k < COUNT_OF(lists); k++) {
+            expand_list(table, &table->rules[i], lists[k], open, context);
+        }
+    }
+}
+
 void traffic_table_free(struct traffic_table *table)
 {
     if (table == NULL) {
         return;
     }
     auth_set_wipe(&table->auth);
+    for (struct expanded_value *value = table->expanded; value != NULL; value = value->next) {
+        if (value->text.data != NULL) {
+            memset(value->text.data, 0, value->text.cap);
+        }
+        buf_done(&value->text);
+    }
     traffic_guard_index_free(table->guards);
     traffic_index_done(&table->index);
     map_done(&table->names);

@@ -18,6 +18,7 @@
 #include "auth_policy/auth_set.h"
 #include "policy/policy.h"
 #include "route/route.h"
+#include "secret_text/secret_text.h"
 #include "traffic/traffic.h"
 
 struct traffic_guard_index;
@@ -67,6 +68,9 @@ struct traffic_rule {
     /* The reason why this Flotilla version rejects the route, or NULL if the route is valid. For a
      * rejected route only the ID and the match conditions are set. */
     const char *fault;
+    /* The reason why a secret of the route cannot be used, or NULL. The gateway then rejects the
+     * route's requests. */
+    const char *secret_fault;
 };
 
 /* A stored route or policy that this Flotilla version rejects. */
@@ -91,6 +95,10 @@ ERR_CHECKED enum err traffic_table_of_plan(const struct traffic_plan *plan, stru
                                            struct traffic_table **ret_table);
 /* Reads the secrets of the table's authentication policies. Call it before the table is shared. */
 void traffic_table_open_secrets(struct traffic_table *table, auth_open_fn *open, void *context);
+/* Replaces the references in routes with the values of their secrets, or sets `secret_fault`. Call
+ * it before the table is shared. */
+void traffic_table_expand_secrets(struct traffic_table *table, secret_text_open_fn *open,
+                                  void *context);
 /* Frees the table. Accepts NULL. */
 void traffic_table_free(struct traffic_table *table);
 

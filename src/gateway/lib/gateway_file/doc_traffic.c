@@ -7,8 +7,9 @@
 #include "gateway_file/doc_ports.h"
 #include "gateway_file/doc_shorthand.h"
 #include "http1/http1_path.h"
+#include "level/level.h"
 #include "policy/policy.h"
-#include "route/route.h"
+#include "route/route_secret.h"
 #include "text/text.h"
 
 enum {
@@ -38,6 +39,11 @@ static enum err check_level(enum table_id table, const struct doc *node, struct 
                             uint32_t level, struct err_note *note)
 {
     const struct shape *shape = table == TABLE_ROUTES ? &ROUTE_SHAPE : &POLICY_SHAPE;
+    if (table == TABLE_ROUTES && level < LEVEL_FIFTH && route_expands_secrets(fields)) {
+        return refuse(node, note,
+                      "secret:PATH in a route requires feature version 5: see \"flotilla status\", "
+                      "or add \"expand_secrets: false\" if the value is literal text");
+    }
     return shape_check_level(shape, fields, level, note) == ERR_OK ? ERR_OK
                                                                    : doc_refuse(node, note);
 }
@@ -150,6 +156,9 @@ static enum err read_object(enum table_id table, const struct doc *node, uint32_
     bool is_route = table == TABLE_ROUTES;
     TRY(is_route ? doc_check_allow(node, note) : doc_check_auth(node, note));
     TRY(doc_row(is_route ? &ROUTE_SHAPE : &POLICY_SHAPE, node, is_route ? "id" : NULL, to, note));
+    if (is_route && route_decide_expansion(to, begin) != ERR_OK) {
+        return refuse(node, note, "the route is too large");
+    }
     struct bytes fields = bytes_from(buf_bytes(to), begin);
     arena_init(&scratch, CHUNK_BYTES, SCRATCH_BYTES_MAX);
     enum err err = is_route ? route_load(fields, &scratch, &route, &reason)

@@ -18,6 +18,8 @@
     X(NO_ROUTE, "no_route", 404, "no route matches this host and path")                            \
     X(ROUTE_REFUSED, "route_refused", 503,                                                         \
       "this version of the gateway cannot use the stored route; upgrade this node")                \
+    X(SECRET_UNAVAILABLE, "secret_unavailable", 503,                                               \
+      "a secret that the route refers to cannot be used")                                          \
     X(NO_SERVICE, "no_service", 404, "no service with this name is registered")                    \
     X(NO_ENDPOINT, "no_endpoint", 503, "the service has no healthy instance")                      \
     X(HOLD_FULL, "hold_full", 503,                                                                 \

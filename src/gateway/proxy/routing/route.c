@@ -346,6 +346,10 @@ static bool follow_route(struct gw_exchange *ex, const struct gw_asked *asked,
         gw_exchange_refuse(ex, GATEWAY_REASON_ROUTE_REFUSED, NULL);
         return false;
     }
+    if (ex->match.rule->secret_fault != NULL) {
+        gw_exchange_refuse(ex, GATEWAY_REASON_SECRET_UNAVAILABLE, NULL);
+        return false;
+    }
     /* A redirect reaches no service, unless a policy calls one. */
     if (ex->edge->needs_certificates && (!route->redirect.given || route->auth.len > 0) &&
         !gw_auth_admits_connection(ex)) {

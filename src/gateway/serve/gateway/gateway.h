@@ -10,8 +10,8 @@
 #include "access_log/log_file.h"
 #include "certificate_orders/certificate_orders.h"
 #include "deployment_source/deployment_source.h"
-#include "deployment_source/secret_source.h"
 #include "handover/handover.h"
+#include "node_hooks/secret_source.h"
 #include "proxy_state/edge.h"
 #include "proxy_state/ports.h"
 

@@ -1,5 +1,5 @@
-/* Connects authentication policies to the node: opens their secrets for a new traffic table, and
- * describes them for `route explain`. */
+/* Connects authentication policies to the node: opens their secrets and those of routes for a
+ * new traffic table, and describes them for `route explain`. */
 #include "gateway/gateway_mount.h"
 #include "log/log.h"
 #include "traffic/traffic_guard.h"
@@ -8,8 +8,7 @@
 #include <openssl/crypto.h>
 
 struct secret_reader {
-    const struct secret_source *source;
-    struct table_txn *txn;
+    struct secret_source_read read;
     struct buf value;
 };
 
@@ -25,11 +24,9 @@ static struct bytes decrypt_policy_secret(void *context, const struct auth_polic
                                           struct bytes reference)
 {
     struct secret_reader *opener = context;
-    const struct secret_source *source = opener->source;
-    struct err_note note = {"this node stores no secrets"};
+    struct err_note note = {""};
     wipe_secret_value(opener);
-    if (source->open == NULL ||
-        source->open(source->self, opener->txn, reference, &opener->value, &note) != ERR_OK) {
+    if (secret_source_open(&opener->read, reference, &opener->value, &note) != ERR_OK) {
         log_event(LOG_AUTH_UNAVAILABLE, "policy=%.*s error=%s", BYTES_PRINT(policy->name),
                   note.text);
         wipe_secret_value(opener);
@@ -40,11 +37,19 @@ static struct bytes decrypt_policy_secret(void *context, const struct auth_polic
 void gateway_auth_open(struct traffic_table *table, const struct secret_source *source,
                        struct table_txn *txn)
 {
-    struct secret_reader opener = {.source = source, .txn = txn};
+    struct secret_reader opener = {.read = {source, txn}};
     buf_init(&opener.value, SECRET_SOURCE_VALUE_MAX);
     traffic_table_open_secrets(table, decrypt_policy_secret, &opener);
     wipe_secret_value(&opener);
     buf_done(&opener.value);
+    traffic_table_expand_secrets(table, secret_source_open, &opener.read);
+    for (uint32_t i = 0; i < traffic_table_rules(table); i++) {
+        const struct traffic_rule *rule = traffic_table_rule(table, i);
+        if (rule->secret_fault != NULL) {
+            log_event(LOG_AUTH_UNAVAILABLE, "route=%.*s error=%s", BYTES_PRINT(rule->route.id),
+                      rule->secret_fault);
+        }
+    }
 }
 
 static void write_networks_json(struct json_out *out, const char *key,

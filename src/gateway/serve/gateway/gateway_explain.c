@@ -293,6 +293,11 @@ static void show_rule(struct json_out *out, struct gateway_edge *edge,
         show_refusal(out, edge, GATEWAY_REASON_ROUTE_REFUSED, NULL);
         return;
     }
+    if (match->rule->secret_fault != NULL) {
+        json_out_field_str(out, "fault", match->rule->secret_fault);
+        show_refusal(out, edge, GATEWAY_REASON_SECRET_UNAVAILABLE, NULL);
+        return;
+    }
     show_path(out, match, path,
               route->redirect.given ? &route->redirect.path : &route->rewrite.path);
     if (route->redirect.given) {

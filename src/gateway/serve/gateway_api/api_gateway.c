@@ -14,9 +14,11 @@
 #include "clk/clk_now.h"
 #include "gateway_api/gateway_api.h"
 #include "gateway_file/doc_traffic.h"
+#include "level/level.h"
 #include "text/text.h"
 #include "traffic/traffic_show.h"
 #include "traffic/traffic_weakening.h"
+#include "web/web_access.h"
 #include "web/web_json.h"
 
 enum {
@@ -30,17 +32,29 @@ enum {
 
 /* ---- GET ------------------------------------------------------------------------------------- */
 
+struct file_get {
+    struct api_look look; /* first: it begins with the operation */
+    enum traffic_view view;
+};
+
+enum traffic_view api_gateway_view(const struct web_ask *request)
+{
+    return web_may(request, ACCESS_GATEWAY, ACCESS_WRITE, bytes_of(NULL, 0)) ? TRAFFIC_VIEW_WHOLE
+                                                                             : TRAFFIC_VIEW_HIDDEN;
+}
+
 static enum err show_json(struct api_look *look, struct table_txn *txn)
 {
     struct json_out out;
     json_out_init(&out, look->ask.http->out, web_flag(&look->ask, "pretty"));
-    enum err err = traffic_show(txn, &out);
+    enum err err = traffic_show(txn, CONTAINER_OF(look, struct file_get, look)->view, &out);
     return err == ERR_OK ? out.err : err;
 }
 
 static enum err show_yaml(struct api_look *look, struct table_txn *txn)
 {
-    return traffic_show_yaml(txn, look->ask.http->out);
+    return traffic_show_yaml(txn, CONTAINER_OF(look, struct file_get, look)->view,
+                             look->ask.http->out);
 }
 
 static enum err show_warnings(struct api_look *look, struct table_txn *txn)
@@ -94,8 +108,10 @@ static void answer_file(struct api_look *look)
 
 static void get(const struct web_ask *ask)
 {
-    struct api_look *look = web_op_new(ask->frontend, ask->http, sizeof(*look));
-    if (look != NULL) {
+    struct file_get *get = web_op_new(ask->frontend, ask->http, sizeof(*get));
+    if (get != NULL) {
+        struct api_look *look = &get->look;
+        get->view = api_gateway_view(ask);
         look->ask = *ask;
         look->consistency = web_flag(ask, "stale") ? NODE_STALE : NODE_CONSISTENT;
         look->work = web_flag(ask, "yaml") ? show_yaml : show_json;
@@ -120,6 +136,7 @@ struct file_put {
     struct buf command;
     struct json_out out; /* the answer: the changes, and when it is done the rest */
     size_t count;
+    struct gateway_secret_check secrets;
 };
 
 struct file_write {
@@ -140,6 +157,7 @@ static void put_done(struct api_look *look)
 static enum err note_difference(void *context, const struct traffic_difference *difference)
 {
     struct file_put *put = context;
+    TRY(api_gateway_check_secrets(&put->secrets, difference));
     put->count++;
     traffic_show_difference(difference, &put->out);
     return difference->after != NULL
@@ -262,6 +280,7 @@ static enum err compare(struct api_look *look, struct table_txn *txn)
     struct traffic_plan plan;
     struct traffic_state state;
     uint32_t level = node_level(look->ask.frontend->web->node);
+    put->secrets.read.txn = txn;
     traffic_plan_init(&plan);
     enum err err = doc_traffic(buf_bytes(&put->text), level, &plan, &look->note);
     if (err == ERR_OK) {
@@ -395,6 +414,7 @@ static void put(const struct web_ask *ask)
         put->look.answer = on_compared;
         put->look.done = put_done;
         put->look.lasts = true;
+        put->secrets = api_gateway_secret_check(ask, &put->look.note);
         put->dry = web_flag(ask, "dry-run");
         if (!web_param(ask, "note", &put->note)) {
             put->note = BYTES_LITERAL("configuration file");
@@ -498,6 +518,17 @@ void api_gateway_versions(const struct web_ask *ask)
     }
 }
 
+/* The command itself rejects a version that is not in the history. */
+static enum err check_secrets_of_rollback(void *context, struct table_txn *txn)
+{
+    struct gateway_secret_check *check = context;
+    const json_int_t *version = check->change;
+    check->read.txn = txn;
+    return err_ignore(
+        traffic_rollback_compare((uint64_t)*version, txn, api_gateway_check_secrets, check),
+        ERR_NOT_FOUND);
+}
+
 void api_gateway_version(const struct web_ask *ask)
 {
     json_t *root = NULL;
@@ -515,6 +546,12 @@ void api_gateway_version(const struct web_ask *ask)
     json_decref(root);
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, "%s", note.text);
+        return;
+    }
+    struct gateway_secret_check check = api_gateway_secret_check(ask, &note);
+    check.change = &version;
+    if (node_level(ask->frontend->web->node) >= LEVEL_FIFTH &&
+        api_gateway_reject_secret_use(ask, check_secrets_of_rollback, &check)) {
         return;
     }
     struct web_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));

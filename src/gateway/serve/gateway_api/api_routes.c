@@ -10,7 +10,7 @@
 #include "api/api_look.h"
 #include "gateway_api/gateway_api.h"
 #include "gateway_file/doc_traffic.h"
-#include "shape/shape.h"
+#include "route/route_secret.h"
 #include "text/text.h"
 #include "traffic/traffic_show.h"
 #include "web/web_json.h"
@@ -24,17 +24,24 @@ enum {
 
 /* ---- GET ------------------------------------------------------------------------------------- */
 
+struct route_page {
+    struct json_out *out;
+    enum traffic_view view;
+};
+
 static enum err write_route(void *context, const struct traffic_row *row)
 {
-    struct json_out *out = context;
-    traffic_show_row(TABLE_ROUTES, row, out);
+    const struct route_page *page = context;
+    struct json_out *out = page->out;
+    traffic_show_row(TABLE_ROUTES, row, page->view, out);
     json_out_field_u64(out, "created", row->created);
     json_out_field_u64(out, "changed", row->changed);
     json_out_object_end(out);
     return ERR_OK;
 }
 
-static enum err write_all(struct table_txn *txn, uint64_t index, struct json_out *out)
+static enum err write_all(struct table_txn *txn, uint64_t index, enum traffic_view view,
+                          struct json_out *out)
 {
     struct traffic_state state;
     enum err err = traffic_state(txn, &state);
@@ -44,7 +51,7 @@ static enum err write_all(struct table_txn *txn, uint64_t index, struct json_out
     json_out_key(out, "routes");
     json_out_array(out);
     if (err == ERR_OK) {
-        err = traffic_each(txn, TABLE_ROUTES, write_route, out);
+        err = traffic_each(txn, TABLE_ROUTES, write_route, &(struct route_page){out, view});
     }
     if (err == ERR_OK) {
         json_out_array_end(out);
@@ -56,14 +63,14 @@ static enum err write_all(struct table_txn *txn, uint64_t index, struct json_out
 static enum err render_all(struct api_read *read, struct json_out *out,
                            const struct node_snapshot *snapshot, uint64_t index)
 {
-    (void)read;
-    return write_all(snapshot->txn, index, out);
+    return write_all(snapshot->txn, index, api_gateway_view(&read->ask), out);
 }
 
 struct long_list {
     struct api_look look; /* first: it begins with the operation */
     struct json_out out;
     uint64_t index; /* of its own snapshot, which may be newer than the edge's */
+    enum traffic_view view;
 };
 
 static enum err write_long(struct api_look *look, struct table_txn *txn)
@@ -71,7 +78,7 @@ static enum err write_long(struct api_look *look, struct table_txn *txn)
     struct long_list *list = CONTAINER_OF(look, struct long_list, look);
     enum err err = traffic_index(txn, &list->index);
     web_json_begin(&look->ask, &list->out);
-    return err == ERR_OK ? write_all(txn, list->index, &list->out) : err;
+    return err == ERR_OK ? write_all(txn, list->index, list->view, &list->out) : err;
 }
 
 static void answer_long(struct api_look *look)
@@ -96,6 +103,7 @@ static void answer_all(struct web_read *web_read, const struct node_snapshot *sn
     struct long_list *list = web_op_new(ask->frontend, ask->http, sizeof(*list));
     if (list != NULL) {
         list->look.ask = *ask;
+        list->view = api_gateway_view(ask);
         list->look.consistency = NODE_STALE; /* the edge has caught up already */
         list->look.work = write_long;
         list->look.answer = answer_long;
@@ -109,7 +117,8 @@ static enum err render_one(struct api_read *read, struct json_out *out,
     (void)index;
     struct traffic_row row;
     enum err err = traffic_get(snapshot->txn, TABLE_ROUTES, read->ask.rest, &row);
-    return err == ERR_OK ? write_route(out, &row) : err;
+    struct route_page page = {out, api_gateway_view(&read->ask)};
+    return err == ERR_OK ? write_route(&page, &row) : err;
 }
 
 static enum err index_of(struct web_read *read, struct table_txn *txn, uint64_t *ret_index)
@@ -156,6 +165,23 @@ static enum err begin(const struct web_ask *ask, const char *what, uint64_t if_v
     return err;
 }
 
+static enum err check_secrets_of_route(void *context, struct table_txn *txn)
+{
+    struct gateway_secret_check *check = context;
+    check->read.txn = txn;
+    return api_gateway_check_secrets(check, check->change);
+}
+
+/* Returns true if the handler must end. */
+static bool reject_secret_use(const struct web_ask *ask, struct bytes fields, struct err_note *note)
+{
+    const struct traffic_difference difference = {TABLE_ROUTES, ask->rest, NULL, &fields};
+    struct gateway_secret_check check = api_gateway_secret_check(ask, note);
+    check.change = &difference;
+    return route_expands_secrets(fields) &&
+           api_gateway_reject_secret_use(ask, check_secrets_of_route, &check);
+}
+
 static void put(const struct web_ask *ask)
 {
     struct bytes given;
@@ -175,7 +201,7 @@ static void put(const struct web_ask *ask)
         doc_route(ask->http->body, ask->rest, node_level(ask->frontend->web->node), &fields, &note);
     if (err != ERR_OK) {
         web_refuse(ask->frontend, ask->http, err, "%s", note.text);
-    } else {
+    } else if (!reject_secret_use(ask, buf_bytes(&fields), &note)) {
         err = begin(ask, "route", if_version, &body);
         if (err == ERR_OK) {
             err = traffic_change_put(TABLE_ROUTES, ask->rest, buf_bytes(&fields), &body);

@@ -9,12 +9,17 @@ static const struct web_route ROUTES[] = {
      api_gateway},
     {"/v1/flotilla/gateway/versions", WEB_GET, ACCESS_GATEWAY, WEB_READS, api_gateway_versions},
     {"/v1/flotilla/gateway/version", WEB_PUT, ACCESS_GATEWAY, WEB_WRITES, api_gateway_version},
+};
+
+static const struct web_route CERTIFICATE_ROUTES[] = {
     {"/v1/flotilla/certificates", WEB_GET, ACCESS_GATEWAY, WEB_READS, api_list_certificates},
     {"/v1/flotilla/certificates/*", WEB_PUT | WEB_DELETE, ACCESS_GATEWAY, WEB_WRITES,
      api_put_or_delete_certificate},
 };
 
-void gateway_api_mount(struct web *web, struct certificate_key_encryptor *keys)
+void gateway_api_mount(struct web *web, struct certificate_key_encryptor *keys,
+                       struct secret_source *secrets)
 {
-    api_add(web, ROUTES, COUNT_OF(ROUTES), keys);
+    api_add(web, ROUTES, COUNT_OF(ROUTES), secrets);
+    api_add(web, CERTIFICATE_ROUTES, COUNT_OF(CERTIFICATE_ROUTES), keys);
 }

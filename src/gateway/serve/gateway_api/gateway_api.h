@@ -5,13 +5,14 @@
 
 #include "api/api_read.h"
 #include "certificate/certificate.h"
-
-struct traffic_plan;
+#include "node_hooks/secret_source.h"
+#include "traffic/traffic_show.h"
 
 struct certificate_key_encryptor;
 
-/* Adds the routes to the API on `web`. */
-void gateway_api_mount(struct web *web, struct certificate_key_encryptor *keys);
+/* Adds the routes to the API on `web`. `secrets` must outlive it. */
+void gateway_api_mount(struct web *web, struct certificate_key_encryptor *keys,
+                       struct secret_source *secrets);
 
 /* The handlers of the routes. */
 void api_routes(const struct web_ask *ask);
@@ -19,6 +20,29 @@ void api_route(const struct web_ask *ask);
 void api_gateway(const struct web_ask *ask);
 void api_gateway_versions(const struct web_ask *ask);
 void api_gateway_version(const struct web_ask *ask);
+
+/* Only callers that may change the configuration see its credentials. Call it on the edge. */
+enum traffic_view api_gateway_view(const struct web_ask *request);
+
+/* Checks the changes that decide where a secret is sent. */
+struct gateway_secret_check {
+    struct secret_source_read read; /* the caller sets `read.txn` */
+    bool may_use;
+    struct err_note *note;
+    const void *change; /* for the caller's use */
+};
+
+/* Begins a check. Call it on the edge. */
+struct gateway_secret_check api_gateway_secret_check(const struct web_ask *request,
+                                                     struct err_note *note);
+/* Visits a difference; `context` is the check. Returns ERR_DENIED, or ERR_BAD_INPUT if a secret is
+ * missing or unusable. Both set the note. */
+ERR_CHECKED enum err api_gateway_check_secrets(void *context,
+                                               const struct traffic_difference *difference);
+/* Calls `visit_changes` with the check and a current snapshot. Returns true if the handler must
+ * end, because the request has been rejected or will be handled again. */
+bool api_gateway_reject_secret_use(const struct web_ask *request, node_peek_fn *visit_changes,
+                                   struct gateway_secret_check *check);
 
 /* Writes the fields "auth_warnings" and "guard_warnings" for the configuration that `plan` and the
  * deployed services make together, or for the stored configuration if `plan` is NULL. Returns

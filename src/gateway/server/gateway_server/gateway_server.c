@@ -195,7 +195,8 @@ static void mount_gateway(const struct frontend_instance *at)
 
 static void mount_api(const struct frontend_instance *at)
 {
-    gateway_api_mount(at->web, ((struct gateway_server *)at->self)->certificate_keys);
+    struct gateway_server *self = at->self;
+    gateway_api_mount(at->web, self->certificate_keys, &self->cfg.secrets);
 }
 
 /* ---- tables ---------------------------------------------------------------------------------- */

@@ -187,9 +187,12 @@ static enum err start_alert_rules(void *state, struct err_note *note)
     struct logs_server *self = state;
     struct cluster_server *cluster = self->cluster;
     (void)note;
-    TRY(alert_rules_start(cluster->node, &cluster->ring, self->searches, self->ingest,
-                          cluster->certificates.outgoing[node_edge_count(cluster->node)],
-                          &self->alert_rules));
+    const struct alert_rules_cfg cfg = {
+        .searches = self->searches,
+        .ingest = self->ingest,
+        .trust = cluster->certificates.outgoing[node_edge_count(cluster->node)],
+        .secrets = &cluster->stored_secrets};
+    TRY(alert_rules_start(cluster->node, &cluster->ring, &cfg, &self->alert_rules));
     secret_forget(&cluster->ring); /* no later component needs the secrets */
     cluster->on_secret[cluster->on_secret_count++] =
         (struct cluster_secret_subscriber){on_cluster_secrets_changed, self};
@@ -213,6 +216,7 @@ static enum err start_scrape(void *state, struct err_note *note)
                                    .searches = self->searches,
                                    .trust =
                                        self->cluster->certificates.outgoing[node_edge_count(node)],
+                                   .secrets = &self->cluster->stored_secrets,
                                    .every_ms = self->plan->scrape_every_ms,
                                    .config_path = self->plan->scrape_config};
     return cfg.every_ms > 0 ? scrape_start(node, &cfg, &self->scrape) : ERR_OK;

@@ -307,23 +307,36 @@ static void begin_listing(struct loop_timer *timer)
     struct scrape_controller *scrape = CONTAINER_OF(timer, struct scrape_controller, timer);
     scrape->next_listing = loop_now(scrape->controller.loop) + CLK_MS(scrape->cfg.every_ms);
     controller_live_nodes_get(&scrape->controller, &scrape->reachable);
+    node_look_start(scrape->controller.edge,
+                    scrape->cfg.config_path != NULL ? &scrape->config_read : &scrape->catalog_read);
+}
+
+static void read_config(struct node_look *read, struct table_txn *txn)
+{
+    struct scrape_controller *scrape = CONTAINER_OF(read, struct scrape_controller, config_read);
+    scrape->load_error.text[0] = '\0';
+    const enum err err =
+        scrape_config_file_load(scrape->cfg.config_path, node_config(scrape->controller.node)->name,
+                                &(struct secret_source_read){scrape->cfg.secrets, txn},
+                                scrape->config != NULL ? scrape->config->fingerprint : 0,
+                                &scrape->loaded, &scrape->load_error);
+    if (err != ERR_OK && scrape->load_error.text[0] == '\0') {
+        (void)err_note_set(&scrape->load_error, err, "%s", err_text(err));
+    }
+}
+
+/* Without a snapshot, the previous configuration stays in use until the next listing. */
+static void on_config_read(struct node_look *read, enum err err)
+{
+    (void)err;
+    struct scrape_controller *scrape = CONTAINER_OF(read, struct scrape_controller, config_read);
     node_look_start(scrape->controller.edge, &scrape->catalog_read);
 }
 
-static void read_catalog_and_config(struct node_look *read, struct table_txn *txn)
+static void read_catalog(struct node_look *read, struct table_txn *txn)
 {
     struct scrape_controller *scrape = CONTAINER_OF(read, struct scrape_controller, catalog_read);
     scrape->found = scrape_targets_find(txn, &scrape->reachable, &scrape->instances);
-    scrape->load_error.text[0] = '\0';
-    if (scrape->cfg.config_path != NULL) {
-        const enum err err = scrape_config_file_load(
-            scrape->cfg.config_path, node_config(scrape->controller.node)->name,
-            scrape->config != NULL ? scrape->config->fingerprint : 0, &scrape->loaded,
-            &scrape->load_error);
-        if (err != ERR_OK && scrape->load_error.text[0] == '\0') {
-            (void)err_note_set(&scrape->load_error, err, "%s", err_text(err));
-        }
-    }
 }
 
 static void on_targets_read(struct node_look *read, enum err err)
@@ -406,6 +419,7 @@ static void close_scrape_controller(struct controller *controller)
     problem_source_remove(controller->node, &scrape->problems);
     loop_timer_cancel(controller->loop, &scrape->timer);
     loop_timer_cancel(controller->loop, &scrape->retry);
+    node_look_stop(&scrape->config_read);
     node_look_stop(&scrape->catalog_read);
     search_cancel(&scrape->lookup);
     for (struct tracked_target *at = next_target(scrape, NULL); at != NULL;
@@ -430,8 +444,9 @@ enum err scrape_start(struct node *node, const struct scrape_cfg *cfg,
     scrape->cfg = *cfg;
     process_random(&scrape->seed, sizeof(scrape->seed));
     list_init(&scrape->waiting);
-    scrape->catalog_read = (struct node_look){
-        .group = CATALOG_GROUP, .look = read_catalog_and_config, .done = on_targets_read};
+    scrape->config_read = (struct node_look){.look = read_config, .done = on_config_read};
+    scrape->catalog_read =
+        (struct node_look){.group = CATALOG_GROUP, .look = read_catalog, .done = on_targets_read};
     buf_init(&scrape->instances, INSTANCES_BYTES_MAX);
     enum err err = controller_start(&scrape->controller, node, &kind);
     *ret_scrape = err == ERR_OK ? scrape : NULL;

@@ -18,6 +18,7 @@
 
 struct scrape_controller;
 struct search_service;
+struct secret_source;
 struct tls_context;
 
 /* All pointers are borrowed. */
@@ -25,8 +26,9 @@ struct scrape_cfg {
     struct ingest *ingest;
     struct search_service *searches;
     struct tls_context *trust; /* verifies HTTPS targets; belongs to the controller thread */
-    uint64_t every_ms;         /* the default interval; greater than 0 */
-    const char *config_path;   /* NULL if the node has no scrape configuration */
+    const struct secret_source *secrets;
+    uint64_t every_ms;       /* the default interval; greater than 0 */
+    const char *config_path; /* NULL if the node has no scrape configuration */
 };
 
 /* Returns ERR_FULL if the controller cannot be started. */

@@ -17,6 +17,7 @@ enum {
 struct config_loader {
     struct scrape_config_reader reader;
     const char *path;
+    struct secret_source_read *secrets;
     uint64_t fingerprint;
 };
 
@@ -47,6 +48,16 @@ static enum err read_named_file(struct scrape_config_reader *reader, struct byte
     char resolved[PATH_MAX];
     resolve_path(loader, path, resolved);
     return read_and_fingerprint(loader, resolved, to, note);
+}
+
+static enum err open_secret(void *reader, struct bytes reference, struct buf *to,
+                            struct err_note *note)
+{
+    struct config_loader *loader = CONTAINER_OF(reader, struct config_loader, reader);
+    const enum err err = secret_source_open(loader->secrets, reference, to, note);
+    loader->fingerprint =
+        hash_bytes((struct hash_seed){loader->fingerprint, (uint64_t)err}, buf_bytes(to));
+    return err;
 }
 
 /* Parses each job's CAs once, because a system's bundle takes 0.1 s. Leaves out the jobs whose
@@ -81,7 +92,8 @@ static void open_tls_files(struct config_loader *loader)
     mem_free(paths);
 }
 
-enum err scrape_config_file_load(const char *path, const char *node_name, uint64_t known,
+enum err scrape_config_file_load(const char *path, const char *node_name,
+                                 struct secret_source_read *secrets, uint64_t known,
                                  struct scrape_config_file **ret_config, struct err_note *note)
 {
     struct scrape_config_file *config = mem_alloc(sizeof(*config));
@@ -89,8 +101,10 @@ enum err scrape_config_file_load(const char *path, const char *node_name, uint64
     arena_init(&config->arena, ARENA_CHUNK_BYTES, ARENA_BYTES_MAX);
     struct config_loader loader = {.reader = {.arena = &config->arena,
                                               .node_name = bytes_of_str(node_name),
-                                              .read_file = read_named_file},
-                                   .path = path};
+                                              .read_file = read_named_file,
+                                              .open_secret = open_secret},
+                                   .path = path,
+                                   .secrets = secrets};
     struct buf text;
     buf_init(&text, SCRAPE_CONFIG_BYTES_MAX);
     enum err err = read_and_fingerprint(&loader, path, &text, note);

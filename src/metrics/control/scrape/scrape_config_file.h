@@ -2,12 +2,13 @@
 #ifndef SCRAPE_SCRAPE_CONFIG_FILE_H
 #define SCRAPE_SCRAPE_CONFIG_FILE_H
 
+#include "node_hooks/secret_source.h"
 #include "scrape_config/scrape_config.h"
 
 /* One version of the configuration. It never changes, and only one thread may count references. */
 struct scrape_config_file {
     uint32_t references;
-    uint64_t fingerprint; /* of the contents of all files */
+    uint64_t fingerprint; /* of the contents of all files and secrets */
     struct arena arena;
     struct scrape_job *jobs;
     struct err_note fault; /* why jobs are left out; empty if none is */
@@ -17,7 +18,8 @@ struct scrape_config_file {
 /* Reads the files; blocks. `*ret_config` has one reference, or is NULL if the contents still have
  * the fingerprint `known`. Sets `note` if the file is unreadable or invalid as a whole. */
 ERR_CHECKED enum err scrape_config_file_load(const char *path, const char *node_name,
-                                             uint64_t known, struct scrape_config_file **ret_config,
+                                             struct secret_source_read *secrets, uint64_t known,
+                                             struct scrape_config_file **ret_config,
                                              struct err_note *note);
 /* Both functions accept NULL. */
 struct scrape_config_file *scrape_config_file_ref(struct scrape_config_file *config);

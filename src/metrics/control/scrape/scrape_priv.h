@@ -58,8 +58,9 @@ struct scrape_controller {
     uint64_t listing;
     clk_ns next_listing;
     struct controller_live_nodes reachable;
+    struct node_look config_read; /* reads the secrets that the configuration refers to */
     struct node_look catalog_read;
-    /* These three fields belong to the worker thread during `catalog_read`. */
+    /* These four fields belong to the worker thread during the two reads. */
     enum err found;
     struct buf instances;
     struct scrape_config_file *loaded; /* a new version of the configuration */

@@ -147,6 +147,28 @@ static struct bytes find_text_or_file(struct job_parser *parser, const struct do
 
 /* ---- credentials and TLS --------------------------------------------------------------------- */
 
+/* Like find_text_or_file, with the values of the secrets that `key` itself refers to. */
+static struct bytes find_credential(struct job_parser *parser, const struct doc *map,
+                                    const char *key)
+{
+    struct scrape_config_reader *reader = parser->reader;
+    const struct bytes given = find_text_or_file(parser, map, key);
+    const struct doc *at = find_value(parser, map, key, DOC_TEXT);
+    if (at == NULL || reader->open_secret == NULL || !secret_text_needs_expansion(at->text)) {
+        return given;
+    }
+    struct err_note note = {""};
+    struct buf text;
+    buf_init(&text, CREDENTIAL_BYTES_MAX);
+    const enum err err = secret_text_expand(at->text, reader->open_secret, reader, &text, &note);
+    if (err != ERR_OK) {
+        (void)err_note_wrap(&note, err, "cannot be read");
+        reject(parser, at, note.text);
+    }
+    struct writer to = writer_of(&text);
+    return keep_text(parser, at, &to);
+}
+
 /* The message omits an unknown key, which can be a part of a mistyped credential. */
 static void reject_unknown_credential_keys(struct job_parser *parser, const struct doc *map,
                                            const char *const *known)
@@ -166,9 +188,9 @@ static void write_basic_login(struct job_parser *parser, const struct doc *basic
     struct buf login;
     buf_init(&login, CREDENTIAL_BYTES_MAX);
     struct writer plain = writer_of(&login);
-    write_raw(&plain, find_text_or_file(parser, basic, "username"));
+    write_raw(&plain, find_credential(parser, basic, "username"));
     write_u8(&plain, ':');
-    write_raw(&plain, find_text_or_file(parser, basic, "password"));
+    write_raw(&plain, find_credential(parser, basic, "password"));
     write_raw(to, BYTES_LITERAL("Basic "));
     to->err = plain.err != ERR_OK ? plain.err : text_base64_encode(buf_bytes(&login), to->to);
     buf_done(&login);
@@ -179,13 +201,13 @@ static void read_authorization(struct job_parser *parser)
     static const char *const KEYS[] = {"type", "credentials", "credentials_file", NULL};
     const struct doc *basic = find_value(parser, parser->map, "basic_auth", DOC_MAP);
     const struct doc *header = find_value(parser, parser->map, "authorization", DOC_MAP);
-    struct bytes token = find_text_or_file(parser, parser->map, "bearer_token");
+    struct bytes token = find_credential(parser, parser->map, "bearer_token");
     const struct doc *at = basic != NULL ? basic : header != NULL ? header : parser->map;
     if ((basic != NULL) + (header != NULL) + (token.len > 0) > 1) {
         reject(parser, at, "cannot be combined with other credentials");
     }
     reject_unknown_credential_keys(parser, header, KEYS);
-    token = header != NULL ? find_text_or_file(parser, header, "credentials") : token;
+    token = header != NULL ? find_credential(parser, header, "credentials") : token;
     const struct bytes type = find_text(parser, header, "type");
     struct buf value;
     buf_init(&value, CREDENTIAL_BYTES_MAX);

@@ -9,6 +9,7 @@
 
 #include "lines/labels.h"
 #include "mem/mem.h"
+#include "secret_text/secret_text.h"
 
 #define SCRAPE_LABEL_JOB      BYTES_LITERAL("job")
 #define SCRAPE_LABEL_INSTANCE BYTES_LITERAL("instance")
@@ -58,6 +59,9 @@ struct scrape_config_reader {
     /* Appends the contents of a file that the configuration names. */
     enum err (*read_file)(struct scrape_config_reader *reader, struct bytes path, struct buf *to,
                           struct err_note *note);
+    /* Reads a secret that a credential refers to; its context is the reader. If NULL, all
+     * credentials are literal. */
+    secret_text_open_fn *open_secret;
     /* The results. */
     struct scrape_job *jobs;
     uint32_t skipped;            /* jobs that were left out */

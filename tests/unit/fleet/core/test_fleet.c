@@ -291,7 +291,7 @@ static void the_gateways_configuration_leaves_that_route_alone(void **state)
     traffic_plan_init(&nothing);
     OK(traffic_plan_compare(&nothing, &w->txn, assert_no_difference, NULL));
     traffic_plan_done(&nothing);
-    OK(traffic_show_yaml(&w->txn, &w->body));
+    OK(traffic_show_yaml(&w->txn, TRAFFIC_VIEW_WHOLE, &w->body));
     assert_true(bytes_eq_str(buf_bytes(&w->body), "# version 0\nroutes: []\n"));
     buf_clear(&w->body);
     OK(traffic_change_begin(0, id, &w->body));

@@ -324,7 +324,7 @@ static void what_is_shown_is_what_was_read(void **state)
         fail_msg("%s", note.text);
     }
     buf_init(&text, 65536);
-    assert_int_equal(traffic_show_yaml(&txn, &text), ERR_OK);
+    assert_int_equal(traffic_show_yaml(&txn, TRAFFIC_VIEW_WHOLE, &text), ERR_OK);
     assert_int_equal(buf_append(&text, bytes_of("", 1)), ERR_OK);
     static const char head[] = "# version 1\n";
     assert_memory_equal(text.data, head, sizeof(head) - 1);
@@ -333,7 +333,7 @@ static void what_is_shown_is_what_was_read(void **state)
     struct json_out out;
     struct traffic_state after;
     json_out_init(&out, &text, true);
-    assert_int_equal(traffic_show(&txn, &out), ERR_OK);
+    assert_int_equal(traffic_show(&txn, TRAFFIC_VIEW_WHOLE, &out), ERR_OK);
     assert_int_equal(buf_append(&text, bytes_of("", 1)), ERR_OK);
     assert_int_equal(traffic_text_apply(&txn, 2, (const char *)text.data, &note), ERR_OK);
     assert_int_equal(traffic_state(&txn, &after), ERR_OK);
@@ -355,7 +355,7 @@ static void what_is_refused_is_shown_with_its_reason(void **state)
                      ERR_OK);
     traffic_text_spoil(&txn, "a");
     buf_init(&text, 65536);
-    assert_int_equal(traffic_show_yaml(&txn, &text), ERR_OK);
+    assert_int_equal(traffic_show_yaml(&txn, TRAFFIC_VIEW_WHOLE, &text), ERR_OK);
     assert_int_equal(buf_append(&text, bytes_of("", 1)), ERR_OK);
     assert_string_equal((const char *)text.data,
                         "# version 1\n"
@@ -366,7 +366,7 @@ static void what_is_refused_is_shown_with_its_reason(void **state)
                         "    to: web\n");
     buf_clear(&text);
     json_out_init(&out, &text, false);
-    assert_int_equal(traffic_show(&txn, &out), ERR_OK);
+    assert_int_equal(traffic_show(&txn, TRAFFIC_VIEW_WHOLE, &out), ERR_OK);
     assert_int_equal(buf_append(&text, bytes_of("", 1)), ERR_OK);
     assert_non_null(strstr((const char *)text.data, "\"refused\":\"the route is malformed\""));
     buf_done(&text);
@@ -527,6 +527,40 @@ static void show_service_file(struct bytes text, bool yaml, struct buf *ret_show
     arena_done(&arena);
 }
 
+static void a_viewer_gets_placeholders_for_the_commands_of_a_container(void **state)
+{
+    (void)state;
+    struct arena arena;
+    struct manifest manifests[2];
+    struct bytes fields;
+    struct buf shown;
+    struct buf refusal;
+    struct json_out out;
+    const char *const files[] = {
+        "{name: a, build: {args: {A: hush}}, env: {B: 'secret:b'}, health: {live: {exec: [hush]}}, "
+        "container: {entrypoint: [hush], args: [--password, hush]}}",
+        "{name: a, image: b, container: {entrypoint: [hush], args: [--password, other]}}"};
+    arena_init(&arena, 4096, 1 << 20);
+    for (size_t i = 0; i < COUNT_OF(files); i++) {
+        struct err_note note = {{0}};
+        assert_int_equal(
+            doc_manifest(bytes_of_str(files[i]), &arena, &fields, &manifests[i], &note), ERR_OK);
+    }
+    buf_init(&shown, 1 << 20);
+    json_out_init(&out, &shown, false);
+    assert_int_equal(manifest_show_hidden(&manifests[0], &manifests[1], &out), ERR_OK);
+    show_service_file(buf_bytes(&shown), false, &refusal);
+    assert_non_null(memmem(refusal.data, refusal.len, "placeholder", strlen("placeholder")));
+    assert_int_equal(buf_append(&shown, bytes_of("", 1)), ERR_OK);
+    assert_null(strstr((const char *)shown.data, "hush"));
+    assert_non_null(strstr((const char *)shown.data, "\"B\":\"secret:b\""));
+    assert_non_null(strstr((const char *)shown.data,
+                           "\"entrypoint\":[\"*** (hidden)\"],\"args\":[\"*** (changed)\"]"));
+    buf_done(&refusal);
+    buf_done(&shown);
+    arena_done(&arena);
+}
+
 static void assert_same_service(struct bytes one, struct bytes other)
 {
     struct buf shown[2];
@@ -624,6 +658,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(parts_know_their_place),
+        cmocka_unit_test(a_viewer_gets_placeholders_for_the_commands_of_a_container),
         cmocka_unit_test(wrong_files_are_refused_with_place_and_reason),
         cmocka_unit_test(values_are_read_as_people_write_them),
         cmocka_unit_test(what_means_the_same_is_the_same),
