@@ -64,7 +64,7 @@ class Site:
         self.root = ""
 
     def scrape(self, keys: Mapping[str, object]) -> None:
-        job = {"job_name": "outside", "static_configs": [{"targets": [self.address]}], **keys}
+        job: dict[str, object] = {"job_name": "outside", "static_configs": [{"targets": [self.address]}], **keys}
         (self.fleet.root / "scrape.new").write_text(json.dumps({"scrape_configs": [job]}))
         (self.fleet.root / "scrape.new").replace(self.fleet.root / "scrape.yaml")
 
@@ -92,7 +92,7 @@ class Site:
         return self.run("deploy", "flotilla.yaml", *args, code=code)
 
     def apply(self, routes: list[dict[str, object]], token: str = "", code: int = 0, upstream: str = "", **more: object) -> str:
-        file = {"services": {"outside": {"upstreams": upstream or self.address}}, "routes": routes, **more}
+        file: dict[str, object] = {"services": {"outside": {"upstreams": upstream or self.address}}, "routes": routes, **more}
         return self.run("gateway", "apply", "-f", "-", given=json.dumps(file), token=token, code=code)
 
     def through(self, target: str, headers: Mapping[str, str] | None = None) -> rig.Answer:
@@ -122,6 +122,12 @@ def without_acls_a_reference_needs_the_key_of_the_node() -> None:
     site.run("receivers", "rm", "chat")
     wait_for_header("Bearer first")
     site.apply([])
+
+
+def without_acls_only_the_variables_of_a_release_are_hidden() -> None:
+    site.deploy("open", {"run": "true shown", "job": {}, "env": {"KEY": "value"}})
+    file = site.ask("GET", "/v1/fleet/services/open/releases/1").json()["file"]
+    check((file["run"], file["env"]) == ("true shown", {"KEY": "***"}), file)
 
 
 def plant_in_services() -> None:
@@ -309,4 +315,5 @@ if __name__ == "__main__":
     site = Site()
     with site.fleet:
         chosen = [case for case in CASES if not sys.argv[2:] or case.__name__ in sys.argv[2:]]
-        sys.exit(run_cases([without_acls_a_reference_needs_the_key_of_the_node, enable_acls, *chosen]))
+        sys.exit(run_cases([without_acls_a_reference_needs_the_key_of_the_node, without_acls_only_the_variables_of_a_release_are_hidden,
+                            enable_acls, *chosen]))

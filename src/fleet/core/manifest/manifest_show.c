@@ -21,8 +21,25 @@ enum err manifest_show(const struct manifest *manifest, struct json_out *out)
     return out->err;
 }
 
+/* `hidden` has the same fields as `whole`. */
+static void show_chosen_fields(struct bytes whole, struct bytes hidden, bool hides_commands,
+                               struct json_out *out)
+{
+    const struct shape_field *field = NULL;
+    struct bytes value;
+    struct bytes placeholder;
+    struct reader rows[] = {reader_of(whole), reader_of(hidden)};
+    while (shape_next(&MANIFEST_SHAPE, &rows[0], &field, &value) &&
+           shape_next(&MANIFEST_SHAPE, &rows[1], &field, &placeholder)) {
+        const bool has_variables = field->at == offsetof(struct manifest, env) ||
+                                   field->at == offsetof(struct manifest, build);
+        json_out_key(out, field->name);
+        shape_show_value(field, hides_commands || has_variables ? placeholder : value, out);
+    }
+}
+
 enum err manifest_show_hidden(const struct manifest *manifest, const struct manifest *other,
-                              struct json_out *out)
+                              bool hides_commands, struct json_out *out)
 {
     struct buf rows;
     struct buf hidden;
@@ -36,7 +53,9 @@ enum err manifest_show_hidden(const struct manifest *manifest, const struct mani
                          bytes_from(buf_bytes(&rows), len), &hidden);
     }
     json_out_object(out);
-    shape_show(&MANIFEST_SHAPE, err == ERR_OK ? buf_bytes(&hidden) : bytes_of(NULL, 0), out);
+    if (err == ERR_OK) {
+        show_chosen_fields(bytes_of(rows.data, len), buf_bytes(&hidden), hides_commands, out);
+    }
     json_out_object_end(out);
     buf_done(&hidden);
     buf_done(&rows);

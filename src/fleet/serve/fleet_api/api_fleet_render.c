@@ -1,4 +1,5 @@
 /* Renders the fleet's table rows as JSON, with a summary of each service's state. */
+#include "access/access.h"
 #include "artifact/artifact.h"
 #include "clk/clk_now.h"
 #include "fleet/fleet_project.h"
@@ -534,11 +535,14 @@ enum err api_fleet_render_service(const struct api_fleet_render_params *page)
     return err;
 }
 
-/* Writes the loaded manifest. Hidden values are compared with those in `other`. */
+/* Writes the loaded manifest. Hidden values are compared with those in `other`. A cluster
+ * without ACLs has no viewers, and hides only the variables. */
 static enum err render_service_file(struct render_context *s, const struct manifest *other)
 {
+    struct access_state acls;
+    TRY(access_state_get(s->page.txn, &acls));
     return s->page.may_deploy ? manifest_show(&s->manifest, s->page.out)
-                              : manifest_show_hidden(&s->manifest, other, s->page.out);
+                              : manifest_show_hidden(&s->manifest, other, acls.on, s->page.out);
 }
 
 enum err api_fleet_render_release(const struct api_fleet_render_params *page)

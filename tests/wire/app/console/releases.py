@@ -52,7 +52,7 @@ def releases_are_compared_without_showing_their_values(world, tab):
         world.wait("rl-diff", "its rollout has ended", lambda service, n=number: service["release"]["number"] == n and service["release"]["ended"])
     tab.open("/ui/services/rl-diff")
     tab.see("Changes in release 2", "Compared with release 1")
-    tab.see('+ env.RATE: "*** (changed)"', 'test.gate: "*** (hidden)"', within=".diff ins")
+    tab.see('+ env.RATE: "*** (changed)"', "exit 3", within=".diff ins")
     check("KEPT" not in tab.text(".diff ins") and "hunter" not in tab.text(), tab.text())
     for against in ("9", "first"):
         check(world.request("GET", f"/v1/fleet/services/rl-diff/releases/2?against={against}").status == 404, against)
