@@ -11,8 +11,8 @@ import subprocess
 import sys
 import time
 import urllib.parse
-from collections.abc import Callable
-from typing import Any
+from collections.abc import Callable, Iterator
+from typing import Any, BinaryIO
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import remote_write  # noqa: E402
@@ -47,7 +47,7 @@ class Site:
 
     def __init__(self) -> None:
         self.syslog, self.otlp = rig.free_ports(2)
-        flags = {"syslog": f"127.0.0.1:{self.syslog}", "otlp_http": f"127.0.0.1:{self.otlp}", "scrape_every": "1s"}
+        flags: dict[str, object] = {"syslog": f"127.0.0.1:{self.syslog}", "otlp_http": f"127.0.0.1:{self.otlp}", "scrape_every": "1s"}
         self.fleet: Fleet = Fleet(sys.argv[1], 1, lambda number: {**flags, "secret_file": self.fleet.root / "secret"})
         subprocess.run([sys.argv[1], "secret", "new", self.fleet.root / "secret"], check=True, capture_output=True)
         self.root = ""
@@ -115,12 +115,12 @@ class Site:
     def push_line(self, name: str, text: str, headers: dict[str, str]) -> None:
         self.push("/loki/api/v1/push", {"streams": [{"stream": {"service_name": name}, "values": [[str(time.time_ns()), text]]}]}, headers)
 
-    def push_span(self, service: str, trace: str, **span: object) -> None:
+    def push_span(self, service: str, trace: str, **fields: object) -> None:
         now = str(time.time_ns())
+        span: dict[str, object] = {"traceId": trace, "spanId": os.urandom(8).hex(), "name": "GET", "startTimeUnixNano": now, "endTimeUnixNano": now}
         self.push("/v1/traces", {"resourceSpans": [{
             "resource": {"attributes": attributes({"service.name": "orders", "service.instance.id": "orders-1", "process.command": PASSWORD})},
-            "scopeSpans": [{"spans": [{"traceId": trace, "spanId": os.urandom(8).hex(), "name": "GET", "startTimeUnixNano": now,
-                                       "endTimeUnixNano": now, **span}]}]}]}, self.credentials(service)[0])
+            "scopeSpans": [{"spans": [{**span, **fields}]}]}]}, self.credentials(service)[0])
 
 
 def attributes(values: dict[str, object]) -> list[dict[str, object]]:
@@ -129,6 +129,11 @@ def attributes(values: dict[str, object]) -> list[dict[str, object]]:
 
 def services_of(streams: list[dict[str, Any]]) -> set[str]:
     return {one["stream"]["service_name"] for one in streams}
+
+
+def frames(file: BinaryIO) -> Iterator[tuple[int, bytes]]:
+    while frame := read_frame(file):
+        yield frame
 
 
 def equal(found: object, expected: object) -> None:
@@ -161,12 +166,12 @@ def a_tail_shows_only_the_project_and_ends_with_its_token() -> None:
         check(b" 101 " in list(iter(file.readline, b"\r\n"))[0], "the tail is rejected")
         for service in "orders", STAGING:
             site.push_line("orders", "tailed", site.credentials(service)[0])
-        messages = (json.loads(data)["streams"] for kind, data in iter(lambda: read_frame(file), None) if kind == 0x81)
+        messages = (json.loads(data)["streams"] for kind, data in frames(file) if kind == 0x81)
         equal(services_of(next(filter(None, messages))), {STAGING})
         site.must("DELETE", f"/v1/acl/token/{token['AccessorID']}")
         wait_until("the token is unknown", lambda: site.call("GET", "/loki/api/v1/labels", token=token["SecretID"]).status == 403)
         site.push_line("orders", "tailed later", site.credentials(STAGING)[0])
-        check(not any(b"later" in data for _, data in iter(lambda: read_frame(file), None)), "a deleted token still reads")
+        check(not any(b"later" in data for _, data in frames(file)), "a deleted token still reads")
 
 
 def a_project_token_reads_only_its_metrics() -> None:

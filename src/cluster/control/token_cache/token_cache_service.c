@@ -100,14 +100,12 @@ struct access_member *token_cache_copy_members(struct arena *arena, size_t *ret_
     const size_t count = reader_left(&r) > 0 ? read_varint(&r) : 0;
     struct bytes fields = bytes_of(r.at, reader_left(&r));
     struct access_member *members = arena_alloc(arena, (count + 1) * sizeof(*members));
-    check_allocated(members != NULL);
     for (size_t i = 0; i < count; i++) {
         read_member(&r, &members[i]);
     }
     fields.len -= reader_left(&r);
     fields.data = count > 0 ? arena_dup(arena, fields) : NULL;
     (void)pthread_mutex_unlock(&published.lock);
-    check_allocated(count == 0 || fields.data != NULL);
     r = reader_of(fields);
     for (size_t i = 0; i < count; i++) {
         read_member(&r, &members[i]);

@@ -63,7 +63,6 @@ static void copy_secret_once(struct copied_secrets *copy, struct bytes value, st
         }
     }
     value.data = arena_dup(arena, value);
-    check_allocated(value.data != NULL);
     CHECK_OK(buf_append(&copy->values, bytes_of(&value, sizeof(value))));
     copy->count++;
 }

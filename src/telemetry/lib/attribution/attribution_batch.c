@@ -72,7 +72,6 @@ static struct bytes with_exported_prefix(struct batch_rewrite *self, struct byte
 {
     const struct bytes prefix = BYTES_LITERAL("exported_");
     uint8_t *text = arena_alloc(&self->texts, prefix.len + name.len + 1);
-    check_allocated(text != NULL);
     bytes_copy(text, prefix);
     bytes_copy(text + prefix.len, name);
     text[prefix.len + name.len] = '\0';
@@ -202,7 +201,6 @@ static struct bytes mask_secrets(struct batch_rewrite *self, struct bytes text, 
     }
     uint8_t *plain = arena_dup(&self->texts, text);
     uint8_t *masked = arena_alloc(&self->texts, 3 * text.len);
-    check_allocated(plain != NULL && masked != NULL);
     if (is_json) {
         confine_flags_to_json_values(plain, text.len, flags);
     }

@@ -45,7 +45,6 @@ enum err telemetry_scope_confine(struct telemetry_scope *scope, enum search_kind
                                   dialect, kind != SEARCH_QUERY, &confined, note);
     if (err == ERR_OK) {
         *text = bytes_of(arena_dup(&scope->arena, buf_bytes(&confined)), confined.len);
-        check_allocated(text->data != NULL);
     }
     buf_done(&confined);
     return err;
