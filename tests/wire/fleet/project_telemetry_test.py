@@ -90,6 +90,9 @@ class Site:
         self.deploy("orders", "shop")
         self.deploy(STAGING, "shop-staging")
         self.root = self.must("PUT", "/v1/acl/bootstrap")["SecretID"]
+        # Syslog has no tokens, so the anonymous token must allow it.
+        self.must("PUT", "/v1/acl/policy", {"Name": "intake", "Rules": 'logs_intake = "write"'})
+        self.must("PUT", "/v1/acl/token/00000000-0000-0000-0000-000000000002", {"Policies": [{"Name": "intake"}]})
         for project in "shop", "shop-staging", "blog":
             self.add_token(project, f'project "{project}" {{ policy = "read" }}')
 
@@ -169,9 +172,11 @@ def a_tail_shows_only_the_project_and_ends_with_its_token() -> None:
         messages = (json.loads(data)["streams"] for kind, data in frames(file) if kind == 0x81)
         equal(services_of(next(filter(None, messages))), {STAGING})
         site.must("DELETE", f"/v1/acl/token/{token['AccessorID']}")
-        wait_until("the token is unknown", lambda: site.call("GET", "/loki/api/v1/labels", token=token["SecretID"]).status == 403)
-        site.push_line("orders", "tailed later", site.credentials(STAGING)[0])
-        check(not any(b"later" in data for _, data in frames(file)), "a deleted token still reads")
+
+        def is_closed_after_a_line() -> bool:
+            site.push_line("orders", "tailed", site.credentials(STAGING)[0])
+            return next(frames(file))[0] == 0x88
+        wait_until("the tail is closed", is_closed_after_a_line)
 
 
 def a_project_token_reads_only_its_metrics() -> None:
@@ -210,12 +215,8 @@ def pushes_are_stored_under_names_that_the_service_may_use() -> None:
 
 
 def syslog_from_a_service_is_attributed() -> None:
-    site.must("PUT", "/v1/acl/policy", {"Name": "intake", "Rules": 'logs_intake = "write"'})
-    anonymous = "/v1/acl/token/00000000-0000-0000-0000-000000000002"
-    site.must("PUT", anonymous, {"Policies": [{"Name": "intake"}]})
     rig.ask(int(site.env[STAGING]["PORT"]), "GET", "/syslog")
     equal(services_of(wait_until("it is stored", lambda: site.streams('{service_name=~".+"} |= "through syslog"'))), {STAGING})
-    site.must("PUT", anonymous, {"Policies": []})
 
 
 def a_trace_shows_only_the_spans_of_the_project() -> None:
