@@ -5,6 +5,7 @@ import json
 import pathlib
 import sys
 from collections.abc import Mapping
+from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 from fleet_rig import AT_ONCE, RUN  # noqa: E402
@@ -26,10 +27,10 @@ def isolated(project: str, keys: Mapping[str, object], **more: object) -> dict[s
 
 def dry_run(file: Mapping[str, object]) -> str:
     """Returns the converted file or the error, without the CLI's own checks."""
-    return site.ask(site.admin_token, "POST", "/v1/fleet/deploy?dry-run", {"name": "copy", **file}).text().replace('\\"', '"')
+    return site.ask(site.admin_token, "POST", "/v1/fleet/deploy?dry-run", dict(file, name=file.get("name", "copy"))).text().replace('\\"', '"')
 
 
-def service(name: str) -> dict[str, object]:
+def service(name: str) -> dict[str, Any]:
     return dict(site.ask(site.admin_token, "GET", f"/v1/fleet/services/{name}").json())
 
 
@@ -48,8 +49,8 @@ def a_name_of_another_project_needs_its_offer() -> None:
         "host:shop.example": {"route": "shop.example/blog/*"}, "queue:MAIL": {"needs": "queue:MAIL"},
         "subject:events.>": {"needs": "subject:*.paid"}, "key:settings/": {"needs": "key:settings/mail:ro"}, "znode:/locks": {"needs": "znode:/locks/a"}}
     for keys in uses.values():
-        for project in isolated("blog", {}), {"project": "blog"}:
-            has(dry_run({**project, **SERVER, **keys}), "belongs to the project shop", "offer")
+        for is_isolated in True, False:
+            has(dry_run(isolated("blog", SERVER, **keys, isolated=is_isolated)), "belongs to the project shop", "offer")
     has(dry_run({**JOB, "volumes": "shop-data"}), "volume:shop-data belongs to the project shop")
     has(dry_run(isolated("blog", JOB, needs="queue:MAIL")), "use queue:blog_MAIL", 'offer: "queue:MAIL to blog"')
     has(dry_run({**JOB, "env": {"A": "secret:shop/key"}}), "secret:shop/key belongs to the project shop")
@@ -79,6 +80,8 @@ def an_environment_gets_its_own_names() -> None:
     for written, own in ("common", "common"), ("shop/key", "key"), ("mail/key", "mail/key"), ("shop-staging/a", "a"):
         for value in f"secret:{written}", f"a${{secret:{written}}}b":
             has(dry_run({**staging, "env": {"A": value}}), f"flotilla secret set shop-staging/{own}\"")
+    loader = dry_run(isolated("shop-staging", WORKER, environment="staging", name="restoring-db", volumes="data", backup={"staged": "shop-staging-data"}))
+    has(loader, '"service":"restoring-db"')
     file = json.loads(dry_run({**staging, "volumes": ["shop-data", "more"], "needs": ["db", "cache", "register:orders"], "project_names": ["db"]}))
     check(file["service"] == "shop-staging-copy" and file["file"]["volumes"] == ["shop-staging-data", "shop-staging-more"] and
           file["file"]["needs"] == ["shop-staging-db", "shop-staging-cache", "register:shop-staging-orders"], file)
@@ -109,7 +112,7 @@ def a_project_token_does_a_whole_deployment() -> None:
     site.deploy_file(file, "--yes", context=context)
     has(site.run("exec", "my_app/db", "--", "sh", "-c", "cat $VOLUME_FIRST_DATA/row", context=context), "seeded")
     names = [row["name"] for row in json.loads(site.run("ps", "--json", context=context))["services"]]
-    check(names == ["my-app-db", "my-app-web"] and service("my-app-web")["needs"][0] == "my-app-db", names)  # type: ignore[index]
+    check(names == ["my-app-db", "my-app-web"] and service("my-app-web")["needs"][0] == "my-app-db", names)
     site.run("remove", "-p", "my_app", "--yes", context=context)
     wait_until_gone("my-app-db")
     site.run("volume", "backup", "my-app-first-data", "kept.tar", context=context)
@@ -150,7 +153,7 @@ def a_rule_can_deny_a_project_or_the_stream_of_a_service() -> None:
     for command in "stop shop/db", "secret set shop/other", "volume rm shop-data --yes":
         has(site.run(*command.split(), context=context, code=1, given="x"), "Permission denied")
     has(site.deploy("thief", {**JOB, "needs": "queue:LETTERS"}, context, 1), "Permission denied", "the stream LETTERS")
-    artifact = service("mailer")["release"]["artifact"]  # type: ignore[index]
+    artifact = service("mailer")["release"]["artifact"]
     token = json.loads(site.run("access", "token", "add", "--policy", "not-shop", "--json"))["SecretID"]
     for path in "services", "services/mailer", "services/mailer/releases/1", "frames/mailer":
         check(artifact not in site.ask(token, "GET", f"/v1/fleet/{path}").text(), f"{path} shows the hash of the files")

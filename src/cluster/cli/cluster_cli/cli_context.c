@@ -441,7 +441,7 @@ static int create_project_policy(const struct cli_work *work, const char *access
     char *name = arena_alloc(work->call->arena, ACCESS_NAME_MAX);
     char label[PROJECT_PATTERN_MAX] = "";
     char rules[4 * PROJECT_PATTERN_MAX];
-    check_allocated(name != NULL);
+    CHECK(name != NULL);
     (void)snprintf(name, ACCESS_NAME_MAX, "context-%s-%s-%.*s", access, resource, len, pattern);
     for (int i = 0; i < len; i++) {
         label[i] = (char)(pattern[i] == '_' ? '-' : pattern[i]);
@@ -509,7 +509,7 @@ static int create_token(const struct cli_work *work, const struct access_preset 
     options.note = options.note != NULL ? options.note : "Exported context";
     options.policies.at = arena_alloc(
         work->call->arena, (given.count + options.projects.count + 2) * sizeof(*given.at));
-    check_allocated(options.policies.at != NULL);
+    CHECK(options.policies.at != NULL);
     for (size_t i = 0; i < given.count; i++) {
         options.policies.at[i] = given.at[i];
     }

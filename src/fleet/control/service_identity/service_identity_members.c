@@ -22,7 +22,7 @@ struct member_scan {
 static struct bytes copy_in_lower_case(struct arena *arena, struct bytes text)
 {
     uint8_t *copy = arena_dup(arena, text);
-    check_allocated(copy != NULL);
+    CHECK(copy != NULL); /* the arena has no limit */
     for (size_t i = 0; i < text.len; i++) {
         copy[i] = (uint8_t)(copy[i] >= 'A' && copy[i] <= 'Z' ? copy[i] - 'A' + 'a' : copy[i]);
     }
@@ -99,7 +99,7 @@ enum err service_identity_list_members(struct table_txn *txn, struct arena *aren
     const size_t count = scan.found.len / sizeof(*found);
     struct access_member *members = arena_alloc(arena, (count + 1) * sizeof(*members));
     size_t kept = 0;
-    check_allocated(members != NULL);
+    CHECK(members != NULL);
     if (count > 0) {
         qsort(found, count, sizeof(*found), compare_ranked_members);
     }

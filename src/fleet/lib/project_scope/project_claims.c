@@ -8,7 +8,7 @@
 #include "secret_store/secret_store.h"
 #include "subject/subject.h"
 
-static const char *const WORDS[] = {
+static const char *const KIND_NAMES[] = {
     [PROJECT_CLAIM_SERVICE] = "service",   [PROJECT_CLAIM_SIDECAR] = "sidecar_of",
     [PROJECT_CLAIM_REGISTER] = "register", [PROJECT_CLAIM_SECRET] = "secret",
     [PROJECT_CLAIM_VOLUME] = "volume",     [PROJECT_CLAIM_HOST] = "host",
@@ -18,7 +18,7 @@ static const char *const WORDS[] = {
 
 const char *project_claim_word(enum project_claim_kind kind)
 {
-    return WORDS[kind];
+    return KIND_NAMES[kind];
 }
 
 static struct bytes text_before(struct bytes text, uint8_t separator)
@@ -122,7 +122,7 @@ static enum err add_claims_of_release(void *context, const struct fleet_row *row
         return ERR_OK;
     }
     struct manifest *m = arena_alloc(&claims->arena, sizeof(*m));
-    check_allocated(m != NULL);
+    CHECK(m != NULL); /* the arena has no limit */
     if (manifest_load(row->release.manifest, &claims->arena, m, &reason) == ERR_OK) {
         m->project = project;
         m->offer.count = row->number == scan->newest ? m->offer.count : 0;
@@ -267,7 +267,7 @@ bool project_claim_is_offered(const struct project_claim *wanted, const struct m
     for (uint32_t i = 0; offerer != NULL && i < offerer->offer.count; i++) {
         const struct manifest_offer offer = manifest_parse_offer(offerer->offer.at[i].name);
         struct project_claim offered = {.kind = wanted->kind, .name = offer.name};
-        if (!bytes_eq_str(offer.kind, WORDS[wanted->kind]) ||
+        if (!bytes_eq_str(offer.kind, KIND_NAMES[wanted->kind]) ||
             !access_project_matches(offer.projects, project)) {
             continue;
         }

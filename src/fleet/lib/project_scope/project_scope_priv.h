@@ -38,8 +38,8 @@ struct project_claims {
 };
 
 #define PROJECT_CLAIMS_FOREACH(claim, array)                                                       \
-    for (const struct project_claim *claim = (const void *)(array)->data;                          \
-         claim != NULL && (const uint8_t *)claim < (array)->data + (array)->len; claim++)
+    for (const struct project_claim *(claim) = (const void *)(array)->data;                        \
+         (claim) != NULL && (const uint8_t *)(claim) < (array)->data + (array)->len; (claim)++)
 
 /* Call project_claims_free even after an error. Errors: ERR_CORRUPT, ERR_IO. */
 ERR_CHECKED enum err project_claims_collect(struct table_txn *txn, const struct manifest *deployed,
