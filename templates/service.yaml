@@ -1,5 +1,8 @@
 # Flotilla service file. For all keys, run: flotilla help service-file
 name: {{name}}
+# Other projects can use only what "offer" lists. For a separate copy: flotilla deploy --env staging
+project: {{name}}
+isolated: true
 {{body}}
 {{?route}}# The requests that the gateway sends to the service.
 route: {{route}}

@@ -322,7 +322,7 @@ static enum err write_service_file_and_report(struct compose_project *project)
     compose_write_yaml(project, &w, "",
                        retain_json_in_project(
                            project, json_pack("{ss}", "project", compose_project_key(project))));
-    write_raw(&w, BYTES_LITERAL("services:"));
+    write_raw(&w, BYTES_LITERAL("isolated: true\nservices:"));
     for (size_t i = 0; i < project->count; i++) {
         const struct compose_service *service = &project->services[i];
         const bool is_left_out = service->is_rejected || service->is_disabled;

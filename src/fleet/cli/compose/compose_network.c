@@ -356,7 +356,7 @@ void compose_translate_aliases(struct compose_service *service)
         compose_add_report_message(
             service, COMPOSE_WARNING,
             "is not isolated as under Docker: it can connect to the internet, and every service "
-            "of the cluster can connect to its declared ports");
+            "of the project can connect to it");
     }
     json_t *networks = compose_take_key(project, service->in, "networks", JSON_OBJECT);
     json_object_foreach(networks, name, value)
@@ -364,6 +364,16 @@ void compose_translate_aliases(struct compose_service *service)
         const json_t *aliases = compose_take_key(project, value, "aliases", JSON_ARRAY);
         JSON_IN_FOREACH (alias, aliases) {
             add_alias(service, json_string_value(alias), COMPOSE_REJECTED);
+        }
+        const json_t *definition =
+            json_object_get(json_object_get(project->whole, "networks"), name);
+        if (json_is_true(json_object_get(definition, "external"))) {
+            compose_add_report_message(
+                service, COMPOSE_WARNING,
+                "networks: %s is external, but projects share no network; to call a service of "
+                "another project, "
+                "list it in \"needs\", and add offer: \"service to %s\" to its file",
+                name, compose_project_key(project));
         }
         reject_address_in_use(service, json_string_value(json_object_get(value, "ipv4_address")));
         compose_report_untranslated(service, compose_sprintf(project, "networks.%s", name), value);

@@ -54,10 +54,12 @@ static void require_existing_volume(struct compose_service *service, const char 
     json_t *seed = json_object_get(service->out, "seed");
     if (json_object_get(seed, name) == NULL) {
         compose_set_output(service, compose_sprintf(service->project, "seed.%s", name), "external");
-        compose_add_report_message(service, COMPOSE_WARNING,
-                                   "volumes: %s is external, so flotilla deploy stops until the "
-                                   "cluster has it; create it with flotilla volume restore",
-                                   name);
+        compose_add_report_message(
+            service, COMPOSE_WARNING,
+            "volumes: %s is external, so flotilla deploy stops until the "
+            "cluster has it; create it with flotilla volume restore, or add offer: \"volume:%s to "
+            "%s\" to the file of the project that has it",
+            name, name, compose_project_key(service->project));
     }
 }
 

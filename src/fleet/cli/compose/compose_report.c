@@ -7,7 +7,8 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
-#define ONE_NETWORK "the cluster has one network, in which every service can reach all others"
+#define ONE_NETWORK                                                                                \
+    "the project has one network, in which each of its services can reach all others"
 #define NO_DEVICES  "containers have no access to devices"
 #define NOT_OF_HOST "containers cannot share the host's namespaces"
 #define NOT_SHARED                                                                                 \

@@ -85,6 +85,14 @@ static void common_keys_are_translated(void **state)
     OMITS("Warnings");
 }
 
+static void an_external_network_is_replaced_by_needs_and_offer(void **state)
+{
+    (void)state;
+    import_project("'a': {'image': 'x', 'networks': {'proxy': null}}",
+                   ", 'networks': {'proxy': {'external': true}}");
+    REPORTS("proxy is external");
+}
+
 static void every_key_that_is_not_translated_is_reported(void **state)
 {
     (void)state;
@@ -269,7 +277,7 @@ static void any_text_survives_the_service_file(void **state)
         assert_int_equal(doc_parse(buf_bytes(&result.file), &arena, &root, NULL), ERR_OK);
         const struct doc *env = doc_find(doc_find(doc_find(root, "services"), "a"), "env");
         assert_true(bytes_eq_str(doc_find(env, "V")->text, VALUES[i][1]));
-        assert_int_equal(root->count, 2);
+        assert_int_equal(root->count, 3);
         arena_done(&arena);
         OMITS("\x1b");
     }
@@ -363,7 +371,7 @@ static void the_file_names_the_project_and_the_volumes_outside_it(void **state)
                    "{'type': 'volume', 'source': 'other', 'target': '/e'}]}",
                    ", 'volumes': {'own': {'name': 'p_own'}, 'named': {'name': 'media'},"
                    "'other': {'name': 'p_q_data', 'external': true}}");
-    HAS("\nproject: p\nservices:\n");
+    HAS("\nproject: p\nisolated: true\nservices:\n");
     HAS("external_volumes: [media, p-q-data]");
     HAS("seed: {p-q-data: external}");
     assert_int_equal(translate("{'name': 'my_p', 'services': {'a': {'image': 'x'}}}", &note),
@@ -574,6 +582,7 @@ int main(void)
 
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(common_keys_are_translated),
+        cmocka_unit_test(an_external_network_is_replaced_by_needs_and_offer),
         cmocka_unit_test(every_key_that_is_not_translated_is_reported),
         cmocka_unit_test(host_access_and_privileges_reject_only_their_service),
         cmocka_unit_test(a_service_is_rejected_if_it_would_break_without_a_key),
