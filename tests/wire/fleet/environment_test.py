@@ -7,14 +7,16 @@ The services are plain processes or jobs, which need no images. Each case uses n
 import json
 import os
 import pathlib
+import re
 import subprocess
 import sys
 import tempfile
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
+import crashes  # noqa: E402
 import limits  # noqa: E402
 from fleet_rig import AT_ONCE, Fleet  # noqa: E402
-from rig import check, run_cases, until_accepted  # noqa: E402
+from rig import check, run_cases, until_accepted, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
 JOB = {"run": "true", "job": {}}
@@ -34,7 +36,7 @@ class Checkout:
 
     def run(self, line: str, *parts: str, code: int = 0, given: str = "") -> str:
         """Runs flotilla with the words of `line`, and expects each of `parts` in its output."""
-        env = {**os.environ, "FLOTILLA_ADDR": f"127.0.0.1:{fleet.any().http}"}
+        env = {**crashes.environment(), "FLOTILLA_ADDR": f"127.0.0.1:{fleet.any().http}"}
         done = until_accepted(line, lambda: subprocess.run([PROGRAM, *line.split(" ")], input=given, capture_output=True, text=True,
                                                            timeout=180, env=env, cwd=self.dir),
                               lambda done: done.stderr if "responded with 50" in done.stderr else "", 120)
@@ -149,8 +151,109 @@ def staging_has_its_own_services_and_generated_secrets() -> None:
     check(release("own", "front")["number"] == 1, "production has changed")
 
 
+def commands_select_an_environment_and_never_another_project() -> None:
+    here = Checkout({"project": "pick", "services": {"api": {**WORKER, "run": 'echo "in $WHERE"; exec sleep 600', "env": {"WHERE": "production"}},
+                                                     "mail": JOB, "report": JOB},
+                     "environments": {"staging": {"exclude": "mail", "env": {"WHERE": "staging"}}}})
+    here.run("deploy --env staging")
+    here.run("stop api", "no such service", code=1)
+    here.run("deploy")
+    for selection, where in (("", "production"), ("--env production ", "production"), ("--env staging ", "staging")):
+        here.run(f"exec {selection}api printenv WHERE", where)
+    wait_until("the logs arrive", lambda: "in staging" in here.run("logs --env staging"), pause_s=0.1)
+    check("in production" not in here.run("logs --env staging api"), "the logs are mixed")
+    for command in ("ps mail", "logs mail", "why mail", "releases mail", "scale mail 1", "rollback mail", "promote mail", "restart mail",
+                    "stop mail", "start mail", "remove mail", "job run mail", "job list mail", "stop /mail", "stop pick/api"):
+        here.run(f"{command} --env staging", "no such service or job: \"pick-staging/", code=1)
+    here.run("rollback --env staging", "needs a service", code=2)
+    here.run("job run report --env staging", "pick-staging-report")
+    here.run("secret set --env staging password", "pick-staging/password: version 1", given="a")
+    here.run("secret set --env staging pick/password", "pick-staging/password: version 2", given="b")
+    here.run("secret set --project pick password", "pick/password: version 1", given="c")
+    check([one["path"] for one in json.loads(here.run("secret list --env staging --json"))] == ["pick-staging/password"], "another secret")
+    elsewhere = Checkout("")
+    elsewhere.run("ps --env staging", "needs --project", code=2)
+    elsewhere.run("stop --project pick --env staging", "pick-staging-api is stopped")
+    check(fleet.order("GET", f"services/{members('pick')['api']}")["state"] == "running", "production was stopped")
+
+
+def from_env_rolls_out_what_staging_runs() -> None:
+    file = {"name": "ship", **WORKER, "dir": ".", "prepare": "echo built >> builds", "env": {"VITE_API": "a", "LEVEL": "info"},
+            "environments": {"staging": {"env": {"VITE_API": "b", "LEVEL": "debug"}}}}
+    here = Checkout(file)
+    here.run("deploy --from-env staging", "no stable release", code=1)
+    here.run("deploy --env staging --from-env staging", "also the target", code=2)
+    here.run("deploy --env staging")
+    (here.dir / "untested").write_text("")
+    check("env.LEVEL" not in here.run("deploy --from-env staging", "env.VITE_API is different in staging"), "a warning for a run-time variable")
+    here.run("deploy --from-env production --env qa")
+    production = fleet.order("GET", "services/ship/releases/1")
+    check(production["artifact"] == release("ship-staging", "ship")["artifact"] == release("ship-qa", "ship")["artifact"], "packed again")
+    check((here.dir / "builds").read_text() == "built\n", "built again")
+    here.run("exec ship printenv LEVEL", "info")
+    here.write({**file, "test": "sleep 600"})
+    here.run("deploy --env staging --detach")
+    here.run("deploy --from-env staging", "is rolling out release 2", code=1)
+
+
+def one_command_removes_an_environment() -> None:
+    def kept() -> list:
+        names = [one["name"] for one in json.loads(here.run("volume ls --json"))] + [one["path"] for one in json.loads(here.run("secret list --json"))]
+        return [name for name in names if name.startswith("gone")]
+
+    file = {"name": "db", "project": "gone", **WORKER, "volumes": "data", "generate_secrets": "key", "env": {"KEY": "secret:key"}}
+    here = Checkout(file)
+    here.run("deploy --env pr-1")
+    here.run("deploy --env pr-1-b")
+    here.run("volume rm --env pr-1 b-data", "does not belong", code=1)
+    here.run("volume backup --env pr-1 data data.tar --force")
+    check([one["name"] for one in json.loads(here.run("volume ls --env pr-1 --json"))] == ["gone-pr-1-data"], here.run("volume ls"))
+    here.run("remove --env pr-1")
+    check(members("gone-pr-1") == {} and len(kept()) == 4, kept())
+    for _ in range(2):
+        here.run("remove --env pr-1 --volumes", "has no services")
+        check(kept() == ["gone-pr-1-b-data", "gone-pr-1-b/key"], kept())
+    for line in ("remove --project gone-pr --env 1-b", "remove --project gone-pr-1 --env b --volumes"):
+        here.run(line, "was not deployed with --env", code=1)
+    Checkout({**file, "project": "gone-pr-1"}).run("deploy --env b", "was not deployed with --env", code=1)
+    for line in ("remove --env production", "remove --env=", "remove --project gone --volumes", "remove db --env pr-1-b --volumes"):
+        here.run(line, code=2)
+    here.run("remove --env pr-1-b --volumes")
+    check(kept() == [], kept())
+
+
+def the_commands_of_the_guide_work_with_project_tokens() -> None:
+    """Enables ACLs, so it runs last."""
+    guide = (pathlib.Path(__file__).resolve().parents[3] / "docs/guides/environments.md").read_text()
+    staging, export, preview = re.findall(r"```sh\n(.*?)```", guide, re.S)
+    here = Checkout({"name": "first", **JOB})
+
+    def shell(script: str, context: str = "") -> str:
+        env = {**crashes.environment(), "PATH": f"{PROGRAM.parent}:{os.environ['PATH']}", "XDG_CONFIG_HOME": str(fleet.root / "config"), "PR": "12",
+               **({"FLOTILLA_CONTEXT": context} if context else {})}
+        done = subprocess.run(["sh", "-ec", script], text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=180, env=env, cwd=here.dir)
+        check(done.returncode == 0 and "Permission denied" not in done.stdout, f"{script} exited with {done.returncode}:\n{done.stdout}")
+        return done.stdout
+
+    here.run("deploy")
+    here.write(re.findall(r"```yaml\n(.*?)```", guide, re.S)[0])
+    add = f"flotilla context add site --addr http://127.0.0.1:{fleet.any().http}"
+    shell(f"{add}; flotilla access init --save ../root.token; {add} --token-file ../root.token")
+    out = shell(staging, json.loads(shell("flotilla context export --project 'shop*' --access deploy --json 2>/dev/null"))["context"])
+    check("\ndebug\n" in out and "shop-staging/password: version 1" in out, out)
+    others = ("why web", "releases web", "scale web 1", "restart mailer", "stop mailer", "start mailer", "job list", "secret list", "volume ls",
+              "volume backup uploads ../uploads.tar --force", "volume restore uploads ../uploads.tar", "secret remove password", "deploy --check",
+              "deploy", "rollback web 1", "remove --volumes")
+    shell("touch changed\n" + "\n".join(f"flotilla {command} --env staging" for command in others),
+          json.loads(shell("flotilla context export --project shop-staging --access deploy --json 2>/dev/null"))["context"])
+    shell(export)
+    out = shell(preview + preview.splitlines()[-1], (here.dir / "previews.context").read_text().strip())
+    check(all(part in out for part in ("Removed volume shop-pr-12-uploads", "Removed secret shop-pr-12/key", "has no services")), out)
+
+
 CASES = [overrides_merge_into_the_services, mistakes_in_blocks_and_names_are_reported, the_printed_overrides_resolve_every_clash,
-         staging_has_its_own_services_and_generated_secrets]
+         staging_has_its_own_services_and_generated_secrets, commands_select_an_environment_and_never_another_project,
+         from_env_rolls_out_what_staging_runs, one_command_removes_an_environment, the_commands_of_the_guide_work_with_project_tokens]
 
 if __name__ == "__main__":
     fleet = Fleet(sys.argv[1], size=1, flags=lambda number: {"secret_file": fleet.root / "secret"})

@@ -484,6 +484,10 @@ def archives_and_builds_are_deployed():
         (fleet.root / "flotilla.yaml").write_text(json.dumps({"services": services}))
         output = flotilla(fleet, "deploy", fleet.root / "flotilla.yaml", **how)
         check("app: no changes" in output and output.count("FROM scratch AS wanted") == 1, output)
+        copied = {"build": build, "environments": {"qa": {"build": {"args": {"WORD": "other"}}}}}
+        has(deploy(fleet, copied, "--from-env", "production", "--env", "qa", PATH="/nonexistent"), "build.args.WORD is different")
+        ids = {one["release"]["image_id"] for one in fleet.order("GET", "services")["services"]}
+        check(len(ids) == 1, f"--from-env has changed the image: {ids}")
         has(deploy(fleet, {"build": {"context": "context", "file": "Recipe"}}, code=1, **how), "missing", "buildah could not build the image")
 
 

@@ -2,11 +2,18 @@
  * cli_project.h. */
 #include "cli_common/cli_project.h"
 
+#include "doc/doc.h"
+#include "file/file.h"
 #include "json_in/json_in.h"
+#include "text/text.h"
+
+#include <stdio.h>
 
 enum {
     CHOICES_BYTES_MAX = 1024,
-    LABEL_MAX = 63
+    LABEL_MAX = 63,
+    FILE_BYTES_MAX = 16 * 1024 * 1024, /* as for flotilla deploy */
+    TREE_CHUNK_BYTES = 4096
 };
 
 static const char *keep_text(const struct cli_work *work, struct bytes text)
@@ -98,7 +105,8 @@ static int select_in_project(const struct cli_work *work, const json_t *all, con
 
 static bool is_named(const json_t *service, const char *name)
 {
-    return has_text(service, "name", name) || has_text(service, "short_name", name);
+    return has_text(service, "name", name) || (has_text(service, "short_name", name) &&
+                                               client_text(service, "environment")[0] == '\0');
 }
 
 static int reject_ambiguous_name(const struct cli_work *work, const json_t *all, const char *name)
@@ -143,7 +151,9 @@ static int select_by_bare_name(const struct cli_work *work, const json_t *all, c
         return select_in_project(work, all, name, NULL, selection);
     }
     selection->service = found != NULL ? keep_name(work, found) : name;
-    selection->is_also_project = is_project;
+    JSON_IN_FOREACH (service, all) {
+        selection->is_also_project |= service != found && has_text(service, "project", name);
+    }
     return CLIENT_OK;
 }
 
@@ -183,7 +193,7 @@ int cli_select_services(const struct cli_work *work, const char *project, const 
 
 bool cli_is_derived_environment(const char *env)
 {
-    return env != NULL && strcmp(env, "production") != 0;
+    return env != NULL && strcmp(env, CLI_PRODUCTION) != 0;
 }
 
 /* Branch names are not converted automatically, because two branches could get the same name. */
@@ -206,4 +216,63 @@ int cli_check_environment_name(const struct cli_work *work, const char *flag, co
     return cli_usage(work->call,
                      "%s: \"%.70s\" cannot name an environment: use a-z, 0-9 and -, as in %s %s",
                      flag, name, flag, len > 0 ? label : "staging");
+}
+
+/* Returns the file's `project`. An environment can also be derived from the name of the only
+ * service, which has no project. */
+static const struct doc *find_base_project(const struct doc *root, bool is_derived)
+{
+    const struct doc *services = doc_find(root, "services");
+    const struct doc *project = doc_find(root, "project");
+    if (project != NULL || !is_derived) {
+        return project;
+    }
+    return services == NULL       ? doc_find(root, "name")
+           : services->count == 1 ? services->first->name
+                                  : NULL;
+}
+
+static int read_base_project(const struct cli_work *work, const char *env, const char **ret_project)
+{
+    struct err_note note = {{0}};
+    const struct doc *root = NULL;
+    struct arena tree;
+    struct buf text;
+    buf_init(&text, FILE_BYTES_MAX);
+    arena_init(&tree, TREE_CHUNK_BYTES, SIZE_MAX);
+    const bool is_read = file_read("flotilla.yaml", &text, &note) == ERR_OK &&
+                         doc_parse(buf_bytes(&text), &tree, &root, &note) == ERR_OK;
+    const struct doc *base =
+        is_read && root != NULL ? find_base_project(root, cli_is_derived_environment(env)) : NULL;
+    *ret_project = base != NULL && base->text.len > 0 && bytes_find(base->text, 0) == base->text.len
+                       ? keep_text(work, base->text)
+                       : NULL;
+    arena_done(&tree);
+    buf_done(&text);
+    text_hide_controls((uint8_t *)note.text, strlen(note.text));
+    return *ret_project != NULL
+               ? CLIENT_OK
+               : cli_usage(work->call,
+                           "--env needs --project, or the project of ./flotilla.yaml: %s",
+                           is_read ? "that file has no \"project\"" : note.text);
+}
+
+int cli_select_environment(const struct cli_work *work, const char *env, const char **project)
+{
+    char name[LABEL_MAX + 1];
+    CLIENT_TRY(cli_check_environment_name(work, "--env", env));
+    CLIENT_TRY(env != NULL && *project == NULL ? read_base_project(work, env, project) : CLIENT_OK);
+    if (!cli_is_derived_environment(env)) {
+        return CLIENT_OK;
+    }
+    const size_t len = (size_t)snprintf(name, sizeof(name), "%s-%s", *project, env);
+    if (len > LABEL_MAX || name[0] == '-' ||
+        strspn(name, "abcdefghijklmnopqrstuvwxyz0123456789-_") < len) {
+        return cli_usage(work->call,
+                         "--env: the project's name is invalid, or exceeds the limit of %d "
+                         "characters with the environment's",
+                         LABEL_MAX);
+    }
+    *project = keep_text(work, bytes_of_str(name));
+    return CLIENT_OK;
 }

@@ -5,7 +5,10 @@
  *   only --project shop                  all services of the project
  *   /db                                  the service whose cluster-wide name is db
  *   db                                   the service db without a project; otherwise the only
- *                                        service with this name; otherwise the project db */
+ *                                        service with this name; otherwise the project db
+ *
+ * --env staging is short for --project shop-staging. Without a project, the services of
+ * environments have only their cluster-wide names. */
 #ifndef CLI_COMMON_CLI_PROJECT_H
 #define CLI_COMMON_CLI_PROJECT_H
 
@@ -14,18 +17,23 @@
 /* clang-format off */
 #define CLI_FLAG_PROJECT(options, help)                                                            \
     {"project", FLAG_TEXT, "NAME", help " (short: -p)", offsetof(struct options, project)},        \
-    FLAG_ALIAS("p", "project")
+    FLAG_ALIAS("p", "project"),                                                                    \
+    {"env", FLAG_TEXT, "NAME", "Select this environment of --project, or of the project in ./flotilla.yaml", \
+     offsetof(struct options, env)}
 
 /* clang-format on */
+
+#define CLI_PRODUCTION "production"
 
 /* The strings are valid until the command ends. */
 struct cli_selection {
     /* The cluster-wide name of the selected service, or the argument itself if nothing that is
      * deployed has that name. NULL if a project is selected, or if there was nothing to resolve. */
     const char *service;
-    const char *project;  /* NULL unless a whole project is selected */
-    json_t *services;     /* that project's entries of /v1/fleet/services; the caller owns them */
-    bool is_also_project; /* the argument selected a service, but a project has this name too */
+    const char *project; /* NULL unless a whole project is selected */
+    json_t *services;    /* that project's entries of /v1/fleet/services; the caller owns them */
+    bool
+        is_also_project; /* the argument selected a service, but also names a project with others */
 };
 
 /* `project` is the value of --project, and `argument` the positional argument; either may be NULL.
@@ -39,5 +47,8 @@ int cli_select_services(const struct cli_work *work, const char *project, const 
 bool cli_is_derived_environment(const char *env);
 /* Reports a usage error if `name`, the value of `flag` or NULL, cannot name an environment. */
 int cli_check_environment_name(const struct cli_work *work, const char *flag, const char *name);
+/* Sets `*project`, the value of --project, to the project that `env` selects. Does nothing if `env`
+ * is NULL. Call it once. */
+int cli_select_environment(const struct cli_work *work, const char *env, const char **project);
 
 #endif

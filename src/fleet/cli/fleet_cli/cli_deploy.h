@@ -20,7 +20,9 @@ struct deploy_service_definition {
     /* The service as it is posted: the keys that the file sets, with `env_file` merged into
      * `env`. */
     json_t *json;
-    struct bytes fields; /* the same keys, as a row */
+    struct bytes fields;         /* the same keys, as a row */
+    struct bytes written_fields; /* `fields` without the variables of `env_file` */
+    json_t *source;              /* with --from-env: the release whose files and image are used */
     struct manifest manifest;
     const struct doc *generated_secrets; /* see struct doc_service */
     const bool *after;              /* by index in the file: this service waits for that service */
@@ -64,6 +66,8 @@ void cli_deploy_free(struct deploy_command *d);
  * long. */
 bool cli_deploy_resolve_path(const struct deploy_command *d, struct bytes path,
                              char dest[PATH_MAX]);
+/* Returns the keys that a row of MANIFEST_SHAPE sets, or NULL if they are too large. */
+json_t *cli_deploy_fields_to_json(struct bytes fields);
 /* Appends the request body that describes the service to a node. */
 int cli_deploy_request_body(const struct deploy_command *d,
                             const struct deploy_service_definition *s, struct buf *to);
@@ -80,6 +84,11 @@ static inline bool cli_deploy_is_environment(const struct deploy_command *d)
 /* For an environment: fails if its name looks like a typo, or if it would inherit something that
  * only one project can have. Warns of inherited variables that lead to production. */
 int cli_deploy_review_environment(const struct deploy_command *d);
+
+/* ---- cli_deploy_from_env.c ------------------------------------------------------------------- */
+
+/* With --from-env, sets `source` and the artifact of each chosen service. */
+int cli_deploy_reuse_releases(struct deploy_command *d);
 
 /* ---- cli_deploy_image.c ---------------------------------------------------------------------- */
 

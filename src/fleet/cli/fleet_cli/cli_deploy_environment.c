@@ -2,6 +2,7 @@
  * builds or changes anything. A node checks the same things against the running services, but
  * rejects one at a time and does not know the file. See docs/guides/environments.md. */
 #include "access/access_needs.h"
+#include "access/access_project.h"
 #include "cli_common/cli_project.h"
 #include "fleet_cli/cli_deploy.h"
 #include "json_in/json_in.h"
@@ -50,11 +51,28 @@ static bool inherits(const struct review *r, const char *key)
     return doc_environment_find_override(r->d->block, r->s->manifest.name, key) == NULL;
 }
 
+/* An offer of keys, znodes or subjects may cover longer names; a node decides exactly. */
+static bool may_cover(struct manifest_offer offer, struct bytes name)
+{
+    const struct bytes fixed =
+        bytes_of(offer.name.data,
+                 min_u64(bytes_find(offer.name, ':'),
+                         min_u64(bytes_find(offer.name, '*'), bytes_find(offer.name, '>'))));
+    return bytes_eq_str(offer.kind, "queue") || bytes_eq_str(offer.kind, "volume")
+               ? bytes_eq(offer.name, name)
+               : bytes_has_prefix(name, fixed);
+}
+
 static bool is_offered(const struct review *r, struct bytes kind, struct bytes name)
 {
     for (size_t i = 0; i < r->d->base.count; i++) {
-        if (manifest_offers(&r->d->base.at[i].manifest, kind, name, r->s->manifest.project)) {
-            return true;
+        const struct shape_list *offers = &r->d->base.at[i].manifest.offer;
+        for (uint32_t k = 0; k < offers->count; k++) {
+            const struct manifest_offer offer = manifest_parse_offer(offers->at[k].name);
+            if (bytes_eq(offer.kind, kind) && may_cover(offer, name) &&
+                access_project_matches(offer.projects, r->s->manifest.project)) {
+                return true;
+            }
         }
     }
     return false;
@@ -152,8 +170,12 @@ static json_t *suggest_need(const struct review *r, struct bytes entry)
         return json_sprintf("%.*s", BYTES_PRINT(entry));
     }
     const bool is_root = need.kind == ACCESS_NEED_ZNODE && need.name.len == 1;
-    return json_sprintf("%.*s:%s%.*s", BYTES_PRINT(kind), own_prefix(need.kind),
-                        BYTES_PRINT(bytes_from(entry, kind.len + 1 + is_root)));
+    /* The streams of key-value and object stores keep the beginning of their names. */
+    const bool is_store = bytes_has_prefix(entry, BYTES_LITERAL("queue:KV_")) ||
+                          bytes_has_prefix(entry, BYTES_LITERAL("queue:OBJ_"));
+    const size_t kept = 1 + (is_store ? bytes_find(entry, '_') : kind.len);
+    return json_sprintf("%.*s%s%.*s", BYTES_PRINT(bytes_of(entry.data, kept)),
+                        own_prefix(need.kind), BYTES_PRINT(bytes_from(entry, kept + is_root)));
 }
 
 static void review_needs(const struct review *r)

@@ -203,7 +203,7 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
 {
     struct node_architectures architectures = {.count = 0};
     char base[PATH_MAX];
-    if (s->manifest.image_blobs.count > 0) {
+    if (s->manifest.image_blobs.count > 0 && s->source == NULL) {
         cli_fleet_print(&s->work,
                         "the file sets image_blobs, so the image is not fetched or built");
         return record_image_details(s, "");
@@ -229,6 +229,7 @@ int cli_deploy_resolve_image(const struct deploy_command *d, struct deploy_servi
                                               .service = s->name,
                                               .siblings = siblings,
                                               .built = built,
+                                              .reused = json_object_get(s->source, "file"),
                                               .pull = pull,
                                               .base = base,
                                               .insecure = s->options.insecure_registries,

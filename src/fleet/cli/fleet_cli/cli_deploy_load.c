@@ -63,8 +63,7 @@ int cli_deploy_request_body(const struct deploy_command *d,
     return CLIENT_OK;
 }
 
-/* Returns the keys that a row of MANIFEST_SHAPE sets, or NULL if they are too large. */
-static json_t *manifest_fields_to_json(struct bytes fields)
+json_t *cli_deploy_fields_to_json(struct bytes fields)
 {
     struct json_out out;
     struct buf text;
@@ -202,7 +201,7 @@ static void init_service_definition(const struct deploy_command *d, const struct
                                     struct deploy_service_definition *s)
 {
     (void)snprintf(s->name, sizeof(s->name), "%.*s", BYTES_PRINT(read->manifest.name));
-    s->fields = read->fields;
+    s->fields = s->written_fields = read->fields;
     s->manifest = read->manifest;
     s->generated_secrets = read->generated_secrets;
     s->after = read->after;
@@ -316,7 +315,7 @@ int cli_deploy_load(struct deploy_command *d, const struct cli_work *work, const
     }
     for (size_t i = 0; i < file.count; i++) {
         struct deploy_service_definition *s = &d->services[i];
-        s->json = manifest_fields_to_json(s->fields);
+        s->json = cli_deploy_fields_to_json(s->fields);
         if (s->json == NULL) {
             return client_fail(&s->work.client, CLIENT_FAILED, "the service is too large");
         }
@@ -333,6 +332,7 @@ void cli_deploy_free(struct deploy_command *d)
 {
     for (size_t i = 0; i < d->count; i++) {
         json_decref(d->services[i].json);
+        json_decref(d->services[i].source);
     }
     mem_free(d->services);
     json_decref(d->deployed);

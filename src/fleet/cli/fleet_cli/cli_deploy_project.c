@@ -443,18 +443,46 @@ static int reject_reference_to_omitted_service(const struct deploy_command *d)
     return CLIENT_OK;
 }
 
-static int require_projects(const struct client *client)
+/* The name of an environment's project may be that of an ordinary project, or may result from
+ * another project and another environment. */
+static int reject_other_project_of_that_name(const struct deploy_command *d)
 {
+    const struct bytes environment = d->services->manifest.environment;
+    JSON_IN_FOREACH (service, json_object_get(d->deployed, "services")) {
+        if (environment.len > 0 && bytes_eq_str(project_of(d), client_text(service, "project")) &&
+            !bytes_eq_str(environment, client_text(service, "environment"))) {
+            (void)client_fail(&d->work->client, CLIENT_FAILED,
+                              "nothing was deployed, because the running project %.*s was not "
+                              "deployed with --env %.*s",
+                              BYTES_PRINT(project_of(d)), BYTES_PRINT(environment));
+            return client_next(CLIENT_FAILED, "choose another name, or remove that project first; "
+                                              "its volumes and secrets are kept");
+        }
+    }
+    return CLIENT_OK;
+}
+
+static int require_projects(const struct deploy_command *d)
+{
+    const struct client *client = &d->work->client;
+    const bool is_isolated = d->services->manifest.isolated;
+    const unsigned required = is_isolated ? LEVEL_FIFTH : LEVEL_FOURTH;
     json_t *status = cli_fleet_try_get(client, "/v1/flotilla/status");
     const uint64_t level = client_number(json_object_get(status, "level"), "level");
     json_decref(status);
-    if (level == 0 || level >= LEVEL_FOURTH) {
+    if (level == 0 || level >= required) {
         return CLIENT_OK;
     }
     (void)client_fail(client, CLIENT_FAILED,
-                      "\"project\" requires feature version %d, and the cluster has version %llu",
-                      LEVEL_FOURTH, (unsigned long long)level);
-    return client_next(CLIENT_FAILED, "upgrade all nodes, then see flotilla members level");
+                      "%s requires feature version %u, and the cluster has version %llu",
+                      cli_deploy_is_environment(d) ? "--env"
+                      : is_isolated                ? "\"isolated\""
+                                                   : "\"project\"",
+                      required, (unsigned long long)level);
+    return client_next(CLIENT_FAILED, "upgrade all nodes, then see flotilla members level%s",
+                       level == LEVEL_FOURTH && !cli_deploy_is_environment(d)
+                           ? "; or remove \"isolated\" and \"private_tmp\" from the file"
+                           : "");
 }
 
 int cli_deploy_prepare_project(struct deploy_command *d)
@@ -482,7 +510,8 @@ int cli_deploy_prepare_project(struct deploy_command *d)
     if (d->deployed == NULL) {
         return CLIENT_OK;
     }
-    CLIENT_TRY(require_projects(&d->work->client));
+    CLIENT_TRY(require_projects(d));
+    CLIENT_TRY(reject_other_project_of_that_name(d));
     CLIENT_TRY(reject_other_application(d));
     CLIENT_TRY(reject_reference_to_omitted_service(d));
     return choose_adoptions(d);

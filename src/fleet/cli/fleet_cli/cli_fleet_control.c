@@ -73,11 +73,14 @@ static int roll_service_back(const struct cli_work *work)
 int cli_rollback(const struct cli_work *work)
 {
     const char *first_arg = work->words.count > 0 ? work->words.at[0] : "";
-    if (work->words.count == 0 && fleet_options(work)->project != NULL) {
-        return cli_usage(work->call, "--project needs a service to roll back");
+    const bool has_project =
+        fleet_options(work)->project != NULL || fleet_options(work)->env != NULL;
+    if (work->words.count == 0 && has_project) {
+        return cli_usage(work->call, "%s needs a service to roll back",
+                         fleet_options(work)->env != NULL ? "--env" : "--project");
     }
-    const bool names_service = fleet_options(work)->project != NULL || work->words.count > 1 ||
-                               first_arg[strspn(first_arg, "0123456789")] != '\0';
+    const bool names_service =
+        has_project || work->words.count > 1 || first_arg[strspn(first_arg, "0123456789")] != '\0';
     return names_service ? roll_service_back(work) : cli_gateway_rollback_with_prompt(work);
 }
 
@@ -357,6 +360,7 @@ static int apply_action_to_selection(const struct cli_work *work, const char *ac
 {
     const char *argument = work->words.at[0];
     struct cli_selection selection;
+    CLIENT_TRY(cli_fleet_select_project(work));
     if (argument == NULL && fleet_options(work)->project == NULL) {
         return cli_usage(work->call, "missing argument: name a service or a project");
     }
@@ -391,9 +395,70 @@ int cli_fleet_stop_start_restart(const struct cli_work *work)
     return apply_action_to_selection(work, work->call->command->name);
 }
 
+/* ---- removing an environment ----------------------------------------------------------------- */
+
+static int remove_environment_services(const struct cli_work *work, const json_t *services)
+{
+    const struct fleet_cli_options *options = fleet_options(work);
+    const size_t count = json_array_size(services);
+    JSON_IN_FOREACH (service, services) {
+        if (!cli_fleet_field_is(service, "environment", options->env)) {
+            (void)client_fail(
+                &work->client, CLIENT_FAILED,
+                "nothing was removed, because the project %s was not deployed with --env %s",
+                options->project, options->env);
+            return client_next(CLIENT_FAILED, "flotilla ps --project %s", options->project);
+        }
+    }
+    if (!options->volumes) {
+        (void)warn_of_project_data(work, services, CLI_ANONYMOUS_REMOVE);
+    }
+    if (count > 0 || options->volumes) {
+        CLIENT_TRY(cli_confirm(work, "Remove %s with its %zu service%s%s", options->project, count,
+                               count == 1 ? "" : "s",
+                               options->volumes ? ", and delete its volumes and secrets?"
+                                                : "? Its volumes and secrets are kept."));
+    }
+    if (count == 0 || options->detach) {
+        cli_report_removal(work, "%s %s", options->project,
+                           count == 0 ? "has no services" : "is being removed");
+    }
+    return send_action_to_project(work, services, "");
+}
+
+/* Secrets go last, because a database in a remaining volume needs its password. */
+static int remove_environment(const struct cli_work *work)
+{
+    char path[CLI_FLEET_PATH_MAX];
+    json_t *answer = NULL;
+    CLIENT_TRY(cli_fleet_select_project(work));
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "?project=%s",
+                   fleet_options(work)->project);
+    CLIENT_TRY(cli_fleet_get(&work->client, path, &answer));
+    const json_t *services = json_object_get(answer, "services");
+    int code = remove_environment_services(work, services);
+    if (code == CLIENT_OK && fleet_options(work)->volumes) {
+        code = cli_volume_remove_all(work, services);
+        code = code == CLIENT_OK ? cli_secret_remove_all(work) : code;
+    }
+    json_decref(answer);
+    return code;
+}
+
 int cli_fleet_remove(const struct cli_work *work)
 {
-    return apply_action_to_selection(work, "");
+    const struct fleet_cli_options *options = fleet_options(work);
+    const bool is_environment = options->env != NULL && work->words.count == 0;
+    if (is_environment && !cli_is_derived_environment(options->env)) {
+        return cli_usage(
+            work->call,
+            "production is the project itself: to remove it, use --project without --env");
+    }
+    if (options->volumes && (!is_environment || options->detach)) {
+        return cli_usage(work->call,
+                         "--volumes needs --env, without a service and without --detach");
+    }
+    return is_environment ? remove_environment(work) : apply_action_to_selection(work, "");
 }
 
 /* ---- drain ----------------------------------------------------------------------------------- */

@@ -202,7 +202,7 @@ static int run_prepare_commands(struct deploy_command *d, const struct deploy_se
     const struct shape_list *commands = &s->manifest.prepare;
     char architectures[CLI_FLEET_PATH_MAX];
     char dir[PATH_MAX];
-    if (commands->count == 0) {
+    if (commands->count == 0 || s->source != NULL) {
         return CLIENT_OK;
     }
     CLIENT_TRY(cli_deploy_find_architectures(s, architectures));
@@ -227,7 +227,8 @@ static int upload_service_image_and_files(const struct deploy_command *d,
     if (manifest_is_container(&s->manifest)) {
         CLIENT_TRY(cli_deploy_resolve_image(d, s));
     }
-    return s->manifest.dir.len > 0 ? upload_service_directory(d, s) : CLIENT_OK;
+    return s->manifest.dir.len > 0 && s->source == NULL ? upload_service_directory(d, s)
+                                                        : CLIENT_OK;
 }
 
 static int deploy_services(struct deploy_command *d)
@@ -299,6 +300,7 @@ static int deploy_loaded_file(struct deploy_command *d)
         }
     }
     cli_await_feature_level(&d->work->client);
+    CLIENT_TRY(cli_deploy_reuse_releases(d));
     if (fleet_options(d->work)->check) {
         CLIENT_TRY(print_and_validate_services(d));
     } else {

@@ -252,6 +252,7 @@ int cli_fleet_job_list(const struct cli_work *work)
         (void)snprintf(suffix, sizeof(suffix), "/runs/%llu", (unsigned long long)number);
     }
     struct cli_selection selection;
+    CLIENT_TRY(cli_fleet_select_project(work));
     CLIENT_TRY(cli_select_services(work, fleet_options(work)->project, work->words.at[0], false,
                                    &selection));
     if (selection.project != NULL) {

@@ -251,6 +251,7 @@ int cli_fleet_ps(const struct cli_work *work)
     char path[CLI_FLEET_PATH_MAX];
     const char *query = work->options.stale ? "?instances&stale" : "?instances";
     struct cli_selection selection;
+    CLIENT_TRY(cli_fleet_select_project(work));
     CLIENT_TRY(cli_select_services(work, fleet_options(work)->project, work->words.at[0],
                                    work->options.stale, &selection));
     json_decref(selection.services);

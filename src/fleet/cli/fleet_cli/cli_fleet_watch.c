@@ -42,9 +42,16 @@ int cli_fleet_service_path(const struct cli_work *work, const char *name, const 
     return CLIENT_OK;
 }
 
+int cli_fleet_select_project(const struct cli_work *work)
+{
+    struct fleet_cli_options *options = fleet_options(work);
+    return cli_select_environment(work, options->env, &options->project);
+}
+
 int cli_fleet_resolve_service(const struct cli_work *work, bool stale)
 {
     struct cli_selection selection;
+    CLIENT_TRY(cli_fleet_select_project(work));
     CLIENT_TRY(cli_select_services(work, fleet_options(work)->project, work->words.at[0], stale,
                                    &selection));
     json_decref(selection.services);

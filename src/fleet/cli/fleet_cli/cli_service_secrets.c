@@ -1,14 +1,20 @@
 /* Implements `flotilla secret set`, `list` and `remove`, which manage the secrets of deployed
  * services. */
+#include "cli_common/cli_project.h"
 #include "file/file.h"
 #include "file/password_prompt.h"
 #include "fleet_cli/fleet_cli.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
+#include "manifest/manifest_project.h"
 #include "secret_store/secret_store.h"
 
 #include <stdio.h>
 #include <unistd.h>
+
+enum {
+    PATH_TEXT_MAX = SECRET_STORE_PATH_MAX + 2 /* a truncated path is still too long */
+};
 
 /* Reads the secret's value from a file, a terminal prompt or standard input. If standard input is a
  * single line, its line ending is removed, as a shell would do. */
@@ -62,12 +68,58 @@ static int print_secret_set_result(const struct cli_work *work, const json_t *an
     return code;
 }
 
-/* Builds the request target for the secret that the first argument names. */
-static int build_secret_url_path(const struct cli_work *work, char *target)
+static int select_project(const struct cli_work *work)
 {
-    return secret_store_path_is_valid(bytes_of_str(work->words.at[0]))
-               ? cli_target(work, CLI_FLEET_SECRETS "/", work->words.at[0], "", target)
+    CLIENT_TRY(cli_fleet_select_project(work));
+    const char *project = fleet_options(work)->project;
+    const char *fault =
+        project != NULL ? manifest_validate_project_name(bytes_of_str(project)) : NULL;
+    return fault != NULL ? cli_usage(work->call, "--project: %s", fault) : CLIENT_OK;
+}
+
+static bool is_in_folder(const char *path, struct bytes folder)
+{
+    return bytes_has_prefix(bytes_of_str(path), folder) && path[folder.len] == '/';
+}
+
+/* Writes the path of the secret that the first argument names. With a selected project,
+ * the path is below that project, as in the service file of an isolated project. */
+static int resolve_secret_path(const struct cli_work *work, char path[PATH_TEXT_MAX])
+{
+    char text[MANIFEST_NAME_MAX];
+    const struct fleet_cli_options *options = fleet_options(work);
+    const char *given = work->words.at[0];
+    CLIENT_TRY(select_project(work));
+    const struct bytes label = manifest_project_label(
+        bytes_of_str(options->project != NULL ? options->project : ""), text);
+    const size_t suffix = cli_is_derived_environment(options->env) ? strlen(options->env) + 1 : 0;
+    const bool has_project =
+        label.len > 0 && (is_in_folder(given, label) ||
+                          is_in_folder(given, bytes_of(label.data, label.len - suffix)));
+    (void)snprintf(path, PATH_TEXT_MAX, "%.*s%s%s", BYTES_PRINT(label), label.len > 0 ? "/" : "",
+                   has_project ? strchr(given, '/') + 1 : given);
+    return secret_store_path_is_valid(bytes_of_str(path))
+               ? CLIENT_OK
                : cli_usage(work->call, SECRET_STORE_PATH_RULE);
+}
+
+/* Fetches the secrets of the selected project, or all. The caller owns the array. */
+static int fetch_secrets(const struct cli_work *work, json_t **ret_secrets)
+{
+    char text[MANIFEST_NAME_MAX];
+    const char *project = fleet_options(work)->project;
+    json_t *answer = NULL;
+    CLIENT_TRY(client_json(&work->client, BYTES_LITERAL(CLI_FLEET_SECRETS), &answer));
+    const json_t *all = json_object_get(answer, "secrets");
+    *ret_secrets = json_array();
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        if (project == NULL || is_in_folder(client_text(json_array_get(all, i), "path"),
+                                            manifest_project_label(bytes_of_str(project), text))) {
+            (void)json_array_append(*ret_secrets, json_array_get(all, i));
+        }
+    }
+    json_decref(answer);
+    return CLIENT_OK;
 }
 
 int cli_secret_set(const struct cli_work *work)
@@ -75,7 +127,9 @@ int cli_secret_set(const struct cli_work *work)
     char target[CLIENT_TARGET_MAX];
     struct buf value;
     json_t *answer = NULL;
-    CLIENT_TRY(build_secret_url_path(work, target));
+    char path[PATH_TEXT_MAX];
+    CLIENT_TRY(resolve_secret_path(work, path));
+    CLIENT_TRY(cli_target(work, CLI_FLEET_SECRETS "/", path, "", target));
     buf_init(&value, SECRET_STORE_VALUE_MAX);
     int code = read_secret_value(work, &value);
     if (code == CLIENT_OK) {
@@ -90,16 +144,33 @@ int cli_secret_set(const struct cli_work *work)
     return code;
 }
 
-int cli_secret_remove(const struct cli_work *work)
+static int delete_secret(const struct cli_work *work, const char *path)
 {
     char target[CLIENT_TARGET_MAX];
-    const char *path = work->words.at[0];
-    CLIENT_TRY(build_secret_url_path(work, target));
-    CLIENT_TRY(cli_confirm(work, "Remove secret %s and all its versions?", path));
+    CLIENT_TRY(cli_target(work, CLI_FLEET_SECRETS "/", path, "", target));
     CLIENT_TRY(
         client_do(&work->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));
     cli_report_removal(work, "Removed secret %s and all its versions", path);
     return CLIENT_OK;
+}
+
+int cli_secret_remove(const struct cli_work *work)
+{
+    char path[PATH_TEXT_MAX];
+    CLIENT_TRY(resolve_secret_path(work, path));
+    CLIENT_TRY(cli_confirm(work, "Remove secret %s and all its versions?", path));
+    return delete_secret(work, path);
+}
+
+int cli_secret_remove_all(const struct cli_work *work)
+{
+    json_t *secrets = NULL;
+    int code = fetch_secrets(work, &secrets);
+    JSON_IN_FOREACH (secret, secrets) {
+        code = code == CLIENT_OK ? delete_secret(work, client_text(secret, "path")) : code;
+    }
+    json_decref(secrets);
+    return code;
 }
 
 static void add_secret_rows(struct grid *grid, const json_t *secret)
@@ -128,5 +199,11 @@ static int print_secrets(const struct cli_work *work, const json_t *secrets)
 
 int cli_secret_list(const struct cli_work *work)
 {
-    return cli_show(work, CLI_FLEET_SECRETS, "secrets", print_secrets);
+    json_t *secrets = NULL;
+    CLIENT_TRY(select_project(work));
+    CLIENT_TRY(fetch_secrets(work, &secrets));
+    const int code = work->options.json ? client_print_json(&work->client, secrets)
+                                        : print_secrets(work, secrets);
+    json_decref(secrets);
+    return code;
 }

@@ -1,8 +1,10 @@
 /* Defines the `flotilla volume` commands, and implements `volume ls` and `volume rm`. */
 #include "fleet_cli/cli_volume.h"
 
+#include "cli_common/cli_project.h"
 #include "grid/grid.h"
 #include "json_in/json_in.h"
+#include "manifest/manifest_project.h"
 
 #include <stdio.h>
 
@@ -29,6 +31,56 @@ int cli_volume_find_or_fail(const struct cli_work *work, const json_t *answer, c
     }
     (void)client_fail(&work->client, CLIENT_FAILED, "no such volume: \"%s\"", name);
     return client_next(CLIENT_FAILED, "flotilla volume ls lists the volumes");
+}
+
+/* Returns the name of a volume of `project` with the project's label. The result lasts until the
+ * command ends. */
+static const char *qualify_name(const struct cli_work *work, struct bytes project, const char *name)
+{
+    char label[MANIFEST_NAME_MAX];
+    const size_t size = MANIFEST_NAME_MAX + strlen(name) + 2;
+    char *text = arena_alloc(work->call->arena, size);
+    check_allocated(text != NULL);
+    (void)snprintf(text, size, "%.*s-%.*s", BYTES_PRINT(manifest_project_label(project, label)),
+                   BYTES_PRINT(manifest_strip_project(project, bytes_of_str(name))));
+    return text;
+}
+
+int cli_volume_resolve_arguments(const struct cli_work *work, size_t count)
+{
+    json_t *answer = NULL;
+    CLIENT_TRY(cli_fleet_select_project(work));
+    const char *project = fleet_options(work)->project;
+    int code = project != NULL ? cli_fleet_get(&work->client, CLI_VOLUMES, &answer) : CLIENT_OK;
+    for (size_t i = 0; i < count && project != NULL && code == CLIENT_OK; i++) {
+        const char *name = qualify_name(work, bytes_of_str(project), work->words.at[i]);
+        const json_t *volume = cli_volume_find(answer, name);
+        if (volume == NULL &&
+            cli_fleet_field_is(cli_volume_find(answer, work->words.at[i]), "project", project)) {
+            continue;
+        }
+        work->words.at[i] = name;
+        if (volume != NULL && !cli_fleet_field_is(volume, "project", project)) {
+            code = client_fail(&work->client, CLIENT_FAILED,
+                               "the volume %s does not belong to the project %s", name, project);
+        }
+    }
+    json_decref(answer);
+    return code;
+}
+
+/* Returns the selected project's volumes in the response's list `key`, or all, in a new array. */
+static json_t *select_volumes(const struct cli_work *work, const json_t *answer, const char *key)
+{
+    const char *project = fleet_options(work)->project;
+    const json_t *all = json_object_get(answer, key);
+    json_t *volumes = json_array();
+    for (size_t i = 0; i < json_array_size(all); i++) {
+        if (project == NULL || cli_fleet_field_is(json_array_get(all, i), "project", project)) {
+            (void)json_array_append(volumes, json_array_get(all, i));
+        }
+    }
+    return volumes;
 }
 
 json_t *cli_volume_pinned_services(const struct cli_work *work, uint64_t node)
@@ -88,19 +140,24 @@ static int list_volumes(const struct cli_work *work)
         {"EXPIRES", "expires", cli_field_cell},
     };
     const char *target = work->options.stale ? CLI_VOLUMES "?stale" : CLI_VOLUMES;
-    CLIENT_TRY(cli_show(work, target, "volumes", print_volumes));
-    json_t *answer = work->options.json ? NULL : cli_fleet_try_get(&work->client, target);
-    const json_t *volumes = json_object_get(answer, CLI_ANONYMOUS_VOLUMES);
-    int code = CLIENT_OK;
-    if (volumes != NULL) {
+    json_t *answer = NULL;
+    CLIENT_TRY(cli_fleet_select_project(work));
+    CLIENT_TRY(client_json(&work->client, bytes_of_str(target), &answer));
+    json_t *named = select_volumes(work, answer, "volumes");
+    json_t *anonymous = select_volumes(work, answer, CLI_ANONYMOUS_VOLUMES);
+    int code =
+        work->options.json ? client_print_json(&work->client, named) : print_volumes(work, named);
+    if (code == CLIENT_OK && !work->options.json && json_array_size(anonymous) > 0) {
         (void)putchar('\n');
-        code = cli_print_columns(work, ANONYMOUS, COUNT_OF(ANONYMOUS), volumes);
+        code = cli_print_columns(work, ANONYMOUS, COUNT_OF(ANONYMOUS), anonymous);
     }
+    json_decref(named);
+    json_decref(anonymous);
     json_decref(answer);
     return code;
 }
 
-static int confirm_and_remove_volume(const struct cli_work *work, const json_t *volume)
+static int delete_volume(const struct cli_work *work, const json_t *volume)
 {
     char target[CLIENT_TARGET_MAX];
     const char *name = client_text(volume, "name");
@@ -110,7 +167,6 @@ static int confirm_and_remove_volume(const struct cli_work *work, const json_t *
     (void)snprintf(prefix, sizeof(prefix), CLI_VOLUMES "/%s%s", service,
                    service[0] != '\0' ? "/" : "");
     CLIENT_TRY(cli_target(work, prefix, name, "", target));
-    CLIENT_TRY(cli_confirm(work, "Delete volume %s and all its data on %s?", name, node));
     CLIENT_TRY(
         client_do(&work->client, HTTP1_METHOD_DELETE, bytes_of_str(target), bytes_of(NULL, 0)));
     if (cli_fleet_field_is(volume, "state", "node_removed")) {
@@ -126,22 +182,47 @@ static int remove_volume(const struct cli_work *work)
 {
     json_t *answer = NULL;
     const json_t *volume = NULL;
+    CLIENT_TRY(cli_volume_resolve_arguments(work, 1));
     CLIENT_TRY(cli_fleet_get(&work->client, CLI_VOLUMES, &answer));
     int code = cli_volume_find_or_fail(work, answer, work->words.at[0], &volume);
     if (code == CLIENT_OK) {
-        code = confirm_and_remove_volume(work, volume);
+        code = cli_confirm(work, "Delete volume %s and all its data on %s?", work->words.at[0],
+                           client_text(volume, "node"));
     }
+    code = code == CLIENT_OK ? delete_volume(work, volume) : code;
+    json_decref(answer);
+    return code;
+}
+
+int cli_volume_remove_all(const struct cli_work *work, const json_t *services)
+{
+    json_t *answer = NULL;
+    int code = cli_fleet_get(&work->client, CLI_VOLUMES, &answer);
+    json_t *volumes = select_volumes(work, answer, "volumes");
+    JSON_IN_FOREACH (volume, volumes) {
+        code = code == CLIENT_OK ? delete_volume(work, volume) : code;
+    }
+    JSON_IN_FOREACH (volume, json_object_get(answer, CLI_ANONYMOUS_VOLUMES)) {
+        bool is_own = cli_fleet_field_is(volume, "project", fleet_options(work)->project);
+        JSON_IN_FOREACH (service, services) {
+            is_own = is_own || cli_fleet_field_is(volume, "service", client_text(service, "name"));
+        }
+        code = code == CLIENT_OK && is_own ? delete_volume(work, volume) : code;
+    }
+    json_decref(volumes);
     json_decref(answer);
     return code;
 }
 
 /* clang-format off */
 #define AT(field) offsetof(struct fleet_cli_options, field)
+#define FLAG_PROJECT CLI_FLAG_PROJECT(fleet_cli_options, "Project that the volumes belong to")
 #define CLI_FLAGS_VOLUME                                                                           \
+    FLAG_PROJECT,                                                                                  \
     {"secret-file", FLAG_TEXT, "FILE", "Cluster secret, for remote access without a token",        \
      offsetof(struct cli_options, secret_file)},                                                   \
     CLI_FLAGS_COMMON
-static const struct flag FLAGS_LIST[] = {CLI_FLAG_STALE, CLI_FLAGS_COMMON};
+static const struct flag FLAGS_LIST[] = {CLI_FLAG_STALE, FLAG_PROJECT, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_BACKUP[] = {
     {"stop", FLAG_SWITCH, NULL, "Stop the volume's services during the backup, to make it consistent", AT(stop)},
     {"force", FLAG_SWITCH, NULL, "Copy the files while services use them; not safe for a database", AT(force)},

@@ -385,6 +385,7 @@ int cli_volume_backup(const struct cli_work *work)
     if (strcmp(path, "-") != 0 && lstat(path, &status) == 0 && !S_ISREG(status.st_mode)) {
         return cli_usage(work->call, "%s is not a regular file; - writes to standard output", path);
     }
+    CLIENT_TRY(cli_volume_resolve_arguments(work, 1));
     return run_copy_and_switch_volumes(work, 1, back_up_volume);
 }
 
@@ -430,6 +431,7 @@ static int restore_volume(struct volume_copy *c)
 
 int cli_volume_restore(const struct cli_work *work)
 {
+    CLIENT_TRY(cli_volume_resolve_arguments(work, 1));
     if (manifest_validate_name(bytes_of_str(work->words.at[0])) != NULL) {
         return cli_usage(work->call, "invalid volume name \"%s\": use a-z, 0-9 and hyphens",
                          work->words.at[0]);
@@ -524,5 +526,6 @@ static int move_volumes(struct volume_copy *c)
 
 int cli_volume_move(const struct cli_work *work)
 {
+    CLIENT_TRY(cli_volume_resolve_arguments(work, work->words.count - 1));
     return run_copy_and_switch_volumes(work, work->words.count - 1, move_volumes);
 }

@@ -18,9 +18,9 @@
 #define FLAG_PROJECT CLI_FLAG_PROJECT(fleet_cli_options, "Project that the command applies to")
 static const struct flag FLAGS_SECRET_SET[] = {
     {"from-file", FLAG_TEXT, "FILE", "Read the value from this file, unchanged", AT(file)},
-    CLI_FLAGS_FLEET};
-static const struct flag FLAGS_SECRET_REMOVE[] = {CLI_FLAG_YES, CLI_FLAGS_FLEET};
-static const struct flag FLAGS_SECRETS[] = {CLI_FLAGS_FLEET};
+    FLAG_PROJECT, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_SECRET_REMOVE[] = {CLI_FLAG_YES, FLAG_PROJECT, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_SECRETS[] = {FLAG_PROJECT, CLI_FLAGS_FLEET};
 #define FLAG_FORCE                                                                                 \
     {"force", FLAG_SWITCH, NULL, "Deploy even if an identical release was rolled back",                 \
      AT(force)}
@@ -41,6 +41,7 @@ static const struct flag FLAGS_DEPLOY[] = {
     {"check", FLAG_SWITCH, NULL, "Validate the file and print it with all defaults; a reachable node also checks your permissions",
      AT(check)},
     {"env", FLAG_TEXT, "NAME", "Deploy the file as the isolated project PROJECT-NAME, with its overrides under \"environments\"", AT(env)},
+    {"from-env", FLAG_TEXT, "NAME", "Roll out the files and images that this environment runs, without building", AT(from_env)},
     {"only", FLAG_LIST, "NAME,...", "Deploy only these services of the file, without waiting for the others", AT(only)},
     {"adopt", FLAG_LIST, "NAME,...|none", "Confirm that these running services belong to the file's project, and replace them", AT(adopt)},
     {"remove-orphans", FLAG_SWITCH, NULL, "Remove the project's services that are not in the file", AT(remove_orphans)},
@@ -50,7 +51,9 @@ static const struct flag FLAGS_DEPLOY[] = {
     CLI_FLAG_YES, CLI_FLAG_DETACH, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_ACTION[] = {CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_CONFIRMED[] = {CLI_FLAG_DETACH, CLI_FLAG_YES, FLAG_PROJECT, CLI_FLAGS_FLEET};
-static const struct flag FLAGS_REMOVE[] = {CLI_FLAG_YES, CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
+static const struct flag FLAGS_REMOVE[] = {
+    {"volumes", FLAG_SWITCH, NULL, "With --env, also delete the environment's volumes and secrets", AT(volumes)},
+    CLI_FLAG_YES, CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_JOB_RUN[] = {FLAG_FORCE, FLAGS_IMAGE, CLI_FLAG_YES, CLI_FLAG_DETACH, FLAG_PROJECT, CLI_FLAGS_FLEET};
 static const struct flag FLAGS_DRAIN[] = {
     {"undo", FLAG_SWITCH, NULL, "Allow new instances on the node again", AT(undo)},
@@ -90,6 +93,7 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla deploy shop/flotilla.yaml --no-watch\n"
      "  flotilla deploy --only web,worker\n"
      "  flotilla deploy --env staging\n"
+     "  flotilla deploy --from-env staging\n"
      "  flotilla deploy --check\n",
      FLAGS_OF(FLAGS_DEPLOY), CLI_PRIVILEGED_ACTION(cli_fleet_deploy, 0, 1)},
     {"ps", "[SERVICE|PROJECT]", "List deployed services, their instances and node capacity", "",
@@ -148,9 +152,11 @@ static const struct cli_command COMMANDS[] = {
      "  flotilla restart shop\n",
      FLAGS_OF(FLAGS_CONFIRMED), CLI_PRIVILEGED_ACTION(cli_fleet_stop_start_restart, 0, 1)},
     {"remove", "[SERVICE|PROJECT]", "Remove a service or job, with its releases and route",
-     "Keeps its volumes. Asks for confirmation on a terminal.\n" WAITS,
+     "Keeps its volumes. Asks for confirmation on a terminal. With --env and no service, removes the\n"
+     "environment, and succeeds even if that is not deployed.\n" WAITS,
      "  flotilla remove shop\n"
-     "  flotilla remove --project blog\n",
+     "  flotilla remove --project blog\n"
+     "  flotilla remove --env pr-12 --volumes\n",
      FLAGS_OF(FLAGS_REMOVE), CLI_PRIVILEGED_ACTION(cli_fleet_remove, 0, 1)},
     {"drain", "NODE", "Move all instances off a node",
      "Fails if volumes tie services to the node: move them first with flotilla volume move.\n" WAITS,
@@ -174,6 +180,7 @@ static const struct cli_command COMMANDS[] = {
      "Prompts for the value, or reads it from standard input; a single line loses its line ending.\n"
      "Does not wait for the rollouts. Also exits with code 1 if a service cannot be redeployed.\n",
      "  flotilla secret set shop/db < password.txt\n"
+     "  flotilla secret set --env staging db < password.txt\n"
      "  flotilla secret set shop/key --from-file key.pem\n",
      FLAGS_OF(FLAGS_SECRET_SET), CLI_PRIVILEGED_ACTION(cli_secret_set, 1, 1)},
     {"secret list", "", "List service secrets and their versions, without values", "",
@@ -194,6 +201,8 @@ static const struct cli_topic TOPIC_DEPLOY = {"deploy", "Deployments",
     "\n"
     "A file with \"project: blog\" has its own names. PROJECT/SERVICE, such as blog/db, names one of\n"
     "its services; the project can be left out if no other service has that name.\n"
+    "flotilla deploy --env staging runs the same file as the separate project blog-staging, which\n"
+    "the other commands also select with --env staging.\n"
     "\n"
     "Without ACLs, deploying requires root or the node's user, on the node's machine over loopback,\n"
     "or the cluster secret (--secret-file FILE). With ACLs, it requires a token with fleet = \"write\".\n"

@@ -102,6 +102,8 @@ bool cli_fleet_is_unhealthy(const json_t *instance);
  * returns CLIENT_USAGE if `name` is not a valid service name. */
 int cli_fleet_service_path(const struct cli_work *work, const char *name, const char *suffix,
                            char dest[CLI_FLEET_PATH_MAX]);
+/* Applies --env to the option `project`. Call it once. */
+int cli_fleet_select_project(const struct cli_work *work);
 /* Replaces the command's first argument with the cluster-wide name of the service that it names
  * (cli_project.h). Fails if the argument names a project. */
 int cli_fleet_resolve_service(const struct cli_work *work, bool stale);
@@ -229,6 +231,8 @@ int cli_fleet_job_parse_and_run(const struct cli_call *call);
 int cli_fleet_job_list(const struct cli_work *work);
 int cli_rollback(const struct cli_work *work);
 int cli_secret_set(const struct cli_work *work);
+/* Removes all secrets of the selected project. */
+int cli_secret_remove_all(const struct cli_work *work);
 int cli_secret_list(const struct cli_work *work);
 int cli_secret_remove(const struct cli_work *work);
 

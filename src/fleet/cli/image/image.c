@@ -308,6 +308,19 @@ static int reuse_or_build_image(struct image *image)
     return copy_image_to_temp_dir(image, &source);
 }
 
+static int reuse_image_of_release(struct image *image)
+{
+    json_t *candidates = json_pack("[o]", json_deep_copy(image->request.reused));
+    const int code = image_reuse_candidate(image, candidates, NULL);
+    json_decref(candidates);
+    return code != CLIENT_OK || image->has_layers
+               ? code
+               : client_fail(image->request.client, CLIENT_FAILED,
+                             "cannot use the release's image: it is not for linux/%s, or the "
+                             "cluster cannot provide it",
+                             image->request.architecture);
+}
+
 int image_fetch(struct image *image)
 {
     const struct manifest *m = image->request.manifest;
@@ -329,14 +342,16 @@ int image_fetch(struct image *image)
                            "with \"build\", \"image\" is the name of the built image: write a name "
                            "such as shop:1, or remove one of the two keys");
     }
-    if (!image_tool_exists("skopeo")) {
+    if (image->request.reused == NULL && !image_tool_exists("skopeo")) {
         (void)client_fail(
             image->request.client, CLIENT_FAILED,
             "deploying an image requires skopeo on this machine, and it is not installed");
         return client_next(CLIENT_FAILED, "apt install skopeo");
     }
     CLIENT_TRY(image_make_temp_dir(image));
-    if (m->build.given) {
+    if (image->request.reused != NULL) {
+        CLIENT_TRY(reuse_image_of_release(image));
+    } else if (m->build.given) {
         CLIENT_TRY(reuse_or_build_image(image));
     } else if (source.registry.len > 0) {
         CLIENT_TRY(get_image_of_registry(image, &source));

@@ -23,6 +23,7 @@ struct image_fetch_or_build_options {
     const char *service;    /* its cluster-wide name */
     const json_t *siblings; /* array of the file's services, as they will be posted */
     const json_t *built;    /* array of those that have just got their image from the same build */
+    const json_t *reused;   /* the service file of a release whose image must be used, or NULL */
     enum manifest_pull_policy pull;
     const char *base; /* the directory that paths in the service file are relative to */
     char architecture[IMAGE_PLATFORM_MAX]; /* the one to choose or to build for, such as amd64 */

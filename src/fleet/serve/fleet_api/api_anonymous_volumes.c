@@ -1,6 +1,7 @@
 /* Renders the anonymous volumes (fleet_anonymous.h) in the list of volumes. */
 #include "clk/clk_now.h"
 #include "fleet/fleet_anonymous.h"
+#include "fleet/fleet_project.h"
 #include "fleet_api/api_fleet.h"
 #include "manifest/manifest_volume.h"
 #include "member/member.h"
@@ -17,6 +18,7 @@ struct anonymous_render_context {
 struct set_summary {
     const struct fleet_row *row;
     struct member member;
+    struct bytes project; /* of the service; empty once that is gone */
     bool is_enabled;
     bool is_running;
     uint32_t count;           /* the service's desired number of instances */
@@ -37,6 +39,9 @@ static enum err summarize_set(struct anonymous_render_context *all, struct set_s
     struct fleet_row row;
     const char *reason = NULL;
     TRY(err_ignore(member_get(txn, set->node, &summary->member), ERR_NOT_FOUND));
+    struct fleet_membership membership = {.is_adopted = false};
+    TRY(err_ignore(fleet_get_membership(txn, name, &membership), ERR_NOT_FOUND));
+    summary->project = membership.project;
     if (set->detached_ms != 0) {
         return ERR_OK;
     }
@@ -64,6 +69,9 @@ static void render_use(struct json_out *out, const struct set_summary *summary)
     const struct fleet_anonymous_set *set = &summary->row->anonymous;
     const struct manifest *manifest = &summary->manifest;
     char text[25];
+    if (summary->project.len > 0) {
+        json_out_field_bytes(out, "project", summary->project);
+    }
     json_out_field_bool(out, "detached", set->detached_ms != 0);
     if (set->detached_ms != 0 && !set->is_stranded) {
         text_utc(clk_meta_date(set->detached_ms + FLEET_DETACHED_KEPT_MS), text);

@@ -372,6 +372,8 @@ int cli_logs_show(const struct cli_call *call)
                          level);
     }
     struct cli_selection selection;
+    CLIENT_TRY(cli_select_environment(&logs.work, logs_options(&logs.work)->env,
+                                      &logs_options(&logs.work)->project));
     CLIENT_TRY(cli_select_services(&logs.work, logs_options(&logs.work)->project,
                                    logs.work.words.at[0], true, &selection));
     logs.service = selection.service;

@@ -15,6 +15,7 @@ extern const struct cli_table LOGS_CLI;
 struct logs_cli_options {
     struct cli_options common;
     const char *project;
+    const char *env;
     const char *since;
     const char *until;
     const char *level;

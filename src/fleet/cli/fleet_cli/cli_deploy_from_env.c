@@ -1,0 +1,220 @@
+/* Implements `flotilla deploy --from-env`: gives each service the artifact and the image of its
+ * stable release in another environment, in place of building, packing and pulling. */
+#include "cli_common/cli_project.h"
+#include "fleet_cli/cli_deploy.h"
+#include "json_in/json_in.h"
+#include "manifest/manifest_project.h"
+
+#include <stdio.h>
+
+/* The environment whose releases are rolled out again. */
+struct source {
+    const char *name;
+    struct doc_services file; /* as that environment runs it */
+    json_t *deployed;         /* the response of CLI_FLEET_SERVICES */
+};
+
+static const json_t *find_counterpart(const struct source *source, const struct manifest *m)
+{
+    const struct bytes project = source->file.at->manifest.project;
+    JSON_IN_FOREACH (service, json_object_get(source->deployed, "services")) {
+        const bool is_match =
+            project.len > 0
+                ? bytes_eq_str(project, client_text(service, "project")) &&
+                      bytes_eq_str(manifest_short_name(m), client_text(service, "short_name"))
+                : json_object_get(service, "project") == NULL &&
+                      bytes_eq_str(m->name, client_text(service, "name"));
+        if (is_match && !cli_fleet_field_is(service, "state", "removing")) {
+            return service;
+        }
+    }
+    return NULL;
+}
+
+static int fetch_stable_release(const struct source *source, struct deploy_service_definition *s)
+{
+    const json_t *service = find_counterpart(source, &s->manifest);
+    const json_t *newest = json_object_get(service, "release");
+    const unsigned stable = cli_fleet_uint_field(service, "stable");
+    char path[CLI_FLEET_PATH_MAX];
+    if (service != NULL && !cli_fleet_field_is_truthy(newest, "ended")) {
+        (void)client_fail(
+            &s->work.client, CLIENT_FAILED,
+            "nothing was deployed, because %s is rolling out release %u of this service",
+            source->name, cli_fleet_uint_field(newest, "number"));
+        return client_next(CLIENT_FAILED, "wait until that rollout has ended, and deploy again");
+    }
+    if (stable == 0) {
+        (void)client_fail(&s->work.client, CLIENT_FAILED,
+                          "nothing was deployed, because %s has no stable release of this service "
+                          "that you may read",
+                          source->name);
+        return client_next(CLIENT_FAILED,
+                           "run flotilla deploy --env %s, or leave the service out with --only",
+                           source->name);
+    }
+    if (cli_fleet_uint_field(newest, "number") != stable) {
+        (void)client_fail(
+            &s->work.client, CLIENT_OK,
+            "warning: release %u has not become stable in %s, so the earlier release %u is used",
+            cli_fleet_uint_field(newest, "number"), source->name, stable);
+    }
+    (void)snprintf(path, sizeof(path), CLI_FLEET_SERVICES "/%s/releases/%u",
+                   client_text(service, "name"), stable);
+    return cli_fleet_get(&s->work.client, path, &s->source);
+}
+
+/* ---- warnings -------------------------------------------------------------------------------- */
+
+static void warn_of_other_build(const struct source *source,
+                                const struct deploy_service_definition *s, const char *key,
+                                struct bytes name)
+{
+    (void)client_fail(&s->work.client, CLIENT_OK,
+                      "warning: %s%.*s is different in %s, and its value may be built into this "
+                      "release; to build again, deploy without --from-env",
+                      key, BYTES_PRINT(name), source->name);
+}
+
+/* True if frameworks copy the variable into their output, or if a command of `prepare` names it. */
+static bool is_build_variable(const struct manifest *m, const char *name)
+{
+    static const char *const PREFIXES[] = {"NEXT_PUBLIC_", "NUXT_PUBLIC_", "PUBLIC_", "REACT_APP_",
+                                           "VITE_",        "VUE_APP_",     "GATSBY_"};
+    bool found = false;
+    for (size_t i = 0; i < COUNT_OF(PREFIXES); i++) {
+        found = found || strncmp(name, PREFIXES[i], strlen(PREFIXES[i])) == 0;
+    }
+    for (uint32_t i = 0; i < m->prepare.count && !found; i++) {
+        const struct bytes command = m->prepare.at[i].name;
+        found = memmem(command.data, command.len, name, strlen(name)) != NULL;
+    }
+    return found && (m->prepare.count > 0 || m->build.given);
+}
+
+/* Adds the names whose values differ between the two mappings to the set `names`. */
+static void add_differing_names(json_t *a, json_t *b, json_t *names)
+{
+    json_t *const both[] = {a, b};
+    for (size_t i = 0; i < COUNT_OF(both); i++) {
+        for (void *at = json_object_iter(both[i]); at != NULL;
+             at = json_object_iter_next(both[i], at)) {
+            const char *name = json_object_iter_key(at);
+            if (!json_equal(json_object_iter_value(at), json_object_get(both[1 - i], name))) {
+                (void)json_object_set_new(names, name, json_true());
+            }
+        }
+    }
+}
+
+static void warn_of_differing_keys(const struct source *source,
+                                   const struct deploy_service_definition *s, json_t *built,
+                                   json_t *wanted)
+{
+    json_t *keys = json_object();
+    json_t *args = json_object();
+    json_t *variables = json_object();
+    json_t *const builds[] = {json_object_get(built, "build"), json_object_get(wanted, "build")};
+    add_differing_names(built, wanted, keys);
+    add_differing_names(builds[0], builds[1], keys);
+    add_differing_names(json_object_get(builds[0], "args"), json_object_get(builds[1], "args"),
+                        args);
+    add_differing_names(json_object_get(built, "env"), json_object_get(wanted, "env"), variables);
+    static const char *const KEYS[][2] = {{"", "prepare"},    {"", "dir"},
+                                          {"", "image"},      {"build.", "context"},
+                                          {"build.", "file"}, {"build.", "target"}};
+    for (size_t i = 0; i < COUNT_OF(KEYS); i++) {
+        if (json_object_get(keys, KEYS[i][1]) != NULL) {
+            warn_of_other_build(source, s, KEYS[i][0], bytes_of_str(KEYS[i][1]));
+        }
+    }
+    for (void *at = json_object_iter(args); at != NULL; at = json_object_iter_next(args, at)) {
+        warn_of_other_build(source, s, "build.args.", bytes_of_str(json_object_iter_key(at)));
+    }
+    for (void *at = json_object_iter(variables); at != NULL;
+         at = json_object_iter_next(variables, at)) {
+        if (is_build_variable(&s->manifest, json_object_iter_key(at))) {
+            warn_of_other_build(source, s, "env.", bytes_of_str(json_object_iter_key(at)));
+        }
+    }
+    json_decref(keys);
+    json_decref(args);
+    json_decref(variables);
+}
+
+/* Compares what the file says for the two environments. A release does not have `prepare`, and
+ * hides its variables from a token that may not deploy it. */
+static void warn_of_overridden_build(const struct source *source,
+                                     const struct deploy_service_definition *s)
+{
+    for (size_t i = 0; i < source->file.count; i++) {
+        if (bytes_eq(source->file.at[i].manifest.name, s->manifest.name)) {
+            json_t *built = cli_deploy_fields_to_json(source->file.at[i].fields);
+            json_t *wanted = cli_deploy_fields_to_json(s->written_fields);
+            warn_of_differing_keys(source, s, built, wanted);
+            json_decref(built);
+            json_decref(wanted);
+        }
+    }
+}
+
+/* ---- the services ---------------------------------------------------------------------------- */
+
+static int reuse_release(const struct source *source, struct deploy_service_definition *s)
+{
+    const struct manifest *m = &s->manifest;
+    CLIENT_TRY(fetch_stable_release(source, s));
+    const json_t *file = json_object_get(s->source, "file");
+    const char *artifact = client_text(s->source, "artifact");
+    const bool has_image = json_array_size(json_object_get(file, "image_blobs")) > 0;
+    if (has_image != manifest_is_container(m) || (m->dir.len > 0 && artifact[0] == '\0')) {
+        (void)client_fail(
+            &s->work.client, CLIENT_FAILED,
+            "nothing was deployed, because the release in %s differs from the file in "
+            "having an image or \"dir\"",
+            source->name);
+        return client_next(CLIENT_FAILED, "flotilla deploy --env %s", source->name);
+    }
+    if (m->dir.len > 0) {
+        (void)snprintf(s->query, sizeof(s->query), "&artifact=%s", artifact);
+    }
+    if (m->container.keep_permissions) {
+        (void)json_object_set(json_object_get(s->json, "container"), "permissions",
+                              json_object_get(json_object_get(file, "container"), "permissions"));
+    }
+    /* Later deployments find an image by its name, which must stay that of the layers. */
+    if (client_text(file, "image")[0] != '\0') {
+        (void)json_object_set(s->json, "image", json_object_get(file, "image"));
+    }
+    warn_of_overridden_build(source, s);
+    cli_fleet_print(&s->work, "using release %u of %s", cli_fleet_uint_field(s->source, "number"),
+                    source->name);
+    return CLIENT_OK;
+}
+
+int cli_deploy_reuse_releases(struct deploy_command *d)
+{
+    const struct fleet_cli_options *options = fleet_options(d->work);
+    struct source source = {.name = options->from_env, .file = d->base};
+    struct err_note note = {{0}};
+    if (source.name == NULL) {
+        return CLIENT_OK;
+    }
+    CLIENT_TRY(cli_check_environment_name(d->work, "--from-env", source.name));
+    if (strcmp(source.name, options->env != NULL ? options->env : CLI_PRODUCTION) == 0) {
+        return cli_usage(d->work->call, "--from-env %s is also the target: name another with --env",
+                         source.name);
+    }
+    if (cli_is_derived_environment(source.name) &&
+        doc_services_of_environment(buf_bytes(&d->text), bytes_of_str(source.name), &d->arena,
+                                    &source.file, &note) != ERR_OK) {
+        text_hide_controls((uint8_t *)note.text, strlen(note.text));
+        return client_fail(&d->work->client, CLIENT_FAILED, "%s: %s", d->path, note.text);
+    }
+    int code = cli_fleet_get(&d->work->client, CLI_FLEET_SERVICES, &source.deployed);
+    for (size_t i = 0; i < d->count && code == CLIENT_OK; i++) {
+        code = d->services[i].is_chosen ? reuse_release(&source, &d->services[i]) : CLIENT_OK;
+    }
+    json_decref(source.deployed);
+    return code;
+}
