@@ -57,13 +57,15 @@ function commandOf({ whole, range: { since, until }, isRaw, fields, filters }, f
   const flags = [...flag('since', since !== '1h' && since), ...(found.language === 'promql' ? ['--promql'] : []), ...(isLive && found.rows ? ['-f'] : [])];
   const needsQuery = isRaw || filters.length > 0 || fields.level || /[^\w-]/.test(fields.trace) || /^query$|\{/.test(fields.service);
   if (needsQuery) return command(words(['logs', 'query', ...flags], found.sent ?? whole));
-  return command(words(['logs', ...flags, ...flag('grep', fields.text), ...flag('trace', fields.trace)], ...[fields.service].filter(Boolean)));
+  return command(words(['logs', ...flags, ...flag('project', fields.project), ...flag('grep', fields.text), ...flag('trace', fields.trace)], ...[fields.service].filter(Boolean)));
 }
 
 const tabOf = page => (page.query('tab') === 'rules' ? 'rules' : page.query('tab') === 'query' || page.query('query') ? 'query' : '');
 
-function searchOf(page) {
-  const fields = Object.fromEntries(['service', 'text', 'level', 'trace'].map(name => [name, page.query(name)]));
+/* deployed: the deployed services, which the selected project is looked up in. */
+function searchOf(page, deployed) {
+  const members = page.query('project') ? deployed.filter(one => one.project === page.query('project')).map(one => one.name) : null;
+  const fields = { ...Object.fromEntries(['project', 'service', 'text', 'level', 'trace'].map(name => [name, page.query(name)])), members };
   const filters = parseFilters(page.query('filters')) ?? [];
   const isRaw = tabOf(page) === 'query';
   return { ...(isRaw ? typedQueries(page.query('query'), filters) : searchQueries(fields, filters)), isRaw, fields, filters, range: rangeOf(page) };
@@ -80,7 +82,9 @@ const examples = page => card(t`Example queries`, Object.entries(EXAMPLES).map((
   h('p', h('a', { href: page.hrefWith({ query }) }, label), ' ', h('code.muted', query))));
 
 export default function (page) {
-  const search = () => searchOf(page);
+  const fleet = page.watch(() => tabOf(page) === '' && '/v1/fleet/services?stale', { topics: ['fleet'] });
+  const deployed = () => fleet.data?.services ?? [];
+  const search = () => searchOf(page, deployed());
   const found = page.watch(() => tabOf(page) !== 'rules' && search().whole && search(), {
     read: find, every: () => found.data?.series && refreshMsOf(rangeOf(page)),
   });
@@ -105,7 +109,7 @@ export default function (page) {
       heading(t`Logs`, { actions: tabOf(page) !== 'rules' && rangePicker(page) }),
       tabLinks(page, what),
       tabOf(page) === 'rules' ? card(null, show(rules, data => rulesTable(page, data))) : [
-        card(null, form(page, what, { error, services: services.data?.data ?? [], again: () => found.reload() })),
+        card(null, form(page, what, { error, services: services.data?.data ?? [], deployed: deployed(), again: () => found.reload() })),
         !parseFilters(page.query('filters')) && notice('warn', t`The filters in this URL are not valid, so the results are not filtered.`),
         !what.whole && examples(page),
         what.whole && !error && show(found, data => results(what, data)),

@@ -112,9 +112,12 @@ export function typedQueries(query, filters) {
 }
 
 /* A trace ID is in a line's text or in its metadata. The index answers each of the two, while a tail needs both in one query. */
-export function searchQueries({ service, text, level, trace }, filters) {
+export function searchQueries({ service, text, level, trace, members }, filters) {
+  /* `members` are the services of the selected project. No service is named "-". */
+  const names = members?.filter(name => !service || name === service).join('|');
+  const selector = members ? `=~${quoted(names || '-')}` : service ? `=${quoted(service)}` : '=~".+"';
   const levels = Object.hasOwn(LEVELS, level) ? ` | detected_level=~"${LEVELS[level]}"` : '';
-  const base = `{service_name${service ? `=${quoted(service)}` : '=~".+"'}}${text && ` |= ${quoted(text)}`}${levels}`;
+  const base = `{service_name${selector}}${text && ` |= ${quoted(text)}`}${levels}`;
   const stages = filterStages(filters);
   if (!trace) return { queries: [base + stages], whole: base + stages };
   const anywhere = quoted(`(?s).*${trace.replace(/[\\^$.*+?()[\]{}|]/g, '\\$&')}.*`);

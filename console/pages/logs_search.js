@@ -10,12 +10,15 @@ const LEVELS = { '': t`Any`, info: t`Info and above`, warn: t`Warn and above`, e
 const submit = event => event.target.form.requestSubmit();
 const field = (label, control, more = '') => h(`label.field${more}`, h('span', label), control);
 
-function searchFields({ service, text, level, trace }, services) {
+function searchFields({ project, members, service, text, level, trace }, services, deployed) {
+  const projects = [...new Set(['', ...[project, ...deployed.map(one => one.project ?? '')].sort()])];
+  const names = [...new Set(['', ...[service, ...members ?? services].sort()])];
   const choice = (name, value, labels) =>
     h('select', { name, value, onchange: submit }, labels.map(([one, label]) => h('option', { key: one, value: one }, label)));
   const typed = (name, value, more) => h('input', { name, value, autocomplete: 'off', spellcheck: 'false', ...more });
   return [
-    field(t`Service`, choice('service', service, [...new Set(['', ...[service, ...services].sort()])].map(name => [name, name || t`All`])), '.service'),
+    projects.length > 1 && field(t`Project`, choice('project', project, projects.map(name => [name, name || t`All`])), '.service'),
+    field(t`Service`, choice('service', service, names.map(name => [name, name || t`All`])), '.service'),
     field(t`Text`, typed('text', text, { type: 'search', placeholder: t`Text to search for` }), '.grow'),
     field(t`Level`, choice('level', level, Object.entries(LEVELS))),
     field(t`Trace ID`, typed('trace', trace, { size: 9 })),
@@ -32,16 +35,18 @@ const queryField = (value, error) => field(t`Query (LogQL)`, h('textarea', {
   },
 }), '.grow');
 
-/* what: the current search; services: names to choose from; again(): repeats the search. */
-export function form(page, what, { error, services, again }) {
+/* what: the current search; services: names to choose from; deployed: the deployed services; again(): repeats the search. */
+export function form(page, what, { error, services, deployed, again }) {
   const onsubmit = event => {
     event.preventDefault();
-    const url = page.hrefWith(Object.fromEntries(new FormData(event.target)));
+    const values = Object.fromEntries(new FormData(event.target));
+    const changesProject = 'project' in values && values.project !== page.query('project');
+    const url = page.hrefWith(changesProject ? { ...values, service: '' } : values);
     if (url === page.hrefWith({})) again();
     else page.go(url);
   };
   return h('form.stack.tight', { onsubmit },
-    h('.row.bottom', what.isRaw ? queryField(page.query('query'), error) : searchFields(what.fields, services),
+    h('.row.bottom', what.isRaw ? queryField(page.query('query'), error) : searchFields(what.fields, services, deployed),
       h('button.primary', what.isRaw ? t`Run` : t`Search`)),
     error && fault(what.whole, error),
     (!what.whole || isLogQuery(what.whole)) && chips(page, what.filters));

@@ -12,6 +12,7 @@ import { changeTable, rowsOf } from './overview_changes.js';
 import { orderButtons } from './releases_orders.js';
 import { deployedInstances, deploymentView, trippedAddresses } from './releases_service.js';
 import { USUAL_RANGE } from './services_charts.js';
+import { environmentSelector } from './services_environments.js';
 import { instanceTable } from './services_instances.js';
 import { summaryView } from './services_summary.js';
 import { kindOf, KINDS, PROTOCOLS, stateName } from './services_words.js';
@@ -53,7 +54,7 @@ function registration({ instances, mode }) {
   return [protocols.join(', '), modes.size > 0 && t`mode ${modes.size > 1 ? t`AP and CP` : [...modes][0]}`];
 }
 
-function serviceHeading(page, { registry, summary, deployment, breakers, health }) {
+function serviceHeading(page, { registry, summary, deployment, breakers, health, environments }) {
   const { name = page.name, instances = [], mode = 'default' } = registry.data ?? {};
   const registered = instances.length > 0 ? { state: stateOf(instances) } : undefined;
   const since = summary.data?.services.find(one => one.name === name && one.state === registered?.state)?.since;
@@ -75,7 +76,7 @@ function serviceHeading(page, { registry, summary, deployment, breakers, health 
     up: [link(t`Services`, 'services'), deployed?.project && link(deployed.project, 'services', '', { project: deployed.project })].filter(Boolean),
     badge: (deployed || registered) && healthBadge(verdict),
     about: about.filter(Boolean).map((part, i) => [i > 0 && ' · ', part]),
-    actions: [deployed && orderButtons(page, deployment), registry.data && (!deployed || page.query('tab') === 'registry') && changeMode(name, mode)],
+    actions: [environments, deployed && orderButtons(page, deployment), registry.data && (!deployed || page.query('tab') === 'registry') && changeMode(name, mode)],
   });
 }
 
@@ -85,6 +86,9 @@ export default function (page, isDeploymentTab = false) {
   const registry = page.watch(path`/v1/flotilla/services/${name}?stale`, { topics: ['services', 'cluster'], missing: null });
   const summary = page.watch(path`/v1/flotilla/summary?limit=500&search=${name}`, { topics: ['services'] });
   const deployment = page.watch(path`/v1/fleet/services/${name}?stale`, { topics: ['fleet', 'cluster'], every: USAGE_MS, ...(!isDeploymentTab && { missing: null }) });
+  const all = page.watch('/v1/fleet/services?stale', { topics: ['fleet'] });
+  const environments = () =>
+    deployment.data && environmentSelector(page, isDeploymentTab ? 'releases' : 'services', deployment.data, all.data?.services ?? []);
   const history = page.watch(() => tab() === 'history' && path`/v1/flotilla/services/${name}/history`, { topics: ['changes'] });
   const breakers = page.watch('/v1/flotilla/breakers', { topics: ['breakers'] });
   const health = watchHealth(page, { service: name });
@@ -110,7 +114,7 @@ export default function (page, isDeploymentTab = false) {
   }
 
   return () => [
-    serviceHeading(page, { registry, summary, deployment, breakers, health }),
+    serviceHeading(page, { registry, summary, deployment, breakers, health, environments: environments() }),
     registry.data && partitionNotice(registry.data),
     tabs(),
     views[tab()](),

@@ -16,6 +16,7 @@ export default {
   '{0} registered instances': '{0} 个已注册实例',
   'All types': '全部类型',
   'All deployed': '全部已部署',
+  'Environment::project': '环境',
   'All projects': '全部项目',
   'No project': '不属于任何项目',
   'Deployed service': '部署的服务',

@@ -8,7 +8,7 @@ import urllib.parse
 import uuid
 
 import zipkin_sample
-from console_rig import MARKUP, World
+from console_rig import MARKUP, Tab, World
 from fleet_rig import AT_ONCE, RUN
 from rig import check, wait_until
 
@@ -166,6 +166,25 @@ def a_project_is_listed_together_and_its_limits_are_drawn(world, tab):
         world.remove(f"grp-{short_name}")
 
 
+def an_environment_is_selected_on_the_service_and_log_pages(world: World, tab: Tab) -> None:
+    job = {"run": "true", "job": {}, "short_name": "task", "isolated": True}
+    world.deploy("envs-task", project="envs", **job)
+    world.deploy("envs-qa-task", project="envs-qa", environment="qa", **job)
+    for name in ("envs-task", "envs-qa-task"):
+        world.push({"service_name": name}, [[str(time.time_ns()), f"written by {name}"]])
+    tab.open("/ui/releases/envs-task")
+    tab.fill("Environment", "qa")
+    tab.until("the other environment", lambda: tab.url() == "/ui/releases/envs-qa-task")
+    tab.open("/ui/logs?service=envs-task")
+    tab.see("written by envs-task")
+    tab.fill("Project", "envs-qa")
+    tab.see("written by envs-qa-task", "--project envs-qa")
+    tab.see_no("written by envs-task")
+    check("project=envs-qa" in tab.url(), tab.url())
+    for name in ("envs-task", "envs-qa-task"):
+        world.remove(name)
+
+
 def a_service_says_why_and_who_by_keyboard(world, tab):
     tab.open("/ui/services?q=svc-cart")
     tab.tab_to("svc-cart")
@@ -280,6 +299,7 @@ def a_token_sees_its_own_services(world, tab):
 
 
 CASES = [services_are_listed_failing_first_and_live, services_are_paged, a_service_that_fails_requests_is_never_green, the_most_urgent_finding_is_the_health,
-         a_project_is_listed_together_and_its_limits_are_drawn, a_service_says_why_and_who_by_keyboard,
+         a_project_is_listed_together_and_its_limits_are_drawn, an_environment_is_selected_on_the_service_and_log_pages,
+         a_service_says_why_and_who_by_keyboard,
          an_action_means_the_very_instance, a_services_mode_is_set, what_is_deployed_leads_to_its_release, ten_thousand_services_are_live]
 WITH_TOKENS = [a_token_sees_its_own_services]
