@@ -157,13 +157,14 @@ def dependencies_name_the_service_or_the_connection() -> None:
 
 
 def enabling_acls_keeps_open_connections_and_limits_them_to_the_needs() -> None:
-    global shop
+    global shop, early_session
     nats_rig.wait_serving([site.nats])
     shop = site.deploy("shop", SHOP_NEEDS)
     with nats_rig.Link(shop.nats) as queue:
         znodes = jute.Link(shop.zk)
         check(znodes.connect() is not None, "no session")
         nats_rig.api(queue, "STREAM.CREATE.OTHER", {"name": "OTHER", "subjects": ["other.>"]})
+        early_session = rig.ask(shop.http, "PUT", "/v1/session/create", '{"NodeChecks": []}').json()["ID"]
         site.enable_acls()
 
         nats_rig.api(queue, "STREAM.CREATE.ORDERS", {"name": "ORDERS", "subjects": ["orders.*.new"]})
@@ -247,6 +248,45 @@ def the_first_request_after_a_start_is_recognized() -> None:
     site.fleet.wait_leader()
 
 
+def a_service_uses_only_the_sessions_that_it_has_created() -> None:
+    rival = site.deploy("rival", ["key:shop/"])
+    own, other = shop.env["CONSUL_HTTP_TOKEN"], rival.env["FLOTILLA_SERVICE_TOKEN"]
+
+    def lock(verb: str, key: str, session: str, token: str) -> int:
+        return site.call("PUT", "/v1/txn", [{"KV": {"Verb": verb, "Key": key, "Session": session}}], token).status
+
+    def register(name: str, token: str, **keys: object) -> int:
+        return site.call("PUT", "/v1/agent/service/register", {"Name": name, **keys}, token).status
+
+    guard = {"CheckID": "guard", "TTL": "1h", "Status": "passing"}
+    check(register("shop", own, ID="guarded", Check=guard) == 200 and register("rival", other, ID="spy") == 200, "not registered")
+    session, of_token, of_rival = (site.call("PUT", "/v1/session/create", {"Checks": ["guard"]}, token).json()["ID"] for token in (own, "", other))
+    check(site.call("PUT", f"/v1/kv/shop/leader?acquire={session}", 1, own).json() is True, "no lock")
+    for path in "/v1/session/list", "/v1/session/node/n1":
+        for token, visible in (own, {session}), (other, {of_rival}), ("", {session, of_token, of_rival, early_session}):
+            check({one["ID"] for one in site.call("GET", path, token=token).json()} == visible, path)
+    for foreign in session, of_token:
+        for path in "session/renew/", "session/destroy/", "kv/shop/leader?release=", "kv/shop/other?acquire=":
+            response = site.call("PUT", f"/v1/{path}{foreign}", token=other)
+            check(response.status == 403 and "only the sessions that it has created" in response.text(), f"{path}: {response.text()}")
+        check([lock("unlock", "shop/leader", foreign, other), lock("lock", "shop/other", foreign, other)] == [409, 409], "a transaction uses it")
+    for path, body in (("agent/check/fail/guard", None), ("agent/check/deregister/guard", None), ("agent/service/deregister/guarded", None),
+                       ("agent/maintenance?enable=true", None), ("agent/check/register", {"ID": "guard", "Name": "x", "TTL": "1h", "ServiceID": "spy"}),
+                       ("agent/service/register", {"Name": "rival", "ID": "guarded"}), ("catalog/deregister", {"Node": "n1", "CheckID": "guard"}),
+                       ("agent/service/register", {"Name": "rival", "ID": "spy", "Check": {**guard, "Status": "critical"}})):
+        response = site.call("PUT", f"/v1/{path}", body, other)
+        check(400 <= response.status < 500, f"{path} {body} changes the session's check: {response.status} {response.text()}")
+
+    elsewhere = site.fleet.nodes[1].http
+    wait_until("another node renews it", lambda: rig.ask(elsewhere, "PUT", f"/v1/session/renew/{session}", None, {"X-Consul-Token": own}).status == 200)
+    check([lock(verb, "shop/leader", session, own) for verb in ("unlock", "lock")] == [200, 200], "its creator cannot use it")
+    check(site.call("PUT", f"/v1/session/destroy/{session}", token=own).status == 200, "its creator cannot destroy it")
+    check(site.call("PUT", f"/v1/session/destroy/{of_rival}").status == 200, "a token cannot destroy it")
+    check(early_session not in site.call("GET", "/v1/session/list", token=own).text(), "a session without a creator is listed")
+    check(lock("lock", "shop/early", early_session, own) == 200, "a session without a creator no longer works")
+    site.remove("rival")
+
+
 def a_token_of_the_service_file_wins() -> None:
     token = site.token("legacy", 'key_prefix "legacy/" { policy = "write" }')
     legacy = site.deploy("legacy", ["key:new/"], env={"TOKEN": token})
@@ -323,6 +363,7 @@ if __name__ == "__main__":
         sys.exit(run_cases([dependencies_name_the_service_or_the_connection,
                             enabling_acls_keeps_open_connections_and_limits_them_to_the_needs, a_stream_in_needs_leads_to_no_other_subject,
                             other_local_clients_and_the_gateway_stay_anonymous, the_token_works_on_every_node_and_is_shown_nowhere,
+                            a_service_uses_only_the_sessions_that_it_has_created,
                             the_first_request_after_a_start_is_recognized, a_token_of_the_service_file_wins,
                             the_token_reaches_no_client_with_its_own_settings,
                             a_worker_registers_itself_unless_its_deployer_may_not,

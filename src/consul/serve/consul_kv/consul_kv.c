@@ -484,6 +484,19 @@ static void answer_claim(struct web_write *write, const struct node_result *resu
     }
 }
 
+/* Returns true if it has ended the request, or will run its handler again later. */
+static bool reject_foreign_session(const struct web_ask *request, struct bytes id)
+{
+    const enum err err = consul_session_check_use(request, id);
+    if (err == ERR_INCOMPLETE) {
+        web_catch_up(request);
+    } else if (err != ERR_OK) {
+        web_refuse(request->frontend, request->http, err, err == ERR_DENIED ? "%s" : NULL,
+                   CONSUL_FOREIGN_SESSION);
+    }
+    return err != ERR_OK;
+}
+
 /* A put with ?acquire or ?release. */
 static void claim_key(const struct web_ask *ask, const struct kv_put *put, bool acquires)
 {
@@ -504,7 +517,9 @@ static void claim_key(const struct web_ask *ask, const struct kv_put *put, bool 
         }
         return;
     }
-    struct web_write *write = web_op_new(ask->frontend, ask->http, sizeof(*write));
+    struct web_write *write = reject_foreign_session(ask, id)
+                                  ? NULL
+                                  : web_op_new(ask->frontend, ask->http, sizeof(*write));
     if (write == NULL) {
         return;
     }

@@ -104,11 +104,62 @@ static bool parse_session_id_or_reject(const struct web_ask *request, struct acc
     return false;
 }
 
+/* ---- sessions of deployed services ----------------------------------------------------------- */
+
+/* True if the caller is a deployed service that has not created the session, and that has the
+ * permission `need` on sessions only through its `needs`, if at all. */
+static bool is_foreign_to_service(const struct web_ask *request, const struct lock_session *session,
+                                  enum access_level need, struct bytes node_name)
+{
+    const struct access_holder *who = web_caller(request->http);
+    if (who == NULL || who->service.len == 0 || bytes_eq_nocase(who->service, session->service)) {
+        return false;
+    }
+    struct access_holder without_needs = *who;
+    without_needs.needs = BYTES_LITERAL("");
+    return !access_may(&without_needs, ACCESS_SESSION, need, node_name);
+}
+
+/* A session without a known creator stays usable for every service that has its ID. */
+static bool may_use_session(const struct web_ask *request, const struct lock_session *session,
+                            struct bytes node_name)
+{
+    return !session->has_creator ||
+           !is_foreign_to_service(request, session, ACCESS_WRITE, node_name);
+}
+
+struct session_use_check {
+    const struct web_ask *request;
+    struct access_id id;
+};
+
+static enum err check_session_use(void *context, struct table_txn *txn)
+{
+    const struct session_use_check *check = context;
+    struct lock_session session;
+    struct bytes node_name;
+    TRY(lock_session_get(txn, &check->id, &session));
+    TRY(node_name_of(txn, &session, &node_name));
+    return may_use_session(check->request, &session, node_name) ? ERR_OK : ERR_DENIED;
+}
+
+enum err consul_session_check_use(const struct web_ask *request, struct bytes id)
+{
+    const struct access_holder *who = web_caller(request->http);
+    struct session_use_check check = {.request = request};
+    if (who == NULL || who->service.len == 0 || !access_id_parse(id, &check.id)) {
+        return ERR_OK;
+    }
+    const enum err err = node_peek(request->frontend->web->edge, 0, check_session_use, &check);
+    return err != ERR_NOT_FOUND ? err : request->caught_up ? ERR_OK : ERR_INCOMPLETE;
+}
+
 /* ---- info, node, list ------------------------------------------------------------------------ */
 
 struct session_list_writer {
     struct consul_read *read;
     struct consul_view *view;
+    bool omits_foreign; /* the caller did not give the ID, and sessions record their creators */
 };
 
 static enum err write_listed_session(void *context, const struct lock_session *session)
@@ -116,7 +167,9 @@ static enum err write_listed_session(void *context, const struct lock_session *s
     const struct session_list_writer *list = context;
     struct bytes name;
     enum err err = node_name_of(list->view->txn, session, &name);
-    if (err == ERR_OK && web_may(&list->read->ask, ACCESS_SESSION, ACCESS_READ, name)) {
+    const struct web_ask *request = &list->read->ask;
+    if (err == ERR_OK && web_may(request, ACCESS_SESSION, ACCESS_READ, name) &&
+        !(list->omits_foreign && is_foreign_to_service(request, session, ACCESS_READ, name))) {
         write_session(list->view->out, session, name);
     }
     TRY(err);
@@ -133,7 +186,8 @@ static enum err render_sessions(struct consul_read *read, struct consul_view *vi
     if (consul_begins(read)) {
         json_out_array(view->out);
     }
-    enum err err = select(&(struct session_list_writer){read, view});
+    enum err err =
+        select(&(struct session_list_writer){read, view, consul_level(&read->ask) >= LEVEL_FIFTH});
     TRY(err_ignore(err, ERR_NOT_FOUND));
     json_out_array_end(view->out);
     return ERR_OK;
@@ -147,6 +201,7 @@ static enum err write_session_by_id(struct session_list_writer *list)
         return ERR_NOT_FOUND;
     }
     TRY(lock_session_get(list->view->txn, &id, &session));
+    list->omits_foreign = false;
     return write_listed_session(list, &session);
 }
 
@@ -510,6 +565,11 @@ static void propose_session(struct pending_session_request *op, struct lock_sess
         process_random(&op->id, sizeof(op->id));
     } while (lock_session_number(&op->id) == 0);
     session->id = op->id;
+    const struct access_holder *who = web_caller(op->request.http);
+    if (who != NULL && consul_level(&op->request) >= LEVEL_FIFTH) {
+        session->has_creator = true;
+        session->service = who->service;
+    }
     buf_init(&body, CREATE_MAX);
     enum err err = lock_create_encode(session, &body);
     op->write.done = on_session_created;
@@ -579,6 +639,10 @@ static enum err find_writable_session(struct pending_session_request *op, struct
     }
     if (err == ERR_OK &&
         web_refuse_access(&op->request, ACCESS_SESSION, ACCESS_WRITE, *ret_node_name)) {
+        return ERR_DENIED;
+    }
+    if (err == ERR_OK && !may_use_session(&op->request, ret_session, *ret_node_name)) {
+        web_refuse(op->request.frontend, op->request.http, ERR_DENIED, CONSUL_FOREIGN_SESSION);
         return ERR_DENIED;
     }
     if (err != ERR_OK && err != ERR_NOT_FOUND) {

@@ -221,6 +221,8 @@ static void decode_and_start_txn(struct web_read *read, const struct node_snapsh
     enum err err = consul_txn_decode(&txn, snapshot->txn);
     if (err != ERR_OK) {
         consul_ops_refuse(&txn.ops, err);
+    } else if (txn.lacks_session) {
+        web_catch_up(&request->web_request);
     } else if (txn.writes_registry && read->consistency == NODE_STALE) {
         read->consistency = NODE_CONSISTENT;
         web_read_start(read);

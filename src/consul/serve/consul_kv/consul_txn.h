@@ -14,6 +14,7 @@ struct consul_txn {
     bool writes;
     bool writes_registry;
     bool adds_data;
+    bool lacks_session; /* this node must catch up before it can authorize the use of a session */
 };
 
 /* Decodes the request body into `txn->ops`, and records errors of individual operations in

@@ -2,6 +2,7 @@
  * runs.
  *
  * Source: Consul's HTTP API, "Transactions". */
+#include "consul_kv/consul_session.h"
 #include "consul_kv/consul_txn.h"
 #include "web_instances/web_instances.h"
 
@@ -99,6 +100,14 @@ static enum err add_key_op(struct consul_txn *txn, const json_t *object, struct 
     if (op->session.len > KV_SESSION_MAX) {
         return err_note_set(&ops->note, ERR_REFUSED, "invalid session");
     }
+    const enum err use = op->verb == TXN_LOCK || op->verb == TXN_UNLOCK
+                             ? consul_session_check_use(ops->ask, op->session)
+                             : ERR_OK;
+    if (use == ERR_DENIED) {
+        return err_note_set(&ops->note, ERR_REFUSED, CONSUL_FOREIGN_SESSION);
+    }
+    txn->lacks_session |= use == ERR_INCOMPLETE;
+    TRY(err_ignore(use, ERR_INCOMPLETE));
     return txn_op_add(op, &ops->body);
 }
 

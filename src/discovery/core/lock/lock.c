@@ -1,6 +1,7 @@
 /* Encodes and applies the session and lock commands, and stores sessions.
  *
- * Command bodies, after version u8 = 1 (4 for a session with a check id that needs that level):
+ * Command bodies, after version u8 = 1 (4 for a session with a check id that needs that level,
+ * and 5 for a session with a creator):
  *   create:            the session (lock_read.c)
  *   end:               number u64 | epoch u64
  *   keep:              node u32
@@ -17,6 +18,9 @@
 /* Returns the lowest body version that can hold the session. */
 static uint8_t required_body_version(const struct lock_session *session)
 {
+    if (session->has_creator) {
+        return LEVEL_FIFTH;
+    }
     for (size_t i = 0; i < LOCK_LISTS; i++) {
         struct registry_list ids = session->checks[i];
         struct bytes id;
@@ -33,7 +37,7 @@ static uint8_t required_body_version(const struct lock_session *session)
 static enum err open_session_body(struct bytes body, struct reader *ret_reader,
                                   uint8_t *ret_version)
 {
-    TRY(apply_body_open_up_to(LEVEL_FOURTH, body, ret_reader, ret_version));
+    TRY(apply_body_open_up_to(LEVEL_FIFTH, body, ret_reader, ret_version));
     return *ret_version == LEVEL_SECOND || *ret_version == LEVEL_THIRD ? ERR_UNSUPPORTED : ERR_OK;
 }
 

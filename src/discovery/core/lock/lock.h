@@ -93,6 +93,10 @@ struct lock_session {
     bool deletes; /* delete the held keys when the session ends, instead of releasing them */
     /* ids of checks on the session's node, encoded like tags */
     struct registry_list checks[LOCK_LISTS];
+    /* True if the session was created with ACLs enabled, at feature level 5 or later. `service` is
+     * then the deployed service that created it, or empty for any other client. */
+    bool has_creator;
+    struct bytes service;
     uint64_t create_index; /* set by apply, like ended_ms */
     clk_ms ended_ms;       /* 0 while the session is alive */
 };

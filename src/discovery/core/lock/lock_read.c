@@ -2,9 +2,11 @@
  *
  * Format of a session, in its row and in the command that creates it:
  *   version u8 = 1 | id 16 bytes | node u32 | name blob | TTL blob | ttl_ms u64 | delay_ns u64 |
- *   deletes u8 | three lists {count u8 | id blob ...} | create u64 | ended_ms u64 */
+ *   deletes u8 | three lists {count u8 | id blob ...} | create u64 | ended_ms u64
+ * A session with a creator has version 5, and ends with: service blob */
 #include "check/check.h"
 #include "external_node/external_node.h"
+#include "level/level.h"
 #include "lock/lock_priv.h"
 
 /* ---- keys and rows --------------------------------------------------------------------------- */
@@ -39,7 +41,7 @@ uint64_t lock_session_number_from_row_key(struct bytes key)
 
 void lock_session_write(struct writer *w, const struct lock_session *session)
 {
-    write_u8(w, APPLY_BODY_VERSION);
+    write_u8(w, session->has_creator ? LEVEL_FIFTH : APPLY_BODY_VERSION);
     write_raw(w, bytes_of(session->id.bytes, sizeof(session->id.bytes)));
     write_u32(w, session->node);
     write_blob(w, session->name);
@@ -53,6 +55,9 @@ void lock_session_write(struct writer *w, const struct lock_session *session)
     }
     write_u64(w, session->create_index);
     write_u64(w, session->ended_ms);
+    if (session->has_creator) {
+        write_blob(w, session->service);
+    }
 }
 
 static bool read_check_ids(struct reader *r, struct registry_list *ret_list)
@@ -69,8 +74,9 @@ static bool read_check_ids(struct reader *r, struct registry_list *ret_list)
 
 void lock_session_read(struct reader *r, struct lock_session *ret_session)
 {
-    struct lock_session session = {.node = 0};
-    bool fits = read_u8(r) == APPLY_BODY_VERSION;
+    const uint8_t version = read_u8(r);
+    struct lock_session session = {.has_creator = version == LEVEL_FIFTH};
+    bool fits = version == APPLY_BODY_VERSION || session.has_creator;
     struct bytes id = read_raw(r, sizeof(session.id.bytes));
     if (reader_ok(r)) {
         memcpy(session.id.bytes, id.data, id.len);
@@ -86,6 +92,9 @@ void lock_session_read(struct reader *r, struct lock_session *ret_session)
     }
     session.create_index = read_u64(r);
     session.ended_ms = read_u64(r);
+    if (session.has_creator) {
+        session.service = read_blob(r, ACCESS_NAME_MAX);
+    }
     if (!fits || session.node == 0 || lock_session_number(&session.id) == 0 ||
         session.ttl_ms > LOCK_TTL_MAX_MS) {
         (void)reader_take(r, SIZE_MAX);
