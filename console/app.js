@@ -10,7 +10,7 @@ import { badge, empty, heading, href, notice } from './lib/parts.js';
 import { watchPermissions } from './lib/permissions.js';
 import { searchBox } from './lib/search.js';
 import { decoded } from './lib/search_sources.js';
-import { signIn } from './lib/signin.js';
+import { readStatus, signIn } from './lib/signin.js';
 
 /* The navigation. Each page is pages/NAME.js, with its label and its icon as a path in a square of 16. */
 const SECTIONS = [
@@ -46,7 +46,7 @@ const PAGES = Object.assign({}, ...SECTIONS.map(([, pages]) => pages));
 /* /ui/releases/NAME is a tab of a service's page, so it has no entry of its own. */
 const entryOf = id => (id === 'releases' ? 'services' : id);
 
-const status = watch('/v1/flotilla/status', { topics: ['cluster'], every: 2000, timeout: 5000 });
+const status = watch('/v1/flotilla/status', { topics: ['cluster'], every: 2000, timeout: 5000, read: readStatus });
 const caller = signIn(status);
 const checkPermissions = watchPermissions(status);
 const search = searchBox(PAGES, status, go);
@@ -180,7 +180,7 @@ function view() {
     h('main', { id: 'main', tabindex: -1 },
       status.error?.status === 0 && silence(),
       caller.notice(),
-      h('.page', { key: `${current.id}/${current.name}`, 'data-page': current.view && current.id }, pageView())),
+      !caller.isLockedOut() && h('.page', { key: `${current.id}/${current.name}`, 'data-page': current.view && current.id }, pageView())),
     actionLayer(),
     search.dialog(),
   ];

@@ -32,9 +32,17 @@ const signInButton = kind => actionButton(t`Sign in`, {
   done: t`Signed in`,
 }, kind);
 
+/* A private API tells a caller without a token only that the node is alive. */
+export async function readStatus(url, options) {
+  const status = await get(url, options);
+  if (status.alive && !status.node) throw new Refusal(403, 'denied', t`Sign in to see this cluster.`);
+  return status;
+}
+
 /* status: the source. While the cluster asks for no tokens, both views are empty. */
 export function signIn(status) {
-  const isAsked = () => status.data?.asks_for_tokens;
+  const isLockedOut = () => status.error?.status === 403 && ['denied', 'unknown_token'].includes(status.error.reason);
+  const isAsked = () => status.data?.asks_for_tokens || isLockedOut();
   /* What a token that has ended has read is taken off the screen. */
   const read = (url, options) => get(url, options).catch(error => {
     if (error.reason === 'unknown_token' && self.data) reloadAll();
@@ -42,12 +50,14 @@ export function signIn(status) {
   });
   const self = watch(() => isAsked() && token() && SELF, { every: 5000, read });
   return {
+    isLockedOut,
     who: () => isAsked() && token() && h('.who',
       self.data && h('span', { title: self.data.AccessorID }, self.data.Description || self.data.AccessorID),
       !proxy && h('button.small', { type: 'button', onclick: () => become('') }, t`Sign out`)),
     notice() {
       const say = (tone, text) => notice(tone, h('.row', h('span.grow', text), !proxy && signInButton('primary small')));
       if (!isAsked()) return null;
+      if (isLockedOut() && status.error.reason === 'denied') return say('busy', t`Sign in to see this cluster.`);
       if (!token()) return say('busy', t`ACLs are enabled. Until you sign in, you see only what the anonymous token can read.`);
       return self.error?.reason === 'unknown_token' && say('bad', t`Your token has expired or was deleted.`);
     },

@@ -21,11 +21,12 @@ const editButton = action => actionButton(t`Edit`, action, 'small');
 const deleteButton = action => actionButton(t`Delete`, action, 'small');
 
 const tokens = (page, rows, known) => table(page, {
-  label: 'tokens', rows, key: row => row.AccessorID, filter: row => [row.AccessorID, row.Description, ...grantsOf(row)].join(' '), order: '-created',
+  label: 'tokens', rows, key: row => row.AccessorID, filter: row => [row.AccessorID, row.Description, row.Owner, row.LastUsedFrom, ...grantsOf(row)].join(' '), order: '-created',
   columns: [
-    { name: 'Token', cell: row => [h('strong', row.Description), h('p.muted.small.mono', { class: row.Description && 'wide' }, row.AccessorID)], sort: row => row.Description },
+    { name: 'Token', cell: row => [h('strong', row.Description), row.Owner && h('p.small', row.Owner), h('p.muted.small.mono', { class: row.Description && 'wide' }, row.AccessorID)], sort: row => row.Description },
     { name: 'Permissions', cell: row => tags(grantsOf(row)) },
-    { name: 'Created', wide: true, cell: row => ago(row.CreateTime), sort: row => row.CreateIndex },
+    { name: 'Created', wide: true, cell: row => [ago(row.CreateTime), row.CreatedBy && h('p.muted.small', t`by ${row.CreatedBy}`)], sort: row => row.CreateIndex },
+    { name: 'Last used', wide: true, cell: row => [ago(row.LastUsedTime), h('p.muted.small.mono', row.LastUsedFrom)], sort: row => row.LastUsedTime ?? '' },
     { name: 'Expires', wide: true, cell: row => clock(row.ExpirationTime), sort: row => row.ExpirationTime ?? '' },
     { name: 'Actions', unnamed: true, class: 'actions', cell: row =>
       [editButton(actions.editToken(row, known)), row.AccessorID !== actions.ANONYMOUS && deleteButton(actions.deleteToken(row))] },
@@ -55,7 +56,7 @@ const roles = (page, rows, known) => table(page, {
 export default function (page) {
   const isEnabled = () => page.status.data?.asks_for_tokens;
   const tab = () => (['policies', 'roles'].includes(page.query('tab')) ? page.query('tab') : 'tokens');
-  const list = (name, isWanted = () => true) => page.watch(() => isEnabled() && isWanted() && `/v1/acl/${name}?stale`, { every: POLL_MS });
+  const list = (name, isWanted = () => true) => page.watch(() => isEnabled() && isWanted() && `/v1/acl/${name}?stale&usage`, { every: POLL_MS });
   const sources = { tokens: list('tokens', () => tab() === 'tokens'), policies: list('policies'), roles: list('roles') };
   return () => {
     const known = { policies: sources.policies.data ?? [], roles: sources.roles.data ?? [] };

@@ -33,13 +33,13 @@ async function update(url, seen, changes) {
 }
 
 const tokenFields = (known, token) =>
-  [noteField(token), linksField('policies', t`Policies`, known.policies, token?.Policies), linksField('roles', t`Roles`, known.roles, token?.Roles)];
-const tokenOf = ({ note, policies, roles }) => ({ Description: note, Policies: linksOf(policies), Roles: linksOf(roles) });
+  [noteField(token), { name: 'owner', label: t`Owner`, value: token?.Owner }, linksField('policies', t`Policies`, known.policies, token?.Policies), linksField('roles', t`Roles`, known.roles, token?.Roles)];
+const tokenOf = ({ note, owner, policies, roles }) => ({ Description: note, Owner: owner, Policies: linksOf(policies), Roles: linksOf(roles) });
 
 export const addToken = known => ({
   title: t`New token`, verb: t`Create`,
   fields: [...tokenFields(known), { name: 'ttl', label: t`Expires after`, placeholder: '12h', help: t`Leave empty for a token that does not expire.` }],
-  command: ({ note, policies, roles, ttl }) => ['access', 'token', 'add', ...flags('policy', policies), ...flags('role', roles), ...flag('note', note), ...flag('ttl', ttl)],
+  command: ({ note, owner, policies, roles, ttl }) => ['access', 'token', 'add', ...flags('policy', policies), ...flags('role', roles), ...flag('note', note), ...flag('owner', owner), ...flag('ttl', ttl)],
   needs: write('acl'), run: values => put('/v1/acl/token', { ...tokenOf(values), ExpirationTTL: values.ttl || undefined }),
   after: token => act({
     title: t`Secret of token ${tokenName(token)}`,

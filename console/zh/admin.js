@@ -7,6 +7,8 @@ export default {
   'Token': '令牌',
   'Permissions': '权限',
   'Created': '创建时间',
+  'Last used': '最近使用',
+  'Owner': '所有者',
   'Expires': '过期时间',
   'policies': '策略',
   'Policy': '策略',

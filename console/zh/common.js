@@ -51,6 +51,7 @@ export default {
   'Sign out': '退出登录',
   'Token secret': '令牌密钥',
   'Create a token with {0}. The console keeps the token until you close this tab.': '可以用 {0} 创建令牌。关闭此标签页后，控制台不再保留令牌。',
+  'Sign in to see this cluster.': '请登录以查看此集群。',
   'ACLs are enabled. Until you sign in, you see only what the anonymous token can read.': 'ACL 已启用。登录前只能看到匿名令牌有权读取的内容。',
   'Your token has expired or was deleted.': '令牌已过期或已被删除。',
   'Previous': '上一页',

@@ -17,6 +17,7 @@ modules = [
   'node/commit_file',
   'node/audit',
   'node/denials',
+  'node/token_use',
   'node/node',
   'node/node_hooks',
   'node/recover',

@@ -56,7 +56,7 @@ def has(output, *texts):
 
 def state(numbers, flotilla="flotilla"):
     return [m[number].sh("cat /etc/flotilla/flotilla.yaml /var/lib/flotilla/flotilla.pid /var/log/dpkg.log; ls /var/backups/flotilla")
-            for number in numbers], laptop(f"{flotilla} access token ls; {flotilla} gateway; cat .config/flotilla/contexts/*")
+            for number in numbers], laptop(f"{flotilla} access token ls | cut -d ' ' -f 1; {flotilla} gateway; cat .config/flotilla/contexts/*")
 
 
 def serves_hello(number):

@@ -130,6 +130,7 @@ def the_cluster_forms_around_the_node_with_data():
     check(flotilla("kv", "get", "old") == "1", "the context works, and the data is kept")
     check(json.loads(flotilla("receivers", "ls", "--json"))[0]["host"] == "127.0.0.1:1", "the receiver is set")
     check(run("curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", "https://10.0.0.1:8501/v1/kv/old") == "403", "a token is required")
+    check("cluster_id" in run("curl", "-sk", "https://10.0.0.1:8501/v1/flotilla/status"), "an existing cluster keeps its open status")
     (home() / "flotilla.yaml").write_text("name: first\nrun: sleep 60\nlisten: none\n")
     flotilla("deploy", home() / "flotilla.yaml", "--check")
 
@@ -156,7 +157,8 @@ def only_members_reach_the_ports_of_services():
 
 def a_second_run_changes_nothing():
     def state():
-        return files(), flotilla("access", "token", "ls"), flotilla("gateway"), flotilla("changes", "--json").count("flotilla-setup"), (home() / ".config/flotilla/contexts/shop.json").read_text()
+        tokens = [token["AccessorID"] for token in json.loads(flotilla("access", "token", "ls", "--json"))]
+        return files(), tokens, flotilla("gateway"), flotilla("changes", "--json").count("flotilla-setup"), (home() / ".config/flotilla/contexts/shop.json").read_text()
     before = state()
     output = flotilla("cluster", "up", "--no-firewall-check")
     check(state() == before and "The cluster is ready" in output, output)

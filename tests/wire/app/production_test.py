@@ -38,6 +38,7 @@ def a_service_is_public_only_through_the_gateway() -> None:
 def nodes_require_tokens_isolate_services_and_get_the_variables_of_the_test() -> None:
     for machine in site.machines:
         equal(machine.request("GET", "/v1/kv/key", headers={"X-Consul-Token": ""}).status, 403)
+        equal(machine.request("GET", "/v1/flotilla/status", headers={"X-Consul-Token": ""}).json(), {"alive": True})
         check(not machine.status().get("not_isolated"), f"{machine} does not isolate services")
         has(machine.sh("cat /proc/$(cat /var/lib/flotilla/flotilla.pid)/environ"), "FLOTILLA_TEST_NOTE=100% passed on")
         has(machine.run("ls", "/var/backups/flotilla"), ".snap")

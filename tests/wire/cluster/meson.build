@@ -15,5 +15,6 @@ rows = {
   'wire_new_cluster': {},
   'wire_requests': {'tags': ['released']},
   'wire_restore': {'parts': 2, 'timeout': 400, 'priority': 1},
+  'wire_tokens': {},
   'wire_gc': {},
 }

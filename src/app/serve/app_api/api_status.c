@@ -12,6 +12,7 @@
 #include "process/machine.h"
 #include "process/process.h"
 #include "text/text.h"
+#include "token_cache/token_cache_denials.h"
 
 enum {
     JOBS_SHOWN = 16
@@ -447,8 +448,24 @@ static enum err render_status(struct api_read *read, struct json_out *out,
     return err;
 }
 
+/* Load balancers get a 200 response. The command line and a caller with an invalid token get an
+ * error, because they would take the short response for a cluster without members. */
+static void respond_to_stranger(const struct web_ask *request)
+{
+    const struct bytes agent = http_request_header(request->http, BYTES_LITERAL("User-Agent"));
+    if (web_caller(request->http) == NULL || bytes_eq_str(agent, TOKEN_CACHE_OWN_AGENT)) {
+        web_reject_stranger(request);
+    } else {
+        web_answer_text(request, 200, "application/json", "{\"alive\":true}");
+    }
+}
+
 void api_status(const struct web_ask *ask)
 {
+    if (web_is_stranger(ask)) {
+        respond_to_stranger(ask);
+        return;
+    }
     struct api_read *read = api_read_new(ask);
     if (read != NULL) {
         read->read.consistency = NODE_STALE;

@@ -6,6 +6,10 @@
 static void serve_landing_page(const struct web_ask *request)
 {
     const struct node_cfg *cfg = node_config(request->frontend->web->node);
+    if (web_is_stranger(request)) {
+        http_respond_text(request->http, 200, "The node is alive.\n");
+        return;
+    }
     http_respond_text(request->http, 200,
                       "Flotilla, node %s in %s.\n"
                       "\n"
@@ -27,16 +31,17 @@ static void serve_landing_page(const struct web_ask *request)
 }
 
 static const struct web_route ROUTES[] = {
-    {"/v1/flotilla/status", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, api_status},
+    {"/v1/flotilla/status", WEB_GET | WEB_PUBLIC, ACCESS_OPERATOR, WEB_OPEN, api_status},
     {"/v1/flotilla/problems", WEB_GET, ACCESS_OPERATOR, WEB_LISTS, api_problems},
     {"/v1/flotilla/changes", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_get_change_history},
     {"/v1/flotilla/offsite", WEB_GET, ACCESS_OPERATOR, WEB_READS, api_get_offsite_backup_status},
     {"/v1/flotilla/client", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, api_get_static_client},
-    {"/v1/flotilla/client/*", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, api_get_static_client},
+    {"/v1/flotilla/client/*", WEB_GET | WEB_PUBLIC, ACCESS_OPERATOR, WEB_OPEN,
+     api_get_static_client},
     {"/v1/flotilla/feed", WEB_GET, ACCESS_OPERATOR, WEB_LISTS, api_long_poll_changed_topics},
     {"/v1/flotilla/relay/nats", WEB_GET, ACCESS_SUBJECT, WEB_ASKS, api_relay_to_nats},
     {"/v1/flotilla/relay/zookeeper", WEB_GET, ACCESS_ZNODE, WEB_ASKS, api_relay_to_zookeeper},
-    {"/", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, serve_landing_page},
+    {"/", WEB_GET | WEB_PUBLIC, ACCESS_OPERATOR, WEB_OPEN, serve_landing_page},
 };
 
 void app_api_mount(struct web *web, struct app_api *app)

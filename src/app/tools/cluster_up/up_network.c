@@ -167,15 +167,23 @@ static int request_encryption(struct up *up)
                  UP_FLOTILLA(up, "settings", "set", encryption_setting(), "1"), UP_NO_INPUT);
 }
 
-int up_encrypt_new_cluster(struct up *up)
+static int encrypt_new_cluster(struct up *up)
 {
     enum perimeter_encryption encryption = PERIMETER_CLEAR;
-    if (up->options.no_encryption || !has_firewall_setting(up->first)) {
+    CLIENT_TRY(read_encryption(up, &encryption));
+    return encryption == PERIMETER_CLEAR ? request_encryption(up) : CLIENT_OK;
+}
+
+int up_protect_new_cluster(struct up *up)
+{
+    if (!has_firewall_setting(up->first)) {
         return CLIENT_OK;
     }
     CLIENT_TRY(up_wait(up, up->first, level_obstacle));
-    CLIENT_TRY(read_encryption(up, &encryption));
-    return encryption == PERIMETER_CLEAR ? request_encryption(up) : CLIENT_OK;
+    CLIENT_TRY(up->options.no_encryption ? CLIENT_OK : encrypt_new_cluster(up));
+    return up_do(up, up->first, "make the API private",
+                 UP_FLOTILLA(up, "settings", "set", setting_info(SETTING_PRIVATE_API)->name, "1"),
+                 UP_NO_INPUT);
 }
 
 int up_prepare_tunnel(struct up *up)

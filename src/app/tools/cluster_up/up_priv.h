@@ -166,7 +166,7 @@ int up_set_up_firewalls(struct up *up);
 /* Closes the ports on one machine, and replaces the firewall of an earlier version if it can. */
 int up_close_service_ports(struct up *up, struct up_machine *machine);
 /* Call this while the first node has no data, so that a repeated run does the same. */
-int up_encrypt_new_cluster(struct up *up);
+int up_protect_new_cluster(struct up *up);
 /* Prepares the machines of an encrypted cluster for the tunnel, and applies --encrypt. */
 int up_prepare_tunnel(struct up *up);
 /* If the cluster is to be encrypted, waits until the tunnel works between all machines. */

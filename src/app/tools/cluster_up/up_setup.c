@@ -2,10 +2,12 @@
  * user's context. */
 #include "cluster_up/up_priv.h"
 
+#include "cluster_cli/cluster_cli.h"
 #include "context/context.h"
 #include "file/file.h"
 #include "join/join.h"
 #include "json_in/json_in.h"
+#include "level/level.h"
 #include "text/text.h"
 
 #include <inttypes.h>
@@ -264,9 +266,14 @@ static int create_token(struct up *up)
     struct up_machine *first = up->first;
     up_print(up_is_true(first->status, "asks_for_tokens") ? "Creating a management token"
                                                           : "Turning on tokens");
+    char owner[ACCESS_NAME_MAX + 1];
+    const bool knows_owners =
+        client_number(json_object_get(first->status, "level"), "level") >= LEVEL_FIFTH;
+    cli_access_default_owner(owner);
     CLIENT_TRY(up_do(up, first, "create a token",
                      SSH_ARGS("with_token", "", "access", "init", "--json", "--secret-file",
-                              client_text(first->node, "secret_file")),
+                              client_text(first->node, "secret_file"),
+                              knows_owners ? "--owner" : NULL, owner),
                      UP_NO_INPUT));
     up->token = client_text(up_parse(up, first->output), "SecretID");
     return up_wait(up, first, token_obstacle);
@@ -327,7 +334,7 @@ static int prepare_first(struct up *up)
     }
     CLIENT_TRY(up_wait(up, first, up_membership_obstacle));
     CLIENT_TRY(up_inspect(up, first));
-    return client_text(first->node, "data")[0] == '\0' ? up_encrypt_new_cluster(up) : CLIENT_OK;
+    return client_text(first->node, "data")[0] == '\0' ? up_protect_new_cluster(up) : CLIENT_OK;
 }
 
 static int join_machine(struct up *up, struct up_machine *machine)

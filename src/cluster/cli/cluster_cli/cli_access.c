@@ -12,6 +12,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <strings.h>
 #include <unistd.h>
@@ -75,13 +76,43 @@ static int check_save_flag(const struct cli_work *work)
                : CLIENT_OK;
 }
 
+/* ---- owners ---------------------------------------------------------------------------------- */
+
+void cli_access_default_owner(char dest[ACCESS_NAME_MAX + 1])
+{
+    static const char *const VARIABLES[] = {"SUDO_USER", "USER", "LOGNAME"};
+    char host[ACCESS_NAME_MAX / 2] = "";
+    const char *user = "";
+    for (size_t i = 0; i < COUNT_OF(VARIABLES) && user[0] == '\0'; i++) {
+        const char *value = getenv(VARIABLES[i]);
+        user = value != NULL ? value : "";
+    }
+    (void)gethostname(host, sizeof(host) - 1);
+    (void)snprintf(dest, ACCESS_NAME_MAX + 1, "%.64s%s%s", user, user[0] != '\0' ? "@" : "", host);
+}
+
+static void write_owner(struct json_out *out, const struct cluster_cli_options *options)
+{
+    char fallback[ACCESS_NAME_MAX + 1];
+    cli_access_default_owner(fallback);
+    json_out_field_str(out, "Owner", options->owner != NULL ? options->owner : fallback);
+}
+
 /* ---- init ------------------------------------------------------------------------------------ */
 
 static int bootstrap_acls(const struct cli_work *work, const char *target)
 {
     json_t *token = NULL;
+    struct json_out out;
+    struct buf body;
+    buf_init(&body, SIZE_MAX);
+    json_out_init(&out, &body, false);
+    json_out_object(&out);
+    write_owner(&out, cluster_options(work));
+    json_out_object_end(&out);
     int code = client_ask_json(&work->client, HTTP1_METHOD_PUT, bytes_of_str(target),
-                               bytes_of(NULL, 0), &token);
+                               buf_bytes(&body), &token);
+    buf_done(&body);
     if (code == CLIENT_OK) {
         code = print_new_token(work, token);
     }
@@ -150,10 +181,22 @@ static void grants_cell(struct grid *grid, const json_t *object, const char *key
     buf_done(&text);
 }
 
+/* Adds a table cell with a time such as 2030-01-31T12:00Z. */
+static void minute_cell(struct grid *grid, const json_t *object, const char *key)
+{
+    const char *time = client_text(object, key);
+    grid_cell(grid, "%.16s%s", time, time[0] != '\0' ? "Z" : "-");
+}
+
 static int print_tokens(const struct cli_work *work, const json_t *rows)
 {
     static const struct cli_column COLUMNS[] = {{"ID", "AccessorID", cli_text_cell},
                                                 {"GRANTS", NULL, grants_cell},
+                                                {"OWNER", "Owner", cli_field_cell},
+                                                {"CREATED", "CreateTime", minute_cell},
+                                                {"CREATED BY", "CreatedBy", cli_field_cell},
+                                                {"LAST USED", "LastUsedTime", minute_cell},
+                                                {"FROM", "LastUsedFrom", cli_field_cell},
                                                 {"EXPIRES", "ExpirationTime", cli_field_cell},
                                                 {"DESCRIPTION", "Description", cli_field_cell}};
     return cli_print_columns(work, COLUMNS, COUNT_OF(COLUMNS), rows);
@@ -161,7 +204,7 @@ static int print_tokens(const struct cli_work *work, const json_t *rows)
 
 int cli_access_tokens(const struct cli_work *work)
 {
-    return cli_show(work, "/v1/acl/tokens", NULL, print_tokens);
+    return cli_show(work, "/v1/acl/tokens?usage", NULL, print_tokens);
 }
 
 static int print_policies(const struct cli_work *work, const json_t *rows)
@@ -238,6 +281,7 @@ int cli_access_create_token(const struct client *client, const struct cluster_cl
     json_out_init(&out, &body, false);
     json_out_object(&out);
     write_grants(&out, options);
+    write_owner(&out, options);
     if (options->ttl != NULL) {
         write_ttl(&out, options->ttl);
     }

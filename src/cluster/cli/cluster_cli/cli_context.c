@@ -580,6 +580,7 @@ static const struct flag FLAGS_EXPORT[] = {
     {"role", FLAG_TEXTS, "NAME", "Attach this role; can be repeated", AT(roles)},
     {"ttl", FLAG_TEXT, "TIME", "Expire the token after this time, such as 90d", AT(ttl)},
     {"note", FLAG_TEXT, "TEXT", "Description, shown by flotilla access token ls", AT(note)},
+    CLI_FLAG_OWNER,
     CLI_FLAGS_COMMON};
 
 static const struct cli_command COMMANDS[] = {

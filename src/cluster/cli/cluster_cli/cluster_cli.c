@@ -38,7 +38,7 @@ static const struct flag FLAGS_ACCESS_INIT[] = {
     {"secret-file", FLAG_TEXT, "FILE",
      "Cluster secret; required from another machine or if all tokens are lost",
      offsetof(struct cli_options, secret_file)},
-    FLAG_DRY_RUN, CLI_FLAG_YES, CLI_FLAGS_COMMON};
+    CLI_FLAG_OWNER, FLAG_DRY_RUN, CLI_FLAG_YES, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_ACCESS_DEFAULT[] = {FLAG_DRY_RUN, CLI_FLAG_YES, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_TOKEN_ADD[] = {
     FLAG_POLICY,
@@ -48,7 +48,7 @@ static const struct flag FLAGS_TOKEN_ADD[] = {
     {"certificate", FLAG_TEXT, "NAME",
      "Authenticate by a client certificate with this name instead of a secret",
      AT(certificate)},
-    FLAG_SAVE, CLI_FLAGS_COMMON};
+    CLI_FLAG_OWNER, FLAG_SAVE, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_ROLE_PUT[] = {FLAG_POLICY, FLAG_GRANTS, CLI_FLAGS_COMMON};
 static const struct flag FLAGS_POLICY_PUT[] = {
     {"note", FLAG_TEXT, "TEXT", "Description", AT(note)},

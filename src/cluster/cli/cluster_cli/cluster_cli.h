@@ -3,6 +3,7 @@
 #ifndef CLUSTER_CLI_CLUSTER_CLI_H
 #define CLUSTER_CLI_CLUSTER_CLI_H
 
+#include "access/access.h"
 #include "cli_common/cli_common.h"
 
 /* The commands, help topics and reason codes of this subsystem. */
@@ -20,6 +21,7 @@ struct cluster_cli_options {
     struct cli_options common;
     const char *file; /* --save */
     const char *note;
+    const char *owner;
     const char *ttl;
     const char *certificate;
     const char *ca_file;
@@ -57,6 +59,15 @@ void cli_groups_lost_without(const json_t *table, uint64_t node);
 /* If the cluster is not at the highest feature level, appends a line that says what the raise is
  * waiting for. `level` is the "level" object of a status response. */
 enum err cli_add_level(const json_t *level, struct buf *to);
+
+/* clang-format off */
+#define CLI_FLAG_OWNER                                                                             \
+    {"owner", FLAG_TEXT, "NAME", "Person or machine that the token is for (default: USER@HOST)",   \
+     offsetof(struct cluster_cli_options, owner)}
+/* clang-format on */
+
+/* Writes USER@HOST for this process. */
+void cli_access_default_owner(char dest[ACCESS_NAME_MAX + 1]);
 
 int cli_cluster_ca(const struct cli_work *work);
 /* Prints the clients that the default policy deny would lock out, for --dry-run. */

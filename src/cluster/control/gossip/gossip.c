@@ -55,7 +55,8 @@ static void queue_changed_record_for_catalog(void *self, const struct soft_recor
                                              const struct soft_record *was)
 {
     struct gossip *gossip = self;
-    if (gossip->hooks == NULL || gossip->hooks->changed(gossip->hooks, is, was)) {
+    if (!gossip_take_token_use(is) &&
+        (gossip->hooks == NULL || gossip->hooks->changed(gossip->hooks, is, was))) {
         ap_queue_add_record(gossip->queue, is);
     }
 }
@@ -178,6 +179,7 @@ static void on_gossip_round(struct loop_timer *timer)
     ap_store_get_counts(gossip->store, &counts);
     gossip_publish_member_status(gossip, &counts);
     gossip_process_ack_waits(gossip, true);
+    gossip_sync_token_uses(gossip);
     gossip_file_save(gossip);
     update_gossip_metrics(gossip, &counts);
     if ((counts.refused > gossip->last_counts.refused ||
@@ -279,6 +281,7 @@ static void close_gossip(struct controller *controller)
     gossip->is_stopping = true;
     problem_source_remove(controller->node, &gossip->overload);
     gossip_ack_waits_stop(gossip);
+    gossip_sync_token_uses(gossip);
     (void)ap_store_run_due_work(gossip->store, gossip_read_clocks(gossip));
     lanes_set_handler(node_lanes(gossip->controller.edge), LANES_AP, NULL);
     loop_hook_remove(&gossip->hook);

@@ -87,6 +87,7 @@ struct gossip {
     struct loop_timer timer; /* the AP store's timer; during loading, the timeout for the catalog */
     struct loop_timer round;
     clk_ns timer_at;
+    clk_ns token_uses_at; /* when to publish the uses of tokens again */
     bool is_loaded;
     bool skips_catalog_wait; /* loading no longer waits for the catalog */
     bool is_stopping;
@@ -128,6 +129,11 @@ void gossip_publish_member_status(struct gossip *gossip, const struct ap_store_s
 /* Reports changes in the members' reachability to the catalog. Called after each
  * ap_store_run_due_work. */
 void gossip_members_refresh(struct gossip *gossip);
+
+/* Returns false if the changed record is not about the use of a token (gossip_token_use.c). */
+bool gossip_take_token_use(const struct soft_record *record);
+/* Publishes recent uses of tokens, and removes the records of deleted tokens, if that is due. */
+void gossip_sync_token_uses(struct gossip *gossip);
 
 /* Defined in gossip_wait.c. */
 void gossip_ack_waits_start(struct gossip *gossip);

@@ -3,7 +3,7 @@
  * Fields of an object: name blob | description blob | rules blob | grants blob | secret 32 bytes |
  * local u8 | created u64 | expires u64 (wall clock, ms).
  * Grants: {kind u8 | text blob} ...
- * The rules of a token are empty, or hold its ID as a client spelled it with capital letters. */
+ * The rules of a token hold the texts of access_token_info.h. */
 #include "access/access.h"
 
 #include "access/access_priv.h"

@@ -10,6 +10,7 @@
 #include "access/access_needs.h"
 #include "access/access_read_only.h"
 #include "access/access_template.h"
+#include "access/access_token_info.h"
 #include "check/check.h"
 #include "list/list.h"
 #include "map/map.h"
@@ -396,13 +397,13 @@ static enum err add_token(void *context, const struct access_object *object)
 {
     struct access_table *table = context;
     struct compiled_token *token = arena_alloc(&table->arena, sizeof(*token));
-    const uint8_t *description = arena_dup(&table->arena, object->description);
-    if (token == NULL || description == NULL) {
+    const struct bytes label = access_token_label(object, &table->arena);
+    if (token == NULL || label.data == NULL) {
         return ERR_FULL;
     }
     *token = (struct compiled_token){
         .holder = {.table = table, .id = object->id, .expires_ms = object->expires_ms}};
-    token->holder.description = bytes_of(description, object->description.len);
+    token->holder.description = label;
     access_id_text(&object->id, token->holder.text);
     memcpy(token->secret, object->secret, sizeof(token->secret));
     map_insert(&table->by_secret, &token->by_secret, hash_id(token->secret));

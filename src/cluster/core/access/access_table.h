@@ -25,8 +25,8 @@ enum {
 struct access_holder {
     char text[ACCESS_ID_TEXT]; /* the token's id as text, used as the principal of its requests */
     struct access_id id;
-    struct bytes description;
-    clk_ms expires_ms; /* 0 if the token never expires */
+    struct bytes description; /* see access_token_label */
+    clk_ms expires_ms;        /* 0 if the token never expires */
     /* For a deployed service, its name and its needs (access_needs.h); otherwise empty. A service
      * is allowed what these grant and, unless it is isolated, what the anonymous token is. */
     struct bytes service;

@@ -10,7 +10,7 @@
 
 struct audit_caller {
     struct bytes id;   /* of the token, or "anonymous" */
-    struct bytes name; /* for people: the token's description, a service or a user */
+    struct bytes name; /* for people: the token's owner and description, a service or a user */
     struct net_addr address;
 };
 

@@ -6,7 +6,7 @@
 #include "clk/clk_now.h"
 #include "http/http_query.h"
 #include "http/http_request_conn.h"
-#include "http/http_websocket.h"
+#include "setting/setting.h"
 #include "text/text.h"
 #include "tls/tls.h"
 #include "token_cache/token_cache.h"
@@ -15,6 +15,7 @@
 #include "token_cache/token_cache_local.h"
 #include "token_cache/token_cache_sender.h"
 #include "token_cache/token_cache_service.h"
+#include "token_use/token_use.h"
 #include "web/web_owner.h"
 
 #include <stdio.h>
@@ -24,78 +25,6 @@ enum {
 };
 
 /* ---- identifying the caller ------------------------------------------------------------------ */
-
-/* Returns what follows `scheme` in the Authorization header, or an empty slice if the header uses
- * another scheme. */
-static struct bytes authorization_value(const struct http_request *request, struct bytes scheme)
-{
-    struct bytes field = http_request_header(request, BYTES_LITERAL("Authorization"));
-    bool fits = field.len > scheme.len && bytes_eq_nocase(bytes_of(field.data, scheme.len), scheme);
-    return fits ? text_trim(bytes_from(field, scheme.len)) : bytes_of(NULL, 0);
-}
-
-/* Returns the password of Basic authentication (RFC 7617 section 2). The user name is ignored. */
-static struct bytes basic_auth_password(const struct http_request *request)
-{
-    struct bytes coded = authorization_value(request, BYTES_LITERAL("Basic "));
-    struct bytes password = {NULL, 0};
-    if (coded.len == 0) {
-        return password;
-    }
-    struct buf plain;
-    buf_init(&plain, coded.len);
-    if (text_base64_decode(coded, &plain) == ERR_OK) {
-        size_t colon = bytes_find(buf_bytes(&plain), ':');
-        password = bytes_from(buf_bytes(&plain), colon < plain.len ? colon + 1 : colon);
-        password.data = arena_dup(request->arena, password);
-        password.len = password.data == NULL ? 0 : password.len;
-    }
-    buf_done(&plain);
-    return password;
-}
-
-/* Returns the token offered as a WebSocket subprotocol. A browser page cannot set any other header
- * on a WebSocket, and a token in the URL would be logged by proxies. */
-static struct bytes token_of_websocket(const struct http_request *request)
-{
-    struct bytes coded = http_websocket_find_protocol(request->head, request->head_data,
-                                                      BYTES_LITERAL("flotilla.token."));
-    if (coded.len == 0) {
-        return coded;
-    }
-    struct buf plain;
-    buf_init(&plain, coded.len);
-    /* an undecodable value counts as a wrong token, not a missing one */
-    struct bytes secret = coded;
-    if (text_percent_decode(coded, false, &plain) == ERR_OK) {
-        const uint8_t *copy = arena_dup(request->arena, buf_bytes(&plain));
-        secret = copy != NULL ? bytes_of(copy, plain.len) : coded;
-    }
-    buf_done(&plain);
-    return secret;
-}
-
-struct bytes web_presented_token(const struct http_request *request, bool in_query)
-{
-    struct bytes secret = {NULL, 0};
-    if (in_query && http_query_may_have(request->query, "token") &&
-        http_query_get(request->query, "token", request->arena, &secret) == ERR_OK &&
-        secret.len > 0) {
-        return secret;
-    }
-    secret = http_request_header(request, BYTES_LITERAL("X-Consul-Token"));
-    if (secret.len == 0 && request->head->upgrade == HTTP1_UPGRADE_WEBSOCKET) {
-        secret = token_of_websocket(request);
-    }
-    return secret.len > 0 ? secret : authorization_value(request, BYTES_LITERAL("Bearer "));
-}
-
-struct bytes web_request_token_secret(const struct http_request *request)
-{
-    const struct web *web = CONTAINER_OF_CONST(request->server, struct web, server);
-    struct bytes secret = web_presented_token(request, !web->config.passwords);
-    return secret.len == 0 && web->config.passwords ? basic_auth_password(request) : secret;
-}
 
 /* True if the server's default token applies to this request. It applies only to the server's
  * direct clients of the Consul API, because an agent has its own default token. */
@@ -189,6 +118,11 @@ const struct access_holder *web_caller(const struct http_request *request)
     if (who != NULL) {
         web->caller_of = request;
         web->caller = who->id;
+    }
+    /* The node that vouches for a token has seen the client's address. */
+    if (token_use_is_due(who) &&
+        http_request_header(request, BYTES_LITERAL(TOKEN_CACHE_VOUCHED)).len == 0) {
+        token_use_record(who, http_request_conn(request));
     }
     return who;
 }
@@ -332,7 +266,8 @@ bool web_checks_instances(const struct web_ask *request)
 /* ---- recording administrative requests ------------------------------------------------------- */
 
 /* False for queries, and for the data that applications write. The change history has the keys and
- * registrations among that data. */
+ * registrations among that data. A recursive delete and a node's maintenance mode are
+ * administrative, unless a deployed service requests them. */
 static bool is_administrative_change(const struct web_ask *request)
 {
     const struct web_route *route = request->route;
@@ -340,21 +275,35 @@ static bool is_administrative_change(const struct web_ask *request)
     const bool is_data = resource == ACCESS_KEY || resource == ACCESS_SERVICE ||
                          resource == ACCESS_SESSION || resource == ACCESS_NODE ||
                          resource == ACCESS_EVENT;
-    return !is_read_request(request) && route->verb != WEB_READS && route->verb != WEB_LISTS &&
-           resource != ACCESS_LOGS_INTAKE &&
-           (!is_data || bytes_has_prefix(request->http->path, BYTES_LITERAL("/v1/flotilla/")));
+    const struct http_request *http = request->http;
+    if (is_read_request(request) || route->verb == WEB_READS || route->verb == WEB_LISTS ||
+        resource == ACCESS_LOGS_INTAKE) {
+        return false;
+    }
+    if (!is_data || bytes_has_prefix(http->path, BYTES_LITERAL("/v1/flotilla/"))) {
+        return true;
+    }
+    if (!(http->method == HTTP1_METHOD_DELETE && http_query_has(http->query, "recurse")) &&
+        !bytes_eq_str(http->path, "/v1/agent/maintenance")) {
+        return false;
+    }
+    const struct access_holder *who = web_caller(http);
+    return who == NULL || who->service.len == 0;
 }
 
 static void start_audit_record(const struct web_ask *request)
 {
     struct http_request *http = request->http;
-    struct audit_caller caller = audit_caller_of(web_caller(http), http_request_peer(http));
+    const struct access_holder *who = web_caller(http);
+    struct audit_caller caller = audit_caller_of(who, http_request_peer(http));
     /* The ID in the path of a query or of a legacy token works as a secret. */
     const bool hides_path = request->route->resource == ACCESS_QUERY ||
                             bytes_has_prefix(http->path, BYTES_LITERAL("/v1/acl/"));
     if (web_has_offsite_token(http)) {
         caller.name = BYTES_LITERAL("off-site backup");
-    } else if (caller.name.len == 0 && web_has_node_key_or_cluster_secret(request)) {
+    } else if ((who == NULL || access_id_eq(&who->id, &ACCESS_ANONYMOUS)) &&
+               (web_has_node_key_or_cluster_secret(request) ||
+                web_is_backup_with_node_key(request))) {
         caller.name = BYTES_LITERAL("cluster owner");
     }
     audit_observe_request(http, &caller,
@@ -609,25 +558,23 @@ static void set_has_certificate_flag(void *self, enum tls_name kind, struct byte
     *(bool *)self = true;
 }
 
+static bool has_certificate_or_key(const struct tls *tls)
+{
+    bool has_certificate = false;
+    if (tls != NULL) {
+        tls_names(tls, set_has_certificate_flag, &has_certificate);
+    }
+    return has_certificate || (tls != NULL && tls_key_id(tls) != NULL);
+}
+
 /* True if the caller is on another machine and presented no certificate or key, and such callers
  * are not served until ACLs are enabled. */
 static bool is_unauthenticated_remote(const struct web_ask *request)
 {
-    const struct tls *tls = http_request_tls(request->http);
-    bool has_certificate = false;
-    if (http_request_header(request->http, BYTES_LITERAL(WEB_REMOTE_CALLER)).len > 0) {
-        return true;
-    }
-    if (!node_config(request->frontend->web->node)->http_closed) {
-        return false;
-    }
-    if (tls != NULL) {
-        tls_names(tls, set_has_certificate_flag, &has_certificate);
-    }
-    if (has_certificate || (tls != NULL && tls_key_id(tls) != NULL)) {
-        return false;
-    }
-    return http_request_is_from_afar(request->http);
+    return http_request_header(request->http, BYTES_LITERAL(WEB_REMOTE_CALLER)).len > 0 ||
+           (node_config(request->frontend->web->node)->http_closed &&
+            !has_certificate_or_key(http_request_tls(request->http)) &&
+            http_request_is_from_afar(request->http));
 }
 
 bool web_refuse_remote_caller(const struct web_ask *request)
@@ -652,6 +599,38 @@ static void refuse_unknown_token(const struct web_ask *request)
     web_refuse_status(request->frontend, request->http,
                       request->frontend->web->config.passwords ? 401 : 403, "unknown_token",
                       "ACL not found");
+}
+
+static enum err read_private_api_setting(void *context, struct table_txn *txn)
+{
+    return setting_u64(txn, SETTING_PRIVATE_API, context);
+}
+
+bool web_is_stranger(const struct web_ask *request)
+{
+    struct http_request *http = request->http;
+    const struct web *web = request->frontend->web;
+    const struct access_holder *who = web_caller(http);
+    const struct tls *tls = http_request_tls(http);
+    uint64_t is_private = 0;
+    if (web->api == NULL || (who != NULL && !access_id_eq(&who->id, &ACCESS_ANONYMOUS)) ||
+        !access_is_on(token_cache_table_unconfirmed(web->edge)) ||
+        (node_peek(web->edge, 0, read_private_api_setting, &is_private) == ERR_OK &&
+         is_private == 0)) {
+        return false;
+    }
+    return (tls != NULL || is_forwarded(http) || http_request_is_from_afar(http)) &&
+           !has_certificate_or_key(tls) && !web_has_node_key_or_cluster_secret(request);
+}
+
+void web_reject_stranger(const struct web_ask *request)
+{
+    if (web_caller(request->http) == NULL) {
+        refuse_unknown_token(request);
+    } else {
+        web_refuse(request->frontend, request->http, ERR_DENIED,
+                   "Permission denied: this API requires a token");
+    }
 }
 
 bool web_refuse_anew(const struct web_ask *request)
@@ -747,11 +726,30 @@ static bool must_await_isolation(const struct web_ask *request)
            web_calling_service(request->http) == NULL;
 }
 
+/* Returns true if it has ended the request, or will admit it again later. */
+static bool guard_private_api(const struct web_ask *request, const struct access_table *table)
+{
+    if (!web_is_stranger(request) || has_valid_telemetry_key(request)) {
+        return false;
+    }
+    const bool is_public = (request->route->methods & WEB_PUBLIC) != 0;
+    if (!request->caught_up && (web_caller(request->http) == NULL ||
+                                (!is_public && may_be_starting_service(request, table)))) {
+        web_catch_up(request);
+    } else if (is_public) {
+        return false;
+    } else {
+        web_reject_stranger(request);
+    }
+    return true;
+}
+
 void web_admit(const struct web_ask *request)
 {
     const struct access_table *table = token_cache_acl_table(request->frontend->web->edge);
     bool is_open = request->route->verb == WEB_OPEN;
-    if (request->frontend->refuses != NULL && request->frontend->refuses(request)) {
+    if ((table != NULL && guard_private_api(request, table)) ||
+        (request->frontend->refuses != NULL && request->frontend->refuses(request))) {
         return;
     }
     if (has_valid_telemetry_key(request)) {

@@ -77,6 +77,12 @@ bool web_refuse_access_below(const struct web_ask *request, enum access_resource
  * rejected. */
 bool web_refuse_remote_caller(const struct web_ask *request);
 
+/* True if the API is private (SETTING_PRIVATE_API), and the caller is not local and has no valid
+ * credentials. A local caller uses plain HTTP from this machine, without a proxy. */
+bool web_is_stranger(const struct web_ask *request);
+/* Rejects a stranger's request. */
+void web_reject_stranger(const struct web_ask *request);
+
 /* Returns the caller's token holder, or NULL if ACLs are disabled or the token is unknown. The
  * result is valid until the end of this event loop iteration. */
 const struct access_holder *web_caller(const struct http_request *request);

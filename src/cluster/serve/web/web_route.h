@@ -20,7 +20,10 @@ enum {
     WEB_STREAMED = 16, /* not a method: marks the route for web_route_streams */
     /* Not a method: also admits a token that has the permission only for some projects. The handler
      * must then confine itself to those; see web_is_confined_to_projects. */
-    WEB_BY_PROJECT = 32
+    WEB_BY_PROJECT = 32,
+    /* Not a method: a private API also admits strangers to this WEB_OPEN route. The handler must
+     * tell them nothing about the cluster; see web_is_stranger. */
+    WEB_PUBLIC = 64
 };
 
 /* struct web_ask is a request as it is passed to a route's handler. Its byte slices are borrowed

@@ -144,7 +144,7 @@ static const struct web_route routes[] = {
     {"/v1/acl/binding-rule/*", WEB_GET | WEB_PUT | WEB_DELETE, ACCESS_ACL, WEB_BY_METHOD,
      consul_acl_binding},
     {"/v1/acl/binding-rule", WEB_PUT, ACCESS_ACL, WEB_WRITES, consul_acl_binding},
-    {"/v1/acl/login", WEB_POST, ACCESS_ACL, WEB_OPEN, consul_acl_login},
+    {"/v1/acl/login", WEB_POST | WEB_PUBLIC, ACCESS_ACL, WEB_OPEN, consul_acl_login},
     {"/v1/acl/logout", WEB_POST, ACCESS_ACL, WEB_ASKS, consul_acl_logout},
     {"/v1/acl/rules/translate", WEB_POST, ACCESS_ACL, WEB_READS, consul_acl_translate},
     {"/v1/acl/rules/translate/*", WEB_GET, ACCESS_ACL, WEB_READS, consul_acl_translate_token},
@@ -154,7 +154,7 @@ static const struct web_route routes[] = {
     {"/v1/acl/update", WEB_PUT, ACCESS_ACL, WEB_WRITES, consul_acl_legacy_change},
     {"/v1/acl/clone/*", WEB_PUT, ACCESS_ACL, WEB_WRITES, consul_acl_legacy_change},
     {"/v1/acl/destroy/*", WEB_PUT, ACCESS_ACL, WEB_WRITES, consul_acl_legacy_change},
-    {"/v1/status/leader", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, consul_status_leader},
+    {"/v1/status/leader", WEB_GET | WEB_PUBLIC, ACCESS_OPERATOR, WEB_OPEN, consul_status_leader},
     {"/v1/status/peers", WEB_GET, ACCESS_OPERATOR, WEB_OPEN, consul_status_peers},
     {"/v1/snapshot", WEB_GET | WEB_PUT, ACCESS_ACL, WEB_WRITES, consul_snapshot},
 };

@@ -6,9 +6,11 @@
 
 #include "access/access_read_only.h"
 #include "access/access_template.h"
+#include "access/access_token_info.h"
 #include "clk/clk_now.h"
 #include "map/map.h"
 #include "text/text.h"
+#include "token_use/token_use.h"
 
 const char *consul_acl_kind_name(enum access_object_kind kind)
 {
@@ -171,12 +173,13 @@ void consul_acl_write_fields(struct json_out *out, struct table_txn *txn,
                              enum consul_acl_detail_level detail)
 {
     bool is_token = object->kind == ACCESS_TOKEN;
+    const struct access_token_info info =
+        is_token ? access_token_info_of(object) : (struct access_token_info){.owner = {NULL, 0}};
     struct access_id spelled;
     if (object->kind == ACCESS_METHOD) {
         consul_method_write_json(out, object, detail);
-    } else if (is_token && access_id_parse(object->rules, &spelled) &&
-               access_id_eq(&spelled, &object->id)) {
-        json_out_field_bytes(out, "AccessorID", object->rules);
+    } else if (access_id_parse(info.spelled_id, &spelled) && access_id_eq(&spelled, &object->id)) {
+        json_out_field_bytes(out, "AccessorID", info.spelled_id);
     } else {
         write_id(out, is_token ? "AccessorID" : "ID", &object->id);
     }
@@ -189,6 +192,12 @@ void consul_acl_write_fields(struct json_out *out, struct table_txn *txn,
         json_out_field_bytes(out, "Name", object->name);
     }
     json_out_field_bytes(out, "Description", object->description);
+    if (info.owner.len > 0) {
+        json_out_field_bytes(out, "Owner", info.owner);
+    }
+    if (info.creator.len > 0) {
+        json_out_field_bytes(out, "CreatedBy", info.creator);
+    }
     if (is_token || object->kind == ACCESS_ROLE) {
         write_roles_policies_identities(out, txn, object);
     } else if (object->kind == ACCESS_POLICY && detail != CONSUL_ACL_BRIEF) {
@@ -213,6 +222,17 @@ void consul_acl_write_fields(struct json_out *out, struct table_txn *txn,
     }
     json_out_field_u64(out, "CreateIndex", object->create_index);
     json_out_field_u64(out, "ModifyIndex", object->modify_index);
+}
+
+void consul_acl_write_last_use(const struct web_ask *request, struct json_out *out,
+                               const struct access_object *object)
+{
+    struct token_use use;
+    if (object->kind == ACCESS_TOKEN && web_flag(request, "usage") &&
+        token_use_get(&object->id, &use)) {
+        write_time(out, "LastUsedTime", clk_shift(use.time_ms, clk_cluster_offset_ms()));
+        json_out_field_str(out, "LastUsedFrom", use.address);
+    }
 }
 
 void consul_acl_write_json(struct json_out *out, struct table_txn *txn,

@@ -27,6 +27,10 @@ void consul_acl_write_expanded_token(const struct consul_read *read, struct cons
 void consul_acl_write_fields(struct json_out *out, struct table_txn *txn,
                              const struct access_object *object, struct bytes secret,
                              enum consul_acl_detail_level detail);
+/* Writes the fields of a token's last use if the request has ?usage. They are optional, because
+ * they change without the index that blocking queries compare. */
+void consul_acl_write_last_use(const struct web_ask *request, struct json_out *out,
+                               const struct access_object *object);
 /* Returns the name of an object kind as a static string, such as "token" or "auth_method". */
 const char *consul_acl_kind_name(enum access_object_kind kind);
 /* Responds with the ACL object that the request path names. */

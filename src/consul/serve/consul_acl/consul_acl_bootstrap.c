@@ -1,4 +1,5 @@
 /* Handles Consul's /v1/acl/bootstrap, which enables ACLs and creates the first management token. */
+#include "access/access_token_info.h"
 #include "consul_acl/consul_acl_change.h"
 #include "file/file.h"
 #include "machine/machine.h"
@@ -132,7 +133,9 @@ void consul_acl_bootstrap(const struct web_ask *request)
     json_t *root = NULL;
     struct access_object token = {
         .kind = ACCESS_TOKEN, .description = BYTES_LITERAL("Bootstrap Token (Global Management)")};
+    struct access_token_info info = {.owner = {NULL, 0}};
     const struct web_field fields[] = {{"bootstrapsecret", WEB_STRING, &given},
+                                       {"owner", WEB_STRING, &info.owner},
                                        {"initialmanagement", WEB_STRING, &initial}};
     enum err err = ERR_OK;
     if (reject_old_feature_version(request) || web_refuse_takeover(request)) {
@@ -140,9 +143,9 @@ void consul_acl_bootstrap(const struct web_ask *request)
     }
     if (request->http->body.len > 0) {
         err = web_json_parse(request->http->body, &root, &note);
-        if (err == ERR_OK) {
-            err = web_json_fields(root, fields, COUNT_OF(fields), &note);
-        }
+        err = err == ERR_OK ? web_json_fields(root, fields, COUNT_OF(fields), &note) : err;
+        err = err == ERR_OK ? consul_acl_validate_owner(info.owner, &note) : err;
+        err = err == ERR_OK ? access_token_set_info(&token, &info, request->http->arena) : err;
     }
     if (err == ERR_OK && initial.len > 0) {
         given = initial;

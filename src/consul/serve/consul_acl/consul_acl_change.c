@@ -7,6 +7,7 @@
 
 #include "access/access_read_only.h"
 #include "access/access_template.h"
+#include "access/access_token_info.h"
 #include "clk/clk_now.h"
 #include "json_in/json_in.h"
 #include "level/level.h"
@@ -137,6 +138,7 @@ struct acl_request_body {
     struct bytes secret;
     /* Flotilla extension: a client with a certificate of this name needs no secret */
     struct bytes certificate;
+    struct access_token_info info; /* the request sets only `owner`, another extension */
     const json_t *policies;
     const json_t *roles;
     const json_t *services;
@@ -295,16 +297,42 @@ static enum err validate_policy_rules(struct acl_request_body *body, struct aren
     return err == ERR_UNSUPPORTED ? ERR_BAD_INPUT : err;
 }
 
-/* Keeps the spelling of an AccessorID that has capital letters. A token has no rules, so the text
- * is stored in that field, which released versions replicate without reading. */
-static void keep_accessor_id_case(struct access_object *token, struct bytes given)
+/* Stores `info` in a token, with the spelling of an AccessorID that has capital letters. Does
+ * nothing for other objects. */
+static enum err set_token_info(struct access_object *token, struct access_token_info info,
+                               struct bytes given, struct arena *arena)
 {
     char lower[ACCESS_ID_TEXT];
     access_id_text(&token->id, lower);
     bool differs = bytes_eq_nocase(given, bytes_of_str(lower)) && !bytes_eq_str(given, lower);
-    if (token->kind == ACCESS_TOKEN) {
-        token->rules = differs ? given : BYTES_LITERAL("");
+    info.spelled_id = differs ? given : BYTES_LITERAL("");
+    return token->kind == ACCESS_TOKEN ? access_token_set_info(token, &info, arena) : ERR_OK;
+}
+
+/* Records the owner of a new token, and the caller as its creator. Returns false if the request was
+ * rejected. */
+static bool set_new_token_info(const struct web_ask *request, struct access_object *token,
+                               struct bytes owner, struct bytes given_id)
+{
+    const struct access_holder *who = web_caller(request->http);
+    struct access_token_info info = {.owner = owner};
+    if (who != NULL) {
+        info.creator = who->description.len > 0 ? text_truncate(who->description, ACCESS_NAME_MAX)
+                                                : bytes_of_str(who->text);
     }
+    const enum err err = set_token_info(token, info, given_id, request->http->arena);
+    if (err != ERR_OK) {
+        web_refuse(request->frontend, request->http, err, NULL);
+    }
+    return err == ERR_OK;
+}
+
+enum err consul_acl_validate_owner(struct bytes owner, struct err_note *note)
+{
+    return owner.len <= ACCESS_NAME_MAX && bytes_find(owner, '\n') == owner.len
+               ? ERR_OK
+               : err_note_set(note, ERR_BAD_INPUT, "Owner must be one line of at most %d bytes",
+                              ACCESS_NAME_MAX);
 }
 
 /* Decodes the fields of a token, policy or role. */
@@ -324,10 +352,14 @@ static enum err decode_token_policy_or_role(struct acl_request_body *body, struc
         {"templatedpolicies", WEB_ARRAY, &body->templates},
         {"local", WEB_BOOL, &body->object.local},
         {"certificatename", WEB_STRING, &body->certificate},
+        {"owner", WEB_STRING, &body->info.owner},
         {"expirationttl", WEB_DURATION, &body->ttl_ms},
         {"expirationtime", WEB_STRING, &body->end},
     };
     enum err err = web_json_fields(body->root, fields, COUNT_OF(fields), &body->note);
+    if (err == ERR_OK) {
+        err = consul_acl_validate_owner(body->info.owner, &body->note);
+    }
     if (err == ERR_OK && kind == ACCESS_POLICY) {
         err = decode_datacenters(body, body->root, false);
         if (err == ERR_OK) {
@@ -399,7 +431,9 @@ enum err consul_acl_encode_restore(const json_t *root, enum access_object_kind k
         err = text_parse_utc(created, &object->created_ms);
     }
     object->created_ms = clk_shift(object->created_ms, -clk_meta_offset_ms());
-    keep_accessor_id_case(object, body.id);
+    if (err == ERR_OK) {
+        err = set_token_info(object, body.info, body.id, arena);
+    }
     if (body.secret.len > 0 && !access_id_eq(&object->id, &ACCESS_ANONYMOUS)) {
         token_cache_hash_secret(body.secret, object->secret);
     }
@@ -495,7 +529,8 @@ static void create_acl_object(const struct web_ask *request, enum access_object_
     bool is_sound = consul_acl_parse_or_generate_id(request, "AccessorID", id, &body.object.id) &&
                     consul_acl_parse_or_generate_id(request, "SecretID", body.secret, &secret) &&
                     !consul_acl_reject_bad_cert_name(request, body.certificate) &&
-                    (kind != ACCESS_TOKEN || set_token_expiry(request, &body));
+                    (kind != ACCESS_TOKEN || set_token_expiry(request, &body)) &&
+                    set_new_token_info(request, &body.object, body.info.owner, id);
     struct pending_acl_write *write =
         is_sound ? consul_acl_pending_write_new(request, consul_acl_kind_name(kind), "created",
                                                 &body.object.id)
@@ -508,7 +543,6 @@ static void create_acl_object(const struct web_ask *request, enum access_object_
                 consul_acl_set_or_generate_secret(write, body.secret, &body.object);
             }
         }
-        keep_accessor_id_case(&body.object, id);
         propose_acl_put(write, ACCESS_CREATE, &body.object);
     }
     free_acl_request_body(&body);
@@ -525,13 +559,20 @@ void consul_acl_propose_put(const struct web_ask *request, enum access_put_mode 
     }
 }
 
-/* Returns ERR_BAD_INPUT with a note if an update has another secret or expiry than the token. */
-static enum err check_fixed_token_fields(void *context, struct table_txn *txn)
+struct token_update {
+    struct acl_request_body *body;
+    const struct web_ask *request;
+};
+
+/* Gives the updated token its stored creator, and its stored owner unless the update has one.
+ * Returns ERR_BAD_INPUT with a note if the update has another secret or expiry than the token. */
+static enum err keep_fixed_token_fields(void *context, struct table_txn *txn)
 {
     enum {
         EXPIRY_TOLERANCE_MS = 2000 /* clients round the time, and nodes convert it separately */
     };
-    struct acl_request_body *body = context;
+    const struct token_update *update = context;
+    struct acl_request_body *body = update->body;
     struct access_object old;
     uint8_t hash[ACCESS_HASH_BYTES];
     TRY(access_get(txn, ACCESS_TOKEN, &body->object.id, &old));
@@ -548,7 +589,10 @@ static enum err check_fixed_token_fields(void *context, struct table_txn *txn)
          max_u64(end_ms, old.expires_ms) - min_u64(end_ms, old.expires_ms) > EXPIRY_TOLERANCE_MS)) {
         return err_note_set(&body->note, ERR_BAD_INPUT, "expiration time");
     }
-    return ERR_OK;
+    struct access_token_info info = access_token_info_of(&old);
+    info.owner = body->info.owner.data != NULL ? body->info.owner : info.owner;
+    return set_token_info(&body->object, info, body->id.len > 0 ? body->id : update->request->rest,
+                          update->request->http->arena);
 }
 
 static void update_acl_object(const struct web_ask *request, enum access_object_kind kind,
@@ -559,12 +603,18 @@ static void update_acl_object(const struct web_ask *request, enum access_object_
         return;
     }
     body.object.id = *id;
-    if (kind == ACCESS_TOKEN && node_peek(request->frontend->web->edge, 0, check_fixed_token_fields,
-                                          &body) == ERR_BAD_INPUT) {
+    struct token_update update = {&body, request};
+    const enum err err = kind == ACCESS_TOKEN ? node_peek(request->frontend->web->edge, 0,
+                                                          keep_fixed_token_fields, &update)
+                                              : ERR_OK;
+    if (err == ERR_NOT_FOUND && !request->caught_up) {
+        web_catch_up(request);
+    } else if (err == ERR_BAD_INPUT) {
         web_refuse(request->frontend, request->http, ERR_BAD_INPUT,
                    "Cannot change the %s of a token: create a new token instead", body.note.text);
+    } else if (err != ERR_OK && err != ERR_NOT_FOUND) {
+        web_refuse(request->frontend, request->http, err, NULL);
     } else {
-        keep_accessor_id_case(&body.object, body.id.len > 0 ? body.id : request->rest);
         consul_acl_propose_put(request, ACCESS_UPDATE, &body.object);
     }
     free_acl_request_body(&body);
@@ -623,6 +673,7 @@ struct token_clone_request {
     const struct web_ask *request;
     struct access_id id;
     struct bytes description; /* empty to keep the original token's description */
+    struct bytes owner;       /* likewise */
     enum err err;
 };
 
@@ -646,9 +697,12 @@ static void create_clone_of_read_token(struct node_reading *reading, enum err er
     }
     token.description = cloning->description.len > 0 ? cloning->description : token.description;
     token.id = consul_acl_random_id();
-    keep_accessor_id_case(&token, BYTES_LITERAL(""));
+    const struct bytes owner =
+        cloning->owner.len > 0 ? cloning->owner : access_token_info_of(&token).owner;
     struct pending_acl_write *write =
-        consul_acl_pending_write_new(cloning->request, "token", "created", &token.id);
+        set_new_token_info(cloning->request, &token, owner, BYTES_LITERAL(""))
+            ? consul_acl_pending_write_new(cloning->request, "token", "created", &token.id)
+            : NULL;
     if (write != NULL) {
         consul_acl_set_or_generate_secret(write, bytes_of(NULL, 0), &token);
         propose_acl_put(write, ACCESS_CREATE, &token);
@@ -665,6 +719,7 @@ static void clone_token(const struct web_ask *request, const struct access_id *i
         return;
     }
     cloning.description = body.object.description;
+    cloning.owner = body.info.owner;
     enum err err = node_read(request->frontend->web->edge, &call, NODE_STALE, &cloning.reading);
     if (err == ERR_OK) {
         err = cloning.err;

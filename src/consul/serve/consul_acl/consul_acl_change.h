@@ -28,6 +28,9 @@ struct pending_acl_write *consul_acl_pending_write_new(const struct web_ask *req
 bool consul_acl_parse_or_generate_id(const struct web_ask *request, const char *field,
                                      struct bytes given, struct access_id *ret_id);
 
+/* Checks the Owner of a token. Returns ERR_BAD_INPUT with a note if it is invalid. */
+ERR_CHECKED enum err consul_acl_validate_owner(struct bytes owner, struct err_note *note);
+
 /* Sets the token's secret and its hash. `given` must already be validated, and be exactly the text
  * that clients will present. If it is empty, a random secret is generated. */
 void consul_acl_set_or_generate_secret(struct pending_acl_write *write, struct bytes given,

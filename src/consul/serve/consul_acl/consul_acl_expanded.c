@@ -48,6 +48,7 @@ void consul_acl_write_expanded_token(const struct consul_read *read, struct cons
     json_t *written = json_object();
     json_out_object(out);
     consul_acl_write_fields(out, view->txn, token, read->secret, CONSUL_ACL_WHOLE);
+    consul_acl_write_last_use(&read->ask, out, token);
     json_out_field_array(out, "ExpandedPolicies");
     write_linked_objects(view, token->grants, ACCESS_POLICY, written);
     for (struct bytes left = token->grants;

@@ -9,6 +9,15 @@
 
 /* ---- reading one object ---------------------------------------------------------------------- */
 
+static void write_object(const struct consul_read *read, struct consul_view *view,
+                         const struct access_object *object, enum consul_acl_detail_level detail)
+{
+    json_out_object(view->out);
+    consul_acl_write_fields(view->out, view->txn, object, read->secret, detail);
+    consul_acl_write_last_use(&read->ask, view->out, object);
+    json_out_object_end(view->out);
+}
+
 static enum err render_acl_object(struct consul_read *read, struct consul_view *view)
 {
     struct access_object object;
@@ -27,8 +36,7 @@ static enum err render_acl_object(struct consul_read *read, struct consul_view *
         return ERR_OK;
     }
     bool writes = web_may(&read->ask, ACCESS_ACL, ACCESS_WRITE, bytes_of(NULL, 0));
-    consul_acl_write_json(view->out, view->txn, &object, read->secret,
-                          writes ? CONSUL_ACL_SECRETS : CONSUL_ACL_WHOLE);
+    write_object(read, view, &object, writes ? CONSUL_ACL_SECRETS : CONSUL_ACL_WHOLE);
     return ERR_OK;
 }
 
@@ -190,8 +198,7 @@ static enum err write_acl_object_if_matching(void *context, const struct access_
     if (!gone && of_method && matches_service_filter(object->grants, list->service) &&
         matches_grant_filter(object->grants, ACCESS_GRANT_POLICY, list->policy) &&
         matches_grant_filter(object->grants, ACCESS_GRANT_ROLE, list->role)) {
-        consul_acl_write_json(list->view->out, list->view->txn, object, bytes_of(NULL, 0),
-                              CONSUL_ACL_BRIEF);
+        write_object(list->read, list->view, object, CONSUL_ACL_BRIEF);
     }
     return list->view->out->err;
 }

@@ -10,6 +10,7 @@
 #include "external_node/external_node_departed.h"
 #include "map/map.h"
 #include "member/member_version.h"
+#include "node/node_ext.h"
 #include "text/text.h"
 #include "token_cache/token_cache.h"
 
@@ -445,7 +446,13 @@ static enum err render_leader(struct consul_read *read, struct consul_view *view
 
 void consul_status_leader(const struct web_ask *ask)
 {
-    start(ask, render_leader);
+    if (web_is_stranger(ask)) {
+        /* Health checks and the command line's failover only test whether the text is empty. */
+        web_answer_text(ask, 200, "application/json",
+                        node_leader(ask->frontend->web->node) != 0 ? "\"<hidden>\"" : "\"\"");
+    } else {
+        start(ask, render_leader);
+    }
 }
 
 static enum err render_peers(struct consul_read *read, struct consul_view *view)

@@ -6,6 +6,7 @@
 #include "dns/dns_agent_override.h"
 #include "log/log.h"
 #include "token_cache/token_cache_denials.h"
+#include "token_use/token_use.h"
 
 #define TRUNCATION_LOG_PAUSE CLK_S(60)
 
@@ -207,6 +208,7 @@ static enum dns_outcome authorize_request(const struct dns_request *request,
     }
     *ret_who = edge->token == NULL ? access_anonymous_token(table)
                                    : access_by_secret(table, edge->token, clk_cluster_ms());
+    token_use_note(*ret_who, NULL);
     return DNS_ANSWERED;
 }
 

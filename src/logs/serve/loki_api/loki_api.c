@@ -62,7 +62,7 @@ static const struct web_route LOKI_ROUTES[] = {
     {"/loki/api/v1/delete", WEB_GET | WEB_POST | WEB_PUT | WEB_DELETE, ACCESS_LOGS, WEB_WRITES,
      loki_handle_deletion_requests},
     {"/loki/api/v1/status/buildinfo", WEB_GET, ACCESS_LOGS, WEB_OPEN, respond_build_info},
-    {"/ready", WEB_GET, ACCESS_LOGS, WEB_OPEN, respond_ready},
+    {"/ready", WEB_GET | WEB_PUBLIC, ACCESS_LOGS, WEB_OPEN, respond_ready},
     {"/metrics", WEB_GET, ACCESS_AGENT, WEB_READS, web_serve_metrics},
 };
 

@@ -10,6 +10,7 @@
 #include "syslog/syslog_priv.h"
 #include "token_cache/token_cache_certificate.h"
 #include "token_cache/token_cache_denials.h"
+#include "token_use/token_use.h"
 
 #include <stdio.h>
 
@@ -60,7 +61,7 @@ void syslog_count_and_log_dropped(struct syslog *frontend, enum syslog_counter r
 
 /* ---- access control -------------------------------------------------------------------------- */
 
-enum err syslog_authorize(struct syslog *frontend, const struct tls *tls)
+enum err syslog_authorize(struct syslog *frontend, const struct conn *conn)
 {
     const struct access_table *table = token_cache_table_nowait(frontend->edge);
     if (table == NULL) {
@@ -69,7 +70,9 @@ enum err syslog_authorize(struct syslog *frontend, const struct tls *tls)
     if (!access_is_on(table)) {
         return ERR_OK;
     }
-    const struct access_holder *who = token_cache_by_certificate(table, tls, clk_cluster_ms());
+    const struct access_holder *who =
+        token_cache_by_certificate(table, conn != NULL ? conn_tls(conn) : NULL, clk_cluster_ms());
+    token_use_note(who, conn);
     who = who != NULL ? who : access_anonymous_token(table);
     return access_may(who, ACCESS_LOGS_INTAKE, ACCESS_WRITE, BYTES_LITERAL("")) ? ERR_OK
                                                                                 : ERR_DENIED;

@@ -99,10 +99,10 @@ struct syslog {
  * reason at most once a minute, and lists a problem. `host` is the sender, or NULL if unknown. */
 void syslog_count_and_log_dropped(struct syslog *frontend, enum syslog_counter reason,
                                   uint64_t count, const char *host, const char *detail);
-/* Checks whether a sender with this TLS session (NULL without TLS) may send logs now. Returns
+/* Checks whether the sender on this connection (NULL for UDP) may send logs now. Returns
  * ERR_DENIED if it may not (report that with syslog_count_denied), and ERR_NO_LEADER if the node
  * has not loaded the ACL tokens yet. */
-ERR_CHECKED enum err syslog_authorize(struct syslog *frontend, const struct tls *tls);
+ERR_CHECKED enum err syslog_authorize(struct syslog *frontend, const struct conn *conn);
 /* Records an authorized sender if the default policy deny would reject it. */
 void syslog_predict_denial(struct syslog *frontend, const struct tls *tls,
                            const struct net_addr *peer);

@@ -72,7 +72,7 @@ static bool enqueue_buffered_messages(struct syslog_conn *conn)
 {
     struct syslog *frontend = conn->frontend;
     const struct tls *tls = conn_tls(&conn->conn);
-    const enum err err = syslog_authorize(frontend, tls);
+    const enum err err = syslog_authorize(frontend, &conn->conn);
     if (err == ERR_NO_LEADER && frontend->stop_by == 0) {
         return false;
     }

@@ -2,6 +2,7 @@
 #include "access/access_isolation.h"
 #include "nats/nats_priv.h"
 #include "natsmsg/natsmsg_header.h"
+#include "token_use/token_use.h"
 
 /* Clients may not use reply subjects with this prefix, because a reply there would acknowledge a
  * JetStream message. */
@@ -465,6 +466,7 @@ size_t nats_execute_operations(struct nats_conn *conn, struct bytes input, bool 
         }
         done += size;
     }
+    token_use_note(nats_conn_acl_token(conn), &conn->net);
     *ret_waits = waits || conn->is_waiting;
     return done;
 }

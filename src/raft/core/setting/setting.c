@@ -178,6 +178,13 @@ static const struct setting_info infos[SETTING_COUNT] = {
                     "it; 2: it has moved; 0: off.",
             .max = 2,
         },
+    [SETTING_PRIVATE_API] =
+        {
+            .name = SETTING_OF_NETWORK "private_api",
+            .help = "1: with ACLs, the API tells remote clients without a token only that the "
+                    "node is alive; 0: they use the anonymous token.",
+            .max = 1,
+        },
     [SETTING_FLEET_REBALANCE] =
         {
             .name = "fleet.rebalance",

@@ -56,6 +56,7 @@ enum setting_id {
     SETTING_FLEET_LOST_MS,
     SETTING_FLEET_REBALANCE, /* 1 moves instances between nodes to even out their distribution */
     SETTING_ENCRYPTION,      /* enum perimeter_encryption */
+    SETTING_PRIVATE_API,     /* 1 makes the API reject remote callers without a token */
     SETTING_COUNT
 };
 

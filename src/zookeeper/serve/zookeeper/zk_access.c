@@ -9,6 +9,7 @@
 #include "catalog/instance_access.h"
 #include "clk/clk_now.h"
 #include "token_cache/token_cache_service.h"
+#include "token_use/token_use.h"
 #include "zookeeper/zk_priv.h"
 
 /* Stores a credential hash as the client's token. The latest credential that matches a token wins.
@@ -56,6 +57,7 @@ static const struct access_holder *client_token(const struct zk_conn *conn)
     }
     if (hash != NULL) {
         who = access_by_secret(table, hash, clk_cluster_ms());
+        token_use_note(who, &conn->net);
     }
     if (who == NULL) {
         who = token_cache_service_of_connection(conn->edge->node, &conn->net);

@@ -4,8 +4,10 @@
  *
  * A command is allowed when the four-letter word that tells the same is. The status is always 200:
  * "error" says whether it went well. */
+#include "audit/audit.h"
 #include "member/member.h"
 #include "text/text.h"
+#include "web/web_access.h"
 #include "web/web_json.h"
 #include "web/web_route.h"
 #include "zookeeper/zk_priv.h"
@@ -575,6 +577,11 @@ static void run(const struct web_ask *ask)
         (void)snprintf(why, sizeof(why), ZK_NOT_ALLOWED, command->word);
         refuse(ask, bytes_of_str(command->name), why);
         return;
+    }
+    if (command->say == say_stat_reset || command->rows == ZK_ROWS_RESET) {
+        const struct audit_caller caller =
+            audit_caller_of(web_caller(ask->http), http_request_peer(ask->http));
+        audit_observe_request(ask->http, &caller, ask->http->path);
     }
     start(ask, command, 0);
 }

@@ -4,6 +4,7 @@
  * watches go round all edges (zk_tour.c); the figures are those of zk_facts.c. Those that tell who
  * is connected, and which paths there are, must be allowed, and those that let figures begin
  * anew. */
+#include "audit/audit.h"
 #include "zookeeper/zk_priv.h"
 
 #include <sys/utsname.h>
@@ -383,6 +384,12 @@ static void answer(struct zk_conn *conn, const struct word *word)
 {
     struct asked asked = {.facts = {.tell = tell}, .conn = conn, .word = word};
     if (is_allowed(zk_config(conn->edge->zookeeper)->words, word)) {
+        struct net_addr peer;
+        if ((word->say == say_srst || word->rows == ZK_ROWS_RESET) &&
+            conn_peer_addr(&conn->net, &peer) == ERR_OK) {
+            const struct audit_caller caller = audit_caller_of(NULL, peer);
+            audit_record(&caller, BYTES_LITERAL("ZooKeeper"), bytes_of_str(word->name));
+        }
         zk_facts_read(conn->edge, &asked.facts);
     } else if (buf_printf(zk_conn_out(conn), ZK_NOT_ALLOWED "\n", word->name) != ERR_OK) {
         zk_conn_fail(conn);

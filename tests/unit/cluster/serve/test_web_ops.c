@@ -89,8 +89,7 @@ static void show(struct node_reading *reading)
 enum err node_read(struct node_edge *edge, const struct node_call *call,
                    enum node_consistency consistency, struct node_reading *reading)
 {
-    (void)edge;
-    (void)call;
+    (void)edge, (void)call;
     if (consistency == NODE_CONSISTENT && fake.read_err != ERR_OK) {
         reading->done(reading, fake.read_err, NULL);
     } else if (consistency == NODE_CONSISTENT && fake.hold_reads) {
@@ -99,6 +98,12 @@ enum err node_read(struct node_edge *edge, const struct node_call *call,
         show(reading);
     }
     return ERR_OK;
+}
+
+enum err node_peek(struct node_edge *edge, raft_group_id group, node_peek_fn *fn, void *context)
+{
+    (void)edge, (void)group, (void)fn, (void)context;
+    return ERR_STOPPING;
 }
 
 void node_read_cancel(struct node_edge *edge, struct node_reading *reading)

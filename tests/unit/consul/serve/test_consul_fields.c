@@ -116,7 +116,7 @@ static const struct row ACLS[] = {
     {"PUT /v1/acl/role?" AS_ROOT " {\"Name\":\"auditor\",\"Policies\":[{\"Name\":\"builtin/global-read-only\"}]}", 200, READ_ONLY, NULL},
     {"PUT /v1/acl/token?" AS_ROOT " {\"AccessorID\":\"" READER "\",\"SecretID\":\"" READER "\",\"Roles\":[{\"Name\":\"auditor\"}]}", 200, NULL, NULL},
     {"PUT /v1/acl/token?" AS_ROOT " {\"AccessorID\":\"" SHOP "\",\"SecretID\":\"" SHOP "\",\"ServiceIdentities\":[{\"ServiceName\":\"shop\"}]}", 200, NULL, NULL},
-    {"GET /v1/acl/tokens?servicename=shop&" AS_ROOT, 200, SHOP, "Bootstrap"},
+    {"GET /v1/acl/tokens?servicename=shop&" AS_ROOT, 200, SHOP, "global-management"},
     {"GET /v1/acl/tokens?servicename=mail&" AS_ROOT, 200, "[]", "AccessorID"},
     {"GET /v1/acl/tokens?servicename=shop&authmethod=a&" AS_ROOT, 400, "can only filter by one of", NULL},
     {"GET /v1/acl/tokens?policy=%zz&" AS_ROOT, 400, NULL, NULL},

@@ -76,7 +76,7 @@ def a_policy_a_role_and_a_token_are_created_edited_and_deleted(world: World, tab
     tab.see("Copy the secret now", within="dialog")
     secret = tab.command()
     tab.click("Close")
-    check(tab.see_row("tokens", MARKUP, "role ad-role")[3] != "–", "the token does not expire")
+    check(tab.see_row("tokens", MARKUP, "role ad-role")[4] != "–", "the token does not expire")
     check(may_write("ad-one/a") and not may_write("ad-two/a"), "the token does not have the policy")
     fits_a_phone(tab)
     tab.click(f"Edit token {MARKUP}")

@@ -340,6 +340,23 @@ def a_token_signs_in_is_revoked_and_signs_out(world, tab):
     check(tab.js("sessionStorage.length") == 0, "it is kept")
 
 
+def a_private_api_shows_only_the_sign_in(world, tab):
+    world.must("PUT", "/v1/flotilla/settings/network.private_api", {"value": "1"})
+    try:
+        tab.use_token(None)
+        tab.open("/ui/cluster?show=settings")
+        tab.js("""const send = fetch;
+          globalThis.fetch = (url, options) => send(url, { ...options, headers: { ...options.headers, Via: '1.1 proxy' } });""")
+        tab.see("Sign in to see this cluster")
+        tab.see_no("Permission denied")
+        tab.click("Sign in")
+        tab.fill("Token secret", world.root_token)
+        tab.press("Enter")
+        tab.see("groups.patience_ms")
+    finally:
+        world.must("DELETE", "/v1/flotilla/settings/network.private_api")
+
+
 CASES = [files_are_served_as_written_and_within_the_budget, paths_that_are_no_page_are_refused, a_link_from_another_site_opens_it,
          the_browser_refuses_to_make_markup_of_text, updates_keep_focus_selection_and_typed_text, a_shell_reads_displayed_arguments_unchanged,
          a_dialog_ignores_a_held_key_and_moves_nobody_who_has_left, of_ten_thousand_rows_few_are_drawn,
@@ -349,4 +366,4 @@ CASES = [files_are_served_as_written_and_within_the_budget, paths_that_are_no_pa
          reasons_and_problems_are_translated_but_not_what_they_quote,
          every_page_has_names_and_contrast_in_light_and_dark, no_sign_in_is_required_while_there_are_no_tokens]
 HARMFUL = [every_page_goes_on_while_the_leader_is_killed, when_its_node_dies_it_says_so_offers_the_others_and_recovers]
-WITH_TOKENS = [a_token_signs_in_is_revoked_and_signs_out]
+WITH_TOKENS = [a_token_signs_in_is_revoked_and_signs_out, a_private_api_shows_only_the_sign_in]
