@@ -159,10 +159,8 @@ void node_look_stop(struct node_look *look)
 enum err node_watch_add(struct node_edge *edge, struct node_watch *watch, enum table_id table,
                         struct bytes key, bool prefix)
 {
-    (void)edge;
-    (void)table;
-    (void)key;
-    (void)prefix;
+    (void)edge, (void)table;
+    (void)key, (void)prefix;
     if (fake.watch_err != ERR_OK) {
         return fake.watch_err;
     }
