@@ -233,7 +233,10 @@ def a_route_follows_its_secret_and_fails_closed() -> None:
     check("secret:pay/missing does not exist" in site.apply([signed_route("secret:pay/missing")], code=1), "a missing secret is accepted")
     site.set_secret("pay/token", "one\n")
     site.set_secret("cdn/key", "from the CDN")
-    guarded = {"id": "cdn", "match": "/cdn", "headers": {"X-Origin": "secret:cdn/key"}, "respond": 204}
+    guide = (ROOT / "docs" / "guides" / "gateway.md").read_text()
+    (example,) = [text for text in re.findall(r"```yaml[^\n]*\n(.*?)```", guide, re.DOTALL) if "secret:" in text]
+    site.run("gateway", "diff", "-f", "-", given=example)
+    guarded: dict[str, object] = {"id": "cdn", "match": "/cdn", "headers": {"X-Origin": "secret:cdn/key"}, "respond": 204}
     site.apply([signed_route(), guarded])
     wait_for_header("Bearer one")
     check([site.through("/cdn", {"X-Origin": value}).status for value in ("from the CDN", "secret:cdn/key")] == [204, 404], "the condition is literal")

@@ -215,7 +215,8 @@ def the_files_of_the_guide_are_right():
     files = [text for text in re.findall(r"```yaml[^\n]*\n(.*?)```", guide, re.DOTALL) if "routes:" in text]
     check(len(files) >= 6, "there are some")
     for file in files:
-        run("diff", "-f", "-", file=file)
+        if "secret:" not in file:  # this cluster stores none; hidden_secrets_test.py has that file
+            run("diff", "-f", "-", file=file)
 
 
 def ten_thousand_routes_change_under_load():
