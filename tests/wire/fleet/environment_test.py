@@ -11,6 +11,7 @@ import re
 import subprocess
 import sys
 import tempfile
+from typing import Any
 
 sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[2] / "lib"))
 import crashes  # noqa: E402
@@ -19,8 +20,8 @@ from fleet_rig import AT_ONCE, Fleet  # noqa: E402
 from rig import check, run_cases, until_accepted, wait_until  # noqa: E402
 
 PROGRAM = pathlib.Path(sys.argv[1]).resolve()
-JOB = {"run": "true", "job": {}}
-WORKER = {"run": "exec sleep 600", "listen": "none", "rollout": AT_ONCE}
+JOB: dict[str, Any] = {"run": "true", "job": {}}
+WORKER: dict[str, Any] = {"run": "exec sleep 600", "listen": "none", "rollout": AT_ONCE}
 fleet: Fleet
 
 
@@ -44,16 +45,16 @@ class Checkout:
         check(done.returncode == code and all(part in out for part in parts), f"{line} exited with {done.returncode}; expected {parts}:\n{out}")
         return str(done.stdout if "--json" in line else out)
 
-    def resolve(self, env: str) -> dict:
+    def resolve(self, env: str) -> dict[str, Any]:
         return dict(json.loads(self.run(f"deploy --check --json --env {env}")))
 
 
-def members(project: str) -> dict:
+def members(project: str) -> dict[str, str]:
     """Maps the short names of a project's services to their cluster-wide names."""
     return {one["short_name"]: one["name"] for one in fleet.order("GET", f"services?project={project}")["services"]}
 
 
-def release(project: str, short_name: str) -> dict:
+def release(project: str, short_name: str) -> dict[str, Any]:
     name = members(project)[short_name]
     return dict(fleet.order("GET", f"services/{name}/releases/{fleet.order('GET', f'services/{name}')['release']['number']}"))
 
@@ -178,7 +179,7 @@ def commands_select_an_environment_and_never_another_project() -> None:
 
 
 def from_env_rolls_out_what_staging_runs() -> None:
-    file = {"name": "ship", **WORKER, "dir": ".", "prepare": "echo built >> builds", "env": {"VITE_API": "a", "LEVEL": "info"},
+    file: dict[str, Any] = {"name": "ship", **WORKER, "dir": ".", "prepare": "echo built >> builds", "env": {"VITE_API": "a", "LEVEL": "info"},
             "environments": {"staging": {"env": {"VITE_API": "b", "LEVEL": "debug"}}}}
     here = Checkout(file)
     here.run("deploy --from-env staging", "no stable release", code=1)
@@ -197,11 +198,11 @@ def from_env_rolls_out_what_staging_runs() -> None:
 
 
 def one_command_removes_an_environment() -> None:
-    def kept() -> list:
+    def kept() -> list[str]:
         names = [one["name"] for one in json.loads(here.run("volume ls --json"))] + [one["path"] for one in json.loads(here.run("secret list --json"))]
         return [name for name in names if name.startswith("gone")]
 
-    file = {"name": "db", "project": "gone", **WORKER, "volumes": "data", "generate_secrets": "key", "env": {"KEY": "secret:key"}}
+    file: dict[str, Any] = {"name": "db", "project": "gone", **WORKER, "volumes": "data", "generate_secrets": "key", "env": {"KEY": "secret:key"}}
     here = Checkout(file)
     here.run("deploy --env pr-1")
     here.run("deploy --env pr-1-b")
@@ -242,8 +243,8 @@ def the_commands_of_the_guide_work_with_project_tokens() -> None:
     out = shell(staging, json.loads(shell("flotilla context export --project 'shop*' --access deploy --json 2>/dev/null"))["context"])
     check("\ndebug\n" in out and "shop-staging/password: version 1" in out, out)
     others = ("why web", "releases web", "scale web 1", "restart mailer", "stop mailer", "start mailer", "job list", "secret list", "volume ls",
-              "volume backup uploads ../uploads.tar --force", "volume restore uploads ../uploads.tar", "secret remove password", "deploy --check",
-              "deploy", "rollback web 1", "remove --volumes")
+              "volume backup uploads ../uploads.tar --force", "volume restore uploads ../uploads.tar", "volume restore copy ../uploads.tar --node n1",
+              "secret remove password", "deploy --check", "deploy", "rollback web 1", "remove --volumes")
     shell("touch changed\n" + "\n".join(f"flotilla {command} --env staging" for command in others),
           json.loads(shell("flotilla context export --project shop-staging --access deploy --json 2>/dev/null"))["context"])
     shell(export)

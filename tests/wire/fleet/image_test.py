@@ -488,6 +488,8 @@ def archives_and_builds_are_deployed():
         has(deploy(fleet, copied, "--from-env", "production", "--env", "qa", PATH="/nonexistent"), "build.args.WORD is different")
         ids = {one["release"]["image_id"] for one in fleet.order("GET", "services")["services"]}
         check(len(ids) == 1, f"--from-env has changed the image: {ids}")
+        deploy(fleet, {**copied, "container": {"volumes": "/state"}}, "--from-env", "production", "--env", "qa")
+        has(flotilla(fleet, "remove", "--project", "app", "--env", "qa", "--volumes"), "Removed volume app-qa-app-")
         has(deploy(fleet, {"build": {"context": "context", "file": "Recipe"}}, code=1, **how), "missing", "buildah could not build the image")
 
 

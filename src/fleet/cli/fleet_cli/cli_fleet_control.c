@@ -292,7 +292,7 @@ static bool is_action_for_service(const char *action, const json_t *service)
 /* Sends all requests before it waits, because services may depend on each other. A failure does not
  * keep the other services from their turn. */
 static int send_action_to_project(const struct cli_work *work, const json_t *services,
-                                  const char *action)
+                                  const char *action, bool is_last_step)
 {
     const bool detaches = fleet_options(work)->detach;
     struct cli_work quiet = *work;
@@ -320,7 +320,7 @@ static int send_action_to_project(const struct cli_work *work, const json_t *ser
         code = waited != CLIENT_OK ? waited : code;
     }
     json_t *report = json_pack("{sO}", "services", detaches ? answers : results);
-    if (code == CLIENT_OK && work->options.json) {
+    if (code == CLIENT_OK && work->options.json && is_last_step) {
         code = client_print_json(&work->client, report);
     }
     json_decref(report);
@@ -348,7 +348,7 @@ static int remove_project(const struct cli_work *work, const struct cli_selectio
     CLIENT_TRY(cli_confirm(work,
                            "Remove project %s with its %zu service%s? Its named volumes are kept.",
                            selection->project, count, count == 1 ? "" : "s"));
-    CLIENT_TRY(send_action_to_project(work, selection->services, ""));
+    CLIENT_TRY(send_action_to_project(work, selection->services, "", true));
     if (fleet_options(work)->detach) {
         cli_report_removal(work, "project %s is being removed", selection->project);
     }
@@ -372,8 +372,9 @@ static int apply_action_to_selection(const struct cli_work *work, const char *ac
                        ? cli_confirm(work, "Continue?")
                        : CLIENT_OK;
         if (code == CLIENT_OK) {
-            code = action[0] == '\0' ? remove_project(work, &selection)
-                                     : send_action_to_project(work, selection.services, action);
+            code = action[0] == '\0'
+                       ? remove_project(work, &selection)
+                       : send_action_to_project(work, selection.services, action, true);
         }
         json_decref(selection.services);
         return code;
@@ -423,7 +424,12 @@ static int remove_environment_services(const struct cli_work *work, const json_t
         cli_report_removal(work, "%s %s", options->project,
                            count == 0 ? "has no services" : "is being removed");
     }
-    return send_action_to_project(work, services, "");
+    /* An anonymous volume belongs to the project only while its service exists. */
+    if (options->volumes && cli_volume_project_has_anonymous(work)) {
+        CLIENT_TRY(send_action_to_project(work, services, "stop", false));
+        CLIENT_TRY(cli_volume_remove_all(work, CLI_ANONYMOUS_VOLUMES));
+    }
+    return send_action_to_project(work, services, "", true);
 }
 
 /* Secrets go last, because a database in a remaining volume needs its password. */
@@ -438,7 +444,7 @@ static int remove_environment(const struct cli_work *work)
     const json_t *services = json_object_get(answer, "services");
     int code = remove_environment_services(work, services);
     if (code == CLIENT_OK && fleet_options(work)->volumes) {
-        code = cli_volume_remove_all(work, services);
+        code = cli_volume_remove_all(work, "volumes");
         code = code == CLIENT_OK ? cli_secret_remove_all(work) : code;
     }
     json_decref(answer);

@@ -194,20 +194,24 @@ static int remove_volume(const struct cli_work *work)
     return code;
 }
 
-int cli_volume_remove_all(const struct cli_work *work, const json_t *services)
+bool cli_volume_project_has_anonymous(const struct cli_work *work)
+{
+    json_t *answer = cli_fleet_try_get(&work->client, CLI_VOLUMES);
+    json_t *volumes = select_volumes(work, answer, CLI_ANONYMOUS_VOLUMES);
+    const bool found = json_array_size(volumes) > 0;
+    json_decref(volumes);
+    json_decref(answer);
+    return found;
+}
+
+int cli_volume_remove_all(const struct cli_work *work, const char *key)
 {
     json_t *answer = NULL;
+    CHECK(fleet_options(work)->project != NULL);
     int code = cli_fleet_get(&work->client, CLI_VOLUMES, &answer);
-    json_t *volumes = select_volumes(work, answer, "volumes");
+    json_t *volumes = select_volumes(work, answer, key);
     JSON_IN_FOREACH (volume, volumes) {
         code = code == CLIENT_OK ? delete_volume(work, volume) : code;
-    }
-    JSON_IN_FOREACH (volume, json_object_get(answer, CLI_ANONYMOUS_VOLUMES)) {
-        bool is_own = cli_fleet_field_is(volume, "project", fleet_options(work)->project);
-        JSON_IN_FOREACH (service, services) {
-            is_own = is_own || cli_fleet_field_is(volume, "service", client_text(service, "name"));
-        }
-        code = code == CLIENT_OK && is_own ? delete_volume(work, volume) : code;
     }
     json_decref(volumes);
     json_decref(answer);

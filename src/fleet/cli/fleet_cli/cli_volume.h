@@ -22,8 +22,10 @@ int cli_volume_find_or_fail(const struct cli_work *work, const json_t *answer, c
 /* With --project or --env, replaces the first `count` arguments with the cluster-wide names of that
  * project's volumes. Fails if one is the volume of another project. */
 int cli_volume_resolve_arguments(const struct cli_work *work, size_t count);
-/* Deletes the volumes of the selected project, and the anonymous volumes of `services`. */
-int cli_volume_remove_all(const struct cli_work *work, const json_t *services);
+/* True if a service of the selected project has an anonymous volume. */
+bool cli_volume_project_has_anonymous(const struct cli_work *work);
+/* Deletes the selected project's volumes in the field `key` of the response of CLI_VOLUMES. */
+int cli_volume_remove_all(const struct cli_work *work, const char *key);
 /* For `flotilla drain`: returns the names of the services that volumes tie to `node`, as the keys
  * of an object that the caller owns. Prints a warning for each of those volumes. */
 json_t *cli_volume_pinned_services(const struct cli_work *work, uint64_t node);

@@ -391,6 +391,21 @@ int cli_volume_backup(const struct cli_work *work)
 
 /* ---- restore and move ------------------------------------------------------------------------ */
 
+/* A project's token may list the nodes, but not the members. */
+static int find_node(const struct cli_work *work, const char *name, uint64_t *ret_id)
+{
+    json_t *answer = cli_fleet_try_get(&work->client, CLI_FLEET_NODES);
+    size_t matches = 0;
+    JSON_IN_FOREACH (node, json_object_get(answer, "nodes")) {
+        if (cli_fleet_field_is(node, "name", name)) {
+            *ret_id = client_number(node, "id");
+            matches++;
+        }
+    }
+    json_decref(answer);
+    return matches == 1 ? CLIENT_OK : cli_member_id(work, name, ret_id);
+}
+
 static int restore_from_fd(struct volume_copy *c, int from)
 {
     const struct cli_work *work = c->work;
@@ -398,7 +413,7 @@ static int restore_from_fd(struct volume_copy *c, int from)
     const json_t *volume = volume_named_by_argument(c, 0);
     c->node = client_number(volume, "node_id");
     if (node != NULL) {
-        CLIENT_TRY(cli_member_id(work, node, &c->node));
+        CLIENT_TRY(find_node(work, node, &c->node));
     } else if (volume == NULL || cli_fleet_field_is(volume, "state", "node_removed")) {
         return client_fail(&work->client, CLIENT_FAILED,
                            "no node has volume %s: choose one with --node", work->words.at[0]);
@@ -498,7 +513,7 @@ static int move_volumes(struct volume_copy *c)
     const struct cli_work *work = c->work;
     const char *node = work->words.at[c->count];
     size_t moved = 0;
-    CLIENT_TRY(cli_member_id(work, node, &c->node));
+    CLIENT_TRY(find_node(work, node, &c->node));
     for (size_t i = 0; i < c->count; i++) {
         const json_t *volume = NULL;
         CLIENT_TRY(cli_volume_find_or_fail(work, c->answer, work->words.at[i], &volume));

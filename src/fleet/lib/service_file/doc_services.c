@@ -353,7 +353,7 @@ static enum err check_block(struct bytes text, const struct doc *key, struct err
 enum err doc_services(struct bytes text, struct arena *arena, struct doc_services *ret_services,
                       struct err_note *note)
 {
-    struct doc_services file;
+    struct doc_services file = {.count = 0};
     TRY(read_services(text, BYTES_LITERAL(""), BYTES_LITERAL(""), arena, &file, note));
     for (const struct doc *at = file.environments != NULL ? file.environments->first : NULL;
          at != NULL; at = at->next) {
